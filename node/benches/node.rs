@@ -2,8 +2,9 @@
 //! Prints a table. Fails only if records are lost.
 //!
 //! `LOGMESH_BENCH_BYTES` sets the total size of the log lines for each row of the table (default 512 MiB). Queries use
-//! at least 1 GiB. `cargo bench -p logmesh --bench node --profile dev -- queries` runs only the queries, `-- "queries
-//! needle"` only one of them. `-- summary` prints the short table of `make bench` instead.
+//! at least 800 MB. `cargo bench -p logmesh --bench node --profile dev -- queries` runs only the queries, `-- "queries
+//! needle"` only one of them. `-- summary` prints the table of `make bench` instead, `-- "summary json"` one of
+//! its columns. `-- scale` measures a node with many streams and one with much data.
 
 #[path = "../../tests/harness.rs"]
 #[allow(dead_code, unused_imports, reason = "the benchmark uses its part of the harness")]
@@ -12,6 +13,8 @@ mod harness;
 mod process;
 #[path = "node/queries.rs"]
 mod queries;
+#[path = "node/scale.rs"]
+mod scale;
 #[path = "node/summary.rs"]
 mod summary;
 
@@ -26,8 +29,11 @@ fn main() {
     let bytes = size_from_env("LOGMESH_BENCH_BYTES", 512 << 20);
     // The first argument that is not a flag selects rows of the table by name. Cargo itself adds the flag `--bench`.
     let wanted = std::env::args().skip(1).find(|argument| !argument.starts_with('-')).unwrap_or_default();
-    if wanted == "summary" {
-        return summary::print();
+    if let Some(kind) = wanted.strip_prefix("summary") {
+        return summary::print(kind.trim());
+    }
+    if let Some(part) = wanted.strip_prefix("scale") {
+        return scale::print(part.trim());
     }
     if let Some(queries) = wanted.strip_prefix("queries") {
         return main_queries(queries, bytes);
@@ -98,7 +104,7 @@ fn measure(kind: Kind, protocol: Protocol, nodes: usize, bytes: u64) -> Measured
         whole_cpu: sealed_at.cpu_seconds - before.cpu_seconds,
         written_bytes: sealed_at.written_bytes - before.written_bytes,
         sealed_bytes: sealed_bytes(&mesh.client(0)),
-        disk_bytes: process::bytes_beneath(&mesh.nodes[0].plan.data),
+        disk_bytes: process::file_sizes(&mesh.nodes[0].plan.data).iter().sum(),
         memory_bytes: mesh.nodes[0].memory("VmHWM"),
         needle,
         counted,
@@ -206,7 +212,7 @@ fn find_needle(client: &Client, selector: &str) {
     assert_eq!(reply.json()["data"]["result"].as_array().map(Vec::len), Some(0), "{}", reply.text());
 }
 
-const ROWS: [(Kind, Protocol, usize); 7] = [
+const ROWS: [(Kind, Protocol, usize); 8] = [
     (Kind::Text, Protocol::LokiProtobuf, 1),
     (Kind::Json, Protocol::LokiProtobuf, 1),
     (Kind::Text, Protocol::LokiJson, 1),
@@ -214,6 +220,7 @@ const ROWS: [(Kind, Protocol, usize); 7] = [
     (Kind::Text, Protocol::OtlpProtobuf, 1),
     (Kind::Text, Protocol::Lines, 1),
     (Kind::Text, Protocol::LokiProtobuf, 3),
+    (Kind::Json, Protocol::LokiProtobuf, 3),
 ];
 const HEADER: &str = "\
                      pushing   pushing + sealing  written  sealed on disk    needle    needle     count  memory
@@ -224,7 +231,7 @@ records are sealed. written: bytes that a node writes to disk per byte of lines.
 extents, and of the whole data directory. needle: a line filter that matches nothing, on all lines. count: count_over_time on all lines.
 memory: peak memory of node a.";
 /// Minimum total size of the queried lines. Queries over less data are too fast to measure.
-const QUERIED_BYTES_MIN: u64 = 1 << 30;
+const QUERIED_BYTES_MIN: u64 = 800_000_000;
 /// Long enough for 10 GB on three nodes that share two cores.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(900);
 const CLIENTS: usize = 4;

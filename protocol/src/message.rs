@@ -284,7 +284,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     }
 }
 
-/// Tells whether `version` has this message. Versions 3 and 4 encode their common messages in the same way.
+/// Tells whether `version` has this message. All versions encode their common messages in the same way.
 fn is_in(version: u8, message: &Message) -> bool {
     version >= 4 || !matches!(message, Message::Unavailable { .. })
 }
@@ -393,9 +393,9 @@ mod tests {
     #[test]
     fn unknown_versions_are_rejected() {
         let mut bytes = encode(4, &Message::MembersKnown { digest: [5; 16] }).unwrap().to_vec();
-        for found in [0, 2, 5, 255] {
+        for found in [0, 2, 6, 255] {
             bytes[0] = found;
-            assert_eq!(decode(&bytes), Err(DecodeError::Version { found, known: 4 }));
+            assert_eq!(decode(&bytes), Err(DecodeError::Version { found, known: 5 }));
         }
     }
 

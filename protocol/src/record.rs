@@ -4,83 +4,15 @@
 //! canonical: they depend only on the records and their order. Therefore a sealed block can reproduce a batch byte for
 //! byte.
 
-use std::collections::BTreeMap;
-use std::fmt;
+mod labels;
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
 use thiserror::Error;
 
 use crate::time::Timestamp;
 use crate::varint::{VarintError, put_bytes, put_i64, put_u64, take_bytes, take_i64, take_str, take_u64};
-
-/// A sorted set of names with values: the labels of a stream.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Labels(Vec<(String, String)>);
-
-impl Labels {
-    /// Returns the labels with these pairs. If a name occurs twice, only the last pair is used. Labels with an empty
-    /// value are left out, because an empty label equals a missing one.
-    pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
-        let sorted: BTreeMap<String, String> = pairs.into_iter().collect();
-        Self(sorted.into_iter().filter(|(_, value)| !value.is_empty()).collect())
-    }
-
-    /// Returns the value of the label `name`, if it exists.
-    pub fn value(&self, name: &str) -> Option<&str> {
-        let at = self.0.binary_search_by(|(other, _)| other.as_str().cmp(name)).ok()?;
-        Some(&self.0[at].1)
-    }
-
-    /// Returns the pairs in order of their names.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
-    }
-
-    /// Returns the number of labels.
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Tells whether there are no labels.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Returns the canonical bytes: length-prefixed names and values, in order of the names.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(32 * self.0.len());
-        for (name, value) in &self.0 {
-            put_bytes(&mut out, name.as_bytes());
-            put_bytes(&mut out, value.as_bytes());
-        }
-        out
-    }
-
-    /// Decodes canonical bytes. Unsorted, duplicate and empty labels are errors.
-    pub fn from_bytes(mut input: &[u8]) -> Result<Self, ChunkError> {
-        let mut pairs: Vec<(String, String)> = Vec::new();
-        while !input.is_empty() {
-            let (name, value) = (take_str(&mut input)?, take_str(&mut input)?);
-            if value.is_empty() || pairs.last().is_some_and(|(last, _)| last.as_str() >= name) {
-                return Err(ChunkError::LabelsUnsorted);
-            }
-            pairs.push((name.to_owned(), value.to_owned()));
-        }
-        Ok(Self(pairs))
-    }
-}
-
-impl fmt::Display for Labels {
-    /// Prints a LogQL selector: `{app="web", zone="a"}`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("{")?;
-        for (at, (name, value)) in self.0.iter().enumerate() {
-            let comma = if at == 0 { "" } else { ", " };
-            write!(f, "{comma}{name}={value:?}")?;
-        }
-        f.write_str("}")
-    }
-}
+pub use labels::Labels;
 
 /// One log line that owns its data, for tests and code that rarely runs. Hot paths use [`RecordRef`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,6 +58,9 @@ pub fn metadata_pairs(mut input: &[u8]) -> Vec<(&str, &str)> {
     pairs
 }
 
+/// The name of the metadata that contains the level of a record, such as `error`.
+pub const DETECTED_LEVEL: &str = "detected_level";
+
 /// Writes a chunk record by record.
 ///
 /// Streams are in the order of their first records, so that each chunk has only one encoding.
@@ -145,6 +80,11 @@ impl ChunkWriter {
         Self::default()
     }
 
+    /// Returns an empty writer with memory for about `bytes` of records.
+    pub fn with_capacity(bytes: usize) -> Self {
+        Self { records: Vec::with_capacity(bytes), ..Self::default() }
+    }
+
     /// Returns the index of the stream with these canonical label bytes ([`Labels::to_bytes`]). If the stream is new,
     /// adds it; the next record must then belong to it.
     pub fn stream(&mut self, labels: &[u8]) -> u32 {
@@ -158,12 +98,19 @@ impl ChunkWriter {
     }
 
     /// Appends a record. `metadata` is canonical metadata bytes (see [`put_metadata`]).
+    #[inline]
     pub fn push(&mut self, stream: u32, timestamp: Timestamp, metadata: &[u8], line: &str) {
+        self.push_bytes(stream, timestamp, metadata, line.as_bytes());
+    }
+
+    /// Appends a record whose line was not checked. If it is not UTF-8, readers reject the chunk.
+    #[inline]
+    pub fn push_bytes(&mut self, stream: u32, timestamp: Timestamp, metadata: &[u8], line: &[u8]) {
         debug_assert!((stream as usize) < self.stream_at.len());
         put_u64(&mut self.records, u64::from(stream));
         put_i64(&mut self.records, timestamp.as_nanos().wrapping_sub(self.last_timestamp));
         put_bytes(&mut self.records, metadata);
-        put_bytes(&mut self.records, line.as_bytes());
+        put_bytes(&mut self.records, line);
         self.last_timestamp = timestamp.as_nanos();
         self.record_count += 1;
         self.lines_bytes += line.len();
@@ -196,6 +143,7 @@ impl ChunkWriter {
 }
 
 /// Appends a pair to canonical metadata bytes.
+#[inline]
 pub fn put_metadata(out: &mut Vec<u8>, name: &str, value: &str) {
     put_bytes(out, name.as_bytes());
     put_bytes(out, value.as_bytes());
@@ -255,6 +203,7 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
+    #[inline]
     fn take_record(&mut self) -> Result<RecordRef<'a>, ChunkError> {
         let stream = u32::try_from(take_u64(&mut self.input)?).map_err(|_| ChunkError::Stream)?;
         if stream > self.streams_seen || stream >= self.stream_count {
@@ -265,10 +214,10 @@ impl<'a> Records<'a> {
         let metadata = take_bytes(&mut self.input)?;
         let mut rest = metadata;
         while !rest.is_empty() {
-            take_str(&mut rest)?;
-            take_str(&mut rest)?;
+            take_text(&mut rest)?;
+            take_text(&mut rest)?;
         }
-        let line = take_str(&mut self.input)?.as_bytes();
+        let line = take_text(&mut self.input)?;
         let timestamp = Timestamp::from_nanos(self.last_timestamp);
         Ok(RecordRef { stream, timestamp, metadata, line })
     }
@@ -277,6 +226,7 @@ impl<'a> Records<'a> {
 impl<'a> Iterator for Records<'a> {
     type Item = Result<RecordRef<'a>, ChunkError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.left == 0 {
             let whole = self.input.is_empty() && self.streams_seen == self.stream_count;
@@ -292,6 +242,13 @@ impl<'a> Iterator for Records<'a> {
         }
         Some(record)
     }
+}
+
+/// Takes length-prefixed UTF-8 text as bytes. Faster than [`take_str`], because most text is ASCII.
+#[inline]
+fn take_text<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], VarintError> {
+    let text = take_bytes(input)?;
+    if text.is_ascii() || std::str::from_utf8(text).is_ok() { Ok(text) } else { Err(VarintError::NotUtf8) }
 }
 
 /// Bytes that are not the canonical encoding of a chunk.

@@ -53,11 +53,13 @@ impl Rows {
     }
 
     /// Returns the number of entries that `row` stands for.
+    #[inline]
     pub fn count_of(&self, row: usize) -> u64 {
         self.counts.get(row).map_or(1, |count| u64::from(*count))
     }
 
     /// Returns the length of the line of `row`, or 0 if the lengths were not requested.
+    #[inline]
     pub fn line_len(&self, row: usize) -> usize {
         if self.line_ends.is_empty() { 0 } else { self.line_range(row).len() }
     }
@@ -94,17 +96,20 @@ impl Rows {
     }
 
     /// Returns the position of the line of `row` in [`Rows::lines`].
+    #[inline]
     pub fn line_range(&self, row: usize) -> Range<usize> {
         let start = if row == 0 { 0 } else { self.line_ends[row - 1] as usize };
         start..self.line_ends[row] as usize
     }
 
     /// Returns the line of `row`.
+    #[inline]
     pub fn line(&self, row: usize) -> &[u8] {
         &self.lines[self.line_range(row)]
     }
 
     /// Returns the canonical metadata bytes of `row`, empty if it has none.
+    #[inline]
     pub fn metadata_of(&self, row: usize) -> &[u8] {
         self.metadata_at.get(row).map_or(&[], |at| &self.metadata[*at as usize])
     }
@@ -123,6 +128,34 @@ pub enum LineText<'a> {
     Lengths,
     /// Excerpts.
     Excerpts(&'a Shorten<'a>),
+    /// The lines.
+    Lines,
+    /// The lines, but the scan may leave out rows that cannot be in the result.
+    Picked(&'a dyn Picking),
+}
+
+/// How a query picks the lines of its result. A scan can then avoid rebuilding other lines.
+pub trait Picking: Sync {
+    /// Returns the maximum number of lines in the result, if these are the first ones in the order of the scan.
+    fn limit(&self) -> Option<usize>;
+
+    /// Returns what [`Picking::passing`] must know about a row. Returns `None` if all rows pass.
+    fn needs(&self) -> Option<Needs>;
+
+    /// Returns how to shorten lines with this structure, like [`Shorten`].
+    fn shorten(&self, structure: &Structure<'_>) -> Option<Template>;
+
+    /// Returns the rows that pass the filters of the query, in ascending order.
+    fn passing(&self, rows: &Rows) -> Vec<u32>;
+}
+
+/// The text that the filters of a query need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Needs {
+    /// No text, because they only test labels and metadata.
+    Metadata,
+    /// Excerpts.
+    Excerpts,
     /// The lines.
     Lines,
 }
@@ -198,8 +231,9 @@ pub enum ValueUse {
 
 /// How a query counts entries. A scan can then combine those that count alike.
 pub trait Counting: Sync {
-    /// Returns whether all entries between two times count alike, unless their labels or lines differ.
-    fn is_alike(&self, first: Timestamp, last: Timestamp) -> bool;
+    /// Returns the latest time at which an entry counts like an equal one at `time`. Returns `None` if the query needs
+    /// each entry at `time` separately.
+    fn alike_until(&self, time: Timestamp) -> Option<Timestamp>;
 
     /// Returns whether the labels of a stream determine how its entries count, without their metadata.
     fn is_settled(&self, labels: &Labels) -> bool;
@@ -226,6 +260,25 @@ pub struct LinePattern<'a> {
     pub literals: Vec<Literal>,
     /// Tells whether a line that contains one of the literals matches. `None` if every such line matches.
     pub confirm: Option<LineCheck<'a>>,
+    /// Gives the same answers as `confirm`, but can read a line in parts. A scan prefers it where it stores lines in
+    /// parts.
+    pub automaton: Option<&'a dyn Automaton>,
+}
+
+/// Reads a line byte by byte, and then tells whether it matches. Everything that was read so far determines the state, a
+/// number.
+pub trait Automaton: Sync {
+    /// Returns the state at the start of a line.
+    fn start(&self) -> u32;
+
+    /// Returns the state after reading `text`.
+    fn read(&self, state: u32, text: &[u8]) -> u32;
+
+    /// Returns whether the line matches if it ends here.
+    fn matches(&self, state: u32) -> bool;
+
+    /// Returns a number that is greater than all states.
+    fn states_end(&self) -> u32;
 }
 
 /// Tells whether a line matches.
@@ -242,6 +295,7 @@ pub struct Literal {
 
 impl Excerpts {
     /// Returns the excerpt with the index `at`.
+    #[inline]
     pub fn get(&self, at: usize) -> &[u8] {
         let start = if at == 0 { 0 } else { self.ends[at - 1] as usize };
         &self.text[start..self.ends[at] as usize]
@@ -251,7 +305,7 @@ impl Excerpts {
 impl fmt::Debug for LinePattern<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let confirm = self.confirm.as_ref().map(|_| "Fn");
-        f.debug_struct("LinePattern").field("literals", &self.literals).field("confirm", &confirm).finish()
+        f.debug_struct("LinePattern").field("literals", &self.literals).field("confirm", &confirm).finish_non_exhaustive()
     }
 }
 

@@ -6,6 +6,7 @@
 use thiserror::Error;
 
 /// Appends `value` in 1 to 10 bytes.
+#[inline]
 pub fn put_u64(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -15,18 +16,32 @@ pub fn put_u64(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Appends `value` zigzag-encoded, so that small negative numbers stay short.
+#[inline]
 pub fn put_i64(out: &mut Vec<u8>, value: i64) {
     put_u64(out, ((value << 1) ^ (value >> 63)) as u64);
 }
 
 /// Appends the length of `bytes`, then `bytes`.
+#[inline]
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_u64(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 /// Takes an integer from the front of `input`.
+#[inline]
 pub fn take_u64(input: &mut &[u8]) -> Result<u64, VarintError> {
+    let (value, rest) = match *input {
+        [byte @ ..0x80, rest @ ..] => (u64::from(*byte), rest),
+        [low, high @ 1..0x80, rest @ ..] => (u64::from(low & 0x7f) | u64::from(*high) << 7, rest),
+        _ => return take_long(input),
+    };
+    *input = rest;
+    Ok(value)
+}
+
+/// Takes an integer of any length.
+fn take_long(input: &mut &[u8]) -> Result<u64, VarintError> {
     let mut value = 0u64;
     for (at, byte) in input.iter().enumerate().take(10) {
         let bits = u64::from(byte & 0x7f);
@@ -48,12 +63,14 @@ pub fn take_u64(input: &mut &[u8]) -> Result<u64, VarintError> {
 }
 
 /// Takes a zigzag-encoded integer from the front of `input`.
+#[inline]
 pub fn take_i64(input: &mut &[u8]) -> Result<i64, VarintError> {
     let value = take_u64(input)?;
     Ok((value >> 1) as i64 ^ -((value & 1) as i64))
 }
 
 /// Takes length-prefixed bytes from the front of `input`.
+#[inline]
 pub fn take_bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], VarintError> {
     let length = take_u64(input)?;
     let length = usize::try_from(length).map_err(|_| VarintError::Truncated)?;
@@ -63,6 +80,7 @@ pub fn take_bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], VarintError> {
 }
 
 /// Takes length-prefixed UTF-8 text from the front of `input`.
+#[inline]
 pub fn take_str<'a>(input: &mut &'a [u8]) -> Result<&'a str, VarintError> {
     std::str::from_utf8(take_bytes(input)?).map_err(|_| VarintError::NotUtf8)
 }

@@ -19,7 +19,7 @@ pub struct Versions {
 impl Versions {
     /// The versions of this release. `least` is at most the `most` of the previous release, so that a mesh can be
     /// upgraded one node at a time.
-    pub const PRESENT: Self = Self { least: 3, most: 4 };
+    pub const PRESENT: Self = Self { least: 3, most: 5 };
 
     /// The versions of a node that does not announce any. Such a node runs an old release, which supports only version
     /// 3.
@@ -42,9 +42,9 @@ impl Versions {
     }
 
     /// Tells whether a node with these versions reads sealed data in all formats of this release. Older releases cannot
-    /// read searchable blocks.
+    /// read searchable blocks, or not their headers.
     pub fn read_all_extents(self) -> bool {
-        self.most >= 4
+        self.most >= 5
     }
 
     /// Returns the highest version.

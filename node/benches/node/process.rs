@@ -30,13 +30,13 @@ impl Process {
     }
 }
 
-/// Returns the total size of all files in `directory`.
-pub(crate) fn bytes_beneath(directory: &Path) -> u64 {
+/// Returns the size of each file beneath `directory`.
+pub(crate) fn file_sizes(directory: &Path) -> Vec<u64> {
     // Files can disappear while they are counted.
-    let Ok(entries) = fs::read_dir(directory) else { return 0 };
+    let Ok(entries) = fs::read_dir(directory) else { return Vec::new() };
     let length = |path: &Path| fs::metadata(path).map_or(0, |metadata| metadata.len());
     let paths = entries.filter_map(Result::ok).map(|entry| entry.path());
-    paths.map(|path| if path.is_dir() { bytes_beneath(&path) } else { length(&path) }).sum()
+    paths.flat_map(|path| if path.is_dir() { file_sizes(&path) } else { vec![length(&path)] }).collect()
 }
 
 /// Index of the user CPU time in `/proc/PID/stat`, counted from the first field after the process name.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::harness::{self, Client, LONG_TIMEOUT, Mesh, Protocol, Record, eventually};
-use super::{Kind, STREAMS, TICK, processes, push, push_some, sealed_bytes, wait_sealed};
+use super::{Kind, STREAMS, processes, push, push_some, sealed_bytes, wait_sealed};
 
 /// A query to measure.
 struct Query {
@@ -22,11 +22,9 @@ const QUERIES: &[Query] = &[
     range("count_over_time", r#"sum(count_over_time({app=~"bench-.*"}[5m]))"#),
     range("json status >= 500", r#"sum(count_over_time({app=~"bench-.*"} | json | status >= 500 [5m]))"#),
     range("rate by status", r#"sum by (status) (rate({app=~"bench-.*"} | json [5m]))"#),
-    // For this function, the nodes send every value to the coordinator, which accepts at most four million. The query
-    // therefore selects only a quarter of the streams.
     range(
         "quantile_over_time",
-        r#"quantile_over_time(0.99, {app=~"bench-1[0-4]"} | json | unwrap duration_ms | __error__="" [5m]) by (route)"#,
+        r#"quantile_over_time(0.99, {app=~"bench-.*"} | json | unwrap duration_ms | __error__="" [5m]) by (route)"#,
     ),
     Query { name: "labels of 30 days", path: LABELS, text: "", seconds: 30 * 86_400 },
     Query { name: "volume of 30 days", path: VOLUME, text: r#"{app=~".+"}"#, seconds: 30 * 86_400 },
@@ -57,7 +55,7 @@ pub(super) fn measure(nodes: usize, bytes: u64, wanted: &str) {
     println!("{HEADER}");
     for query in QUERIES.iter().filter(|query| query.name.contains(wanted)) {
         let Run { wall, cpu } = median(|| run(&mesh, query));
-        println!("{:<20} {:>9.0} {:>9.0}", query.name, wall.as_secs_f64() * 1e3, cpu.max(TICK) * 1e3);
+        println!("{:<20} {:>9.1} {:>9.0}", query.name, wall.as_secs_f64() * 1e3, cpu * 1e3);
     }
 }
 
@@ -69,12 +67,19 @@ pub(super) struct Run {
     pub(super) cpu: f64,
 }
 
-/// Runs a query several times. Returns the run with the median CPU time. Wall time is less reliable, because other work
-/// on the machine affects it more.
+impl Run {
+    /// Returns the wall time for a table.
+    pub(super) fn shown(self) -> String {
+        let milliseconds = self.wall.as_secs_f64() * 1e3;
+        format!("{milliseconds:.*} ms", usize::from(milliseconds < 20.0))
+    }
+}
+
+/// Runs a query several times. Returns the median wall time, and the mean CPU time, whose clock is coarse.
 pub(super) fn median(run: impl Fn() -> Run) -> Run {
     let mut runs = [(); RUNS].map(|()| run());
-    runs.sort_by(|one, other| one.cpu.total_cmp(&other.cpu));
-    runs[RUNS / 2]
+    runs.sort_by_key(|run| run.wall);
+    Run { wall: runs[RUNS / 2].wall, cpu: runs.iter().map(|run| run.cpu).sum::<f64>() / RUNS as f64 }
 }
 
 fn run(mesh: &Mesh, query: &Query) -> Run {
@@ -89,6 +94,7 @@ fn run(mesh: &Mesh, query: &Query) -> Run {
 /// Sends a query to the first node. Panics unless the answer is complete.
 pub(super) fn timed(mesh: &Mesh, path: &str, params: &[(&str, &str)]) -> Run {
     let client = Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(120));
+    client.get("/ready").expect("the connection is opened before the time is taken");
     let (before, begun) = (processes(mesh), Instant::now());
     let reply = client.get_with(path, params).unwrap_or_else(|error| panic!("{params:?}: {error}"));
     let wall = begun.elapsed();
@@ -114,7 +120,8 @@ fn fill_days(mesh: &Mesh) {
 }
 
 pub(super) const RANGE: &str = "/loki/api/v1/query_range";
+pub(super) const INSTANT: &str = "/loki/api/v1/query";
 const LABELS: &str = "/loki/api/v1/labels";
 const VOLUME: &str = "/loki/api/v1/index/volume";
 const HEADER: &str = "query                  wall ms    cpu ms";
-const RUNS: usize = 3;
+const RUNS: usize = 9;

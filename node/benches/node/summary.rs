@@ -3,68 +3,124 @@
 //! `LOGMESH_BENCH_BYTES` sets the size of each kind of log (default 1 GB), and `LOGMESH_BENCH_NODES` the number of nodes
 //! (default 1).
 
-use std::thread;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use super::harness::{Mesh, count, now_nanos, run_logmesh, size_from_env};
-use super::queries::{RANGE, median, timed};
+use super::process::file_sizes;
+use super::queries::{INSTANT, RANGE, median, timed};
 use super::{processes, sealed_bytes, wait_sealed};
 
-/// A search. The queries for one kind of log can be missing.
-struct Search {
-    name: &'static str,
-    path: &'static str,
-    access: Option<&'static str>,
-    json: Option<&'static str>,
+/// A kind of log, and what to search for in it. Empty texts stand for things that it does not have.
+struct Logs {
+    kind: &'static str,
+    rare: &'static str,
+    common: &'static str,
+    regex: &'static str,
+    address: &'static str,
+    /// The labels of one stream.
+    stream: &'static str,
+    parser: &'static str,
+    /// A field with few different values, and one with a number.
+    fields: (&'static str, &'static str),
 }
 
 /// The stored logs, and the cost of storing them.
-struct Stored {
+pub(super) struct Stored {
     bytes: u64,
     cpu_seconds: f64,
     /// Size of the sealed records on each node.
     sealed_bytes: u64,
 }
 
-/// Measures both kinds of logs, each on new nodes, and prints the table.
-pub(super) fn print() {
+/// The names of the rows, and the values for one kind of log.
+type Column = Vec<(&'static str, String)>;
+
+/// Measures the kinds of logs whose name contains `wanted`, each on new nodes, and prints the table.
+pub(super) fn print(wanted: &str) {
     let bytes = size_from_env("LOGMESH_BENCH_BYTES", 1_000_000_000);
     let nodes = size_from_env("LOGMESH_BENCH_NODES", 1);
-    let columns = ["access", "json"].map(|kind| measure(kind, bytes, nodes));
+    let kinds = LOGS.iter().filter(|logs| logs.kind.contains(wanted));
+    let measured: Vec<_> = kinds.map(|logs| measure(logs, bytes, nodes)).collect();
+    let columns: Vec<Column> = measured.into_iter().map(|column| column.join().expect("files can be listed")).collect();
     let cores = thread::available_parallelism().map_or(1, usize::from);
     println!("\nsize of each kind of log: {} MB, nodes: {nodes}, cores: {cores}\n", bytes / 1_000_000);
-    println!("{:<44} {:>14} {:>14}", "", "access log", "JSON");
-    let names = ["store, per core", "size on disk"].into_iter().chain(SEARCHES.iter().map(|search| search.name));
-    for (at, name) in names.enumerate() {
-        println!("{name:<44} {:>14} {:>14}", columns[0][at], columns[1][at]);
+    for (row, (name, _)) in columns.iter().take(1).flatten().enumerate() {
+        let cells: String = columns.iter().map(|column| format!("{:>11}", column[row].1)).collect();
+        println!("{name:<38}{cells}");
     }
     println!("{EXPLANATION}");
 }
 
-/// Returns one column of the table.
-fn measure(kind: &str, bytes: u64, nodes: u64) -> Vec<String> {
-    eprintln!("measuring {kind} logs …");
-    let mesh = Mesh::start(nodes as usize, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s"), ("LOGMESH_LOG", "warn")]);
-    let end = now_nanos().to_string();
-    let Stored { bytes, cpu_seconds, sealed_bytes } = store(&mesh, kind, bytes, &end);
-    let mut cells = vec![
-        format!("{:.0} MB/s", bytes as f64 / 1e6 / cpu_seconds),
-        format!("{:.1} %", 100.0 * sealed_bytes as f64 / bytes as f64),
-    ];
-    cells.extend(SEARCHES.iter().map(|search| {
-        let query = if kind == "json" { search.json } else { search.access };
-        query.map_or_else(String::new, |query| {
-            let start = (now_nanos() - 2 * 3_600_000_000_000).to_string();
-            let params = [("query", query), ("time", &end), ("start", &start), ("end", &end)];
-            let milliseconds = median(|| timed(&mesh, search.path, &params)).wall.as_secs_f64() * 1e3;
-            format!("{milliseconds:.0} ms")
-        })
-    }));
-    cells
+/// Measures one column of the table. The returned thread completes it a minute after the last push.
+fn measure(logs: &Logs, bytes: u64, nodes: u64) -> JoinHandle<Column> {
+    eprintln!("measuring {} logs …", logs.kind);
+    let mesh = Mesh::start(nodes as usize, SETTINGS);
+    let end = now_nanos() / MINUTE * MINUTE;
+    let Stored { bytes, cpu_seconds, sealed_bytes } = store(&mesh, logs.kind, bytes, &end.to_string());
+    let (stored, memory) = (Instant::now(), mesh.nodes[0].memory("VmHWM"));
+    let mut column = vec![("", logs.kind.to_owned())];
+    let (start, end) = ((end - 60 * MINUTE).to_string(), end.to_string());
+    for (name, path, query) in searches(logs, &trace_id(&mesh)) {
+        let time = |query: String| {
+            let params = [("query", &*query), ("time", &end), ("start", &start), ("end", &end), ("step", "60")];
+            median(|| timed(&mesh, path, &params)).shown()
+        };
+        column.push((name, query.map(time).unwrap_or_default()));
+    }
+    thread::spawn(move || {
+        thread::sleep(Duration::from_secs(60).saturating_sub(stored.elapsed()));
+        let files = file_sizes(&mesh.nodes[0].plan.data);
+        drop(mesh);
+        column.extend([
+            ("store, per core", format!("{:.0} MB/s", bytes as f64 / 1e6 / cpu_seconds)),
+            ("peak memory while storing", megabytes(memory)),
+            ("size of sealed records", megabytes(sealed_bytes)),
+            ("data directory after a minute", megabytes(files.iter().sum())),
+        ]);
+        column
+    })
+}
+
+/// Returns the name, route and query of each search. The query is `None` if the logs lack something that it needs.
+fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<String>)> {
+    let Logs { rare, common, regex, address, stream, parser, fields: (field, number), .. } = logs;
+    let find = |text: &str| (!text.is_empty()).then(|| format!("{ALL} |= `{text}`"));
+    let count = |by: &str, stages: &str| format!("sum by ({by}) (count_over_time({ALL} {stages} [1h]))");
+    let parsed = |query: String| (!parser.is_empty()).then_some(query);
+    let quantile = format!("quantile_over_time(0.99, {ALL} | {parser} | unwrap {number} | __error__=`` [1h]) by ({field})");
+    vec![
+        ("find a rare word", RANGE, find(rare)),
+        ("find a trace id", RANGE, find(id)),
+        ("find a part of an id", RANGE, find(id.get(3..14).unwrap_or_default())),
+        ("find an IP address", RANGE, find(address)),
+        ("latest 100 lines of a stream", RANGE, Some(format!("{{host=`host-1`, {stream}}}"))),
+        ("latest 100 lines with a common word", RANGE, find(common)),
+        ("latest 100 lines with status >= 500", RANGE, parsed(format!("{ALL} | {parser} | status >= 500"))),
+        ("count a common word", INSTANT, Some(count("", &format!("|= `{common}`")))),
+        ("count by regular expression", INSTANT, Some(count("", &format!("|~ `{regex}`")))),
+        ("count by stream label", INSTANT, Some(count("host", ""))),
+        ("count by level and minute", RANGE, Some(count("detected_level", "").replace("[1h]", "[1m]"))),
+        ("count status >= 500", INSTANT, parsed(count("", &format!("| {parser} | status >= 500")))),
+        ("count by field", INSTANT, parsed(count(field, &format!("| {parser}")))),
+        ("99 % quantile by field", INSTANT, parsed(quantile)),
+    ]
+}
+
+/// Returns the trace id of a stored line, or an empty text if the lines have none.
+fn trace_id(mesh: &Mesh) -> String {
+    let reply = mesh.client(0).get_with(RANGE, &[("query", ALL)]).expect("the node answers").text();
+    let mut words = reply.split(|letter: char| !letter.is_ascii_hexdigit());
+    words.find(|word| [16, 32].contains(&word.len()) && word.contains(char::is_alphabetic)).unwrap_or_default().to_owned()
+}
+
+pub(super) fn megabytes(bytes: u64) -> String {
+    format!("{:.0} MB", bytes as f64 / 1e6)
 }
 
 /// Sends the logs of one hour to all nodes at the same time, and waits until they are sealed. Each node gets the logs of
 /// other hosts. Panics if any are lost.
-fn store(mesh: &Mesh, kind: &str, bytes: u64, end: &str) -> Stored {
+pub(super) fn store(mesh: &Mesh, kind: &str, bytes: u64, end: &str) -> Stored {
     let before = processes(mesh);
     let size = (bytes / mesh.nodes.len() as u64).to_string();
     let send = |at: usize| {
@@ -82,67 +138,34 @@ fn store(mesh: &Mesh, kind: &str, bytes: u64, end: &str) -> Stored {
     wait_sealed(mesh);
     let cpu_seconds = processes(mesh).cpu_seconds - before.cpu_seconds;
     let lines: u64 = sent.iter().map(|[lines, _]| lines).sum();
-    assert_eq!(count(&mesh.client(0), r#"{job="generate"}"#), lines, "records are missing");
+    assert_eq!(count(&mesh.client(0), ALL), lines, "records are missing");
     let sealed: u64 = (0..mesh.nodes.len()).map(|at| sealed_bytes(&mesh.client(at))).sum();
     let bytes = sent.iter().map(|[_, bytes]| bytes).sum();
     Stored { bytes, cpu_seconds, sealed_bytes: sealed / mesh.nodes.len() as u64 }
 }
 
-const INSTANT: &str = "/loki/api/v1/query";
-const SEARCHES: &[Search] = &[
-    Search {
-        name: "find a rare word",
-        path: RANGE,
-        access: Some(r#"{job="generate"} |= "Nikto""#),
-        json: Some(r#"{job="generate"} |= "failover""#),
-    },
-    Search {
-        name: "count lines with a common word",
-        path: INSTANT,
-        access: Some(r#"sum(count_over_time({job="generate"} |= "Chrome" [1h]))"#),
-        json: Some(r#"sum(count_over_time({job="generate"} |= "cache" [1h]))"#),
-    },
-    Search {
-        name: "count lines that match a regular expression",
-        path: INSTANT,
-        access: Some(r#"sum(count_over_time({job="generate"} |~ "/products/[0-9]+7 " [1h]))"#),
-        json: Some(r#"sum(count_over_time({job="generate"} |~ "user_id\":[0-9]+7," [1h]))"#),
-    },
-    Search {
-        name: "count lines by stream label",
-        path: INSTANT,
-        access: Some(r#"sum by (host) (count_over_time({job="generate"}[1h]))"#),
-        json: Some(r#"sum by (level) (count_over_time({job="generate"}[1h]))"#),
-    },
-    Search {
-        name: "latest 100 lines of a stream",
-        path: RANGE,
-        access: Some(r#"{job="generate", host="host-1"}"#),
-        json: Some(r#"{job="generate", host="host-1", service_name="account", level="info"}"#),
-    },
-    Search {
-        name: "count lines with status >= 500",
-        path: INSTANT,
-        access: None,
-        json: Some(r#"sum(count_over_time({job="generate"} | json | status >= 500 [1h]))"#),
-    },
-    Search {
-        name: "count lines by field",
-        path: INSTANT,
-        access: None,
-        json: Some(r#"sum by (route) (count_over_time({job="generate"} | json [1h]))"#),
-    },
-    Search {
-        // Nodes keep every value for a quantile, at most four million, so this query covers only a part of the hour.
-        name: "99 % quantile of a field, last 5 minutes",
-        path: INSTANT,
-        access: None,
-        json: Some(
-            r#"quantile_over_time(0.99, {job="generate"} | json | unwrap duration_ms | __error__="" [5m]) by (route)"#,
-        ),
-    },
+pub(super) const SETTINGS: &[(&str, &str)] = &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s"), ("LOGMESH_LOG", "warn")];
+pub(super) const ALL: &str = r#"{job="generate"}"#;
+pub(super) const MINUTE: u64 = 60_000_000_000;
+const SERVICE: Logs = Logs {
+    kind: "",
+    rare: "failover",
+    common: "cache",
+    regex: "bytes=[0-9]+7 ",
+    address: "",
+    stream: "service_name=`account`, level=`info`",
+    parser: "",
+    fields: ("", ""),
+};
+const LOGS: [Logs; 6] = [
+    Logs { kind: "access", rare: "Nikto", common: "Chrome", regex: "/products/[0-9]+7 ", address: "10.3.201.117", stream: "service_name=`nginx`", ..SERVICE },
+    Logs { kind: "json", regex: r#"user_id":[0-9]+7,"#, parser: "json", fields: ("route", "duration_ms"), ..SERVICE },
+    Logs { kind: "logfmt", parser: "logfmt", fields: ("method", "bytes"), ..SERVICE },
+    Logs { kind: "java", regex: "in [0-9]+7 ms", ..SERVICE },
+    Logs { kind: "kubernetes", address: "192.0.2.254", stream: "service_name=`account`", ..SERVICE },
+    Logs { kind: "syslog", rare: "segfault", common: "session", regex: "port [0-9]+7 ssh2", address: "192.0.2.254", stream: "service_name=`sshd`, level=`info`", ..SERVICE },
 ];
 const EXPLANATION: &str = "
+searches: median time until the answer
 store: logs per second of CPU time of all nodes, until all copies are sealed
-size on disk: sealed records on one node, as a part of the size of the logs
-all other rows: time until the answer";
+memory and sizes: those of one node";

@@ -30,6 +30,14 @@ pub struct Text {
     pub ends: Vec<u32>,
 }
 
+impl Text {
+    /// Returns each line.
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |end| &self.text[std::mem::replace(&mut start, *end as usize)..*end as usize])
+    }
+}
+
 /// The metadata of a block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
@@ -70,15 +78,13 @@ impl<'a> Block<'a> {
     pub fn timestamps(&self) -> Result<Vec<i64>, BlockError> {
         let columns = &self.directory.timestamps;
         let mut timestamps = columns.differences.load(&self.frames)?;
-        for (row, first) in self.stream_starts.iter().zip(columns.firsts.load(&self.frames)?) {
-            timestamps[*row as usize] = first;
-        }
-        let mut starts = self.stream_starts.iter().copied().peekable();
-        let mut time = 0i64;
-        for (row, timestamp) in (0..).zip(&mut timestamps) {
-            let before = if starts.next_if_eq(&row).is_some() { 0 } else { time };
-            time = before.wrapping_add(*timestamp);
-            *timestamp = time.wrapping_mul(columns.unit);
+        let ends = self.stream_starts.iter().skip(1).map(|start| *start as usize).chain([self.row_count]);
+        for ((start, end), mut time) in self.stream_starts.iter().zip(ends).zip(columns.firsts.load(&self.frames)?) {
+            timestamps[*start as usize] = 0;
+            for timestamp in &mut timestamps[*start as usize..end] {
+                time = time.wrapping_add(*timestamp);
+                *timestamp = time.wrapping_mul(columns.unit);
+            }
         }
         Ok(timestamps)
     }
@@ -96,9 +102,9 @@ impl<'a> Block<'a> {
     pub fn metadata(&self) -> Result<Metadata, BlockError> {
         let Some(indexes) = self.directory.metadata_at else { return Ok(Metadata::default()) };
         let distinct = self.distinct_metadata()?;
-        let valid = |index| u32::try_from(index).ok().filter(|index| (*index as usize) < distinct.len());
-        let at = indexes.load(&self.frames)?.into_iter().map(valid).collect::<Option<_>>();
-        Ok(Metadata { at: at.ok_or(BlockError::Damaged)?, distinct })
+        let at: Vec<u32> = indexes.load(&self.frames)?.iter().map(|index| *index as u32).collect();
+        let is_valid = at.iter().copied().max().is_none_or(|last| (last as usize) < distinct.len());
+        if is_valid { Ok(Metadata { at, distinct }) } else { Err(BlockError::Damaged) }
     }
 
     /// Returns the length of each selected line.
@@ -115,8 +121,11 @@ impl<'a> Block<'a> {
 
     /// Returns the selected lines.
     pub fn lines(&self, rows: &RowSet) -> Result<Text, BlockError> {
-        let places = self.places()?;
         let mut text = Text::default();
+        if rows.is_empty() {
+            return Ok(text);
+        }
+        let places = self.places()?;
         text.ends.reserve(rows.len(self.row_count));
         let mut shapes: Vec<Option<LoadedShape<'_>>> = Vec::new();
         shapes.resize_with(self.directory.lines.shapes.len(), || None);

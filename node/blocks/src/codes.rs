@@ -51,15 +51,22 @@ impl Column {
                         return Ok(Coded::numbers(format, None, distinct));
                     }
                     let loaded = numbers.load(frames)?;
-                    let class = |row: usize| borders.iter().map(|border| u32::from(loaded[row] >= *border)).sum();
-                    return Ok(Coded::numbers(format, Some(rows.iter(row_count).map(class).collect()), distinct));
+                    // One loop for each border, which the compiler can vectorise.
+                    let mut classes = vec![0u32; loaded.len()];
+                    for border in &borders {
+                        classes.iter_mut().zip(&loaded).for_each(|(class, value)| *class += u32::from(value >= border));
+                    }
+                    if let RowSet::Some(_) = rows {
+                        classes = rows.pick(&classes, |class| class);
+                    }
+                    return Ok(Coded::numbers(format, Some(classes), distinct));
                 }
             }
         }
         Ok(match (self, self.load(frames)?) {
             (_, Loaded::Constant(value)) => Coded { of: None, text: value.to_vec(), ends: vec![value.len() as u32] },
             (_, Loaded::Dictionary { indexes, values }) => {
-                let of = rows.iter(row_count).map(|row| u32::from(indexes[row])).collect();
+                let of = rows.pick(indexes, u32::from);
                 Coded { of: Some(of), text: values.text.to_vec(), ends: values.ends }
             }
             (Self::Number { numbers: bounds, .. }, Loaded::Numbers { format, numbers, decimals: [] }) => {
@@ -81,7 +88,7 @@ impl Column {
         }
         let loaded = numbers.load(frames)?;
         let unit = format.unit();
-        Ok(Some(rows.iter(numbers.count).map(|row| loaded[row] as f64 / unit).collect()))
+        Ok(Some(rows.pick(&loaded, |number| number as f64 / unit)))
     }
 }
 
@@ -166,11 +173,12 @@ impl Coded {
 }
 
 impl Codes {
-    /// Returns the combinations of the values of several columns, which must have the same rows.
-    pub(crate) fn combine(columns: &[Coded]) -> Self {
+    /// Returns the combinations of the values of several columns, which must have the same rows. Takes the codes of the
+    /// rows out of the columns.
+    pub(crate) fn combine(columns: &mut [Coded]) -> Self {
         let mut all = Self { of: None, distinct: vec![Vec::with_capacity(columns.len())] };
         for column in columns {
-            all = match (all.of, &column.of) {
+            all = match (all.of, column.of.take()) {
                 (of, None) => {
                     all.distinct.iter_mut().for_each(|codes| codes.push(0));
                     Self { of, distinct: all.distinct }
@@ -178,10 +186,10 @@ impl Codes {
                 // The codes of the first column that varies already are combinations.
                 (None, Some(codes)) => {
                     let with = |code: u32| [&all.distinct[0][..], &[code]].concat();
-                    Self { of: Some(codes.clone()), distinct: (0..column.ends.len() as u32).map(with).collect() }
+                    Self { of: Some(codes), distinct: (0..column.ends.len() as u32).map(with).collect() }
                 }
                 (Some(of), Some(codes)) => {
-                    join(&all.distinct, column.ends.len(), of.into_iter().zip(codes.iter().copied()))
+                    join(&all.distinct, column.ends.len(), of.into_iter().zip(codes))
                 }
             };
         }
@@ -200,7 +208,7 @@ fn join(combinations: &[Vec<u32>], code_count: usize, pairs: impl Iterator<Item 
 
 /// Numbers the distinct keys in the order of their first appearance. Returns the number of each key, and the distinct
 /// keys. All keys must be less than `end`.
-fn number(keys: impl Iterator<Item = u64>, end: u64) -> (Vec<u32>, Vec<u64>) {
+pub(crate) fn number(keys: impl Iterator<Item = u64>, end: u64) -> (Vec<u32>, Vec<u64>) {
     let mut distinct = Vec::new();
     let mut add = |key| {
         distinct.push(key);

@@ -10,6 +10,7 @@ use crate::codes::Codes;
 use crate::column::{Kind, Shape};
 use crate::error::BlockError;
 use crate::limits::TEXT_BYTES_MAX;
+use crate::members::{Members, members};
 use crate::rows::RowSet;
 
 impl Block<'_> {
@@ -17,7 +18,9 @@ impl Block<'_> {
     /// shorten becomes an excerpt as it is.
     pub fn excerpts(&self, rows: &RowSet, shorten: &Shorten<'_>) -> Result<Excerpts, BlockError> {
         let mut excerpts = Excerpts { at: vec![0; rows.len(self.row_count)], ..Excerpts::default() };
-        for (shape, members) in self.directory.lines.shapes.iter().zip(self.members(rows)?) {
+        let shapes = &self.directory.lines.shapes;
+        let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
+        for (shape, members) in shapes.iter().zip(members(places, shapes.len(), rows)) {
             if members.rows.is_empty() {
                 continue;
             }
@@ -27,27 +30,6 @@ impl Block<'_> {
             }
         }
         Ok(excerpts)
-    }
-
-    /// Returns the selected rows of each shape.
-    fn members(&self, rows: &RowSet) -> Result<Vec<Members>, BlockError> {
-        let shapes = &self.directory.lines.shapes;
-        if shapes.len() == 1 {
-            return Ok(vec![Members { rows: rows.clone(), places: None }]);
-        }
-        let places = self.places()?;
-        let mut members = vec![(Vec::new(), Vec::new()); shapes.len()];
-        let mut add = |(place, row): (u32, usize)| {
-            let (rows, places_of) = &mut members[places.shape[row] as usize];
-            rows.push(places.row[row]);
-            places_of.push(place);
-        };
-        match rows {
-            RowSet::All => (0..).zip(0..self.row_count).for_each(&mut add),
-            RowSet::Some(rows) => (0..).zip(rows.iter().map(|row| *row as usize)).for_each(&mut add),
-        }
-        let members = members.into_iter();
-        Ok(members.map(|(rows, places)| Members { rows: RowSet::Some(rows), places: Some(places) }).collect())
     }
 
     /// Adds an excerpt for each distinct combination of the needed values.
@@ -63,11 +45,11 @@ impl Block<'_> {
             let column = shape.columns.get(*value).ok_or(BlockError::Inconsistent)?;
             if *is_sample && let Some(numbers) = column.floats(&self.frames, &members.rows)? {
                 excerpts.numbers.resize(excerpts.at.len(), f64::NAN);
-                members.assign(&numbers, &mut excerpts.numbers);
+                members.assign(numbers, &mut excerpts.numbers);
             }
             columns.push(column.code(&self.frames, (&members.rows, shape.row_count), needed)?);
         }
-        let Codes { of, distinct } = Codes::combine(&columns);
+        let Codes { of, distinct } = Codes::combine(&mut columns);
         let first = excerpts.ends.len() as u32;
         for combination in distinct {
             for ((KeptValue { before, .. }, column), code) in template.values.iter().zip(&columns).zip(combination) {
@@ -78,8 +60,10 @@ impl Block<'_> {
             excerpts.ends.push(excerpts.text.len() as u32);
         }
         let mut of = of.unwrap_or_else(|| vec![0; members.rows.len(shape.row_count)]);
-        of.iter_mut().for_each(|code| *code += first);
-        members.assign(&of, &mut excerpts.at);
+        if first > 0 {
+            of.iter_mut().for_each(|code| *code += first);
+        }
+        members.assign(of, &mut excerpts.at);
         Ok(())
     }
 
@@ -95,26 +79,8 @@ impl Block<'_> {
                 return Err(BlockError::Damaged);
             }
         }
-        members.assign(&(first..first + count as u32).collect::<Vec<_>>(), &mut excerpts.at);
+        members.assign((first..first + count as u32).collect(), &mut excerpts.at);
         Ok(())
-    }
-}
-
-/// The selected rows of a shape.
-struct Members {
-    /// Their indexes within the shape.
-    rows: RowSet,
-    /// Their indexes among all selected rows. `None` if the shape has all selected rows.
-    places: Option<Vec<u32>>,
-}
-
-impl Members {
-    /// Copies one value for each member to its place among all selected rows.
-    fn assign<T: Copy>(&self, values: &[T], all: &mut [T]) {
-        match &self.places {
-            None => all.copy_from_slice(values),
-            Some(places) => places.iter().zip(values).for_each(|(place, value)| all[*place as usize] = *value),
-        }
     }
 }
 

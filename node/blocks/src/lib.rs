@@ -5,6 +5,7 @@
 //! a shape. The values of each hole of a shape form a column of numbers, hexadecimal digits or strings. A search reads
 //! only the columns that can match.
 
+mod automaton;
 mod block;
 mod bytes;
 mod codes;
@@ -17,6 +18,7 @@ mod filter;
 mod frames;
 mod limits;
 mod load;
+mod members;
 mod needle;
 mod overlay;
 mod parse;

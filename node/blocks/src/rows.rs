@@ -89,6 +89,14 @@ impl RowSet {
         }
     }
 
+    /// Returns the row at a place within the set.
+    pub fn row(&self, place: usize) -> u32 {
+        match self {
+            Self::All => place as u32,
+            Self::Some(rows) => rows[place],
+        }
+    }
+
     /// Returns the indexes of the rows in the set, for a block of `row_count` rows.
     pub(crate) fn iter(&self, row_count: usize) -> impl Iterator<Item = usize> {
         let (all, some) = match self {
@@ -96,6 +104,14 @@ impl RowSet {
             Self::Some(rows) => (0..0, &rows[..]),
         };
         all.chain(some.iter().map(|row| *row as usize))
+    }
+
+    /// Converts the values of the rows in the set. `values` has one value for each row of the block.
+    pub fn pick<T: Copy, U>(&self, values: &[T], convert: impl Fn(T) -> U) -> Vec<U> {
+        match self {
+            Self::All => values.iter().map(|value| convert(*value)).collect(),
+            Self::Some(rows) => rows.iter().map(|row| convert(values[*row as usize])).collect(),
+        }
     }
 
     /// Returns the rows that are in at least one of the sets.
@@ -140,7 +156,7 @@ impl RowSet {
     }
 
     /// Returns the rows of the set for which `keeps` is true.
-    pub(crate) fn filter(self, row_count: usize, mut keeps: impl FnMut(usize) -> bool) -> Self {
+    pub fn filter(self, row_count: usize, mut keeps: impl FnMut(usize) -> bool) -> Self {
         let mut rows = match self {
             Self::All => (0..row_count as u32).collect(),
             Self::Some(rows) => rows,

@@ -1,5 +1,7 @@
 //! Searches columns for patterns, without rebuilding the lines.
 
+use memchr::memmem::Finder;
+
 use crate::bytes::{DIGITS, HEXADECIMAL_LETTERS, groups};
 use crate::column::{Column, Format, Numbers, Shape, Shapes, Strings};
 use crate::error::BlockError;
@@ -82,6 +84,7 @@ impl<'b> Searcher<'b, '_> {
         }
         match column {
             Column::Constant(value) => Ok(if pattern.matches(value) { within } else { RowSet::none() }),
+            Column::Number { format, numbers, .. } if excludes(format, numbers, pattern) => Ok(RowSet::none()),
             Column::Number { format, numbers, decimals: None } if is_whole_number(format, numbers, pattern) => {
                 let Some(wanted) = parse_whole(format, pattern) else { return Ok(RowSet::none()) };
                 if wanted < numbers.minimum || wanted > numbers.maximum() {
@@ -91,10 +94,11 @@ impl<'b> Searcher<'b, '_> {
                 Ok(within.filter(row_count, |row| numbers[row] == wanted))
             }
             Column::Hexadecimal { digits, .. } if pattern.bytes.len() > *digits => Ok(RowSet::none()),
-            Column::Hexadecimal { digits, upper, packed } if pattern.bytes.len() == *digits => {
-                let Some(wanted) = pack_digits(pattern, *upper) else { return Ok(RowSet::none()) };
-                let (packed, width) = (self.frames.get(*packed)?, wanted.len());
-                Ok(within.filter(row_count, |row| packed[row * width..(row + 1) * width] == wanted))
+            Column::Hexadecimal { .. } if !pattern.bytes.iter().all(u8::is_ascii_hexdigit) => Ok(RowSet::none()),
+            Column::Hexadecimal { digits, packed, .. } if pattern.bytes.len() >= PACKED_DIGITS_MIN => {
+                let candidates = search_packed(self.frames.get(*packed)?, digits.div_ceil(2), pattern);
+                let loaded = column.load(self.frames)?;
+                search_printed(row_count, pattern, candidates.intersection(within), |row, out| loaded.print(row, out))
             }
             Column::Dictionary { indexes, values } => {
                 let matching = self.search_strings(values, pattern, RowSet::All)?;
@@ -121,6 +125,9 @@ impl<'b> Searcher<'b, '_> {
 
     /// Returns the values that contain the needle, which must not be empty.
     pub(crate) fn search_shapes(self, shapes: &'b Shapes, needle: &Needle) -> Result<RowSet, BlockError> {
+        if let [shape] = &shapes.shapes[..] {
+            return self.search_shape(shape, needle);
+        }
         let found: Vec<RowSet> =
             shapes.shapes.iter().map(|shape| self.search_shape(shape, needle)).collect::<Result<_, _>>()?;
         if found.iter().all(RowSet::is_empty) {
@@ -158,14 +165,29 @@ impl<'b> Searcher<'b, '_> {
     }
 }
 
-/// Returns the packed digits of a pattern. Returns `None` if the pattern has characters other than hexadecimal digits,
-/// or letters in the wrong case.
-fn pack_digits(pattern: &Pattern<'_>, upper: bool) -> Option<Vec<u8>> {
-    let wrong_case = |byte: &u8| if upper { byte.is_ascii_lowercase() } else { byte.is_ascii_uppercase() };
-    let is_possible = pattern.bytes.iter().all(u8::is_ascii_hexdigit)
-        && (pattern.ignore_case || !pattern.bytes.iter().any(wrong_case));
-    let digit = |digit: Option<&u8>| digit.copied().map_or(0, nibble);
-    is_possible.then(|| pattern.bytes.chunks(2).map(|pair| (digit(pair.first()) << 4) | digit(pair.get(1))).collect())
+/// Returns the rows that may contain the hexadecimal digits of a pattern. Each row has `width` bytes of `packed`.
+fn search_packed(packed: &[u8], width: usize, pattern: &Pattern<'_>) -> RowSet {
+    // The pattern can begin in either half of a byte.
+    let found = [pattern.bytes, &pattern.bytes[1..]].map(|digits| {
+        let bytes: Vec<u8> = digits.as_chunks().0.iter().map(|[high, low]| nibble(*high) << 4 | nibble(*low)).collect();
+        let (finder, mut rows, mut row) = (Finder::new(&bytes), Vec::new(), 0);
+        while let Some(at) = finder.find(&packed[row * width..]) {
+            row += at / width + 1;
+            rows.push(row as u32 - 1);
+        }
+        RowSet::Some(rows)
+    });
+    found.into_iter().fold(RowSet::none(), RowSet::union)
+}
+
+/// Whether the pattern is too long for a number in this format, or has a character that such a number cannot have.
+fn excludes(format: &Format, numbers: &Numbers, pattern: &Pattern<'_>) -> bool {
+    let is_plain = format.prefix.is_empty() && format.suffix.is_empty();
+    let points = memchr::memchr_iter(b'.', pattern.bytes).count();
+    let digits = numbers.minimum.unsigned_abs().max(numbers.maximum().unsigned_abs()).max(1).ilog10() as usize + 1;
+    // A sign, a leading zero and a point can accompany the digits.
+    let longest = format.prefix.len() + digits.max(format.digits.max(format.decimals).into()) + 3 + format.suffix.len();
+    pattern.bytes.len() > longest || is_plain && points > usize::from(format.decimals > 0)
 }
 
 /// Whether all values are non-negative integers, and only a whole value can match the pattern, not a part of it.
@@ -235,7 +257,7 @@ fn search_printed(
 
 impl Column {
     /// Returns the groups of characters that the values can have.
-    fn groups(&self) -> u32 {
+    pub(crate) fn groups(&self) -> u32 {
         match self {
             Self::Constant(value) => groups(value),
             Self::Number { format, .. } => groups(&format.prefix) | groups(&format.suffix) | DIGITS | groups(b"-."),
@@ -247,3 +269,6 @@ impl Column {
         }
     }
 }
+
+/// Minimum digits of a pattern that is searched for in packed digits. Shorter ones occur in too many rows.
+const PACKED_DIGITS_MIN: usize = 3;

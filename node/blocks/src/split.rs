@@ -21,6 +21,8 @@ pub(crate) struct Split {
     outline: Outline,
     table: HashTable<u32>,
     tokens: Tokens,
+    /// Whether `tokens` has read the current values. JSON and logfmt do not need it.
+    has_tokens: bool,
     /// The last shape of kind JSON or logfmt. It is tried first for the next line, because most logs have few shapes.
     last: Option<u32>,
     seed: u64,
@@ -64,6 +66,7 @@ impl Split {
             outline: Outline::default(),
             table: HashTable::new(),
             tokens: Tokens::default(),
+            has_tokens: false,
             last: None,
             seed: RandomState::new().hash_one(0),
         }
@@ -72,7 +75,7 @@ impl Split {
     /// Splits `values`. If `structured`, recognises JSON and logfmt, and splits only the other values as text.
     pub(crate) fn run(&mut self, values: Values<'_>, structured: bool) {
         self.clear();
-        self.tokens.read(values.buffer);
+        self.has_tokens = false;
         let (mut known, mut skipped) = (1, 0);
         for (at, span) in values.spans.iter().enumerate() {
             if at % SAMPLE_ROWS == 0 && skipped == 0 {
@@ -159,6 +162,9 @@ impl Split {
             Some((kind, None)) => kind,
             None => {
                 self.outline.holes.truncate(first);
+                if !std::mem::replace(&mut self.has_tokens, true) {
+                    self.tokens.read(buffer);
+                }
                 self.split_text(line, start);
                 Kind::Text
             }

@@ -7,10 +7,9 @@ use std::sync::LazyLock;
 
 use aho_corasick::packed::{self, Searcher};
 use aho_corasick::{AhoCorasick, Input, Match, MatchKind, Span};
+pub(crate) use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::record::put_metadata;
 
-/// The metadata entry that contains the detected level.
-pub(crate) const DETECTED_LEVEL: &str = "detected_level";
 /// Number of bytes at the beginning of a line that are searched for a level.
 pub const LEVEL_SCAN_BYTES: usize = 256;
 /// Maximum encoded bytes of the metadata entry for the detected level.

@@ -25,14 +25,22 @@ impl Budget {
     }
 
     /// Adds numbers for individual samples.
+    #[inline]
     pub(crate) fn take_values(&self, count: u64) -> Result<(), EvalError> {
         // Most functions do not store individual samples.
         if count == 0 { Ok(()) } else { take(&self.values, count, VALUES_MAX).map_err(EvalError::ValuesMax) }
     }
+
+    /// Removes numbers for individual samples that are no longer stored.
+    pub(crate) fn release_values(&self, count: u64) {
+        self.values.fetch_sub(count, Ordering::Relaxed);
+    }
 }
 
-/// Increases `taken` by `more`. Returns the limit `most` as an error if the total exceeds it.
+/// Increases `taken` by `more`. If the total would exceed `most`, returns `most` as an error and takes nothing.
+#[inline]
 fn take(taken: &AtomicU64, more: u64, most: u64) -> Result<(), u64> {
-    let before = taken.fetch_add(more, Ordering::Relaxed);
-    if before.saturating_add(more) > most { Err(most) } else { Ok(()) }
+    // Only one thread at a time uses a budget, so this need not be one atomic operation, which would be slower.
+    let total = taken.load(Ordering::Relaxed).saturating_add(more);
+    (total <= most).then(|| taken.store(total, Ordering::Relaxed)).ok_or(most)
 }

@@ -129,8 +129,8 @@ pub enum EvalError {
     EntriesBytesMax(u64),
     /// The query needs too many individual samples in memory.
     #[error(
-        "the query needs more than {0} individual values in memory, because quantile_over_time and rate_counter store all \
-         of them; use a shorter range or select fewer lines"
+        "the query needs more than {0} individual values in memory, because quantile_over_time stores all different values \
+         and rate_counter stores all values; use a shorter range, a longer step or select fewer lines"
     )]
     ValuesMax(u64),
     /// The series of two vectors do not match one-to-one or many-to-one.

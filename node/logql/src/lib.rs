@@ -8,6 +8,7 @@
 
 mod ast;
 mod budget;
+mod distribution;
 mod duration;
 mod error;
 mod exact;
@@ -41,6 +42,7 @@ pub use ast::{
     Matcher, Matching, MetricExpr, Quantity, RangeAggregation, RangeOp, Selector, Stage, Unwrap, VectorAggregation,
     VectorOp, pretty,
 };
+pub use distribution::Distribution;
 pub use duration::{Nanoseconds, parse_duration};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{ExactSum, Moments};
@@ -59,7 +61,7 @@ pub use predicate::Predicate;
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
 pub use root::Merge;
-pub use runner::{Counter, Runner, Stats};
+pub use runner::{Counter, Picker, Runner, Stats};
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;
 pub use summary::Summary;

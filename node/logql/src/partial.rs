@@ -4,6 +4,8 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::error::EvalError;
+use crate::plan::VALUES_MAX;
 use crate::series_labels::SeriesLabels;
 use crate::summary::Summary;
 
@@ -81,6 +83,21 @@ impl Partial {
         }
     }
 
+    /// Converts the result for a node that does not support message version 5. Fails if that needs too much memory.
+    pub fn downgraded(self) -> Result<Partial, EvalError> {
+        let Partial::Metric { mut leaves } = self else { return Ok(self) };
+        let mut panes: Vec<&mut Pane> = leaves.iter_mut().flatten().flat_map(|series| &mut series.panes).collect();
+        let samples = panes.iter().fold(0u64, |sum, pane| sum.saturating_add(pane.summary.sample_count()));
+        if samples > VALUES_MAX {
+            return Err(EvalError::ValuesMax(VALUES_MAX));
+        }
+        for pane in &mut panes {
+            let summary = std::mem::replace(&mut pane.summary, Summary::Least(0.0));
+            pane.summary = summary.downgraded();
+        }
+        Ok(Partial::Metric { leaves })
+    }
+
     /// Returns the approximate size of the result in bytes.
     pub fn size_bytes(&self) -> usize {
         match self {
@@ -89,6 +106,16 @@ impl Partial {
                 streams + entries.iter().map(entry_bytes).sum::<usize>()
             }
             Partial::Metric { leaves } => leaves.iter().flatten().map(series_bytes).sum(),
+        }
+    }
+}
+
+impl SeriesPart {
+    /// Converts summaries of nodes that do not support message version 5.
+    pub(crate) fn upgrade(&mut self) {
+        for pane in &mut self.panes {
+            let summary = std::mem::replace(&mut pane.summary, Summary::Least(0.0));
+            pane.summary = summary.upgraded();
         }
     }
 }
@@ -147,6 +174,7 @@ fn split_series(mut one: SeriesPart, bytes_max: usize) -> Vec<SeriesPart> {
     let mut parts = vec![one];
     let mut bytes = 0;
     for mut pane in all {
+        pane.summary.settle();
         loop {
             let rest = pane.summary.split_off((bytes_max / VALUE_BYTES).max(1));
             let more = pane_bytes(&pane);

@@ -13,7 +13,7 @@ mod structure;
 
 use std::ops::Range;
 
-use logmesh_protocol::record::metadata_pairs;
+use logmesh_protocol::record::{Labels, metadata_pairs};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::Timestamp;
 
@@ -132,6 +132,14 @@ impl Pipeline {
             Wanted::Names(names) => {
                 metadata_pairs(metadata).iter().any(|(name, _)| names.iter().any(|wanted| wanted == name))
             }
+        }
+    }
+
+    /// Returns whether two streams agree in all labels that the stages and their caller need.
+    pub(crate) fn treats_alike(&self, one: &Labels, other: &Labels) -> bool {
+        match &self.wanted {
+            Wanted::All => one == other,
+            Wanted::Names(names) => names.iter().all(|name| one.value(name) == other.value(name)),
         }
     }
 

@@ -22,6 +22,7 @@ use crate::runner::Runner;
 use crate::selector::StreamMatcher;
 pub(crate) use grid::Grid;
 pub(crate) use lower::{Leaf, Root};
+pub(crate) use excerpt::NeededFields;
 pub use scan::PartScan;
 
 /// Maximum points per series in a result, as in Prometheus' and Loki's API.
@@ -183,6 +184,12 @@ impl Part {
     /// Returns whether the part needs a stream with these labels.
     pub fn matches(&self, labels: &Labels) -> bool {
         self.matchers.iter().any(|matcher| matcher.matches(labels))
+    }
+
+    /// Returns the names and values of labels that all matching streams have.
+    pub fn required(&self) -> Vec<(&str, &str)> {
+        let each = self.matchers.iter().map(StreamMatcher::required);
+        each.reduce(|all, one| all.into_iter().filter(|label| one.contains(label)).collect()).unwrap_or_default()
     }
 
     /// Returns whether the caller should provide the newest rows first. As soon as the result is full,

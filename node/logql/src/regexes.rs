@@ -1,16 +1,19 @@
 //! Regular expressions in Go's dialect, with limits for their size and run time.
 
+mod automaton;
 mod dialect;
 mod expand;
 mod interruptible;
 mod literals;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use logmesh_protocol::rows::Automaton;
 use regex::bytes::{Regex as BytesRegex, RegexBuilder as BytesRegexBuilder};
 use regex::{Captures, Regex, RegexBuilder};
 
 use crate::error::PlanError;
+use automaton::LineAutomaton;
 pub(crate) use expand::expand;
 use interruptible::{Interruptible, Places};
 pub(crate) use literals::Literals;
@@ -118,6 +121,8 @@ pub(crate) fn searching(pattern: &str) -> Result<TextRegex, PlanError> {
 pub(crate) struct LineRegex {
     quick: BytesRegex,
     interruptible: Interruptible,
+    /// Built when a scan needs it. `None` inside if it would be too large.
+    automaton: OnceLock<Option<LineAutomaton>>,
     /// Texts of which every matching line contains at least one.
     pub(crate) literals: Literals,
 }
@@ -129,6 +134,12 @@ impl LineRegex {
             [only] if !only.ignore_case => &only.text,
             _ => &[],
         }
+    }
+
+    /// Returns the expression as an automaton, or `None` if it would be too large.
+    pub(crate) fn automaton(&self) -> Option<&dyn Automaton> {
+        let automaton = self.automaton.get_or_init(|| LineAutomaton::new(self.interruptible.nfa()));
+        automaton.as_ref().map(|automaton| automaton as &dyn Automaton)
     }
 
     pub(crate) fn is_match(&self, line: &[u8]) -> bool {
@@ -152,7 +163,7 @@ pub(crate) fn unanchored(pattern: &str) -> Result<LineRegex, PlanError> {
     let interruptible = Interruptible::new(&translated, false).map_err(|error| invalid(pattern, &error))?;
     let mut parser = regex_syntax::ParserBuilder::new().utf8(false).nest_limit(REGEX_NESTING_MAX).build();
     let literals = parser.parse(&translated).map_or_else(|_| Literals::default(), |hir| Literals::of(&hir));
-    Ok(LineRegex { quick, interruptible, literals })
+    Ok(LineRegex { quick, interruptible, automaton: OnceLock::new(), literals })
 }
 
 /// A regular expression whose named groups become labels.
@@ -193,7 +204,7 @@ fn invalid(pattern: &str, error: &str) -> PlanError {
 #[cfg(test)]
 mod tests {
     use logmesh_protocol::rows::Literal;
-    use proptest::prelude::{prop_assert, proptest};
+    use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 
     use super::*;
 
@@ -310,6 +321,21 @@ mod tests {
             let matches = compiled.is_match(line.as_bytes());
             prop_assert!(!matches || texts.is_empty() || found, "{pattern:?} matches {line:?} without {texts:?}");
             prop_assert!(!are_exact || matches == found, "{pattern:?} does not match {line:?} with {texts:?}");
+        }
+
+        #[test]
+        fn an_automaton_can_read_a_line_in_parts(
+            pattern in "(\\(\\?i\\)|\\^)?([a-cé|()*+?.^$\\[\\]]|\\\\[bBdDwW]){0,8}",
+            parts in proptest::collection::vec("[a-cAé1 \n]{0,4}", 1..5),
+        ) {
+            let Ok(compiled) = unanchored(&pattern) else { return Ok(()) };
+            let Some(automaton) = compiled.automaton() else { return Ok(()) };
+            let state = parts.iter().fold(automaton.start(), |state, part| {
+                let next = automaton.read(state, part.as_bytes());
+                assert!(next < automaton.states_end());
+                next
+            });
+            prop_assert_eq!(automaton.matches(state), compiled.is_match(parts.concat().as_bytes()));
         }
     }
 }

@@ -148,8 +148,10 @@ impl EntryRest {
 }
 
 impl LeafSeries {
-    fn add(&mut self, part: SeriesPart, leaf: &Leaf, grid: Grid, budget: &Budget) -> Result<(), EvalError> {
+    fn add(&mut self, mut part: SeriesPart, leaf: &Leaf, grid: Grid, budget: &Budget) -> Result<(), EvalError> {
+        part.upgrade();
         check_fit(&part, leaf, grid)?;
+        let values = part.panes.iter().map(|pane| pane.summary.values()).sum();
         let kept = Kept::by(&leaf.aggregation);
         let series_count = self.0.len() as u64;
         let cells = match self.0.entry(part.labels) {
@@ -167,7 +169,6 @@ impl LeafSeries {
         add_cells(&mut cells.counts, part.first as usize, &part.counts);
         add_cells(&mut cells.bytes, part.first as usize, &part.bytes);
         for pane in part.panes {
-            budget.take_values(pane.summary.values())?;
             match cells.panes.entry(pane.number) {
                 MapEntry::Occupied(entry) => entry.into_mut().merge(pane.summary),
                 MapEntry::Vacant(entry) => {
@@ -176,11 +177,16 @@ impl LeafSeries {
                 }
             }
         }
-        Ok(())
+        budget.take_values(values).or_else(|_| self.settle(values, budget))
     }
-}
 
-impl LeafSeries {
+    /// Combines equal samples, because the budget had no memory for the last `values` that were added.
+    fn settle(&mut self, values: u64, budget: &Budget) -> Result<(), EvalError> {
+        let freed: u64 = self.0.values_mut().flat_map(|cells| cells.panes.values_mut()).map(Summary::settle).sum();
+        budget.release_values(freed.saturating_sub(values));
+        budget.take_values(values.saturating_sub(freed))
+    }
+
     fn subtract(&mut self, part: SeriesPart) {
         let Some(cells) = self.0.get_mut(&part.labels) else { return };
         for (cells, less) in [(&mut cells.counts, part.counts), (&mut cells.bytes, part.bytes)] {
@@ -229,7 +235,7 @@ fn points(merged: BTreeMap<SeriesLabels, Cells>, leaf: &Leaf, grid: Grid) -> Vec
             Kept::Bytes => cells.counts.iter().zip(&cells.bytes).map(value).collect(),
             Kept::Sample(_) => {
                 let panes = cells.panes.into_iter().map(|(number, summary)| Pane { number, summary });
-                range::values(&panes.collect::<Vec<_>>(), aggregation, grid)
+                range::values(&mut panes.collect::<Vec<_>>(), aggregation, grid)
             }
         }
     };

@@ -1,9 +1,11 @@
 //! Runs a part of a query over blocks of rows and returns a partial result. A runner belongs to one thread. Several
-//! runners can process different blocks, and their results are merged like those of different nodes.
+//! runners can process different blocks, and their results are merged.
 
 mod counter;
 mod log;
 mod metric;
+mod outcomes;
+mod picker;
 mod sample;
 mod series;
 mod top;
@@ -23,6 +25,7 @@ use crate::selector::StreamMatcher;
 pub use counter::Counter;
 use log::LogRunner;
 use metric::LeafRunner;
+pub use picker::Picker;
 pub(crate) use series::Kept;
 pub(crate) use top::{Found, Top, space_out};
 
@@ -123,6 +126,14 @@ impl Runner {
             Kind::Log(log) => log.stats(),
             Kind::Metric(leaves) => leaves.iter().map(LeafRunner::stats).fold(Stats::default(), Stats::plus),
         }
+    }
+
+    /// Adds the results of another runner of the same metric query.
+    pub fn merge(&mut self, other: Self) -> Result<(), EvalError> {
+        let (Kind::Metric(leaves), Kind::Metric(others)) = (&mut self.kind, other.kind) else {
+            unreachable!("a log query has only one runner");
+        };
+        leaves.iter_mut().zip(others).try_for_each(|(leaf, other)| leaf.merge(other))
     }
 
     /// Returns the partial result.

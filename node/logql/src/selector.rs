@@ -27,6 +27,13 @@ impl StreamMatcher {
         self.tests.iter().all(|test| test.matches(labels.value(&test.name).unwrap_or_default()))
     }
 
+    /// Returns the names and values of labels that all matching streams have.
+    pub fn required(&self) -> Vec<(&str, &str)> {
+        let matchers = self.selector.matchers.iter();
+        let equal = matchers.filter(|matcher| matcher.op == MatchOp::Equal && !matcher.value.is_empty());
+        equal.map(|matcher| (matcher.name.as_str(), matcher.value.as_str())).collect()
+    }
+
     /// Returns the selector.
     pub fn selector(&self) -> &Selector {
         &self.selector

@@ -8,6 +8,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ast::RangeOp;
+use crate::distribution::Distribution;
 use crate::exact::{ExactSum, Moments};
 
 /// A summary of samples with the data that an aggregation function needs.
@@ -30,10 +31,12 @@ pub enum Summary {
     First(i64, f64),
     /// The latest sample with its time. If several samples have the same time, the one with the greatest value.
     Last(i64, f64),
-    /// All samples, in no particular order.
+    /// All samples, in no particular order. Message versions 3 and 4 have this instead of a distribution.
     Values(Vec<f64>),
     /// All samples with their times, in no particular order.
     Samples(Vec<(i64, f64)>),
+    /// All samples. Equal ones are stored once.
+    Distribution(Distribution),
 }
 
 impl Summary {
@@ -48,7 +51,7 @@ impl Summary {
             RangeOp::MaxOverTime => return Some(Summary::Greatest(value)),
             RangeOp::FirstOverTime => return Some(Summary::First(time, value)),
             RangeOp::LastOverTime => return Some(Summary::Last(time, value)),
-            RangeOp::QuantileOverTime => Summary::Values(Vec::new()),
+            RangeOp::QuantileOverTime => Summary::Distribution(Distribution::default()),
             RangeOp::RateCounter => Summary::Samples(Vec::new()),
             RangeOp::CountOverTime | RangeOp::BytesOverTime | RangeOp::BytesRate | RangeOp::AbsentOverTime => {
                 return None;
@@ -64,6 +67,7 @@ impl Summary {
     }
 
     /// Adds a sample.
+    #[inline]
     pub(crate) fn add(&mut self, time: i64, value: f64) {
         match self {
             Summary::Sum { count, sum } => {
@@ -82,6 +86,32 @@ impl Summary {
             Summary::Least(_) | Summary::Greatest(_) | Summary::First(..) | Summary::Last(..) => {}
             Summary::Values(values) => values.push(value),
             Summary::Samples(samples) => samples.push((time, value)),
+            Summary::Distribution(distribution) => distribution.add(value),
+        }
+    }
+
+    /// Combines equal samples, if the summary does not need their times. Returns how many fewer values it stores.
+    pub(crate) fn settle(&mut self) -> u64 {
+        let before = self.values();
+        if let Summary::Distribution(distribution) = self {
+            distribution.settle();
+        }
+        before - self.values()
+    }
+
+    /// Converts the summary of a node that does not support message version 5.
+    pub(crate) fn upgraded(self) -> Self {
+        match self {
+            Summary::Values(values) => Summary::Distribution(values.into()),
+            other => other,
+        }
+    }
+
+    /// Converts the summary for a node that does not support message version 5.
+    pub(crate) fn downgraded(self) -> Self {
+        match self {
+            Summary::Distribution(distribution) => Summary::Values(distribution.into_samples()),
+            other => other,
         }
     }
 
@@ -94,7 +124,7 @@ impl Summary {
                 sum.merge(&other);
             }
             (Summary::Moments(moments), Summary::Moments(other)) => moments.merge(&other),
-            (Summary::Values(values), Summary::Values(other)) => values.extend(other),
+            (Summary::Distribution(own), Summary::Distribution(other)) => own.merge(other),
             (Summary::Samples(samples), Summary::Samples(other)) => samples.extend(other),
             (Summary::Least(_), Summary::Least(value)) | (Summary::Greatest(_), Summary::Greatest(value)) => {
                 self.add(0, value);
@@ -115,12 +145,7 @@ impl Summary {
                 sum.subtract(other);
             }
             (Summary::Moments(moments), Summary::Moments(other)) => moments.subtract(other),
-            (Summary::Values(values), Summary::Values(other)) => {
-                for value in other {
-                    let found = values.iter().position(|own| own.total_cmp(value).is_eq());
-                    found.map(|found| values.swap_remove(found));
-                }
-            }
+            (Summary::Distribution(own), Summary::Distribution(other)) => own.subtract(other),
             (Summary::Samples(samples), Summary::Samples(other)) => {
                 for (time, value) in other {
                     let found = samples.iter().position(|own| own.0 == *time && own.1.total_cmp(value).is_eq());
@@ -132,6 +157,7 @@ impl Summary {
     }
 
     /// Returns how many numbers a summary stores for each sample: 0 for most functions.
+    #[inline]
     pub(crate) const fn weight(op: RangeOp) -> u64 {
         match op {
             RangeOp::QuantileOverTime => 1,
@@ -145,6 +171,7 @@ impl Summary {
         match self {
             Summary::Values(values) => values.len() as u64,
             Summary::Samples(samples) => 2 * samples.len() as u64,
+            Summary::Distribution(distribution) => distribution.stored() as u64,
             Summary::Sum { .. }
             | Summary::Moments(_)
             | Summary::Least(_)
@@ -154,11 +181,20 @@ impl Summary {
         }
     }
 
+    /// Returns how many individual samples this summary contains.
+    pub(crate) fn sample_count(&self) -> u64 {
+        match self {
+            Summary::Distribution(distribution) => distribution.sample_count(),
+            other => other.values(),
+        }
+    }
+
     /// Removes and returns the individual samples after the first `len`. Returns `None` if there are none.
     pub(crate) fn split_off(&mut self, len: usize) -> Option<Summary> {
         match self {
             Summary::Values(values) if values.len() > len => Some(Summary::Values(values.split_off(len))),
             Summary::Samples(samples) if samples.len() > len => Some(Summary::Samples(samples.split_off(len))),
+            Summary::Distribution(distribution) => distribution.split_off(len).map(Summary::Distribution),
             _ => None,
         }
     }
@@ -217,9 +253,9 @@ mod tests {
     fn shown(summary: Option<Summary>) -> String {
         let bytes = |summary: &Summary| logmesh_protocol::codec::encode(1, summary);
         match summary {
-            Some(Summary::Values(mut values)) => {
-                values.sort_by(f64::total_cmp);
-                format!("{values:?}")
+            Some(Summary::Distribution(mut distribution)) => {
+                distribution.settle();
+                format!("{:?}", distribution.counts())
             }
             Some(Summary::Samples(mut samples)) => {
                 samples.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| a.1.total_cmp(&b.1)));

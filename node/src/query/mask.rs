@@ -8,9 +8,9 @@ use std::sync::Arc;
 use logmesh_logql::{Expr, Interrupt, LogExpr, Predicate, StreamMatcher, parse};
 use logmesh_protocol::deletion::{DeletionId, DeletionTable};
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{LineText, Rows};
+use logmesh_protocol::rows::{Counting, LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::time::TimeRange;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::{ReadError, ScanOutcome, ScanRequest, Store};
 use tracing::warn;
 
@@ -103,6 +103,11 @@ impl Mask {
         self.rules.iter().any(|rule| !rule.log.stages.is_empty())
     }
 
+    /// Returns how a query counts entries if some of them may be deleted.
+    pub(super) fn counting<'a>(&self, query: &'a dyn Counting) -> MaskedCounting<'a> {
+        MaskedCounting { query, times: self.rules.iter().map(|rule| rule.time).collect(), has_filters: self.needs_lines() }
+    }
+
     /// Removes deleted rows, and streams without any other rows.
     pub(crate) fn apply(&mut self, rows: &mut Rows) {
         let mut deleted = BTreeSet::new();
@@ -122,6 +127,34 @@ impl Mask {
     }
 }
 
+/// Keeps a scan from combining entries at times at which a deletion can hide some of them.
+pub(super) struct MaskedCounting<'a> {
+    query: &'a dyn Counting,
+    times: Vec<TimeRange>,
+    has_filters: bool,
+}
+
+impl Counting for MaskedCounting<'_> {
+    fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
+        let mut later = self.times.iter().filter(|deleted| time < deleted.end);
+        later.try_fold(self.query.alike_until(time)?, |until, deleted| {
+            (time < deleted.start).then(|| until.min(Timestamp::from_nanos(deleted.start.as_nanos() - 1)))
+        })
+    }
+
+    fn is_settled(&self, labels: &Labels) -> bool {
+        self.query.is_settled(labels)
+    }
+
+    fn reads_metadata(&self, metadata: &[u8]) -> bool {
+        self.has_filters || self.query.reads_metadata(metadata)
+    }
+
+    fn needs_lengths(&self) -> bool {
+        self.query.needs_lengths()
+    }
+}
+
 /// Returns which of `streams` have a record in `range` that is not deleted. Stops reading when it has found one in each
 /// stream, or when the query is cancelled. Also returns the outcome of the scan, which names the batches that could not
 /// be read.
@@ -134,15 +167,10 @@ pub(super) fn visible(
 ) -> Result<(BTreeSet<Labels>, ScanOutcome), ReadError> {
     let mut found = BTreeSet::new();
     let request = ScanRequest {
-        tenant,
-        range,
-        segments,
-        only: None,
         matches: &|labels| streams.contains(labels),
-        tests: &[],
         newest_first: true,
-        counting: None,
         lines: if mask.needs_lines() { LineText::Lines } else { LineText::Lengths },
+        ..ScanRequest::new(tenant, range, segments)
     };
     let outcome = store.scan(&request, &mut |mut scanned| {
         mask.apply(&mut scanned.rows);

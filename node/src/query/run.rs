@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use std::sync::OnceLock;
 
 use logmesh_logql::{
     EvalError, Expr, Interrupt, Part, PartScan, PatternRunner, Runner, StreamMatcher, parse, parse_selector,
@@ -13,6 +14,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::{ScanOutcome, ScanRequest, Store};
+use parking_lot::Mutex;
 
 use super::mask::{Masks, visible};
 use super::tenants::Tagger;
@@ -65,6 +67,7 @@ struct Run<'a> {
 struct RowRequest<'a> {
     range: TimeRange,
     matches: &'a (dyn Fn(&Labels) -> bool + Sync),
+    required: &'a [(&'a str, &'a str)],
     tests: &'a [LineTest<'a>],
     newest_first: bool,
     lines: LineText<'a>,
@@ -73,6 +76,15 @@ struct RowRequest<'a> {
 
 /// Receives rows, and a limit for the timestamps of the remaining rows (`rest` in [`add_rows`]).
 type Sink<'a> = dyn FnMut(&Rows, Timestamp) -> Result<ControlFlow<()>, String> + 'a;
+
+/// Receives rows on several threads at the same time.
+type SharedSink<'a> = dyn Fn(&Rows) -> Result<ControlFlow<()>, String> + Sync + 'a;
+
+/// Where a scan sends its rows.
+enum Receiver<'a, 's> {
+    Ordered(&'a mut Sink<'s>),
+    Unordered(&'a SharedSink<'s>),
+}
 
 /// The cost of a scan, and the batches that it could not read.
 #[derive(Default)]
@@ -98,37 +110,17 @@ impl ReadStats {
     }
 }
 
-/// Keeps the scan from combining entries, because a deletion can hide some of them.
-struct Separate<'a>(&'a dyn Counting);
-
-impl Counting for Separate<'_> {
-    fn is_alike(&self, _first: Timestamp, _last: Timestamp) -> bool {
-        false
-    }
-
-    fn is_settled(&self, labels: &Labels) -> bool {
-        self.0.is_settled(labels)
-    }
-
-    fn reads_metadata(&self, metadata: &[u8]) -> bool {
-        self.0.reads_metadata(metadata)
-    }
-
-    fn needs_lengths(&self) -> bool {
-        self.0.needs_lengths()
-    }
-}
-
 impl Run<'_> {
     fn work(&self, work: Work) -> Result<Scanned, String> {
         match work {
             Work::Part(part) => {
                 let scan = part.scan().map_err(|error| error.to_string())?;
                 let shorten = |structure: &Structure<'_>| scan.shorten(structure);
+                let picker = scan.picker(self.cancelled);
                 let lines = match (scan.needs_lines(), scan.takes_excerpts()) {
                     (false, _) => LineText::Lengths,
                     (true, true) => LineText::Excerpts(&shorten),
-                    (true, false) => LineText::Lines,
+                    (true, false) => picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker)),
                 };
                 match self.part(&part, &scan, lines)? {
                     Some(scanned) => Ok(scanned),
@@ -143,18 +135,17 @@ impl Run<'_> {
 
     /// Evaluates a part of a plan. Returns `None` if the evaluation needs the lines, but `lines` asks for less.
     fn part(&self, part: &Part, scan: &PartScan<'_>, lines: LineText<'_>) -> Result<Option<Scanned>, String> {
-        let runner = scan.runner().map_err(|error| error.to_string())?;
-        let mut runner = runner.until(self.cancelled);
         let counter = scan.counter().map_err(|error| error.to_string())?;
         let wanted = RowRequest {
             range: part.range(),
             matches: &|labels| part.matches(labels),
+            required: &part.required(),
             tests: &scan.line_tests(self.cancelled),
             newest_first: part.newest_first(),
             lines,
             counting: counter.as_ref().map(|counter| counter as &dyn Counting),
         };
-        let mut read = self.rows(&wanted, &mut |rows, rest| add_rows(&mut runner, rows, rest, part.newest_first()))?;
+        let (runner, mut read) = if counter.is_some() { self.count(scan, &wanted)? } else { self.pick(scan, &wanted)? };
         if runner.needs_text() {
             return Ok(None);
         }
@@ -163,49 +154,47 @@ impl Run<'_> {
         Ok(Some(read.with(Outcome::Partial(partial))))
     }
 
+    /// Runs a log query.
+    fn pick(&self, scan: &PartScan<'_>, wanted: &RowRequest<'_>) -> Result<(Runner, ReadStats), String> {
+        let mut runner = self.runner(scan)?;
+        let read = self.rows(wanted, &mut |rows, rest| add_rows(&mut runner, rows, rest, wanted.newest_first))?;
+        Ok((runner, read))
+    }
+
+    /// Runs a metric query on all threads of the scan.
+    fn count(&self, scan: &PartScan<'_>, wanted: &RowRequest<'_>) -> Result<(Runner, ReadStats), String> {
+        let runners: [Mutex<Option<Runner>>; RUNNERS_MAX] = Default::default();
+        let add = |rows: &Rows| {
+            let idle = runners.iter().find_map(Mutex::try_lock);
+            let runner = &mut *idle.unwrap_or_else(|| runners[rand::random_range(0..RUNNERS_MAX)].lock());
+            let runner = match runner {
+                Some(runner) => runner,
+                None => runner.insert(self.runner(scan)?),
+            };
+            self.cancelled.within(|| runner.add_rows(rows)).map_err(|error| error.to_string())
+        };
+        let read = self.scan(wanted, Receiver::Unordered(&add))?;
+        let mut runners = runners.into_iter().filter_map(Mutex::into_inner);
+        let mut merged = runners.next().map_or_else(|| self.runner(scan), Ok)?;
+        runners.try_for_each(|runner| merged.merge(runner)).map_err(|error| error.to_string())?;
+        Ok((merged, read))
+    }
+
+    fn runner(&self, scan: &PartScan<'_>) -> Result<Runner, String> {
+        Ok(scan.runner().map_err(|error| error.to_string())?.until(self.cancelled))
+    }
+
     /// Passes the requested rows to `sink`, tenant by tenant.
     fn rows(&self, wanted: &RowRequest<'_>, sink: &mut Sink<'_>) -> Result<ReadStats, String> {
+        self.scan(wanted, Receiver::Ordered(sink))
+    }
+
+    fn scan(&self, wanted: &RowRequest<'_>, mut receiver: Receiver<'_, '_>) -> Result<ReadStats, String> {
         let mut read = ReadStats::default();
         for tenant in self.tenants {
-            let tagger = Tagger::new(tenant, self.tenants);
-            let matches = |labels: &Labels| tagger.with(labels, |labels| (wanted.matches)(labels));
-            let mut mask = self.masks.mask(tenant, wanted.range);
-            let separate = wanted.counting.map(Separate);
-            let mut request = ScanRequest {
-                tenant,
-                range: wanted.range,
-                segments: self.ids,
-                only: Some(self.only),
-                matches: &matches,
-                tests: wanted.tests,
-                newest_first: wanted.newest_first,
-                lines: wanted.lines,
-                counting: wanted.counting,
-            };
-            if let Some(mask) = &mask {
-                request.counting = separate.as_ref().map(|counting| counting as &dyn Counting);
-                if mask.needs_lines() {
-                    request.lines = LineText::Lines;
-                }
-            }
-            let mut failed = None;
-            let scanned = self.store.scan(&request, &mut |mut scanned| {
-                if self.cancelled.is_raised() {
-                    failed = Some(interrupted());
-                    return ControlFlow::Break(());
-                }
-                if let Some(mask) = &mut mask {
-                    mask.apply(&mut scanned.rows);
-                }
-                tagger.tag(&mut scanned.rows);
-                sink(&scanned.rows, scanned.rest).unwrap_or_else(|message| {
-                    failed = Some(message);
-                    ControlFlow::Break(())
-                })
-            });
-            let scanned = scanned.map_err(unreadable)?;
-            if let Some(message) = failed {
-                return Err(message);
+            let scanned = self.scan_tenant(tenant, wanted, &mut receiver)?;
+            if self.cancelled.is_raised() {
+                return Err(interrupted());
             }
             read.bytes += scanned.bytes_scanned;
             read.rows += scanned.rows_scanned;
@@ -215,12 +204,54 @@ impl Run<'_> {
         Ok(read)
     }
 
+    fn scan_tenant(
+        &self,
+        tenant: &str,
+        wanted: &RowRequest<'_>,
+        receiver: &mut Receiver<'_, '_>,
+    ) -> Result<ScanOutcome, String> {
+        let tagger = Tagger::new(tenant, self.tenants);
+        let mask = self.masks.mask(tenant, wanted.range);
+        let masked = mask.as_ref().zip(wanted.counting).map(|(mask, counting)| mask.counting(counting));
+        // The store could pick lines that a deletion then hides.
+        let needs_lines = mask.as_ref().is_some_and(|mask| mask.needs_lines() || matches!(wanted.lines, LineText::Picked(_)));
+        let request = ScanRequest {
+            only: Some(self.only),
+            matches: &|labels| tagger.with(labels, wanted.matches),
+            required: &tagger.stored(wanted.required),
+            tests: wanted.tests,
+            newest_first: wanted.newest_first,
+            lines: if needs_lines { LineText::Lines } else { wanted.lines },
+            counting: masked.as_ref().map(|masked| masked as &dyn Counting).or(wanted.counting),
+            is_cancelled: &|| self.cancelled.is_raised(),
+            ..ScanRequest::new(tenant, wanted.range, self.ids)
+        };
+        let (mask, failed) = (mask.map(Mutex::new), OnceLock::new());
+        let visible = |mut rows: Rows| {
+            mask.iter().for_each(|mask| self.cancelled.within(|| mask.lock().apply(&mut rows)));
+            tagger.tag(&mut rows);
+            rows
+        };
+        let fail = |message| {
+            failed.get_or_init(|| message);
+            ControlFlow::Break(())
+        };
+        let scanned = match receiver {
+            Receiver::Ordered(sink) => {
+                self.store.scan(&request, &mut |scanned| sink(&visible(scanned.rows), scanned.rest).unwrap_or_else(fail))
+            }
+            Receiver::Unordered(sink) => self.store.scan_unordered(&request, &|rows| sink(&visible(rows)).unwrap_or_else(fail)),
+        };
+        failed.into_inner().map_or(scanned.map_err(unreadable), Err)
+    }
+
     fn volume(&self, query: &VolumeQuery) -> Result<Scanned, String> {
         let selector = query.selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
         let mut merge = VolumeMerge::new(query);
         let wanted = RowRequest {
             range: query.range,
             matches: &|labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)),
+            required: &[],
             tests: &[],
             newest_first: false,
             lines: LineText::Lengths,
@@ -241,6 +272,7 @@ impl Run<'_> {
         let wanted = RowRequest {
             range: query.range,
             matches: &matches,
+            required: &[],
             tests: &[],
             newest_first: false,
             lines: LineText::Lines,
@@ -340,6 +372,9 @@ impl Listed {
     }
 }
 
+/// Maximum threads that evaluate a metric query at the same time. Each can use the memory limits of a query. Further
+/// threads only read.
+const RUNNERS_MAX: usize = 8;
 /// Number of segments to list between two checks for cancellation.
 const SEGMENTS_AT_ONCE: usize = 64;
 /// Maximum streams, names or values that a node lists. A query that finds more fails.

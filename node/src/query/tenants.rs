@@ -31,6 +31,11 @@ impl<'a> Tagger<'a> {
         }
     }
 
+    /// Returns the labels of `required` that streams have before they are tagged.
+    pub(super) fn stored<'l>(&self, required: &[(&'l str, &'l str)]) -> Vec<(&'l str, &'l str)> {
+        required.iter().copied().filter(|(name, _)| self.tenant.is_none() || !name.ends_with(TENANT_LABEL)).collect()
+    }
+
     /// Adds the tenant label to all streams of `rows`.
     pub(super) fn tag(&self, rows: &mut Rows) {
         let Some(tenant) = self.tenant else { return };

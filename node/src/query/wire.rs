@@ -180,7 +180,7 @@ fn labels_bytes(labels: &Labels) -> usize {
     labels.iter().map(|(name, value)| name.len() + value.len() + 16).sum()
 }
 
-/// Encodes a request in `version`, which must be in [`Versions::PRESENT`]. Requests of versions 3 and 4 differ only in
+/// Encodes a request in `version`, which must be in [`Versions::PRESENT`]. Requests of all versions differ only in
 /// the version number.
 pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
     codec::encode(version, ask).into()
@@ -195,6 +195,7 @@ pub(crate) fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
 /// Encodes an answer as frames. Splits a large answer into several of about [`PART_BYTES`] each, so that neither node
 /// needs the memory to encode or decode all of it at once.
 pub(crate) fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
+    let answer = if version < 5 { downgraded(answer) } else { answer };
     let mut frames = Vec::new();
     for part in split(answer) {
         let whole = codec::encode(version, &part);
@@ -205,6 +206,18 @@ pub(crate) fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
         }
     }
     frames
+}
+
+/// Converts an answer for a node that does not support message version 5.
+fn downgraded(answer: Answer) -> Answer {
+    let Answer::Scanned(mut scanned) = answer else { return answer };
+    if let Outcome::Partial(partial) = scanned.outcome {
+        match partial.downgraded() {
+            Ok(partial) => scanned.outcome = Outcome::Partial(partial),
+            Err(error) => return Answer::Failed(error.to_string()),
+        }
+    }
+    Answer::Scanned(scanned)
 }
 
 /// Returns the frame that a scanning node sends to show that it is still working.

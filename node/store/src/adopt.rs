@@ -1,7 +1,8 @@
 //! Adoption: stores an extent that a peer sealed, which saves this node the work of sealing the same batches.
 //!
-//! Before the extent is stored, every batch is rebuilt from it and hashed. If a batch differs from the ledger, the
-//! extent is rejected.
+//! The peer has rebuilt all batches from the extent, and its header states their ids. If the ledger has the same ids, the
+//! hashes of the extent prove that it is what the peer has checked. Otherwise, every batch is rebuilt and hashed here,
+//! and the extent is rejected if one differs from the ledger.
 
 use bytes::Bytes;
 use logmesh_protocol::id::BatchId;
@@ -13,9 +14,9 @@ use thiserror::Error;
 use crate::batch::check;
 use crate::commit::Stored;
 use crate::db::{Db, ReadError, WriteError};
-use crate::extent::{EXTENT_RAW_BYTES_MAX, Sealed};
+use crate::extent::{EXTENT_RAW_BYTES_MAX, Sealed, hash_of_ids};
 use crate::ledger::Held;
-use crate::seal::{Change, SealError};
+use crate::seal::{Change, SealError, entries_within};
 
 /// Stores the extent `id` from the `bytes` that a peer sent.
 pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>, AdoptError> {
@@ -33,7 +34,11 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
     if sealed.header.id != *id {
         return Err(AdoptError::Malformed);
     }
-    let entries = rebuild(bytes, id)?;
+    let known = entries_within(&db.view().held_within(&id.segment, id.from..id.to)?, id);
+    let entries = match known {
+        Some(known) if sealed.header.batch_ids == Some(hash_of_ids(&known)) => known,
+        Some(_) | None => rebuild(sealed.clone(), id)?,
+    };
     let differing = differing(db, id, &entries)?;
     if !differing.is_empty() {
         return Err(AdoptError::Differs(differing));
@@ -44,8 +49,8 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
 }
 
 /// Rebuilds all batches and checks that each can be decoded completely. Returns their ledger entries.
-fn rebuild(bytes: &Bytes, id: &ExtentId) -> Result<Vec<LedgerEntry>, AdoptError> {
-    let opened = Sealed::from_bytes(bytes).and_then(Sealed::open).map_err(|_| AdoptError::Malformed)?;
+fn rebuild(sealed: Sealed, id: &ExtentId) -> Result<Vec<LedgerEntry>, AdoptError> {
+    let opened = sealed.open().map_err(|_| AdoptError::Malformed)?;
     let (mut entries, mut raw_bytes, mut sound) = (Vec::new(), 0u64, true);
     let sizes = &opened.header.sizes;
     let rebuilt = opened.rebuild(&|_| true, &mut |seq, batch| {

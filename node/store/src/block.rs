@@ -9,8 +9,9 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes};
+use logmesh_protocol::varint::take_u64;
 
-use crate::columns::{Column, ColumnError, Decoder, Encoder, take_number, take_u32};
+use crate::columns::{Column, ColumnError, Decoder, Encoder, take_u32};
 use crate::settings::Compression;
 use crate::sort_rows::Row;
 
@@ -122,7 +123,7 @@ impl<'a> Lazy<'a> {
         let mut timestamps = Vec::with_capacity(self.row_count.min(input.len()));
         let mut last = 0i64;
         for _ in 0..self.row_count {
-            let zigzag = take_number(&mut input)?;
+            let zigzag = take_u64(&mut input)?;
             last = last.wrapping_add((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
             timestamps.push(last.wrapping_mul(unit));
         }

@@ -168,28 +168,10 @@ impl<'a> Column<'a> {
     }
 }
 
-/// Takes an integer from the front of `input`. Optimised for small integers, which have one or two bytes.
-#[inline]
-pub(crate) fn take_number(input: &mut &[u8]) -> Result<u64, VarintError> {
-    match *input {
-        [byte, rest @ ..] if *byte < 0x80 => {
-            *input = rest;
-            Ok(u64::from(*byte))
-        }
-        // Two bytes, for values of 128 or more. If the second byte is zero, the encoding is not canonical and is
-        // rejected below.
-        [low, high @ 1..0x80, rest @ ..] => {
-            *input = rest;
-            Ok(u64::from(low & 0x7f) | u64::from(*high) << 7)
-        }
-        _ => take_u64(input),
-    }
-}
-
 /// Takes an integer that must fit into 32 bits.
 #[inline]
 pub(crate) fn take_u32(input: &mut &[u8]) -> Result<u32, ColumnError> {
-    u32::try_from(take_number(input)?).map_err(|_| ColumnError::TooLarge)
+    u32::try_from(take_u64(input)?).map_err(|_| ColumnError::TooLarge)
 }
 
 /// Takes the number of items that follow in `input`. Each item has at least one byte, so a count above the remaining

@@ -1,11 +1,13 @@
-//! Damages stored data on purpose, to test detection and repair. Compiled only for tests.
+//! Damages stored data on purpose, to test detection and repair, and forges data for benchmarks. Compiled only for tests.
 
-use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
 use rocksdb::WriteBatch;
 
 use crate::db::{ReadError, WriteError};
 use crate::keys::{Family, batch_key, extent_key};
+use crate::ledger::Held;
 use crate::pieces::pieces;
+use crate::seal::{Change, SealError};
 use crate::store::Store;
 
 /// Which data to damage.
@@ -41,4 +43,25 @@ pub fn flip(store: &Store, target: Target, at: usize) -> Result<(), WriteError> 
     let mut batch = WriteBatch::default();
     batch.put_cf(db.family(family), key, value);
     db.write(batch)
+}
+
+/// Copies the extents of a segment to an earlier window, which fills a store much faster than pushes. Only the headers of
+/// the copies are valid: their blocks still have the original times.
+pub fn copy_back(store: &Store, segment: &SegmentId, hours: u32) -> Result<(), SealError> {
+    let (db, nanos) = (store.db(), i64::from(hours) * 3_600_000_000_000);
+    let held = db.view().held(segment)?;
+    for held in held {
+        let Held::Extent(id, entries) = held else { continue };
+        let sealed = db.view().sealed(&id)?.changed(|header| {
+            header.id.segment.window = Window(segment.window.0 - hours);
+            (header.first, header.last) = (header.first - nanos, header.last - nanos);
+            for block in &mut header.blocks {
+                (block.first, block.last) = (block.first - nanos, block.last - nanos);
+                let spans = block.spans.iter_mut().flatten();
+                spans.for_each(|span| (span.first, span.last) = (span.first - nanos, span.last - nanos));
+            }
+        });
+        Change { id: sealed.header.id, entries, is_held: false }.write(db, &sealed)?;
+    }
+    Ok(())
 }

@@ -15,6 +15,7 @@ use rocksdb::{
 };
 use thiserror::Error;
 
+use crate::catalog::Catalog;
 use crate::disk::DiskGauge;
 use crate::extent::BlockFormat;
 use crate::keys::{Family, Home, Pack, Place};
@@ -32,6 +33,7 @@ pub(crate) struct Db {
     pub(crate) path: PathBuf,
     pub(crate) settings: Settings,
     pub(crate) readers: Readers,
+    pub(crate) catalog: Catalog,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
     /// Locked by every change from its first read to its write, so that only one change runs at a time.
@@ -266,8 +268,8 @@ impl<'a> View<'a> {
     /// Returns one value, or `None` if the key does not exist.
     pub(crate) fn value(&self, family: Family, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, ReadError> {
         let mut options = ReadOptions::default();
-        let in_extents = matches!(family, Family::Blocks | Family::SmallBlocks);
-        options.fill_cache(!in_extents);
+        let has_records = matches!(family, Family::Tail | Family::Blocks | Family::SmallBlocks);
+        options.fill_cache(!has_records);
         // Skip RocksDB's checksums for `Blocks`, because every read verifies the BLAKE3 hashes of the blocks.
         options.set_verify_checksums(family != Family::Blocks);
         let read = self.snapshot.get_pinned_cf_opt(self.db.family(family), key, options);

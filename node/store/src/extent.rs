@@ -21,7 +21,6 @@ use crate::row_order::RowOrder;
 use crate::searchable;
 use crate::settings::Compression;
 use crate::sort_rows::{Row, SortedRows, TenantRows};
-use crate::spans::spans_of;
 
 /// An extent that the store holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +34,7 @@ pub struct Extent {
 }
 
 /// A whole extent in memory.
+#[derive(Clone)]
 pub(crate) struct Sealed {
     pub(crate) header: Header,
     stored_header: Bytes,
@@ -44,12 +44,12 @@ pub(crate) struct Sealed {
 }
 
 impl Sealed {
-    /// Encodes `batches` as an extent. They must belong to `id.segment` and be sorted by sequence number. `sizes`
-    /// contains the size of each batch when compressed with LZ4.
+    /// Encodes `batches` as an extent. They must belong to `id.segment` and be sorted by sequence number. `ledger`
+    /// contains the entry of each batch.
     pub(crate) fn encode(
         id: ExtentId,
         batches: &[Batch<'_>],
-        sizes: Vec<u32>,
+        ledger: &[LedgerEntry],
         format: BlockFormat,
     ) -> Result<Self, ColumnError> {
         let encoder = &mut Encoder::new(format.compression())?;
@@ -59,21 +59,16 @@ impl Sealed {
         let (mut blocks, mut entries, mut filters) = (Vec::new(), Vec::new(), Vec::new());
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
             for cut in cuts(rows, format.block_bytes()) {
-                let sorted = rows.order[cut.clone()].iter().map(|at| &rows.rows[*at as usize]);
+                let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
+                let mut entry = entry_of(tenant, &sorted);
                 let (block, filter) = match format {
-                    BlockFormat::Columns { .. } => (block::encode(sorted.clone(), encoder)?, Vec::new()),
+                    BlockFormat::Columns { .. } => (block::encode(sorted.iter(), encoder)?, Vec::new()),
                     BlockFormat::Searchable { .. } => {
-                        let encoded = searchable::encode(sorted.clone(), &mut searchable)?;
+                        let encoded = searchable::encode(&sorted, &mut entry, &mut searchable)?;
                         (encoded.bytes, encoded.filter)
                     }
                 };
-                let filter_bytes = u32::try_from(filter.len()).map_err(|_| ColumnError::TooLarge)?;
-                let mut entry = BlockEntry { filter_bytes, ..entry_of(tenant, &block, sorted.clone()) };
-                if let BlockFormat::Searchable { .. } = format {
-                    let (spans, repeated) = spans_of(&sorted.collect::<Vec<_>>());
-                    (entry.spans, entry.repeated) = (Some(spans), repeated);
-                }
-                entries.push(entry);
+                entries.push(BlockEntry { part: Part::of(&block), ..entry });
                 filters.extend_from_slice(&filter);
                 blocks.push(Bytes::from(block));
             }
@@ -85,7 +80,8 @@ impl Sealed {
             last: entries.iter().map(|entry| entry.last).max().unwrap_or(i64::MIN),
             row_order: Part::of(&row_order),
             filters: filters.as_ref().map(|filters| Part::of(filters)),
-            sizes,
+            batch_ids: filters.is_some().then(|| hash_of_ids(ledger)),
+            sizes: ledger.iter().map(|entry| entry.size_bytes).collect(),
             tenants: sorted.tenants.iter().map(streams_of).collect(),
             blocks: entries,
         };
@@ -93,11 +89,12 @@ impl Sealed {
         Ok(Self { header, stored_header, row_order: row_order.into(), blocks, filters })
     }
 
-    /// Returns the same extent as a node wrote it before it recorded spans.
-    #[cfg(test)]
-    pub(crate) fn without_spans(mut self) -> Self {
-        self.header.blocks.iter_mut().for_each(|block| (block.spans, block.repeated) = (None, Vec::new()));
-        self.stored_header = self.header.encode(&mut Encoder::new(Compression::Zstd).unwrap()).unwrap().into();
+    /// Returns the extent with a changed header.
+    #[cfg(any(test, feature = "damage"))]
+    pub(crate) fn changed(mut self, change: impl FnOnce(&mut Header)) -> Self {
+        change(&mut self.header);
+        let stored = Encoder::new(Compression::Zstd).and_then(|mut encoder| self.header.encode(&mut encoder));
+        self.stored_header = stored.expect("the header was encoded before").into();
         self
     }
 
@@ -206,7 +203,7 @@ impl Opened {
 pub(crate) struct Filed {
     pub(crate) place: Place,
     pub(crate) header: Header,
-    stored_header: Bytes,
+    pub(crate) stored_header: Bytes,
 }
 
 impl Filed {
@@ -417,12 +414,20 @@ pub(crate) fn decoder() -> Result<Decoder, ReadError> {
     Decoder::new().map_err(|_| ReadError::OutOfMemory)
 }
 
-/// Cuts the sorted rows of a tenant into blocks.
-fn cuts(rows: &TenantRows<'_>, block_bytes: usize) -> Vec<std::ops::Range<usize>> {
+/// Returns the value of [`Header::batch_ids`] for the batches with these entries.
+pub(crate) fn hash_of_ids(ledger: &[LedgerEntry]) -> [u8; 32] {
+    let ids: Vec<u8> = ledger.iter().flat_map(|entry| *entry.id.as_bytes()).collect();
+    *blake3::hash(&ids).as_bytes()
+}
+
+/// Cuts the sorted rows of a tenant into blocks of about equal size.
+fn cuts(rows: &TenantRows<'_>, block_bytes_max: usize) -> Vec<std::ops::Range<usize>> {
+    let size = |row: &Row<'_>| row.line.len() + row.metadata.len() + ROW_BYTES;
+    let total: usize = rows.rows.iter().map(size).sum();
+    let block_bytes = total.div_ceil(total.div_ceil(block_bytes_max.max(1)).max(1));
     let (mut cuts, mut start, mut bytes) = (Vec::new(), 0, 0);
     for (at, place) in rows.order.iter().enumerate() {
-        let row = &rows.rows[*place as usize];
-        bytes += row.line.len() + row.metadata.len() + ROW_BYTES;
+        bytes += size(&rows.rows[*place as usize]);
         if bytes >= block_bytes {
             cuts.push(start..at + 1);
             (start, bytes) = (at + 1, 0);
@@ -434,18 +439,20 @@ fn cuts(rows: &TenantRows<'_>, block_bytes: usize) -> Vec<std::ops::Range<usize>
     cuts
 }
 
-fn entry_of<'a>(tenant: u32, block: &[u8], rows: impl Iterator<Item = &'a Row<'a>> + Clone) -> BlockEntry {
+/// Describes the rows of a block, before it is encoded.
+fn entry_of(tenant: u32, rows: &[Row<'_>]) -> BlockEntry {
     let mut entry = BlockEntry {
-        part: Part::of(block),
+        part: Part::of(&[]),
         lines_bytes: 0,
         tenant,
         first: i64::MAX,
         last: i64::MIN,
-        first_stream: rows.clone().next().map_or(0, |row| row.stream),
+        first_stream: rows.first().map_or(0, |row| row.stream),
         stream_rows: Vec::new(),
         filter_bytes: 0,
         spans: None,
         repeated: Vec::new(),
+        tally: None,
     };
     for row in rows {
         entry.first = entry.first.min(row.timestamp);

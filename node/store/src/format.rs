@@ -11,7 +11,7 @@ use crate::open::{LOCK, OpenError};
 /// searchable blocks.
 pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
-    let write = |version| write(path, version).map_err(failed).map(|()| version == PACKED);
+    let write = |version| write(path, version).map_err(failed).map(|()| version == TALLIED);
     let file = path.join(FILE);
     // The store must open even if its format file is damaged or missing. This is safe, because all stored values
     // contain their own versions.
@@ -21,15 +21,15 @@ pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
         let text = String::from_utf8_lossy(&bytes);
         let found = text.strip_prefix(NAME).and_then(|version| version.trim().parse::<u32>().ok());
         return match found {
-            Some(found @ (COLUMNS | PACKED)) => Ok(found == PACKED),
+            Some(found @ (COLUMNS | TALLIED)) => Ok(found == TALLIED),
             // This release reads these formats but writes newer ones, so the version in the file is raised. Older
             // releases then refuse the store.
             Some(FIRST) => write(COLUMNS),
-            Some(SEARCHABLE) => write(PACKED),
-            Some(found) => Err(OpenError::Format { path: path.to_owned(), found, known: PACKED }),
+            Some(SEARCHABLE | PACKED) => write(TALLIED),
+            Some(found) => Err(OpenError::Format { path: path.to_owned(), found, known: TALLIED }),
             None if has_database => {
                 tracing::warn!(file = %file.display(), "rewriting the damaged or missing file");
-                write(PACKED)
+                write(TALLIED)
             }
             None => Err(OpenError::NotAStore { path: path.to_owned() }),
         };
@@ -45,7 +45,7 @@ pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
 
 /// Lets the store contain searchable blocks and packs from now on. Older releases then refuse to open it.
 pub(crate) fn allow_searchable(path: &Path) -> std::io::Result<()> {
-    write(path, PACKED)
+    write(path, TALLIED)
 }
 
 fn write(path: &Path, version: u32) -> std::io::Result<()> {
@@ -68,3 +68,5 @@ const COLUMNS: u32 = 2;
 const SEARCHABLE: u32 = 3;
 /// Several extents can share a file, see [`crate::pack`].
 const PACKED: u32 = 4;
+/// Headers can count the entries of each minute, see [`crate::tally`].
+const TALLIED: u32 = 5;

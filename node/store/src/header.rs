@@ -12,6 +12,7 @@ use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
 use crate::spans::Span;
+use crate::tally::Tally;
 
 /// The header of an extent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,9 @@ pub(crate) struct Header {
     pub(crate) row_order: Part,
     /// The filters of all blocks. `None` if the blocks have the format of [`crate::block`], which has no filters.
     pub(crate) filters: Option<Part>,
+    /// The hash of the ids of all batches. The node that sealed the extent has rebuilt batches with these ids from it.
+    /// `None` in headers before version 4.
+    pub(crate) batch_ids: Option<[u8; 32]>,
     /// The size of each batch when compressed with LZ4, as recorded by the node that sealed the extent.
     pub(crate) sizes: Vec<u32>,
     pub(crate) tenants: Vec<TenantStreams>,
@@ -38,7 +42,7 @@ pub(crate) struct Part {
     pub(crate) hash: [u8; 32],
 }
 
-/// The streams of one tenant, sorted by their encoded labels.
+/// The streams of one tenant, sorted by their service and then by their encoded labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TenantStreams {
     pub(crate) tenant: String,
@@ -64,6 +68,7 @@ pub(crate) struct BlockEntry {
     pub(crate) spans: Option<Vec<Span>>,
     /// The rows that repeat an earlier row of the block, if `spans` is known.
     pub(crate) repeated: Vec<u32>,
+    pub(crate) tally: Option<Tally>,
 }
 
 impl Part {
@@ -104,19 +109,28 @@ impl BlockEntry {
         first..first + self.stream_rows.len()
     }
 
-    /// Returns the index of each stream's first row.
-    pub(crate) fn stream_starts(&self) -> Vec<u32> {
+    /// Returns the rows of each stream.
+    pub(crate) fn stream_ranges(&self) -> impl Iterator<Item = Range<usize>> {
         let mut end = 0;
-        let start = |rows: &u32| {
-            end += rows;
-            end - rows
-        };
-        self.stream_rows.iter().map(start).collect()
+        self.stream_rows.iter().map(move |rows| {
+            end += *rows as usize;
+            end - *rows as usize..end
+        })
     }
 
-    fn put(&self, out: &mut Vec<u8>, is_searchable: bool) {
+    /// Returns the index of each stream's first row.
+    pub(crate) fn stream_starts(&self) -> Vec<u32> {
+        self.stream_ranges().map(|rows| rows.start as u32).collect()
+    }
+
+    /// Returns the times of a stream. If they were not recorded, returns those of the block.
+    pub(crate) fn span(&self, stream: usize) -> Span {
+        self.spans.as_ref().map_or(Span::unknown(self.first, self.last), |spans| spans[stream])
+    }
+
+    fn put(&self, out: &mut Vec<u8>, version: u8) {
         self.part.put(out);
-        if is_searchable {
+        if version > VERSION_WITHOUT_FILTERS {
             put_u64(out, u64::from(self.filter_bytes));
         }
         put_u64(out, u64::from(self.lines_bytes));
@@ -130,6 +144,9 @@ impl BlockEntry {
             spans.iter().for_each(|span| span.put(out, self.first));
             put_u64(out, self.repeated.len() as u64);
             self.repeated.iter().for_each(|row| put_u64(out, u64::from(*row)));
+        }
+        if version > VERSION_WITHOUT_TALLIES {
+            Tally::put(self.tally.as_ref(), out);
         }
     }
 
@@ -152,14 +169,15 @@ impl BlockEntry {
             stream_rows.push(more);
         }
         let (mut spans, mut repeated) = (None, Vec::new());
-        if version == VERSION {
+        if version > VERSION_WITHOUT_SPANS {
             spans = Some((0..count).map(|_| Span::take(input, first)).collect::<Result<_, _>>()?);
             repeated = (0..take_count(input)?).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
         }
         if rows == 0 || !repeated.is_sorted() || repeated.last().is_some_and(|last| *last >= rows) {
             return Err(ColumnError::Index);
         }
-        Ok(Self { part, lines_bytes, tenant, first, last, first_stream, stream_rows, filter_bytes, spans, repeated })
+        let tally = if version > VERSION_WITHOUT_TALLIES { Tally::take(input, count)? } else { None };
+        Ok(Self { part, lines_bytes, tenant, first, last, first_stream, stream_rows, filter_bytes, spans, repeated, tally })
     }
 }
 
@@ -171,6 +189,7 @@ impl Header {
         put_u64(&mut raw, u64::from(self.id.to));
         self.row_order.put(&mut raw);
         self.filters.iter().for_each(|filters| filters.put(&mut raw));
+        raw.extend(self.batch_ids.iter().flatten());
         self.sizes.iter().for_each(|size| put_u64(&mut raw, u64::from(*size)));
         put_u64(&mut raw, self.tenants.len() as u64);
         for tenant in &self.tenants {
@@ -179,12 +198,14 @@ impl Header {
             tenant.streams.iter().for_each(|labels| put_bytes(&mut raw, labels));
         }
         put_u64(&mut raw, self.blocks.len() as u64);
-        self.blocks.iter().for_each(|block| block.put(&mut raw, self.is_searchable()));
-        let mut out = vec![match self.is_searchable() {
-            true if self.blocks.iter().all(|block| block.spans.is_some()) => VERSION,
+        let version = match self.is_searchable() {
+            true if self.batch_ids.is_some() => VERSION,
+            true if self.blocks.iter().all(|block| block.spans.is_some()) => VERSION_WITHOUT_TALLIES,
             true => VERSION_WITHOUT_SPANS,
             false => VERSION_WITHOUT_FILTERS,
-        }];
+        };
+        self.blocks.iter().for_each(|block| block.put(&mut raw, version));
+        let mut out = vec![version];
         out.extend_from_slice(&[0; 32]);
         out.extend_from_slice(&self.first.to_be_bytes());
         out.extend_from_slice(&self.last.to_be_bytes());
@@ -205,6 +226,7 @@ impl Header {
         let row_order = Part::take(input)?;
         let version = stored[0];
         let filters = if version == VERSION_WITHOUT_FILTERS { None } else { Some(Part::take(input)?) };
+        let batch_ids = if version > VERSION_WITHOUT_TALLIES { Some(*take_array(input)?) } else { None };
         let batch_count = id.to.checked_sub(id.from).ok_or(ColumnError::Index)? as usize;
         if batch_count == 0 || batch_count > input.len() {
             return Err(ColumnError::Length);
@@ -215,7 +237,8 @@ impl Header {
         if !input.is_empty() || !column.is_empty() {
             return Err(ColumnError::Length);
         }
-        let header = Self { id, first: outline.first, last: outline.last, row_order, filters, sizes, tenants, blocks };
+        let Outline { first, last, .. } = outline;
+        let header = Self { id, first, last, row_order, filters, batch_ids, sizes, tenants, blocks };
         header.check()?;
         Ok(header)
     }
@@ -285,7 +308,7 @@ pub(crate) struct Outline {
 impl Outline {
     /// Decodes the outline and verifies the digest.
     pub(crate) fn read(stored: &[u8]) -> Result<Self, ColumnError> {
-        if !matches!(stored.first(), Some(&(VERSION_WITHOUT_FILTERS | VERSION_WITHOUT_SPANS | VERSION))) {
+        if !matches!(stored.first(), Some(VERSION_WITHOUT_FILTERS..=VERSION)) {
             return Err(ColumnError::Version);
         }
         let mut input = &stored[1..];
@@ -311,7 +334,9 @@ fn take_array<'a, const N: usize>(input: &mut &'a [u8]) -> Result<&'a [u8; N], C
     Ok(array)
 }
 
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
+/// The version of extents without [`Header::batch_ids`], whose blocks have no [`BlockEntry::tally`].
+const VERSION_WITHOUT_TALLIES: u8 = 3;
 /// The version of extents whose blocks have no [`BlockEntry::spans`].
 const VERSION_WITHOUT_SPANS: u8 = 2;
 /// The version of extents without filters, whose blocks have the format of [`crate::block`].

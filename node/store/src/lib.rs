@@ -7,6 +7,7 @@
 mod adopt;
 mod batch;
 mod block;
+mod catalog;
 mod columns;
 mod commit;
 #[cfg(any(test, feature = "damage"))]
@@ -38,6 +39,7 @@ mod sort_rows;
 mod spans;
 mod stats;
 mod store;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod verify;

@@ -10,6 +10,7 @@ use rocksdb::statistics::StatsLevel;
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Options};
 use thiserror::Error;
 
+use crate::catalog::Catalog;
 use crate::db::{CURRENT, DAMAGED, DATABASE, Db, ReadError, WRITE_BUFFERS, WriteError, is_damage, mark, staging};
 use crate::disk::DiskGauge;
 use crate::format;
@@ -75,6 +76,7 @@ fn open_database(path: &Path, settings: &Settings, cache: &Cache) -> Result<(Db,
         disk: DiskGauge::new(path, settings),
         settings: settings.clone(),
         readers: Readers::default(),
+        catalog: Catalog::new(settings.header_cache_bytes),
         counters: Counters::default(),
         changing: Mutex::new(()),
         dropping: Mutex::default(),

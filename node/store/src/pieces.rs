@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
 use std::ops::Range;
 
-use bytes::Bytes;
 use logmesh_blocks::{Storage, Unreadable};
+use rocksdb::DBPinnableSlice;
 
 use crate::db::{ReadError, View};
 use crate::extent::Filed;
@@ -26,7 +26,7 @@ pub(crate) struct StoredPart<'a> {
     filed: &'a Filed,
     part: usize,
     len: usize,
-    pieces: Vec<OnceCell<Bytes>>,
+    pieces: Vec<OnceCell<DBPinnableSlice<'a>>>,
     /// Why the last read failed.
     error: RefCell<Option<ReadError>>,
 }
@@ -35,7 +35,7 @@ impl<'a> StoredPart<'a> {
     /// Returns the part with the index `part` of a searchable extent.
     pub(crate) fn new(view: &'a View<'a>, filed: &'a Filed, part: usize) -> Self {
         let len = filed.header.part(part).stored_bytes as usize;
-        let pieces = vec![OnceCell::new(); len.div_ceil(PIECE_BYTES)];
+        let pieces = std::iter::repeat_with(OnceCell::new).take(len.div_ceil(PIECE_BYTES)).collect();
         Self { view, filed, part, len, pieces, error: RefCell::new(None) }
     }
 
@@ -49,7 +49,7 @@ impl<'a> StoredPart<'a> {
         self.error.take()
     }
 
-    fn piece(&self, at: usize) -> Result<&Bytes, ReadError> {
+    fn piece(&self, at: usize) -> Result<&[u8], ReadError> {
         if let Some(piece) = self.pieces[at].get() {
             return Ok(piece);
         }
@@ -60,7 +60,7 @@ impl<'a> StoredPart<'a> {
         if stored.len() != expected {
             return Err(ReadError::Damaged);
         }
-        Ok(self.pieces[at].get_or_init(|| Bytes::copy_from_slice(&stored)))
+        Ok(self.pieces[at].get_or_init(|| stored))
     }
 
     fn read_pieces(&self, range: Range<usize>) -> Result<Cow<'_, [u8]>, ReadError> {

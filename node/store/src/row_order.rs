@@ -10,10 +10,10 @@ use bytes::Bytes;
 use logmesh_protocol::batch::{BATCH_BYTES_MAX, encode as encode_batch};
 use logmesh_protocol::record::ChunkWriter;
 use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::varint::{put_i64, put_u64};
+use logmesh_protocol::varint::{put_i64, put_u64, take_i64};
 
 use crate::block::BlockRows;
-use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_number, take_u32};
+use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
 use crate::header::Header;
 use crate::sort_rows::{Row, Shape, SortedRows, TenantRows};
 
@@ -197,8 +197,7 @@ fn take_order(input: &mut &[u8]) -> Result<Vec<u32>, ColumnError> {
     let count = take_count(input)?;
     let (mut order, mut seen, mut expected) = (Vec::with_capacity(count), vec![false; count], 0i64);
     for _ in 0..count {
-        let zigzag = take_number(input)?;
-        let place = expected.wrapping_add((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
+        let place = expected.wrapping_add(take_i64(input)?);
         let place = u32::try_from(place).map_err(|_| ColumnError::Index)?;
         let seen = seen.get_mut(place as usize).ok_or(ColumnError::Index)?;
         if std::mem::replace(seen, true) {
@@ -236,9 +235,10 @@ struct Thread<'a> {
 impl<'a> Thread<'a> {
     fn new(row_order: &'a RowOrder, header: &'a Header, blocks: &'a [Option<BlockRows>], tenant: usize) -> Self {
         let stream_count = header.tenants[tenant].streams.len();
-        let mut rows = Vec::new();
+        let of_tenant = || header.blocks.iter().zip(blocks).filter(|(entry, _)| entry.tenant as usize == tenant);
+        let mut rows = Vec::with_capacity(of_tenant().map(|(entry, _)| entry.row_count()).sum());
         let mut starts = vec![usize::MAX; stream_count];
-        for (entry, block) in header.blocks.iter().zip(blocks).filter(|(entry, _)| entry.tenant as usize == tenant) {
+        for (entry, block) in of_tenant() {
             let mut at = 0;
             for (stream, count) in (entry.first_stream..).zip(&entry.stream_rows) {
                 let start = &mut starts[stream as usize];
@@ -288,14 +288,14 @@ impl<'a> Thread<'a> {
     fn take_chunks(&mut self, counts: &[u32], streams: &[Bytes]) -> Result<Option<Vec<Bytes>>, ColumnError> {
         let (mut chunks, mut whole, mut bytes) = (Vec::with_capacity(counts.len()), true, 0);
         for count in counts {
-            let mut writer = ChunkWriter::new();
+            let mut writer = ChunkWriter::with_capacity((*count as usize * RECORD_BYTES).min(BATCH_BYTES_MAX));
             self.chunk += 1;
             let mut left = *count;
             while left > 0 {
                 let (stream, taken) = self.take_run(left);
                 left -= taken;
                 for _ in 0..taken {
-                    whole = self.take_record(stream as usize, streams, &mut writer)? && whole;
+                    whole = self.take_record(stream as usize, streams, &mut writer) && whole;
                     if bytes + writer.bytes_len() > BATCH_BYTES_MAX + BATCH_SLACK_BYTES {
                         return Err(ColumnError::TooLarge);
                     }
@@ -308,23 +308,25 @@ impl<'a> Thread<'a> {
     }
 
     /// Appends the next record of `stream` to `out`. Returns false if the record is missing.
-    fn take_record(&mut self, stream: usize, streams: &[Bytes], out: &mut ChunkWriter) -> Result<bool, ColumnError> {
+    fn take_record(&mut self, stream: usize, streams: &[Bytes], out: &mut ChunkWriter) -> bool {
         let nth = self.taken[stream];
         self.taken[stream] += 1;
         let order = if self.row_order.orders.is_empty() { None } else { self.row_order.orders.get(&(stream as u32)) };
         let place = order.map_or(nth, |order| order[nth] as usize);
-        let Some(row) = self.rows[self.starts[stream] + place] else { return Ok(false) };
+        let Some(row) = self.rows[self.starts[stream] + place] else { return false };
         let (used_in, local) = &mut self.local[stream];
         if *used_in != self.chunk {
             (*used_in, *local) = (self.chunk, out.stream(&streams[stream]));
         }
-        let line = std::str::from_utf8(row.line).map_err(|_| ColumnError::Index)?;
-        out.push(*local, Timestamp::from_nanos(row.timestamp), row.metadata, line);
-        Ok(true)
+        out.push_bytes(*local, Timestamp::from_nanos(row.timestamp), row.metadata, row.line);
+        true
     }
 }
 
 const VERSION: u8 = 1;
+
+/// Memory that is reserved for each record of a chunk. Most records are smaller.
+const RECORD_BYTES: usize = 320;
 
 /// Maximum decompressed size of a column. An extent of 64 MiB has at most 16 Mi records, which usually need two bytes
 /// each.

@@ -7,34 +7,33 @@
 mod combine;
 mod filter;
 mod in_order;
+mod list;
 mod outcome;
+mod pick;
 mod plan;
 mod read;
 mod repeats;
 mod search;
 mod select;
+mod totals;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
-use logmesh_protocol::batch::Batch;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
-use crate::columns::Decoder;
-use crate::db::{Db, ReadError, View};
-use crate::extent::{Filed, decoder};
-use crate::ledger::Held;
+use crate::db::{Db, ReadError};
 use crate::scan::filter::LineFilter;
 use crate::scan::in_order::in_order;
+pub(crate) use crate::scan::list::streams;
+use crate::scan::outcome::Findings;
 pub use crate::scan::outcome::ScanOutcome;
-use crate::scan::outcome::{Batches, Findings};
-use crate::scan::plan::{Unit, bounds_of, windows};
+use crate::scan::plan::{Planner, Unit, bounds_of, ordered};
 use crate::scan::read::Reader;
 use crate::scan::repeats::Repeats;
 
@@ -52,6 +51,8 @@ pub struct ScanRequest<'a> {
     pub only: Option<&'a BTreeMap<SegmentId, SeqSet>>,
     /// Returns whether to include a stream. The results are cached.
     pub matches: &'a (dyn Fn(&Labels) -> bool + Sync),
+    /// Names and values of labels that all matching streams have. They allow the scan to skip other streams.
+    pub required: &'a [(&'a str, &'a str)],
     /// Only lines that pass all these tests are returned.
     pub tests: &'a [LineTest<'a>],
     /// Whether to return the newest blocks first.
@@ -61,6 +62,27 @@ pub struct ScanRequest<'a> {
     /// For queries that count entries. The scan then returns entries once that clients have sent several times, and may
     /// combine rows (see [`Rows::counts`]).
     pub counting: Option<&'a dyn Counting>,
+    /// Returns whether to end the scan. Its rows are incomplete then.
+    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
+}
+
+impl<'a> ScanRequest<'a> {
+    /// Returns a request for all lines of a tenant in these segments and this time range.
+    pub fn new(tenant: &'a str, range: TimeRange, segments: &'a [SegmentId]) -> Self {
+        Self {
+            tenant,
+            range,
+            segments,
+            only: None,
+            matches: &|_| true,
+            required: &[],
+            tests: &[],
+            newest_first: false,
+            lines: LineText::Lines,
+            counting: None,
+            is_cancelled: &|| false,
+        }
+    }
 }
 
 /// Some rows of a scan, and its progress.
@@ -73,49 +95,79 @@ pub struct Scanned {
     pub rest: Timestamp,
 }
 
-/// Passes the rows that match `request` to `sink`.
+/// Receives rows on the thread that has read them.
+type Unordered<'a> = dyn Fn(Rows) -> ControlFlow<()> + Sync + 'a;
+
+/// Passes the rows that match `request` to `sink`. If `unordered` is given, it receives all rows that need no comparison
+/// with other rows.
 pub(crate) fn scan(
     db: &Db,
     request: &ScanRequest<'_>,
+    unordered: Option<&Unordered<'_>>,
     sink: &mut dyn FnMut(Scanned) -> ControlFlow<()>,
 ) -> Result<ScanOutcome, ReadError> {
     let view = db.view();
     let filter = LineFilter::new(request.tests);
-    let reader = Reader::new(&view, request, &filter);
-    let (mut decoder, mut findings) = (decoder()?, Findings::default());
-    let windows = windows(request);
-    for (at, (window, segments)) in windows.iter().enumerate() {
-        let mut units = Vec::new();
-        for segment in segments {
-            if let Err(error) = reader.plan(segment, &mut units, (&mut decoder, &mut findings)) {
-                reader.miss(segment, &error, &mut findings);
-            }
+    let (planner, reader) = (Planner { view: &view, request, filter: &filter }, Reader::new(&view, request, &filter));
+    let mut scan = Scan { request, reader, unordered, sink, findings: Findings::default() };
+    let segments = ordered(request.segments, &request.range, request.newest_first);
+    let mut rest = &segments[..];
+    // The first rounds are short, because many queries end after their first rows.
+    let mut units_min = if unordered.is_some() { ROUND_UNITS } else { 1 };
+    while !rest.is_empty() {
+        let units = planner.plan_windows(&mut rest, units_min, &mut scan.findings);
+        if (request.is_cancelled)() || scan.round(units, rest.first().map(|next| next.window)).is_break() {
+            break;
         }
-        order(&mut units, request);
-        let rests = rests(&units, windows.get(at + 1).map(|(next, _)| *next), request.newest_first);
-        let mut repeats = Repeats::default();
-        let first_block = if request.counting.is_some() { units.partition_point(|unit| !unit.has_spans()) } else { 0 };
-        for (part, are_blocks) in [(0..first_block, false), (first_block..units.len(), true)] {
-            if are_blocks && request.counting.is_some() {
-                repeats.find_shared(&mut units[first_block..]);
-            }
-            let ended = in_order(&units[part.clone()], &|unit| reader.read(unit), &mut |at, (read, found)| {
-                findings.add(found);
-                if !are_blocks {
-                    read.iter().for_each(|read| repeats.add_times(&read.rows));
-                }
-                match read.and_then(|read| repeats.remove(read)) {
-                    Some(rows) => sink(Scanned { rows, rest: Timestamp::from_nanos(rests[part.start + at]) }),
-                    None => ControlFlow::Continue(()),
-                }
-            });
-            if ended.is_break() {
-                return Ok(findings.finish());
-            }
-        }
-        tracing::trace!(window = window.0, units = units.len(), "window scanned");
+        units_min = ROUND_UNITS.min(4 * units_min);
     }
-    Ok(findings.finish())
+    Ok(scan.findings.finish())
+}
+
+/// A running scan.
+struct Scan<'a> {
+    request: &'a ScanRequest<'a>,
+    reader: Reader<'a>,
+    unordered: Option<&'a Unordered<'a>>,
+    sink: &'a mut dyn FnMut(Scanned) -> ControlFlow<()>,
+    findings: Findings,
+}
+
+impl Scan<'_> {
+    /// Reads the units of some windows. `next` is the window after them.
+    fn round(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
+        order(&mut units, self.request);
+        let rests = rests(&units, next, self.request.newest_first);
+        let mut repeats = Repeats::default();
+        if self.request.counting.is_none() {
+            return self.read(&units, &rests, &mut repeats);
+        }
+        let first_block = units.partition_point(|unit| !unit.has_spans());
+        self.read(&units[..first_block], &rests, &mut repeats)?;
+        repeats.find_shared(&mut units[first_block..]);
+        self.read(&units[first_block..], &rests[first_block..], &mut repeats)
+    }
+
+    /// Reads units on all cores, and passes on their rows.
+    fn read(&mut self, units: &[Unit], rests: &[i64], repeats: &mut Repeats) -> ControlFlow<()> {
+        let Self { request, reader, unordered, sink, findings } = self;
+        let work = |unit: &Unit| match (reader.read(unit), &unordered) {
+            ((Some(read), found), Some(sink)) if read.keys.is_empty() => (sink(read.rows).map_continue(|()| None), found),
+            ((read, found), _) => (ControlFlow::Continue(read), found),
+        };
+        in_order(units, &work, &mut |at, (read, found)| {
+            findings.add(found);
+            if (request.is_cancelled)() {
+                return ControlFlow::Break(());
+            }
+            let Some(read) = read? else { return ControlFlow::Continue(()) };
+            if request.counting.is_some() && !units[at].has_spans() {
+                repeats.add_times(&read.rows);
+            }
+            let rest = Timestamp::from_nanos(rests[at]);
+            repeats.remove(read).map_or(ControlFlow::Continue(()), |rows| sink(Scanned { rows, rest }))
+        })
+    }
 }
 
 /// Sorts units in reading order. Scans that count entries need everything else before the blocks with known spans,
@@ -145,100 +197,5 @@ fn rests(units: &[Unit], next: Option<Window>, newest_first: bool) -> Vec<i64> {
     rests
 }
 
-/// Passes the streams of `tenant` that may have records in `range` to `sink`, each once. In the returned outcome, only
-/// `damaged` and `unreadable` are set.
-pub(crate) fn streams(
-    db: &Db,
-    tenant: &str,
-    range: TimeRange,
-    segments: &[SegmentId],
-    sink: &mut dyn FnMut(&Labels),
-) -> Result<ScanOutcome, ReadError> {
-    let view = db.view();
-    let request = ScanRequest {
-        tenant,
-        range,
-        segments,
-        only: None,
-        matches: &|_| true,
-        tests: &[],
-        newest_first: false,
-        lines: LineText::Lengths,
-        counting: None,
-    };
-    let mut seen = HashSet::<Bytes>::new();
-    let mut give = |labels: Bytes| {
-        if !seen.contains(&labels)
-            && let Ok(parsed) = Labels::from_bytes(&labels)
-        {
-            seen.insert(labels);
-            sink(&parsed);
-        }
-    };
-    let mut listing =
-        Listing { view: &view, decoder: decoder()?, damage: Batches::default(), unreadable: Batches::default() };
-    for segment in windows(&request).iter().flat_map(|(_, segments)| segments) {
-        if let Err(error) = listing.segment(segment, (tenant, &range), &mut give) {
-            tracing::warn!(%segment, %error, "cannot list the streams of a segment");
-            // Reports a single batch, because the number of missing batches is unknown without the ledger.
-            listing.unreadable.add_range(segment, 0..1);
-        }
-    }
-    let (damaged, unreadable) = (listing.damage.into_vec(), listing.unreadable.into_vec());
-    Ok(ScanOutcome { damaged, unreadable, ..ScanOutcome::default() })
-}
-
-/// Lists streams, segment by segment.
-struct Listing<'a> {
-    view: &'a View<'a>,
-    decoder: Decoder,
-    damage: Batches,
-    unreadable: Batches,
-}
-
-impl Listing<'_> {
-    fn segment(
-        &mut self,
-        segment: &SegmentId,
-        (tenant, range): (&str, &TimeRange),
-        give: &mut dyn FnMut(Bytes),
-    ) -> Result<(), ReadError> {
-        for (id, value) in self.view.filed(segment)? {
-            match Filed::decode(id, &value, &mut self.decoder) {
-                Ok(filed) => header_streams(&filed, tenant, range).into_iter().for_each(&mut *give),
-                Err(_) => self.damage.add_range(segment, id.from..id.to),
-            }
-        }
-        for held in self.view.held(segment)? {
-            let Held::Batch(seq, entry) = held else { continue };
-            let Ok(canonical) = self.view.tail_canonical(segment, seq, &entry) else {
-                self.unreadable.add_range(segment, seq..seq + 1);
-                continue;
-            };
-            match canonical.as_deref().map(Batch::decode) {
-                Some(Ok(batch)) if batch.tenant == tenant => {
-                    let labels = batch.chunks.iter().flat_map(|chunk| &chunk.streams);
-                    labels.for_each(|labels| give(Bytes::copy_from_slice(labels)));
-                }
-                Some(Ok(_)) => {}
-                Some(Err(_)) | None => self.damage.add_range(segment, seq..seq + 1),
-            }
-        }
-        Ok(())
-    }
-}
-
-fn header_streams(filed: &Filed, tenant: &str, range: &TimeRange) -> Vec<Bytes> {
-    let header = &filed.header;
-    let overlaps = |first, last| range.overlaps(Timestamp::from_nanos(first), Timestamp::from_nanos(last));
-    let mut found = Vec::new();
-    for block in header.blocks.iter().filter(|block| overlaps(block.first, block.last)) {
-        let streams = &header.tenants[block.tenant as usize];
-        if streams.tenant == tenant {
-            // Copy the labels, because a slice would keep the whole decompressed header in memory.
-            let labels = streams.streams[block.streams()].iter();
-            found.extend(labels.map(|labels| Bytes::copy_from_slice(labels)));
-        }
-    }
-    found
-}
+/// Number of units from which a round takes no further window. Enough to keep all cores busy if windows have little data.
+const ROUND_UNITS: usize = 256;

@@ -41,8 +41,7 @@ fn encode(db: &Db, id: &ExtentId, batches: &[Vec<u8>], entries: &[LedgerEntry]) 
     for (canonical, seq) in batches.iter().zip(id.from..) {
         decoded.push(check_streams(&id.segment, seq, canonical).map_err(|_| SealError::Unsealable(seq))?);
     }
-    let sizes = entries.iter().map(|entry| entry.size_bytes).collect();
-    Sealed::encode(*id, &decoded, sizes, db.block_format()).map_err(SealError::encoding)
+    Sealed::encode(*id, &decoded, entries, db.block_format()).map_err(SealError::encoding)
 }
 
 /// Checks that every batch can be rebuilt from the sealed bytes.

@@ -3,24 +3,23 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 use logmesh_blocks::{Block, BlockError, Encoded, Encoder, RowSet, Rows, Storage};
 
 use crate::block::BlockRows;
 use crate::columns::ColumnError;
 use crate::header::BlockEntry;
 use crate::sort_rows::Row;
+use crate::spans::spans_of;
+use crate::tally::Tally;
 
-/// Encodes the rows as a block.
-pub(crate) fn encode<'a>(
-    rows: impl Iterator<Item = &'a Row<'a>> + Clone,
-    encoder: &mut Encoder,
-) -> Result<Encoded, ColumnError> {
-    let mut text = Vec::with_capacity(rows.clone().map(|row| row.line.len()).sum());
-    let (mut ends, mut timestamps, mut stream_starts, mut stream) = (Vec::new(), Vec::new(), Vec::new(), None);
-    for row in rows.clone() {
-        if stream.replace(row.stream) != Some(row.stream) {
-            stream_starts.push(number(ends.len())?);
-        }
+/// Encodes the rows as a block. Adds to `entry` what only headers of searchable blocks contain.
+pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Encoder) -> Result<Encoded, ColumnError> {
+    let (spans, repeated) = spans_of(rows);
+    (entry.spans, entry.repeated) = (Some(spans), repeated);
+    let mut text = Vec::with_capacity(entry.lines_bytes as usize);
+    let (mut ends, mut timestamps) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
+    for row in rows {
         text.extend_from_slice(row.line);
         ends.push(number(text.len())?);
         timestamps.push(row.timestamp);
@@ -30,22 +29,25 @@ pub(crate) fn encode<'a>(
         text: &text,
         ends: &ends,
         timestamps: &timestamps,
-        stream_starts: &stream_starts,
+        stream_starts: &entry.stream_starts(),
         metadata: &metadata,
         metadata_at: &metadata_at,
     };
-    Ok(encoder.encode(&rows)?)
+    let encoded = encoder.encode(&rows)?;
+    entry.tally = Tally::of(&rows, entry);
+    entry.filter_bytes = number(encoded.filter.len())?;
+    Ok(encoded)
 }
 
 /// Returns the distinct metadata, and the index of each row's metadata. Both are empty if no row has metadata.
 fn distinct_metadata<'a>(
-    rows: impl Iterator<Item = &'a Row<'a>> + Clone,
+    rows: &[Row<'a>],
 ) -> Result<(Vec<&'a [u8]>, Vec<u32>), ColumnError> {
     let (mut distinct, mut places): (Vec<&[u8]>, _) = (Vec::new(), Vec::new());
-    if rows.clone().all(|row| row.metadata.is_empty()) {
+    if rows.iter().all(|row| row.metadata.is_empty()) {
         return Ok((distinct, places));
     }
-    let mut place_of: HashMap<&[u8], u32> = HashMap::new();
+    let mut place_of: HashMap<&[u8], u32, RandomState> = HashMap::default();
     for row in rows {
         // Consecutive rows often have equal metadata.
         let same = places.last().filter(|last| distinct[**last as usize] == row.metadata).copied();
@@ -71,18 +73,13 @@ pub(crate) fn open<'a>(storage: &'a dyn Storage, entry: &BlockEntry) -> Result<B
 /// Decodes all rows of a block.
 pub(crate) fn decode(bytes: &[u8], entry: &BlockEntry) -> Result<BlockRows, ColumnError> {
     let block = open(&bytes, entry)?;
-    Ok(rows(&block, &RowSet::All, block.timestamps()?)?)
+    let (lines, timestamps) = (block.lines(&RowSet::All)?, block.timestamps()?);
+    let (metadata, metadata_at) = metadata(&block, &RowSet::All)?;
+    Ok(BlockRows { timestamps, line_ends: lines.ends, lines: Bytes::from(lines.text), metadata, metadata_at })
 }
 
-/// Returns the selected rows of a block with their text. `timestamps` has the time of each selected row.
-pub(crate) fn rows(block: &Block<'_>, selected: &RowSet, timestamps: Vec<i64>) -> Result<BlockRows, BlockError> {
-    let lines = block.lines(selected)?;
-    let rows = BlockRows { timestamps, line_ends: lines.ends, lines: Bytes::from(lines.text), ..BlockRows::default() };
-    with_metadata(block, selected, rows)
-}
-
-/// Adds the metadata of the selected rows.
-pub(crate) fn with_metadata(block: &Block<'_>, selected: &RowSet, rows: BlockRows) -> Result<BlockRows, BlockError> {
+/// Returns the distinct metadata, and the index of each selected row's metadata.
+pub(crate) fn metadata(block: &Block<'_>, selected: &RowSet) -> Result<(Vec<Bytes>, Vec<u32>), BlockError> {
     let metadata = block.metadata()?;
     let metadata_at = match selected {
         RowSet::Some(selected) if !metadata.at.is_empty() => {
@@ -90,7 +87,7 @@ pub(crate) fn with_metadata(block: &Block<'_>, selected: &RowSet, rows: BlockRow
         }
         RowSet::All | RowSet::Some(_) => metadata.at,
     };
-    Ok(BlockRows { metadata: metadata.distinct.into_iter().map(Bytes::from).collect(), metadata_at, ..rows })
+    Ok((metadata.distinct.into_iter().map(Bytes::from).collect(), metadata_at))
 }
 
 fn number(value: usize) -> Result<u32, ColumnError> {

@@ -28,9 +28,11 @@ pub struct Settings {
     pub pack_bytes: u64,
     /// How long a time window must have got no new extents before its last small files are merged. A guess.
     pub pack_after: Duration,
-    /// Size of the cache for ledgers, headers and the tail. Blocks bypass it, because the operating system's page cache
+    /// Size of the cache for ledgers and stored headers. Records bypass it, because the operating system's page cache
     /// already contains them.
     pub block_cache_bytes: usize,
+    /// Maximum size of the cache for decoded headers. The default is enough for about 100,000 streams.
+    pub header_cache_bytes: usize,
     /// Size of the tail's write buffer. Should be at least four times the compressed size at which segments are sealed
     /// (measured).
     pub tail_memtable_bytes: usize,
@@ -56,8 +58,9 @@ impl Default for Settings {
             extent_file_bytes_min: 512 << 10,
             pack_bytes: 64 << 20,
             pack_after: Duration::from_secs(30),
-            block_cache_bytes: 32 << 20,
-            tail_memtable_bytes: 64 << 20,
+            block_cache_bytes: 16 << 20,
+            header_cache_bytes: 64 << 20,
+            tail_memtable_bytes: 32 << 20,
             wal_bytes_max: 256 << 20,
             open_files_max: 512,
             quarantine_bytes_max: 64 << 20,

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use logmesh_protocol::batch::Batch;
 use logmesh_protocol::record::ChunkError;
+use logmesh_protocol::varint::take_bytes;
 
 /// The records of several batches, by tenant.
 pub(crate) struct SortedRows<'a> {
@@ -35,7 +36,7 @@ pub(crate) struct Row<'a> {
 /// The records of one tenant.
 pub(crate) struct TenantRows<'a> {
     pub(crate) tenant: &'a str,
-    /// The canonical labels of the streams, sorted.
+    /// The canonical labels of the streams, sorted by service and then by these bytes.
     pub(crate) streams: Vec<&'a [u8]>,
     /// The records in order of arrival.
     pub(crate) rows: Vec<Row<'a>>,
@@ -101,7 +102,8 @@ impl<'a> UnsortedRows<'a> {
     fn sort(mut self) -> TenantRows<'a> {
         let mut by_labels: Vec<u32> =
             (0..u32::try_from(self.streams.len()).expect("at most BATCH_BYTES_MAX each")).collect();
-        by_labels.sort_unstable_by_key(|at| self.streams[*at as usize]);
+        // The streams of a service have similar lines, which compress better in the same block.
+        by_labels.sort_by_cached_key(|at| (service_of(self.streams[*at as usize]), self.streams[*at as usize]));
         let mut rank = vec![0u32; self.streams.len()];
         for (place, at) in (0u32..).zip(&by_labels) {
             rank[*at as usize] = place;
@@ -136,5 +138,14 @@ impl<'a> UnsortedRows<'a> {
         }
         let streams = by_labels.iter().map(|at| self.streams[*at as usize]).collect();
         TenantRows { tenant: self.tenant, streams, rows: self.rows, order, stream_ends: ends }
+    }
+}
+
+/// Returns the value of `service_name` in canonical labels.
+fn service_of(mut labels: &[u8]) -> Option<&[u8]> {
+    loop {
+        if let (b"service_name", value) = (take_bytes(&mut labels).ok()?, take_bytes(&mut labels).ok()?) {
+            return Some(value);
+        }
     }
 }

@@ -27,9 +27,9 @@ impl Span {
         Self { first, last, first_lines: u16::MAX, last_lines: u16::MAX }
     }
 
-    fn of(rows: &[&Row<'_>]) -> Option<Self> {
+    fn of(rows: &[Row<'_>]) -> Option<Self> {
         let (first, last) = (rows.first()?.timestamp, rows.last()?.timestamp);
-        let lines = |bits, row: &&Row<'_>| bits | 1 << (XxHash3_64::oneshot(row.line) % 16);
+        let lines = |bits, row: &Row<'_>| bits | 1 << (XxHash3_64::oneshot(row.line) % 16);
         let first_lines = rows.iter().take_while(|row| row.timestamp == first).fold(0, lines);
         let last_lines = rows.iter().rev().take_while(|row| row.timestamp == last).fold(0, lines);
         Some(Self { first, last, first_lines, last_lines })
@@ -61,7 +61,7 @@ impl Span {
 
 /// Returns the span of each stream, and the indexes of all rows that repeat an earlier row. `rows` must be sorted by
 /// stream and time.
-pub(crate) fn spans_of(rows: &[&Row<'_>]) -> (Vec<Span>, Vec<u32>) {
+pub(crate) fn spans_of(rows: &[Row<'_>]) -> (Vec<Span>, Vec<u32>) {
     let spans = rows.chunk_by(|one, other| one.stream == other.stream).filter_map(Span::of).collect();
     let (mut repeated, mut lines, mut start) = (Vec::new(), Vec::new(), 0);
     for same in rows.chunk_by(|one, other| (one.stream, one.timestamp) == (other.stream, other.timestamp)) {

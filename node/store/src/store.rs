@@ -10,6 +10,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::Labels;
+use logmesh_protocol::rows::Rows;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
@@ -156,7 +157,16 @@ impl Store {
         request: &ScanRequest<'_>,
         sink: &mut dyn FnMut(Scanned) -> ControlFlow<()>,
     ) -> Result<ScanOutcome, ReadError> {
-        scan(self.db(), request, sink)
+        scan(self.db(), request, None, sink)
+    }
+
+    /// Like [`Store::scan`], but calls `sink` on several threads at the same time, and in no particular order.
+    pub fn scan_unordered(
+        &self,
+        request: &ScanRequest<'_>,
+        sink: &(dyn Fn(Rows) -> ControlFlow<()> + Sync),
+    ) -> Result<ScanOutcome, ReadError> {
+        scan(self.db(), request, Some(sink), &mut |scanned| sink(scanned.rows))
     }
 
     /// Passes the streams of `tenant` that may have records in `range` to `sink`, each once, without reading sealed
@@ -220,6 +230,7 @@ impl Store {
     /// Saves disk space and files: merges the files of small extents, and shrinks the write-ahead log of an idle store.
     /// Call this regularly, every half minute or so.
     pub fn tidy(&self) -> Result<(), WriteError> {
+        self.db().catalog.tidy();
         self.db().shrink_if_idle()?;
         // The previous release cannot read packs. Its format is in use until searchable blocks are allowed.
         if self.is_searchable() {

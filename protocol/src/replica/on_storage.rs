@@ -125,6 +125,7 @@ impl Replica {
         }
         self.on_stored(batches);
         self.segments.note_extent(extent);
+        self.seals.on_adopted(&extent.segment);
         self.receiving.tell_origin(&self.members, from, extent.segment);
     }
 

@@ -2,7 +2,7 @@
 //! expensive encoding happens once in the mesh. If the origin is away, the first live holder seals. A holder that waits
 //! too long seals its own copy, so tails stay bounded.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::context::Context;
@@ -22,6 +22,8 @@ pub(super) struct Seals {
     /// Segments with batches outside extents.
     tails: BTreeSet<SegmentId>,
     sealing: BTreeSet<SegmentId>,
+    /// Since when large tails have waited for the next extent from the node that seals for the others.
+    waiting: BTreeMap<SegmentId, Instant>,
     /// After a failure, nothing is sealed before this time.
     not_before: Instant,
     /// Raw bytes stored since the tails were last checked.
@@ -53,6 +55,7 @@ impl Seals {
     /// Forgets a segment that is dropped.
     pub(super) fn forget(&mut self, segment: &SegmentId) {
         self.tails.remove(segment);
+        self.waiting.remove(segment);
         self.sealing.remove(segment);
     }
 
@@ -81,10 +84,12 @@ impl Seals {
         let tail = segment.held.difference(&segment.sealed);
         let Some(run) = tail.ranges().next() else {
             self.tails.remove(&id);
+            self.waiting.remove(&id);
             return None;
         };
         let is_quiet = context.ago(segment.stored_at) >= seal_after * patience;
-        let is_large = segment.raw_of(&tail) >= seal_bytes * u64::from(patience);
+        let is_large = segment.raw_of(&tail) >= seal_bytes * u64::from(patience)
+            && (patience == 1 || self.has_waited(context, id));
         let is_changing = !receiving.underway(&id).intersection(&tail).is_empty();
         if is_changing || self.sealing.contains(&id) || !segment.is_known() || !(is_quiet || is_large) {
             return None;
@@ -95,6 +100,17 @@ impl Seals {
             to = run.start + (to - run.start) / 2;
         }
         Some(ExtentId { segment: id, from: run.start, to })
+    }
+
+    /// Tells whether a large tail has waited long enough for an extent. During a burst, the origin seals more slowly than
+    /// batches arrive. If the other holders sealed then, too, the mesh would have even less time for the burst.
+    fn has_waited(&mut self, context: &Context, id: SegmentId) -> bool {
+        context.ago(*self.waiting.entry(id).or_insert(context.now.instant)) >= EXTENT_WAIT
+    }
+
+    /// Notes that this node has stored an extent from a peer.
+    pub(super) fn on_adopted(&mut self, segment: &SegmentId) {
+        self.waiting.remove(segment);
     }
 
     /// Notes that the store has sealed an extent of `bytes` bytes, and offers it if this node seals for the others.
@@ -150,6 +166,8 @@ fn offer(scope: &mut Scope<'_>, extent: ExtentId, bytes: u64) {
 const EXTENT_RAW_BYTES_MAX: u64 = 16 << 20;
 /// Maximum segments that are sealed at a time.
 const SEALS_AT_ONCE: usize = 2;
+/// How long a holder with a large tail waits for the next extent before it seals its own copy. A guess.
+const EXTENT_WAIT: Duration = Duration::from_secs(30);
 /// How long to wait after a failed seal.
 const SEAL_RETRY: Duration = Duration::from_secs(30);
 /// A node that does not seal for the others waits this many times longer, or for this many times more bytes, before it

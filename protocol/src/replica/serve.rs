@@ -38,7 +38,8 @@ struct Queue {
 pub(super) enum Request {
     /// These batches.
     Batches(SegmentId, SeqSet),
-    /// This extent.
+    /// This extent, which was just sealed and offered. It does not count towards the rate of repairs. Otherwise, the
+    /// holders would receive too few extents during a burst, and each would have to seal its own copy.
     Extent(ExtentId),
 }
 
@@ -47,8 +48,8 @@ pub(super) enum Request {
 struct Sending {
     segment: SegmentId,
     seqs: SeqSet,
-    /// An estimate.
-    bytes: u64,
+    /// The estimated size that was subtracted from the tokens. `None` if the send does not count towards the rate.
+    bytes: Option<u64>,
     at: Instant,
 }
 
@@ -142,9 +143,9 @@ impl Serving {
             if !left.is_empty() {
                 queue.waiting.push_front(Request::Batches(segment, left));
             }
-            let bytes = own.size_of(&seqs);
+            let bytes = (!is_extent).then(|| own.size_of(&seqs));
             queue.sending = Some(Sending { segment, seqs: seqs.clone(), bytes, at: now });
-            self.tokens -= i64::try_from(bytes).unwrap_or(i64::MAX);
+            self.tokens -= i64::try_from(bytes.unwrap_or(0)).unwrap_or(i64::MAX);
             self.last = Some(to);
             scope.context.output(match extent {
                 Some(extent) => Output::SendExtent { to, extent, purpose: Purpose::Repair },
@@ -165,8 +166,10 @@ impl Serving {
         let Some(queue) = self.queues.get_mut(&to) else { return };
         let is_it = |sending: &mut Sending| sending.segment == segment && sending.seqs.is_superset(seqs);
         let Some(sending) = queue.sending.take_if(is_it) else { return };
-        let estimate = i64::try_from(sending.bytes).unwrap_or(0);
-        self.tokens = self.tokens.saturating_add(estimate.saturating_sub(i64::try_from(bytes).unwrap_or(0)));
+        if let Some(estimate) = sending.bytes {
+            let [estimate, bytes] = [estimate, bytes].map(|bytes| i64::try_from(bytes).unwrap_or(0));
+            self.tokens = self.tokens.saturating_add(estimate.saturating_sub(bytes));
+        }
         if seqs.is_empty() {
             // The read failed, or the peer's queue is full. The peer asks again, or asks another holder.
             queue.not_before = Some(context.now.instant + SEND_PAUSE);

@@ -119,7 +119,11 @@ impl Pattern {
             _ => interrupt.within(|| self.confirms(line)),
         };
         let confirm = (!is_exact).then(|| Box::new(confirms) as LineCheck<'_>);
-        rows::LinePattern { literals, confirm }
+        let automaton = match self {
+            Pattern::Regex(regex, _) if !is_exact => regex.automaton(),
+            Pattern::Regex(..) | Pattern::Needle(_) | Pattern::Shape(..) | Pattern::Ip(..) => None,
+        };
+        rows::LinePattern { literals, confirm, automaton }
     }
 
     fn finder(&self) -> &Finder<'static> {

@@ -1,4 +1,4 @@
-//! Determines which fields of lines a metric query needs. The store then returns short excerpts with only these fields
+//! Determines which fields of lines a query needs. The store then returns short excerpts with only these fields
 //! instead of the lines. Many lines have equal excerpts, so the runner parses each distinct excerpt only once.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::pipeline::{bare_name, fields_of, push_sanitized};
 
 /// The fields that a query needs.
 #[derive(Debug)]
-pub(super) struct NeededFields {
+pub(crate) struct NeededFields {
     syntax: Syntax,
     /// The keys that `logfmt` extracts under other names. If empty, all fields become labels.
     extractions: Vec<Extraction>,
@@ -30,18 +30,31 @@ impl NeededFields {
         if parsing.iter().any(|leaf| parsers_of(leaf) > 1) || parsers.any(|other| other != parser) {
             return None;
         }
+        let mut uses = Uses { labels: BTreeMap::new(), sample: sample_of(&parsing) };
+        parsing.iter().try_for_each(|leaf| uses.add_leaf(leaf))?;
+        Self::new(parser, uses)
+    }
+
+    /// Returns the fields that these stages need to decide whether a line passes, or `None` if they need whole lines.
+    pub(crate) fn of_filters(stages: &[Stage]) -> Option<Self> {
+        let [parser] = stages.iter().filter(|stage| stage.reads_line()).collect::<Vec<_>>()[..] else { return None };
+        let mut uses = Uses { labels: BTreeMap::new(), sample: None };
+        stages.iter().try_for_each(|stage| uses.add_stage(stage))?;
+        // The details of an error can quote any part of the line.
+        Self::new(parser, uses).filter(|fields| !fields.uses.labels.contains_key("__error_details__"))
+    }
+
+    fn new(parser: &Stage, uses: Uses) -> Option<Self> {
         let (syntax, extractions) = match parser {
             Stage::Json(paths) if paths.is_empty() => (Syntax::Json, Vec::new()),
             Stage::Logfmt { fields, .. } => (Syntax::Logfmt, fields.clone()),
             _ => return None,
         };
-        let mut uses = Uses { labels: BTreeMap::new(), sample: sample_of(&parsing) };
-        parsing.iter().try_for_each(|leaf| uses.add_leaf(leaf))?;
         Some(Self { syntax, extractions, uses })
     }
 
     /// Returns how to shorten lines with this structure, or `None` if the query needs the whole lines.
-    pub(super) fn shorten(&self, structure: &Structure<'_>) -> Option<Template> {
+    pub(crate) fn shorten(&self, structure: &Structure<'_>) -> Option<Template> {
         if structure.syntax != self.syntax {
             return None;
         }

@@ -64,6 +64,15 @@ impl Grid {
         (from, to)
     }
 
+    /// Returns the latest time for which [`Grid::steps_over`] returns the same steps as for `time`.
+    pub(crate) fn same_steps_until(&self, time: Timestamp, range: Nanoseconds, offset: Nanoseconds) -> Timestamp {
+        let (from, to) = self.steps_over(time, range, offset);
+        let leaves = (from < self.count).then(|| self.step_range(from, range, offset).end);
+        let enters = (to < self.count).then(|| self.step_range(to, range, offset).start);
+        let change = leaves.into_iter().chain(enters).min();
+        time.max(Timestamp::from_nanos(change.map_or(i64::MAX, |change| change.as_nanos().saturating_sub(1))))
+    }
+
     /// Returns the maximum number of panes, the intervals for which samples are summarised. A new pane begins where the
     /// range of a step begins or ends, so there are at most two panes per step, and one before the first range.
     pub(crate) fn panes(&self) -> usize {

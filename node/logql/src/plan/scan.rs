@@ -9,7 +9,7 @@ use crate::ast::{LineFilter, LogExpr, Stage};
 use crate::error::PlanError;
 use crate::interrupt::Interrupt;
 use crate::pipeline::LineTest;
-use crate::runner::{Counter, Runner};
+use crate::runner::{Counter, Picker, Runner};
 
 /// A part of a query, prepared for a scan of this node's records.
 #[derive(Debug)]
@@ -70,6 +70,14 @@ impl<'a> PartScan<'a> {
     /// Returns how a metric query counts entries, or `None` for a log query.
     pub fn counter(&self) -> Result<Option<Counter>, PlanError> {
         Counter::new(&self.work, &self.part.matchers)
+    }
+
+    /// Returns how a log query picks its lines, or `None` for a metric query. `interrupt` cancels its filters.
+    pub fn picker(&self, interrupt: &Interrupt) -> Option<Picker> {
+        match &self.work {
+            Work::Log(log) => Some(Picker::new(&log.stages, &self.part.params, interrupt)),
+            Work::Metric { .. } => None,
+        }
     }
 
     /// Returns a runner that evaluates the rest of the part.

@@ -64,6 +64,10 @@ impl Interruptible {
         Ok(Self { nfa, lazy, text })
     }
 
+    pub(super) fn nfa(&self) -> &NFA {
+        &self.nfa
+    }
+
     /// Returns whether the `regex` crate could take too long to search a text of this many bytes.
     pub(super) fn is_needed(&self, bytes: usize) -> bool {
         self.nfa.states().len().saturating_mul(bytes) > WORK_MAX

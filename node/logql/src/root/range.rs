@@ -15,10 +15,9 @@ use crate::partial::Pane;
 use crate::plan::Grid;
 use crate::summary::{Summary, is_greater, is_less};
 use counter::CounterWindow;
-use quantile::QuantileWindow;
 
 /// Returns the value of a range function at each step. `panes` contains the summarised samples, oldest first.
-pub(super) fn values(panes: &[Pane], aggregation: &RangeAggregation, grid: Grid) -> Vec<Option<f64>> {
+pub(super) fn values(panes: &mut [Pane], aggregation: &RangeAggregation, grid: Grid) -> Vec<Option<f64>> {
     let seconds = aggregation.range.as_seconds();
     let mut window: Box<dyn Window> = match aggregation.op {
         RangeOp::StdvarOverTime => Box::new(MomentsWindow { moments: Moments::default(), root: false }),
@@ -27,7 +26,7 @@ pub(super) fn values(panes: &[Pane], aggregation: &RangeAggregation, grid: Grid)
         RangeOp::MaxOverTime => Box::new(ExtremeWindow { beats: is_greater, best: VecDeque::new() }),
         RangeOp::FirstOverTime => Box::new(EdgeWindow { last: false }),
         RangeOp::LastOverTime => Box::new(EdgeWindow { last: true }),
-        RangeOp::QuantileOverTime => Box::new(QuantileWindow::new(panes, aggregation.parameter.unwrap_or(f64::NAN))),
+        RangeOp::QuantileOverTime => quantile::window(panes, aggregation, grid),
         RangeOp::RateCounter => Box::new(CounterWindow::new(panes, aggregation, grid)),
         RangeOp::AvgOverTime => Box::new(SumWindow::new(Divisor::Count)),
         RangeOp::Rate => Box::new(SumWindow::new(Divisor::Fixed(seconds))),

@@ -25,8 +25,8 @@ impl Counter {
 }
 
 impl Counting for Counter {
-    fn is_alike(&self, first: Timestamp, last: Timestamp) -> bool {
-        self.0.iter().all(|leaf| leaf.is_alike(first, last))
+    fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
+        self.0.iter().map(|leaf| leaf.alike_until(time)).min().flatten()
     }
 
     fn is_settled(&self, labels: &Labels) -> bool {

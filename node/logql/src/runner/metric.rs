@@ -5,9 +5,6 @@
 //! without parsing. If all rows of a stream pass and belong to one series, a binary search over the timestamps counts
 //! the rows of each step.
 
-mod excerpts;
-
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,6 +12,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::Timestamp;
 
+use super::outcomes::Outcomes;
 use super::sample::Sampler;
 use super::series::{Kept, SeriesTable};
 use super::{Stats, line_of, lines_bytes, rows_within};
@@ -50,6 +48,7 @@ pub(super) struct LeafRunner {
     interrupt: Interrupt,
     /// Whether the result depends on the time of an entry only through the steps that it belongs to.
     ignores_time: bool,
+    reads_lines: bool,
     needs_text: bool,
     stats: Stats,
 }
@@ -84,6 +83,7 @@ impl LeafRunner {
             needs_metadata: false,
             interrupt: Interrupt::default(),
             ignores_time: aggregation.log.stages.iter().all(Stage::ignores_time),
+            reads_lines: aggregation.log.stages.iter().any(Stage::reads_line),
             needs_text: false,
             stats: Stats::default(),
         })
@@ -93,10 +93,9 @@ impl LeafRunner {
         Self { pipeline: self.pipeline.until(interrupt.clone()), interrupt, ..self }
     }
 
-    /// Whether all entries between two times count alike.
-    pub(super) fn is_alike(&self, first: Timestamp, last: Timestamp) -> bool {
-        let steps = |time| self.grid.steps_over(time, self.range, self.offset);
-        self.ignores_time && !self.keeps_samples && steps(first) == steps(last)
+    /// Returns the latest time at which an entry counts like one at `time`, or `None` if each entry is needed.
+    pub(super) fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
+        (self.ignores_time && !self.keeps_samples).then(|| self.grid.same_steps_until(time, self.range, self.offset))
     }
 
     /// Whether the labels of a stream determine the series of its entries, without their metadata.
@@ -119,6 +118,7 @@ impl LeafRunner {
     pub(super) fn add_rows(&mut self, rows: &Rows) -> Result<(), EvalError> {
         let time = self.grid.record_range(self.range, self.offset);
         self.needs_metadata = self.pipeline.needs_metadata(rows);
+        let mut outcomes = Outcomes::new(rows, self.needs_metadata);
         for stream in &rows.streams {
             if !self.matcher.matches(&stream.labels) {
                 continue;
@@ -131,10 +131,16 @@ impl LeafRunner {
             self.stats.bytes += lines_bytes(rows, &range);
             let selection = self.pipeline.select(rows, range.clone());
             self.interrupt.check()?;
-            if self.pipeline.has_steps() || self.sampler.is_some() {
+            self.metadata_of = None;
+            let runs_stages = self.pipeline.has_steps() || self.sampler.is_some();
+            if runs_stages && self.reads_lines && rows.excerpts.is_none() {
                 self.add_parsed(rows, stream, rows_of(selection, range))?;
-            } else if self.metadata_matters(&stream.labels) {
-                self.add_by_metadata(rows, stream, rows_of(selection, range))?;
+            } else if runs_stages || self.metadata_matters(&stream.labels) {
+                outcomes.begin(&stream.labels, &self.pipeline);
+                match selection {
+                    Selection::All => self.add_alike(rows, stream, range, &mut outcomes)?,
+                    Selection::Some(found) => self.add_alike(rows, stream, found.into_iter(), &mut outcomes)?,
+                }
             } else {
                 self.add_stream(rows, stream, range, &selection)?;
             }
@@ -144,6 +150,12 @@ impl LeafRunner {
 
     pub(super) fn stats(&self) -> Stats {
         self.stats
+    }
+
+    pub(super) fn merge(&mut self, other: Self) -> Result<(), EvalError> {
+        self.stats = self.stats.plus(other.stats);
+        self.needs_text |= other.needs_text;
+        self.series.merge(other.series)
     }
 
     pub(super) fn finish(self) -> Vec<SeriesPart> {
@@ -214,27 +226,40 @@ impl LeafRunner {
         self.series.add(at, steps, rows.count_of(row), rows.line_len(row) as u64);
     }
 
-    /// Counts rows whose series depends on their metadata, but not on their text.
-    fn add_by_metadata(
+    /// Adds rows whose results depend only on their excerpts and metadata. If an excerpt causes an error, the caller must
+    /// start again with the text of the lines, because the message can contain other fields.
+    fn add_alike(
         &mut self,
         rows: &Rows,
         stream: &StreamRows,
         found: impl Iterator<Item = usize>,
+        outcomes: &mut Outcomes<'_, Option<Outcome>>,
     ) -> Result<(), EvalError> {
-        let mut places: HashMap<u32, usize> = HashMap::new();
+        let numbers = rows.excerpts.as_ref().map_or(&[][..], |excerpts| &excerpts.numbers);
+        let (mut steps, mut until) = ((0, 0), None);
         for row in found {
-            self.stats.rows_kept += rows.count_of(row);
-            let metadata_at = rows.metadata_at[row];
-            let at = match places.get(&metadata_at) {
-                Some(at) => *at,
-                None => {
-                    self.metadata.set_metadata(&stream.labels, rows.metadata_of(row));
-                    let at = self.series.place(stream.labels.iter().chain(self.metadata.iter()))?;
-                    places.insert(metadata_at, at);
-                    at
-                }
+            let time = rows.timestamps[row];
+            if Some(time) > until {
+                steps = self.grid.steps_over(time, self.range, self.offset);
+                until = Some(self.grid.same_steps_until(time, self.range, self.offset));
+            }
+            if steps.0 >= steps.1 {
+                continue;
+            }
+            let outcome = match outcomes.find(row) {
+                Some(known) => known,
+                None => match self.evaluate((rows, row), stream, outcomes.text(row)) {
+                    Err(EvalError::Pipeline { .. }) if rows.excerpts.is_some() => {
+                        self.needs_text = true;
+                        return Ok(());
+                    }
+                    evaluated => outcomes.insert(row, evaluated?),
+                },
             };
-            self.add_row(at, rows, row);
+            if let Some(outcome) = outcome {
+                let number = numbers.get(row).copied().filter(|number| outcome.is_parsed && !number.is_nan());
+                self.add_outcome(rows, row, steps, Outcome { sample: number.or(outcome.sample), ..outcome })?;
+            }
         }
         Ok(())
     }
@@ -246,13 +271,8 @@ impl LeafRunner {
         stream: &StreamRows,
         found: impl Iterator<Item = usize>,
     ) -> Result<(), EvalError> {
-        self.metadata_of = None;
-        if let Some(excerpts) = &rows.excerpts {
-            return self.add_excerpts(rows, excerpts, stream, &found.collect::<Vec<_>>());
-        }
         for row in found {
             let steps = self.grid.steps_over(rows.timestamps[row], self.range, self.offset);
-            self.interrupt.check()?;
             // If the range is shorter than the step, some rows are in no range. Ignore them, even if they would cause
             // an error.
             if steps.0 >= steps.1 {
@@ -272,6 +292,7 @@ impl LeafRunner {
         stream: &StreamRows,
         text: &[u8],
     ) -> Result<Option<Outcome>, EvalError> {
+        self.interrupt.check()?;
         let metadata_at = rows.metadata_at.get(row).copied().filter(|_| self.needs_metadata);
         if self.metadata_of != Some(metadata_at) {
             self.metadata.set_metadata(&stream.labels, metadata_at.map_or(&[], |_| rows.metadata_of(row)));
@@ -297,6 +318,7 @@ impl LeafRunner {
     }
 
     /// Adds a row that passes.
+    #[inline(always)]
     fn add_outcome(
         &mut self,
         rows: &Rows,

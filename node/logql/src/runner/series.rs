@@ -9,7 +9,7 @@ use crate::ast::{Grouping, RangeAggregation, RangeOp};
 use crate::budget::Budget;
 use crate::error::EvalError;
 use crate::partial::{Pane, SeriesPart};
-use crate::plan::{Grid, INNER_SERIES_MAX};
+use crate::plan::{Grid, INNER_SERIES_MAX, VALUES_MAX};
 use crate::series_labels::SeriesLabels;
 use crate::summary::Summary;
 
@@ -42,7 +42,7 @@ pub(super) struct SeriesTable {
     kept: Kept,
     steps: usize,
     budget: Arc<Budget>,
-    places: HashMap<Vec<u8>, usize>,
+    places: HashMap<Vec<u8>, usize, foldhash::fast::RandomState>,
     series: Vec<Series>,
     scratch: Vec<u8>,
     /// The key and index of the previous row's series.
@@ -65,7 +65,7 @@ struct Series {
 
 impl SeriesTable {
     pub(super) fn new(key: Grouping, kept: Kept, grid: Grid, budget: Arc<Budget>) -> Self {
-        let (places, series, scratch) = (HashMap::new(), Vec::new(), Vec::new());
+        let (places, series, scratch) = (HashMap::default(), Vec::new(), Vec::new());
         Self { key, kept, steps: grid.len(), budget, places, series, scratch, last: None }
     }
 
@@ -128,6 +128,7 @@ impl SeriesTable {
     }
 
     /// Adds `count` and `bytes` to the counters of the series at index `at`, for the steps `from..to`.
+    #[inline]
     pub(super) fn add(&mut self, at: usize, (from, to): (usize, usize), count: u64, bytes: u64) {
         if from >= to {
             return;
@@ -142,6 +143,7 @@ impl SeriesTable {
     }
 
     /// Adds a sample to the series at index `at`. The ranges of the steps `from..to` contain the sample.
+    #[inline]
     pub(super) fn add_sample(
         &mut self,
         at: usize,
@@ -150,7 +152,10 @@ impl SeriesTable {
         value: f64,
     ) -> Result<(), EvalError> {
         let Kept::Sample(op) = self.kept else { return Ok(()) };
-        self.budget.take_values(Summary::weight(op))?;
+        if let Err(error) = self.budget.take_values(Summary::weight(op)) {
+            self.settle(error)?;
+            self.budget.take_values(Summary::weight(op))?;
+        }
         let pane = Grid::pane_number(from, to);
         let series = &mut self.series[at];
         if series.panes.get(series.last).is_none_or(|last| last.number != pane) {
@@ -167,6 +172,32 @@ impl SeriesTable {
         }
         series.panes[series.last].summary.add(time, value);
         Ok(())
+    }
+
+    /// Adds the series of another table of the same aggregation.
+    pub(super) fn merge(&mut self, other: Self) -> Result<(), EvalError> {
+        for more in other.series {
+            let at = self.place(more.labels.iter())?;
+            let Series { counts, bytes, panes, .. } = &mut self.series[at];
+            for (cell, more) in counts.iter_mut().chain(bytes).zip(more.counts.iter().chain(&more.bytes)) {
+                *cell = cell.wrapping_add(*more);
+            }
+            for pane in more.panes {
+                match panes.binary_search_by_key(&pane.number, |own| own.number) {
+                    Ok(found) => panes[found].summary.merge(pane.summary),
+                    Err(place) => self.budget.take_pane().map(|()| panes.insert(place, pane))?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Combines equal samples to free memory. Returns `error` if that frees so little that it would soon be necessary
+    /// again.
+    fn settle(&mut self, error: EvalError) -> Result<(), EvalError> {
+        let freed = self.series.iter_mut().flat_map(|series| &mut series.panes).map(|pane| pane.summary.settle()).sum();
+        self.budget.release_values(freed);
+        if freed < VALUES_MAX / 8 { Err(error) } else { Ok(()) }
     }
 
     /// Returns all series with at least one line.

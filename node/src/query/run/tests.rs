@@ -1,47 +1,58 @@
-//! Compares metric queries over sealed lines, which read only the columns that they need, with the same queries over
-//! whole lines. Also tests the limit of listings.
+//! Compares queries over the store, which reads only the headers and columns that they need, with the same queries over
+//! plain lines. Also tests the limit of listings.
 
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_logql::{Merge, QueryParams, QueryResult, plan};
+use logmesh_generate::{Generator, Kind};
+use logmesh_logql::{Direction, Merge, Partial, Plan, QueryParams, plan};
 use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::record::{ChunkWriter, put_metadata};
+use logmesh_protocol::rows::StreamRows;
 use logmesh_protocol::segment::Window;
 use logmesh_store::{Append, Commit, Settings};
 use proptest::collection::vec;
-use proptest::prelude::{Just, Strategy, prop_assert_eq};
+use proptest::prelude::{Just, Strategy, any, prop_assert_eq};
 use proptest::prop_oneof;
-use proptest::sample::select;
+use proptest::sample::{Index, select};
 use proptest::test_runner::{Config, TestRunner};
 use tempfile::TempDir;
 
 use super::*;
 
-/// A record: its stream, the time since the record before it, its metadata, and its line.
-type Record = (u8, u64, Option<(&'static str, &'static str)>, String);
+#[derive(Clone, Debug)]
+struct Record {
+    stream: u8,
+    time: Timestamp,
+    metadata: Vec<u8>,
+    line: String,
+}
 
+/// `make soak` sets `PROPTEST_CASES` to run millions of lines and queries.
 #[test]
-fn queries_over_columns_equal_queries_over_lines() {
+fn queries_over_the_store_equal_queries_over_plain_lines() {
     let directory = TempDir::new().unwrap();
-    let settings = Settings { disk_reserve_bytes: 0, block_bytes: 8 << 10, ..Settings::default() };
+    let settings = Settings { disk_reserve_bytes: 0, block_bytes: 16 << 10, ..Settings::default() };
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
     store.allow_searchable().unwrap();
-    let mut part = 0..;
-    let mut runner = TestRunner::new(Config { cases: 250, ..Config::default() });
-    let parts = std::cell::RefCell::new(&mut part);
-    let case = (records(), vec((query(), select(&STEPS[..])), 1..40));
-    let run = runner.run(&case, |(records, queries)| {
-        let segment = segment(parts.borrow_mut().next().unwrap());
-        append(&store, &segment, &records);
-        store.seal(&segment, 0..1).unwrap();
-        for (query, (range, step)) in queries {
-            let query = query.replace("RANGE", range);
-            // Compares the results as text, because NaN does not equal itself.
-            let result = |lines| format!("{:?}", evaluate(&store, segment, (&query, step), lines));
-            let (lines, columns) = (result(true), result(false));
-            prop_assert_eq!(columns, lines, "{}", query);
+    let part = std::cell::Cell::new(0);
+    let case = (records(), any::<[Index; 2]>(), 0..8u8, vec((query(), any::<[Index; 4]>(), params()), 1..100));
+    let run = TestRunner::new(Config::default()).run(&case, |(records, cuts, layout, queries)| {
+        let segment = segment(part.replace(part.get() + 1));
+        store_all(&store, &segment, &records, cuts, layout);
+        let rows = plain_rows(&records);
+        let has_ties = rows.streams.iter().any(|stream| !rows.timestamps[stream.rows.clone()].is_sorted_by(|a, b| a < b));
+        for (query, choices, (range, params)) in queries {
+            let query = with_pieces(&query.replace("RANGE", range), &records, choices);
+            let expr = parse(&query).unwrap_or_else(|error| panic!("{query}: {error}"));
+            // The order of a stream's lines with equal times depends on where blocks end.
+            if has_ties && matches!(expr, Expr::Log(_)) {
+                continue;
+            }
+            let plan = plan(&expr, &params).unwrap();
+            let (stored, plain) = (over_store(&store, segment, &plan), over_rows(&rows, &plan));
+            prop_assert_eq!(result(&plan, stored), result(&plan, plain), "{}", query);
         }
         Ok(())
     });
@@ -63,39 +74,68 @@ fn a_listing_fails_only_above_its_maximum() {
     }
 }
 
-/// Evaluates a query for the first minute of the window. Reads whole lines if `lines` is true.
-fn evaluate(store: &Store, segment: SegmentId, (query, step): (&str, u64), lines: bool) -> Result<QueryResult, String> {
-    let (start, step) = (segment.window.start(), Duration::from_secs(step));
-    let params = QueryParams::range(start, start.saturating_add(Duration::from_secs(60)), step);
-    let plan = plan(&parse(query).unwrap_or_else(|error| panic!("{query}: {error}")), &params).unwrap();
-    let (masks, cancelled) = (Masks::default(), Interrupt::default());
-    let (tenants, ids) = (["t".to_owned()], [segment]);
-    let run = Run { store, tenants: &tenants, ids: &ids, only: &BTreeMap::new(), masks: &masks, cancelled: &cancelled };
-    let part = plan.part().unwrap();
-    let scanned = match lines {
-        true => run.part(part, &part.scan().unwrap(), LineText::Lines)?.unwrap(),
-        false => run.work(Work::Part(part.clone()))?,
-    };
+fn over_store(store: &Store, segment: SegmentId, plan: &Plan) -> Option<Partial> {
+    let (work, selection) = (Work::Part(plan.part().unwrap().clone()), [(segment, Selection::All)].into());
+    let scanned = run(store, (&["t".to_owned()], work), selection, (&Masks::default(), &Interrupt::default())).ok()?;
     assert!(scanned.damaged.is_empty() && scanned.unreadable.is_empty());
     let Outcome::Partial(partial) = scanned.outcome else { panic!("a part has a partial result") };
-    let mut merge = Merge::new(&plan);
-    merge.add(partial).unwrap();
-    merge.finish().map_err(|error| error.to_string())
+    Some(partial)
 }
 
-fn append(store: &Store, segment: &SegmentId, records: &[Record]) {
-    let mut writer = ChunkWriter::new();
-    let mut time = segment.window.start();
-    for (stream, pause, metadata, line) in records {
-        let labels = Labels::new([("app".to_owned(), format!("app-{stream}")), ("zone".to_owned(), "7".to_owned())]);
-        let stream = writer.stream(&labels.to_bytes());
-        time = time.saturating_add(Duration::from_millis(*pause));
-        let mut pairs = Vec::new();
-        metadata.iter().for_each(|(name, value)| put_metadata(&mut pairs, name, value));
-        writer.push(stream, time, &pairs, line);
+fn over_rows(rows: &Rows, plan: &Plan) -> Option<Partial> {
+    let mut runner = plan.part().unwrap().runner().unwrap();
+    runner.add_rows(rows).and_then(|_| runner.finish()).ok()
+}
+
+/// Returns the result as text, because NaN does not equal itself. Returns `None` if a line has caused an error. Which line
+/// the error names depends on the order of reading.
+fn result(plan: &Plan, partial: Option<Partial>) -> Option<String> {
+    let mut merge = Merge::new(plan);
+    merge.add(partial?).unwrap();
+    Some(format!("{:?}", merge.finish()))
+}
+
+fn plain_rows(records: &[Record]) -> Rows {
+    let (mut rows, mut lines) = (Rows::default(), Vec::new());
+    for stream in 0..STREAMS {
+        let first = rows.len();
+        for record in records.iter().filter(|record| record.stream == stream) {
+            lines.extend_from_slice(record.line.as_bytes());
+            rows.line_ends.push(lines.len() as u32);
+            rows.metadata_at.push(rows.len() as u32);
+            rows.metadata.push(record.metadata.clone().into());
+            rows.timestamps.push(record.time);
+        }
+        rows.streams.push(StreamRows { labels: Arc::new(labels(stream)), rows: first..rows.len() });
     }
-    let append =
-        Append { segment: *segment, seq: 0, tenant: "t".to_owned(), chunks: vec![Bytes::from(writer.finish())] };
+    Rows { lines: lines.into(), ..rows }
+}
+
+/// Stores the records as two batches. `layout` decides whether some are in both, and what is sealed.
+fn store_all(store: &Store, segment: &SegmentId, records: &[Record], [cut, again]: [Index; 2], layout: u8) {
+    let cut = cut.index(records.len() + 1);
+    append(store, (segment, 0), &records[..cut]);
+    append(store, (segment, 1), &records[if layout < 3 { again.index(cut + 1) } else { cut }..]);
+    let extents: &[(u32, u32)] = match layout % 3 {
+        0 => &[(0, 2)],
+        1 => &[(0, 1), (1, 2)],
+        _ => &[(0, 1)],
+    };
+    extents.iter().for_each(|(from, to)| _ = store.seal(segment, *from..*to).unwrap());
+}
+
+fn labels(stream: u8) -> Labels {
+    let pairs = [("app", format!("app-{stream}")), ("zone", "7".into()), ("route", "x".repeat((stream / 2).into()))];
+    Labels::new(pairs.map(|(name, value)| (name.to_owned(), value)))
+}
+
+fn append(store: &Store, (segment, seq): (&SegmentId, u32), records: &[Record]) {
+    let mut writer = ChunkWriter::new();
+    for Record { stream, time, metadata, line } in records {
+        let stream = writer.stream(&labels(*stream).to_bytes());
+        writer.push(stream, *time, metadata, line);
+    }
+    let append = Append { segment: *segment, seq, tenant: "t".to_owned(), chunks: vec![Bytes::from(writer.finish())] };
     let (sender, receiver) = mpsc::channel();
     store.commit(Commit::Append(vec![append]), Box::new(move |result| sender.send(result).unwrap()));
     assert_eq!(receiver.recv().unwrap().unwrap().stored.len(), 1);
@@ -106,30 +146,80 @@ fn segment(part: u32) -> SegmentId {
     SegmentId { window: Window(480_000), journal, part }
 }
 
-/// Records whose lines have few different structures, as in real logs.
+/// Different records in the order of their times.
 fn records() -> impl Strategy<Value = Vec<Record>> {
-    let metadata = prop_oneof![4 => Just(None), 1 => (select(&FIELDS[..]), select(&VALUES[..])).prop_map(Some)];
+    let level = (Just("detected_level"), select(vec!["info", "info", "error"])).prop_map(Some);
+    let other = prop_oneof![4 => Just(None), 1 => (select(&FIELDS[..]), select(&VALUES[..])).prop_map(Some)];
+    let others = vec((0..STREAMS, 0..3u64, level, other), RECORDS_MAX);
+    (lines(), others, any::<[bool; 3]>()).prop_map(|(lines, others, [has_levels, has_others, has_ties])| {
+        let (mut time, mut seen) = (segment(0).window.start(), BTreeSet::new());
+        let records = lines.into_iter().zip(others).map(|(line, (stream, pause, level, other))| {
+            // Many records are exactly at the border of a step or a minute.
+            time = time.saturating_add(Duration::from_millis(500 * pause));
+            let mut metadata = Vec::new();
+            let pairs = [other.filter(|_| has_others), level.filter(|_| has_levels)];
+            pairs.iter().flatten().for_each(|(name, value)| put_metadata(&mut metadata, name, value));
+            Record { stream, time, metadata, line }
+        });
+        records.filter(|new| seen.insert((new.stream, new.time, has_ties.then(|| new.line.clone())))).collect()
+    })
+}
+
+/// Realistic lines, or difficult ones. Both have few different structures.
+fn lines() -> impl Strategy<Value = Vec<String>> {
     // The number of different values decides how a column is stored.
     let count = select(vec![1, 4, VALUES.len()]);
-    (vec(select(&FORMS[..]), 1..4), count).prop_flat_map(move |(forms, count)| {
+    let difficult = (vec(select(&FORMS[..]), 1..4), count).prop_flat_map(move |(forms, count)| {
         let value = || select(&VALUES[..count]);
         let line = (select(forms), value(), value(), 0..300u32).prop_map(|(form, one, other, number)| {
             form.replace("ONE", one).replace("TWO", other).replace("NUM", &format!("{}.{}", number / 10, number % 10))
         });
-        let pause = prop_oneof![1 => Just(0u64), 30 => 1..1000u64];
-        vec((0u8..2, pause, metadata.clone(), line), 1..120)
+        vec(line, 1..RECORDS_MAX)
+    });
+    let realistic = (select(&Kind::ALL[..]), any::<u64>(), 1..RECORDS_MAX).prop_map(|(kind, seed, count)| {
+        let (mut generator, mut lines) = (Generator::new(kind, seed, 1), vec![String::new(); count]);
+        (0..).zip(&mut lines).for_each(|(at, line)| _ = generator.next_entry(at * 123_456_789, line));
+        lines
+    });
+    prop_oneof![2 => difficult, 1 => realistic]
+}
+
+/// Queries with the placeholders `RANGE`, `PIECE` and `REGEX`.
+fn query() -> impl Strategy<Value = String> {
+    let stages = vec(select(STAGES), 0..3).prop_map(|stages| stages.concat());
+    let log = (select(SELECTORS), select(FILTERS), select(PARSERS), stages);
+    let log = log.prop_map(|(selector, filter, parser, stages)| format!("{selector}{filter}{parser}{stages}"));
+    let log = prop_oneof![5 => log, 1 => select(SELECTORS).prop_map(str::to_owned)];
+    let one = (log.clone(), select(AGGREGATIONS)).prop_map(|(log, aggregation)| aggregation.replace("LOG", &log));
+    let two = (one.clone(), one.clone()).prop_map(|(one, other)| format!("{one} / on (app) {other}"));
+    prop_oneof![3 => log, 4 => one, 1 => two]
+}
+
+/// Replaces `PIECE` by a piece of a line, and `REGEX` by an expression that is derived from it.
+fn with_pieces(query: &str, records: &[Record], [record, start, length, change]: [Index; 4]) -> String {
+    let line = &record.get(records).line;
+    let piece: String = line.chars().skip(start.index(line.len() + 1)).take(1 + length.index(24)).collect();
+    let mut regex: Vec<String> = piece.chars().map(|letter| format!("\\x{{{:x}}}", u32::from(letter))).collect();
+    if !regex.is_empty() {
+        *change.get_mut(&mut regex) = WILDCARDS[change.index(1_000) % WILDCARDS.len()].to_owned();
+    }
+    query.replace("REGEX", &regex.concat()).replace("PIECE", &piece)
+}
+
+/// A value for `RANGE`, and the parameters of a query.
+fn params() -> impl Strategy<Value = (&'static str, QueryParams)> {
+    let direction = select(vec![Direction::Forward, Direction::Backward]);
+    let choices = (select(&STEPS[..]), select(vec![0, 0, 7, 60]), select(vec![1, 5, 1_000]), direction);
+    choices.prop_map(|((range, step), start, limit, direction)| {
+        let time = |seconds| segment(0).window.start().saturating_add(Duration::from_secs(seconds));
+        (range, QueryParams { limit, direction, ..QueryParams::range(time(start), time(120), Duration::from_secs(step)) })
     })
 }
 
-/// Metric queries with the placeholder `RANGE`.
-fn query() -> impl Strategy<Value = String> {
-    let stages = vec(select(&STAGES[..]), 0..3).prop_map(|stages| stages.concat());
-    let log = (select(&FILTERS[..]), select(&PARSERS[..]), stages);
-    let log = log.prop_map(|(filter, parser, stages)| format!("{{zone=\"7\"}}{filter}{parser}{stages}"));
-    let one = (log, select(&AGGREGATIONS[..])).prop_map(|(log, aggregation)| aggregation.replace("LOG", &log));
-    prop_oneof![4 => one.clone(), 1 => (one.clone(), one).prop_map(|(one, other)| format!("{one} / on (app) {other}"))]
-}
-
+const STREAMS: u8 = 3;
+const RECORDS_MAX: usize = 300;
+const SELECTORS: &[&str] = &[r#"{zone="7"}"#, r#"{zone="7"}"#, r#"{zone="7", app="app-1"}"#, r#"{app=~".+", route=""}"#];
+const WILDCARDS: [&str; 9] = [".", ".*", "[0-9]+", "[^0-9]", "\\w{2,4}", "\\b", "|", "$|^", "7"];
 const FIELDS: [&str; 6] = ["status", "route", "app", "took", "a_b", "status_extracted"];
 const VALUES: [&str; 22] = [
     "200",
@@ -155,7 +245,9 @@ const VALUES: [&str; 22] = [
     "\\x",
     "é",
 ];
-const FORMS: [&str; 24] = [
+const FORMS: [&str; 26] = [
+    "{\"_entry\":\"status=ONE\",\"route\":\"TWO\"}",
+    "\x1b[31mONE\x1b[0m \0 TWOONE NUMNUM",
     "{\"status\":ONE,\"route\":\"TWO\",\"took\":NUM}",
     "{\"status\":ONE,\"route\":\"TWO\",\"took\":NUM}",
     "{ \"took\" : \"NUM\" , \"status\" : \"ONE\", \"id\":\"NUM\", \"route\":\"TWO\" } ",
@@ -181,8 +273,17 @@ const FORMS: [&str; 24] = [
     "",
     "[ONE,\"TWO\"]",
 ];
-const FILTERS: [&str; 6] = ["", "", "", " |= \"5\"", " != \"200\"", " |~ \"(404|x)\""];
-const PARSERS: [&str; 10] = [
+const FILTERS: &[&str] = &[
+    "", "", "", "", "", " |= `5`", " != `200`", " |~ `(404|x)`", " |= `PIECE`", " |= `PIECE`", " != `PIECE`", " |= `PIECE0` or `503`",
+    " |~ `REGEX`", " |~ `(?i)REGEX`", " !~ `REGEX`", " |> `<_>200<_>`", " |= ip(`10.0.0.0/24`)",
+];
+const PARSERS: &[&str] = &[
+    "",
+    "",
+    " | pattern `<route> <status> <_> <took> <_>`",
+    " | regexp `(?P<status>[0-9]{3}).*?(?P<took>[0-9.]+)`",
+    " | unpack",
+    " | json | logfmt",
     " | json",
     " | json",
     " | json",
@@ -194,7 +295,11 @@ const PARSERS: [&str; 10] = [
     " | json took, s=\"status\", route=\"a.b\"",
     "",
 ];
-const STAGES: [&str; 24] = [
+const STAGES: &[&str] = &[
+    " | detected_level = `error`",
+    " | line_format `{{.status}} {{.route}}`",
+    " | decolorize",
+    " |= `PIECE`",
     " | status >= 500",
     " | status = \"200\"",
     " | status != \"404\"",
@@ -220,7 +325,9 @@ const STAGES: [&str; 24] = [
     " | drop __error__",
     " | app = \"app-1\"",
 ];
-const AGGREGATIONS: [&str; 18] = [
+const AGGREGATIONS: &[&str] = &[
+    "sum by (detected_level) (count_over_time(LOG [RANGE]))",
+    "sum by (app, detected_level) (count_over_time(LOG [RANGE] offset 1m))",
     "sum(count_over_time(LOG [RANGE]))",
     "sum by (app) (count_over_time(LOG [RANGE]))",
     "sum by (status) (count_over_time(LOG [RANGE]))",
@@ -241,4 +348,4 @@ const AGGREGATIONS: [&str; 18] = [
     "sum(rate_counter(LOG | unwrap took | __error__ = \"\" [RANGE]))",
 ];
 /// Ranges and steps in seconds. In the last one, some records are in no range.
-const STEPS: [(&str, u64); 4] = [("1m", 60), ("20s", 5), ("10s", 10), ("3s", 10)];
+const STEPS: [(&str, u64); 6] = [("1m", 60), ("2m", 60), ("5m", 120), ("20s", 5), ("10s", 10), ("3s", 10)];

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use logmesh_blocks::{Block, BlockError, Filter, Needle, RowSet};
-use logmesh_protocol::rows::{LineCheck, LinePattern, LineTest, Literal};
+use logmesh_protocol::rows::{Automaton, LineCheck, LinePattern, LineTest, Literal};
 use memchr::memmem::Finder;
 
 /// The compiled line tests of a scan. A line passes if it passes all of them.
@@ -17,6 +17,7 @@ struct Test<'a> {
 struct Pattern<'a> {
     literals: Vec<Text>,
     confirm: Option<&'a LineCheck<'a>>,
+    automaton: Option<&'a dyn Automaton>,
 }
 
 /// A literal, compiled for columns and for plain text.
@@ -72,7 +73,8 @@ impl<'a> LineFilter<'a> {
 
 impl<'a> Pattern<'a> {
     fn new(pattern: &'a LinePattern<'a>) -> Self {
-        Self { literals: pattern.literals.iter().map(Text::new).collect(), confirm: pattern.confirm.as_ref() }
+        let literals = pattern.literals.iter().map(Text::new).collect();
+        Self { literals, confirm: pattern.confirm.as_ref(), automaton: pattern.automaton }
     }
 
     fn matches(&self, line: &[u8]) -> bool {
@@ -86,19 +88,13 @@ impl<'a> Pattern<'a> {
         for text in &self.literals {
             candidates = candidates.union(block.find(&text.needle, rows.clone())?);
         }
+        if let Some(automaton) = self.automaton {
+            return block.accepted(automaton, &candidates);
+        }
         let Some(confirm) = self.confirm else { return Ok(candidates) };
         let lines = block.lines(&candidates)?;
-        let mut start = 0;
-        let mut matches = lines.ends.iter().map(|end| {
-            let line = &lines.text[start..*end as usize];
-            start = *end as usize;
-            confirm(line)
-        });
-        let rows: Vec<u32> = match candidates {
-            RowSet::All => (0..row_count as u32).collect(),
-            RowSet::Some(rows) => rows,
-        };
-        Ok(RowSet::Some(rows.into_iter().filter(|_| matches.next() == Some(true)).collect()))
+        let mut lines = lines.iter();
+        Ok(candidates.filter(row_count, |_| lines.next().is_some_and(confirm)))
     }
 }
 

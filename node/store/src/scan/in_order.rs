@@ -2,40 +2,108 @@
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
-use std::sync::mpsc::sync_channel;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::LazyLock;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Runs `work` for each item, and passes its index and result to `sink`, in the order of the items. Ends when `sink`
 /// breaks.
 ///
-/// All calls share one thread for each core, so concurrent scans get equal shares. `sink` runs on the calling thread. At
-/// first, only one item is worked on, because the sink of many queries breaks after the first results.
+/// The calling thread runs `sink`, and works on items while it waits. It begins alone, because many calls end sooner than
+/// other threads could start. All longer calls have the same number of threads, so they get equal shares of the cores.
 pub(crate) fn in_order<T: Sync, R: Send>(
     items: &[T],
     work: &(impl Fn(&T) -> R + Sync),
     sink: &mut impl FnMut(usize, R) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
-    let pending_max = rayon::current_num_threads() + 1;
-    rayon::in_place_scope(|scope| {
-        let (mut pending, mut pending_now, mut rest) = (VecDeque::new(), 1, items.iter());
-        for at in 0..items.len() {
-            while pending.len() < pending_now
-                && let Some(item) = rest.next()
-            {
-                let (sender, receiver) = sync_channel(1);
-                scope.spawn(move |_| {
-                    // Fails if `sink` has ended the scan.
-                    let _ = sender.send(work(item));
-                });
-                pending.push_back(receiver);
-            }
-            // Without a result, the work has panicked. The scope then passes the panic on.
-            let Some(Ok(result)) = pending.pop_front().map(|receiver| receiver.recv()) else { break };
-            sink(at, result)?;
-            pending_now = (pending_now * 2).min(pending_max);
+    let (began, mut next) = (Instant::now(), 0);
+    while next < items.len() && (next == 0 || next + 1 == items.len() || began.elapsed() < ALONE) {
+        sink(next, work(&items[next]))?;
+        next += 1;
+    }
+    let state = Mutex::new(State { first: next, results: VecDeque::new(), end: items.len() });
+    let queue = Queue { state, changed: Condvar::new(), work: &|at| work(&items[at]) };
+    thread::scope(|scope| {
+        let _stop = Stop(&queue);
+        for _ in 1..THREADS.min(items.len() - next) {
+            // If a thread cannot start, the others do its work.
+            let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, || queue.help());
         }
-        ControlFlow::Continue(())
+        (next..items.len()).try_for_each(|at| sink(at, queue.take()))
     })
 }
+
+/// Distributes items among threads, and collects the results.
+struct Queue<'a, R> {
+    state: Mutex<State<R>>,
+    changed: Condvar,
+    work: &'a (dyn Fn(usize) -> R + Sync),
+}
+
+struct State<R> {
+    /// The index of the item whose result is passed on next.
+    first: usize,
+    /// The results from `first` on. `None` while a thread works on the item.
+    results: VecDeque<Option<thread::Result<R>>>,
+    /// No work begins on items from this index on.
+    end: usize,
+}
+
+/// Stops the other threads when dropped.
+struct Stop<'a, R>(&'a Queue<'a, R>);
+
+impl<R> Queue<'_, R> {
+    /// Returns the next result.
+    fn take(&self) -> R {
+        let mut state = self.state.lock();
+        loop {
+            if let Some(result) = state.results.pop_front_if(|result| result.is_some()).flatten() {
+                state.first += 1;
+                drop(state);
+                self.changed.notify_all();
+                return result.unwrap_or_else(|panic| resume_unwind(panic));
+            }
+            self.work_or_wait(&mut state);
+        }
+    }
+
+    /// Works until no item is left.
+    fn help(&self) {
+        let mut state = self.state.lock();
+        while state.first + state.results.len() < state.end {
+            self.work_or_wait(&mut state);
+        }
+    }
+
+    fn work_or_wait(&self, state: &mut MutexGuard<'_, State<R>>) {
+        let at = state.first + state.results.len();
+        if at >= state.end || state.results.len() >= *THREADS + RESULTS_AHEAD {
+            return self.changed.wait(state);
+        }
+        state.results.push_back(None);
+        let result = MutexGuard::unlocked(state, || catch_unwind(AssertUnwindSafe(|| (self.work)(at))));
+        let place = at - state.first;
+        state.results[place] = Some(result);
+        self.changed.notify_all();
+    }
+}
+
+impl<R> Drop for Stop<'_, R> {
+    fn drop(&mut self) {
+        self.0.state.lock().end = 0;
+        self.0.changed.notify_all();
+    }
+}
+
+/// The number of threads of a call.
+static THREADS: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
+/// How long the calling thread works alone. Starting a thread takes about half as long.
+const ALONE: Duration = Duration::from_micros(200);
+/// Maximum results that wait for the sink, in addition to one for each thread. Each can have the size of a block.
+const RESULTS_AHEAD: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -59,7 +127,7 @@ mod tests {
             if at == 50 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         assert_eq!((flow, results), (ControlFlow::Break(()), (0..=50).map(|at| (at, at * 2)).collect()));
-        assert!(started.into_inner() <= 51 + rayon::current_num_threads() + 1);
+        assert!(started.into_inner() <= 51 + *THREADS + RESULTS_AHEAD);
     }
 
     #[test]
@@ -72,12 +140,12 @@ mod tests {
 
     #[test]
     fn two_items_are_worked_on_at_the_same_time() {
-        if rayon::current_num_threads() < 2 {
+        if *THREADS < 2 {
             return;
         }
         let (barrier, mut results) = (Barrier::new(2), 0);
         // The second and third item wait for each other.
-        let work = |at: &usize| (1..3).contains(at).then(|| barrier.wait());
+        let work = |at: &usize| if (1..3).contains(at) { _ = barrier.wait() } else { thread::sleep(ALONE) };
         let flow = in_order(&[0, 1, 2, 3], &work, &mut |_, _| {
             results += 1;
             ControlFlow::Continue(())
@@ -88,7 +156,10 @@ mod tests {
     #[test]
     #[should_panic(expected = "a broken item")]
     fn a_panic_reaches_the_caller() {
-        let _ =
-            in_order(&[1, 2, 3], &|item| assert_ne!(*item, 2, "a broken item"), &mut |_, ()| ControlFlow::Continue(()));
+        let work = |item: &u8| {
+            thread::sleep(ALONE);
+            assert_ne!(*item, 3, "a broken item");
+        };
+        let _ = in_order(&[1, 2, 3, 4], &work, &mut |_, ()| ControlFlow::Continue(()));
     }
 }

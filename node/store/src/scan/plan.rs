@@ -1,17 +1,130 @@
 //! Plans a scan: what to read in each window, and in which order.
 
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::cmp::Reverse;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 
-use crate::extent::Filed;
+use crate::catalog::{ByStream, Listed, address};
+use crate::db::{ReadError, View};
+use crate::header::BlockEntry;
+use crate::ledger::Held;
 use crate::scan::ScanRequest;
+use crate::scan::filter::LineFilter;
+use crate::scan::in_order::in_order;
+use crate::scan::outcome::Findings;
+use crate::scan::search::candidates;
+
+/// Finds the units of a scan. Threads can share it.
+pub(crate) struct Planner<'a> {
+    pub(crate) view: &'a View<'a>,
+    pub(crate) request: &'a ScanRequest<'a>,
+    pub(crate) filter: &'a LineFilter<'a>,
+}
+
+/// The plan for one segment.
+#[derive(Default)]
+struct Plan {
+    units: Vec<Unit>,
+    findings: Findings,
+    /// Whether each stream matches. Most extents of a segment have the same streams.
+    streams: ByStream<bool>,
+    /// Keeps the labels of `streams` at their addresses.
+    headers: Vec<Arc<Listed>>,
+}
+
+impl Planner<'_> {
+    /// Removes whole windows from the front of `segments` until they have at least `units_min` units, and returns these.
+    pub(crate) fn plan_windows(&self, segments: &mut &[SegmentId], units_min: usize, findings: &mut Findings) -> Vec<Unit> {
+        let (all, mut units, mut compares_all) = (*segments, Vec::new(), false);
+        let _ = in_order(all, &|segment| self.plan(segment), &mut |at, plan: Plan| {
+            // To count the entries of units without spans, the scan keeps a key for each one until the round ends.
+            compares_all |= self.request.counting.is_some() && !plan.units.iter().all(Unit::has_spans);
+            units.extend(plan.units);
+            findings.add(plan.findings);
+            *segments = &all[at + 1..];
+            let ends_window = segments.first().is_none_or(|next| next.window != all[at].window);
+            let is_done = ends_window && (compares_all || units.len() >= units_min);
+            if is_done || (self.request.is_cancelled)() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        units
+    }
+
+    fn plan(&self, segment: &SegmentId) -> Plan {
+        let only = self.request.only.and_then(|only| only.get(segment));
+        self.plan_batches(segment, only).unwrap_or_else(|error| {
+            tracing::warn!(%segment, %error, "cannot scan a segment");
+            let mut plan = Plan::default();
+            // Reports a single batch, because the number of missing batches is unknown without the ledger.
+            plan.findings.unreadable.add(segment, only.unwrap_or(&SeqSet::from_range(0..1)));
+            plan
+        })
+    }
+
+    /// Plans the batches `only` of a segment, or all its batches.
+    fn plan_batches(&self, segment: &SegmentId, only: Option<&SeqSet>) -> Result<Plan, ReadError> {
+        let filed = self.view.filed(segment)?;
+        let (first, last) = bounds_of(segment.window);
+        let (mut plan, mut tail, mut found) = (Plan::default(), Vec::new(), SeqSet::new());
+        for held in self.view.held(segment)? {
+            found = found.union(&SeqSet::from_range(held.range()));
+            match held {
+                Held::Batch(seq, entry) if only.is_none_or(|only| only.contains(seq)) => tail.push((seq, entry)),
+                Held::Extent(id, _) if !filed.iter().any(|(other, _)| other.from == id.from && other.to == id.to) => {
+                    plan.findings.damaged.add_range(segment, id.from..id.to);
+                }
+                Held::Batch(..) | Held::Extent(..) => {}
+            }
+        }
+        for batches in cut(tail, self.view.db.settings.block_bytes as u64) {
+            plan.units.push(Unit::new(first, last, Source::Tail(*segment, batches)));
+        }
+        if let Some(only) = only {
+            plan.findings.damaged.add(segment, &only.difference(&found));
+        }
+        for (id, value) in filed {
+            let wanted = only.map_or_else(|| id.seqs(), |only| only.intersection(&id.seqs()));
+            if wanted != id.seqs() {
+                plan.units.extend((!wanted.is_empty()).then(|| Unit::new(first, last, Source::Rebuilt(id, wanted))));
+                continue;
+            }
+            match self.view.db.catalog.find(id, &value, &self.request.range) {
+                Ok(listed) => listed.into_iter().for_each(|listed| self.plan_extent(listed, &mut plan)),
+                Err(ReadError::Damaged) => plan.findings.damaged.add(segment, &wanted),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Adds the blocks of an extent that may have matching rows.
+    fn plan_extent(&self, listed: Arc<Listed>, plan: &mut Plan) {
+        let Some(tenant) = listed.tenant(self.request.tenant) else { return };
+        let directory = &listed.directories[tenant];
+        let mut matches = vec![false; directory.streams.len()];
+        for stream in directory.candidates(self.request.required) {
+            let labels = &directory.streams[stream as usize];
+            let known = plan.streams.entry(address(labels));
+            matches[stream as usize] = *known.or_insert_with(|| (self.request.matches)(labels));
+        }
+        plan.headers.push(listed.clone());
+        let chosen = Arc::new(Chosen { listed, matches });
+        let (filed, mut may_pass) = (&chosen.listed.filed, None);
+        for (at, block) in filed.header.blocks.iter().enumerate().filter(|(_, block)| block.tenant as usize == tenant) {
+            match chosen.times(block, &self.request.range) {
+                Some((first, last)) if may_pass.get_or_insert_with(|| candidates(self.view, filed, self.filter))[at] => {
+                    plan.units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at)));
+                }
+                Some(_) | None => plan.findings.outcome.blocks_skipped += 1,
+            }
+        }
+    }
+}
 
 /// Rows that a scan reads in one step.
 pub(crate) struct Unit {
@@ -39,7 +152,7 @@ impl Unit {
 
     /// Whether the times of each stream are known before the unit is read.
     pub(crate) fn has_spans(&self) -> bool {
-        matches!(&self.source, Source::Block(chosen, at) if chosen.filed.header.blocks[*at].spans.is_some())
+        matches!(&self.source, Source::Block(chosen, at) if chosen.listed.filed.header.blocks[*at].spans.is_some())
     }
 }
 
@@ -55,26 +168,54 @@ pub(crate) enum Source {
 
 /// An extent with matching rows.
 pub(crate) struct Chosen {
-    pub(crate) filed: Filed,
-    /// The labels of each stream of the tenant, or `None` if it does not match.
-    pub(crate) matching: Vec<Option<Arc<Labels>>>,
+    pub(crate) listed: Arc<Listed>,
+    /// Whether each stream of the tenant matches.
+    matches: Vec<bool>,
 }
 
-/// Returns the segments that may have records in the requested time range, grouped by window, in reading order.
-pub(crate) fn windows(request: &ScanRequest<'_>) -> Vec<(Window, Vec<SegmentId>)> {
-    let mut windows: BTreeMap<Window, Vec<SegmentId>> = BTreeMap::new();
-    for segment in request.segments {
+impl Chosen {
+    /// Returns the labels of each stream of a block, or `None` if it does not match.
+    pub(crate) fn matching(&self, block: &BlockEntry) -> impl Iterator<Item = Option<&Arc<Labels>>> {
+        let streams = self.listed.streams(block).iter().zip(&self.matches[block.streams()]);
+        streams.map(|(labels, matches)| matches.then_some(labels))
+    }
+
+    /// Returns the first and last time of the block's matching streams that overlap with `range`, if there are any.
+    fn times(&self, block: &BlockEntry, range: &TimeRange) -> Option<(i64, i64)> {
+        let spans = self.matching(block).enumerate().filter_map(|(at, labels)| labels.map(|_| block.span(at)));
+        spans
+            .map(|span| (span.first, span.last))
+            .filter(|(first, last)| range.overlaps(Timestamp::from_nanos(*first), Timestamp::from_nanos(*last)))
+            .reduce(|all, (first, last)| (all.0.min(first), all.1.max(last)))
+    }
+}
+
+/// Returns the segments that may have records in `range`, in the order in which their windows are read.
+pub(crate) fn ordered(segments: &[SegmentId], range: &TimeRange, newest_first: bool) -> Vec<SegmentId> {
+    let mut segments = segments.to_vec();
+    segments.retain(|segment| {
         let (first, last) = bounds_of(segment.window);
-        if request.range.overlaps(Timestamp::from_nanos(first), Timestamp::from_nanos(last)) {
-            windows.entry(segment.window).or_default().push(*segment);
+        range.overlaps(Timestamp::from_nanos(first), Timestamp::from_nanos(last))
+    });
+    segments.sort_unstable();
+    segments.dedup();
+    if newest_first {
+        segments.sort_by_key(|segment| Reverse(segment.window));
+    }
+    segments
+}
+
+/// Splits batches of the tail into groups of about `bytes` uncompressed bytes each.
+fn cut(batches: Vec<(u32, LedgerEntry)>, bytes: u64) -> Vec<Vec<(u32, LedgerEntry)>> {
+    let (mut units, mut filled) = (Vec::<Vec<_>>::new(), u64::MAX);
+    for (seq, entry) in batches {
+        if filled >= bytes {
+            (filled, _) = (0, units.push(Vec::new()));
         }
+        filled += u64::from(entry.raw_bytes);
+        units.last_mut().expect("a unit was just added").push((seq, entry));
     }
-    for segments in windows.values_mut() {
-        segments.sort_unstable();
-        segments.dedup();
-    }
-    let ordered = windows.into_iter();
-    if request.newest_first { ordered.rev().collect() } else { ordered.collect() }
+    units
 }
 
 /// Returns the earliest and latest timestamp of a window. The first window also contains all earlier records, and the

@@ -14,17 +14,16 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
 
 use crate::block::{BlockRows, Lazy};
-use crate::columns::{ColumnError, Decoder};
 use crate::db::{ReadError, View};
-use crate::extent::{Filed, decoder, outline_of};
+use crate::extent::decoder;
 use crate::ledger::Held;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
 use crate::scan::outcome::{Findings, ScanOutcome};
-use crate::scan::plan::{Chosen, Shared, Source, Unit, bounds_of};
+use crate::scan::plan::{Chosen, Shared, Source, Unit};
 use crate::scan::repeats::{Keys, Read};
-use crate::scan::search::{Search, candidates};
+use crate::scan::search::Search;
 use crate::scan::select::{Stretch, select, stretches, within};
 use crate::sort_rows::{SortedRows, TenantRows};
 
@@ -45,97 +44,6 @@ impl<'a> Reader<'a> {
         Self { view, request, filter, streams, keys: Keys::new(), examined: Mutex::default() }
     }
 
-    /// Adds the units of `segment` to `units`.
-    pub(crate) fn plan(
-        &self,
-        segment: &SegmentId,
-        units: &mut Vec<Unit>,
-        (decoder, findings): (&mut Decoder, &mut Findings),
-    ) -> Result<(), ReadError> {
-        let filed = self.view.filed(segment)?;
-        let (first, last) = bounds_of(segment.window);
-        let only = self.request.only.and_then(|only| only.get(segment));
-        let (mut tail, mut found) = (Vec::new(), SeqSet::new());
-        for held in self.view.held(segment)? {
-            found = found.union(&SeqSet::from_range(held.range()));
-            match held {
-                Held::Batch(seq, entry) if only.is_none_or(|only| only.contains(seq)) => tail.push((seq, entry)),
-                Held::Batch(..) => {}
-                Held::Extent(id, _) if !filed.iter().any(|(other, _)| *other == id) => {
-                    findings.damaged.add_range(segment, id.from..id.to);
-                }
-                Held::Extent(..) => {}
-            }
-        }
-        for batches in cut(tail, self.view.db.settings.block_bytes as u64) {
-            units.push(Unit::new(first, last, Source::Tail(*segment, batches)));
-        }
-        if let Some(only) = only {
-            findings.damaged.add(segment, &only.difference(&found));
-        }
-        for (id, value) in filed {
-            let range = SeqSet::from_range(id.from..id.to);
-            let wanted = only.map_or_else(|| range.clone(), |only| only.intersection(&range));
-            if wanted.is_empty() {
-                continue;
-            }
-            if wanted != range {
-                units.push(Unit::new(first, last, Source::Rebuilt(id, wanted)));
-                continue;
-            }
-            match self.plan_extent((id, &value), units, decoder) {
-                Ok(skipped) => findings.outcome.blocks_skipped += skipped,
-                Err(_) => findings.damaged.add_range(segment, id.from..id.to),
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the blocks of an extent that may have matching rows. Returns the number of other blocks.
-    fn plan_extent(
-        &self,
-        (id, value): (ExtentId, &[u8]),
-        units: &mut Vec<Unit>,
-        decoder: &mut Decoder,
-    ) -> Result<u64, ColumnError> {
-        let range = self.request.range;
-        let overlaps = |first, last| range.overlaps(Timestamp::from_nanos(first), Timestamp::from_nanos(last));
-        let outline = outline_of(value)?;
-        if !overlaps(outline.first, outline.last) {
-            return Ok(0);
-        }
-        let filed = Filed::decode(id, value, decoder)?;
-        let header = &filed.header;
-        let Some(tenant) = header.tenants.iter().position(|tenant| tenant.tenant == self.request.tenant) else {
-            return Ok(0);
-        };
-        let streams = &header.tenants[tenant].streams;
-        let matching: Vec<_> = streams.iter().map(|labels| self.streams.resolve(labels)).collect();
-        let may_pass = candidates(self.view, &filed, self.filter);
-        let (mut blocks, mut skipped) = (Vec::new(), 0);
-        for (at, block) in header.blocks.iter().enumerate().filter(|(_, block)| block.tenant as usize == tenant) {
-            let any = matching[block.streams()].iter().any(Option::is_some);
-            if any && may_pass[at] && overlaps(block.first, block.last) {
-                blocks.push((at, block.first, block.last));
-            } else {
-                skipped += 1;
-            }
-        }
-        let chosen = Arc::new(Chosen { filed, matching });
-        for (at, first, last) in blocks {
-            units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at)));
-        }
-        Ok(skipped)
-    }
-
-    /// Records that a whole segment was skipped because its ledger or headers could not be read.
-    pub(crate) fn miss(&self, segment: &SegmentId, error: &ReadError, findings: &mut Findings) {
-        tracing::warn!(%segment, %error, "cannot scan a segment");
-        let only = self.request.only.and_then(|only| only.get(segment));
-        // Reports a single batch, because the number of missing batches is unknown without the ledger.
-        findings.unreadable.add(segment, only.unwrap_or(&SeqSet::from_range(0..1)));
-    }
-
     /// Reads a unit. Returns no rows if none matches or none can be read.
     pub(crate) fn read(&self, unit: &Unit) -> (Option<Read>, Findings) {
         let mut findings = Findings::default();
@@ -145,7 +53,7 @@ impl<'a> Reader<'a> {
             Source::Block(chosen, at) => match self.read_block((chosen, *at), &unit.shared, &mut findings.outcome) {
                 Ok(rows) => rows,
                 Err(error) => {
-                    self.examine(&chosen.filed.header.id, &error, &mut findings);
+                    self.examine(&chosen.listed.filed.header.id, &error, &mut findings);
                     None
                 }
             },
@@ -176,11 +84,11 @@ impl<'a> Reader<'a> {
         shared: &[Shared],
         outcome: &mut ScanOutcome,
     ) -> Result<Option<Read>, ReadError> {
-        let header = &chosen.filed.header;
+        let header = &chosen.listed.filed.header;
         let entry = &header.blocks[at];
-        let matching = &chosen.matching[entry.streams()];
+        let matching = &chosen.matching(entry).collect::<Vec<_>>();
         if header.is_searchable() {
-            let part = StoredPart::new(self.view, &chosen.filed, at + 1);
+            let part = StoredPart::new(self.view, &chosen.listed.filed, at + 1);
             // Without spans, other blocks may contain any row, so the keys of all rows are needed.
             let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
             let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };
@@ -191,7 +99,7 @@ impl<'a> Reader<'a> {
             outcome.bytes_scanned += u64::from(entry.lines_bytes);
             return Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read });
         }
-        let bytes = self.view.part(&chosen.filed, at + 1)?.ok_or(ReadError::Damaged)?;
+        let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
         let (lazy, mut decoder) = (Lazy::open(&bytes, entry.row_count())?, decoder()?);
         let timestamps = lazy.timestamps(&mut decoder)?;
         let stretches = stretches(matching, entry, &timestamps, &self.request.range);
@@ -258,7 +166,7 @@ impl<'a> Reader<'a> {
         let mut decoded = Vec::with_capacity(canonical.len());
         for (seq, bytes) in canonical {
             match Batch::decode(bytes) {
-                Ok(batch) if batch.tenant == self.request.tenant => decoded.push(batch),
+                Ok(batch) if batch.tenant == self.request.tenant && self.streams.any_in(&batch) => decoded.push(batch),
                 Ok(_) => {}
                 Err(_) => findings.damaged.add_range(segment, *seq..*seq + 1),
             }
@@ -299,7 +207,7 @@ impl<'a> Reader<'a> {
 /// or none.
 fn with_text(mut rows: Rows, wanted: LineText<'_>) -> Rows {
     match wanted {
-        LineText::Lines => {}
+        LineText::Lines | LineText::Picked(_) => {}
         LineText::Lengths => rows.lines = Bytes::new(),
         LineText::Excerpts(_) if rows.excerpts.is_some() => {}
         LineText::Excerpts(_) => {
@@ -309,19 +217,6 @@ fn with_text(mut rows: Rows, wanted: LineText<'_>) -> Rows {
         }
     }
     rows
-}
-
-/// Splits batches of the tail into groups of about `bytes` uncompressed bytes each.
-fn cut(batches: Vec<(u32, LedgerEntry)>, bytes: u64) -> Vec<Vec<(u32, LedgerEntry)>> {
-    let (mut units, mut filled) = (Vec::<Vec<_>>::new(), u64::MAX);
-    for (seq, entry) in batches {
-        if filled >= bytes {
-            (filled, _) = (0, units.push(Vec::new()));
-        }
-        filled += u64::from(entry.raw_bytes);
-        units.last_mut().expect("a unit was just added").push((seq, entry));
-    }
-    units
 }
 
 /// Caches which streams match, by their canonical labels.
@@ -343,6 +238,11 @@ impl Streams<'_> {
         }
         known.insert(labels.to_vec(), parsed.clone());
         parsed
+    }
+
+    /// Returns whether a batch has a matching stream.
+    fn any_in(&self, batch: &Batch<'_>) -> bool {
+        batch.chunks.iter().flat_map(|chunk| &chunk.streams).any(|labels| self.resolve(labels).is_some())
     }
 
     /// Returns the matching rows of a tenant within `range`, and the number of rows whose lines were tested.

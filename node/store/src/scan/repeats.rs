@@ -3,14 +3,18 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
+use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
 use twox_hash::XxHash3_64;
 
+use crate::catalog::{ByStream, address};
 use crate::scan::plan::{Shared, Source, Unit};
 use crate::spans::{Span, shared};
 
 /// The rows of a unit.
+#[derive(Default)]
 pub(crate) struct Read {
     pub(crate) rows: Rows,
     /// The rows that another unit may contain, too, and a hash of the stream, time and line of each.
@@ -49,9 +53,9 @@ type PlacedSpan = (Span, Option<(usize, usize)>);
 #[derive(Default)]
 pub(crate) struct Repeats {
     /// The keys of all rows so far that other units may contain.
-    keys: HashSet<u64>,
+    keys: HashSet<u64, foldhash::fast::RandomState>,
     /// The times of the rows from [`Repeats::add_times`], by stream.
-    spans: HashMap<Vec<u8>, Span>,
+    spans: HashMap<Arc<Labels>, Span>,
 }
 
 impl Repeats {
@@ -61,7 +65,7 @@ impl Repeats {
             let times = &rows.timestamps[stream.rows.clone()];
             let (Some(first), Some(last)) = (times.first(), times.last()) else { continue };
             let (first, last) = (first.as_nanos(), last.as_nanos());
-            let known = self.spans.entry(stream.labels.to_bytes()).or_insert(Span::unknown(first, last));
+            let known = self.spans.entry(stream.labels.clone()).or_insert(Span::unknown(first, last));
             *known = Span::unknown(known.first.min(first), known.last.max(last));
         }
     }
@@ -85,28 +89,46 @@ impl Repeats {
 
     /// Finds the times at which these blocks may have the same entries as each other or as earlier rows.
     pub(crate) fn find_shared(&self, blocks: &mut [Unit]) {
-        let mut streams: HashMap<&[u8], Vec<PlacedSpan>> = HashMap::new();
-        for (at, unit) in blocks.iter().enumerate() {
-            let Source::Block(chosen, block) = &unit.source else { continue };
-            let entry = &chosen.filed.header.blocks[*block];
-            let labels = &chosen.filed.header.tenants[entry.tenant as usize].streams[entry.streams()];
-            let matching = &chosen.matching[entry.streams()];
-            for (stream, span) in entry.spans.iter().flatten().enumerate().filter(|(at, _)| matching[*at].is_some()) {
-                streams.entry(&labels[stream]).or_default().push((*span, Some((at, stream))));
-            }
+        let mut streams = self.overlapping(blocks);
+        if streams.is_empty() {
+            return;
         }
+        for_each_span(blocks, |labels, span, place| {
+            streams.entry(address(labels)).and_modify(|spans| spans.push((span, Some(place))));
+        });
         let mut found = Vec::new();
-        for (labels, spans) in &mut streams {
-            spans.extend(self.spans.get(*labels).map(|span| (*span, None)));
-            if spans.len() > 1 {
-                spans.sort_unstable_by_key(|(span, _)| span.first);
-                let times = shared(&spans.iter().map(|(span, _)| *span).collect::<Vec<_>>());
-                let blocks = spans.iter().zip(times).filter_map(|((_, place), times)| Some(((*place)?, times?)));
-                found.extend(blocks.map(|((at, stream), times)| (at, Shared { stream, times })));
-            }
+        for spans in streams.values_mut() {
+            spans.sort_unstable_by_key(|(span, _)| span.first);
+            let times = shared(&spans.iter().map(|(span, _)| *span).collect::<Vec<_>>());
+            let blocks = spans.iter().zip(times).filter_map(|((_, place), times)| Some(((*place)?, times?)));
+            found.extend(blocks.map(|((at, stream), times)| (at, Shared { stream, times })));
         }
+        found.sort_unstable_by_key(|(_, shared)| shared.stream);
         for (at, shared) in found {
             blocks[at].shared.push(shared);
+        }
+    }
+
+    /// Returns the streams whose spans may overlap, each with the span of its earlier rows. In most streams, each span
+    /// begins after the previous one has ended.
+    fn overlapping(&self, blocks: &[Unit]) -> ByStream<Vec<PlacedSpan>> {
+        let (mut ends, mut overlapping) = (ByStream::default(), ByStream::default());
+        for_each_span(blocks, |labels, span, _| match ends.insert(address(labels), span.last) {
+            None => overlapping.extend(self.spans.get(labels).map(|earlier| (address(labels), vec![(*earlier, None)]))),
+            Some(end) if end >= span.first => _ = overlapping.entry(address(labels)).or_default(),
+            Some(_) => {}
+        });
+        overlapping
+    }
+}
+
+/// Calls `visit` for each matching stream of each block, with its span and the indexes of the block and the stream.
+fn for_each_span(blocks: &[Unit], mut visit: impl FnMut(&Arc<Labels>, Span, (usize, usize))) {
+    for (at, unit) in blocks.iter().enumerate() {
+        let Source::Block(chosen, block) = &unit.source else { continue };
+        let entry = &chosen.listed.filed.header.blocks[*block];
+        for (stream, labels) in chosen.matching(entry).enumerate() {
+            labels.into_iter().for_each(|labels| visit(labels, entry.span(stream), (at, stream)));
         }
     }
 }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use logmesh_blocks::{Block, BlockError, Filter, RowSet};
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{LineText, Rows};
+use logmesh_protocol::rows::{LineText, Rows, StreamRows};
 use logmesh_protocol::time::Timestamp;
 
-use crate::block::BlockRows;
 use crate::db::{ReadError, View};
 use crate::extent::Filed;
 use crate::header::BlockEntry;
@@ -16,7 +15,7 @@ use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
 use crate::scan::plan::Shared;
 use crate::scan::repeats::{Keys, Read};
-use crate::scan::select::{Stretch, select, stretches};
+use crate::scan::select::within;
 use crate::searchable;
 
 /// What to read from a block.
@@ -25,8 +24,8 @@ pub(crate) struct Search<'a> {
     pub(crate) filter: &'a LineFilter<'a>,
     pub(crate) entry: &'a BlockEntry,
     /// The labels of each stream of the block, or `None` if it does not match.
-    pub(crate) matching: &'a [Option<Arc<Labels>>],
-    /// The times at which other blocks may have the same entries.
+    pub(crate) matching: &'a [Option<&'a Arc<Labels>>],
+    /// The times at which other blocks may have the same entries, sorted by stream.
     pub(crate) shared: &'a [Shared],
 }
 
@@ -53,62 +52,65 @@ impl Search<'_> {
     /// Returns the rows of a block that pass the filter, or `None` if there are none. Adds the number of tested lines to
     /// `tested`.
     pub(crate) fn read(&self, part: &StoredPart<'_>, keys: &Keys, tested: &mut u64) -> Result<Option<Read>, ReadError> {
-        let combines = self.combines();
-        if combines && let Some(rows) = self.totals() {
-            *tested += rows.counts.iter().map(|count| u64::from(*count)).sum::<u64>();
-            return Ok(Some(Read { rows, keys: Vec::new() }));
-        }
-        let failed = |error| match error {
+        let read = match self.combining().and_then(|counting| self.totals(counting)) {
+            Some(rows) => {
+                *tested += rows.counts.iter().map(|count| u64::from(*count)).sum::<u64>();
+                Ok(Read { rows, keys: Vec::new() })
+            }
+            None => searchable::open(part, self.entry).and_then(|block| self.search(&block, keys, tested)),
+        };
+        read.map(|read| Some(read).filter(|read| !read.rows.is_empty())).map_err(|error| match error {
             BlockError::Unreadable => part.take_error().unwrap_or(ReadError::Damaged),
             BlockError::OutOfMemory => ReadError::OutOfMemory,
             BlockError::Damaged | BlockError::TooLarge | BlockError::Inconsistent => ReadError::Damaged,
-        };
-        let block = searchable::open(part, self.entry).map_err(failed)?;
-        let count = self.entry.row_count();
-        let mut selected = self.rows_of_streams();
-        // Reads the timestamps last if they exclude nothing, because few blocks have a line that passes.
-        let is_inside = self.is_inside();
-        if is_inside {
-            *tested += selected.len(count) as u64;
-            selected = self.filter.select(&block, count, selected).map_err(failed)?;
-            if selected.is_empty() {
-                return Ok(None);
-            }
-            if combines && let Some(rows) = self.combined(&block, &selected).map_err(failed)? {
-                return Ok(Some(Read { rows, keys: Vec::new() }));
-            }
+        })
+    }
+
+    fn search(&self, block: &Block<'_>, keys: &Keys, tested: &mut u64) -> Result<Read, BlockError> {
+        let selected = self.rows_in_range(block)?;
+        *tested += selected.len(self.entry.row_count()) as u64;
+        let mut selected = self.filter.select(block, self.entry.row_count(), selected)?;
+        if selected.is_empty() {
+            return Ok(Read::default());
         }
-        let timestamps = block.timestamps().map_err(failed)?;
-        let stretches = stretches(self.matching, self.entry, &timestamps, &self.request.range);
-        selected = selected.intersection(rows_of_stretches(&stretches, count));
-        if !is_inside {
-            *tested += selected.len(count) as u64;
-            selected = self.filter.select(&block, count, selected).map_err(failed)?;
+        if let Some(counting) = self.combining()
+            && let Some(rows) = self.combined(block, &selected, counting)?
+        {
+            return Ok(Read { rows, keys: Vec::new() });
         }
-        let keys = self.keys(&block, &selected, &timestamps, keys).map_err(failed)?;
-        let rows = self.rows(&block, &selected, timestamps, stretches).map_err(failed)?;
-        Ok(rows.map(|rows| Read { rows, keys }))
+        let timestamps = block.timestamps()?;
+        if let LineText::Picked(picking) = self.request.lines {
+            selected = self.picked(block, selected, &timestamps, picking)?;
+        }
+        let keys = self.keys(block, &selected, &timestamps, keys)?;
+        Ok(Read { rows: self.rows(block, &selected, &timestamps, self.request.lines)?, keys })
     }
 
     /// Whether all rows of the block are in the requested time range.
-    pub(super) fn is_inside(&self) -> bool {
+    fn is_inside(&self) -> bool {
         [self.entry.first, self.entry.last].iter().all(|time| self.request.range.contains(Timestamp::from_nanos(*time)))
     }
 
-    /// Returns the rows of the matching streams. If the query counts entries, leaves out rows that repeat another row.
-    fn rows_of_streams(&self) -> RowSet {
+    /// Returns the rows of the matching streams in the requested time range. If the query counts entries, leaves out rows
+    /// that repeat another row.
+    fn rows_in_range(&self, block: &Block<'_>) -> Result<RowSet, BlockError> {
         let mut selected = RowSet::All;
-        if self.matching.contains(&None) {
-            let starts = self.entry.stream_starts();
-            let ranges = starts.iter().zip(&self.entry.stream_rows).map(|(start, count)| *start..start + count);
-            let matching = ranges.zip(self.matching).filter(|(_, labels)| labels.is_some());
-            selected = RowSet::Some(matching.flat_map(|(rows, _)| rows).collect());
+        if self.matching.iter().any(Option::is_none) || !self.is_inside() {
+            let timestamps = if self.is_inside() { None } else { Some(block.timestamps()?) };
+            let mut rows = Vec::new();
+            for (_, mut range) in self.matching_streams() {
+                if let Some(timestamps) = &timestamps {
+                    range = within(&timestamps[range.clone()], range.start, &self.request.range);
+                }
+                rows.extend(range.start as u32..range.end as u32);
+            }
+            selected = RowSet::Some(rows);
         }
         if self.request.counting.is_some() && !self.entry.repeated.is_empty() {
             let repeated = RowSet::Some(self.entry.repeated.clone());
             selected = selected.intersection(repeated.complement(self.entry.row_count()));
         }
-        selected
+        Ok(selected)
     }
 
     /// Returns the keys of the selected rows that other blocks may contain, too.
@@ -119,83 +121,54 @@ impl Search<'_> {
         timestamps: &[i64],
         keys: &Keys,
     ) -> Result<Vec<(usize, u64)>, BlockError> {
-        let mut found = Vec::new();
-        let starts = self.entry.stream_starts();
+        let (mut places, starts) = (Vec::new(), self.entry.stream_starts());
         for Shared { stream, times } in self.shared {
             let (start, count) = (starts[*stream] as usize, self.entry.stream_rows[*stream] as usize);
             let of_stream = &timestamps[start..start + count];
             let from = start + of_stream.partition_point(|time| time < times.start());
             let to = start + of_stream.partition_point(|time| time <= times.end());
-            let places = selected.places(&(from..to));
-            let row = |place: usize| match selected {
-                RowSet::All => place as u32,
-                RowSet::Some(rows) => rows[place],
-            };
-            let text = block.lines(&RowSet::Some(places.clone().map(row).collect()))?;
-            let labels = self.matching[*stream].as_ref().ok_or(BlockError::Inconsistent)?;
-            let stream_keys = keys.of_stream(&labels.to_bytes());
-            let mut start = 0;
-            for (place, end) in places.zip(text.ends) {
-                let line = &text.text[start..end as usize];
-                start = end as usize;
-                found.push((place, stream_keys.key(timestamps[row(place) as usize], line)));
-            }
+            let keys = keys.of_stream(&self.matching[*stream].ok_or(BlockError::Inconsistent)?.to_bytes());
+            places.extend(selected.places(&(from..to)).map(|place| (place, keys)));
         }
-        Ok(found)
+        let text = block.lines(&RowSet::Some(places.iter().map(|(place, _)| selected.row(*place)).collect()))?;
+        let lines = places.into_iter().zip(text.iter());
+        Ok(lines.map(|((place, keys), line)| (place, keys.key(timestamps[selected.row(place) as usize], line))).collect())
     }
 
-    fn rows(
+    /// Returns the selected rows with this text. `timestamps` has the time of each row of the block.
+    pub(super) fn rows(
         &self,
         block: &Block<'_>,
         selected: &RowSet,
-        timestamps: Vec<i64>,
-        mut stretches: Vec<Stretch>,
-    ) -> Result<Option<Rows>, BlockError> {
-        if selected.is_empty() || stretches.is_empty() {
-            return Ok(None);
+        timestamps: &[i64],
+        text: LineText<'_>,
+    ) -> Result<Rows, BlockError> {
+        let mut rows = Rows { timestamps: selected.pick(timestamps, Timestamp::from_nanos), ..Rows::default() };
+        if rows.is_empty() {
+            return Ok(rows);
         }
-        let timestamps = match selected {
-            RowSet::All => timestamps,
-            RowSet::Some(rows) => {
-                renumber(&mut stretches, rows);
-                rows.iter().map(|row| timestamps[*row as usize]).collect()
+        for (labels, range) in self.matching.iter().zip(self.entry.stream_ranges()) {
+            let stream = labels.map(|labels| StreamRows { labels: Arc::clone(labels), rows: selected.places(&range) });
+            rows.streams.extend(stream.filter(|stream| !stream.rows.is_empty()));
+        }
+        (rows.metadata, rows.metadata_at) = self.needed_metadata(block, selected)?;
+        match text {
+            LineText::Lines | LineText::Picked(_) => {
+                let lines = block.lines(selected)?;
+                return Ok(Rows { lines: lines.text.into(), line_ends: lines.ends, ..rows });
             }
-        };
-        if let LineText::Lines = self.request.lines {
-            return Ok(Some(select(searchable::rows(block, selected, timestamps)?, stretches)));
+            LineText::Excerpts(shorten) => rows.excerpts = Some(block.excerpts(selected, shorten)?),
+            LineText::Lengths => {}
         }
-        let mut line_ends = Vec::new();
-        if self.request.counting.is_none_or(|counting| counting.needs_lengths()) {
+        let only_picks = matches!(self.request.lines, LineText::Picked(_));
+        if self.request.counting.map_or(!only_picks, |counting| counting.needs_lengths()) {
+            rows.line_ends = block.lengths(selected)?;
             let mut end = 0u32;
-            let ends = block.lengths(selected)?.into_iter().map(|length| {
-                end = end.checked_add(length)?;
-                Some(end)
-            });
-            line_ends = ends.collect::<Option<_>>().ok_or(BlockError::Damaged)?;
+            for length in &mut rows.line_ends {
+                end = end.checked_add(*length).ok_or(BlockError::Damaged)?;
+                *length = end;
+            }
         }
-        let rows = BlockRows { timestamps, line_ends, ..BlockRows::default() };
-        let mut rows = select(searchable::with_metadata(block, selected, rows)?, stretches);
-        if let LineText::Excerpts(shorten) = self.request.lines {
-            rows.excerpts = Some(block.excerpts(selected, shorten)?);
-        }
-        Ok(Some(rows))
+        Ok(rows)
     }
-}
-
-fn rows_of_stretches(stretches: &[Stretch], row_count: usize) -> RowSet {
-    if stretches.iter().map(|stretch| stretch.rows.len()).sum::<usize>() == row_count {
-        return RowSet::All;
-    }
-    RowSet::Some(stretches.iter().flat_map(|stretch| stretch.rows.clone()).map(|row| row as u32).collect())
-}
-
-/// Changes the ranges of rows to their indexes within `selected`. Removes stretches without selected rows.
-fn renumber(stretches: &mut Vec<Stretch>, selected: &[u32]) {
-    let mut start = 0;
-    for stretch in stretches.iter_mut() {
-        let end = start + selected[start..].partition_point(|row| (*row as usize) < stretch.rows.end);
-        stretch.rows = start..end;
-        start = end;
-    }
-    stretches.retain(|stretch| !stretch.rows.is_empty());
 }

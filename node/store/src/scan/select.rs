@@ -28,7 +28,7 @@ pub(crate) fn within(times: &[i64], start: usize, range: &TimeRange) -> Range<us
 /// Returns the rows of a block within `range` whose streams match. `matching` has the labels of each stream of the block,
 /// or `None` if it does not match.
 pub(crate) fn stretches(
-    matching: &[Option<Arc<Labels>>],
+    matching: &[Option<&Arc<Labels>>],
     entry: &BlockEntry,
     timestamps: &[i64],
     range: &TimeRange,
@@ -38,7 +38,7 @@ pub(crate) fn stretches(
         let end = start + *count as usize;
         if let Some(labels) = labels {
             let rows = within(&timestamps[start..end], start, range);
-            stretches.extend((!rows.is_empty()).then(|| Stretch { labels: labels.clone(), rows }));
+            stretches.extend((!rows.is_empty()).then(|| Stretch { labels: Arc::clone(labels), rows }));
         }
         start = end;
     }

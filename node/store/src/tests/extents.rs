@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use logmesh_protocol::batch::Batch;
+use logmesh_protocol::id::BatchId;
 use logmesh_protocol::rows::LineText;
 use logmesh_protocol::segment::ExtentId;
 use logmesh_protocol::seq_set::SeqSet;
@@ -29,7 +30,8 @@ fn sealed(batches: &[BatchRows], format: BlockFormat) -> Sealed {
     let canonical = canonical(batches);
     let decoded: Vec<Batch<'_>> = canonical.iter().map(|bytes| Batch::decode(bytes).unwrap()).collect();
     let id = ExtentId { segment: segment(0), from: 0, to: u32::try_from(batches.len()).unwrap() };
-    Sealed::encode(id, &decoded, vec![7; batches.len()], format).unwrap()
+    let entry = |bytes: &Vec<u8>| crate::LedgerEntry { id: BatchId::of(bytes), size_bytes: 7, raw_bytes: bytes.len() as u32 };
+    Sealed::encode(id, &decoded, &canonical.iter().map(entry).collect::<Vec<_>>(), format).unwrap()
 }
 
 /// All formats in which this release writes blocks.
@@ -270,7 +272,11 @@ fn a_new_compression_applies_to_new_extents() {
 
 #[test]
 fn an_extent_that_differs_or_overlaps_changes_nothing() {
-    let (origin, holder) = (World::new(), World::new());
+    check_rejected(&World::new(), &World::new());
+    check_rejected(&World::searchable(), &World::searchable());
+}
+
+fn check_rejected(origin: &World, holder: &World) {
     origin.append(&segment(0), 0, &plain(6));
     origin.store.seal(&segment(0), 0..4).unwrap();
     let bytes = origin.store.extent_bytes(&extent(0, 4)).unwrap();
@@ -349,17 +355,7 @@ fn a_scan_can_read_a_segment_that_is_dropped_meanwhile() {
     world.append(&segment(0), 0, &plain(6));
     world.store.seal(&segment(0), 0..6).unwrap();
     let mut rows = 0;
-    let request = crate::ScanRequest {
-        tenant: "default",
-        range: ALWAYS,
-        segments: &[segment(0)],
-        only: None,
-        matches: &|_| true,
-        tests: &[],
-        newest_first: false,
-        lines: LineText::Lines,
-        counting: None,
-    };
+    let request = crate::ScanRequest { segments: &[segment(0)], ..crate::ScanRequest::new("default", ALWAYS, &[]) };
     let outcome = world.store.scan(&request, &mut |scanned| {
         if rows == 0 {
             world.drop_segment(&segment(0));

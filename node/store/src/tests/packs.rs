@@ -78,17 +78,7 @@ fn a_pack_is_deleted_with_its_last_extent() {
 fn a_scan_reads_files_that_are_merged_or_dropped_meanwhile() {
     let (world, segments) = world();
     let mut rows = 0;
-    let request = ScanRequest {
-        tenant: "default",
-        range: ALWAYS,
-        segments: &segments,
-        only: None,
-        matches: &|_| true,
-        tests: &[],
-        newest_first: false,
-        lines: LineText::Lines,
-        counting: None,
-    };
+    let request = ScanRequest::new("default", ALWAYS, &segments);
     let outcome = world.store.scan(&request, &mut |scanned| {
         if rows == 0 {
             world.store.tidy().unwrap();

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, LineCheck, LinePattern, LineTest, LineText, Literal, Structure};
+use logmesh_protocol::rows::{Automaton, Counting, LineCheck, LinePattern, LineTest, LineText, Literal, Structure};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -34,17 +34,7 @@ fn a_scan_of_some_batches_reports_missing_ones() {
     let world = world();
     let only = BTreeMap::from([(segment(0), SeqSet::from_iter([2, 5, 8, 12]))]);
     let segments = [segment(0)];
-    let request = ScanRequest {
-        tenant: "default",
-        range: ALWAYS,
-        segments: &segments,
-        only: Some(&only),
-        matches: &|_| true,
-        tests: &[],
-        newest_first: false,
-        lines: LineText::Lines,
-        counting: None,
-    };
+    let request = ScanRequest { only: Some(&only), ..ScanRequest::new("default", ALWAYS, &segments) };
     let (pieces, outcome) = world.scan(&request);
     let mut found: Vec<String> = pieces.iter().flat_map(texts).collect();
     let nth = |nth: i64| BatchRows::plain((nth % 3) as u8, nth * 60, 60).texts();
@@ -71,7 +61,7 @@ proptest! {
         let range = seconds(from, from + length);
         let names: BTreeSet<String> = (0..5).filter(|stream| wanted >> stream & 1 == 1).map(|stream| labels(stream).to_string()).collect();
         let matches = |labels: &Labels| names.contains(&labels.to_string());
-        let request = ScanRequest { tenant: "default", range, segments: &[segment(0)], only: None, matches: &matches, tests: &[], newest_first, lines: LineText::Lines, counting: None };
+        let request = ScanRequest { segments: &[segment(0)], matches: &matches, newest_first, ..ScanRequest::new("default", range, &[]) };
         let (pieces, outcome) = world.scan(&request);
         let mut expected = Vec::new();
         for batch in batches.iter().filter(|batch| batch.tenant == "default") {
@@ -123,7 +113,11 @@ proptest! {
             let text: Vec<u8> = line.bytes().skip(row % (line.len() + 1)).take(*length).collect();
             let literal = Literal { text, ignore_case: *ignore_case };
             let literals = if literal.text.is_empty() { Vec::new() } else { vec![literal] };
-            LineTest { negative: *negative, patterns: vec![LinePattern { literals, confirm: confirms.then(|| Box::new(is_even) as LineCheck<'_>) }] }
+            LineTest { negative: *negative, patterns: vec![LinePattern {
+                literals,
+                confirm: confirms.then(|| Box::new(is_even) as LineCheck<'_>),
+                automaton: (confirms && row % 2 == 0).then_some(&Parity as &dyn Automaton),
+            }] }
         }).collect();
         let passes = |line: &str| tests.iter().all(|test| {
             let pattern = &test.patterns[0];
@@ -136,7 +130,7 @@ proptest! {
         });
         let mut expected: Vec<String> = rows.iter().filter(|(row, _)| passes(&row.3)).map(|(_, text)| text.clone()).collect();
         expected.sort();
-        let request = ScanRequest { tenant: "default", range: ALWAYS, segments: &[segment(0)], only: None, matches: &|_| true, tests: &tests, newest_first: false, lines: LineText::Lines, counting: None };
+        let request = ScanRequest { segments: &[segment(0)], tests: &tests, ..ScanRequest::new("default", ALWAYS, &[]) };
         world.append(&segment(0), 0, &batches);
         for sealed in [false, true] {
             if sealed {
@@ -153,6 +147,27 @@ proptest! {
     }
 }
 
+/// Matches lines of even length.
+struct Parity;
+
+impl Automaton for Parity {
+    fn start(&self) -> u32 {
+        0
+    }
+
+    fn read(&self, state: u32, text: &[u8]) -> u32 {
+        (state + text.len() as u32) % 2
+    }
+
+    fn matches(&self, state: u32) -> bool {
+        state == 0
+    }
+
+    fn states_end(&self) -> u32 {
+        2
+    }
+}
+
 /// A query that counts entries.
 struct Counter {
     is_alike: bool,
@@ -161,8 +176,8 @@ struct Counter {
 }
 
 impl Counting for Counter {
-    fn is_alike(&self, _first: Timestamp, _last: Timestamp) -> bool {
-        self.is_alike
+    fn alike_until(&self, _time: Timestamp) -> Option<Timestamp> {
+        self.is_alike.then_some(Timestamp::MAX)
     }
 
     fn is_settled(&self, _labels: &Labels) -> bool {
@@ -184,7 +199,7 @@ proptest! {
     #[test]
     fn entries_that_were_sent_again_count_once(
         batches in batches(), again in vec(any::<usize>(), 0..6), seals in vec(0u32..4, 4),
-        range in (0i64..3600, 0i64..7200), (is_alike, is_settled, needs_lengths, searchable, has_spans) in any::<(bool, bool, bool, bool, bool)>()
+        range in (0i64..3600, 0i64..7200), (is_alike, is_settled, needs_lengths, searchable, is_new) in any::<(bool, bool, bool, bool, bool)>()
     ) {
         let new = || if searchable { World::searchable() } else { World::new() };
         let (world, peer) = (new(), new());
@@ -196,12 +211,17 @@ proptest! {
         for length in seals {
             let to = (from + length).min(u32::try_from(sent.len()).unwrap());
             if from < to {
-                if has_spans {
+                if is_new {
                     world.store.seal(&segment(0), from..to).unwrap();
                 } else {
                     let extent = peer.store.seal(&segment(0), from..to).unwrap();
                     let sealed = Sealed::from_bytes(&peer.store.extent_bytes(&extent.id).unwrap()).unwrap();
-                    world.store.adopt(&extent.id, &sealed.without_spans().to_bytes()).unwrap();
+                    // Older nodes wrote no tallies, and even older ones no spans.
+                    let older = sealed.changed(|header| {
+                        header.batch_ids = None;
+                        header.blocks.iter_mut().filter(|_| length % 2 == 1).for_each(|block| block.spans = None);
+                    });
+                    world.store.adopt(&extent.id, &older.to_bytes()).unwrap();
                 }
             }
             from = to;
@@ -216,7 +236,7 @@ proptest! {
         let counter = Counter { is_alike, is_settled, needs_lengths };
         let shorten = |_: &Structure<'_>| None;
         for lines in [LineText::Lengths, LineText::Excerpts(&shorten), LineText::Lines] {
-            let request = ScanRequest { tenant: "default", range, segments: &[segment(0)], only: None, matches: &|_| true, tests: &[], newest_first: false, lines, counting: Some(&counter) };
+            let request = ScanRequest { segments: &[segment(0)], lines, counting: Some(&counter), ..ScanRequest::new("default", range, &[]) };
             let (pieces, _) = world.scan(&request);
             let mut found: BTreeMap<String, (u64, u64)> = BTreeMap::new();
             for Scanned { rows, .. } in &pieces {
@@ -243,17 +263,7 @@ fn blocks_outside_range_or_streams_are_not_read() {
     let scan = |range, stream: u8| {
         let matches = move |found: &Labels| *found == labels(stream);
         world
-            .scan(&ScanRequest {
-                tenant: "default",
-                range,
-                segments: &[segment(0)],
-                only: None,
-                matches: &matches,
-                tests: &[],
-                newest_first: false,
-                lines: LineText::Lines,
-                counting: None,
-            })
+            .scan(&ScanRequest { segments: &[segment(0)], matches: &matches, ..ScanRequest::new("default", range, &[]) })
             .1
     };
     let all = scan(ALWAYS, 0);
@@ -273,17 +283,7 @@ fn tenants_are_isolated() {
 #[test]
 fn the_sink_can_end_a_scan() {
     let world = world();
-    let request = ScanRequest {
-        tenant: "default",
-        range: ALWAYS,
-        segments: &[segment(0)],
-        only: None,
-        matches: &|_| true,
-        tests: &[],
-        newest_first: true,
-        lines: LineText::Lines,
-        counting: None,
-    };
+    let request = ScanRequest { segments: &[segment(0)], newest_first: true, ..ScanRequest::new("default", ALWAYS, &[]) };
     let mut pieces = 0;
     let outcome = world.store.scan(&request, &mut |_| {
         pieces += 1;

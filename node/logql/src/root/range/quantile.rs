@@ -3,48 +3,113 @@
 //! logarithmic time.
 
 use super::Window;
+use crate::ast::RangeAggregation;
+use crate::distribution::rank;
 use crate::partial::Pane;
+use crate::plan::Grid;
 use crate::summary::Summary;
 
-pub(super) struct QuantileWindow {
+/// Returns the fastest window for these panes.
+pub(super) fn window(panes: &mut [Pane], aggregation: &RangeAggregation, grid: Grid) -> Box<dyn Window> {
+    let quantile = aggregation.parameter.unwrap_or(f64::NAN);
+    let mut ranges = (0..grid.len()).map(|step| grid.panes_of(step, aggregation.range, aggregation.offset));
+    if ranges.all(|(first, last)| first == last)
+        && let Some(values) = panes.iter_mut().map(|pane| select(&mut pane.summary, quantile)).collect()
+    {
+        return Box::new(SinglePanes(values));
+    }
+    panes.iter_mut().for_each(|pane| _ = pane.summary.settle());
+    Box::new(QuantileWindow::new(panes, quantile))
+}
+
+/// The quantile of each pane, for ranges that consist of a single pane.
+struct SinglePanes(Vec<f64>);
+
+impl Window for SinglePanes {
+    fn enter(&mut self, _at: usize, _pane: &Summary) {}
+
+    fn leave(&mut self, _at: usize, _pane: &Summary) {}
+
+    fn value(&mut self, _within: &[Pane], start: usize, _step: usize) -> f64 {
+        self.0[start]
+    }
+}
+
+/// Returns a quantile of a pane without sorting its samples. Returns `None` if equal samples were combined.
+fn select(pane: &mut Summary, quantile: f64) -> Option<f64> {
+    let Summary::Distribution(distribution) = pane else { return None };
+    let (samples, mut skipped) = (distribution.unsettled()?, 0);
+    Some(interpolate(quantile, samples.len() as u64, |at| {
+        let from = std::mem::replace(&mut skipped, at as usize);
+        *samples[from..].select_nth_unstable_by_key(at as usize - from, |value| rank(*value)).1
+    }))
+}
+
+struct QuantileWindow {
     quantile: f64,
     /// All distinct values in ascending order.
     distinct: Vec<f64>,
     /// A Fenwick tree of the number of occurrences of each value. Its indices start at 1.
-    tree: Vec<u32>,
-    count: usize,
+    tree: Vec<u64>,
+    count: u64,
 }
 
 impl QuantileWindow {
-    pub(super) fn new(panes: &[Pane], quantile: f64) -> Self {
-        let mut distinct: Vec<f64> = panes.iter().flat_map(|pane| values(&pane.summary)).copied().collect();
-        distinct.sort_by(order);
-        distinct.dedup_by(|a, b| order(a, b).is_eq());
+    /// The distributions in `panes` must be settled.
+    fn new(panes: &[Pane], quantile: f64) -> Self {
+        let mut distinct: Vec<f64> =
+            panes.iter().flat_map(|pane| counts(&pane.summary)).map(|(value, _)| *value).collect();
+        distinct.sort_by_key(|value| rank(*value));
+        distinct.dedup_by_key(|value| rank(*value));
         let tree = vec![0; distinct.len() + 1];
         Self { quantile, distinct, tree, count: 0 }
     }
 
     fn change(&mut self, pane: &Summary, enters: bool) {
-        for value in values(pane) {
-            let mut at = self.distinct.partition_point(|other| order(other, value).is_lt()) + 1;
-            while let Some(cell) = self.tree.get_mut(at) {
-                *cell = if enters { *cell + 1 } else { *cell - 1 };
-                at += at & at.wrapping_neg();
+        let counts = counts(pane);
+        // Filling an empty tree takes time proportional to its size.
+        let fills = enters && self.count == 0 && counts.len() >= self.distinct.len() / 16;
+        let mut at = 0;
+        for (value, count) in counts {
+            at = self.find(*value, at);
+            let mut cell = at + 1;
+            while let Some(sum) = self.tree.get_mut(cell) {
+                *sum = if enters { sum.wrapping_add(*count) } else { sum.wrapping_sub(*count) };
+                cell = if fills { usize::MAX } else { cell + lowest_bit(cell) };
             }
-            self.count = if enters { self.count + 1 } else { self.count - 1 };
+            self.count = if enters { self.count.wrapping_add(*count) } else { self.count.wrapping_sub(*count) };
+        }
+        if fills {
+            for cell in 1..self.tree.len() {
+                let sum = self.tree[cell];
+                if let Some(next) = self.tree.get_mut(cell + lowest_bit(cell)) {
+                    *next = next.wrapping_add(sum);
+                }
+            }
         }
     }
 
+    /// Returns the index of `value`, which is at or after `from`. Fast if it is near.
+    fn find(&self, value: f64, from: usize) -> usize {
+        let rest = &self.distinct[from..];
+        let mut step = 1;
+        while rest.get(step - 1).is_some_and(|other| rank(*other) < rank(value)) {
+            step *= 2;
+        }
+        let within = &rest[step / 2..step.min(rest.len())];
+        from + step / 2 + within.partition_point(|other| rank(*other) < rank(value))
+    }
+
     /// Returns the value at index `before` of the sorted values in the range.
-    fn nth(&self, before: usize) -> f64 {
+    fn nth(&self, before: u64) -> f64 {
         let (mut at, mut left) = (0, before);
         let mut stride = self.tree.len().next_power_of_two();
         while stride > 0 {
             if let Some(cell) = self.tree.get(at + stride)
-                && *cell as usize <= left
+                && *cell <= left
             {
                 at += stride;
-                left -= *cell as usize;
+                left -= *cell;
             }
             stride /= 2;
         }
@@ -61,36 +126,36 @@ impl Window for QuantileWindow {
         self.change(pane, false);
     }
 
-    /// Interpolates linearly between the two nearest values, as in Prometheus.
     fn value(&mut self, _within: &[Pane], _start: usize, _step: usize) -> f64 {
-        if self.count == 0 || self.quantile.is_nan() {
-            return f64::NAN;
-        }
-        if self.quantile < 0.0 {
-            return f64::NEG_INFINITY;
-        }
-        if self.quantile > 1.0 {
-            return f64::INFINITY;
-        }
-        let rank = self.quantile * (self.count - 1) as f64;
-        let lower = rank.floor();
-        let weight = rank - lower;
-        let (lower, upper) = (lower as usize, (lower as usize + 1).min(self.count - 1));
-        self.nth(lower) * (1.0 - weight) + self.nth(upper) * weight
+        interpolate(self.quantile, self.count, |at| self.nth(at))
     }
 }
 
-/// The order of values, with NaN first.
-fn order(left: &f64, right: &f64) -> std::cmp::Ordering {
-    right
-        .is_nan()
-        .cmp(&left.is_nan())
-        .then_with(|| if left.is_nan() { left.total_cmp(left) } else { left.total_cmp(right) })
+/// Interpolates linearly between the two nearest of `count` values, as in Prometheus. `nth` returns a value by its index
+/// in the sorted values, and is called with ascending indexes.
+fn interpolate(quantile: f64, count: u64, mut nth: impl FnMut(u64) -> f64) -> f64 {
+    if count == 0 || quantile.is_nan() {
+        return f64::NAN;
+    }
+    if quantile < 0.0 {
+        return f64::NEG_INFINITY;
+    }
+    if quantile > 1.0 {
+        return f64::INFINITY;
+    }
+    let rank = quantile * (count - 1) as f64;
+    let lower = rank.floor();
+    let weight = rank - lower;
+    nth(lower as u64) * (1.0 - weight) + nth((lower as u64 + 1).min(count - 1)) * weight
 }
 
-fn values(pane: &Summary) -> &[f64] {
+fn lowest_bit(cell: usize) -> usize {
+    cell & cell.wrapping_neg()
+}
+
+fn counts(pane: &Summary) -> &[(f64, u64)] {
     match pane {
-        Summary::Values(values) => values,
+        Summary::Distribution(distribution) => distribution.counts(),
         _ => &[],
     }
 }

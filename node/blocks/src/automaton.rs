@@ -1,0 +1,247 @@
+//! Runs an automaton over lines without rebuilding them. It reads each constant text once for all rows in the same state,
+//! and skips columns whose characters cannot change its state. For most regular expressions, few columns are left.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+use logmesh_protocol::rows::Automaton;
+
+use crate::block::Block;
+use crate::bytes::groups;
+use crate::codes::number;
+use crate::column::{Column, Shape, Shapes};
+use crate::error::BlockError;
+use crate::frames::Frames;
+use crate::load::{Loaded, Places};
+use crate::members::members;
+use crate::rows::RowSet;
+
+impl Block<'_> {
+    /// Returns the rows of `within` whose lines match the automaton.
+    pub fn accepted(&self, automaton: &dyn Automaton, within: &RowSet) -> Result<RowSet, BlockError> {
+        if within.is_empty() {
+            return Ok(RowSet::none());
+        }
+        let reader = Reader { frames: &self.frames, automaton, stable: RefCell::default() };
+        let lines = &self.directory.lines;
+        let places = if lines.shapes.len() > 1 { Some(self.places()?) } else { None };
+        let states = reader.read_shapes(lines, places, within, States::equal(automaton.start()))?;
+        let matches: Vec<bool> = states.distinct.iter().map(|state| automaton.matches(*state)).collect();
+        if matches.iter().all(|matches| *matches) {
+            return Ok(within.clone());
+        }
+        let mut place = 0;
+        Ok(within.clone().filter(self.row_count, |_| {
+            place += 1;
+            matches[states.code(place - 1)]
+        }))
+    }
+}
+
+/// The state of the automaton in each of the selected rows.
+#[derive(Clone)]
+struct States {
+    /// For each row, the index of its state in `distinct`. `None` if all rows have the first state.
+    of: Option<Vec<u32>>,
+    distinct: Vec<u32>,
+}
+
+struct Reader<'b, 'a> {
+    frames: &'b Frames<'a>,
+    automaton: &'b dyn Automaton,
+    /// For each state, the groups of characters that do not change it (see [`groups`]).
+    stable: RefCell<HashMap<u32, u32>>,
+}
+
+impl Reader<'_, '_> {
+    /// Reads the values of `rows`. `places` has the place of each row, and may be `None` if there is only one shape.
+    fn read_shapes(
+        &self,
+        shapes: &Shapes,
+        places: Option<&Places>,
+        rows: &RowSet,
+        states: States,
+    ) -> Result<States, BlockError> {
+        let members = members(places, shapes.shapes.len(), rows);
+        if let ([shape], [all]) = (&shapes.shapes[..], &members[..]) {
+            return self.read_shape(shape, &all.rows, states);
+        }
+        let mut after = vec![0; rows.len(shapes.row_count)];
+        for (shape, members) in shapes.shapes.iter().zip(members).filter(|(_, members)| !members.rows.is_empty()) {
+            let before = match (&states.of, &members.places) {
+                (Some(_), Some(places)) => self.states(places.iter().map(|place| states.get(*place as usize))),
+                (None, _) | (_, None) => states.clone(),
+            };
+            let states = self.read_shape(shape, &members.rows, before)?;
+            let each = (0..members.rows.len(shape.row_count)).map(|at| states.get(at)).collect();
+            members.assign(each, &mut after);
+        }
+        Ok(self.states(after.into_iter()))
+    }
+
+    fn read_shape(&self, shape: &Shape, rows: &RowSet, mut states: States) -> Result<States, BlockError> {
+        let mut constants = shape.skeleton.split(|byte| *byte == 0);
+        self.read_constant(constants.next().unwrap_or_default(), &mut states);
+        for (column, constant) in shape.columns.iter().zip(constants) {
+            states = self.read_column(column, (rows, shape.row_count), states)?;
+            self.read_constant(constant, &mut states);
+        }
+        Ok(states)
+    }
+
+    fn read_constant(&self, text: &[u8], states: &mut States) {
+        states.distinct.iter_mut().for_each(|state| *state = self.automaton.read(*state, text));
+    }
+
+    fn read_column(
+        &self,
+        column: &Column,
+        (rows, row_count): (&RowSet, usize),
+        mut states: States,
+    ) -> Result<States, BlockError> {
+        let groups = column.groups();
+        let is_stable: Vec<bool> =
+            states.distinct.iter().map(|state| groups & !self.stable_groups(*state) == 0).collect();
+        if is_stable.iter().all(|stable| *stable) {
+            return Ok(states);
+        }
+        match column {
+            Column::Constant(value) => {
+                self.read_constant(value, &mut states);
+                Ok(states)
+            }
+            Column::Split(split) => {
+                let places = if split.shapes.len() > 1 { Some(split.places(self.frames)?) } else { None };
+                self.read_shapes(split, places.as_ref(), rows, states)
+            }
+            Column::Dictionary { .. } | Column::Number { .. } | Column::Hexadecimal { .. } | Column::Strings(_) => {
+                let places = rows.iter(row_count).enumerate();
+                match column.load(self.frames)? {
+                    Loaded::Dictionary { indexes, values } => {
+                        // The state after each value, for each state before it.
+                        let mut known = vec![None; states.distinct.len() * values.len()];
+                        Ok(self.states(places.map(|(place, row)| {
+                            let (code, index) = (states.code(place), usize::from(indexes[row]));
+                            let next = || self.automaton.read(states.distinct[code], values.get(index));
+                            *known[code * values.len() + index].get_or_insert_with(next)
+                        })))
+                    }
+                    loaded => {
+                        let mut text = Vec::new();
+                        Ok(self.states(places.map(|(place, row)| {
+                            let code = states.code(place);
+                            if is_stable[code] {
+                                return states.distinct[code];
+                            }
+                            text.clear();
+                            loaded.print(row, &mut text);
+                            self.automaton.read(states.distinct[code], &text)
+                        })))
+                    }
+                }
+            }
+        }
+    }
+
+    /// Collects the state of each row.
+    fn states(&self, states: impl Iterator<Item = u32>) -> States {
+        let (of, distinct) = number(states.map(u64::from), self.automaton.states_end().into());
+        let distinct: Vec<u32> = distinct.into_iter().map(|state| state as u32).collect();
+        States { of: (distinct.len() > 1).then_some(of), distinct }
+    }
+
+    /// Returns the groups of characters that do not change `state`.
+    fn stable_groups(&self, state: u32) -> u32 {
+        *self.stable.borrow_mut().entry(state).or_insert_with(|| {
+            let changes = |byte: &u8| self.automaton.read(state, &[*byte]) != state;
+            !(0..=u8::MAX).filter(changes).fold(0, |changing, byte| changing | groups(&[byte]))
+        })
+    }
+}
+
+impl States {
+    fn equal(state: u32) -> Self {
+        Self { of: None, distinct: vec![state] }
+    }
+
+    /// Returns the state of a row.
+    fn get(&self, place: usize) -> u32 {
+        self.distinct[self.code(place)]
+    }
+
+    /// Returns the index of a row's state in `distinct`.
+    fn code(&self, place: usize) -> usize {
+        self.of.as_ref().map_or(0, |of| of[place] as usize)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::{any, prop_assert_eq, proptest};
+
+    use super::*;
+    use crate::tests::{encode, lines, open};
+
+    /// Every byte changes most states.
+    struct Remainder(u32);
+
+    impl Automaton for Remainder {
+        fn start(&self) -> u32 {
+            1
+        }
+
+        fn read(&self, state: u32, text: &[u8]) -> u32 {
+            text.iter().fold(state, |state, byte| (state * 3 + u32::from(*byte)) % self.0)
+        }
+
+        fn matches(&self, state: u32) -> bool {
+            state.is_multiple_of(2)
+        }
+
+        fn states_end(&self) -> u32 {
+            self.0
+        }
+    }
+
+    /// Looks for two characters, the second anywhere after the first. Most characters do not change its state.
+    struct Pair([u8; 2]);
+
+    impl Automaton for Pair {
+        fn start(&self) -> u32 {
+            0
+        }
+
+        fn read(&self, state: u32, text: &[u8]) -> u32 {
+            text.iter().fold(state, |state, byte| state + u32::from(self.0.get(state as usize) == Some(byte)))
+        }
+
+        fn matches(&self, state: u32) -> bool {
+            state == 2
+        }
+
+        fn states_end(&self) -> u32 {
+            3
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn columns_give_the_same_result_as_lines(
+            lines in lines(), selected in vec(any::<bool>(), 200), all: bool, modulus in 2u32..12, places: [usize; 2],
+        ) {
+            let encoded = encode(&lines);
+            let block = open(&encoded.bytes, lines.len()).unwrap();
+            let chosen = (0..lines.len()).filter(|row| all || selected[row % 200]);
+            let within = if all { RowSet::All } else { RowSet::Some(chosen.clone().map(|row| row as u32).collect()) };
+            let bytes = lines.concat();
+            let pair = places.map(|place| place.checked_rem(bytes.len()).map_or(0, |at| bytes[at]));
+            for automaton in [&Remainder(modulus) as &dyn Automaton, &Pair(pair)] {
+                let matches = |row: &usize| automaton.matches(automaton.read(automaton.start(), &lines[*row]));
+                let expected: Vec<usize> = chosen.clone().filter(matches).collect();
+                let accepted = block.accepted(automaton, &within).unwrap();
+                prop_assert_eq!(accepted.iter(lines.len()).collect::<Vec<_>>(), expected);
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The samples of a quantile. To save memory, equal samples can be stored once, with their number.
+
+use serde::{Deserialize, Serialize};
+
+/// A collection of samples without their times.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Distribution {
+    /// Values and how often each occurs. After [`Distribution::settle`], all values differ and are in ascending order.
+    counted: Vec<(f64, u64)>,
+    /// Samples that were added since then.
+    recent: Vec<f64>,
+}
+
+impl Distribution {
+    #[inline]
+    pub(crate) fn add(&mut self, value: f64) {
+        self.recent.push(value);
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.counted.extend(other.counted);
+        self.recent.extend(other.recent);
+    }
+
+    /// Combines equal samples and sorts them.
+    pub(crate) fn settle(&mut self) {
+        let mut recent = std::mem::take(&mut self.recent);
+        recent.sort_unstable_by_key(|value| rank(*value));
+        let same = recent.chunk_by(|one, other| rank(*one) == rank(*other));
+        self.counted.extend(same.map(|same| (same[0], same.len() as u64)));
+        // A stable sort is fast here, because it finds the parts that are in order and merges them.
+        self.counted.sort_by_key(|(value, _)| rank(*value));
+        self.counted.dedup_by(|next, kept| {
+            let is_same = rank(next.0) == rank(kept.0);
+            if is_same {
+                kept.1 = kept.1.saturating_add(next.1);
+            }
+            is_same
+        });
+    }
+
+    /// Removes samples.
+    pub(crate) fn subtract(&mut self, other: &Self) {
+        self.settle();
+        for (value, less) in other.counted.iter().copied().chain(other.recent.iter().map(|value| (*value, 1))) {
+            if let Ok(found) = self.counted.binary_search_by_key(&rank(value), |(value, _)| rank(*value)) {
+                self.counted[found].1 = self.counted[found].1.saturating_sub(less);
+            }
+        }
+        self.counted.retain(|(_, count)| *count > 0);
+    }
+
+    /// Returns the different values in ascending order, with the number of samples of each. Call
+    /// [`Distribution::settle`] first.
+    pub(crate) fn counts(&self) -> &[(f64, u64)] {
+        &self.counted
+    }
+
+    /// Returns the samples in no particular order, unless some were combined.
+    pub(crate) fn unsettled(&mut self) -> Option<&mut [f64]> {
+        self.counted.is_empty().then_some(&mut self.recent)
+    }
+
+    /// Returns how many values are stored.
+    pub(crate) fn stored(&self) -> usize {
+        self.counted.len() + self.recent.len()
+    }
+
+    /// Removes and returns the stored values after the first `len`. Call [`Distribution::settle`] first.
+    pub(crate) fn split_off(&mut self, len: usize) -> Option<Self> {
+        let rest = (self.counted.len() > len).then(|| self.counted.split_off(len))?;
+        Some(Self { counted: rest, recent: Vec::new() })
+    }
+
+    /// Returns the number of samples.
+    pub(crate) fn sample_count(&self) -> u64 {
+        self.counted.iter().fold(self.recent.len() as u64, |sum, (_, count)| sum.saturating_add(*count))
+    }
+
+    /// Returns each sample, in no particular order.
+    pub(crate) fn into_samples(self) -> Vec<f64> {
+        let repeated = self.counted.iter().flat_map(|(value, count)| std::iter::repeat_n(*value, *count as usize));
+        repeated.chain(self.recent.iter().copied()).collect()
+    }
+}
+
+impl From<Vec<f64>> for Distribution {
+    fn from(samples: Vec<f64>) -> Self {
+        Self { counted: Vec::new(), recent: samples }
+    }
+}
+
+/// Returns a number with the same order as the value. NaN comes first, and −0 before +0.
+#[inline]
+pub(crate) fn rank(value: f64) -> i64 {
+    if value.is_nan() {
+        return i64::MIN;
+    }
+    let bits = value.to_bits().cast_signed();
+    // The order of negative numbers is the reverse of that of their bits.
+    if bits < 0 { bits ^ i64::MAX } else { bits }
+}

@@ -1,0 +1,205 @@
+//! A cache of decoded headers. Without it, a query that reads few blocks would spend most of its time on headers.
+//!
+//! An entry is found by a hash of the stored header, so it cannot be out of date. All entries share one copy of each
+//! stream's labels. Scans can therefore recognise a stream by the address of its labels.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::segment::ExtentId;
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use parking_lot::Mutex;
+use twox_hash::XxHash3_64;
+
+use crate::db::ReadError;
+use crate::extent::{Filed, decoder, outline_of};
+use crate::header::BlockEntry;
+
+/// The headers that queries have used recently.
+pub(crate) struct Catalog {
+    state: Mutex<State>,
+    bytes_max: usize,
+}
+
+/// A decoded header.
+pub(crate) struct Listed {
+    /// The header without its stored form, its streams and the sizes of its batches.
+    pub(crate) filed: Filed,
+    /// The streams of each tenant.
+    pub(crate) directories: Vec<Directory>,
+}
+
+/// The streams of one tenant in an extent.
+pub(crate) struct Directory {
+    pub(crate) streams: Vec<Arc<Labels>>,
+    /// For each label of each stream: a hash of its name and value, and the index of the stream. Sorted.
+    index: OnceLock<Vec<(u32, u32)>>,
+}
+
+/// A map whose keys are results of [`address`]. The labels must outlive it, because addresses are reused.
+pub(crate) type ByStream<T> = HashMap<usize, T, RandomState>;
+
+struct State {
+    /// The headers by extent and hash, and when each was last used.
+    headers: HashMap<(ExtentId, u64), (Arc<Listed>, Instant), RandomState>,
+    headers_bytes: usize,
+    /// All labels that are in use, with the hashes of their canonical bytes.
+    labels: HashTable<(u64, Arc<Labels>)>,
+    labels_bytes: usize,
+    hasher: RandomState,
+    /// When unused entries were last removed, and the size that remained.
+    swept: (Instant, usize),
+}
+
+impl Catalog {
+    /// Returns an empty cache of about `bytes_max` bytes.
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        let (headers, labels, hasher) = Default::default();
+        let state = State { headers, headers_bytes: 0, labels, labels_bytes: 0, hasher, swept: (Instant::now(), 0) };
+        Self { state: Mutex::new(state), bytes_max }
+    }
+
+    /// Decodes `value`, the header of an extent in the database. Returns `None` if it has no records in `range`.
+    pub(crate) fn find(&self, id: ExtentId, value: &[u8], range: &TimeRange) -> Result<Option<Arc<Listed>>, ReadError> {
+        let overlaps = |first, last| range.overlaps(Timestamp::from_nanos(first), Timestamp::from_nanos(last));
+        let key = (id, XxHash3_64::oneshot(value));
+        if let Some((listed, used)) = self.state.lock().headers.get_mut(&key) {
+            *used = Instant::now();
+            return Ok(overlaps(listed.filed.header.first, listed.filed.header.last).then(|| listed.clone()));
+        }
+        let outline = outline_of(value)?;
+        if !overlaps(outline.first, outline.last) {
+            return Ok(None);
+        }
+        let filed = Filed::decode(id, value, &mut decoder()?)?;
+        let state = &mut *self.state.lock();
+        let listed = Arc::new(state.list(filed)?);
+        // A full cache keeps the headers that were just used. Otherwise, a query with too many headers would replace
+        // each one before its next run needs it.
+        let is_due = state.swept.0.elapsed() > RECENT || state.bytes() > state.swept.1 + self.bytes_max / 4;
+        let fits = |state: &State| state.bytes() + listed.size_bytes() <= self.bytes_max;
+        if !fits(state) && is_due {
+            state.sweep(RECENT);
+        }
+        if fits(state) && state.headers.insert(key, (listed.clone(), Instant::now())).is_none() {
+            state.headers_bytes += listed.size_bytes();
+        }
+        Ok(Some(listed))
+    }
+
+    /// Frees the headers that queries have not used for some minutes.
+    pub(crate) fn tidy(&self) {
+        self.state.lock().sweep(UNUSED_MAX);
+    }
+}
+
+impl State {
+    fn bytes(&self) -> usize {
+        self.headers_bytes + self.labels_bytes
+    }
+
+    fn list(&mut self, mut filed: Filed) -> Result<Listed, ReadError> {
+        let mut directories = Vec::new();
+        for tenant in &mut filed.header.tenants {
+            let mut streams = Vec::with_capacity(tenant.streams.len());
+            for labels in std::mem::take(&mut tenant.streams) {
+                streams.push(self.shared(&labels)?);
+            }
+            directories.push(Directory { streams, index: OnceLock::new() });
+        }
+        (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
+        Ok(Listed { filed, directories })
+    }
+
+    /// Returns the only copy of the labels with these canonical bytes.
+    fn shared(&mut self, bytes: &[u8]) -> Result<Arc<Labels>, ReadError> {
+        let hash = self.hasher.hash_one(bytes);
+        if let Some((_, labels)) = self.labels.find(hash, |(other, labels)| *other == hash && labels.has_bytes(bytes)) {
+            return Ok(labels.clone());
+        }
+        let labels = Arc::new(Labels::from_bytes(bytes).map_err(|_| ReadError::Damaged)?);
+        self.labels_bytes += labels.size_bytes() + STREAM_BYTES;
+        self.labels.insert_unique(hash, (hash, labels.clone()), |(hash, _)| *hash);
+        Ok(labels)
+    }
+
+    /// Removes the headers that were not used within `age`, and the labels that neither a header nor a query uses.
+    fn sweep(&mut self, age: Duration) {
+        self.headers.retain(|_, (_, used)| used.elapsed() < age);
+        self.labels.retain(|(_, labels)| Arc::strong_count(labels) > 1);
+        self.labels.shrink_to_fit(|(hash, _)| *hash);
+        self.headers_bytes = self.headers.values().map(|(listed, _)| listed.size_bytes()).sum();
+        self.labels_bytes = self.labels.iter().map(|(_, labels)| labels.size_bytes() + STREAM_BYTES).sum();
+        self.swept = (Instant::now(), self.bytes());
+    }
+}
+
+impl Listed {
+    /// Returns the index of a tenant, if the extent has any of its records.
+    pub(crate) fn tenant(&self, name: &str) -> Option<usize> {
+        self.filed.header.tenants.iter().position(|tenant| tenant.tenant == name)
+    }
+
+    /// Returns the streams of a block.
+    pub(crate) fn streams(&self, block: &BlockEntry) -> &[Arc<Labels>] {
+        &self.directories[block.tenant as usize].streams[block.streams()]
+    }
+
+    /// Returns the approximate size in memory, without the labels.
+    fn size_bytes(&self) -> usize {
+        let block_bytes = |block: &BlockEntry| {
+            let tally = block.tally.as_ref().map_or(0, |tally| size_of_val(&tally.cells[..]) + tally.other_names.len());
+            2 * size_of::<BlockEntry>() + block.stream_rows.len() * 2 * STREAM_BYTES + size_of_val(&block.repeated[..]) + tally
+        };
+        size_of::<Self>() + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
+    }
+}
+
+impl Directory {
+    /// Returns the indexes of all streams that have the `required` labels, and possibly of others.
+    pub(crate) fn candidates(&self, required: &[(&str, &str)]) -> Vec<u32> {
+        let with_label = |label: &(&str, &str)| {
+            let (index, hash) = (self.index.get_or_init(|| self.build_index()), hash_of(*label));
+            &index[index.partition_point(|(other, _)| *other < hash)..index.partition_point(|(other, _)| *other <= hash)]
+        };
+        // A label that the first and the last stream have is probably too common to be worth an index.
+        let is_common = |(name, value): &(&str, &str)| {
+            [self.streams.first(), self.streams.last()].iter().flatten().all(|labels| labels.value(name) == Some(value))
+        };
+        match required.iter().filter(|label| !is_common(label)).map(with_label).min_by_key(|found| found.len()) {
+            Some(found) => found.iter().map(|(_, stream)| *stream).collect(),
+            None => (0..self.streams.len() as u32).collect(),
+        }
+    }
+
+    fn build_index(&self) -> Vec<(u32, u32)> {
+        let mut index = Vec::with_capacity(self.streams.iter().map(|labels| labels.len()).sum());
+        for (stream, labels) in (0..).zip(&self.streams) {
+            index.extend(labels.iter().map(|label| (hash_of(label), stream)));
+        }
+        index.sort_unstable_by_key(|(hash, _)| *hash);
+        index
+    }
+}
+
+/// Returns a number that identifies a stream of a [`Directory`].
+pub(crate) fn address(labels: &Arc<Labels>) -> usize {
+    Arc::as_ptr(labels).addr()
+}
+
+fn hash_of(label: (&str, &str)) -> u32 {
+    foldhash::quality::FixedState::default().hash_one(label) as u32
+}
+
+/// Estimated memory for each stream in a table, a directory or an index.
+const STREAM_BYTES: usize = 48;
+/// A full cache replaces only headers that were not used for this long. A guess.
+const RECENT: Duration = Duration::from_secs(15);
+/// Headers that were not used for this long are freed. A guess: dashboards refresh more often.
+const UNUSED_MAX: Duration = Duration::from_secs(360);

@@ -1,0 +1,62 @@
+//! Counts the entries of a block from the header of its extent, without reading the block.
+
+use logmesh_protocol::rows::{Counting, LineText, Rows};
+use logmesh_protocol::time::Timestamp;
+
+use crate::scan::search::Search;
+use crate::tally::Tally;
+
+impl Search<'_> {
+    /// Returns the numbers of entries. Returns `None` if the query needs more than the header contains.
+    pub(super) fn totals(&self, counting: &dyn Counting) -> Option<Rows> {
+        if !self.filter.is_empty() || !matches!(self.request.lines, LineText::Lengths) {
+            return None;
+        }
+        let tally = self.entry.tally.as_ref();
+        let reads_others = tally.is_none_or(|tally| counting.reads_metadata(&tally.other_names));
+        let reads_levels = tally.is_none_or(|tally| tally.levels.iter().any(|level| counting.reads_metadata(level)));
+        let mut streams = self.matching.iter().flatten();
+        if !(reads_levels || reads_others) || streams.all(|labels| counting.is_settled(labels)) {
+            return self.stream_totals(counting).or_else(|| self.minute_totals(counting, tally?, false));
+        }
+        if reads_others { None } else { self.minute_totals(counting, tally?, true) }
+    }
+
+    /// Returns one row for each stream.
+    fn stream_totals(&self, counting: &dyn Counting) -> Option<Rows> {
+        if !self.are_streams_alike(counting) {
+            return None;
+        }
+        let mut rows = Rows::default();
+        let repeated_before = |end: usize| self.entry.repeated.partition_point(|row| (*row as usize) < end);
+        for (stream, range) in self.matching_streams() {
+            rows.counts.push((range.len() + repeated_before(range.start) - repeated_before(range.end)) as u32);
+            rows.timestamps.push(Timestamp::from_nanos(self.entry.span(stream).first));
+            self.end_stream(stream, &mut rows);
+        }
+        Some(rows)
+    }
+
+    /// Returns one row for each cell of the tally.
+    fn minute_totals(&self, counting: &dyn Counting, tally: &Tally, with_levels: bool) -> Option<Rows> {
+        let mut rows = Rows { metadata: if with_levels { tally.levels.clone() } else { Vec::new() }, ..Rows::default() };
+        let streams = tally.cells.chunk_by(|one, other| one.stream == other.stream);
+        for cells in streams.filter(|cells| self.matching[usize::from(cells[0].stream)].is_some()) {
+            let stream = usize::from(cells[0].stream);
+            let span = self.entry.span(stream);
+            for cell in cells {
+                let (first, last) = cell.times(self.entry.first).into_inner();
+                let (first, last) = (first.max(span.first), last.min(span.last));
+                if self.is_alike(counting, first, last) {
+                    rows.counts.push(cell.count);
+                    rows.timestamps.push(Timestamp::from_nanos(first));
+                    rows.metadata_at.extend(with_levels.then_some(u32::from(cell.level)));
+                } else if self.request.range.overlaps(Timestamp::from_nanos(first), Timestamp::from_nanos(last)) {
+                    return None;
+                }
+            }
+            self.end_stream(stream, &mut rows);
+        }
+        Some(rows)
+    }
+}

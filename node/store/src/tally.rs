@@ -1,0 +1,140 @@
+//! Tallies: the number of a block's entries for each stream, minute and level. They are part of the header, so that a
+//! histogram of levels reads no blocks.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use logmesh_protocol::record::{DETECTED_LEVEL, metadata_pairs, put_metadata};
+use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
+
+use crate::columns::{ColumnError, take_count, take_u32};
+use crate::header::BlockEntry;
+
+/// The number of a block's entries for each stream, minute and level. Repeated entries count once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Tally {
+    /// The metadata of each level. It contains nothing but the level, and is empty for entries without one.
+    pub(crate) levels: Vec<Bytes>,
+    /// All other names in the metadata of the block, as metadata with empty values.
+    pub(crate) other_names: Vec<u8>,
+    /// Sorted by stream and minute.
+    pub(crate) cells: Vec<Cell>,
+}
+
+/// The entries of a stream with one level in one minute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Cell {
+    /// The index of the stream in the block.
+    pub(crate) stream: u16,
+    /// Counted from the first minute of the block.
+    minute: u8,
+    /// The index in [`Tally::levels`].
+    pub(crate) level: u8,
+    pub(crate) count: u32,
+}
+
+impl Tally {
+    /// Counts the rows of a block. Returns `None` if the tally would be too large to save time.
+    pub(crate) fn of(rows: &logmesh_blocks::Rows<'_>, entry: &BlockEntry) -> Option<Self> {
+        let mut tally = Self { levels: Vec::new(), other_names: Vec::new(), cells: Vec::new() };
+        let level_of = tally.add_metadata(if rows.metadata.is_empty() { &[&[]] } else { rows.metadata })?;
+        let mut repeated = entry.repeated.iter().map(|row| *row as usize).peekable();
+        for (stream, mut rest) in entry.stream_ranges().enumerate() {
+            while !rest.is_empty() {
+                let minute = minute_of(rows.timestamps[rest.start]);
+                let len = rows.timestamps[rest.clone()].partition_point(|time| minute_of(*time) == minute);
+                let mut counts = [0; LEVELS_MAX];
+                for row in rest.by_ref().take(len).filter(|row| repeated.next_if_eq(row).is_none()) {
+                    counts[level_of[rows.metadata_at.get(row).map_or(0, |at| *at as usize)]] += 1;
+                }
+                let (stream, minute) = (stream.try_into().ok()?, (minute - minute_of(entry.first)).try_into().ok()?);
+                let cells = (0..).zip(counts).map(|(level, count)| Cell { stream, minute, level, count });
+                tally.cells.extend(cells.filter(|cell| cell.count > 0));
+            }
+        }
+        (tally.cells.len() * ROWS_PER_CELL_MIN <= rows.timestamps.len()).then_some(tally)
+    }
+
+    /// Collects the levels and the other names. Returns the level of each metadata, or `None` if there are too many.
+    fn add_metadata(&mut self, distinct: &[&[u8]]) -> Option<Vec<usize>> {
+        let (mut level_of, mut names, mut level) = (Vec::with_capacity(distinct.len()), BTreeSet::new(), Vec::new());
+        for metadata in distinct {
+            level.clear();
+            for (name, value) in metadata_pairs(metadata) {
+                if name == DETECTED_LEVEL {
+                    put_metadata(&mut level, name, value);
+                } else if names.insert(name) {
+                    put_metadata(&mut self.other_names, name, "");
+                }
+            }
+            level_of.push(self.levels.iter().position(|known| *known == level).unwrap_or_else(|| {
+                self.levels.push(Bytes::copy_from_slice(&level));
+                self.levels.len() - 1
+            }));
+            if self.levels.len() > LEVELS_MAX || level.len().max(self.other_names.len()) > METADATA_BYTES_MAX {
+                return None;
+            }
+        }
+        Some(level_of)
+    }
+
+    /// Writes a tally, or that there is none.
+    pub(crate) fn put(tally: Option<&Self>, out: &mut Vec<u8>) {
+        let Some(tally) = tally else { return put_u64(out, 0) };
+        put_u64(out, tally.levels.len() as u64);
+        tally.levels.iter().for_each(|level| put_bytes(out, level));
+        put_bytes(out, &tally.other_names);
+        put_u64(out, tally.cells.len() as u64);
+        let mut stream = 0;
+        for cell in &tally.cells {
+            put_u64(out, u64::from(cell.stream - stream));
+            out.extend([cell.minute, cell.level]);
+            put_u64(out, u64::from(cell.count));
+            stream = cell.stream;
+        }
+    }
+
+    /// Takes the tally of a block with `stream_count` streams.
+    pub(crate) fn take(input: &mut &[u8], stream_count: usize) -> Result<Option<Self>, ColumnError> {
+        let levels = (0..take_count(input)?).map(|_| take_bytes(input).map(Bytes::copy_from_slice));
+        let levels: Vec<Bytes> = levels.collect::<Result<_, _>>()?;
+        if levels.is_empty() {
+            return Ok(None);
+        }
+        let other_names = take_bytes(input)?.to_vec();
+        let (count, mut stream) = (take_count(input)?, 0u16);
+        let mut cells = Vec::with_capacity(count);
+        for _ in 0..count {
+            stream = take_u32(input)?.saturating_add(stream.into()).try_into().map_err(|_| ColumnError::Index)?;
+            let (&[minute, level], rest) = input.split_first_chunk().ok_or(ColumnError::Length)?;
+            *input = rest;
+            if usize::from(stream) >= stream_count || usize::from(level) >= levels.len() {
+                return Err(ColumnError::Index);
+            }
+            cells.push(Cell { stream, minute, level, count: take_u32(input)? });
+        }
+        Ok(Some(Self { levels, other_names, cells }))
+    }
+}
+
+impl Cell {
+    /// Returns the times in the cell's minute. `first` is the first time of the block.
+    pub(crate) fn times(&self, first: i64) -> RangeInclusive<i64> {
+        let minute = minute_of(first) + i64::from(self.minute);
+        minute.saturating_mul(MINUTE).saturating_add(1)..=(minute + 1).saturating_mul(MINUTE)
+    }
+}
+
+/// Returns the number of a time's minute. A minute includes its end and excludes its start, like a range in LogQL.
+fn minute_of(time: i64) -> i64 {
+    time.saturating_sub(1).div_euclid(MINUTE)
+}
+
+const MINUTE: i64 = 60_000_000_000;
+/// Maximum levels in a tally. Nodes detect eight, but clients can send others.
+const LEVELS_MAX: usize = 16;
+/// Maximum size of a level, and of the other names.
+const METADATA_BYTES_MAX: usize = 1 << 10;
+/// With fewer rows for each cell, reading the block takes about as long as reading its tally. A guess.
+const ROWS_PER_CELL_MIN: usize = 8;
