@@ -7,6 +7,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
+use tikv_jemallocator::Jemalloc;
 
 mod cli;
 mod clock;
@@ -16,6 +17,11 @@ mod http;
 mod metrics;
 mod query;
 mod shell;
+
+/// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the
+/// memory of a busy node. `.cargo/config.toml` has the settings.
+#[global_allocator]
+static ALLOCATOR: Jemalloc = Jemalloc;
 
 fn main() -> ExitCode {
     cli::Cli::parse().run()

@@ -227,6 +227,8 @@ pub enum ValueUse {
     Text,
     /// For numbers, how they compare to each of these finite numbers. For other values, the exact text.
     Order(Vec<f64>),
+    /// Whether the value equals each of these texts, after its escapes are decoded.
+    Equality(Vec<String>),
 }
 
 /// How a query counts entries. A scan can then combine those that count alike.
@@ -305,7 +307,10 @@ impl Excerpts {
 impl fmt::Debug for LinePattern<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let confirm = self.confirm.as_ref().map(|_| "Fn");
-        f.debug_struct("LinePattern").field("literals", &self.literals).field("confirm", &confirm).finish_non_exhaustive()
+        f.debug_struct("LinePattern")
+            .field("literals", &self.literals)
+            .field("confirm", &confirm)
+            .finish_non_exhaustive()
     }
 }
 

@@ -13,11 +13,13 @@ pub struct Instant(u64);
 
 impl Instant {
     /// Returns the instant `nanos` nanoseconds after the clock's start.
+    #[inline]
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(nanos)
     }
 
     /// Returns the nanoseconds since the clock's start.
+    #[inline]
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
@@ -47,11 +49,13 @@ impl Timestamp {
     pub const MAX: Timestamp = Timestamp(i64::MAX);
 
     /// Returns the timestamp `nanos` nanoseconds after the Unix epoch.
+    #[inline]
     pub const fn from_nanos(nanos: i64) -> Self {
         Self(nanos)
     }
 
     /// Returns the nanoseconds since the Unix epoch.
+    #[inline]
     pub const fn as_nanos(self) -> i64 {
         self.0
     }
@@ -100,11 +104,13 @@ pub struct TimeRange {
 
 impl TimeRange {
     /// Tells whether the range contains `timestamp`.
+    #[inline]
     pub fn contains(&self, timestamp: Timestamp) -> bool {
         self.start <= timestamp && timestamp < self.end
     }
 
     /// Tells whether the range contains a timestamp between `first` and `last`, both included.
+    #[inline]
     pub fn overlaps(&self, first: Timestamp, last: Timestamp) -> bool {
         first < self.end && self.start <= last
     }

@@ -40,8 +40,11 @@ fn many_streams() {
     }
     wait_sealed(&mesh);
     println!("{PODS} streams in 30 days");
-    let (start, end, count) = (start.to_string(), end.to_string(), format!("sum by (app) (count_over_time({ALL}[30d]))"));
-    for (name, path, query) in [("count by stream label", INSTANT, &*count), ("lines of one stream", RANGE, "{pod=`pod-4711`}")] {
+    let (start, end, count) =
+        (start.to_string(), end.to_string(), format!("sum by (app) (count_over_time({ALL}[30d]))"));
+    for (name, path, query) in
+        [("count by stream label", INSTANT, &*count), ("lines of one stream", RANGE, "{pod=`pod-4711`}")]
+    {
         let run = || timed(&mesh, path, &[("query", query), ("time", &end), ("start", &start), ("end", &end)]);
         println!("  {name}: first {}, then {}", run().shown(), median(run).shown());
     }

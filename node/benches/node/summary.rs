@@ -88,7 +88,8 @@ fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<St
     let find = |text: &str| (!text.is_empty()).then(|| format!("{ALL} |= `{text}`"));
     let count = |by: &str, stages: &str| format!("sum by ({by}) (count_over_time({ALL} {stages} [1h]))");
     let parsed = |query: String| (!parser.is_empty()).then_some(query);
-    let quantile = format!("quantile_over_time(0.99, {ALL} | {parser} | unwrap {number} | __error__=`` [1h]) by ({field})");
+    let quantile =
+        format!("quantile_over_time(0.99, {ALL} | {parser} | unwrap {number} | __error__=`` [1h]) by ({field})");
     vec![
         ("find a rare word", RANGE, find(rare)),
         ("find a trace id", RANGE, find(id)),
@@ -111,7 +112,10 @@ fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<St
 fn trace_id(mesh: &Mesh) -> String {
     let reply = mesh.client(0).get_with(RANGE, &[("query", ALL)]).expect("the node answers").text();
     let mut words = reply.split(|letter: char| !letter.is_ascii_hexdigit());
-    words.find(|word| [16, 32].contains(&word.len()) && word.contains(char::is_alphabetic)).unwrap_or_default().to_owned()
+    words
+        .find(|word| [16, 32].contains(&word.len()) && word.contains(char::is_alphabetic))
+        .unwrap_or_default()
+        .to_owned()
 }
 
 pub(super) fn megabytes(bytes: u64) -> String {
@@ -158,12 +162,28 @@ const SERVICE: Logs = Logs {
     fields: ("", ""),
 };
 const LOGS: [Logs; 6] = [
-    Logs { kind: "access", rare: "Nikto", common: "Chrome", regex: "/products/[0-9]+7 ", address: "10.3.201.117", stream: "service_name=`nginx`", ..SERVICE },
+    Logs {
+        kind: "access",
+        rare: "Nikto",
+        common: "Chrome",
+        regex: "/products/[0-9]+7 ",
+        address: "10.3.201.117",
+        stream: "service_name=`nginx`",
+        ..SERVICE
+    },
     Logs { kind: "json", regex: r#"user_id":[0-9]+7,"#, parser: "json", fields: ("route", "duration_ms"), ..SERVICE },
     Logs { kind: "logfmt", parser: "logfmt", fields: ("method", "bytes"), ..SERVICE },
     Logs { kind: "java", regex: "in [0-9]+7 ms", ..SERVICE },
     Logs { kind: "kubernetes", address: "192.0.2.254", stream: "service_name=`account`", ..SERVICE },
-    Logs { kind: "syslog", rare: "segfault", common: "session", regex: "port [0-9]+7 ssh2", address: "192.0.2.254", stream: "service_name=`sshd`, level=`info`", ..SERVICE },
+    Logs {
+        kind: "syslog",
+        rare: "segfault",
+        common: "session",
+        regex: "port [0-9]+7 ssh2",
+        address: "192.0.2.254",
+        stream: "service_name=`sshd`, level=`info`",
+        ..SERVICE
+    },
 ];
 const EXPLANATION: &str = "
 searches: median time until the answer

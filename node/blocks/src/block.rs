@@ -62,13 +62,13 @@ impl<'a> Block<'a> {
         let (raw_len, rest) = rest.split_first_chunk().ok_or(BlockError::Unreadable)?;
         let checksum = rest.first_chunk().ok_or(BlockError::Unreadable)?;
         let (stored_len, raw_len) = (u32::from_le_bytes(*stored_len) as usize, u32::from_le_bytes(*raw_len) as usize);
-        if *version != VERSION || stored_len > DIRECTORY_BYTES_MAX * 2 || raw_len > DIRECTORY_BYTES_MAX {
+        if !(1..=VERSION).contains(version) || stored_len > DIRECTORY_BYTES_MAX * 2 || raw_len > DIRECTORY_BYTES_MAX {
             return Err(BlockError::Damaged);
         }
         let start = HEADER_BYTES + stored_len;
         let directory = expand(storage.read(HEADER_BYTES..start)?, raw_len, u64::from_le_bytes(*checksum))?;
         let input = &mut &directory[..];
-        let frames = Frames::take(input, storage, start)?;
+        let frames = Frames::take(input, storage, start, *version > 1)?;
         let (directory, layout) = Directory::decode(input, row_count, stream_starts.len())?;
         frames.check(&layout)?;
         Ok(Self { directory, frames, row_count, stream_starts: stream_starts.to_vec(), places: OnceCell::new() })

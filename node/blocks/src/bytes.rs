@@ -40,6 +40,12 @@ impl<'a> Values<'a> {
         self.spans[at].of(self.buffer)
     }
 
+    /// Returns all strings as one. Each must begin where the previous one ends.
+    pub(crate) fn joined(&self) -> &'a [u8] {
+        let ends = self.spans.first().zip(self.spans.last());
+        ends.map_or(&[], |(first, last)| &self.buffer[first.start as usize..(last.start + last.len) as usize])
+    }
+
     /// Returns all strings.
     #[inline]
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
@@ -50,7 +56,7 @@ impl<'a> Values<'a> {
 
 /// Appends `buffer[start..start + len]` to `out`. If possible, copies [`WIDE`] bytes and then removes the surplus,
 /// because copies of a constant length are faster.
-#[inline]
+#[inline(always)]
 pub(crate) fn append(out: &mut Vec<u8>, buffer: &[u8], start: usize, len: usize) {
     if len <= WIDE
         && let Some(wide) = buffer[start..].first_chunk::<WIDE>()
@@ -63,10 +69,11 @@ pub(crate) fn append(out: &mut Vec<u8>, buffer: &[u8], start: usize, len: usize)
     }
 }
 
-const WIDE: usize = 32;
+/// Number of bytes that [`append`] copies at once.
+pub(crate) const WIDE: usize = 32;
 
 /// Whether two strings are equal. Faster than `==` for short ones.
-#[inline]
+#[inline(always)]
 pub(crate) fn equal(a: &[u8], b: &[u8]) -> bool {
     if a.len() != b.len() {
         return false;
@@ -75,7 +82,19 @@ pub(crate) fn equal(a: &[u8], b: &[u8]) -> bool {
         let last = a.last_chunk::<8>() == b.last_chunk::<8>();
         a_first == b_first && last && (a.len() <= 16 || a == b)
     } else {
-        a.iter().zip(b).all(|(a, b)| a == b)
+        short_word(a) == short_word(b)
+    }
+}
+
+/// Returns a word with all bytes of a string that has fewer than eight. Some bytes may be in it twice.
+#[inline]
+fn short_word(bytes: &[u8]) -> u64 {
+    match (bytes.first_chunk(), bytes.last_chunk(), bytes.len()) {
+        (Some(first), Some(last), _) => {
+            u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last))
+        }
+        (_, _, 0) => 0,
+        (_, _, len) => u64::from_le_bytes([bytes[0], bytes[len / 2], bytes[len - 1], 0, 0, 0, 0, 0]),
     }
 }
 
@@ -89,7 +108,7 @@ pub(crate) fn hash(bytes: &[u8], seed: u64) -> u64 {
     }
     let last = match bytes.last_chunk::<8>() {
         Some(last) => u64::from_le_bytes(*last),
-        None => words.remainder().iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        None => short_word(bytes),
     };
     mix(hash, last)
 }

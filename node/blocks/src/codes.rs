@@ -39,30 +39,25 @@ impl Column {
         (rows, row_count): (&RowSet, usize),
         needed: &ValueUse,
     ) -> Result<Coded, BlockError> {
-        if let Self::Number { format, numbers, .. } = self
-            && format.is_exact(numbers)
-        {
-            match needed {
-                ValueUse::Text => {}
-                ValueUse::Order(limits) => {
-                    let borders = borders(format, numbers, limits);
-                    let distinct = [&[numbers.minimum], &borders[..]].concat();
-                    if borders.is_empty() {
-                        return Ok(Coded::numbers(format, None, distinct));
-                    }
-                    let loaded = numbers.load(frames)?;
-                    // One loop for each border, which the compiler can vectorise.
-                    let mut classes = vec![0u32; loaded.len()];
-                    for border in &borders {
-                        classes.iter_mut().zip(&loaded).for_each(|(class, value)| *class += u32::from(value >= border));
-                    }
-                    if let RowSet::Some(_) = rows {
-                        classes = rows.pick(&classes, |class| class);
-                    }
-                    return Ok(Coded::numbers(format, Some(classes), distinct));
-                }
+        match (self, needed) {
+            (Self::Number { format, numbers, .. }, ValueUse::Order(limits)) if format.is_exact(numbers) => {
+                let borders = borders(format, numbers, limits);
+                let class = |number: i64| borders.iter().map(|border| u32::from(number >= *border)).sum();
+                let of = if borders.is_empty() { None } else { Some(rows.pick(&numbers.load(frames)?, class)) };
+                Ok(Coded::numbers(format, of, [&[numbers.minimum], &borders[..]].concat()))
+            }
+            (Self::Constant(_) | Self::Dictionary { .. }, _) | (_, ValueUse::Text | ValueUse::Order(_)) => {
+                self.code_exactly(frames, (rows, row_count))
+            }
+            (_, ValueUse::Equality(texts)) => {
+                let is_other =
+                    |value: &[u8]| is_literal(value) && texts.iter().all(|text| !equal(text.as_bytes(), value));
+                Ok(Coded::texts(&self.load(frames)?, rows.iter(row_count), is_other))
             }
         }
+    }
+
+    fn code_exactly(&self, frames: &Frames<'_>, (rows, row_count): (&RowSet, usize)) -> Result<Coded, BlockError> {
         Ok(match (self, self.load(frames)?) {
             (_, Loaded::Constant(value)) => Coded { of: None, text: value.to_vec(), ends: vec![value.len() as u32] },
             (_, Loaded::Dictionary { indexes, values }) => {
@@ -76,7 +71,7 @@ impl Column {
                 let distinct = distinct.into_iter().map(|difference| bounds.minimum.wrapping_add_unsigned(difference));
                 Coded::numbers(format, Some(of), distinct.collect())
             }
-            (_, loaded) => Coded::texts(&loaded, rows.iter(row_count)),
+            (_, loaded) => Coded::texts(&loaded, rows.iter(row_count), |_| false),
         })
     }
 
@@ -105,6 +100,12 @@ impl Format {
     fn unit(&self) -> f64 {
         10u64.pow(u32::from(self.decimals)) as f64
     }
+}
+
+/// Whether parsers take a value as it is. They change or skip empty values, escapes, arrays and `null`.
+fn is_literal(value: &[u8]) -> bool {
+    let is_plain = value.iter().fold(true, |all, byte| all & byte.is_ascii() & (*byte != b'\\'));
+    is_plain && !matches!(value, [] | [b'[', ..] | b"null")
 }
 
 /// Returns the least integers of `numbers` that are at or above each limit, or above it. Two integers compare in the
@@ -142,14 +143,22 @@ impl Coded {
         Self { of, text, ends }
     }
 
-    /// Prints the values of `rows` and finds the distinct ones.
-    fn texts(loaded: &Loaded<'_>, rows: impl Iterator<Item = usize>) -> Self {
+    /// Prints the values of `rows` and finds the distinct ones. The first value for which `is_other` is true replaces all
+    /// such values.
+    fn texts(loaded: &Loaded<'_>, rows: impl Iterator<Item = usize>, is_other: impl Fn(&[u8]) -> bool) -> Self {
         let (mut coded, mut table) = (Self { of: None, text: Vec::new(), ends: Vec::new() }, HashTable::new());
-        let seed = RandomState::new().hash_one(0);
+        let (seed, mut other) = (RandomState::new().hash_one(0), None);
         let of = rows.map(|row| {
             let start = coded.text.len();
             loaded.print(row, &mut coded.text);
             let value = &coded.text[start..];
+            if is_other(value) {
+                if let Some(code) = other {
+                    coded.text.truncate(start);
+                    return code;
+                }
+                other = Some(coded.ends.len() as u32);
+            }
             let hashed = hash(value, seed);
             let found = table.find(hashed, |(_, code): &(u64, u32)| equal(coded.value(*code), value));
             if let Some((_, code)) = found {
@@ -188,9 +197,7 @@ impl Codes {
                     let with = |code: u32| [&all.distinct[0][..], &[code]].concat();
                     Self { of: Some(codes), distinct: (0..column.ends.len() as u32).map(with).collect() }
                 }
-                (Some(of), Some(codes)) => {
-                    join(&all.distinct, column.ends.len(), of.into_iter().zip(codes))
-                }
+                (Some(of), Some(codes)) => join(&all.distinct, column.ends.len(), of.into_iter().zip(codes)),
             };
         }
         all

@@ -17,6 +17,9 @@ pub(crate) enum Kind {
     Json,
     /// Nothing but `key=value` and `key="value"`. Holes are the values without their quotes.
     Logfmt,
+    /// Text with quotes, such as an access log. Holes are the texts between two quotes, and the other tokens with a digit.
+    /// As plain text, each combination of path, referrer and browser would need its own shape.
+    Quoted,
 }
 
 /// Values that were split into shapes.
@@ -61,7 +64,7 @@ pub(crate) enum Column {
     Dictionary { indexes: Piece, values: Strings },
     /// Any bytes.
     Strings(Strings),
-    /// The values of a hole in a JSON or logfmt shape. Each value was itself split into constant text and holes, in the
+    /// The values of a hole in a JSON, logfmt or quoted shape. Each value was itself split into constant text and holes, in the
     /// same way as a line of plain text.
     Split(Box<Shapes>),
 }

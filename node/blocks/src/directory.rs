@@ -107,6 +107,7 @@ impl Reader<'_> {
             1 => Kind::Text,
             2 => Kind::Json,
             3 => Kind::Logfmt,
+            4 => Kind::Quoted,
             _ => return Err(BlockError::Damaged),
         };
         let skeleton = take_bytes(&mut self.input)?.to_vec();

@@ -2,12 +2,11 @@
 
 use logmesh_protocol::varint::{put_bytes, put_u64};
 use twox_hash::XxHash3_64;
-use zstd::bulk::Compressor;
 
 use crate::bytes::{Span, Values, append};
 use crate::column::Kind;
 use crate::error::BlockError;
-use crate::frames::{Class, compress};
+use crate::frames::{Class, Compressors};
 use crate::limits::{COLUMNS_MAX, DIRECTORY_BYTES_MAX};
 use crate::rows::Rows;
 use crate::split::{FoundShape, Split};
@@ -15,7 +14,7 @@ use crate::writer::{SPLIT, Writer};
 
 /// Encodes blocks. Keeps its buffers between them.
 pub struct Encoder {
-    zstd: Compressor<'static>,
+    zstd: Compressors,
     writer: Writer,
     lines: Level,
     /// Buffers for splitting the values of JSON and logfmt lines once more, as plain text.
@@ -50,7 +49,7 @@ struct Hole {
 impl Encoder {
     /// Returns an encoder. Fails if there is no memory for the compressor.
     pub fn new() -> Result<Self, BlockError> {
-        let zstd = Compressor::new(ZSTD_LEVEL).map_err(|_| BlockError::OutOfMemory)?;
+        let zstd = Compressors::new()?;
         Ok(Self { zstd, writer: Writer::default(), lines: Level::new(), strings: Level::new() })
     }
 
@@ -109,21 +108,21 @@ impl Encoder {
 
     /// Returns the block: version, lengths and checksum of the directory, the directory, and the frames.
     fn finish(&mut self) -> Result<Vec<u8>, BlockError> {
-        let (mut directory, mut frames) = (Vec::new(), Vec::new());
-        self.writer.frames.finish(&mut self.zstd, &mut directory, &mut frames)?;
+        let mut directory = Vec::new();
+        let frames = self.writer.frames.finish(&mut self.zstd, &mut directory)?;
         directory.extend_from_slice(&self.writer.directory);
         if directory.len() > DIRECTORY_BYTES_MAX {
             return Err(BlockError::TooLarge);
         }
-        let mut stored = Vec::new();
-        compress(&mut self.zstd, &directory, &mut stored)?;
-        let mut out = Vec::with_capacity(HEADER_BYTES + stored.len() + frames.len());
+        let stored = self.zstd.compress(&directory, false)?;
+        let mut out =
+            Vec::with_capacity(HEADER_BYTES + stored.len() + frames.iter().map(|frame| frame.len()).sum::<usize>());
         out.push(VERSION);
         out.extend_from_slice(&(stored.len() as u32).to_le_bytes());
         out.extend_from_slice(&(directory.len() as u32).to_le_bytes());
         out.extend_from_slice(&XxHash3_64::oneshot(&stored).to_le_bytes());
         out.extend_from_slice(&stored);
-        out.extend_from_slice(&frames);
+        frames.iter().for_each(|frame| out.extend_from_slice(frame));
         Ok(out)
     }
 }
@@ -162,7 +161,7 @@ fn put_shapes(
         let count = found.holes();
         holes.resize_with(holes.len().max(count), Hole::default);
         collect(split, rows, values.buffer, &mut holes[..count]);
-        let splits = matches!(found.kind, Kind::Json | Kind::Logfmt);
+        let splits = matches!(found.kind, Kind::Json | Kind::Logfmt | Kind::Quoted);
         for hole in &holes[..count] {
             put_column(writer, deeper.as_deref_mut().filter(|_| splits), hole.values())?;
         }
@@ -255,14 +254,11 @@ impl Writer {
     }
 }
 
-/// Version of the format.
-pub(crate) const VERSION: u8 = 1;
+/// Version of the format. Version 1 has no quoted shapes, and does not sort its frames by size.
+pub(crate) const VERSION: u8 = 2;
 
 /// Size of a block's header: the version, and the compressed length, decompressed length and checksum of the directory.
 pub(crate) const HEADER_BYTES: usize = 1 + 4 + 4 + 8;
-
-/// Level 3 would make blocks of text only 1.4 % smaller, and blocks of JSON not at all (measured).
-const ZSTD_LEVEL: i32 = 1;
 
 /// Minimum values of a column that is split again.
 const SPLIT_ROWS_MIN: usize = 16;

@@ -89,7 +89,7 @@ fn template(shape: &Shape, shorten: &Shorten<'_>) -> Option<Template> {
     let syntax = match shape.kind {
         Kind::Json => Syntax::Json,
         Kind::Logfmt => Syntax::Logfmt,
-        Kind::Whole | Kind::Text => return None,
+        Kind::Whole | Kind::Text | Kind::Quoted => return None,
     };
     let mut sample = Vec::with_capacity(shape.skeleton.len() * 2);
     let mut values: Vec<Range<usize>> = Vec::with_capacity(shape.columns.len());

@@ -99,10 +99,14 @@ impl FilterBuilder {
     }
 
     /// Adds the long tokens of `text` that contain a digit. The text must not begin or end in the middle of a token.
+    #[inline(always)]
     pub(crate) fn add_tokens(&mut self, text: &[u8]) {
-        if text.len() < TOKEN_BYTES_MIN {
-            return;
+        if text.len() >= TOKEN_BYTES_MIN {
+            self.add_tokens_of_long(text);
         }
+    }
+
+    fn add_tokens_of_long(&mut self, text: &[u8]) {
         for token in text.split(|byte| !is_token(*byte)).filter(|token| token.len() >= TOKEN_BYTES_MIN) {
             if token.iter().any(u8::is_ascii_digit) {
                 self.add_token(token);
@@ -110,7 +114,7 @@ impl FilterBuilder {
         }
     }
 
-    /// Adds a long token that has a digit.
+    /// Adds a long token.
     #[inline]
     pub(crate) fn add_token(&mut self, token: &[u8]) {
         self.keys.push(key(token));

@@ -8,6 +8,7 @@ use std::ops::Range;
 use logmesh_protocol::varint::{put_u64, take_u64};
 use twox_hash::XxHash3_64;
 use zstd::bulk::{Compressor, Decompressor};
+use zstd::zstd_safe::CParameter;
 
 use crate::error::{BlockError, Unreadable};
 use crate::limits::FRAMES_BYTES_MAX;
@@ -101,7 +102,8 @@ impl Layout {
 #[derive(Default)]
 pub(crate) struct FrameWriter {
     layout: Layout,
-    frames: Vec<Vec<u8>>,
+    /// The bytes of each frame, and whether they are a single piece of small numbers.
+    frames: Vec<(Vec<u8>, bool)>,
     /// Buffers of earlier blocks.
     unused: Vec<Vec<u8>>,
 }
@@ -110,7 +112,7 @@ impl FrameWriter {
     /// Discards the pieces and keeps the buffers.
     pub(crate) fn clear(&mut self) {
         self.layout = Layout::default();
-        self.unused.append(&mut self.frames);
+        self.unused.extend(self.frames.drain(..).map(|(bytes, _)| bytes));
     }
 
     /// Adds a piece of `len` bytes, which `write` must append to its argument.
@@ -122,47 +124,59 @@ impl FrameWriter {
         if piece.frame as usize == self.frames.len() {
             let mut frame = self.unused.pop().unwrap_or_default();
             frame.clear();
-            self.frames.push(frame);
+            self.frames.push((frame, class == Class::High && piece.len >= OWN_FRAME_BYTES_MIN));
         }
-        let frame = &mut self.frames[piece.frame as usize];
+        let (frame, _) = &mut self.frames[piece.frame as usize];
         frame.reserve(len);
         write(frame);
         assert_eq!(frame.len(), (piece.offset + piece.len) as usize, "a piece has the length that was announced");
         Ok(())
     }
 
-    /// Appends the table of frames to `table`, and the compressed frames to `out`.
-    pub(crate) fn finish(
-        &self,
-        zstd: &mut Compressor<'static>,
-        table: &mut Vec<u8>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), BlockError> {
+    /// Appends the table of frames to `table`. Returns the compressed frames in the order in which a block stores them:
+    /// the smallest first, so that most queries read only the beginning of a block.
+    pub(crate) fn finish(&self, zstd: &mut Compressors, table: &mut Vec<u8>) -> Result<Vec<Cow<'_, [u8]>>, BlockError> {
         put_u64(table, self.frames.len() as u64);
-        for frame in &self.frames {
-            let from = out.len();
-            compress(zstd, frame, out)?;
-            put_u64(table, (out.len() - from) as u64);
-            put_u64(table, frame.len() as u64);
-            table.extend_from_slice(&XxHash3_64::oneshot(&out[from..]).to_le_bytes());
+        let mut frames = Vec::with_capacity(self.frames.len());
+        for (raw, are_numbers) in &self.frames {
+            let stored = zstd.compress(raw, *are_numbers)?;
+            put_u64(table, stored.len() as u64);
+            put_u64(table, raw.len() as u64);
+            table.extend_from_slice(&XxHash3_64::oneshot(&stored).to_le_bytes());
+            frames.push(stored);
         }
-        Ok(())
+        frames.sort_by_key(|stored| stored.len());
+        Ok(frames)
     }
 }
 
-/// Appends `raw` to `out`, compressed if that saves enough. Compressed data is always shorter than `raw`, so [`expand`]
-/// recognises uncompressed data by its length.
-pub(crate) fn compress(zstd: &mut Compressor<'static>, raw: &[u8], out: &mut Vec<u8>) -> Result<(), BlockError> {
-    let from = out.len();
-    out.resize(from + zstd::zstd_safe::compress_bound(raw.len()), 0);
-    let stored = zstd.compress_to_buffer(raw, &mut out[from..]).map_err(|_| BlockError::OutOfMemory)?;
-    out.truncate(from + stored);
-    // Decompression costs more than a few bytes.
-    if stored >= raw.len() - raw.len() / 32 {
-        out.truncate(from);
-        out.extend_from_slice(raw);
+/// Compresses frames.
+pub(crate) struct Compressors {
+    general: Compressor<'static>,
+    /// Looks only for long repetitions nearby. Short ones occur in numbers by chance. They save no space, and make
+    /// decompression several times slower.
+    numbers: Compressor<'static>,
+}
+
+impl Compressors {
+    pub(crate) fn new() -> Result<Self, BlockError> {
+        let new = || {
+            let mut numbers = Compressor::new(ZSTD_LEVEL)?;
+            numbers.set_parameter(CParameter::MinMatch(7))?;
+            numbers.set_parameter(CParameter::HashLog(6))?;
+            Ok(Self { general: Compressor::new(ZSTD_LEVEL)?, numbers })
+        };
+        new().map_err(|_: std::io::Error| BlockError::OutOfMemory)
     }
-    Ok(())
+
+    /// Compresses `raw` if that saves enough. Compressed data is always shorter than `raw`, so [`expand`] recognises
+    /// uncompressed data by its length.
+    pub(crate) fn compress<'a>(&mut self, raw: &'a [u8], are_numbers: bool) -> Result<Cow<'a, [u8]>, BlockError> {
+        let zstd = if are_numbers { &mut self.numbers } else { &mut self.general };
+        let stored = zstd.compress(raw).map_err(|_| BlockError::OutOfMemory)?;
+        // Decompression costs more than a few bytes.
+        Ok(if stored.len() < raw.len() - raw.len() / 32 { Cow::Owned(stored) } else { Cow::Borrowed(raw) })
+    }
 }
 
 /// Verifies the checksum of `stored` and decompresses it to exactly `raw_len` bytes.
@@ -203,8 +217,14 @@ struct Frame<'a> {
 }
 
 impl<'a> Frames<'a> {
-    /// Takes the table of frames from the front of `input`. The first frame starts at `start`.
-    pub(crate) fn take(input: &mut &[u8], storage: &'a dyn Storage, mut start: usize) -> Result<Self, BlockError> {
+    /// Takes the table of frames from the front of `input`. The first frame starts at `start`. `are_sorted` says
+    /// whether the block stores its frames in the order of their sizes.
+    pub(crate) fn take(
+        input: &mut &[u8],
+        storage: &'a dyn Storage,
+        mut start: usize,
+        are_sorted: bool,
+    ) -> Result<Self, BlockError> {
         let count = take_u64(input)?;
         // Each entry has at least ten bytes.
         if count > input.len() as u64 / 10 {
@@ -220,7 +240,14 @@ impl<'a> Frames<'a> {
             *input = rest;
             let (stored_len, checksum) = (stored_len as usize, u64::from_le_bytes(*checksum));
             frames.push(Frame { start, stored_len, raw_len: raw_len as u32, checksum, raw: OnceCell::new() });
-            start = start.checked_add(stored_len).ok_or(BlockError::Damaged)?;
+        }
+        let mut stored: Vec<&mut Frame<'_>> = frames.iter_mut().collect();
+        if are_sorted {
+            stored.sort_by_key(|frame| frame.stored_len);
+        }
+        for frame in stored {
+            frame.start = start;
+            start = start.checked_add(frame.stored_len).ok_or(BlockError::Damaged)?;
         }
         Ok(Self { storage, frames })
     }
@@ -251,6 +278,9 @@ impl<'a> Frames<'a> {
         raw.get(piece.offset as usize..(piece.offset + piece.len) as usize).ok_or(BlockError::Damaged)
     }
 }
+
+/// Level 3 would make blocks of text only 1.4 % smaller, and blocks of JSON not at all (measured).
+const ZSTD_LEVEL: i32 = 1;
 
 /// Minimum size of a piece that has a frame of its own.
 const OWN_FRAME_BYTES_MIN: u32 = 4 << 10;

@@ -1,5 +1,9 @@
 //! Loads columns: decodes the values of their frames, and checks them, so that printing them cannot fail.
 
+use std::ops::{BitOr, Shl};
+use std::slice::ChunksExact;
+
+use crate::bytes::WIDE;
 use crate::column::{Column, Format, Numbers, Shape, Shapes, Strings};
 use crate::error::BlockError;
 use crate::frames::{Frames, Piece};
@@ -23,7 +27,7 @@ pub(crate) enum Loaded<'b> {
 
 /// The decoded columns of a shape.
 pub(crate) struct LoadedShape<'b> {
-    /// The constant text before each column and after the last column, concatenated.
+    /// The constant text before each column and after the last column, concatenated. [`WIDE`] bytes of padding follow.
     pub(crate) text: Vec<u8>,
     /// The end of each constant text in `text`. Constant columns are part of the constant text.
     pub(crate) ends: Vec<u32>,
@@ -60,7 +64,7 @@ impl Column {
             }
             Self::Dictionary { indexes, values } => {
                 let indexes = frames.get(*indexes)?;
-                if indexes.iter().copied().max().is_some_and(|last| usize::from(last) >= values.count) {
+                if usize::from(indexes.iter().copied().fold(0, u8::max)) >= values.count {
                     return Err(BlockError::Damaged);
                 }
                 Loaded::Dictionary { indexes, values: values.load(frames)? }
@@ -90,6 +94,7 @@ impl Shape {
         }
         text.extend_from_slice(constants.next().unwrap_or_default());
         ends.push(text.len() as u32);
+        text.extend_from_slice(&[0; WIDE]);
         Ok(LoadedShape { text, ends, columns })
     }
 }
@@ -97,6 +102,9 @@ impl Shape {
 impl Shapes {
     /// Returns the place of each row.
     pub(crate) fn places(&self, frames: &Frames<'_>) -> Result<Places, BlockError> {
+        if self.shapes.len() == 1 {
+            return Ok(Places { shape: vec![0; self.row_count], row: (0..self.row_count as u32).collect() });
+        }
         let shape = self.shape_of(frames)?;
         let mut next = vec![0u32; self.shapes.len()];
         let mut row = Vec::with_capacity(shape.len());
@@ -128,15 +136,33 @@ impl Numbers {
         if self.width() == 0 {
             return Ok(vec![self.minimum; self.count]);
         }
-        let mut numbers: Vec<i64> = frames.get(self.high)?.iter().map(|byte| i64::from(*byte)).collect();
-        for plane in frames.get(self.low)?.chunks_exact(self.count.max(1)) {
-            for (number, byte) in numbers.iter_mut().zip(plane) {
-                *number = *number << 8 | i64::from(*byte);
-            }
-        }
-        numbers.iter_mut().for_each(|number| *number = number.wrapping_add(self.minimum));
-        Ok(numbers)
+        let (high, low) = (frames.get(self.high)?, frames.get(self.low)?);
+        let planes = low.chunks_exact(self.count.max(1));
+        // Narrow integers are faster, because the processor handles more of them at once.
+        Ok(match self.width() {
+            1 => self.add_minimum(high),
+            2 => self.add_minimum(&join::<u16>(high, planes)),
+            3 | 4 => self.add_minimum(&join::<u32>(high, planes)),
+            _ => self.add_minimum(&join::<i64>(high, planes)),
+        })
     }
+
+    fn add_minimum<T: Copy + Into<i64>>(&self, differences: &[T]) -> Vec<i64> {
+        let minimum = self.minimum;
+        differences.iter().map(|difference| minimum.wrapping_add((*difference).into())).collect()
+    }
+}
+
+/// Returns numbers from their highest bytes and the following `planes`, each of which has one byte of every number.
+fn join<T: Copy + From<u8> + Shl<u8, Output = T> + BitOr<Output = T>>(
+    high: &[u8],
+    planes: ChunksExact<'_, u8>,
+) -> Vec<T> {
+    let mut numbers: Vec<T> = high.iter().copied().map(T::from).collect();
+    for plane in planes {
+        numbers.iter_mut().zip(plane).for_each(|(number, byte)| *number = *number << 8 | T::from(*byte));
+    }
+    numbers
 }
 
 impl Strings {

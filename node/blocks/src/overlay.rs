@@ -61,7 +61,7 @@ impl Search<'_> {
         }
         let after = self.constants[hole + 1];
         for to in from + usize::from(begins)..len {
-            if self.kind == Kind::Text && to > from && !is_token(self.needle[to - 1]) {
+            if self.is_token(hole) && to > from && !is_token(self.needle[to - 1]) {
                 break;
             }
             let rest = &self.needle[to..];
@@ -85,11 +85,16 @@ impl Search<'_> {
         }
     }
 
-    /// Whether the value of a hole can contain `needle[from..to]`. In plain text, each value is a single token. In a
+    /// Whether each value of a hole is a single token.
+    fn is_token(&self, hole: usize) -> bool {
+        self.kind == Kind::Text || self.kind == Kind::Quoted && !self.constants[hole].ends_with(b"\"")
+    }
+
+    /// Whether the value of a hole can contain `needle[from..to]`. In a
     /// quoted string, each quote has a backslash before it.
     fn is_possible(&self, hole: usize, from: usize, to: usize, begins: bool) -> bool {
         let part = &self.needle[from..to];
-        if self.kind == Kind::Text {
+        if self.is_token(hole) {
             return part.iter().all(|byte| is_token(*byte));
         }
         let escaped = |at: usize| if at == 0 { begins } else { part[at - 1] == b'\\' };

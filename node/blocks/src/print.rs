@@ -1,6 +1,6 @@
 //! Prints decoded values: the inverse of splitting and parsing.
 
-use crate::bytes::append;
+use crate::bytes::{WIDE, append};
 use crate::column::Format;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::load::{Loaded, LoadedShape};
@@ -19,24 +19,24 @@ impl LoadedShape<'_> {
                 return;
             }
         }
-        append(out, &self.text, start, self.text.len() - start);
+        append(out, &self.text, start, self.text.len() - WIDE - start);
     }
 }
 
 impl Loaded<'_> {
     /// Appends the value of a row.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn print(&self, row: usize, out: &mut Vec<u8>) {
         match self {
             Self::Constant(value) => out.extend_from_slice(value),
             Self::Numbers { format, numbers, decimals } => {
-                append(out, &format.prefix, 0, format.prefix.len());
+                print_affix(&format.prefix, out);
                 if format.decimals == 0 && numbers[row] >= 0 {
                     print_digits(numbers[row] as u64, format.digits, out);
                 } else {
                     print_decimal(numbers[row], format, decimals.get(row).copied(), out);
                 }
-                append(out, &format.suffix, 0, format.suffix.len());
+                print_affix(&format.suffix, out);
             }
             Self::Hexadecimal { digits, upper, packed } => {
                 let width = digits.div_ceil(2);
@@ -57,6 +57,12 @@ impl Loaded<'_> {
     }
 }
 
+/// Appends a prefix or suffix. Most have so few bytes that a loop is faster than a copy.
+#[inline(always)]
+fn print_affix(text: &[u8], out: &mut Vec<u8>) {
+    text.iter().for_each(|byte| out.push(*byte));
+}
+
 /// Appends a number that was stored multiplied by `10^format.decimals`, with `decimals` digits after the point.
 fn print_decimal(number: i64, format: &Format, decimals: Option<u8>, out: &mut Vec<u8>) {
     if number < 0 {
@@ -74,40 +80,65 @@ fn print_decimal(number: i64, format: &Format, decimals: Option<u8>, out: &mut V
 }
 
 /// Appends a number, with leading zeros if it has fewer than `digits` digits. `digits` must not exceed 20.
-#[inline]
-fn print_digits(mut number: u64, digits: u8, out: &mut Vec<u8>) {
-    let mut text = [b'0'; 20 + 32];
-    let mut start = 20;
-    while number >= 10 {
-        let pair = (number % 100) as usize * 2;
-        number /= 100;
-        start -= 2;
-        text[start..start + 2].copy_from_slice(&PAIRS[pair..pair + 2]);
+#[inline(always)]
+fn print_digits(number: u64, digits: u8, out: &mut Vec<u8>) {
+    if number >= EIGHT_DIGITS_END || digits > 8 {
+        return print_many_digits(number, digits, out);
     }
-    if number > 0 || start == 20 {
-        start -= 1;
-        text[start] = b'0' + number as u8;
-    }
-    start = start.min(20 - usize::from(digits));
-    append(out, &text, start, 20 - start);
+    // Splits the number into halves, quarters and single digits, each step for all parts at once. The products divide
+    // by 100 and by 10. The lowest byte gets the first digit.
+    let halves = (number / 10_000) | (number % 10_000) << 32;
+    let high = (halves.wrapping_mul(10_486) >> 20) & 0x0000_007f_0000_007f;
+    let quarters = high | halves.wrapping_sub(high * 100) << 16;
+    let high = (quarters.wrapping_mul(103) >> 10) & 0x000f_000f_000f_000f;
+    let single = high | quarters.wrapping_sub(high * 10) << 8;
+    let zeros = (single.trailing_zeros() / 8).min(8 - u32::from(digits.max(1)));
+    out.extend_from_slice(&((single | 0x3030_3030_3030_3030) >> (8 * zeros)).to_le_bytes());
+    out.truncate(out.len() - zeros as usize);
+}
+
+#[inline(never)]
+fn print_many_digits(number: u64, digits: u8, out: &mut Vec<u8>) {
+    print_digits(number / EIGHT_DIGITS_END, digits.saturating_sub(8), out);
+    print_digits(number % EIGHT_DIGITS_END, 8, out);
 }
 
 /// Appends packed hexadecimal digits.
 fn print_hexadecimal(packed: &[u8], digits: usize, upper: bool, out: &mut Vec<u8>) {
-    let alphabet = if upper { b"0123456789ABCDEF" } else { b"0123456789abcdef" };
-    let end = out.len() + digits;
-    out.extend(packed.iter().flat_map(|byte| [alphabet[(byte >> 4) as usize], alphabet[(byte & 15) as usize]]));
+    let (end, to_letters) = (out.len() + digits, u64::from(if upper { b'A' } else { b'a' } - b'9' - 1));
+    let mut print = |bytes: [u8; 4]| {
+        // Moves each half of a byte to a byte of its own, and converts all eight at once.
+        let word = u64::from(u32::from_le_bytes(bytes));
+        let word = (word | word << 16) & 0x0000_ffff_0000_ffff;
+        let word = (word | word << 8) & 0x00ff_00ff_00ff_00ff;
+        let nibbles = (word >> 4 | word << 8) & 0x0f0f_0f0f_0f0f_0f0f;
+        let letters = ((nibbles + 0x0606_0606_0606_0606) >> 4) & 0x0101_0101_0101_0101;
+        out.extend_from_slice(&(nibbles + 0x3030_3030_3030_3030 + letters * to_letters).to_le_bytes());
+    };
+    let (words, rest) = packed.as_chunks();
+    words.iter().copied().for_each(&mut print);
+    if !rest.is_empty() {
+        print(std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0)));
+    }
     out.truncate(end);
 }
 
-/// The numbers from 00 to 99.
-static PAIRS: [u8; 200] = {
-    let mut pairs = [0; 200];
-    let mut at = 0;
-    while at < 100 {
-        pairs[at * 2] = b'0' + (at / 10) as u8;
-        pairs[at * 2 + 1] = b'0' + (at % 10) as u8;
-        at += 1;
+/// The least number with more than eight digits.
+const EIGHT_DIGITS_END: u64 = 100_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_printed_like_the_standard_library_prints_them() {
+        let large = (0..64).map(|bits| u64::MAX >> bits).chain((0..20).map(|zeros| 10u64.pow(zeros)));
+        for number in (0..10_000).flat_map(|part| [part, part * 10_001]).chain(large) {
+            for digits in [0, 3, 8, 9, 19] {
+                let mut printed = Vec::new();
+                print_digits(number, digits, &mut printed);
+                assert_eq!(printed, format!("{number:0width$}", width = digits.into()).as_bytes());
+            }
+        }
     }
-    pairs
-};
+}

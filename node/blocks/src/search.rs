@@ -3,7 +3,7 @@
 use memchr::memmem::Finder;
 
 use crate::bytes::{DIGITS, HEXADECIMAL_LETTERS, groups};
-use crate::column::{Column, Format, Numbers, Shape, Shapes, Strings};
+use crate::column::{Column, Format, Kind, Numbers, Shape, Shapes, Strings};
 use crate::error::BlockError;
 use crate::frames::Frames;
 use crate::limits::TEXT_BYTES_MAX;
@@ -21,32 +21,31 @@ pub(crate) struct Searcher<'b, 'a> {
 
 impl<'b> Searcher<'b, '_> {
     /// Returns the rows of a shape that contain the needle, which must not be empty.
-    pub(crate) fn search_shape(self, shape: &'b Shape, needle: &Needle) -> Result<RowSet, BlockError> {
+    fn search_shape(self, shape: &'b Shape, needle: &Needle, pattern: &Pattern<'_>) -> Result<RowSet, BlockError> {
         let skeleton = needle.fold(&shape.skeleton);
-        let pattern = needle.pattern();
         // A NUL in the skeleton stands for a hole, so it must not match a NUL in the needle.
         if !needle.bytes.contains(&0) && pattern.finder().find(&skeleton).is_some() {
             return Ok(RowSet::All);
         }
         let mut found = RowSet::none();
-        for column in &shape.columns {
-            found = found.union(self.search(column, shape.row_count, &pattern, RowSet::All)?);
+        for column in shape.columns.iter().filter(|column| pattern.groups & !column.groups() == 0) {
+            found = found.union(self.search(column, shape.row_count, pattern, RowSet::All)?);
             if found == RowSet::All {
                 return Ok(found);
             }
         }
         let Some(core) = &needle.core else { return Ok(found) };
         let crosses = match shape.kind {
-            crate::column::Kind::Whole => false,
-            crate::column::Kind::Text => memchr::memmem::find(&skeleton, core).is_some(),
-            crate::column::Kind::Json | crate::column::Kind::Logfmt => true,
+            Kind::Whole => false,
+            Kind::Text => memchr::memmem::find(&skeleton, core).is_some(),
+            Kind::Json | Kind::Logfmt | Kind::Quoted => true,
         };
         if !crosses {
             return Ok(found);
         }
         let Some(ways) = overlays(&skeleton, shape.kind, &needle.bytes) else {
             let loaded = shape.load(self.frames)?;
-            return search_printed(shape.row_count, &pattern, RowSet::All, |row, out| loaded.print(row, out));
+            return search_printed(shape.row_count, pattern, RowSet::All, |row, out| loaded.print(row, out));
         };
         for way in ways {
             found = found.union(self.search_way(shape, needle, way)?);
@@ -125,11 +124,12 @@ impl<'b> Searcher<'b, '_> {
 
     /// Returns the values that contain the needle, which must not be empty.
     pub(crate) fn search_shapes(self, shapes: &'b Shapes, needle: &Needle) -> Result<RowSet, BlockError> {
+        let pattern = &needle.pattern();
         if let [shape] = &shapes.shapes[..] {
-            return self.search_shape(shape, needle);
+            return self.search_shape(shape, needle, pattern);
         }
         let found: Vec<RowSet> =
-            shapes.shapes.iter().map(|shape| self.search_shape(shape, needle)).collect::<Result<_, _>>()?;
+            shapes.shapes.iter().map(|shape| self.search_shape(shape, needle, pattern)).collect::<Result<_, _>>()?;
         if found.iter().all(RowSet::is_empty) {
             return Ok(RowSet::none());
         }
@@ -182,12 +182,12 @@ fn search_packed(packed: &[u8], width: usize, pattern: &Pattern<'_>) -> RowSet {
 
 /// Whether the pattern is too long for a number in this format, or has a character that such a number cannot have.
 fn excludes(format: &Format, numbers: &Numbers, pattern: &Pattern<'_>) -> bool {
-    let is_plain = format.prefix.is_empty() && format.suffix.is_empty();
-    let points = memchr::memchr_iter(b'.', pattern.bytes).count();
+    let points = |text: &[u8]| text.iter().filter(|byte| **byte == b'.').count();
     let digits = numbers.minimum.unsigned_abs().max(numbers.maximum().unsigned_abs()).max(1).ilog10() as usize + 1;
     // A sign, a leading zero and a point can accompany the digits.
     let longest = format.prefix.len() + digits.max(format.digits.max(format.decimals).into()) + 3 + format.suffix.len();
-    pattern.bytes.len() > longest || is_plain && points > usize::from(format.decimals > 0)
+    pattern.bytes.len() > longest
+        || points(pattern.bytes) > points(&format.prefix) + usize::from(format.decimals > 0) + points(&format.suffix)
 }
 
 /// Whether all values are non-negative integers, and only a whole value can match the pattern, not a part of it.

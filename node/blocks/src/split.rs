@@ -1,6 +1,7 @@
 //! Splits values into shapes and holes.
 
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
 
 use hashbrown::HashTable;
 
@@ -86,7 +87,9 @@ impl Split {
             }
             let first = self.outline.holes.len();
             self.first_hole.push(first as u32);
-            let shape = if skipped > 0 { None } else { self.shape(values.buffer, *span, structured) };
+            let known_shape = if structured { None } else { self.like_previous(values, at) };
+            let shape =
+                if skipped > 0 { None } else { known_shape.or_else(|| self.shape(values.buffer, *span, structured)) };
             skipped = skipped.saturating_sub(1);
             let shape = shape.unwrap_or_else(|| {
                 self.outline.holes.truncate(first);
@@ -150,6 +153,20 @@ impl Split {
         &self.outline.holes[first..first + self.shapes[self.shape_of[at] as usize].holes()]
     }
 
+    /// If a text differs from the previous one only in its digits, as times do, adds its holes and returns its shape.
+    #[inline]
+    fn like_previous(&mut self, values: Values<'_>, at: usize) -> Option<u32> {
+        let (previous, span) = (values.spans[at.checked_sub(1)?], values.spans[at]);
+        if self.shape_of[at - 1] == WHOLE || !equal_except_digits(previous.of(values.buffer), span.of(values.buffer)) {
+            return None;
+        }
+        let (holes, first) = (&mut self.outline.holes, self.first_hole[at] as usize);
+        holes.extend_from_within(self.first_hole[at - 1] as usize..first);
+        let distance = span.start.wrapping_sub(previous.start);
+        holes[first..].iter_mut().for_each(|hole| hole.start = hole.start.wrapping_add(distance));
+        Some(self.shape_of[at - 1])
+    }
+
     /// Finds or adds the shape of a value, and adds its holes. Returns nothing if the value must be stored whole.
     #[inline]
     fn shape(&mut self, buffer: &[u8], span: Span, structured: bool) -> Option<u32> {
@@ -165,13 +182,12 @@ impl Split {
                 if !std::mem::replace(&mut self.has_tokens, true) {
                     self.tokens.read(buffer);
                 }
-                self.split_text(line, start);
-                Kind::Text
+                self.split_text(buffer, start..end, structured)
             }
         };
         let holes = self.outline.holes.len() - first;
         let shape = self.find_or_add(kind, holes)?;
-        if kind != Kind::Text {
+        if matches!(kind, Kind::Json | Kind::Logfmt) {
             self.last = Some(shape);
         }
         Some(shape)
@@ -200,15 +216,34 @@ impl Split {
         }
     }
 
+    /// Splits a value as text and returns its kind. If `finds_quotes`, each text between two quotes becomes one hole.
     #[inline]
-    fn split_text(&mut self, line: &[u8], start: usize) {
+    fn split_text(&mut self, buffer: &[u8], value: Range<usize>, finds_quotes: bool) -> Kind {
         self.outline.skeleton.clear();
-        let mut from = start;
-        while let Some((start, end)) = self.tokens.next_with_digit(from, line.len()) {
-            self.outline.push(line, from, start, end);
+        let (mut from, mut kind) = (value.start, Kind::Text);
+        if finds_quotes {
+            let mut quotes = memchr::memchr_iter(b'"', &buffer[value.clone()]).map(|at| value.start + at);
+            while let Some(open) = quotes.next()
+                && let Some(close) = quotes.next()
+            {
+                from = self.split_tokens(buffer, from, open);
+                self.outline.push(buffer, from, open + 1, close);
+                (from, kind) = (close, Kind::Quoted);
+            }
+        }
+        from = self.split_tokens(buffer, from, value.end);
+        append(&mut self.outline.skeleton, buffer, from, value.end - from);
+        kind
+    }
+
+    /// Adds a hole for each token with a digit in `from..to`. Returns where the text after the last hole begins.
+    #[inline(always)]
+    fn split_tokens(&mut self, buffer: &[u8], mut from: usize, to: usize) -> usize {
+        while let Some((start, end)) = self.tokens.next_with_digit(from, to) {
+            self.outline.push(buffer, from, start, end);
             from = end;
         }
-        append(&mut self.outline.skeleton, line, from, line.len() - from);
+        from
     }
 
     /// Finds or adds the shape with this kind and the current skeleton. Returns `None` if there are too many holes, or
@@ -254,6 +289,16 @@ fn fits(shape: &FoundShape, line: &[u8], start: usize, holes: &mut Vec<Span>) ->
         at = end;
     }
     equal(&line[at..], last.of(&shape.skeleton))
+}
+
+/// Whether two texts of at least 16 bytes have digits at the same places, and are equal otherwise.
+#[inline]
+fn equal_except_digits(one: &[u8], other: &[u8]) -> bool {
+    let masked = |chunk: &[u8; 16]| chunk.map(|byte| if byte.wrapping_sub(b'0') < 10 { b'0' } else { byte });
+    let are_equal = |(one, other)| masked(one) == masked(other);
+    one.len() == other.len()
+        && one.last_chunk().zip(other.last_chunk()).is_some_and(are_equal)
+        && one.as_chunks().0.iter().zip(other.as_chunks().0).all(are_equal)
 }
 
 /// The shape of values that are stored whole.

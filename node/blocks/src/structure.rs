@@ -14,7 +14,7 @@ pub(crate) struct Outline {
 
 impl Outline {
     /// Adds the constant text `text[from..start]`, then the hole `text[start..end]`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, text: &[u8], from: usize, start: usize, end: usize) {
         append(&mut self.skeleton, text, from, start - from);
         self.skeleton.push(0);
@@ -79,6 +79,8 @@ fn key_end(text: &[u8], at: usize) -> Option<usize> {
 pub(crate) fn hole_end(text: &[u8], at: usize, before: &[u8], kind: Kind) -> Option<usize> {
     if before.last() == Some(&b'"') {
         string_end(text, at)
+    } else if kind == Kind::Json && text.get(at).is_some_and(u8::is_ascii_digit) {
+        number_end(text, at)
     } else if kind == Kind::Json {
         value_end(text, at, 1).filter(|_| !matches!(text[at], b'"' | b'{'))
     } else {
@@ -143,7 +145,7 @@ fn number_end(text: &[u8], at: usize) -> Option<usize> {
 }
 
 /// Returns the closing quote of the string whose characters begin at `at`. Fails if the string is not valid JSON.
-#[inline]
+#[inline(always)]
 fn string_end(text: &[u8], mut at: usize) -> Option<usize> {
     loop {
         while let Some(word) = text.get(at..).and_then(|rest| rest.first_chunk()) {

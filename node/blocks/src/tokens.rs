@@ -24,19 +24,19 @@ impl Tokens {
 
     #[inline]
     fn push(&mut self, chunk: &[u8; 64]) {
-        let (mut tokens, mut digits) = (0, 0);
-        for (at, word) in chunk.as_chunks::<8>().0.iter().enumerate() {
-            let (token, digit) = classify(u64::from_le_bytes(*word));
-            tokens |= pack(token) << (at * 8);
-            digits |= pack(digit) << (at * 8);
+        // The compiler vectorises this loop.
+        let (mut tokens, mut digits) = ([0; 64], [0; 64]);
+        for ((token, digit), byte) in tokens.iter_mut().zip(&mut digits).zip(chunk) {
+            *digit = u8::from(byte.wrapping_sub(b'0') < 10);
+            *token = *digit | u8::from((byte | 0x20).wrapping_sub(b'a') < 26) | byte >> 7;
         }
-        self.tokens.push(tokens);
-        self.digits.push(digits);
+        self.tokens.push(pack(&tokens));
+        self.digits.push(pack(&digits));
     }
 
     /// Returns the start and end of the first token with a digit in `from..end`. A token that extends beyond this range
     /// is cut off.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next_with_digit(&self, from: usize, end: usize) -> Option<(usize, usize)> {
         let digit = next(&self.digits, 0, from, end)?;
         let start = start_of(&self.tokens, digit, from);
@@ -77,27 +77,12 @@ fn start_of(bits: &[u64], at: usize, low: usize) -> usize {
     (word_at * 64 + 64 - clear.leading_zeros() as usize).max(low)
 }
 
-/// Returns two masks. In the first, the highest bit of each byte is set if the byte of `word` belongs to a token. In
-/// the second, it is set if the byte is a digit.
+/// Packs bytes that are 0 or 1 into bits.
 #[inline]
-fn classify(word: u64) -> (u64, u64) {
-    let low = word & SEVEN;
-    let at_least = |low: u64, byte: u8| low + ONES * (0x80 - u64::from(byte));
-    let digit = at_least(low, b'0') & !at_least(low, b'9' + 1) & !word & HIGH;
-    let folded = low | (ONES * 0x20);
-    let letter = at_least(folded, b'a') & !at_least(folded, b'z' + 1);
-    ((digit | letter | word) & HIGH, digit)
+fn pack(flags: &[u8; 64]) -> u64 {
+    let eight = |word: &[u8; 8]| u64::from_le_bytes(*word).wrapping_mul(0x0102_0408_1020_4080) >> 56;
+    flags.as_chunks().0.iter().rev().fold(0, |bits, word| bits << 8 | eight(word))
 }
-
-/// Packs the highest bit of each byte into eight bits.
-#[inline]
-fn pack(high: u64) -> u64 {
-    high.wrapping_mul(0x0002_0408_1020_4081) >> 56
-}
-
-const ONES: u64 = 0x0101_0101_0101_0101;
-const SEVEN: u64 = ONES * 0x7f;
-const HIGH: u64 = ONES * 0x80;
 
 #[cfg(test)]
 mod tests {

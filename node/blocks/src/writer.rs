@@ -1,12 +1,11 @@
 //! Writes columns: their descriptions to the directory, and their values to frames.
 
-use hashbrown::HashTable;
 use logmesh_protocol::varint::{put_bytes, put_i64, put_u64};
 
 use crate::bytes::{Span, Values, equal, groups, hash};
 use crate::column::bytes_of;
 use crate::error::BlockError;
-use crate::filter::FilterBuilder;
+use crate::filter::{FilterBuilder, TOKEN_BYTES_MIN};
 use crate::frames::{Class, FrameWriter};
 use crate::parse::{Common, Parsed};
 
@@ -25,7 +24,6 @@ pub(crate) struct Writer {
 /// The distinct values of a column.
 #[derive(Default)]
 struct Dictionary {
-    table: HashTable<u32>,
     distinct: Vec<Span>,
     indexes: Vec<u8>,
 }
@@ -41,25 +39,30 @@ impl Writer {
             self.filter.add_tokens(first);
             return Ok(true);
         }
-        if let Some(common) = self.parsed.parse(values) {
+        // A few different numbers, such as status codes, are smaller and faster to read with a dictionary.
+        if values.len() >= FEW_VALUES_MAX * 16 && self.dictionary.fill(values, FEW_VALUES_MAX) {
+            self.put_dictionary(values)?;
+        } else if let Some(common) = self.parsed.parse(values) {
             self.put_formatted(first, common)?;
             values.iter().for_each(|value| self.filter.add_tokens(value));
-            return Ok(true);
-        }
-        if let Some(upper) = hexadecimal_case(values) {
+        } else if let Some(upper) = hexadecimal_case(values) {
             self.put_hexadecimal(values, upper)?;
-            return Ok(true);
+        } else if self.dictionary.fill(values, 256) {
+            self.put_dictionary(values)?;
+        } else {
+            return Ok(false);
         }
-        if self.dictionary.fill(values) {
-            self.directory.push(DICTIONARY);
-            let indexes = &self.dictionary.indexes;
-            self.frames.put(Class::High, indexes.len(), |out| out.extend_from_slice(indexes))?;
-            let distinct = std::mem::take(&mut self.dictionary.distinct);
-            self.put_searchable(Values { buffer: values.buffer, spans: &distinct })?;
-            self.dictionary.distinct = distinct;
-            return Ok(true);
-        }
-        Ok(false)
+        Ok(true)
+    }
+
+    fn put_dictionary(&mut self, values: Values<'_>) -> Result<(), BlockError> {
+        self.directory.push(DICTIONARY);
+        let indexes = &self.dictionary.indexes;
+        self.frames.put(Class::High, indexes.len(), |out| out.extend_from_slice(indexes))?;
+        let distinct = std::mem::take(&mut self.dictionary.distinct);
+        self.put_searchable(Values { buffer: values.buffer, spans: &distinct })?;
+        self.dictionary.distinct = distinct;
+        Ok(())
     }
 
     /// Writes the values as a column of strings.
@@ -117,13 +120,14 @@ impl Writer {
     fn put_hexadecimal(&mut self, values: Values<'_>, upper: bool) -> Result<(), BlockError> {
         let digits = values.get(0).len();
         self.filter.add_hexadecimal_grams();
-        values.iter().for_each(|value| self.filter.add_tokens(value));
+        values.iter().filter(|_| digits >= TOKEN_BYTES_MIN).for_each(|value| self.filter.add_token(value));
         self.directory.push(if upper { UPPER_HEXADECIMAL } else { LOWER_HEXADECIMAL });
         put_u64(&mut self.directory, digits as u64);
         self.frames.put(Class::Low, values.len() * digits.div_ceil(2), |out| {
-            for value in values.iter() {
+            // Values of even length are packed in one loop, which the compiler can vectorise.
+            for value in values.joined().chunks(if digits.is_multiple_of(2) { usize::MAX } else { digits }) {
                 let (pairs, last) = value.as_chunks::<2>();
-                out.extend(pairs.iter().map(|[high, low]| nibble(*high) << 4 | nibble(*low)));
+                out.extend(pairs.iter().map(|pair| pack(u16::from_le_bytes(*pair))));
                 out.extend(last.iter().map(|high| nibble(*high) << 4));
             }
         })
@@ -145,31 +149,30 @@ fn put_numbers(directory: &mut Vec<u8>, frames: &mut FrameWriter, numbers: &[i64
 }
 
 impl Dictionary {
-    /// Collects the distinct values. Returns false if there are more than 256, or if they are more than half of all
+    /// Collects the distinct values. Returns false if there are more than `count_max`, or if they are more than half of all
     /// values.
-    fn fill(&mut self, values: Values<'_>) -> bool {
-        self.table.clear();
+    fn fill(&mut self, values: Values<'_>, count_max: usize) -> bool {
+        // A hash table with linear probing. It is at most a quarter full.
+        let mut slots = [None::<u8>; 1024];
         self.distinct.clear();
         self.indexes.clear();
         for (at, span) in values.spans.iter().enumerate() {
             let value = span.of(values.buffer);
-            let distinct = &mut self.distinct;
-            let hash_of = |span: &Span| hash(span.of(values.buffer), 0);
-            let known = self.table.find(hash_of(span), |known| {
-                let known = distinct[*known as usize];
-                equal(known.of(values.buffer), value)
-            });
-            let index = match known {
-                Some(index) => *index,
-                None if distinct.len() == 256 || at >= 64 && distinct.len() * 2 > at => return false,
-                None => {
-                    let index = distinct.len() as u32;
-                    distinct.push(*span);
-                    self.table.insert_unique(hash_of(span), index, |known| hash_of(&distinct[*known as usize]));
-                    index
+            let mut slot = hash(value, 0) as usize % slots.len();
+            let index = loop {
+                match (slots[slot], self.distinct.len()) {
+                    (Some(index), _) if equal(self.distinct[usize::from(index)].of(values.buffer), value) => {
+                        break index;
+                    }
+                    (Some(_), _) => slot = (slot + 1) % slots.len(),
+                    (None, count) if count == count_max || at >= 64 && count * 2 > at => return false,
+                    (None, count) => {
+                        slots[slot] = Some(count as u8);
+                        self.distinct.push(*span);
+                    }
                 }
             };
-            self.indexes.push(index as u8);
+            self.indexes.push(index);
         }
         self.distinct.len() * 2 <= values.len()
     }
@@ -182,14 +185,18 @@ fn hexadecimal_case(values: Values<'_>) -> Option<bool> {
     if !(HEXADECIMAL_DIGITS_MIN..=CONSTANT_BYTES_MAX).contains(&len) {
         return None;
     }
-    let mut cases = UPPER | LOWER;
-    for value in values.iter() {
-        cases &= value.iter().fold(cases, |cases, byte| cases & CASES[*byte as usize]);
-        if cases == 0 || value.len() != len {
-            return None;
-        }
-    }
-    Some(cases & LOWER == 0)
+    let all_are = |a: u8| {
+        let is_digit = |byte: &u8| (byte.wrapping_sub(b'0') < 10) | (byte.wrapping_sub(a) < 6);
+        values.joined().chunks(256).all(|chunk| chunk.iter().fold(true, |all, byte| all & is_digit(byte)))
+    };
+    let upper = [b'a', b'A'].into_iter().find(|a| all_are(*a))? == b'A';
+    values.spans.iter().all(|span| span.len as usize == len).then_some(upper)
+}
+
+/// Returns the value of two hexadecimal digits. The low byte of `pair` is the first one.
+fn pack(pair: u16) -> u8 {
+    let nibbles = (pair & 0x0f0f) + 9 * (pair >> 6 & 0x0101);
+    (nibbles << 4 | nibbles >> 8) as u8
 }
 
 /// Returns the value of a hexadecimal digit.
@@ -197,24 +204,8 @@ pub(crate) fn nibble(digit: u8) -> u8 {
     (digit & 15) + 9 * (digit >> 6)
 }
 
-const LOWER: u8 = 1;
-const UPPER: u8 = 2;
-
-/// For each byte, whether it is a lower-case or upper-case hexadecimal digit. The digits 0 to 9 are both.
-static CASES: [u8; 256] = {
-    let mut cases = [0; 256];
-    let mut at = 0;
-    while at < 256 {
-        cases[at] = match at as u8 {
-            b'0'..=b'9' => LOWER | UPPER,
-            b'a'..=b'f' => LOWER,
-            b'A'..=b'F' => UPPER,
-            _ => 0,
-        };
-        at += 1;
-    }
-    cases
-};
+/// Maximum distinct values of a long column that gets a dictionary even if it consists of numbers.
+const FEW_VALUES_MAX: usize = 20;
 
 /// Minimum digits of a hexadecimal column. Shorter ones are mostly words.
 const HEXADECIMAL_DIGITS_MIN: usize = 6;

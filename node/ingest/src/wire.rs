@@ -13,11 +13,13 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
+    #[inline]
     pub(crate) fn new(message: &'a [u8]) -> Self {
         Self { rest: message }
     }
 
     /// Consumes the next field. Returns `None` at the end.
+    #[inline(always)]
     pub(crate) fn take_field(&mut self) -> Result<Option<(u64, Scalar<'a>)>, WireError> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -49,6 +51,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Consumes an integer. Protobuf allows encodings longer than necessary, unlike Logmesh's own formats.
+    #[inline]
     fn take_varint(&mut self) -> Result<u64, WireError> {
         // Fast path: nearly all tags have one byte, and nearly all lengths have one or two bytes.
         match self.rest {
@@ -84,6 +87,7 @@ pub(crate) enum Scalar<'a> {
 }
 
 impl<'a> Scalar<'a> {
+    #[inline]
     pub(crate) fn varint(self, field: u64) -> Result<u64, WireError> {
         if let Self::Varint(value) = self { Ok(value) } else { Err(WireError::Kind { field }) }
     }
@@ -96,16 +100,19 @@ impl<'a> Scalar<'a> {
         if let Self::Fixed32(value) = self { Ok(value) } else { Err(WireError::Kind { field }) }
     }
 
+    #[inline]
     pub(crate) fn bytes(self, field: u64) -> Result<&'a [u8], WireError> {
         if let Self::Bytes(value) = self { Ok(value) } else { Err(WireError::Kind { field }) }
     }
 
+    #[inline]
     pub(crate) fn text(self, field: u64) -> Result<Cow<'a, str>, WireError> {
         Ok(text(self.bytes(field)?))
     }
 }
 
 /// Returns `bytes` as text. Copies them only if they contain invalid UTF-8, which becomes U+FFFD.
+#[inline]
 pub(crate) fn text(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),

@@ -20,9 +20,9 @@ use crate::error::PlanError;
 use crate::parser::parse;
 use crate::runner::Runner;
 use crate::selector::StreamMatcher;
+pub(crate) use excerpt::NeededFields;
 pub(crate) use grid::Grid;
 pub(crate) use lower::{Leaf, Root};
-pub(crate) use excerpt::NeededFields;
 pub use scan::PartScan;
 
 /// Maximum points per series in a result, as in Prometheus' and Loki's API.

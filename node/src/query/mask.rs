@@ -105,7 +105,11 @@ impl Mask {
 
     /// Returns how a query counts entries if some of them may be deleted.
     pub(super) fn counting<'a>(&self, query: &'a dyn Counting) -> MaskedCounting<'a> {
-        MaskedCounting { query, times: self.rules.iter().map(|rule| rule.time).collect(), has_filters: self.needs_lines() }
+        MaskedCounting {
+            query,
+            times: self.rules.iter().map(|rule| rule.time).collect(),
+            has_filters: self.needs_lines(),
+        }
     }
 
     /// Removes deleted rows, and streams without any other rows.

@@ -214,7 +214,8 @@ impl Run<'_> {
         let mask = self.masks.mask(tenant, wanted.range);
         let masked = mask.as_ref().zip(wanted.counting).map(|(mask, counting)| mask.counting(counting));
         // The store could pick lines that a deletion then hides.
-        let needs_lines = mask.as_ref().is_some_and(|mask| mask.needs_lines() || matches!(wanted.lines, LineText::Picked(_)));
+        let needs_lines =
+            mask.as_ref().is_some_and(|mask| mask.needs_lines() || matches!(wanted.lines, LineText::Picked(_)));
         let request = ScanRequest {
             only: Some(self.only),
             matches: &|labels| tagger.with(labels, wanted.matches),
@@ -237,10 +238,12 @@ impl Run<'_> {
             ControlFlow::Break(())
         };
         let scanned = match receiver {
-            Receiver::Ordered(sink) => {
-                self.store.scan(&request, &mut |scanned| sink(&visible(scanned.rows), scanned.rest).unwrap_or_else(fail))
+            Receiver::Ordered(sink) => self
+                .store
+                .scan(&request, &mut |scanned| sink(&visible(scanned.rows), scanned.rest).unwrap_or_else(fail)),
+            Receiver::Unordered(sink) => {
+                self.store.scan_unordered(&request, &|rows| sink(&visible(rows)).unwrap_or_else(fail))
             }
-            Receiver::Unordered(sink) => self.store.scan_unordered(&request, &|rows| sink(&visible(rows)).unwrap_or_else(fail)),
         };
         failed.into_inner().map_or(scanned.map_err(unreadable), Err)
     }

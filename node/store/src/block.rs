@@ -8,8 +8,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes};
 use logmesh_protocol::varint::take_u64;
+use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes};
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_u32};
 use crate::settings::Compression;

@@ -33,6 +33,8 @@ pub(crate) struct Listed {
     pub(crate) filed: Filed,
     /// The streams of each tenant.
     pub(crate) directories: Vec<Directory>,
+    /// The filters of the blocks, if a search has needed them and the cache had space.
+    pub(crate) filters: OnceLock<Vec<u8>>,
 }
 
 /// The streams of one tenant in an extent.
@@ -93,6 +95,15 @@ impl Catalog {
         Ok(Some(listed))
     }
 
+    /// Keeps the filters of an extent, unless the cache is half full. The other half is reserved for headers, which save
+    /// more time for their size.
+    pub(crate) fn keep_filters(&self, listed: &Listed, filters: &[u8]) {
+        let state = &mut *self.state.lock();
+        if state.bytes() + filters.len() <= self.bytes_max / 2 && listed.filters.set(filters.to_vec()).is_ok() {
+            state.headers_bytes += filters.len();
+        }
+    }
+
     /// Frees the headers that queries have not used for some minutes.
     pub(crate) fn tidy(&self) {
         self.state.lock().sweep(UNUSED_MAX);
@@ -114,7 +125,7 @@ impl State {
             directories.push(Directory { streams, index: OnceLock::new() });
         }
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
-        Ok(Listed { filed, directories })
+        Ok(Listed { filed, directories, filters: OnceLock::new() })
     }
 
     /// Returns the only copy of the labels with these canonical bytes.
@@ -155,9 +166,14 @@ impl Listed {
     fn size_bytes(&self) -> usize {
         let block_bytes = |block: &BlockEntry| {
             let tally = block.tally.as_ref().map_or(0, |tally| size_of_val(&tally.cells[..]) + tally.other_names.len());
-            2 * size_of::<BlockEntry>() + block.stream_rows.len() * 2 * STREAM_BYTES + size_of_val(&block.repeated[..]) + tally
+            2 * size_of::<BlockEntry>()
+                + block.stream_rows.len() * 2 * STREAM_BYTES
+                + size_of_val(&block.repeated[..])
+                + tally
         };
-        size_of::<Self>() + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
+        size_of::<Self>()
+            + self.filters.get().map_or(0, Vec::len)
+            + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
     }
 }
 
@@ -166,7 +182,8 @@ impl Directory {
     pub(crate) fn candidates(&self, required: &[(&str, &str)]) -> Vec<u32> {
         let with_label = |label: &(&str, &str)| {
             let (index, hash) = (self.index.get_or_init(|| self.build_index()), hash_of(*label));
-            &index[index.partition_point(|(other, _)| *other < hash)..index.partition_point(|(other, _)| *other <= hash)]
+            &index
+                [index.partition_point(|(other, _)| *other < hash)..index.partition_point(|(other, _)| *other <= hash)]
         };
         // A label that the first and the last stream have is probably too common to be worth an index.
         let is_common = |(name, value): &(&str, &str)| {

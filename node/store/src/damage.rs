@@ -28,7 +28,7 @@ pub fn flip(store: &Store, target: Target, at: usize) -> Result<(), WriteError> 
     let db = store.db();
     let part_key = |id: &ExtentId, part| {
         let filed = db.view().extent(id)?;
-        let (number, _) = pieces(part, &[], filed.header.is_searchable()).next().ok_or(ReadError::Unknown)?;
+        let (number, _) = pieces(part, &[], &filed.header).next().ok_or(ReadError::Unknown)?;
         Ok::<_, ReadError>((filed.place.family(), filed.place.key(number)))
     };
     let (family, key) = match target {

@@ -140,8 +140,7 @@ impl Sealed {
 
     /// Returns the keys and values with which the database stores the parts.
     pub(crate) fn entries(&self, place: &Place) -> Vec<(Vec<u8>, &[u8])> {
-        let is_searchable = self.header.is_searchable();
-        let pieces = self.parts().enumerate().flat_map(|(at, part)| pieces(at, part, is_searchable));
+        let pieces = self.parts().enumerate().flat_map(|(at, part)| pieces(at, part, &self.header));
         pieces.map(|(number, piece)| (place.key(number), piece)).collect()
     }
 
@@ -300,7 +299,10 @@ impl View<'_> {
         let filed = self.extent(id)?;
         let part = |at| {
             let bytes = self.part(&filed, at)?.ok_or(ReadError::Damaged)?;
-            Ok::<_, ReadError>(Bytes::copy_from_slice(&bytes))
+            Ok::<_, ReadError>(match bytes {
+                PartBytes::Pinned(bytes) => Bytes::copy_from_slice(&bytes),
+                PartBytes::Joined(bytes) => Bytes::from(bytes),
+            })
         };
         let row_order = part(0)?;
         let blocks = (1..=filed.header.blocks.len()).map(part).collect::<Result<_, _>>()?;

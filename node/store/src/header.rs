@@ -177,7 +177,19 @@ impl BlockEntry {
             return Err(ColumnError::Index);
         }
         let tally = if version > VERSION_WITHOUT_TALLIES { Tally::take(input, count)? } else { None };
-        Ok(Self { part, lines_bytes, tenant, first, last, first_stream, stream_rows, filter_bytes, spans, repeated, tally })
+        Ok(Self {
+            part,
+            lines_bytes,
+            tenant,
+            first,
+            last,
+            first_stream,
+            stream_rows,
+            filter_bytes,
+            spans,
+            repeated,
+            tally,
+        })
     }
 }
 

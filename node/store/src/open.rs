@@ -164,6 +164,8 @@ fn family_options(family: Family, settings: &Settings, cache: &Cache) -> Options
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(16 << 10);
+    // The indexes of open files stay in memory. This stores the common prefix of their long keys less often.
+    table.set_index_block_restart_interval(8);
     let mut options = Options::default();
     options.set_compression_type(DBCompressionType::None);
     options.set_level_compaction_dynamic_level_bytes(true);

@@ -10,11 +10,17 @@ use rocksdb::DBPinnableSlice;
 
 use crate::db::{ReadError, View};
 use crate::extent::Filed;
+use crate::header::Header;
 
 /// Returns the number of each piece of the part with the index `part`, and its bytes. Extents with blocks of columns have
 /// a single piece per part, whose number is that of the part.
-pub(crate) fn pieces(part: usize, bytes: &[u8], is_searchable: bool) -> impl Iterator<Item = (usize, &[u8])> {
-    let (first, size) = if is_searchable { (part * PIECES_MAX, PIECE_BYTES) } else { (part, bytes.len().max(1)) };
+pub(crate) fn pieces<'a>(
+    part: usize,
+    bytes: &'a [u8],
+    header: &Header,
+) -> impl Iterator<Item = (usize, &'a [u8])> + use<'a> {
+    let (first, size) =
+        if header.is_searchable() { (part * PIECES_MAX, piece_bytes(header)) } else { (part, bytes.len().max(1)) };
     // An empty part has one empty piece.
     let empty = bytes.is_empty().then_some(&[][..]);
     (first..).zip(empty.into_iter().chain(bytes.chunks(size)))
@@ -26,6 +32,7 @@ pub(crate) struct StoredPart<'a> {
     filed: &'a Filed,
     part: usize,
     len: usize,
+    piece_bytes: usize,
     pieces: Vec<OnceCell<DBPinnableSlice<'a>>>,
     /// Why the last read failed.
     error: RefCell<Option<ReadError>>,
@@ -35,8 +42,9 @@ impl<'a> StoredPart<'a> {
     /// Returns the part with the index `part` of a searchable extent.
     pub(crate) fn new(view: &'a View<'a>, filed: &'a Filed, part: usize) -> Self {
         let len = filed.header.part(part).stored_bytes as usize;
-        let pieces = std::iter::repeat_with(OnceCell::new).take(len.div_ceil(PIECE_BYTES)).collect();
-        Self { view, filed, part, len, pieces, error: RefCell::new(None) }
+        let piece_bytes = piece_bytes(&filed.header);
+        let pieces = std::iter::repeat_with(OnceCell::new).take(len.div_ceil(piece_bytes)).collect();
+        Self { view, filed, part, len, piece_bytes, pieces, error: RefCell::new(None) }
     }
 
     /// Returns all bytes of the part.
@@ -56,7 +64,7 @@ impl<'a> StoredPart<'a> {
         let place = &self.filed.place;
         let key = place.key(self.part * PIECES_MAX + at);
         let stored = self.view.value(place.family(), &key)?.ok_or(ReadError::Damaged)?;
-        let expected = (self.len - at * PIECE_BYTES).min(PIECE_BYTES);
+        let expected = (self.len - at * self.piece_bytes).min(self.piece_bytes);
         if stored.len() != expected {
             return Err(ReadError::Damaged);
         }
@@ -70,10 +78,10 @@ impl<'a> StoredPart<'a> {
         if range.is_empty() {
             return Ok(Cow::Borrowed(&[]));
         }
-        let (first, last) = (range.start / PIECE_BYTES, (range.end - 1) / PIECE_BYTES);
+        let (first, last) = (range.start / self.piece_bytes, (range.end - 1) / self.piece_bytes);
         let within = |at: usize| {
-            let start = at * PIECE_BYTES;
-            range.start.max(start) - start..range.end.min(start + PIECE_BYTES) - start
+            let start = at * self.piece_bytes;
+            range.start.max(start) - start..range.end.min(start + self.piece_bytes) - start
         };
         if first == last {
             return Ok(Cow::Borrowed(&self.piece(first)?[within(first)]));
@@ -95,8 +103,11 @@ impl Storage for StoredPart<'_> {
     }
 }
 
-/// Size of a piece. Small enough to skip most of a block, large enough that the keys cost nothing.
-const PIECE_BYTES: usize = 64 << 10;
+/// Returns the size of a piece. Small enough to skip most of a block, large enough that the keys cost little. Headers
+/// before version 4 have larger pieces.
+fn piece_bytes(header: &Header) -> usize {
+    if header.batch_ids.is_some() { 24 << 10 } else { 64 << 10 }
+}
 
 /// Maximum pieces of a part. More than the maximum size of a part needs.
 pub(crate) const PIECES_MAX: usize = 1 << 12;

@@ -152,7 +152,9 @@ impl Scan<'_> {
     fn read(&mut self, units: &[Unit], rests: &[i64], repeats: &mut Repeats) -> ControlFlow<()> {
         let Self { request, reader, unordered, sink, findings } = self;
         let work = |unit: &Unit| match (reader.read(unit), &unordered) {
-            ((Some(read), found), Some(sink)) if read.keys.is_empty() => (sink(read.rows).map_continue(|()| None), found),
+            ((Some(read), found), Some(sink)) if read.keys.is_empty() => {
+                (sink(read.rows).map_continue(|()| None), found)
+            }
             ((read, found), _) => (ControlFlow::Continue(read), found),
         };
         in_order(units, &work, &mut |at, (read, found)| {

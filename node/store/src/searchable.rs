@@ -40,9 +40,7 @@ pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Enc
 }
 
 /// Returns the distinct metadata, and the index of each row's metadata. Both are empty if no row has metadata.
-fn distinct_metadata<'a>(
-    rows: &[Row<'a>],
-) -> Result<(Vec<&'a [u8]>, Vec<u32>), ColumnError> {
+fn distinct_metadata<'a>(rows: &[Row<'a>]) -> Result<(Vec<&'a [u8]>, Vec<u32>), ColumnError> {
     let (mut distinct, mut places): (Vec<&[u8]>, _) = (Vec::new(), Vec::new());
     if rows.iter().all(|row| row.metadata.is_empty()) {
         return Ok((distinct, places));

@@ -67,7 +67,7 @@ impl<'a> SortedRows<'a> {
 #[derive(Default)]
 struct UnsortedRows<'a> {
     tenant: &'a str,
-    stream_at: HashMap<&'a [u8], u32>,
+    stream_at: HashMap<&'a [u8], u32, foldhash::fast::RandomState>,
     streams: Vec<&'a [u8]>,
     rows: Vec<Row<'a>>,
 }

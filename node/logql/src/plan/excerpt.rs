@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use logmesh_protocol::rows::{KeptValue, Structure, Syntax, Template, ValueUse};
 
 use super::Leaf;
-use crate::ast::{Extraction, FormatValue, Grouping, LabelFilter, LabelPick, Quantity, Stage};
+use crate::ast::{Extraction, FormatValue, Grouping, LabelFilter, LabelPick, MatchOp, Quantity, Stage};
 use crate::pipeline::{bare_name, fields_of, push_sanitized};
 
 /// The fields that a query needs.
@@ -168,6 +168,9 @@ impl Uses {
 
     fn add_filter(&mut self, filter: &LabelFilter) {
         match filter {
+            LabelFilter::Text(matcher) if matches!(matcher.op, MatchOp::Equal | MatchOp::NotEqual) => {
+                self.add(&matcher.name, ValueUse::Equality(vec![matcher.value.clone()]));
+            }
             LabelFilter::Text(matcher) => self.add(&matcher.name, ValueUse::Text),
             LabelFilter::Compare { name, value: Quantity::Number(number), .. } if number.is_finite() => {
                 self.add(name, ValueUse::Order(vec![*number]));
@@ -185,6 +188,7 @@ impl Uses {
         for name in [Some(name), bare_name(name)].into_iter().flatten() {
             match (self.labels.get_mut(name), &needed) {
                 (Some(ValueUse::Order(limits)), ValueUse::Order(more)) => limits.extend(more),
+                (Some(ValueUse::Equality(texts)), ValueUse::Equality(more)) => texts.extend_from_slice(more),
                 (Some(known), _) => *known = ValueUse::Text,
                 (None, needed) => _ = self.labels.insert(name.to_owned(), needed.clone()),
             }

@@ -42,7 +42,8 @@ fn queries_over_the_store_equal_queries_over_plain_lines() {
         let segment = segment(part.replace(part.get() + 1));
         store_all(&store, &segment, &records, cuts, layout);
         let rows = plain_rows(&records);
-        let has_ties = rows.streams.iter().any(|stream| !rows.timestamps[stream.rows.clone()].is_sorted_by(|a, b| a < b));
+        let has_ties =
+            rows.streams.iter().any(|stream| !rows.timestamps[stream.rows.clone()].is_sorted_by(|a, b| a < b));
         for (query, choices, (range, params)) in queries {
             let query = with_pieces(&query.replace("RANGE", range), &records, choices);
             let expr = parse(&query).unwrap_or_else(|error| panic!("{query}: {error}"));
@@ -212,13 +213,17 @@ fn params() -> impl Strategy<Value = (&'static str, QueryParams)> {
     let choices = (select(&STEPS[..]), select(vec![0, 0, 7, 60]), select(vec![1, 5, 1_000]), direction);
     choices.prop_map(|((range, step), start, limit, direction)| {
         let time = |seconds| segment(0).window.start().saturating_add(Duration::from_secs(seconds));
-        (range, QueryParams { limit, direction, ..QueryParams::range(time(start), time(120), Duration::from_secs(step)) })
+        (
+            range,
+            QueryParams { limit, direction, ..QueryParams::range(time(start), time(120), Duration::from_secs(step)) },
+        )
     })
 }
 
 const STREAMS: u8 = 3;
 const RECORDS_MAX: usize = 300;
-const SELECTORS: &[&str] = &[r#"{zone="7"}"#, r#"{zone="7"}"#, r#"{zone="7", app="app-1"}"#, r#"{app=~".+", route=""}"#];
+const SELECTORS: &[&str] =
+    &[r#"{zone="7"}"#, r#"{zone="7"}"#, r#"{zone="7", app="app-1"}"#, r#"{app=~".+", route=""}"#];
 const WILDCARDS: [&str; 9] = [".", ".*", "[0-9]+", "[^0-9]", "\\w{2,4}", "\\b", "|", "$|^", "7"];
 const FIELDS: [&str; 6] = ["status", "route", "app", "took", "a_b", "status_extracted"];
 const VALUES: [&str; 22] = [
@@ -274,8 +279,23 @@ const FORMS: [&str; 26] = [
     "[ONE,\"TWO\"]",
 ];
 const FILTERS: &[&str] = &[
-    "", "", "", "", "", " |= `5`", " != `200`", " |~ `(404|x)`", " |= `PIECE`", " |= `PIECE`", " != `PIECE`", " |= `PIECE0` or `503`",
-    " |~ `REGEX`", " |~ `(?i)REGEX`", " !~ `REGEX`", " |> `<_>200<_>`", " |= ip(`10.0.0.0/24`)",
+    "",
+    "",
+    "",
+    "",
+    "",
+    " |= `5`",
+    " != `200`",
+    " |~ `(404|x)`",
+    " |= `PIECE`",
+    " |= `PIECE`",
+    " != `PIECE`",
+    " |= `PIECE0` or `503`",
+    " |~ `REGEX`",
+    " |~ `(?i)REGEX`",
+    " !~ `REGEX`",
+    " |> `<_>200<_>`",
+    " |= ip(`10.0.0.0/24`)",
 ];
 const PARSERS: &[&str] = &[
     "",

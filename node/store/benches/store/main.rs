@@ -212,7 +212,8 @@ fn hold_and_adopt(store: &Store, path: &std::path::Path) -> (f64, f64) {
 
 /// Reads all lines. Returns the CPU seconds.
 fn scan(store: &Store) -> f64 {
-    let request = ScanRequest { segments: &[segment()], newest_first: true, ..ScanRequest::new("default", ALWAYS, &[]) };
+    let request =
+        ScanRequest { segments: &[segment()], newest_first: true, ..ScanRequest::new("default", ALWAYS, &[]) };
     let cpu = cpu_seconds();
     let rounds = std::env::args().filter_map(|argument| argument.parse().ok()).nth(2).unwrap_or(4);
     for _ in 0..rounds {
@@ -225,8 +226,14 @@ fn scan(store: &Store) -> f64 {
 /// Counts the lines that contain `text`. Returns the median wall time in seconds.
 fn search(store: &Store, text: &str) -> f64 {
     let literals = vec![Literal { text: text.into(), ignore_case: false }];
-    let tests = [LineTest { negative: false, patterns: vec![LinePattern { literals, confirm: None, automaton: None }] }];
-    let request = ScanRequest { segments: &[segment()], tests: &tests, lines: LineText::Lengths, ..ScanRequest::new("default", ALWAYS, &[]) };
+    let tests =
+        [LineTest { negative: false, patterns: vec![LinePattern { literals, confirm: None, automaton: None }] }];
+    let request = ScanRequest {
+        segments: &[segment()],
+        tests: &tests,
+        lines: LineText::Lengths,
+        ..ScanRequest::new("default", ALWAYS, &[])
+    };
     let mut times: Vec<f64> = (0..SEARCHES)
         .map(|_| {
             let began = Instant::now();
@@ -243,7 +250,12 @@ fn scan_streams(store: &Store) -> f64 {
     let start = segment().window.start().saturating_add(std::time::Duration::from_secs(10));
     let range = TimeRange { start, end: start.saturating_add(std::time::Duration::from_secs(1)) };
     let matches = |found: &Labels| *found == labels(3);
-    let request = ScanRequest { segments: &[segment()], matches: &matches, newest_first: true, ..ScanRequest::new("default", range, &[]) };
+    let request = ScanRequest {
+        segments: &[segment()],
+        matches: &matches,
+        newest_first: true,
+        ..ScanRequest::new("default", range, &[])
+    };
     let began = Instant::now();
     let outcome = store.scan(&request, &mut |_| ControlFlow::Continue(())).expect("a scan");
     assert!(outcome.rows_scanned > 0);

@@ -26,7 +26,8 @@ impl Search<'_> {
     pub(super) fn combining(&self) -> Option<&dyn Counting> {
         let counting = self.request.counting?;
         let needs_lines = matches!(self.request.lines, LineText::Lines | LineText::Picked(_));
-        let needs_rows = counting.needs_lengths() || counting.alike_until(Timestamp::from_nanos(self.entry.first)).is_none();
+        let needs_rows =
+            counting.needs_lengths() || counting.alike_until(Timestamp::from_nanos(self.entry.first)).is_none();
         (!needs_lines && !needs_rows && self.shared.is_empty()).then_some(counting)
     }
 
@@ -99,7 +100,8 @@ impl Search<'_> {
             while !rest.is_empty() {
                 let time = timestamps[rest.start];
                 let Some(until) = counting.alike_until(Timestamp::from_nanos(time)) else { return Ok(None) };
-                let end = rest.start + timestamps[rest.clone()].partition_point(|time| *time <= until.as_nanos()).max(1);
+                let end =
+                    rest.start + timestamps[rest.clone()].partition_point(|time| *time <= until.as_nanos()).max(1);
                 runs.push(Run { stream, rows: rest.start..end, time });
                 rest.start = end;
             }
@@ -109,11 +111,16 @@ impl Search<'_> {
 
     /// Returns the distinct metadata, and the index of each selected row's metadata. Both are empty if the query does not
     /// read the metadata.
-    pub(super) fn needed_metadata(&self, block: &Block<'_>, selected: &RowSet) -> Result<(Vec<Bytes>, Vec<u32>), BlockError> {
+    pub(super) fn needed_metadata(
+        &self,
+        block: &Block<'_>,
+        selected: &RowSet,
+    ) -> Result<(Vec<Bytes>, Vec<u32>), BlockError> {
         let is_needed = match (self.request.counting, &self.entry.tally) {
             (None, _) => true,
             (Some(counting), Some(tally)) => {
-                counting.reads_metadata(&tally.other_names) || tally.levels.iter().any(|level| counting.reads_metadata(level))
+                counting.reads_metadata(&tally.other_names)
+                    || tally.levels.iter().any(|level| counting.reads_metadata(level))
             }
             (Some(counting), None) => block.distinct_metadata()?.iter().any(|value| counting.reads_metadata(value)),
         };

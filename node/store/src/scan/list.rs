@@ -77,7 +77,9 @@ impl Listing<'_> {
             match canonical.as_deref().map(Batch::decode) {
                 Some(Ok(batch)) if batch.tenant == self.tenant => {
                     let streams = batch.chunks.iter().flat_map(|chunk| &chunk.streams);
-                    streams.flat_map(|labels| Labels::from_bytes(labels)).for_each(|labels| self.add(&Arc::new(labels)));
+                    streams
+                        .flat_map(|labels| Labels::from_bytes(labels))
+                        .for_each(|labels| self.add(&Arc::new(labels)));
                 }
                 Some(Ok(_)) => {}
                 Some(Err(_)) | None => self.findings.damaged.add_range(segment, seq..seq + 1),

@@ -40,7 +40,12 @@ struct Plan {
 
 impl Planner<'_> {
     /// Removes whole windows from the front of `segments` until they have at least `units_min` units, and returns these.
-    pub(crate) fn plan_windows(&self, segments: &mut &[SegmentId], units_min: usize, findings: &mut Findings) -> Vec<Unit> {
+    pub(crate) fn plan_windows(
+        &self,
+        segments: &mut &[SegmentId],
+        units_min: usize,
+        findings: &mut Findings,
+    ) -> Vec<Unit> {
         let (all, mut units, mut compares_all) = (*segments, Vec::new(), false);
         let _ = in_order(all, &|segment| self.plan(segment), &mut |at, plan: Plan| {
             // To count the entries of units without spans, the scan keeps a key for each one until the round ends.
@@ -114,10 +119,14 @@ impl Planner<'_> {
         }
         plan.headers.push(listed.clone());
         let chosen = Arc::new(Chosen { listed, matches });
-        let (filed, mut may_pass) = (&chosen.listed.filed, None);
-        for (at, block) in filed.header.blocks.iter().enumerate().filter(|(_, block)| block.tenant as usize == tenant) {
+        let (listed, mut may_pass) = (&chosen.listed, None);
+        for (at, block) in
+            listed.filed.header.blocks.iter().enumerate().filter(|(_, block)| block.tenant as usize == tenant)
+        {
             match chosen.times(block, &self.request.range) {
-                Some((first, last)) if may_pass.get_or_insert_with(|| candidates(self.view, filed, self.filter))[at] => {
+                Some((first, last))
+                    if may_pass.get_or_insert_with(|| candidates(self.view, listed, self.filter))[at] =>
+                {
                     plan.units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at)));
                 }
                 Some(_) | None => plan.findings.outcome.blocks_skipped += 1,

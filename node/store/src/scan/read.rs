@@ -10,7 +10,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Excerpts, LineText, Rows};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_protocol::time::TimeRange;
 use parking_lot::Mutex;
 
 use crate::block::{BlockRows, Lazy};

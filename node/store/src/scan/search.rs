@@ -7,8 +7,8 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{LineText, Rows, StreamRows};
 use logmesh_protocol::time::Timestamp;
 
+use crate::catalog::Listed;
 use crate::db::{ReadError, View};
-use crate::extent::Filed;
 use crate::header::BlockEntry;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
@@ -31,13 +31,22 @@ pub(crate) struct Search<'a> {
 
 /// Returns for each block of an extent whether one of its lines may pass the filter. If the filters cannot be read, all
 /// may.
-pub(crate) fn candidates(view: &View<'_>, filed: &Filed, filter: &LineFilter<'_>) -> Vec<bool> {
-    let header = &filed.header;
+pub(crate) fn candidates(view: &View<'_>, listed: &Listed, filter: &LineFilter<'_>) -> Vec<bool> {
+    let header = &listed.filed.header;
     let all = || vec![true; header.blocks.len()];
     if filter.is_empty() || !header.is_searchable() {
         return all();
     }
-    let Ok(Some(bytes)) = view.part(filed, header.blocks.len() + 1) else { return all() };
+    if let Some(bytes) = listed.filters.get() {
+        return passing_blocks(&header.blocks, bytes, filter);
+    }
+    let Ok(Some(bytes)) = view.part(&listed.filed, header.blocks.len() + 1) else { return all() };
+    view.db.catalog.keep_filters(listed, &bytes);
+    passing_blocks(&header.blocks, &bytes, filter)
+}
+
+/// Returns for each block whether one of its lines may pass the filter. `bytes` has the filters of all blocks.
+fn passing_blocks(blocks: &[BlockEntry], bytes: &[u8], filter: &LineFilter<'_>) -> Vec<bool> {
     let mut start = 0;
     let may_pass = |block: &BlockEntry| {
         let end = start + block.filter_bytes as usize;
@@ -45,7 +54,7 @@ pub(crate) fn candidates(view: &View<'_>, filed: &Filed, filter: &LineFilter<'_>
         start = end;
         Filter::open(filter_bytes).map_or(true, |summary| filter.may_pass(&summary))
     };
-    header.blocks.iter().map(may_pass).collect()
+    blocks.iter().map(may_pass).collect()
 }
 
 impl Search<'_> {
@@ -132,7 +141,9 @@ impl Search<'_> {
         }
         let text = block.lines(&RowSet::Some(places.iter().map(|(place, _)| selected.row(*place)).collect()))?;
         let lines = places.into_iter().zip(text.iter());
-        Ok(lines.map(|((place, keys), line)| (place, keys.key(timestamps[selected.row(place) as usize], line))).collect())
+        Ok(lines
+            .map(|((place, keys), line)| (place, keys.key(timestamps[selected.row(place) as usize], line)))
+            .collect())
     }
 
     /// Returns the selected rows with this text. `timestamps` has the time of each row of the block.

@@ -39,7 +39,8 @@ impl Search<'_> {
 
     /// Returns one row for each cell of the tally.
     fn minute_totals(&self, counting: &dyn Counting, tally: &Tally, with_levels: bool) -> Option<Rows> {
-        let mut rows = Rows { metadata: if with_levels { tally.levels.clone() } else { Vec::new() }, ..Rows::default() };
+        let mut rows =
+            Rows { metadata: if with_levels { tally.levels.clone() } else { Vec::new() }, ..Rows::default() };
         let streams = tally.cells.chunk_by(|one, other| one.stream == other.stream);
         for cells in streams.filter(|cells| self.matching[usize::from(cells[0].stream)].is_some()) {
             let stream = usize::from(cells[0].stream);

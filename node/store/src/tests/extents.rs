@@ -30,7 +30,8 @@ fn sealed(batches: &[BatchRows], format: BlockFormat) -> Sealed {
     let canonical = canonical(batches);
     let decoded: Vec<Batch<'_>> = canonical.iter().map(|bytes| Batch::decode(bytes).unwrap()).collect();
     let id = ExtentId { segment: segment(0), from: 0, to: u32::try_from(batches.len()).unwrap() };
-    let entry = |bytes: &Vec<u8>| crate::LedgerEntry { id: BatchId::of(bytes), size_bytes: 7, raw_bytes: bytes.len() as u32 };
+    let entry =
+        |bytes: &Vec<u8>| crate::LedgerEntry { id: BatchId::of(bytes), size_bytes: 7, raw_bytes: bytes.len() as u32 };
     Sealed::encode(id, &decoded, &canonical.iter().map(entry).collect::<Vec<_>>(), format).unwrap()
 }
 

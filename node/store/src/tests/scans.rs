@@ -263,7 +263,11 @@ fn blocks_outside_range_or_streams_are_not_read() {
     let scan = |range, stream: u8| {
         let matches = move |found: &Labels| *found == labels(stream);
         world
-            .scan(&ScanRequest { segments: &[segment(0)], matches: &matches, ..ScanRequest::new("default", range, &[]) })
+            .scan(&ScanRequest {
+                segments: &[segment(0)],
+                matches: &matches,
+                ..ScanRequest::new("default", range, &[])
+            })
             .1
     };
     let all = scan(ALWAYS, 0);
@@ -283,7 +287,8 @@ fn tenants_are_isolated() {
 #[test]
 fn the_sink_can_end_a_scan() {
     let world = world();
-    let request = ScanRequest { segments: &[segment(0)], newest_first: true, ..ScanRequest::new("default", ALWAYS, &[]) };
+    let request =
+        ScanRequest { segments: &[segment(0)], newest_first: true, ..ScanRequest::new("default", ALWAYS, &[]) };
     let mut pieces = 0;
     let outcome = world.store.scan(&request, &mut |_| {
         pieces += 1;
