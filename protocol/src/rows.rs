@@ -170,7 +170,7 @@ pub struct Excerpts {
     /// For each row, the index of its excerpt.
     pub at: Vec<u32>,
     /// For each row, the value with [`KeptValue::is_sample`], or NaN if the value in the excerpt is that of the row. Empty
-    /// if all would be NaN.
+    /// if all would be NaN. A row that stands for several entries has one number for each.
     pub numbers: Vec<f64>,
 }
 

@@ -410,6 +410,20 @@ fn holders_adopt_sealed_extents() {
 }
 
 #[test]
+fn holders_adopt_the_extents_of_a_burst_faster_than_the_rate_of_repairs() {
+    let config = Config { repair_bytes_per_second: 100, seal_bytes: 2_000, ..World::fast_config() };
+    let mut world = World::new(3, 3, &config);
+    world.run_for(secs(3));
+    write(&mut world, &[0], 120);
+    // Holders would seal their own copies only after 20 seconds.
+    world.run_for(secs(8));
+    for index in 1..3 {
+        let segments = world.host(index).replica.as_ref().unwrap().segments();
+        assert!(segments.iter().all(|segment| 2 * segment.sealed_batches > segment.held.len()), "{index}");
+    }
+}
+
+#[test]
 fn a_replacement_takes_over_the_place_of_a_lost_node() {
     let mut world = mesh(4);
     write(&mut world, &[0, 1, 2, 3], 40);

@@ -66,7 +66,7 @@ impl Reader<'_, '_> {
         if let ([shape], [all]) = (&shapes.shapes[..], &members[..]) {
             return self.read_shape(shape, &all.rows, states);
         }
-        let mut after = vec![0; rows.len(shapes.row_count)];
+        let mut after = Vec::new();
         for (shape, members) in shapes.shapes.iter().zip(members).filter(|(_, members)| !members.rows.is_empty()) {
             let before = match (&states.of, &members.places) {
                 (Some(_), Some(places)) => self.states(places.iter().map(|place| states.get(*place as usize))),
@@ -74,7 +74,7 @@ impl Reader<'_, '_> {
             };
             let states = self.read_shape(shape, &members.rows, before)?;
             let each = (0..members.rows.len(shape.row_count)).map(|at| states.get(at)).collect();
-            members.assign(each, &mut after);
+            members.assign(each, &mut after, 0);
         }
         Ok(self.states(after.into_iter()))
     }

@@ -65,7 +65,7 @@ impl Column {
                 Coded { of: Some(of), text: values.text.to_vec(), ends: values.ends }
             }
             (Self::Number { numbers: bounds, .. }, Loaded::Numbers { format, numbers, decimals: [] }) => {
-                let differences = rows.iter(row_count).map(|row| numbers[row].wrapping_sub(bounds.minimum) as u64);
+                let differences = rows.iter(row_count).map(|row| numbers.get(row).wrapping_sub(bounds.minimum) as u64);
                 let end = 1u64.checked_shl(8 * bounds.width() as u32).unwrap_or(u64::MAX);
                 let (of, distinct) = number(differences, end);
                 let distinct = distinct.into_iter().map(|difference| bounds.minimum.wrapping_add_unsigned(difference));
@@ -134,10 +134,9 @@ fn borders(format: &Format, numbers: &Numbers, limits: &[f64]) -> Vec<i64> {
 impl Coded {
     /// Returns the printed form of the numbers `distinct`.
     fn numbers(format: &Format, of: Option<Vec<u32>>, distinct: Vec<i64>) -> Self {
-        let (mut text, mut ends, count) = (Vec::new(), Vec::new(), distinct.len());
-        let loaded = Loaded::Numbers { format, numbers: distinct, decimals: &[] };
-        for at in 0..count {
-            loaded.print(at, &mut text);
+        let (mut text, mut ends) = (Vec::new(), Vec::new());
+        for number in distinct {
+            format.print(number, None, &mut text);
             ends.push(text.len() as u32);
         }
         Self { of, text, ends }

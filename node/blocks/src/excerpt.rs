@@ -17,7 +17,7 @@ impl Block<'_> {
     /// Returns the excerpts of the selected lines. `shorten` determines the form of the excerpts. A line that it cannot
     /// shorten becomes an excerpt as it is.
     pub fn excerpts(&self, rows: &RowSet, shorten: &Shorten<'_>) -> Result<Excerpts, BlockError> {
-        let mut excerpts = Excerpts { at: vec![0; rows.len(self.row_count)], ..Excerpts::default() };
+        let mut excerpts = Excerpts::default();
         let shapes = &self.directory.lines.shapes;
         let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
         for (shape, members) in shapes.iter().zip(members(places, shapes.len(), rows)) {
@@ -44,8 +44,7 @@ impl Block<'_> {
         for KeptValue { value, needed, is_sample, .. } in &template.values {
             let column = shape.columns.get(*value).ok_or(BlockError::Inconsistent)?;
             if *is_sample && let Some(numbers) = column.floats(&self.frames, &members.rows)? {
-                excerpts.numbers.resize(excerpts.at.len(), f64::NAN);
-                members.assign(numbers, &mut excerpts.numbers);
+                members.assign(numbers, &mut excerpts.numbers, f64::NAN);
             }
             columns.push(column.code(&self.frames, (&members.rows, shape.row_count), needed)?);
         }
@@ -63,7 +62,7 @@ impl Block<'_> {
         if first > 0 {
             of.iter_mut().for_each(|code| *code += first);
         }
-        members.assign(of, &mut excerpts.at);
+        members.assign(of, &mut excerpts.at, 0);
         Ok(())
     }
 
@@ -79,7 +78,7 @@ impl Block<'_> {
                 return Err(BlockError::Damaged);
             }
         }
-        members.assign((first..first + count as u32).collect(), &mut excerpts.at);
+        members.assign((first..first + count as u32).collect(), &mut excerpts.at, 0);
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ pub(crate) enum Loaded<'b> {
     Constant(&'b [u8]),
     /// Numbers in one format. `decimals` has the number of digits after the decimal point of each value. It is empty if
     /// this number is the same for all.
-    Numbers { format: &'b Format, numbers: Vec<i64>, decimals: &'b [u8] },
+    Numbers { format: &'b Format, numbers: Planes<'b>, decimals: &'b [u8] },
     /// Packed hexadecimal digits.
     Hexadecimal { digits: usize, upper: bool, packed: &'b [u8] },
     /// Distinct values, and for each row the index of its value.
@@ -32,6 +32,27 @@ pub(crate) struct LoadedShape<'b> {
     /// The end of each constant text in `text`. Constant columns are part of the constant text.
     pub(crate) ends: Vec<u32>,
     pub(crate) columns: Vec<Loaded<'b>>,
+}
+
+/// The bytes of [`Numbers`]. Decodes single numbers, because many queries print only a few rows.
+pub(crate) struct Planes<'b> {
+    minimum: i64,
+    high: &'b [u8],
+    low: &'b [u8],
+}
+
+impl Planes<'_> {
+    /// Returns the number of a row.
+    #[inline(always)]
+    pub(crate) fn get(&self, row: usize) -> i64 {
+        let Some(high) = self.high.get(row) else { return self.minimum };
+        let (mut difference, mut at) = (i64::from(*high), row);
+        while let Some(byte) = self.low.get(at) {
+            difference = difference << 8 | i64::from(*byte);
+            at += self.high.len();
+        }
+        self.minimum.wrapping_add(difference)
+    }
 }
 
 /// Strings in a common buffer.
@@ -57,7 +78,7 @@ impl Column {
                 if decimals.iter().any(|decimals| *decimals > format.decimals) {
                     return Err(BlockError::Damaged);
                 }
-                Loaded::Numbers { format, numbers: numbers.load(frames)?, decimals }
+                Loaded::Numbers { format, numbers: numbers.planes(frames)?, decimals }
             }
             Self::Hexadecimal { digits, upper, packed } => {
                 Loaded::Hexadecimal { digits: *digits, upper: *upper, packed: frames.get(*packed)? }
@@ -145,6 +166,10 @@ impl Numbers {
             3 | 4 => self.add_minimum(&join::<u32>(high, planes)),
             _ => self.add_minimum(&join::<i64>(high, planes)),
         })
+    }
+
+    fn planes<'b>(&self, frames: &'b Frames<'_>) -> Result<Planes<'b>, BlockError> {
+        Ok(Planes { minimum: self.minimum, high: frames.get(self.high)?, low: frames.get(self.low)? })
     }
 
     fn add_minimum<T: Copy + Into<i64>>(&self, differences: &[T]) -> Vec<i64> {

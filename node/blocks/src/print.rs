@@ -30,13 +30,7 @@ impl Loaded<'_> {
         match self {
             Self::Constant(value) => out.extend_from_slice(value),
             Self::Numbers { format, numbers, decimals } => {
-                print_affix(&format.prefix, out);
-                if format.decimals == 0 && numbers[row] >= 0 {
-                    print_digits(numbers[row] as u64, format.digits, out);
-                } else {
-                    print_decimal(numbers[row], format, decimals.get(row).copied(), out);
-                }
-                print_affix(&format.suffix, out);
+                format.print(numbers.get(row), decimals.get(row).copied(), out)
             }
             Self::Hexadecimal { digits, upper, packed } => {
                 let width = digits.div_ceil(2);
@@ -54,6 +48,20 @@ impl Loaded<'_> {
                 shapes[places.shape[row] as usize].print(places.row[row] as usize, out);
             }
         }
+    }
+}
+
+impl Format {
+    /// Appends a stored integer. `decimals` is its number of digits after the point, if that varies within its column.
+    #[inline(always)]
+    pub(crate) fn print(&self, number: i64, decimals: Option<u8>, out: &mut Vec<u8>) {
+        print_affix(&self.prefix, out);
+        if self.decimals == 0 && number >= 0 {
+            print_digits(number as u64, self.digits, out);
+        } else {
+            print_decimal(number, self, decimals, out);
+        }
+        print_affix(&self.suffix, out);
     }
 }
 

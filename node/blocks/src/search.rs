@@ -7,7 +7,7 @@ use crate::column::{Column, Format, Kind, Numbers, Shape, Shapes, Strings};
 use crate::error::BlockError;
 use crate::frames::Frames;
 use crate::limits::TEXT_BYTES_MAX;
-use crate::load::{Loaded, Texts};
+use crate::load::Texts;
 use crate::needle::{Needle, Pattern, Place, fold};
 use crate::overlay::{Condition, overlays};
 use crate::rows::RowSet;
@@ -203,8 +203,8 @@ fn parse_whole(format: &Format, pattern: &Pattern<'_>) -> Option<i64> {
     let end = pattern.bytes.len().checked_sub(format.suffix.len())?;
     let digits = std::str::from_utf8(pattern.bytes.get(format.prefix.len()..end)?).ok()?;
     let number = digits.parse().ok()?;
-    let (numbers, mut printed) = (Loaded::Numbers { format, numbers: vec![number], decimals: &[] }, Vec::new());
-    numbers.print(0, &mut printed);
+    let mut printed = Vec::new();
+    format.print(number, None, &mut printed);
     pattern.equal(&printed).then_some(number)
 }
 

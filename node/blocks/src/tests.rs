@@ -67,6 +67,7 @@ pub(crate) fn line() -> impl Strategy<Value = Vec<u8>> {
         "@ @",
         "GET /items/@?q=@ HTTP/1.1",
         "[@] x-@: @",
+        "@ \"GET @\" @ \"@\"",
         "{}",
         "{\"a\":{}}",
         "",
@@ -92,7 +93,7 @@ pub(crate) fn lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
             .cloned()
             .collect()),
         (
-            select(&["@", "a=@", "{\"k\":\"@\"}", "x @ y", "{\"k\":@}"][..]),
+            select(&["@", "a=@", "{\"k\":\"@\"}", "x @ y", "@ \"@\"@ \"@", "\"@\"\"x @\" 1", "{\"k\":@}"][..]),
             prop_oneof![
                 vec(value(), 8..60),
                 vec((0u32..99999).prop_map(|number| number.to_string()), 8..60),
@@ -102,6 +103,9 @@ pub(crate) fn lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
                     8..60
                 ),
                 vec((0u32..99, Just("ms")).prop_map(|(number, unit)| format!("took {number}{unit}")), 8..60),
+                vec("[0-2a]{7}", 8..60),
+                vec("[25]0[0-4]", 320..400),
+                vec("2026-12-2[45][T ]0[0-9]:[0-9]{2}[.:][0-9a]{2}Z", 16..90),
                 vec(any::<u64>().prop_map(|number| format!("{number:016X}")), 8..60),
             ]
         )

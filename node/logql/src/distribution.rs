@@ -13,8 +13,8 @@ pub struct Distribution {
 
 impl Distribution {
     #[inline]
-    pub(crate) fn add(&mut self, value: f64) {
-        self.recent.push(value);
+    pub(crate) fn add(&mut self, values: &[f64]) {
+        self.recent.extend_from_slice(values);
     }
 
     pub(crate) fn merge(&mut self, other: Self) {

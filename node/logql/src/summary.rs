@@ -86,7 +86,15 @@ impl Summary {
             Summary::Least(_) | Summary::Greatest(_) | Summary::First(..) | Summary::Last(..) => {}
             Summary::Values(values) => values.push(value),
             Summary::Samples(samples) => samples.push((time, value)),
-            Summary::Distribution(distribution) => distribution.add(value),
+            Summary::Distribution(distribution) => distribution.add(&[value]),
+        }
+    }
+
+    /// Adds samples with the same time.
+    pub(crate) fn add_all(&mut self, time: i64, values: &[f64]) {
+        match self {
+            Summary::Distribution(distribution) => distribution.add(values),
+            other => values.iter().for_each(|value| other.add(time, *value)),
         }
     }
 

@@ -422,21 +422,20 @@ pub(crate) fn hash_of_ids(ledger: &[LedgerEntry]) -> [u8; 32] {
     *blake3::hash(&ids).as_bytes()
 }
 
-/// Cuts the sorted rows of a tenant into blocks of about equal size.
-fn cuts(rows: &TenantRows<'_>, block_bytes_max: usize) -> Vec<std::ops::Range<usize>> {
-    let size = |row: &Row<'_>| row.line.len() + row.metadata.len() + ROW_BYTES;
-    let total: usize = rows.rows.iter().map(size).sum();
-    let block_bytes = total.div_ceil(total.div_ceil(block_bytes_max.max(1)).max(1));
+/// Cuts the sorted rows of a tenant into blocks. Adds a small rest to the last block, because each block costs a query time.
+fn cuts(rows: &TenantRows<'_>, block_bytes: usize) -> Vec<std::ops::Range<usize>> {
     let (mut cuts, mut start, mut bytes) = (Vec::new(), 0, 0);
     for (at, place) in rows.order.iter().enumerate() {
-        bytes += size(&rows.rows[*place as usize]);
+        let row = &rows.rows[*place as usize];
+        bytes += row.line.len() + row.metadata.len() + ROW_BYTES;
         if bytes >= block_bytes {
             cuts.push(start..at + 1);
             (start, bytes) = (at + 1, 0);
         }
     }
-    if start < rows.order.len() {
-        cuts.push(start..rows.order.len());
+    match cuts.last_mut() {
+        Some(last) if bytes <= block_bytes / 2 => last.end = rows.order.len(),
+        Some(_) | None => cuts.extend((start < rows.order.len()).then_some(start..rows.order.len())),
     }
     cuts
 }

@@ -365,6 +365,6 @@ const HEADER_RAW_BYTES_MAX: usize = 80 << 20;
 /// number of rows in an extent are limited.
 const PART_BYTES_MAX: u32 = 64 << 20;
 
-/// Maximum rows in a block. A block has at most 8 MiB, and each row counts as at least 16 bytes (`ROW_BYTES` in
+/// Maximum rows in a block. A block has at most 12 MiB, and each row counts as at least 16 bytes (`ROW_BYTES` in
 /// `extent.rs`), so the actual number is always lower.
 const BLOCK_ROWS_MAX: u32 = 1 << 20;

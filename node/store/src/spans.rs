@@ -141,7 +141,7 @@ mod tests {
         #[test]
         fn repeated_rows_are_found(rows in vec((0u32..3, 0i64..4, "[ab]{0,2}"), 0..30)) {
             let rows = sorted(&rows);
-            let (spans, repeated) = spans_of(&rows.iter().collect::<Vec<_>>());
+            let (spans, repeated) = spans_of(&rows);
             let repeats = |at: &usize| {
                 rows[..*at].iter().any(|row| {
                     (row.stream, row.timestamp, row.line) == (rows[*at].stream, rows[*at].timestamp, rows[*at].line)
@@ -163,7 +163,7 @@ mod tests {
         fn each_entry_of_two_spans_is_at_a_shared_time(blocks in vec(vec((0u32..1, 0i64..12, "[a-d]"), 1..5), 1..6)) {
             let mut blocks: Vec<Vec<Row<'_>>> = blocks.iter().map(|rows| sorted(rows)).collect();
             blocks.sort_by_key(|rows| rows[0].timestamp);
-            let spans: Vec<Span> = blocks.iter().map(|rows| Span::of(&rows.iter().collect::<Vec<_>>()).unwrap()).collect();
+            let spans: Vec<Span> = blocks.iter().map(|rows| Span::of(rows).unwrap()).collect();
             let shared = shared(&spans);
             for (at, rows) in blocks.iter().enumerate() {
                 for row in rows {

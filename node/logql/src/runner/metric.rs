@@ -16,7 +16,7 @@ use super::outcomes::Outcomes;
 use super::sample::Sampler;
 use super::series::{Kept, SeriesTable};
 use super::{Stats, line_of, lines_bytes, rows_within};
-use crate::ast::{Grouping, Stage};
+use crate::ast::{Grouping, RangeOp, Stage};
 use crate::budget::Budget;
 use crate::duration::Nanoseconds;
 use crate::error::{EvalError, PlanError};
@@ -49,6 +49,8 @@ pub(super) struct LeafRunner {
     /// Whether the result depends on the time of an entry only through the steps that it belongs to.
     ignores_time: bool,
     reads_lines: bool,
+    /// If the current rows stand for several entries each: the number of entries before each row.
+    first_entries: Vec<usize>,
     needs_text: bool,
     stats: Stats,
 }
@@ -82,8 +84,10 @@ impl LeafRunner {
             fields: Fields::default(),
             needs_metadata: false,
             interrupt: Interrupt::default(),
-            ignores_time: aggregation.log.stages.iter().all(Stage::ignores_time),
+            ignores_time: aggregation.log.stages.iter().all(Stage::ignores_time)
+                && !matches!(aggregation.op, RangeOp::FirstOverTime | RangeOp::LastOverTime | RangeOp::RateCounter),
             reads_lines: aggregation.log.stages.iter().any(Stage::reads_line),
+            first_entries: Vec::new(),
             needs_text: false,
             stats: Stats::default(),
         })
@@ -95,7 +99,7 @@ impl LeafRunner {
 
     /// Returns the latest time at which an entry counts like one at `time`, or `None` if each entry is needed.
     pub(super) fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
-        (self.ignores_time && !self.keeps_samples).then(|| self.grid.same_steps_until(time, self.range, self.offset))
+        self.ignores_time.then(|| self.grid.same_steps_until(time, self.range, self.offset))
     }
 
     /// Whether the labels of a stream determine the series of its entries, without their metadata.
@@ -118,6 +122,10 @@ impl LeafRunner {
     pub(super) fn add_rows(&mut self, rows: &Rows) -> Result<(), EvalError> {
         let time = self.grid.record_range(self.range, self.offset);
         self.needs_metadata = self.pipeline.needs_metadata(rows);
+        if self.keeps_samples {
+            let first = |end: &mut usize, count: &u32| Some(std::mem::replace(end, *end + *count as usize));
+            self.first_entries = rows.counts.iter().scan(0, first).collect();
+        }
         let mut outcomes = Outcomes::new(rows, self.needs_metadata);
         for stream in &rows.streams {
             if !self.matcher.matches(&stream.labels) {
@@ -201,12 +209,15 @@ impl LeafRunner {
 
     /// Counts consecutive rows of one series.
     fn add_run(&mut self, at: usize, rows: &Rows, range: Range<usize>) {
+        if !rows.counts.is_empty() {
+            return range.for_each(|row| self.add_row(at, rows, row));
+        }
         let timestamps = &rows.timestamps[range.clone()];
         let (Some(first), Some(last)) = (timestamps.first(), timestamps.last()) else { return };
         let from = self.grid.steps_over(*first, self.range, self.offset).0;
         let to = self.grid.steps_over(*last, self.range, self.offset).1;
         // The binary searches for a step cost about as much as counting four rows one by one.
-        if to.saturating_sub(from) * 4 > range.len() || !rows.counts.is_empty() {
+        if to.saturating_sub(from) * 4 > range.len() {
             for row in range {
                 self.add_row(at, rows, row);
             }
@@ -235,7 +246,6 @@ impl LeafRunner {
         found: impl Iterator<Item = usize>,
         outcomes: &mut Outcomes<'_, Option<Outcome>>,
     ) -> Result<(), EvalError> {
-        let numbers = rows.excerpts.as_ref().map_or(&[][..], |excerpts| &excerpts.numbers);
         let (mut steps, mut until) = ((0, 0), None);
         for row in found {
             let time = rows.timestamps[row];
@@ -257,8 +267,7 @@ impl LeafRunner {
                 },
             };
             if let Some(outcome) = outcome {
-                let number = numbers.get(row).copied().filter(|number| outcome.is_parsed && !number.is_nan());
-                self.add_outcome(rows, row, steps, Outcome { sample: number.or(outcome.sample), ..outcome })?;
+                self.add_outcome(rows, row, steps, outcome)?;
             }
         }
         Ok(())
@@ -329,7 +338,15 @@ impl LeafRunner {
         self.stats.rows_kept += rows.count_of(row);
         match outcome.sample {
             Some(value) if self.keeps_samples => {
-                self.series.add_sample(outcome.series, steps, rows.timestamps[row].as_nanos(), value)
+                let (time, count) = (rows.timestamps[row].as_nanos(), rows.count_of(row) as usize);
+                let first = self.first_entries.get(row).copied().unwrap_or(row);
+                let numbers = rows.excerpts.as_ref().and_then(|excerpts| excerpts.numbers.get(first..first + count));
+                let mut add = |values: &[f64]| self.series.add_samples(outcome.series, steps, time, values);
+                match numbers {
+                    // Entries with the same excerpt are in the same column, so either all have a number or none.
+                    Some(numbers @ [first, ..]) if outcome.is_parsed && !first.is_nan() => add(numbers),
+                    Some(_) | None => (0..count).try_for_each(|_| add(&[value])),
+                }
             }
             _ => {
                 let bytes = outcome.changed_len.unwrap_or_else(|| rows.line_len(row));

@@ -142,19 +142,20 @@ impl SeriesTable {
         }
     }
 
-    /// Adds a sample to the series at index `at`. The ranges of the steps `from..to` contain the sample.
+    /// Adds samples to the series at index `at`. The ranges of the steps `from..to` contain them.
     #[inline]
-    pub(super) fn add_sample(
+    pub(super) fn add_samples(
         &mut self,
         at: usize,
         (from, to): (usize, usize),
         time: i64,
-        value: f64,
+        mut values: &[f64],
     ) -> Result<(), EvalError> {
-        let Kept::Sample(op) = self.kept else { return Ok(()) };
-        if let Err(error) = self.budget.take_values(Summary::weight(op)) {
+        let (Kept::Sample(op), [first, rest @ ..]) = (self.kept, values) else { return Ok(()) };
+        let weight = Summary::weight(op) * values.len() as u64;
+        if let Err(error) = self.budget.take_values(weight) {
             self.settle(error)?;
-            self.budget.take_values(Summary::weight(op))?;
+            self.budget.take_values(weight)?;
         }
         let pane = Grid::pane_number(from, to);
         let series = &mut self.series[at];
@@ -162,15 +163,14 @@ impl SeriesTable {
             match series.panes.binary_search_by_key(&pane, |pane| pane.number) {
                 Ok(found) => series.last = found,
                 Err(place) => {
-                    let Some(summary) = Summary::new(op, time, value) else { return Ok(()) };
+                    let Some(summary) = Summary::new(op, time, *first) else { return Ok(()) };
                     self.budget.take_pane()?;
                     series.panes.insert(place, Pane { number: pane, summary });
-                    series.last = place;
-                    return Ok(());
+                    (series.last, values) = (place, rest);
                 }
             }
         }
-        series.panes[series.last].summary.add(time, value);
+        series.panes[series.last].summary.add_all(time, values);
         Ok(())
     }
 

@@ -71,21 +71,31 @@ impl Search<'_> {
                 std::mem::take(&mut excerpts.at)
             }
         };
-        let (mut rows, mut excerpts_at) = (Rows { metadata, ..Rows::default() }, Vec::new());
-        let mut counts = vec![[0; LANES]; code_count];
+        let numbers = excerpts.as_ref().map_or(&[][..], |excerpts| &excerpts.numbers);
+        let mut groups = Groups::new(&codes, code_count, numbers);
+        let mut rows = Rows { metadata, ..self.reserved_rows() };
         for runs in runs.chunk_by(|one, other| one.stream == other.stream) {
             for run in runs {
-                count(&codes, selected.places(&run.rows), &mut counts, |code, count| {
-                    rows.counts.push(count);
-                    rows.timestamps.push(Timestamp::from_nanos(run.time));
-                    rows.metadata_at.extend((!rows.metadata.is_empty()).then(|| code / excerpt_count as u32));
-                    excerpts_at.push(code % excerpt_count as u32);
-                });
+                groups.add(selected.places(&run.rows));
+                rows.timestamps.resize(groups.found.len(), Timestamp::from_nanos(run.time));
             }
             self.end_stream(runs[0].stream, &mut rows);
         }
-        rows.excerpts = excerpts.map(|excerpts| Excerpts { at: excerpts_at, numbers: Vec::new(), ..excerpts });
+        let Groups { found, grouped: numbers, .. } = groups;
+        rows.counts.extend(found.iter().map(|(_, count)| count));
+        if !rows.metadata.is_empty() {
+            rows.metadata_at = found.iter().map(|(code, _)| code / excerpt_count as u32).collect();
+        }
+        let at = found.iter().map(|(code, _)| code % excerpt_count as u32);
+        rows.excerpts = excerpts.map(|excerpts| Excerpts { at: at.collect(), numbers, ..excerpts });
         Ok(Some(rows))
+    }
+
+    /// Returns no rows, with memory for one row of each stream.
+    pub(super) fn reserved_rows(&self) -> Rows {
+        let len = self.matching.len();
+        let (streams, timestamps, counts) = (Vec::with_capacity(len), Vec::with_capacity(len), Vec::with_capacity(len));
+        Rows { streams, timestamps, counts, ..Rows::default() }
     }
 
     /// Divides the rows of the matching streams in the requested range into runs. Reads the timestamps only if necessary.
@@ -141,29 +151,74 @@ impl Search<'_> {
     }
 }
 
-/// Calls `found` with each distinct code of `codes[places]` and its number. `counts` has zeros for each possible code,
-/// before and after the call. If only one code is possible, `codes` may be empty.
-fn count(codes: &[u32], places: Range<usize>, counts: &mut [[u32; LANES]], mut found: impl FnMut(u32, u32)) {
-    if counts.len() == 1 {
-        counts[0][0] = places.len() as u32;
-    } else {
-        let (chunks, rest) = codes[places.clone()].as_chunks::<LANES>();
+/// Groups rows by their codes.
+struct Groups<'a> {
+    /// The code of each row. May be empty if only one code is possible and there are no numbers.
+    codes: &'a [u32],
+    /// The number of each row, or nothing.
+    numbers: &'a [f64],
+    /// Counters for each possible code. All are 0 between two calls.
+    counters: Vec<[u32; LANES]>,
+    /// The code and the size of each group.
+    found: Vec<(u32, u32)>,
+    /// The numbers in the order of the groups.
+    grouped: Vec<f64>,
+}
+
+impl<'a> Groups<'a> {
+    fn new(codes: &'a [u32], code_count: usize, numbers: &'a [f64]) -> Self {
+        let (found, grouped) = (Vec::with_capacity(code_count), Vec::with_capacity(numbers.len()));
+        Self { codes, numbers, counters: vec![[0; LANES]; code_count], found, grouped }
+    }
+
+    /// Adds a group for each distinct code of these rows.
+    fn add(&mut self, rows: Range<usize>) {
+        let (first, code_count) = (self.found.len(), self.counters.len());
+        self.count(rows.clone());
+        let take = |code: u32| match std::mem::take(&mut self.counters[code as usize]).iter().sum() {
+            0 => {}
+            count => self.found.push((code, count)),
+        };
+        match self.codes.get(rows.clone()) {
+            Some(codes) if codes.len() < code_count => codes.iter().copied().for_each(take),
+            Some(_) | None => (0..code_count as u32).for_each(take),
+        }
+        if !self.numbers.is_empty() {
+            self.add_numbers(rows, first);
+        }
+    }
+
+    fn count(&mut self, rows: Range<usize>) {
+        let counters = &mut self.counters[..];
+        if let [only] = counters {
+            only[0] = rows.len() as u32;
+            return;
+        }
+        let (chunks, rest) = self.codes[rows].as_chunks::<LANES>();
         for chunk in chunks {
             for (lane, code) in chunk.iter().enumerate() {
-                let count = &mut counts[*code as usize][lane];
+                let count = &mut counters[*code as usize][lane];
                 *count = count.wrapping_add(1);
             }
         }
-        rest.iter().for_each(|code| counts[*code as usize][0] += 1);
+        rest.iter().for_each(|code| counters[*code as usize][0] += 1);
     }
-    let code_count = counts.len();
-    let take = |code: u32| match std::mem::take(&mut counts[code as usize]).iter().sum() {
-        0 => {}
-        count => found(code, count),
-    };
-    match codes.get(places) {
-        Some(codes) if codes.len() < code_count => codes.iter().copied().for_each(take),
-        Some(_) | None => (0..code_count as u32).for_each(take),
+
+    /// Adds the numbers of rows whose groups begin at the index `first`. Uses the counters as positions in `grouped`.
+    fn add_numbers(&mut self, rows: Range<usize>, first: usize) {
+        let (counters, mut end) = (&mut self.counters[..], self.grouped.len() as u32);
+        for (code, count) in &self.found[first..] {
+            counters[*code as usize][0] = end;
+            end += count;
+        }
+        self.grouped.resize(end as usize, 0.0);
+        let grouped = &mut self.grouped[..];
+        for (code, number) in self.codes[rows.clone()].iter().zip(&self.numbers[rows]) {
+            let next = &mut counters[*code as usize][0];
+            grouped[*next as usize] = *number;
+            *next += 1;
+        }
+        self.found[first..].iter().for_each(|(code, _)| counters[*code as usize][0] = 0);
     }
 }
 

@@ -27,7 +27,7 @@ impl Search<'_> {
         if !self.are_streams_alike(counting) {
             return None;
         }
-        let mut rows = Rows::default();
+        let mut rows = self.reserved_rows();
         let repeated_before = |end: usize| self.entry.repeated.partition_point(|row| (*row as usize) < end);
         for (stream, range) in self.matching_streams() {
             rows.counts.push((range.len() + repeated_before(range.start) - repeated_before(range.end)) as u32);
@@ -40,7 +40,7 @@ impl Search<'_> {
     /// Returns one row for each cell of the tally.
     fn minute_totals(&self, counting: &dyn Counting, tally: &Tally, with_levels: bool) -> Option<Rows> {
         let mut rows =
-            Rows { metadata: if with_levels { tally.levels.clone() } else { Vec::new() }, ..Rows::default() };
+            Rows { metadata: if with_levels { tally.levels.clone() } else { Vec::new() }, ..self.reserved_rows() };
         let streams = tally.cells.chunk_by(|one, other| one.stream == other.stream);
         for cells in streams.filter(|cells| self.matching[usize::from(cells[0].stream)].is_some()) {
             let stream = usize::from(cells[0].stream);

@@ -6,7 +6,6 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use logmesh_protocol::batch::Batch;
 use logmesh_protocol::id::BatchId;
-use logmesh_protocol::rows::LineText;
 use logmesh_protocol::segment::ExtentId;
 use logmesh_protocol::seq_set::SeqSet;
 use proptest::collection::vec;

@@ -6,7 +6,6 @@ use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
 use crate::keys::{Family, Pack};
 use crate::{ScanRequest, Settings, Verified};
-use logmesh_protocol::rows::LineText;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use std::time::Duration;
 

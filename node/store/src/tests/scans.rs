@@ -116,7 +116,7 @@ proptest! {
             LineTest { negative: *negative, patterns: vec![LinePattern {
                 literals,
                 confirm: confirms.then(|| Box::new(is_even) as LineCheck<'_>),
-                automaton: (confirms && row % 2 == 0).then_some(&Parity as &dyn Automaton),
+                automaton: (*confirms && row % 2 == 0).then_some(&Parity as &dyn Automaton),
             }] }
         }).collect();
         let passes = |line: &str| tests.iter().all(|test| {

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use logmesh_protocol::batch::{BatchFrame, encode};
 use logmesh_protocol::id::{BatchId, Boot, JournalId, NodeId};
 use logmesh_protocol::record::{ChunkWriter, Labels, put_metadata};
-use logmesh_protocol::rows::LineText;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};

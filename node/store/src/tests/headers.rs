@@ -1,0 +1,116 @@
+//! What scans learn from headers: tallies, the directory of streams, and older formats.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs};
+use logmesh_protocol::rows::{Counting, LineText};
+use logmesh_protocol::time::Timestamp;
+
+use super::world::{ALWAYS, BatchRows, World, at, segment};
+use crate::damage::{Target, flip};
+use crate::extent::Sealed;
+use crate::{ScanRequest, Scanned, Settings, Verified};
+
+/// A query that counts entries by level and minute.
+struct Histogram;
+
+impl Counting for Histogram {
+    fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
+        Some(Timestamp::from_nanos(at(60 * minute(time))))
+    }
+
+    fn is_settled(&self, _labels: &Labels) -> bool {
+        false
+    }
+
+    fn reads_metadata(&self, metadata: &[u8]) -> bool {
+        metadata_pairs(metadata).iter().any(|(name, _)| *name == DETECTED_LEVEL)
+    }
+
+    fn needs_lengths(&self) -> bool {
+        false
+    }
+}
+
+#[test]
+fn a_histogram_of_levels_reads_no_blocks() {
+    let world = searchable(Settings::default());
+    let mut batch = BatchRows::plain(0, 1, 90);
+    for (row, (_, _, metadata, _)) in batch.chunks[0].iter_mut().enumerate() {
+        let level = if row % 10 == 0 { "error" } else { "info" };
+        *metadata = vec![("trace_id".into(), row.to_string()), (DETECTED_LEVEL.into(), level.into())];
+    }
+    world.append(&segment(0), 0, &[batch.clone(), batch]);
+    let extent = world.store.seal(&segment(0), 0..2).unwrap();
+    flip(&world.store, Target::Block(extent.id, 0), 20).unwrap();
+    let (pieces, mut counts) = (histogram(&world), BTreeMap::new());
+    for Scanned { rows, .. } in &pieces {
+        for (row, time) in rows.timestamps.iter().enumerate() {
+            *counts.entry((minute(*time), metadata_pairs(rows.metadata_of(row))[0].1)).or_insert(0) +=
+                rows.count_of(row);
+        }
+    }
+    assert_eq!(counts, [((1, "error"), 6), ((1, "info"), 54), ((2, "error"), 3), ((2, "info"), 27)].into());
+}
+
+#[test]
+fn repeated_entries_count_once_even_if_no_header_fits_into_the_cache() {
+    let world = searchable(Settings { header_cache_bytes: 0, ..Settings::default() });
+    for part in 0..2 {
+        world.append(&segment(part), 0, &[BatchRows::plain(0, 0, 50), BatchRows::plain(1 + part as u8, 0, 5)]);
+        world.store.seal(&segment(part), 0..2).unwrap();
+    }
+    let count = |Scanned { rows, .. }| (0..rows.len()).map(|row| rows.count_of(row)).sum::<u64>();
+    assert_eq!(histogram(&world).into_iter().map(count).sum::<u64>(), 60);
+}
+
+#[test]
+fn only_streams_with_the_required_labels_are_tested() {
+    let (world, segments) = (World::searchable(), [segment(0)]);
+    world.append(&segment(0), 0, &(0..100).map(|stream| BatchRows::plain(stream, 0, 1)).collect::<Vec<_>>());
+    world.store.seal(&segment(0), 0..100).unwrap();
+    let tested = AtomicUsize::new(0);
+    let matches = &|labels: &Labels| {
+        tested.fetch_add(1, Ordering::Relaxed);
+        labels.value("app") == Some("app-42")
+    };
+    let required = &[("zone", "a"), ("app", "app-42")];
+    let (pieces, _) = world.scan(&ScanRequest { matches, required, ..ScanRequest::new("default", ALWAYS, &segments) });
+    assert_eq!((pieces.len(), tested.into_inner()), (1, 1));
+}
+
+/// The build of 21 December 2026 sealed this extent: a header of version 3 and a block of version 1.
+#[test]
+fn an_extent_of_format_4_is_read_as_it_is() {
+    let (world, bytes) = (World::searchable(), Bytes::from_static(include_bytes!("format-4.extent")));
+    let id = Sealed::from_bytes(&bytes).unwrap().header.id;
+    world.store.adopt(&id, &bytes).unwrap();
+    assert_eq!(world.store.verify(&id.segment), Ok(Verified::default()));
+    assert_eq!(world.rows("default", &[id.segment], ALWAYS).0.len(), 60);
+}
+
+#[test]
+fn dump() {
+    let (store, found) = crate::Store::open("/var/tmp/q/old/store".as_ref(), Settings::default()).unwrap();
+    let id = store.extents(&found.segments[0].segment).unwrap()[0].id;
+    std::fs::write("src/tests/format-4.extent", store.extent_bytes(&id).unwrap()).unwrap();
+}
+
+fn searchable(settings: Settings) -> World {
+    let world = World::with(Settings { disk_reserve_bytes: 0, ..settings });
+    world.store.allow_searchable().unwrap();
+    world
+}
+
+fn histogram(world: &World) -> Vec<Scanned> {
+    let segments = [segment(0), segment(1)];
+    let all = ScanRequest::new("default", ALWAYS, &segments);
+    world.scan(&ScanRequest { lines: LineText::Lengths, counting: Some(&Histogram), ..all }).0
+}
+
+/// Returns the number of minutes from the start of the window to the first full minute at or after `time`.
+fn minute(time: Timestamp) -> i64 {
+    (time.as_nanos() - at(0) - 1).div_euclid(at(60) - at(0)) + 1
+}
