@@ -6,6 +6,9 @@
 #[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
 mod harness;
 
+#[path = "reads/explore.rs"]
+mod explore;
+
 use serde_json::{Value, json};
 
 use harness::{Client, Mesh, Reply, now_nanos, one_at_a_time};

@@ -9,6 +9,7 @@ mod delete;
 mod held;
 mod latency;
 mod lenient;
+mod missing;
 mod page;
 mod params;
 mod push;
@@ -90,6 +91,11 @@ fn reads() -> Router<SharedApp> {
         .route("/loki/api/v1/format_query", get(read::format_query).post(read::format_query))
         .route("/loki/api/v1/status/buildinfo", get(read::build_info))
         .route("/loki/api/v1/drilldown-limits", get(read::drilldown_limits))
+        .route("/logmesh/v1/check", get(read::check).post(read::check))
+        .route("/logmesh/v1/complete", get(read::complete).post(read::complete))
+        .route("/logmesh/v1/counts/{kind}", get(read::counts).post(read::counts))
+        .route("/logmesh/v1/addresses", get(read::addresses).post(read::addresses))
+        .route("/logmesh/v1/line/{address}", get(read::line).post(read::line))
         .route("/config", get(read::config))
 }
 
@@ -120,6 +126,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
         .route("/logmesh/v1/leave", post(admin::leave))
         .route("/", get(page::index))
         .route("/mesh", get(page::index))
+        .route("/line/{address}", get(page::line))
         .route("/assets/{name}", get(page::asset))
         .fallback(admin::not_found)
         .method_not_allowed_fallback(admin::wrong_method)

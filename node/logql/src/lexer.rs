@@ -95,7 +95,7 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Token>, ParseError> {
 }
 
 /// Skips white space and comments (`#` to the end of the line).
-fn skip_blank(text: &str, mut at: usize) -> usize {
+pub(crate) fn skip_blank(text: &str, mut at: usize) -> usize {
     loop {
         let rest = &text[at..];
         at += rest.len() - rest.trim_start().len();
@@ -106,7 +106,8 @@ fn skip_blank(text: &str, mut at: usize) -> usize {
     }
 }
 
-fn token(text: &str, at: usize) -> Result<(TokenKind, usize), ParseError> {
+/// Returns the token that begins at byte `at`, and its end.
+pub(crate) fn token(text: &str, at: usize) -> Result<(TokenKind, usize), ParseError> {
     let rest = &text[at..];
     let Some(first) = rest.chars().next() else { return Ok((TokenKind::End, at)) };
     let point_number = first == '.' && rest.as_bytes().get(1).is_some_and(u8::is_ascii_digit);

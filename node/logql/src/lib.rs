@@ -9,6 +9,7 @@
 mod ast;
 mod budget;
 mod duration;
+mod editing;
 mod error;
 mod exact;
 mod field_paths;
@@ -42,6 +43,7 @@ pub use ast::{
     VectorOp, pretty,
 };
 pub use duration::{Nanoseconds, parse_duration};
+pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names, in_plain_words};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{ExactSum, Moments};
 pub use field_paths::json_field_paths;

@@ -112,7 +112,7 @@ impl Access {
 /// scripts, so behind a proxy that changes `Host`, these would seem to come from another site.
 fn is_page(path: &str, headers: &HeaderMap) -> bool {
     let is_opened = headers.get(SEC_FETCH_DEST).is_some_and(|destination| destination == "document");
-    path.starts_with(page::ASSETS) || (is_opened && page::PATHS.contains(&path))
+    path.starts_with(page::ASSETS) || (is_opened && (page::PATHS.contains(&path) || path.starts_with(page::LINES)))
 }
 
 /// Tells whether a browser may have sent these headers. Browsers add `Accept-Language` and `User-Agent` to every

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::LazyLock;
 
-use axum::extract::Path;
+use axum::extract::{Path, RawQuery};
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, VARY,
     X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use super::read::time_of_address;
 use super::refusal::Refused;
 
 /// `/` and `/mesh`
@@ -27,6 +28,15 @@ pub(super) async fn index(headers: HeaderMap) -> Response {
         (CACHE_CONTROL, "no-cache"),
     ];
     (security, PAGE.index.respond(&headers)).into_response()
+}
+
+/// `/line/{address}`. The target is relative, because a proxy may serve the page under a prefix.
+pub(super) async fn line(Path(address): Path<String>, RawQuery(query): RawQuery) -> Result<Redirect, Refused> {
+    time_of_address(&address)?;
+    let others = form_urlencoded::parse(query.as_deref().unwrap_or_default().as_bytes());
+    let query =
+        form_urlencoded::Serializer::new(String::new()).append_pair("line", &address).extend_pairs(others).finish();
+    Ok(Redirect::to(&format!("../?{query}")))
 }
 
 /// `/assets/{name}`
@@ -105,6 +115,8 @@ static PAGE: LazyLock<Page> = LazyLock::new(Page::build);
 
 /// The paths at which the page opens. Links on other sites may lead to them.
 pub(super) const PATHS: &[&str] = &["/", "/mesh"];
+/// The path of the addresses of lines. Links on other sites may lead to them, too.
+pub(super) const LINES: &str = "/line/";
 /// The path of all other files.
 pub(super) const ASSETS: &str = "/assets/";
 

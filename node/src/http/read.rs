@@ -1,8 +1,11 @@
 //! Loki's query API. Every answer covers the whole mesh and says whether it is complete.
 
 mod about;
+mod counts;
+mod editing;
 mod fields;
 mod labels;
+mod line;
 mod patterns;
 mod queries;
 mod repeated;
@@ -11,8 +14,11 @@ mod stats;
 mod volume;
 
 pub(super) use about::{build_info, config, drilldown_limits, format_query};
+pub(super) use counts::counts;
+pub(super) use editing::{check, complete};
 pub(super) use fields::{detected_field_values, detected_fields};
 pub(super) use labels::{detected_labels, label_values, labels, legacy_label_values, legacy_labels, series};
+pub(super) use line::{addresses, line, time_of_address};
 pub(super) use patterns::patterns;
 pub(super) use queries::{query, query_range};
 pub(super) use request::COMPLETE;

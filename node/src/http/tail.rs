@@ -67,6 +67,7 @@ struct TailRequest {
 impl TailRequest {
     fn read(app: &App, headers: &HeaderMap, uri: &Uri) -> Result<Self, Refused> {
         let params = Params::read(uri, &axum::body::Bytes::new());
+        let headers = &with_params(headers, &params)?;
         let bad = |error: &dyn std::fmt::Display| Refused::bad_request(error.to_string());
         let expr = logql::parse(params.required("query")?).map_err(|error| bad(&error))?;
         if matches!(expr, Expr::Metric(_)) {
@@ -108,6 +109,19 @@ impl TailRequest {
         let params = QueryParams { direction, limit, ..params };
         logql::plan(&self.expr, &params).map_err(|error| Refused::bad_request(error.to_string()))
     }
+}
+
+/// Adds the headers that are given as parameters, because browsers cannot set the headers of a WebSocket. Real headers
+/// take precedence, so a proxy can still decide the tenant.
+fn with_params(headers: &HeaderMap, params: &Params) -> Result<HeaderMap, Refused> {
+    let mut headers = headers.clone();
+    for (name, header) in [("tenant", "x-scope-orgid"), ("encoding_flags", "x-loki-response-encoding-flags")] {
+        if let Some(value) = params.first(name) {
+            let invalid = |_| Refused::bad_request(format!("parameter {name}: contains control characters"));
+            headers.entry(header).or_insert(value.parse().map_err(invalid)?);
+        }
+    }
+    Ok(headers)
 }
 
 /// Serves one client until it disconnects or times out, or the node stops.
@@ -271,8 +285,13 @@ impl Session<'_> {
         }
         let is_listed = |node: NodeId| not_followed.missing.iter().any(|missing| missing.node == node);
         let stored = self.last_query.0.missing.iter().filter(|missing| !is_listed(missing.node));
-        let missing = stored.chain(&not_followed.missing).map(ToString::to_string);
-        self.buffer.set_warnings(self.last_query.0.unjoined.iter().cloned().chain(missing).collect());
+        let missing: Vec<_> = stored.chain(&not_followed.missing).cloned().collect();
+        let unjoined = self.last_query.0.unjoined.clone();
+        self.buffer.set_completeness(Completeness {
+            complete: missing.is_empty() && unjoined.is_none(),
+            missing,
+            unjoined,
+        });
     }
 
     fn add(&mut self, streams: Vec<Stream>) {

@@ -1,6 +1,6 @@
 //! Shows where a query is wrong.
 
-use logmesh_logql::parse_selector;
+use logmesh_logql::{in_plain_words, parse_selector};
 
 use super::super::Failure;
 use super::super::client::ClientError;
@@ -24,7 +24,6 @@ fn show(logql: &str, why: &str) -> Option<String> {
     let text = logql.split('\n').nth(line.checked_sub(1)?)?;
     let before: String = text.chars().take(column.checked_sub(1)?).map(|c| if c == '\t' { c } else { ' ' }).collect();
     let rest: String = text.chars().skip(column - 1).collect();
-    let message = message.trim_start_matches("syntax error: ").trim_end();
     let hint = if rest.starts_with('\'') {
         " use double quotes".to_owned()
     } else if message.contains("expecting STRING") && !rest.trim().is_empty() {
@@ -34,10 +33,7 @@ fn show(logql: &str, why: &str) -> Option<String> {
     } else {
         String::new()
     };
-    let found = message.strip_prefix("unexpected ").and_then(|rest| rest.split_once(", expecting "));
-    let message =
-        found.map_or_else(|| message.to_owned(), |(found, wanted)| format!("expected {wanted}, but found {found}"));
-    let message = NAMES.iter().fold(message, |message, (token, name)| message.replace(token, name));
+    let message = in_plain_words(message.trim_end());
     Some(format!("the query is not valid LogQL: {message}\n  {}\n  {before}^{hint}", printable(text)))
 }
 
@@ -59,10 +55,6 @@ fn braces(rest: &str) -> Option<String> {
     let matchers = matchers.into_iter().find(is_selector)?;
     Some(format!(" put this in braces: {{{}}}", printable(matchers)))
 }
-
-/// The parser's names of tokens, and the words that replace them in messages.
-const NAMES: [(&str, &str); 4] =
-    [("IDENTIFIER", "a name"), ("STRING", "text in quotes"), ("NUMBER", "a number"), ("$end", "the end of the query")];
 
 #[cfg(test)]
 mod tests {

@@ -48,10 +48,7 @@ fn to_json(label: &str, field: &Field) -> Value {
 }
 
 async fn table(app: &App, request: &ReadRequest) -> Result<(FieldTable, Completeness), Refused> {
-    let text = request.params.required("query")?;
-    let Expr::Log(log) = logql::parse(text).map_err(bad_request)? else {
-        return Err(Refused::bad_request("parameter query: must be a log query, not a metric query"));
-    };
+    let log = request.log_query()?;
     let range = request.range(app, HOUR)?;
     let step = request.step(&range)?;
     let entries_max = app.config.query.entries_max;

@@ -100,6 +100,16 @@ async fn texts(
     listing: Listing,
 ) -> Result<(BTreeSet<String>, Completeness), Refused> {
     let selectors = request.params.first("query").map(str::to_owned).into_iter().collect();
+    texts_of(app, request, selectors, listing).await
+}
+
+/// Returns the label names or values of the streams that match any of `selectors`, or of all if there are none.
+pub(super) async fn texts_of(
+    app: &App,
+    request: &ReadRequest,
+    selectors: Vec<String>,
+    listing: Listing,
+) -> Result<(BTreeSet<String>, Completeness), Refused> {
     let results = list(app, request, selectors, listing).await?;
     let mut texts: BTreeSet<String> = BTreeSet::new();
     for outcome in results.outcomes {

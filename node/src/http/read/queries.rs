@@ -2,7 +2,8 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, Plan, QueryParams, QueryResult};
+use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, Plan, QueryParams, QueryResult, Stream};
+use logmesh_protocol::query::Completeness;
 use logmesh_protocol::rows::Rows;
 
 use super::super::held::hold;
@@ -71,7 +72,27 @@ async fn run_query(
     Ok(hold(response, admitted.map(|admitted| admitted.into_memory(data.len()))))
 }
 
-fn merge(plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>) -> Result<QueryResult, logql::EvalError> {
+/// Returns the lines of a log query.
+pub(super) async fn read_streams(
+    app: &App,
+    tenants: &[String],
+    expr: &Expr,
+    params: &QueryParams,
+) -> Result<(Vec<Stream>, Completeness), Refused> {
+    let plan = logql::plan(expr, params).map_err(bad_request)?;
+    let part = plan.part().expect("a log query reads records").clone();
+    let results = app.query_mesh(tenants, Work::Part(part)).await?;
+    let result = app.run_blocking(move || merge(&plan, results.outcomes, None)).await?.map_err(bad_request)?;
+    let QueryResult::Streams(streams) = result else { unreachable!("a log query returns streams") };
+    Ok((streams, results.completeness))
+}
+
+/// Merges the results of all nodes, without the entries in `repeated`.
+pub(super) fn merge(
+    plan: &Plan,
+    outcomes: Vec<Outcome>,
+    repeated: Option<&Rows>,
+) -> Result<QueryResult, logql::EvalError> {
     let mut merge = Merge::new(plan);
     for outcome in outcomes {
         if let Outcome::Partial(partial) = outcome {

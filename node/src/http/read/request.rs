@@ -7,15 +7,16 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use logmesh_logql::Interrupt;
+use logmesh_logql::{Expr, Interrupt, LogExpr};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::TimeRange;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::super::App;
 use super::super::body::read_form;
+use super::super::missing;
 use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::super::tenant::tenants;
@@ -56,6 +57,14 @@ impl ReadRequest {
         Ok(range)
     }
 
+    /// Returns the parameter `query`, which must be a log query.
+    pub(super) fn log_query(&self) -> Result<LogExpr, Refused> {
+        match logmesh_logql::parse(self.params.required("query")?).map_err(bad_request)? {
+            Expr::Log(log) => Ok(log),
+            Expr::Metric(_) => Err(Refused::bad_request("parameter query: must be a log query, not a metric query")),
+        }
+    }
+
     /// Returns the parameter `limit`.
     pub(super) fn limit(&self, default: u32) -> Result<u32, Refused> {
         match self.params.number("limit")? {
@@ -80,31 +89,32 @@ impl ReadRequest {
         flags.any(|flag| flag.trim() == wanted)
     }
 
-    /// Answers with `data`, which must be JSON. A header and the field `warnings` say whether the answer is complete.
+    /// Answers with `data`, which must be JSON. A header and [`missing::fields`] say whether the answer is complete.
     /// With `strict=true`, an incomplete answer becomes a 503.
     pub(super) fn answer(&self, data: &str, completeness: &Completeness) -> Result<Response, Refused> {
-        let warnings = completeness.warnings();
-        let warnings = if warnings.is_empty() { String::new() } else { format!(",\"warnings\":{}", json!(warnings)) };
-        self.respond(format!("{{\"status\":\"success\",\"data\":{data}{warnings}}}"), completeness)
+        let missing = missing::fields_text(completeness);
+        self.respond(format!("{{\"status\":\"success\",\"data\":{data}{missing}}}"), completeness)
     }
 
     /// Like [`ReadRequest::answer`], for routes whose answer is a plain object without `status` and `data`.
     pub(super) fn answer_bare(&self, fields: Value, completeness: &Completeness) -> Result<Response, Refused> {
         let mut fields = if let Value::Object(fields) = fields { fields } else { Map::new() };
-        let warnings = completeness.warnings();
-        if !warnings.is_empty() {
-            fields.insert("warnings".to_owned(), json!(warnings));
-        }
+        fields.extend(missing::fields(completeness));
         self.respond(Value::Object(fields).to_string(), completeness)
     }
 
+    /// Refuses an incomplete answer if the request has `strict=true`.
+    pub(super) fn require_complete(&self, completeness: &Completeness) -> Result<(), Refused> {
+        if !self.strict || completeness.complete {
+            return Ok(());
+        }
+        let message = format!("the answer would be incomplete: {}", completeness.warnings().join("; "));
+        Err(Refused::new(StatusCode::SERVICE_UNAVAILABLE, message).retry_after(Duration::from_secs(5)))
+    }
+
     fn respond(&self, body: String, completeness: &Completeness) -> Result<Response, Refused> {
-        let mut response = if self.strict && !completeness.complete {
-            let message = format!("the answer would be incomplete: {}", completeness.warnings().join("; "));
-            Refused::new(StatusCode::SERVICE_UNAVAILABLE, message).retry_after(Duration::from_secs(5)).into_response()
-        } else {
-            ([(CONTENT_TYPE, "application/json; charset=utf-8")], body).into_response()
-        };
+        let answer = ([(CONTENT_TYPE, "application/json; charset=utf-8")], body);
+        let mut response = self.require_complete(completeness).map(|()| answer).into_response();
         let complete = HeaderValue::from_static(if completeness.complete { "true" } else { "false" });
         response.headers_mut().insert(COMPLETE, complete);
         Ok(response)
@@ -173,7 +183,8 @@ impl App {
         done.map_err(|_| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, message))
     }
 
-    fn took_too_long(&self) -> Refused {
+    /// Returns the error for a query that has reached its timeout.
+    pub(super) fn took_too_long(&self) -> Refused {
         let message = format!("the query took longer than {:?} (query.timeout)", self.config.query.timeout);
         Refused::new(StatusCode::GATEWAY_TIMEOUT, message)
     }

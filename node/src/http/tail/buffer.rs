@@ -6,11 +6,13 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use logmesh_logql::{Encoding, Stream, StreamEntry, write_streams};
+use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::super::missing;
 use crate::query::Dropped;
 
 /// A log entry with the labels of its stream.
@@ -34,7 +36,7 @@ pub(super) struct Buffer {
     bytes: usize,
     dropped: Dropped,
     /// Reasons why entries may be missing.
-    warnings: Vec<String>,
+    completeness: Completeness,
     /// Whether the client has not received the current warnings yet.
     is_warning_unsent: bool,
     /// Hashes of the latest entries.
@@ -72,9 +74,9 @@ impl Buffer {
     }
 
     /// Sets the reasons why entries may be missing from now on.
-    pub(super) fn set_warnings(&mut self, warnings: Vec<String>) {
-        self.is_warning_unsent |= warnings != self.warnings;
-        self.warnings = warnings;
+    pub(super) fn set_completeness(&mut self, completeness: Completeness) {
+        self.is_warning_unsent |= completeness != self.completeness;
+        self.completeness = completeness;
     }
 
     /// Returns the next frame for the client, or `None` if nothing is due.
@@ -85,7 +87,7 @@ impl Buffer {
             return None;
         }
         self.is_warning_unsent = false;
-        Some(to_json(due, &dropped, &self.warnings, encoding))
+        Some(to_json(due, &dropped, &self.completeness, encoding))
     }
 
     /// Removes and returns the entries that have waited for the delay, and all entries with older timestamps. If the
@@ -144,8 +146,8 @@ fn size(entry: &Entry) -> usize {
     ENTRY_BYTES + entry.entry.line.len() + labels.map(|(name, value)| name.len() + value.len()).sum::<usize>()
 }
 
-/// Writes a frame. Loki's clients ignore `complete` and `warnings`.
-fn to_json(entries: Vec<Entry>, dropped: &Dropped, warnings: &[String], encoding: Encoding) -> String {
+/// Writes a frame. Loki's clients ignore `complete`, `missing` and `warnings`.
+fn to_json(entries: Vec<Entry>, dropped: &Dropped, completeness: &Completeness, encoding: Encoding) -> String {
     let mut streams: BTreeMap<Labels, Vec<StreamEntry>> = BTreeMap::new();
     for Entry { labels, entry } in entries {
         streams.entry(labels).or_default().push(entry);
@@ -159,10 +161,7 @@ fn to_json(entries: Vec<Entry>, dropped: &Dropped, warnings: &[String], encoding
     });
     let named = serde_json::Value::Array(named.collect());
     let flags = if encoding.categorize_labels { ",\"encodingFlags\":[\"categorize-labels\"]" } else { "" };
-    let completeness = match warnings {
-        [] => "\"complete\":true".to_owned(),
-        warnings => format!("\"complete\":false,\"warnings\":{}", json!(warnings)),
-    };
+    let completeness = format!("\"complete\":{}{}", completeness.complete, missing::fields_text(completeness));
     write!(frame, ",\"dropped_entries\":{named}{flags},{completeness}}}").expect("writing to a string succeeds");
     frame
 }
@@ -280,16 +279,17 @@ mod tests {
             change(&mut buffer);
             buffer.frame(now, Encoding::default())
         };
-        assert_eq!(frame(&|buffer| buffer.set_warnings(Vec::new())), None, "a tail begins complete");
+        assert_eq!(frame(&|buffer| buffer.set_completeness(Completeness::default())), None, "a tail begins complete");
         let expected = |streams: &str, complete: &str| {
             Some(format!("{{\"streams\":[{streams}],\"dropped_entries\":[],\"complete\":{complete}}}"))
         };
-        let missing = || vec!["node a is away".to_owned()];
-        let warned = "false,\"warnings\":[\"node a is away\"]";
-        assert_eq!(frame(&|buffer| buffer.set_warnings(missing())), expected("", warned));
-        assert_eq!(frame(&|buffer| buffer.set_warnings(missing())), None);
+        let missing = || Completeness { complete: false, missing: Vec::new(), unjoined: Some("alone".to_owned()) };
+        let reason = json!({ "reason": "unjoined", "message": "alone" });
+        let warned = &format!(r#"false,"missing":[{reason}],"warnings":["alone"]"#);
+        assert_eq!(frame(&|buffer| buffer.set_completeness(missing())), expected("", warned));
+        assert_eq!(frame(&|buffer| buffer.set_completeness(missing())), None);
         let stream = "{\"stream\":{\"app\":\"web\"},\"values\":[[\"1\",\"a\"]]}";
         assert_eq!(frame(&|buffer| buffer.add(entry(1, "a"), now)), expected(stream, warned));
-        assert_eq!(frame(&|buffer| buffer.set_warnings(Vec::new())), expected("", "true"));
+        assert_eq!(frame(&|buffer| buffer.set_completeness(Completeness::default())), expected("", "true"));
     }
 }

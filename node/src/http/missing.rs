@@ -1,0 +1,55 @@
+//! Writes why an answer is incomplete: as sentences for people, and as fields for programs.
+
+use logmesh_protocol::query::{Completeness, MissingFrom, Reason};
+use serde_json::{Map, Value, json};
+
+use super::status::rfc3339;
+
+/// Returns the fields `warnings` and `missing`, or no fields if nothing is missing.
+pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
+    let unjoined = completeness.unjoined.iter().map(|message| json!({ "reason": "unjoined", "message": message }));
+    let missing: Vec<Value> = unjoined.chain(completeness.missing.iter().map(to_json)).collect();
+    if missing.is_empty() {
+        return Map::new();
+    }
+    Map::from_iter([("missing".to_owned(), missing.into()), ("warnings".to_owned(), completeness.warnings().into())])
+}
+
+/// Returns [`fields`] as text that continues a JSON object.
+pub(super) fn fields_text(completeness: &Completeness) -> String {
+    fields(completeness).iter().map(|(name, value)| format!(",\"{name}\":{value}")).collect()
+}
+
+/// Adds the completeness of one scan to that of an answer that needs several. Each node stays listed once.
+pub(super) fn combine(all: &mut Completeness, part: Completeness) {
+    all.complete &= part.complete;
+    all.unjoined = all.unjoined.take().or(part.unjoined);
+    for missing in part.missing {
+        match all.missing.iter_mut().find(|known| known.node == missing.node) {
+            Some(known) => {
+                known.included_until = known.included_until.min(missing.included_until);
+                // The scans may have missed the same batches.
+                known.at_least_batches = known.at_least_batches.max(missing.at_least_batches);
+            }
+            None => all.missing.push(missing),
+        }
+    }
+}
+
+fn to_json(missing: &MissingFrom) -> Value {
+    let (reason, since) = match missing.reason {
+        Reason::Away { since } => ("away", since),
+        Reason::Silent => ("silent", None),
+        Reason::Refused => ("refused", None),
+        Reason::OtherMembers => ("other_members", None),
+        Reason::Unreadable => ("unreadable", None),
+    };
+    json!({
+        "node": missing.node.to_string(),
+        "reason": reason,
+        "away_since": since.map(rfc3339),
+        "included_until": missing.included_until.map(rfc3339),
+        "at_least_batches": missing.at_least_batches,
+        "message": missing.to_string(),
+    })
+}
