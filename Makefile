@@ -6,13 +6,14 @@ export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 LOGMESH := $(TARGET)/debug/logmesh
 
-.PHONY: help setup setup-tests previous build demo test bench lint sim web web-check
+.PHONY: help setup setup-tests previous build demo test bench bench-page soak lint sim web web-check
 
 help:
 	@echo "make demo    start three nodes, send logs, kill one, query, repair (DEMO_ONCE=1: stop at the end)"
 	@echo "make build   build $(LOGMESH)"
 	@echo "make test    run all tests, including the end-to-end tests with real processes"
 	@echo "make bench   measure speed and disk usage in a few minutes (GB=10 NODES=3: more logs, more nodes)"
+	@echo "make soak    measure the page with 10 million lines and 10 minutes of live lines (make bench-page: 30 seconds)"
 	@echo "make lint    check formatting, clippy and documentation"
 	@echo "make sim     run the simulator (ARGS='--help' lists its commands)"
 	@echo "make web     rebuild the page after a change in node/web/src (needs Node.js)"
@@ -48,6 +49,12 @@ NODES := 1
 bench: setup
 	LOGMESH_BENCH_BYTES=$(GB)000000000 LOGMESH_BENCH_NODES=$(NODES) \
 		cargo bench -p logmesh --bench node --profile dev -- summary
+
+bench-page: setup-tests
+	cargo test --workspace --test page -- --ignored --nocapture
+
+soak:
+	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
 lint: setup
 	cargo fmt --all --check

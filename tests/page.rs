@@ -24,13 +24,26 @@ fn a_cause_is_found_with_the_mouse() {
 #[test]
 fn everything_works_with_the_keyboard() {
     let _turn = one_at_a_time();
-    run_script("keyboard", &mut Mesh::start(1, &[]));
+    run_script("keyboard", &mut Mesh::start(3, &[]));
+}
+
+#[test]
+fn logs_are_explored_and_a_query_is_cancelled() {
+    let _turn = one_at_a_time();
+    run_script("explore", &mut Mesh::start(3, &[]));
+}
+
+#[test]
+#[ignore = "a benchmark: make bench-page, or make soak"]
+fn the_page_is_fast_with_ten_million_lines() {
+    let _turn = one_at_a_time();
+    run_script("feel", &mut Mesh::start(3, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "5s")]));
 }
 
 #[test]
 fn hostile_lines_are_only_text() {
     let _turn = one_at_a_time();
-    run_script("hostile", &mut Mesh::start(1, &[]));
+    run_script("hostile", &mut Mesh::start(3, &[]));
 }
 
 #[test]

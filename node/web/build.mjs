@@ -27,8 +27,13 @@ async function bundle(entry) {
 /** Returns the licences of everything that the bundle contains. */
 async function licences() {
   const parts = [];
-  for (const name of ["preact", "@preact/signals", "@preact/signals-core"])
-    parts.push(`${name}\n\n${await read(`node_modules/${name}/LICENSE`)}`);
+  const { packages } = JSON.parse(await read("package-lock.json"));
+  for (const [path, { dev, license }] of Object.entries(packages)) {
+    if (!path || dev) continue;
+    // Grafana's package has no licence file. Its licence is the same as ours.
+    const text = await read(license === "Apache-2.0" ? "../../LICENSE" : `${path}/LICENSE`);
+    parts.push(`${path.replace("node_modules/", "")}\n\n${text}`);
+  }
   for (const font of ["inter", "jetbrains-mono"]) parts.push(await read(`fonts/${font}.txt`));
   return parts.map(part => part.trim() + "\n").join(`\n${"-".repeat(80)}\n\n`);
 }

@@ -68,6 +68,26 @@ export async function look(page, name) {
   assert(wide <= 0, `${name}: the page is ${wide} pixels wider than the window`);
 }
 
+/** Returns the text in the query field. */
+export const query = page =>
+  page.locator("#query").evaluate(field => (field.querySelector(".cm-placeholder") ? "" : field.textContent));
+
+export async function search(page, text) {
+  await page.fill("#query", text);
+  await page.getByRole("button", { name: "Run" }).click();
+}
+
+/** Waits until the nodes have counted everything that the page shows. */
+export const settled = page => page.waitForFunction(() => !document.querySelector("main[aria-busy=true], .progress"));
+
+export const found = async page => +(await page.locator("#total").innerText()).replaceAll(",", "");
+
+/** Waits until the page has found this many lines, and only them. */
+export async function finds(page, n) {
+  await eventually(async () => assert.equal(await found(page), n));
+  await settled(page);
+}
+
 /** Repeats `check` until it succeeds. */
 export async function eventually(check, milliseconds = 20_000) {
   const end = Date.now() + milliseconds;

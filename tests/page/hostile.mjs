@@ -1,7 +1,7 @@
 // Lines that try to run scripts, to change how the page looks, or to be too large for it.
 
 import assert from "node:assert/strict";
-import { eventually, look, nodes, push, run } from "./browser.mjs";
+import { finds, look, nodes, push, run } from "./browser.mjs";
 
 const LINES = {
   html: `<img src=x onerror="alert(1)"><script>alert(2)</script></bdi></div><h1>big</h1>`,
@@ -32,12 +32,13 @@ await run(async open => {
       line,
     })),
   );
+  const body = Buffer.from("invalid \xff\xfe bytes", "latin1");
+  assert((await fetch(`${nodes[1]}/logmesh/v1/lines?service_name=hostile`, { method: "POST", body })).ok);
   for (const options of [{}, { width: 420, colorScheme: "dark" }]) {
     const page = await open(nodes[0], options);
     const name = options.width ? "narrow-" : "";
-    await eventually(async () =>
-      assert.equal(await page.locator(".tabs h2 span").innerText(), String(Object.keys(LINES).length)),
-    );
+    await finds(page, Object.keys(LINES).length + 1);
+    await page.locator(".row", { hasText: "invalid \ufffd\ufffd bytes" }).waitFor();
     await look(page, `${name}all`);
     const overlap = () =>
       page.evaluate(() => {
@@ -62,6 +63,9 @@ await run(async open => {
     }
     assert.equal(await page.locator("#list :is(img, script, h1, a)").count(), 0, "lines are text");
     assert.equal(await page.evaluate(() => ({}).polluted), undefined);
+    await page.keyboard.press("p");
+    await page.locator("li.pattern", { hasText: "<img" }).waitFor();
+    await look(page, `${name}patterns`);
     // The address can be hostile, too.
     await page.goto(
       `${nodes[0]}/?query=${encodeURIComponent(`{a="<img src=x onerror=alert(8)>"} |= "</textarea><script>alert(9)</script>"`)}&since=9x&line=<b>`,

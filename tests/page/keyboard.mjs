@@ -1,7 +1,7 @@
 // The same search with the keyboard alone.
 
 import assert from "node:assert/strict";
-import { eventually, look, push, run, shop } from "./browser.mjs";
+import { eventually, look, push, query, run, settled, shop } from "./browser.mjs";
 
 await run(async open => {
   const records = shop();
@@ -10,7 +10,6 @@ await run(async open => {
   const press = async (...keys) => {
     for (const key of keys) await page.keyboard.press(key);
   };
-  const query = () => page.inputValue("#query");
   const focused = selector =>
     eventually(async () =>
       assert(await page.evaluate(selector => document.activeElement.matches(selector), selector), selector),
@@ -21,17 +20,18 @@ await run(async open => {
   await press("/");
   await focused("#query");
   await page.keyboard.type("{service");
-  await page.locator("#complete li", { hasText: "service_name" }).waitFor();
+  await page.locator("#complete [aria-selected=true]", { hasText: "service_name" }).waitFor();
   await press("Enter");
   await page.locator("#complete li", { hasText: "payments" }).waitFor();
   await page.keyboard.type("pay");
   await eventually(async () => assert.equal(await page.locator("#complete li").count(), 1));
+  await page.locator("#complete [aria-selected=true]").waitFor();
   await look(page, "completion");
   await press("Tab");
   await page.keyboard.type("}");
   await press("Enter");
   await eventually(async () => assert.match(page.url(), /payments/));
-  assert.equal(await query(), '{service_name="payments"}');
+  assert.equal(await query(page), '{service_name="payments"}');
 
   // To the last error, into its fields, and a filter from there.
   await focused(".row");
@@ -41,15 +41,30 @@ await run(async open => {
   await focused(".detail .pair");
   await look(page, "fields-of-a-line");
   await press("ArrowDown", "i");
-  await eventually(async () => assert.match(await query(), /^\{service_name="payments"\} \| logfmt \| \w+="[^"]+"$/));
+  await eventually(async () =>
+    assert.match(await query(page), /^\{service_name="payments"\} \| logfmt \| \w+="[^"]+"$/),
+  );
   await focused(".row");
-  await press("j", "k", "g", "G", "w", "o", "o", "w");
+  for (const [key, state] of [
+    ["g", ".row[aria-rowindex='1']:focus"],
+    ["j", ".row[aria-rowindex='2']:focus"],
+    ["n", ".row.error[aria-rowindex='3']:focus"],
+    ["k", ".row[aria-rowindex='2']:focus"],
+    ["G", ".row:last-child:focus"],
+    ["w", "#list.wrap"],
+    ["o", "text=Newest first"],
+    ["o", "text=Oldest first"],
+    ["w", "#list:not(.wrap)"],
+  ]) {
+    await press(key);
+    await page.locator(state).waitFor();
+  }
 
-  // A value in the list of fields is excluded.
+  // A field is found by its name.
   await press("f");
   await focused("#find");
-  await page.keyboard.type("pod");
-  await eventually(async () => assert.equal(await page.locator(".field").count(), 0));
+  await page.keyboard.type("wait");
+  await eventually(async () => assert.equal(await page.locator(".field").count(), 1));
   await press("Escape");
   await focused(".row");
 
@@ -67,12 +82,14 @@ await run(async open => {
   // Another range, the lines around one, and back.
   await press("t");
   await focused(".pop input");
+  await look(page, "range");
   await page.keyboard.type("2h");
   await press("Enter");
   await eventually(async () => assert.match(page.url(), /since=2h/));
-  await page.locator(".row").nth(2).waitFor();
+  await settled(page);
   await press("g", "a");
   await page.locator(".row.on.open").waitFor();
+  await settled(page);
   await press("Escape");
   await page.locator(".row.on.open").waitFor({ state: "detached" });
   await press("Escape");
@@ -89,7 +106,7 @@ await run(async open => {
   // Tab reaches every group once, in the order of the page.
   await page.locator("#query").focus();
   const order = [];
-  for (let n = 0; n < 14; n++) {
+  for (let n = 0; n < 16; n++) {
     await press("Tab");
     order.push(await page.evaluate(() => document.activeElement.id || document.activeElement.className.split(" ")[0]));
   }

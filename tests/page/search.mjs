@@ -4,14 +4,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
-import { eventually, look, nodes, push, run, shop } from "./browser.mjs";
-
-const number = text => +text.replaceAll(",", "");
-const found = async page => number(await page.locator(".tabs h2 span").innerText());
-const query = page => page.inputValue("#query");
-
-/** Waits until the page has found this many lines, and only them. */
-const finds = (page, n) => eventually(async () => assert.equal(await found(page), n));
+import { eventually, finds, found, look, nodes, push, query, run, search, shop } from "./browser.mjs";
 
 await run(async open => {
   const records = shop();
@@ -30,6 +23,10 @@ await run(async open => {
   const plot = await page.locator("#plot").boundingBox();
   const x = minutes => plot.x + 12 + ((60 - minutes) / 60) * (plot.width - 24);
   await page.mouse.move(x(18), plot.y + 40);
+  await page
+    .locator(".levels .head")
+    .getByText(/:\d\d, 30 s/)
+    .waitFor();
   await page.mouse.down();
   await page.mouse.move(x(8), plot.y + 40, { steps: 3 });
   await page.mouse.up();
@@ -73,12 +70,13 @@ await run(async open => {
 
   // Its address opens it on another node, among the lines of its stream.
   await page.getByRole("button", { name: "Copy address" }).click();
+  await page.getByText("Address copied").waitFor();
   const address = await page.evaluate(() => navigator.clipboard.readText());
   const other = await open(address.replace(nodes[0], nodes[1]));
   await other.locator(".row.on.open").waitFor();
   await look(other, "address");
   await other.getByRole("button", { name: "Wider" }).click();
-  await eventually(async () => assert.equal(await query(other), '{service_name="payments"}'));
+  await eventually(async () => assert.equal(await query(other), '{namespace="shop", service_name="payments"}'));
   await other.locator(".row.on.open").waitFor();
   await other.context().close();
 
@@ -106,6 +104,7 @@ await run(async open => {
     .locator(".answer.bad")
     .getByText(/Column \d+/)
     .waitFor();
+  assert.equal(await page.locator(".q-bad").innerText(), ">");
   await look(page, "wrong");
   await page.locator(".answer button", { hasText: ">=" }).click();
 
@@ -145,12 +144,7 @@ await run(async open => {
   await behindProxy(open, records.length);
 });
 
-async function search(page, text) {
-  await page.fill("#query", text);
-  await page.getByRole("button", { name: "Run" }).click();
-}
-
-/** New lines of all nodes appear. Who has scrolled up stays there and sees how many are new. */
+/** New lines of all nodes appear. After scrolling up, the list stays there and counts them. */
 async function follow(page) {
   await page.getByRole("button", { name: "Live" }).click();
   await page.locator(".answer.live").waitFor();
@@ -160,7 +154,7 @@ async function follow(page) {
   await page.locator(".row", { hasText: "new 3" }).waitFor();
   await page.locator("#list").hover();
   await page.mouse.wheel(0, -2000);
-  await page.waitForTimeout(200);
+  await page.locator(".row", { hasText: "new 1" }).waitFor({ state: "detached" });
   await push([line(4), line(5)]);
   await page.getByRole("button", { name: "2 new lines" }).waitFor();
   await look(page, "live");
@@ -176,6 +170,8 @@ async function otherLooks(open) {
   await dark.locator(".row").nth(5).waitFor();
   await dark.locator(".row .l").nth(8).click();
   await look(dark, "dark");
+  await dark.getByRole("button", { name: "Switch between light and dark" }).click();
+  await dark.locator("html[data-theme=light]").waitFor();
   await dark.context().close();
   const narrow = await open(at, { width: 420 });
   await narrow.locator(".row").nth(5).waitFor();
@@ -210,5 +206,10 @@ async function behindProxy(open, n) {
   assert.match(page.url(), /\/logs\/\?query=/);
   await page.reload();
   await eventually(async () => assert((await found(page)) >= n));
+  await page.locator(".row").first().waitFor();
+  await page.keyboard.press("y");
+  await page.getByText("Address copied").waitFor();
+  await page.goto(await page.evaluate(() => navigator.clipboard.readText()));
+  await page.locator(".row.on.open").waitFor();
   assert.deepEqual(page.problems, []);
 }

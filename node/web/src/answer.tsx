@@ -2,23 +2,41 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { bytes, clock, length, moment, plural } from "./format";
+import { bytes, clock, length, moment, plural, share } from "./format";
 import { dropped, rate } from "./live";
 import { present, self, silentSince } from "./members";
 import { nameOf, type Missing } from "./node";
-import { answer, busy, complete, go, hasReturned, live, missing, place, problem, run, stop, total } from "./search";
+import {
+  answer,
+  bars,
+  busy,
+  complete,
+  go,
+  hasReturned,
+  live,
+  missing,
+  place,
+  problem,
+  run,
+  stop,
+  stopped,
+  took,
+  total,
+} from "./search";
 
 export function Answer(): VNode {
   const isSlow = useDelay(busy.value, 200);
   if (silentSince.value) return <NoNode />;
   if (problem.value) return <Problem />;
+  const progress = bars.value?.run === (busy.value || stopped.value) ? bars.value.progress : 0;
+  if (stopped.value) return <Stopped progress={progress} />;
   if (isSlow)
     return (
       <Bar kind="busy">
         <p>
           {answer.value?.run === busy.value ? (
             <>
-              <b>Counting.</b> The first lines are here already.
+              <b>Counting.</b> The first lines are here, and {share(progress, 1)} of the range is counted.
             </>
           ) : (
             <>
@@ -29,6 +47,7 @@ export function Answer(): VNode {
         <button type="button" class="btn" onClick={stop}>
           Stop <kbd>esc</kbd>
         </button>
+        <span class="bar" style={{ width: `${100 * progress}%` }} />
       </Bar>
     );
   if (hasReturned.value)
@@ -48,7 +67,7 @@ export function Answer(): VNode {
       <Bar kind={dropped.value ? "warn" : "live"}>
         {dropped.value ? (
           <p>
-            <b>Live, but {plural(dropped.value, "line")} were dropped,</b> because this page could not keep up. Run the
+            <b>Live, but lines were dropped (at least {dropped.value}),</b> because this page could not keep up. Run the
             query to see all.
           </p>
         ) : (
@@ -61,12 +80,12 @@ export function Answer(): VNode {
       </Bar>
     );
   if (!answer.value) return <Bar kind="busy" />;
-  const live_ = present.value.filter(({ state }) => state === "live").length;
+  const live_ = present.value.filter(({ state }) => state === "live" || state === "leaving").length;
   return (
     <Bar kind="">
       <p>
         <b>Complete.</b> Includes everything that any node acknowledged before {clock(answer.value.asked)}
-        {live_ > 1 ? `; ${live_} of ${present.value.length} nodes answered.` : "."}
+        {live_ > 1 ? `; ${live_} of ${present.value.length} nodes answered.` : "."} <Condition />
       </p>
       <Stats />
     </Bar>
@@ -79,13 +98,39 @@ const Bar = ({ kind, children }: { kind: string; children?: ComponentChildren })
   </div>
 );
 
+const Stopped = ({ progress }: { progress: number }): VNode => (
+  <Bar kind="warn">
+    <p>
+      <b>Stopped.</b>{" "}
+      {answer.value?.run === stopped.value
+        ? `The counts cover only the newest ${share(progress, 1)} of the range.`
+        : answer.value && "The lines below are still those of the last answer."}
+    </p>
+    <button type="button" class="btn" onClick={() => run()}>
+      Search again
+    </button>
+  </Bar>
+);
+
+/** What is unusual about the node that serves the page, although its answer is complete. */
+function Condition(): VNode | null {
+  if (!self.value) return null;
+  const { state, disk, version } = self.value;
+  if (state === "leaving") return <b>This node is leaving the mesh; open the page of another one.</b>;
+  if (disk === "full" || disk === "failed")
+    return <b>The disk of this node {disk === "full" ? "is full" : "has failed"}, so it accepts no new lines.</b>;
+  return version === (firstVersion ??= version) ? null : <b>This node now runs {version}; reload the page.</b>;
+}
+
+let firstVersion: string | undefined;
+
 function Stats(): VNode | null {
-  if (!answer.value) return null;
-  const { lines, series, bytes: size, took } = answer.value;
+  if (!answer.value || (answer.value.lines && total.value === null)) return null;
+  const { lines, series, bytes: size } = answer.value;
   return (
     <span class="stats wide">
       {lines ? `${plural(total.value ?? 0, "line")} found` : `${plural(series.length, "series", "series")}`},{" "}
-      {bytes(size)} read in {length(took)}
+      {bytes(size + (bars.value?.bytes ?? 0))} read in {length(took.value)}
     </span>
   );
 }
@@ -133,39 +178,29 @@ const NoNode = (): VNode => (
   </Bar>
 );
 
-/** Slips that are common. Each is offered only if it changes the query. */
-const SLIPS: [RegExp, string][] = [
-  [/=>/g, ">="],
-  [/=</g, "<="],
-  [/'([^'"]*)'/g, '"$1"'],
-  [/\s*\|\s*$/, ""],
-  [/^(\s*\{[^{}]*[^{}\s,])\s*$/, "$1}"],
-];
-
 function Problem(): VNode {
-  const { message, status } = problem.value!;
-  const at = /^parse error at line (\d+), col (\d+): (?:syntax error: )?([^]*)$/.exec(message);
-  const text = at ? at[3] : message.replace(/^parse error *:? */, "");
-  const { query } = place.value;
-  const slip = at && SLIPS.find(([slip, right]) => query.replace(slip, right) !== query);
-  const mended = slip && query.replace(...slip);
+  const { message, status, diagnosis } = problem.value!;
+  const before = [...place.value.query].slice(0, diagnosis?.position).join("").split("\n");
+  const column = `${before.length > 1 ? `Line ${before.length}, column` : "Column"} ${[...before.pop()!].length + 1}`;
+  const text = diagnosis ? `${column}: ${diagnosis.message}` : message.charAt(0).toUpperCase() + message.slice(1);
+  const suggestion = diagnosis?.suggestion;
   return (
     <Bar kind="bad">
       <p>
         <b>
-          {at ? `${+at[1] > 1 ? `Line ${at[1]}, column` : "Column"} ${at[2]}: ` : ""}
-          {at ? text : text[0]?.toUpperCase() + text.slice(1)}
+          {text}
           {/[.?]$/.test(text) ? "" : "."}
         </b>{" "}
-        {mended && (
+        {suggestion && (
           <>
             Did you mean{" "}
-            <button type="button" class="mono" onClick={() => go({ query: mended, span: place.value.span })}>
-              {mended}
+            <button type="button" class="mono" onClick={() => go({ query: suggestion, span: place.value.span })}>
+              {suggestion}
             </button>
             ?{" "}
           </>
         )}
+        {status === 504 && "Select fewer streams or a shorter range. "}
         {answer.value && "Below is still the last good answer."}
       </p>
       {status !== 400 && (

@@ -5,22 +5,23 @@ import { useState } from "preact/hooks";
 import { findFields, labelName, sourcesOf, type Parser } from "./fields";
 import { Value } from "./filter";
 import { count, visible } from "./format";
-import { idOf, type Labels, type Line } from "./lines";
-import { ALL, selectorFor, type Source } from "./logql";
-import { HOME } from "./node";
-import { addressFor, around, answer } from "./search";
-import { copy } from "./toast";
+import { type Labels, type Line } from "./lines";
+import type { Source } from "./logql";
+import { addressOf, tenant } from "./node";
+import { around, answer } from "./search";
+import { findAddress } from "./target";
+import { copy, say } from "./toast";
 
-export const showAround = (line: Line): void => around(line, selectorFor(line.labels));
+export const showAround = (line: Line): Promise<void> => around(line).catch(error => say(error.message));
 
 export const copyLine = (line: Line): Promise<void> => copy(line.text, "Line");
 
 /** Copies an address that opens this line among those of its stream, on any node. */
-export function copyAddress(line: Line): Promise<void> {
-  const span = { from: Math.floor(line.time / 1000 - 600) * 1000, to: Math.floor(line.time / 1000 + 600) * 1000 };
-  const place = { view: "logs" as const, query: selectorFor(line.labels), span, selection: null, line: idOf(line) };
-  return copy(new URL(addressFor(place), HOME).href, "Address");
-}
+export const copyAddress = (line: Line): Promise<void> =>
+  findAddress(line, answer.value!.query).then(
+    address => copy(addressOf(`line/${address}`, { tenant: tenant.value || undefined }).href, "Address"),
+    error => say(error.message),
+  );
 
 export function Detail({ line }: { line: Line }): VNode {
   const { labels, metadata, parsed } = sourcesOf(line);
@@ -190,12 +191,4 @@ function Branch({ name, size, isOpen: first, style, children }: BranchProps): VN
       {isOpen && children()}
     </>
   );
-}
-
-/** Widens the lines around a line: from its stream to its service, then to everything. */
-export function wider(query: string, line: Line | undefined): string | null {
-  const service = line?.labels.service_name;
-  const own = service && selectorFor({ service_name: service });
-  if (query === ALL || !line || !answer.value) return null;
-  return own && query !== own && Object.keys(line.labels).length > 1 ? own : ALL;
 }

@@ -3,25 +3,27 @@
 import { count } from "./format";
 import { sourcesOf } from "./fields";
 import { type Line, Lines } from "./lines";
-import { lines } from "./search";
+import { lines, note } from "./search";
 import { say } from "./toast";
 
 export type Format = "text" | "json" | "csv";
 
 /** Most lines in a file. Use `logmesh query` for more. */
 const LINES_MAX = 200_000;
+/** Lines in a request. */
+const PAGE = 2000;
 
 export async function download(format: Format): Promise<void> {
   const shown = lines.value;
   if (!shown) return;
-  const all = new Lines(shown.query, shown.range, "oldest");
+  const all = new Lines(shown.query, shown.range, "oldest", note);
   if (shown.isWhole) all.rows.value = shown.rows.value;
   else {
     say("Reading all lines …");
     await all.open();
-    while (all.hasNewer.value && all.rows.value.length < LINES_MAX) await all.more(1);
   }
-  const rows = all.rows.value;
+  const rows = [...all.rows.value];
+  while (all.hasNewer.value && rows.length < LINES_MAX) rows.push(...(await all.more(1, PAGE)));
   const [name, kind, text] = WRITERS[format];
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob(text(rows), { type: kind }));

@@ -6,20 +6,26 @@ import { useEffect } from "preact/hooks";
 import { amount, countHere, countThere, type Field, QUANTILES, summarise, type Top } from "./fields";
 import { Value } from "./filter";
 import { count, length, share, visible, bytes } from "./format";
+import type { Lines } from "./lines";
 import { silentSince } from "./members";
 import { NodeError } from "./node";
-import { answer, busy, lines, live, place, total } from "./search";
+import { busy, lines, live, note, problem, stopped, untilStopped } from "./search";
 
 /** Lines from which the names of fields are taken. */
-const SAMPLE = 3000;
+const SAMPLE = 400;
 
 /** Most lines whose values are counted on the page. Nodes count the others. */
-const COUNTED_MAX = 20_000;
+const COUNTED_MAX = 2000;
 
-/** The lines that the page knows. While it follows new ones, the list rests. */
-const known = computed(() => (live.value ? lines.value?.rows.peek() : lines.value?.rows.value) ?? []);
+/** The first lines of the selection. The list does not change while more lines arrive. */
+const known = computed(() => lines.value?.rows.peek() ?? []);
 /** Whether these are all lines of the selection. */
-const isWhole = computed(() => !!lines.value?.isWhole && known.value.length <= COUNTED_MAX);
+const isWhole = computed(
+  () =>
+    !!lines.value?.isWhole &&
+    (live.value || lines.value.rows.value === known.value) &&
+    known.value.length <= COUNTED_MAX,
+);
 const fields = computed(() => summarise(isWhole.value ? known.value : known.value.slice(-SAMPLE)));
 const same = computed(() => {
   const n = isWhole.value ? known.value.length : 0;
@@ -56,7 +62,38 @@ function toggle({ name }: Field): void {
 }
 
 /** The values that nodes have counted. Those of the last answer stay until the new ones are known. */
-const counted = signal<ReadonlyMap<string, Top & { lines: number }>>(new Map());
+const counted = signal<ReadonlyMap<string, Counted>>(new Map());
+
+interface Counted extends Top {
+  of: Lines;
+  lines: number;
+  progress: number;
+  error?: string;
+}
+
+/** Two queues of counts. Browsers open only six connections to a node, and the lines need some, too. */
+const queues = [Promise.resolve(), Promise.resolve()];
+
+/** Lets the nodes count a field. Returns the function that cancels this. */
+function startCount(field: Field, of: Lines): () => void {
+  const controller = untilStopped();
+  const put = (top: Omit<Counted, "of">) => (counted.value = new Map(counted.value).set(field.name, { ...top, of }));
+  const start = () =>
+    countThere(field, of, controller.signal, (top, result) => {
+      note(result);
+      if (top.rows.length || result.done) put({ ...top, lines: result.data.lines, progress: result.progress });
+    }).catch(error => {
+      if (error instanceof NodeError) put({ rows: [], lines: 0, progress: 1, error: error.message });
+    });
+  queues.push(queues.shift()!.then(start));
+  return () => controller.abort();
+}
+
+/** Returns the share of the selection in which the values of a field are counted. */
+function progressOf({ name }: Field): number {
+  const top = counted.value.get(name);
+  return isWhole.value ? 1 : top?.of === lines.value ? top.progress : 0;
+}
 
 export function FieldList(): VNode {
   const shown = fields.value.filter(({ name }) => name.toLowerCase().includes(wanted.value.toLowerCase()));
@@ -101,7 +138,8 @@ const SHOWN = 80;
 
 function Entry({ field }: { field: Field }): VNode {
   const isShown = isOpen(field);
-  const note = field.unit ? "" : field.isUnique ? "all different" : isWhole.value ? count(field.values.size) : "";
+  const progress = isShown ? progressOf(field) : 1;
+  const kind = field.unit ? "" : field.isUnique ? "all different" : isWhole.value ? count(field.values.size) : "";
   return (
     <div class="field">
       <button type="button" tabIndex={-1} data-stop aria-expanded={isShown} onClick={() => toggle(field)}>
@@ -109,7 +147,7 @@ function Entry({ field }: { field: Field }): VNode {
           <path d="m6 4 4 4-4 4" />
         </svg>
         <span>{field.name}</span>
-        <span>{note}</span>
+        {progress < 1 ? <span class="progress">{share(progress, 1)} counted</span> : <span>{kind}</span>}
       </button>
       {isShown && <Values field={field} />}
     </div>
@@ -119,23 +157,13 @@ function Entry({ field }: { field: Field }): VNode {
 function Values({ field }: { field: Field }): VNode | null {
   const shown = lines.value;
   const isHere = isWhole.value;
-  const top = isHere ? { ...countHere(field), lines: known.value.length } : counted.value.get(field.name);
-  const query = answer.value?.query;
-  const selection = place.value.selection;
+  const top = isHere ? { ...countHere(field), lines: known.value.length, error: "" } : counted.value.get(field.name);
   // The lines come first, and a node that does not answer cannot count.
-  const isLater = busy.value > 0 || silentSince.value > 0;
+  const isLater = busy.value > 0 || silentSince.value > 0 || stopped.value > 0 || !!problem.value;
   useEffect(() => {
-    if (isHere || !shown || !query || isLater) return;
-    const controller = new AbortController();
-    const put = (top: Top) =>
-      (counted.value = new Map(counted.value).set(field.name, { ...top, lines: total.value ?? 0 }));
-    countThere(field, query, shown.range, controller.signal).then(
-      put,
-      error => error instanceof NodeError && error.status === 400 && put({ rows: [] }),
-    );
-    return () => controller.abort();
-  }, [shown, isHere, query, selection, field.name, isLater]);
-  if (top && !top.rows.length) return <p class="note">The nodes could not count these values.</p>;
+    if (shown && !isLater && progressOf(field) < 1) return startCount(field, shown);
+  }, [shown, isHere, field.name, isLater]);
+  if (top && !top.rows.length) return <p class="note">{top.error ? `Not counted: ${top.error}.` : "No values."}</p>;
   if (!top || (field.unit && top.rows.length !== QUANTILES.length)) {
     const rows = field.unit ? QUANTILES.length : Math.min(6, field.values.size);
     return <ul aria-hidden="true" style={{ height: `${20 * rows + 4}px` }} />;

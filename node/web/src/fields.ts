@@ -1,10 +1,10 @@
 // The fields of lines: finds them in the text, and counts their values, here or on the nodes.
 
 import type { Source } from "./logql";
-import { withParser, withStage } from "./logql";
+import { withParser } from "./logql";
 import type { Labels, Line } from "./lines";
-import { ask, type Sample } from "./node";
-import { nanos, type Range } from "./time";
+import { askCounts, bounds, type Growing } from "./node";
+import type { Range } from "./time";
 
 /** The stages that find a field. Some fields occur in lines of both formats. */
 export type Parser = "json" | "logfmt" | "json | logfmt";
@@ -189,38 +189,27 @@ export function countHere(field: Field): Top {
   return { rows: sorted.length ? QUANTILES.map(([, quantile]) => at(quantile)) : [] };
 }
 
-/** Lets the nodes count the values in the whole range. */
-export async function countThere(field: Field, query: string, range: Range, signal: AbortSignal): Promise<Top> {
-  const parsed = withStage(
-    field.source === "parsed" ? withParser(query, field.parser) : query,
-    "| drop __error__, __error_details__",
-  );
-  const time = nanos(range[1]);
-  const over = `[${Math.max(1, Math.round(range[1] - range[0]))}ms]`;
-  const instant = async (text: string) =>
-    (await ask<{ result: Sample[] }>("query", { query: text, time }, signal)).data.result;
-  if (!field.unit) {
-    const counted = `count_over_time(${parsed} ${over})`;
-    const result = await instant(`topk(${TOP + 1}, sum by (${field.name}) (${counted}))`);
-    const rows = result.map(({ metric, value }): [string, number] => [metric[field.name] ?? "", +value[1]]);
-    return {
-      rows: rows
-        .filter(([value]) => value)
-        .sort((a, b) => b[1] - a[1])
-        .slice(0, TOP),
-    };
-  }
-  const unwrap = field.unit === "number" ? field.name : `${field.unit}(${field.name})`;
-  const numbers = withStage(parsed, `| ${field.name}!="" | unwrap ${unwrap} | __error__=""`);
-  const scale = field.unit === "duration" ? 1000 : 1;
-  const rows: Top["rows"] = [];
-  // One after the other, because nodes limit the number of queries.
-  for (const [, quantile] of QUANTILES) {
-    const [sample] = await instant(`quantile_over_time(${quantile}, ${numbers} ${over}) by ()`);
-    const size = sample ? +sample.value[1] * scale : 0;
-    rows.push([field.unit === "duration" ? `${+size.toPrecision(3)}ms` : String(+size.toPrecision(6)), size]);
-  }
-  return { rows };
+/** Lets the nodes count the values in the whole range, and shows the result as it grows. */
+export function countThere(
+  { name, source, parser, unit }: Field,
+  { query, range }: { query: string; range: Range },
+  signal: AbortSignal,
+  show: (top: Top, result: Growing<{ lines: number }>) => void,
+): Promise<void> {
+  const params = { query: source === "parsed" ? withParser(query, parser) : query, field: name, ...bounds(range) };
+  if (!unit)
+    return askCounts<{ lines: number; values: Top["rows"] }>("values", { ...params, limit: TOP }, signal, result =>
+      show({ rows: result.data.values }, result),
+    );
+  const row = (n: number): [string, number] => {
+    const size = +(unit === "duration" ? n * 1000 : n).toPrecision(15);
+    return [size + { number: "", duration: "ms", bytes: "B" }[unit], size];
+  };
+  type Percentiles = Record<"lines" | "p50" | "p95" | "p99" | "max", number>;
+  return askCounts<Percentiles>("percentiles", { ...params, unit }, signal, result => {
+    const { lines, p50, p95, p99, max } = result.data;
+    show({ rows: lines ? [p50, p95, p99, max].map(row) : [] }, result);
+  });
 }
 
 /** Values that are shown below a field. */

@@ -9,6 +9,8 @@ export async function filter(change: Filter): Promise<void> {
   const { query } = place.value;
   if (!isLogQuery(query)) return;
   await go({ query: withFilter(query, change), span: place.value.span, selection: place.value.selection });
+  // Someone may have begun to type while the nodes were counting.
+  if (document.activeElement?.matches("input, #query")) return;
   if (answer.value?.lines?.rows.value.length) focusActive();
 }
 
@@ -23,10 +25,16 @@ interface ValueProps {
   children: ComponentChildren;
 }
 
-/** A value with its buttons. The keys `i` and `x` do the same. */
-export function Value({ filter: of, isAmount, label, children, ...rest }: ValueProps): VNode {
-  const only = () => filter({ ...of, op: isAmount ? ">=" : "=" });
-  const not = () => filter({ ...of, op: "!=" });
+/** A value of a field, with its buttons. */
+export function Value({ filter: of, ...rest }: ValueProps): VNode {
+  const only = () => filter({ ...of, op: rest.isAmount ? ">=" : "=" });
+  return <Choice {...rest} only={only} not={() => filter({ ...of, op: "!=" })} />;
+}
+
+type ChoiceProps = Omit<ValueProps, "filter"> & { only: () => void; not: () => void };
+
+/** Something that can be included or excluded with two buttons. The keys `i` and `x` do the same. */
+export function Choice({ only, not, isAmount, label, children, ...rest }: ChoiceProps): VNode {
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
     if (event.key === "i" || (event.key === "Enter" && event.target === event.currentTarget)) only();

@@ -7,7 +7,7 @@ import { axis, pen, theme, useWidth } from "./canvas";
 import { clock, count, length, moment } from "./format";
 import { GROUPS, type Group } from "./lines";
 import { levelsOf, withLevels } from "./logql";
-import { type Bars, bars, go, missing, place, select, within } from "./search";
+import { type Bars, bars, go, missing, place, select, volume, within } from "./search";
 import type { Range } from "./time";
 
 /** The bar under the cursor. The legend shows its numbers, so that nothing hides the data. */
@@ -34,7 +34,7 @@ export function Histogram(): VNode {
   const top = shown ? Math.max(1, ...shown.bars.map(height)) : 1;
   useLayoutEffect(() => {
     if (canvas.current && width > 0) draw(canvas.current, shown, top);
-  }, [shown, width, theme.value]);
+  }, [shown, width, theme.value, volume.value]);
   const range: Range = shown ? end(shown) : [0, 1];
   const x = (time: number) =>
     MARGIN + ((Math.min(range[1], Math.max(range[0], time)) - range[0]) / (range[1] - range[0])) * width;
@@ -42,7 +42,7 @@ export function Histogram(): VNode {
   const away = gone.value;
   const line = place.value.line ? +place.value.line.split("-")[0] / 1e6 : null;
   const at = pointed.value;
-  const bar = shown && at !== null && !shown.isDraft ? shown.bars[at] : null;
+  const bar = shown && at !== null && at >= firstCounted(shown) ? shown.bars[at] : null;
   return (
     <div
       ref={box}
@@ -61,11 +61,7 @@ export function Histogram(): VNode {
       }
       {...brush(shown, width)}
     >
-      {shown && (
-        <span class="ymax">
-          {!shown.isDraft && height(within(shown, null)) ? `${count(top)} in ${length(shown.step)}` : ""}
-        </span>
-      )}
+      {shown && <span class="ymax">{height(within(shown, null)) ? `${count(top)} in ${length(shown.step)}` : ""}</span>}
       <canvas ref={canvas} />
       {shown && (
         <div class="axis" aria-hidden="true">
@@ -97,12 +93,14 @@ export function Histogram(): VNode {
 /** Lines without a known level are pale, unless there are no others. */
 const isPlain = computed(() => {
   const shown = bars.value;
-  const sum = shown && !shown.isDraft && within(shown, null);
+  const sum = shown && within(shown, null);
   return !!sum && !sum.error && !sum.warn && !sum.info && sum.debug > 0;
 });
 const fillOf = (group: Group): Group => (group === "debug" && isPlain.value ? "info" : group);
 
 const height = (bar: Record<Group, number>): number => GROUPS.reduce((sum, group) => sum + bar[group], 0);
+const firstCounted = ({ range, step, progress }: Bars): number =>
+  Math.round(((1 - progress) * (range[1] - range[0])) / step);
 const end = ({ range, step, bars }: Bars): Range => [range[0], range[0] + bars.length * step];
 
 /** Draws errors on the axis, where heights can be compared. */
@@ -111,10 +109,15 @@ function draw(canvas: HTMLCanvasElement, shown: Bars | null, top: number): void 
   const fills = GROUPS.map(group => colour(`${fillOf(group)}-fill`));
   const scale = devicePixelRatio || 1;
   const each = width / (shown?.bars.length ?? 1);
+  const largest = Math.max(1, ...volume.value);
   shown?.bars.forEach((bar, at) => {
     let y = tall;
     const left = Math.round(at * each * scale) / scale;
     const right = Math.round((at + 1) * each * scale) / scale - (each > 4 ? 1 : 0);
+    if (at < firstCounted(shown)) {
+      context.fillStyle = colour("press");
+      context.fillRect(left, tall, right - left, (-tall * (volume.value[at] ?? 0)) / largest);
+    }
     GROUPS.forEach((group, index) => {
       if (!bar[group]) return;
       // Few errors among many lines must stay visible.
@@ -190,15 +193,15 @@ export function zoom(): void {
 export function Levels(): VNode {
   const shown = bars.value;
   const at = pointed.value;
-  const isCounted = shown && !shown.isDraft;
-  const bar = isCounted && at !== null ? shown.bars[at] : null;
+  const isCounted = shown && shown.progress > 0;
+  const bar = isCounted && at !== null && at >= firstCounted(shown) ? shown.bars[at] : null;
   const numbers = bar ?? (shown && within(shown, drawn.value ?? place.value.selection));
   const limited = levelsOf(place.value.query);
   return (
     <section class="levels" aria-label="Levels">
       <div class="head">
         <span>{bar ? `${moment(shown!.range[0] + at! * shown!.step)}, ${length(shown!.step)}` : "Level"}</span>
-        <span>{bar ? count(height(bar)) : ""}</span>
+        <span>{bar ? count(height(bar)) : shown && shown.progress < 1 ? "so far" : ""}</span>
       </div>
       {GROUPS.map(group => {
         const levels = namesOf(group, shown?.levels ?? new Set());
@@ -209,6 +212,8 @@ export function Levels(): VNode {
           <button
             key={group}
             type="button"
+            tabIndex={group === GROUPS[0] ? 0 : -1}
+            data-stop
             class={n || !isCounted ? "" : "none"}
             aria-pressed={isOn}
             title={isOn ? "Show all levels" : `Only ${levels.join(", ")}`}

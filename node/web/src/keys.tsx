@@ -8,6 +8,8 @@ import { zoom } from "./histogram";
 import { active, focusActive, goToEnd, nextError, opened, step, toggle } from "./list";
 import { toggleLive } from "./live";
 import type { Line } from "./lines";
+import { togglePatterns } from "./patterns";
+import { focusQuery } from "./query";
 import { openRange } from "./range";
 import { busy, go, live, newestFirst, place, select, stop, wrap } from "./search";
 import { openDownload } from "./toolbar";
@@ -35,6 +37,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["t", "Time range"],
   ["z", "Zoom to the selection"],
   ["l", "Live"],
+  ["p", "Patterns"],
   ["s", "Download"],
   ["o", "Order"],
   ["w", "Wrap"],
@@ -44,7 +47,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
 
 /** Keys that work anywhere except in text fields. */
 const ANYWHERE: Record<string, () => unknown> = {
-  "/": () => focus("#query"),
+  "/": focusQuery,
   "?": showHelp,
   m: () => go({ view: place.value.view === "mesh" ? "logs" : "mesh" }),
 };
@@ -63,6 +66,7 @@ const IN_LOGS: Record<string, () => unknown> = {
   y: onLine(copyAddress),
   z: zoom,
   l: toggleLive,
+  p: togglePatterns,
   s: openDownload,
   o: () => (newestFirst.value = !newestFirst.value),
   w: () => (wrap.value = !wrap.value),
@@ -84,6 +88,7 @@ const ON_LINES: Record<string, () => unknown> = {
 function back(): void {
   const line = active.value;
   if (busy.value) stop();
+  else if (place.value.tab === "patterns") togglePatterns();
   else if (line && opened.value.has(line)) toggle(line);
   else if (live.value) live.value = false;
   else if (place.value.selection) select(null);
@@ -91,7 +96,7 @@ function back(): void {
     // The browser needs a moment, and the next press must not go back twice.
     place.value = { ...place.value, line: null };
     history.back();
-  }
+  } else stop();
 }
 
 /** Tab enters a group once; arrows move within it. */
@@ -104,12 +109,12 @@ function onKey(event: KeyboardEvent): void {
   const { key } = event;
   const target = event.target as HTMLElement;
   if (event.ctrlKey || event.metaKey || event.altKey || isHelpOpen.value) return;
-  const group = target.closest(".fields, .detail");
+  const group = target.closest(".levels, .fields, .patterns, .detail");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
-  const isTyping = target.matches("input, textarea");
+  const isTyping = target.matches("input, #query");
   let act: (() => unknown) | undefined;
   if (group && by) act = () => moveWithin(group, target, by);
-  else if (key === "Escape") act = isTyping || target.closest(".detail") ? focusActive : back;
+  else if (key === "Escape") act = !busy.value && (isTyping || target.closest(".detail")) ? focusActive : back;
   else if (!isTyping) {
     const isLogs = place.value.view === "logs";
     act =

@@ -1,7 +1,7 @@
 // Lines of a query: reads them in pages, in both directions, and keeps them sorted by time.
 
-import { signal } from "@preact/signals";
-import { ask, type QueryData, type Reply, type Stream } from "./node";
+import { batch, signal } from "@preact/signals";
+import { ask, type Completeness, type QueryData, type Reply, type Stream } from "./node";
 import { addNanos, nanos, type Range } from "./time";
 
 export type Labels = Record<string, string>;
@@ -50,43 +50,56 @@ function toLines(streams: Stream[], isBackward: boolean): Line[] {
   return lines.sort(byTime);
 }
 
-const isSame = (a: Line, b: Line): boolean =>
+export const isSame = (a: Pick<Line, "ns" | "text" | "labels">, b: Line): boolean =>
   a.ns === b.ns && a.text === b.text && JSON.stringify(a.labels) === JSON.stringify(b.labels);
-
-/** Identifies a line in an address: its time, and a hash (FNV-1a) of its text. */
-export function idOf(line: Line): string {
-  let hash = 0x811c9dc5;
-  for (let at = 0; at < line.text.length; at++) hash = Math.imul(hash ^ line.text.charCodeAt(at), 0x01000193);
-  return `${line.ns}-${(hash >>> 0).toString(16).padStart(8, "0")}`;
-}
 
 /** Where to begin to read: at an end of the range, or around a time in nanoseconds. */
 export type Start = "oldest" | "newest" | { ns: string };
 
-const FIRST_PAGE = 1000;
-const PAGE = 2000;
+/** Lines in a request. The page must be able to add them within one frame. */
+const PAGE = 400;
+/** Most lines in a request: the default of `query.entries_max`. Further lines with the same time are skipped. */
+const PAGE_MAX = 5000;
+/** The reason why the list is incomplete in that case. */
+export const SAME_TIME = "same_time";
+/** Most lines and characters that the page keeps. Those furthest away are dropped, and read again when needed. */
+const KEPT_MAX = { lines: 10_000, characters: 16e6 };
+
+/** Returns how many lines at the start (-1) or the end (1) of `rows` can be kept. */
+function fitting(rows: readonly Line[], end: -1 | 1): number {
+  const most = Math.min(rows.length, KEPT_MAX.lines);
+  for (let n = 0, characters = 0; n < most; n++) {
+    characters += rows[end < 0 ? n : rows.length - 1 - n].text.length;
+    if (characters > KEPT_MAX.characters && n >= 2 * PAGE) return n;
+  }
+  return most;
+}
 
 export class Lines {
   readonly rows = signal<readonly Line[]>([]);
   /** Whether there may be older and newer lines than those in `rows`. */
   readonly hasOlder = signal(false);
   readonly hasNewer = signal(false);
-  private loading: Promise<void> | null = null;
+  /** The running request for more lines. */
+  loading: Promise<Line[]> | null = null;
+  private hasGap = false;
 
   constructor(
     readonly query: string,
-    readonly range: Range,
+    public range: Range,
     readonly start: Start,
+    /** Receives the completeness of each page. */
+    private readonly note: (reply: Completeness) => void,
   ) {}
 
   /** Whether all lines of the range are here, so that they can be counted without a node. */
   get isWhole(): boolean {
-    return !this.hasOlder.value && !this.hasNewer.value;
+    return !this.hasOlder.value && !this.hasNewer.value && !this.hasGap;
   }
 
   /** Returns the lines of a part of the range without asking a node. All lines must be here. */
   within(range: Range): Lines {
-    const part = new Lines(this.query, range, this.start);
+    const part = new Lines(this.query, range, this.start, this.note);
     part.rows.value = this.rows.value.filter(({ time }) => time >= range[0] && time < range[1]);
     return part;
   }
@@ -97,46 +110,55 @@ export class Lines {
     if (typeof this.start === "object") {
       const middle = addNanos(this.start.ns, 1);
       const [before, after] = await Promise.all([
-        this.read("backward", from, middle, FIRST_PAGE / 2, signal),
-        this.read("forward", middle, to, FIRST_PAGE / 2, signal),
+        this.read("backward", from, middle, PAGE / 2, signal),
+        this.read("forward", middle, to, PAGE / 2, signal),
       ]);
       return {
         ...before,
         complete: before.complete && after.complete,
-        warnings: before.warnings.concat(after.warnings),
+        missing: before.missing ?? after.missing,
       };
     }
-    return this.read(this.start === "newest" ? "backward" : "forward", from, to, FIRST_PAGE, signal);
+    return this.read(this.start === "newest" ? "backward" : "forward", from, to, PAGE, signal);
   }
 
-  /** Reads older (-1) or newer (1) lines, if there are any. */
-  async more(way: -1 | 1): Promise<void> {
+  /** Reads older (-1) or newer (1) lines, if there are any, and returns them. */
+  async more(way: -1 | 1, amount = PAGE): Promise<Line[]> {
     if (this.loading) return this.loading;
-    if (!(way < 0 ? this.hasOlder : this.hasNewer).value) return;
+    if (!(way < 0 ? this.hasOlder : this.hasNewer).value) return [];
     const [from, to] = this.range.map(nanos);
     const rows = this.rows.value;
     // Lines at the edge may share their time with others, so they are read again.
-    this.loading = (
-      way < 0
-        ? this.read("backward", from, addNanos(rows[0].ns, 1), PAGE)
-        : this.read("forward", rows[rows.length - 1].ns, to, PAGE)
-    )
-      .then(() => undefined)
-      .finally(() => (this.loading = null));
-    await this.loading;
+    let edge = rows[way < 0 ? 0 : rows.length - 1].ns;
+    const known = rows.filter(({ ns }) => ns === edge).length;
+    if (known >= PAGE_MAX) {
+      edge = addNanos(edge, way);
+      this.hasGap = true;
+      const message = `the list shows at most ${PAGE_MAX} lines with the same time; add a filter`;
+      this.note({ complete: false, missing: [{ reason: SAME_TIME, message }] });
+    }
+    const limit = Math.min(PAGE_MAX, known + amount);
+    const page =
+      way < 0 ? this.read("backward", from, addNanos(edge, 1), limit) : this.read("forward", edge, to, limit);
+    return (this.loading = page.then(({ fresh }) => fresh).finally(() => (this.loading = null)));
   }
 
-  /** Adds new lines, from a tail, and drops the oldest above `max`. Returns the lines that were not here before. */
-  add(lines: Line[], max: number): Line[] {
-    const rows = this.rows.value;
+  /**
+   * Adds lines from a tail, and returns those that were not here before. If there are too many, the oldest are dropped,
+   * or the newest while the list is paused.
+   */
+  add(lines: Line[], isPaused: boolean): Line[] {
     const fresh = this.unknown(lines.sort(byTime));
     if (!fresh.length) return fresh;
-    const last = rows[rows.length - 1];
-    const all = rows.concat(fresh);
-    if (last && fresh[0].ns < last.ns) all.sort(byTime);
-    if (all.length > max) this.hasOlder.value = true;
-    this.rows.value = all.length > max ? all.slice(-max * 0.8) : all;
+    this.range = [this.range[0], Math.max(this.range[1], fresh[fresh.length - 1].time + 1)];
+    if (!this.hasNewer.value) this.keep(this.rows.value.concat(fresh).sort(byTime), isPaused ? -1 : 1);
     return fresh;
+  }
+
+  private keep(rows: Line[], end: -1 | 1): void {
+    const n = fitting(rows, end);
+    if (n < rows.length) (end < 0 ? this.hasNewer : this.hasOlder).value = true;
+    this.rows.value = end < 0 ? rows.slice(0, n) : rows.slice(-n);
   }
 
   private unknown(lines: Line[]): Line[] {
@@ -145,8 +167,9 @@ export class Lines {
     const [first, last] = [lines[0].ns, lines[lines.length - 1].ns];
     if (first > rows[rows.length - 1].ns || last < rows[0].ns) return lines;
     const near = new Map<string, Line[]>();
-    for (const row of rows) if (row.ns >= first && row.ns <= last) near.set(row.ns, [...(near.get(row.ns) ?? []), row]);
-    return lines.filter(line => !near.get(line.ns)?.some(row => isSame(row, line)));
+    for (const row of rows)
+      if (row.ns >= first && row.ns <= last) near.set(row.ns + row.text, [...(near.get(row.ns + row.text) ?? []), row]);
+    return lines.filter(line => !near.get(line.ns + line.text)?.some(row => isSame(row, line)));
   }
 
   private async read(
@@ -155,16 +178,18 @@ export class Lines {
     end: string,
     limit: number,
     signal?: AbortSignal,
-  ): Promise<Reply<QueryData>> {
+  ): Promise<Reply<QueryData> & { fresh: Line[] }> {
     const reply = await ask<QueryData>("query_range", { query: this.query, start, end, limit, direction }, signal);
-    if (reply.data.resultType !== "streams") return reply;
+    if (reply.data.resultType !== "streams") return { ...reply, fresh: [] };
     const isBackward = direction === "backward";
     const lines = toLines(reply.data.result, isBackward);
     const fresh = this.unknown(lines);
-    // A page that brings nothing new is full of lines with one time. There is no way to read past them.
-    (isBackward ? this.hasOlder : this.hasNewer).value = lines.length >= limit && fresh.length > 0;
     const rows = this.rows.value;
-    if (fresh.length) this.rows.value = isBackward ? fresh.concat(rows) : rows.concat(fresh);
-    return reply;
+    batch(() => {
+      this.note(reply);
+      (isBackward ? this.hasOlder : this.hasNewer).value = lines.length >= limit;
+      if (fresh.length) this.keep(isBackward ? fresh.concat(rows) : rows.concat(fresh), isBackward ? -1 : 1);
+    });
+    return { ...reply, fresh };
   }
 }

@@ -6,10 +6,11 @@ import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { Detail } from "./detail";
 import { clock, count, day, visible } from "./format";
 import { findFields } from "./fields";
-import { groupOf, idOf, type Line } from "./lines";
+import { groupOf, type Line } from "./lines";
+import { follow, isPaused, unseen } from "./live";
 import { needles } from "./logql";
 import { NothingFound } from "./nothing";
-import { answer, busy, isReading, lines, live, newestFirst, place, readFrom, wrap } from "./search";
+import { answer, busy, isReading, isTarget, lines, live, newestFirst, place, readFrom, report, wrap } from "./search";
 import { say } from "./toast";
 
 export const rows = computed<readonly Line[]>(() => {
@@ -20,8 +21,6 @@ export const rows = computed<readonly Line[]>(() => {
 /** The line that the keyboard acts on. */
 export const active = signal<Line | null>(null);
 export const opened = signal<ReadonlySet<Line>>(new Set());
-/** New lines below those in sight, while the page follows. */
-export const unseen = signal(0);
 
 /** Measured heights of lines that are open or wrapped. Others have the height of one line. */
 let heights = new WeakMap<Line, number>();
@@ -69,7 +68,8 @@ function indexAt(y: number): number {
 let box: HTMLElement | null = null;
 /** The line that keeps its place when lines are added above it or change their height. */
 let anchor: { line: Line; offset: number } | null = null;
-let isAtEnd = true;
+const isAtNewest = signal(true);
+effect(() => void (isPaused.value = !isAtNewest.value || opened.value.size > 0));
 const isScrolled = signal(false);
 effect(() => void (isReading.value = isScrolled.value || opened.value.size > 0));
 
@@ -79,15 +79,14 @@ function noteScroll(): void {
   const { height } = size.value;
   const end = tops.value[rows.value.length];
   scrolled.value = top;
-  isAtEnd = top + height > end - ROW;
-  if (isAtEnd) unseen.value = 0;
+  isAtNewest.value = !lines.value?.hasNewer.value && (newestFirst.value ? top < ROW : top + height > end - ROW);
   const at = indexAt(top);
   const line = rows.value[at];
   anchor = line ? { line, offset: top - tops.value[at] } : null;
-  isScrolled.value = lines.value?.start === "newest" ? !isAtEnd : top > 0;
+  isScrolled.value = lines.value?.start === "newest" ? !isAtNewest.value : top > 0;
   const [above, below] = newestFirst.value ? ([1, -1] as const) : ([-1, 1] as const);
-  if (top < 3 * height) lines.value?.more(above).catch(() => undefined);
-  if (top + 4 * height > end) lines.value?.more(below).catch(() => undefined);
+  if (top < 3 * height) lines.value?.more(above).catch(report);
+  if (top + 4 * height > end) lines.value?.more(below).catch(report);
 }
 
 const scrollTo = (y: number): void => {
@@ -100,8 +99,7 @@ let touched = 0;
 
 /** Returns the line that must be in sight: the one in the address, or one that was opened while the query ran. */
 function wantedLine(all: readonly Line[]): Line | null {
-  const { line } = place.value;
-  if (line) return all.find(one => line.startsWith(one.ns) && idOf(one) === line) ?? null;
+  if (place.value.line) return all.find(isTarget) ?? null;
   const last = active.value;
   if (!last || !busy.value || touched < busy.value || !opened.value.has(last)) return null;
   return all.find(one => one.ns === last.ns && one.text === last.text) ?? null;
@@ -142,12 +140,13 @@ export const step = (by: number): void => goTo(active.value ? rows.value.indexOf
 export async function goToEnd(isLast: boolean): Promise<void> {
   const isNewest = isLast !== newestFirst.value;
   const hasMore = isNewest ? lines.value?.hasNewer : lines.value?.hasOlder;
-  if (hasMore?.value) await readFrom(isNewest ? "newest" : "oldest").catch(() => undefined);
+  if (hasMore?.value && live.value && isNewest) await follow();
+  else if (hasMore?.value) await readFrom(isNewest ? "newest" : "oldest").catch(report);
   goTo(isLast ? rows.value.length - 1 : 0);
 }
 
 /** Most lines that are read to find an error. */
-const SEARCHED_MAX = 20_000;
+const SEARCHED_MAX = 8000;
 
 /** Goes to the next or previous error, and reads more lines if there is none among those that are here. */
 export async function nextError(way: 1 | -1): Promise<void> {
@@ -158,7 +157,7 @@ export async function nextError(way: 1 | -1): Promise<void> {
     for (let at = (from ? all.indexOf(from) : -1) + way; all[at]; at += way)
       if (groupOf(all[at].level) === "error") return goTo(at, true);
     known = all.length;
-    if (known < SEARCHED_MAX) await shown?.more(newestFirst.value ? (-way as 1 | -1) : way).catch(() => undefined);
+    if (known < SEARCHED_MAX) await shown?.more(newestFirst.value ? (-way as 1 | -1) : way).catch(report);
   }
   if (shown === lines.value)
     say(shown?.isWhole ? "No further error" : `No error in the nearest ${count(SEARCHED_MAX)} lines`);
@@ -176,7 +175,11 @@ export function toggle(line: Line | null): void {
   requestAnimationFrame(() => active.value === line && goTo(rows.value.indexOf(line)));
 }
 
-export const toEnd = (): void => scrollTo(tops.value[rows.value.length]);
+/** Ends the pause of live lines. */
+export function resume(): void {
+  opened.value = new Set();
+  goToEnd(!newestFirst.value);
+}
 
 /** Widths of the columns, in characters: the time, and the service, which has its own in each mesh. */
 const columns = computed(() => {
@@ -197,7 +200,10 @@ export function List(): VNode {
     measure();
     const observer = new ResizeObserver(measure);
     observer.observe(box);
-    return () => observer.disconnect();
+    return () => {
+      observer.disconnect();
+      box = null;
+    };
   }, []);
   const shown = lines.value;
   useLayoutEffect(showStart, [shown, newestFirst.value]);
@@ -236,21 +242,19 @@ export function List(): VNode {
   );
 }
 
-/** Keeps the first visible line where it is, or the end in sight while following. */
+/** Keeps the first visible line where it is, or the newest line in sight if it was. */
 function useKeptPlace(): void {
-  const count = useRef(0);
   const layout = tops.value;
   useLayoutEffect(() => {
     const all = rows.value;
-    const added = all.length - count.current;
-    count.current = all.length;
     if (!box || !all.length) return;
-    if (live.value && isAtEnd && !newestFirst.value) {
-      active.value = all[all.length - 1];
-      return scrollTo(layout[all.length]);
+    if ((live.value || lines.value?.start === "newest") && !isPaused.value) {
+      if (live.value) active.value = all[newestFirst.value ? 0 : all.length - 1];
+      return scrollTo(newestFirst.value ? 0 : layout[all.length]);
     }
-    if (live.value && added > 0) unseen.value += added;
     if (!anchor) return;
+    // The active line is dropped when it is far away.
+    if (!all.includes(active.value!)) active.value = anchor.line;
     const at = all.indexOf(anchor.line);
     const wanted = layout[at] + anchor.offset;
     if (at >= 0 && Math.abs(box.scrollTop - wanted) >= 1) scrollTo(wanted);
@@ -296,11 +300,10 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
     () => <Text line={line} isWhole={isWhole} isOpen={isOpen} />,
     [line, isWhole, isOpen, answer.value],
   );
-  const isTarget = place.value.line?.startsWith(line.ns) && idOf(line) === place.value.line;
   return (
     <div
       ref={element}
-      class={`row ${groupOf(line.level)}${isOpen ? " open" : ""}${isTarget ? " on" : ""}`}
+      class={`row ${groupOf(line.level)}${isOpen ? " open" : ""}${isTarget(line) ? " on" : ""}`}
       role="row"
       aria-rowindex={at + 1}
       aria-expanded={isOpen}

@@ -2,24 +2,26 @@
 
 import { batch, effect, signal } from "@preact/signals";
 import { groupOf, type Line, toLine } from "./lines";
-import { addressOf, ask, NodeError, type Stream } from "./node";
-import { answer, type Bars, bars, go, lines, live, place, problem, run, said } from "./search";
+import { addressOf, type Completeness, NodeError, type Stream, tenant } from "./node";
+import { answer, type Bars, bars, busy, go, lines, live, place, problem, run, said, stopped } from "./search";
 import { nanos } from "./time";
 
-/** Lines that the nodes dropped because this page read too slowly. */
+/** Whether the list stays where it is, because someone has scrolled away from the newest line or opened one. */
+export const isPaused = signal(false);
+/** Lines that have arrived during the pause. */
+export const unseen = signal(0);
+/** Lines that the nodes dropped because this page read too slowly. Nodes name only the first ones. */
 export const dropped = signal(0);
 /** New lines per second, over the last seconds. */
 export const rate = signal(0);
 
-interface Frame {
+interface Frame extends Completeness {
   streams: Stream[] | null;
   dropped_entries: unknown[] | null;
-  complete?: boolean;
-  warnings?: string[];
 }
 
-/** Most lines that are kept while following, so that the page does not grow. */
-const LINES_MAX = 50_000;
+/** Most lines that wait for the next update. Timers are slow in a hidden tab, so more cause an update at once. */
+const WAITING_MAX = 5000;
 /** Pause between two updates of the page. */
 const PAUSE = 200;
 
@@ -30,27 +32,27 @@ export async function follow(): Promise<void> {
     await go({ span: { since: 15 * 60e3 } });
   else await run();
   const current = answer.value?.lines;
-  if (!current) return;
-  const names = new Set((await ask<string[]>("labels", {})).data);
+  if (!current || problem.value || busy.value || stopped.value) return;
   const rows = current.rows.value;
   const start = rows.length ? rows[rows.length - 1].ns : nanos(current.range[1]);
-  const url = addressOf("loki/api/v1/tail", { query: current.query, start, limit: 1000 });
+  const headers = { tenant: tenant.value || undefined, encoding_flags: "categorize-labels" };
+  const url = addressOf("loki/api/v1/tail", { query: current.query, start, limit: WAITING_MAX, ...headers });
   url.protocol = url.protocol.replace("http", "ws");
-  socket = new WebSocket(url);
+  const mine = (socket = new WebSocket(url));
   live.value = true;
   dropped.value = 0;
   const waiting: Line[] = [];
-  const timer = setInterval(() => show(waiting.splice(0)), PAUSE);
+  // A request for more lines decides whether the new ones connect to the list, so they wait for it.
+  const update = () => socket === mine && live.value && !lines.value?.loading && show(waiting.splice(0));
+  const timer = setInterval(update, PAUSE);
   socket.onmessage = ({ data }) => {
     const frame: Frame = JSON.parse(data);
-    if (frame.complete !== undefined) said.value = [{ complete: frame.complete, warnings: frame.warnings ?? [] }];
+    said.value = [{ complete: frame.complete, missing: frame.missing }];
     dropped.value += frame.dropped_entries?.length ?? 0;
-    for (const { stream, values } of frame.streams ?? []) {
-      const [labels, structuredMetadata] = split(stream, names);
-      for (const [ns, text] of values) waiting.push(toLine(labels, [ns, text, { structuredMetadata }]));
-    }
+    for (const { stream, values } of frame.streams ?? [])
+      for (const value of values) waiting.push(toLine(stream, value));
+    if (waiting.length > WAITING_MAX) update();
   };
-  const mine = socket;
   socket.onclose = ({ reason }) => {
     clearInterval(timer);
     if (socket !== mine || !live.value) return;
@@ -66,14 +68,8 @@ export const toggleLive = (): void => {
 
 effect(() => {
   if (!live.value) socket?.close();
+  if (!live.value || !isPaused.value) unseen.value = 0;
 });
-
-/** Separates stream labels from metadata, because a tail sends them as one. */
-function split(all: Record<string, string>, names: Set<string>): [Record<string, string>, Record<string, string>] {
-  const [labels, metadata]: Record<string, string>[] = [{}, {}];
-  for (const [name, value] of Object.entries(all)) (names.has(name) ? labels : metadata)[name] = value;
-  return [labels, metadata];
-}
 
 let arrivals: [time: number, n: number][] = [];
 
@@ -82,7 +78,8 @@ function show(fresh: Line[]): void {
   arrivals = arrivals.filter(([time]) => now - time < 5000).concat([[now, fresh.length]]);
   batch(() => {
     rate.value = arrivals.reduce((sum, [, n]) => sum + n, 0) / 5;
-    const added = lines.value?.add(fresh, LINES_MAX) ?? [];
+    const added = lines.value?.add(fresh, isPaused.value) ?? [];
+    if (isPaused.value) unseen.value += added.length;
     if (bars.value) bars.value = move(bars.value, added, now);
   });
 }

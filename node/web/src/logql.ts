@@ -1,4 +1,4 @@
-// As much of LogQL as is needed to colour a query and to add what was clicked. Nodes parse queries; the page never
+// As much of LogQL as is needed to add what was clicked. Nodes parse queries; the page never
 // decides whether one is valid.
 
 export interface Token {
@@ -44,22 +44,17 @@ export function selector(query: string): string {
 export const isLogQuery = (query: string): boolean => /^(\s|\(|#[^\n]*\n)*(\{|$)/.test(query);
 
 /** Returns whether the text is LogQL. Anything else is a text to look for. */
-const isLogQL = (text: string): boolean => isLogQuery(text) || /^\s*(\w+\s*(by|without)?\s*\(|[\d(])/.test(text);
+const isLogQL = (text: string): boolean =>
+  isLogQuery(text) || /^\s*(\w+\s*(by|without)?\s*\(|\(|\d[^]*[{(])/.test(text);
 
-const quote = (value: string): string =>
-  /[\\"]/.test(value) && !/[`\n]/.test(value) ? `\`${value}\`` : JSON.stringify(value);
+export const quote = (value: string): string =>
+  /[\\"]/.test(value) && !/[`\n\r]/.test(value) ? `\`${value}\`` : JSON.stringify(value);
 
 /** Looks for plain words within what is selected now. */
 export const asQuery = (text: string, current: string): string =>
   isLogQL(text)
     ? text.trim().replace(/^(\{\s*\})?(?=\s*(\||!|$))/, ALL)
     : `${selector(current)} |= ${quote(text.trim())}`;
-
-export function selectorFor(labels: Record<string, string>): string {
-  return `{${Object.entries(labels)
-    .map(([name, value]) => `${name}=${quote(value)}`)
-    .join(", ")}}`;
-}
 
 /** Adds a stage at the end, on its own line after a comment. */
 export const withStage = (query: string, stage: string): string => {

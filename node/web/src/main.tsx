@@ -13,8 +13,9 @@ import { List } from "./list";
 import { Mesh } from "./mesh";
 import { present, self, watchMembers } from "./members";
 import { nameOf, tenant } from "./node";
+import { Patterns } from "./patterns";
 import { Query } from "./query";
-import { addressFor, answer, complete, go, place, problem, recheck, run } from "./search";
+import { addressFor, answer, busy, complete, go, place, problem, recheck, run } from "./search";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
 
@@ -92,14 +93,14 @@ function Logs(): VNode {
           <Graph />
         </main>
       ) : (
-        <main class={`logs${problem.value ? " stale" : ""}`}>
+        <main class={`logs${problem.value ? " stale" : ""}`} aria-busy={busy.value > 0}>
           <h1 class="sr">Logs</h1>
           <Levels />
           <Histogram />
           <FieldList />
           <section class="main">
             <Toolbar />
-            <List />
+            {place.value.tab === "patterns" ? <Patterns /> : <List />}
             <Unseen />
           </section>
         </main>
@@ -144,10 +145,11 @@ function switchTheme(): void {
 chooseTheme();
 dark.addEventListener("change", chooseTheme);
 effect(() => void (document.documentElement.dataset.theme = theme.value));
+// The nodes search while the page is drawn.
+if (place.value.view === "logs") run().then(checkEmpty);
 render(<Page />, document.body);
 watchMembers(isChanged => {
   // When all nodes are back, an answer can still be incomplete for a moment.
   const isSettling = !complete.value && present.value.every(({ state }) => state === "live");
   if (isChanged || isSettling) recheck();
 });
-if (place.value.view === "logs") run().then(checkEmpty);

@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import type { Range } from "./time";
-import { nanos } from "./time";
+import { nanos, parseTime } from "./time";
 
 /** The directory of the page. A proxy may serve the node under a prefix. */
 export const HOME = new URL(".", location.href);
@@ -12,8 +12,34 @@ export const tenant = signal("");
 
 export interface Completeness {
   complete: boolean;
-  /** One sentence for each reason why lines may be missing. */
-  warnings: string[];
+  missing?: Cause[];
+}
+
+/** A reason why lines may be missing, as `deploy/api.md` describes it. */
+export interface Cause {
+  node?: string;
+  reason: string;
+  message: string;
+  away_since?: string | null;
+  included_until?: string | null;
+  at_least_batches?: number;
+}
+
+/** A part of a query, in Unicode code points. */
+export interface Excerpt {
+  position: number;
+  length: number;
+}
+
+export interface Diagnosis extends Excerpt {
+  message: string;
+  suggestion: string | null;
+}
+
+/** Converts an excerpt to the offsets of a JavaScript string. */
+export function offsetsOf(query: string, { position, length }: Excerpt): [number, number] {
+  const offset = (n: number) => [...query].slice(0, n).join("").length;
+  return [offset(position), offset(position + length)];
 }
 
 export interface Reply<T> extends Completeness {
@@ -22,6 +48,9 @@ export interface Reply<T> extends Completeness {
 
 /** A request that the node refused or did not answer. */
 export class NodeError extends Error {
+  /** Where the query is wrong, if that is the reason. */
+  diagnosis?: Diagnosis;
+
   constructor(
     message: string,
     /** The HTTP status; 0 if there was no answer. */
@@ -59,14 +88,56 @@ export async function getJson<T>(path: string, signal?: AbortSignal): Promise<T>
 }
 
 /** Sends a query to one of the routes under `/loki/api/v1`. */
-export async function ask<T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> {
-  const response = await request(`loki/api/v1/${path}`, params, signal);
+export const ask = <T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> =>
+  request(`loki/api/v1/${path}`, params, signal).then(readReply<T>);
+
+/** Sends a query to one of the routes under `/logmesh/v1`. */
+export const askOwn = <T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> =>
+  request(`logmesh/v1/${path}`, params, signal).then(readReply<T>);
+
+async function readReply<T>(response: Response): Promise<Reply<T>> {
   const body = await response.json();
   return {
     data: body.data ?? body,
     complete: response.headers.get("Logmesh-Complete") !== "false",
-    warnings: body.warnings ?? [],
+    missing: body.missing,
   };
+}
+
+/** The result of a count so far. */
+export interface Growing<T> extends Reply<T> {
+  progress: number;
+  counted_from: string;
+  bytes: number;
+  done: boolean;
+}
+
+/** Partial results are held back for this many milliseconds, so that a fast answer does not flicker. */
+const QUIET = 80;
+
+/** Lets the nodes count, and shows the result each time it has grown. */
+export async function askCounts<T>(
+  kind: "levels" | "values" | "percentiles",
+  params: Params,
+  signal: AbortSignal,
+  show: (result: Growing<T>) => void,
+): Promise<void> {
+  const due = performance.now() + QUIET;
+  const response = await request(`logmesh/v1/counts/${kind}`, params, signal);
+  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = "", timer = 0; ;) {
+    const { value } = await reader.read().catch(() => ({ value: undefined }));
+    signal.throwIfAborted();
+    if (value === undefined) throw new NodeError("This node has ended the connection", 0);
+    const lines = (rest + value).split("\n");
+    rest = lines.pop()!;
+    for (const result of lines.map(line => JSON.parse(line))) {
+      clearTimeout(timer);
+      if (result.error) throw new NodeError(result.error, 500);
+      if (result.done) return show(result);
+      timer = window.setTimeout(() => signal.aborted || show(result), due - performance.now());
+    }
+  }
 }
 
 export const bounds = ([from, to]: Range): Params => ({ start: nanos(from), end: nanos(to) });
@@ -127,19 +198,15 @@ export interface Missing {
   batches: number;
 }
 
-/** Reads the sentences of `MissingFrom` in `protocol/src/query/completeness.rs`. */
-export function readWarning(text: string, members: readonly Member[]): Missing {
-  const id = /\bnode (\w{8})\b/.exec(text)?.[1];
-  const member = members.find(({ node }) => id && node.endsWith(id));
-  const time = (pattern: RegExp): number | null => {
-    const found = pattern.exec(text);
-    return found && Date.parse(found[1]);
-  };
+/** Replaces the id of the node with its name. */
+export function toMissing(cause: Cause, members: readonly Member[]): Missing {
+  const id = cause.node?.slice(-8) ?? "";
+  const name = members.find(({ node }) => node === cause.node)?.name || id;
   return {
-    name: member ? nameOf(member) : (id ?? ""),
-    text: id && member?.name ? text.replace(id, member.name) : text,
-    awaySince: time(/away since (\S+Z)/),
-    until: time(/acknowledged until (\S+Z)/),
-    batches: +(/at least (\d+) batch/.exec(text)?.[1] ?? 0),
+    name,
+    text: cause.message.replace(id, () => name),
+    awaySince: parseTime(cause.away_since ?? null),
+    until: parseTime(cause.included_until ?? null),
+    batches: cause.at_least_batches ?? 0,
   };
 }

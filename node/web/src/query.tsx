@@ -1,253 +1,196 @@
-// The query field: a transparent text area over the coloured text, with completions.
+// The query and its completions, which come from the node. An empty field offers saved and recent queries.
 
-import { computed, effect, signal } from "@preact/signals";
+import { EditorView } from "@codemirror/view";
+import { computed, effect, signal, untracked } from "@preact/signals";
 import type { VNode } from "preact";
-import { useRef } from "preact/hooks";
-import { summarise } from "./fields";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { annotate, createEditor, replace } from "./editor";
+import { visible } from "./format";
+import { recent, saved } from "./history";
 import { focusActive } from "./list";
 import { toggleLive } from "./live";
-import { ALL, asQuery, isLogQuery, lex } from "./logql";
-import { ask, bounds, tenant } from "./node";
+import { ALL, asQuery, isLogQuery } from "./logql";
+import { askOwn, bounds, type Excerpt, offsetsOf } from "./node";
 import { RangeButton } from "./range";
-import { answer, go, lines, live, place, problem, recent } from "./search";
-
-/** The text in the field. It differs from the query of the answer while someone types. */
-const text = signal("");
-const current = computed(() => place.value.query);
-// Runs only when the query changes, so it never replaces what someone types while a query runs.
-effect(() => void (text.value = current.value === ALL ? "" : current.value));
+import { go, live, place, problem } from "./search";
+import { rangeOf } from "./time";
+import { say } from "./toast";
 
 interface Item {
   text: string;
-  note: string;
+  kind: string;
   /** What replaces the typed part. */
   insert: string;
 }
 
+/** Most completions that are asked for, and most recent queries that are offered. */
+const ITEMS_MAX = 12;
+
+const current = computed(() => place.value.query);
 const items = signal<Item[]>([]);
-const chosen = signal(0);
-let from = 0;
+const chosen = signal(-1);
+/** The part of the text that a completion replaces. */
+let replaced: [number, number] = [0, 0];
+let asking = new AbortController();
+let view: EditorView;
 
 export function Query(): VNode {
-  const field = useRef<HTMLTextAreaElement>(null);
-  const submit = () => {
-    items.value = [];
-    const query = asQuery(text.value, place.value.query);
-    text.value = query === ALL ? "" : query;
-    go({ query, span: place.value.span }).then(
-      () => !problem.value && document.activeElement === field.current && focusActive(),
-    );
-  };
-  const onKeyDown = (event: KeyboardEvent) => {
-    const move = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    const { length } = items.value;
-    if (length && move)
-      chosen.value = chosen.value < 0 ? (move > 0 ? 0 : length - 1) : (chosen.value + move + length) % length;
-    else if (length && chosen.value >= 0 && (event.key === "Tab" || (event.key === "Enter" && !event.shiftKey)))
-      accept(field.current!);
-    else if (length && event.key === "Escape") items.value = [];
-    else if (event.key === "Enter" && !event.shiftKey) submit();
-    else if (event.key === "ArrowDown" && !text.value) complete(field.current!);
-    else return;
-    event.preventDefault();
-    event.stopPropagation();
-  };
-  const isOpen = items.value.length > 0;
+  const box = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => mount(box.current!), []);
   return (
-    <form
-      class="ask"
-      role="search"
-      onSubmit={event => {
-        event.preventDefault();
-        submit();
-      }}
-    >
+    <div class="ask" role="search">
       <div class="editor">
-        <pre class="mono" aria-hidden="true">
-          <Coloured />
-        </pre>
-        <textarea
-          ref={field}
-          id="query"
-          class="mono"
-          rows={1}
-          spellcheck={false}
-          autocomplete="off"
-          autocapitalize="off"
-          placeholder='Search all lines: words, or {app="shop"}'
-          aria-label="Query: words, or LogQL"
-          aria-controls="complete"
-          aria-autocomplete="list"
-          aria-activedescendant={isOpen && chosen.value >= 0 ? `complete-${chosen.value}` : undefined}
-          value={text.value}
-          onInput={event => {
-            text.value = event.currentTarget.value;
-            complete(event.currentTarget);
-          }}
-          onClick={event => !text.value && complete(event.currentTarget)}
-          onBlur={() => (items.value = [])}
-          onKeyDown={onKeyDown}
-        />
-        <Completions pick={at => ((chosen.value = at), accept(field.current!))} />
+        <div ref={box} class="mono" />
+        <Save />
+        <Completions />
       </div>
       <RangeButton />
-      {isLogQuery(place.value.query) && !tenant.value && (
+      {isLogQuery(current.value) && (
         <button type="button" class="btn box" aria-pressed={live.value} onClick={toggleLive}>
           Live <kbd class="wide">l</kbd>
         </button>
       )}
-      <button class="btn go">
+      <button type="button" class="btn go" onClick={submit}>
         Run <kbd class="wide">↵</kbd>
       </button>
-    </form>
+    </div>
   );
 }
 
-const PARSERS = [
-  "json",
-  "logfmt",
-  "pattern",
-  "regexp",
-  "unpack",
-  "line_format",
-  "label_format",
-  "unwrap",
-  "drop",
-  "keep",
-  "by",
-  "without",
-];
-
-function Coloured(): VNode {
-  const { value } = problem;
-  const place_ =
-    value && text.value === place.value.query ? /^parse error at line (\d+), col (\d+)/.exec(value.message) : null;
-  const lineStart = place_
-    ? text.value
-        .split("\n")
-        .slice(0, +place_[1] - 1)
-        .join("\n").length + (+place_[1] > 1 ? 1 : 0)
-    : 0;
-  const bad = place_ ? lineStart + +place_[2] - 1 : -1;
-  return (
-    <>
-      {lex(text.value).map(({ at, text, kind }) => {
-        const isBad = bad >= at && bad < at + text.length;
-        const like = isBad
-          ? "q-bad"
-          : kind === "string"
-            ? "q-str"
-            : kind === "sign"
-              ? "q-op"
-              : PARSERS.includes(text)
-                ? "q-key"
-                : text.startsWith("#")
-                  ? "q-op"
-                  : "";
-        return like ? (
-          <span key={at} class={like}>
-            {text}
-          </span>
-        ) : (
-          text
-        );
-      })}
-      {bad >= text.value.length && <span class="q-bad"> </span>}
-      {"\n"}
-    </>
-  );
+export function focusQuery(): void {
+  if (!view?.dom.isConnected) return;
+  view.focus();
+  if (!text()) complete();
 }
 
-const Completions = ({ pick }: { pick: (at: number) => void }): VNode => (
+/** Creates the editor. Returns the function that removes it. */
+function mount(parent: Element): () => void {
+  view = createEditor(parent, [
+    EditorView.domEventHandlers({ keydown: onKeyDown, blur: close, click: () => void (text() || complete()) }),
+    EditorView.updateListener.of(({ changes, docChanged, selectionSet, transactions }) => {
+      replaced = [changes.mapPos(replaced[0], -1), changes.mapPos(replaced[1], 1)];
+      if (transactions.some(change => change.isUserEvent("input") || change.isUserEvent("delete"))) complete();
+      else if (docChanged || (selectionSet && text())) close();
+    }),
+  ]);
+  close();
+  const effects = [
+    // Runs only when the query changes, so it never replaces what someone types while a query runs.
+    effect(() => show(current.value)),
+    effect(() => {
+      const error = problem.value?.diagnosis;
+      const attributes: Record<string, string> = { "aria-controls": "complete", "aria-autocomplete": "list" };
+      if (items.value[chosen.value]) attributes["aria-activedescendant"] = `complete-${chosen.value}`;
+      annotate(view, attributes, error && text() === current.value ? offsetsOf(text(), error) : null);
+    }),
+  ];
+  return () => {
+    effects.forEach(dispose => dispose());
+    view.destroy();
+  };
+}
+
+const text = (): string => view.state.doc.toString();
+
+function show(query: string): void {
+  const shown = query === ALL ? "" : query;
+  if (text() !== shown) untracked(() => replace(view, shown));
+}
+
+async function submit(): Promise<void> {
+  close();
+  const query = asQuery(text(), current.value);
+  show(query);
+  const { doc } = view.state;
+  await go({ query });
+  if (!problem.value && view.hasFocus && view.state.doc === doc) focusActive();
+}
+
+function onKeyDown(event: KeyboardEvent): boolean {
+  const { key, shiftKey } = event;
+  const move = { ArrowDown: 1, ArrowUp: -1 }[key];
+  const { length } = items.value;
+  const item = items.value[chosen.value];
+  if (length && move) chosen.value = item ? (chosen.value + move + length) % length : move > 0 ? 0 : length - 1;
+  else if (item && !shiftKey && (key === "Tab" || key === "Enter")) accept(item);
+  else if (length && key === "Escape") close();
+  else if (key === "Enter" && !shiftKey) submit();
+  else if ((key === "ArrowDown" && !text()) || (key === " " && event.ctrlKey)) complete();
+  else return false;
+  event.stopPropagation();
+  return true;
+}
+
+function close(): void {
+  asking.abort();
+  replaced = [0, 0];
+  if (items.value.length) items.value = [];
+}
+
+function accept({ insert, kind }: Item): void {
+  replace(view, insert, ...replaced);
+  close();
+  if (kind === "saved" || kind === "recent") submit();
+  else if (kind === "label") complete();
+}
+
+async function complete(): Promise<void> {
+  asking.abort();
+  const { signal } = (asking = new AbortController());
+  const query = text();
+  // The old completions stay in sight until the new ones arrive, but Enter must not accept them.
+  chosen.value = -1;
+  if (!query) return void (items.value = remembered());
+  const position = [...query.slice(0, view.state.selection.main.head)].length;
+  const params = { query, position, limit: ITEMS_MAX, ...bounds(rangeOf(place.value.span)) };
+  const reply = await askOwn<Excerpt & { typed: string; items: Item[] }>("complete", params, signal).catch(() => null);
+  if (signal.aborted) return;
+  if (!reply) return close();
+  const { typed, items: found } = reply.data;
+  replaced = offsetsOf(query, reply.data);
+  items.value = found.filter(({ insert }) => insert !== typed);
+  // Enter runs the query, unless the word before the cursor is incomplete. A single word may be a text to look for.
+  if (typed && typed !== query && found.length === items.value.length) chosen.value = 0;
+}
+
+function remembered(): Item[] {
+  const others = recent.all.value.filter(query => !saved.all.value.includes(query)).slice(0, ITEMS_MAX);
+  const as = (kind: string) => (text: string) => ({ text, kind, insert: text });
+  return [...saved.all.value.map(as("saved")), ...others.map(as("recent"))];
+}
+
+const Completions = (): VNode => (
   <ul class="complete mono" id="complete" role="listbox" aria-label="Completions" hidden={!items.value.length}>
     {items.value.map((item, at) => (
       <li
-        key={item.text}
+        key={item.kind + item.text}
+        ref={element => void (at === chosen.value && element?.scrollIntoView({ block: "nearest" }))}
         role="option"
         id={`complete-${at}`}
         aria-selected={at === chosen.value}
-        onPointerDown={event => {
-          event.preventDefault();
-          pick(at);
-        }}
+        onMouseDown={event => event.preventDefault()}
+        onClick={() => accept(item)}
       >
-        <b>{item.text}</b>
-        <span>{item.note}</span>
+        <b>{visible(item.text.slice(0, 200))}</b>
+        <span>{item.kind}</span>
       </li>
     ))}
   </ul>
 );
 
-function accept(field: HTMLTextAreaElement): void {
-  const item = items.value[chosen.value];
-  field.setRangeText(item.insert, from, field.selectionStart, "end");
-  text.value = field.value;
-  items.value = [];
-  if (/["=]$/.test(item.insert) && !item.insert.endsWith('""')) complete(field);
-}
-
-const cache = new Map<string, Promise<string[]>>();
-
-/** Asks for the names or values of labels within the current range. */
-function list(path: string): Promise<string[]> {
-  const range = answer.value?.range;
-  const key = `${path} ${range}`;
-  if (!cache.has(key)) {
-    cache.clear();
-    cache.set(
-      key,
-      ask<string[]>(path, range ? bounds(range) : {}).then(
-        reply => reply.data,
-        () => [],
-      ),
-    );
-  }
-  return cache.get(key)!;
-}
-
-const STAGES: [string, string][] = [
-  ["json", "read the fields of JSON"],
-  ["logfmt", "read key=value"],
-  ["pattern", "read fields by place"],
-  ["line_format", "rewrite the line"],
-];
-
-async function complete(field: HTMLTextAreaElement): Promise<void> {
-  const before = field.value.slice(0, field.selectionStart);
-  const [found, typed] = await candidates(before, field.value);
-  // The answer may come after the next key.
-  if (field.value.slice(0, field.selectionStart) !== before || document.activeElement !== field) return;
-  from = before.length - typed.length;
-  const needle = typed.toLowerCase();
-  const matching = found.filter(({ text }) => text !== typed && text.toLowerCase().includes(needle));
-  const rank = ({ text }: Item) => (text.toLowerCase().startsWith(needle) ? 0 : 1);
-  items.value = matching.sort((a, b) => rank(a) - rank(b)).slice(0, 8);
-  // Enter runs the query, unless the word before the cursor is incomplete.
-  chosen.value = typed && !found.some(({ text }) => text === typed) ? 0 : -1;
-}
-
-async function candidates(before: string, all: string): Promise<[Item[], string]> {
-  if (!all)
-    return [
-      recent()
-        .slice(0, 8)
-        .map(text => ({ text, note: "", insert: text })),
-      "",
-    ];
-  const isInSelector = before.lastIndexOf("{") > before.lastIndexOf("}");
-  const value = /([A-Za-z_]\w*)\s*(?:=~|!~|!=|=)\s*"([^"]*)$/.exec(before);
-  if (value && isInSelector) {
-    const values = await list(`label/${encodeURIComponent(value[1])}/values`);
-    return [values.map(text => ({ text, note: "", insert: `${JSON.stringify(text).slice(1)}` })), value[2]];
-  }
-  const name = /[{,]\s*(\w*)$/.exec(before);
-  if (name && isInSelector) {
-    const names = await list("labels");
-    return [names.map(text => ({ text, note: "label", insert: `${text}="` })), name[1]];
-  }
-  const stage = /\|\s*(\w*)$/.exec(before);
-  if (!stage) return [[], ""];
-  const fields = summarise((lines.value?.rows.value ?? []).slice(-500)).filter(({ source }) => source !== "labels");
-  const stages = STAGES.map(([text, note]) => ({ text, note, insert: text }));
-  return [[...stages, ...fields.map(({ name }) => ({ text: name, note: "field", insert: name }))], stage[1]];
+function Save(): VNode | null {
+  const query = current.value;
+  const isSaved = saved.all.value.includes(query);
+  const toggle = () => {
+    if (isSaved) saved.remove(query);
+    else saved.add(query);
+    say(isSaved ? "No longer saved" : "Saved in this browser. The empty query field offers it.");
+  };
+  return query === ALL ? null : (
+    <button type="button" class="save" aria-label="Save the query" title="Save" aria-pressed={isSaved} onClick={toggle}>
+      <svg class="i" aria-hidden="true" viewBox="0 0 16 16">
+        <path d="M4.25 2.75h7.5v10.5L8 10.5l-3.75 2.75z" />
+      </svg>
+    </button>
+  );
 }

@@ -1,30 +1,37 @@
 // The state of a search: what the address says, what nodes answered, and what is selected in it.
 
 import { batch, computed, effect, signal } from "@preact/signals";
-import { GROUPS, groupOf, idOf, type Group, type Line, Lines, type Start } from "./lines";
-import { ALL, filtersOf, isLogQuery, selector, withStage } from "./logql";
+import { GROUPS, groupOf, type Group, type Line, Lines, SAME_TIME, type Start } from "./lines";
+import { ALL, isLogQuery, selector } from "./logql";
 import {
   ask,
+  askCounts,
+  askOwn,
   bounds,
   type Completeness,
+  type Diagnosis,
   type Missing,
   NodeError,
   type QueryData,
-  readWarning,
   type Reply,
   type Series,
   tenant,
+  toMissing,
 } from "./node";
 import { members } from "./members";
-import { addNanos, nanos, parseLength, parseTime, type Range, rangeOf, type Span, stepOf, writeLength } from "./time";
+import { recent } from "./history";
+import { findAddress, findTarget, isLine, type Target } from "./target";
+import { parseLength, parseTime, type Range, rangeOf, type Span, stepOf, writeLength } from "./time";
 
 /** What an address says. */
 export interface Place {
   view: "logs" | "mesh";
+  tab: "lines" | "patterns";
+  /** Empty while the stream of `line` is not known. */
   query: string;
   span: Span;
   selection: Range | null;
-  /** The line around which to read, as in `idOf`. */
+  /** The address of the line around which to read. */
   line: string | null;
 }
 
@@ -41,8 +48,10 @@ export interface Bars {
   bars: Record<Group, number>[];
   /** The levels that occur. */
   levels: Set<string>;
-  /** Whether the bars only show the amount of data, because the lines are still being counted. */
-  isDraft: boolean;
+  /** The share of the range that is counted, from its end. */
+  progress: number;
+  /** Bytes that the nodes have read to count. */
+  bytes: number;
 }
 
 /** The last answer. It stays until the next one begins. */
@@ -57,21 +66,32 @@ export interface Answer {
   lines: Lines | null;
   series: Series[];
   bytes: number;
-  /** How long the nodes took, in milliseconds. */
-  took: number;
 }
 
 export const answer = signal<Answer | null>(null);
 export const bars = signal<Bars | null>(null);
+/** The bytes of the selected streams in each bar. They stand in for bars that are not counted yet. */
+export const volume = signal<readonly number[]>([]);
+/** The run that was stopped before its end; 0 if the last one was not. */
+export const stopped = signal(0);
+/** The line in the address. */
+export const target = signal<Target | null>(null);
+export const isTarget = (line: Line): boolean =>
+  target.value?.address === place.value.line && isLine(target.value, line);
 /** When the running query was started; 0 if none is running. */
 export const busy = signal(0);
+/** How long the last query took, in milliseconds. */
+export const took = signal(0);
 export const problem = signal<NodeError | null>(null);
 /** What the nodes said about the parts of the answer, such as the lines and their counts. All must be complete. */
 export const said = signal<readonly Completeness[]>([]);
 
-export const missing = computed<Missing[]>(() =>
-  [...new Set(said.value.flatMap(({ warnings }) => warnings))].map(text => readWarning(text, members.value)),
-);
+export const missing = computed<Missing[]>(() => {
+  const all = said.value.flatMap(({ missing }) => missing ?? []).map(cause => toMissing(cause, members.value));
+  // The part of the answer that lacks the most decides for each node.
+  all.sort((a, b) => (b.until ?? 0) - (a.until ?? 0));
+  return [...new Map(all.map(one => [one.name, one])).values()];
+});
 export const complete = computed(() => said.value.every(({ complete }) => complete));
 
 /** The lines of the selection, or all. */
@@ -83,7 +103,7 @@ export const wrap = signal(false);
 export const total = computed(() => {
   const shown = lines.value;
   if (shown?.isWhole && !live.value) return shown.rows.value.length;
-  if (!bars.value || bars.value.isDraft || bars.value.run !== answer.value?.run) return null;
+  if (!bars.value || bars.value.progress < 1 || bars.value.run !== answer.value?.run) return null;
   const counted = within(bars.value, place.value.selection);
   return GROUPS.reduce((sum, group) => sum + counted[group], 0);
 });
@@ -107,17 +127,19 @@ function readAddress(): Place {
   const [from, to] = [parseTime(params.get("start")), parseTime(params.get("end"))];
   const since = parseLength(params.get("since") ?? "");
   const selection = (params.get("selection") ?? "").split("/").map(parseTime);
+  const line = /^\d+-[0-9a-f]{8}$/.exec(params.get("line") ?? "")?.[0] ?? null;
   return {
     view: location.pathname.endsWith("/mesh") ? "mesh" : "logs",
-    query: params.get("query") ?? ALL,
+    tab: params.get("view") === "patterns" ? "patterns" : "lines",
+    query: params.get("query") || (line ? "" : ALL),
     span: from !== null && to !== null && from < to ? { from, to } : since ? { since } : DEFAULT_SPAN,
     selection: selection.length === 2 && selection[0] && selection[1] ? [selection[0], selection[1]] : null,
-    line: /^\d+-[0-9a-f]{8}$/.test(params.get("line") ?? "") ? params.get("line") : null,
+    line,
   };
 }
 
 /** Returns the address of a place, relative to the page. It uses the names of the API. */
-export function addressFor({ view, query, span, selection, line }: Place): string {
+export function addressFor({ view, tab, query, span, selection, line }: Place): string {
   const params = new URLSearchParams();
   if (view === "logs") {
     const iso = (time: number) => new Date(time).toISOString().replace(/\.000Z$/, "Z");
@@ -127,6 +149,7 @@ export function addressFor({ view, query, span, selection, line }: Place): strin
       [["start", span.from] as const, ["end", span.to] as const].forEach(([name, time]) => params.set(name, iso(time)));
     if (selection) params.set("selection", selection.map(iso).join("/"));
     if (line) params.set("line", line);
+    if (tab === "patterns") params.set("view", tab);
   }
   if (tenant.value) params.set("tenant", tenant.value);
   const text = params.toString().replaceAll("%2F", "/").replaceAll("%3A", ":");
@@ -136,18 +159,32 @@ export function addressFor({ view, query, span, selection, line }: Place): strin
 /** Opens a place as a step in the browser's history, and runs its query. */
 export async function go(change: Partial<Place>): Promise<void> {
   const next = { ...place.value, view: "logs" as const, selection: null, line: null, ...change };
+  next.query ||= ALL;
   const address = addressFor(next);
   if (new URL(address, location.href).href !== location.href) history.pushState(null, "", address);
   place.value = next;
   if (next.view === "logs") await run();
+  else leave();
+}
+
+export function showTab(tab: Place["tab"]): void {
+  if (tab === place.value.tab) return;
+  place.value = { ...place.value, tab };
+  history.pushState(null, "", addressFor(place.value));
+}
+
+function leave(): void {
+  stop();
+  live.value = false;
 }
 
 addEventListener("popstate", () => {
   const before = place.value;
   const next = readAddress();
   place.value = next;
-  const same = (of: Place) => addressFor({ ...of, selection: null });
-  if (next.view === "logs" && (!answer.value || same(before) !== same(next))) run();
+  const same = (of: Place) => addressFor({ ...of, tab: "lines", selection: null });
+  if (next.view !== "logs") leave();
+  else if (!answer.value || same(before) !== same(next)) run();
   else select(next.selection, false);
 });
 
@@ -157,36 +194,76 @@ let running = new AbortController();
 /** Stops the running query, also on the nodes. */
 export function stop(): void {
   running.abort();
+  running = new AbortController();
+  stopped.value ||= busy.value;
   busy.value = 0;
+}
+
+/** Returns a controller for a further request about the answer. `stop` aborts it, too. */
+export function untilStopped(): AbortController {
+  const controller = new AbortController();
+  running.signal.addEventListener("abort", () => controller.abort(), { signal: controller.signal });
+  return controller;
 }
 
 /** Runs the query of the current place. Its predecessor is cancelled. */
 export async function run(): Promise<void> {
-  stop();
-  live.value = false;
-  hasReturned.value = false;
-  running = new AbortController();
-  const { signal } = running;
-  const { query, span, line } = place.value;
-  const range = rangeOf(span);
-  busy.value = performance.now();
-  const current: Run = { begun: busy.value, asked: Date.now(), query, range, signal, replies: [] };
+  const begun = performance.now();
+  batch(() => {
+    leave();
+    hasReturned.value = false;
+    problem.value = null;
+    stopped.value = 0;
+    busy.value = begun;
+  });
+  const controller = untilStopped();
+  const { signal } = controller;
   try {
+    if (place.value.line) await aimAt(place.value.line, signal);
+    const { query, span, line } = place.value;
+    const current: Run = { begun, asked: Date.now(), query, range: rangeOf(span), signal, replies: [] };
     if (isLogQuery(query)) {
       const start = line ? { ns: line.split("-")[0] } : "since" in span || newestFirst.value ? "newest" : "oldest";
-      draft(current).catch(() => undefined);
       await Promise.all([readLines(current, start), count(current)]);
     } else await readSeries(current);
-    if (place.value.query !== ALL) remember(query);
+    took.value = performance.now() - begun;
+    if (query !== ALL && !line) recent.add(query);
   } catch (error) {
     if (signal.aborted) return;
-    running.abort();
-    const refused = error instanceof NodeError ? error : new NodeError(String(error), 0);
-    problem.value = refused;
+    controller.abort();
+    const refused = await explain(error);
+    if (busy.value === begun) problem.value = refused;
     // A node that has just started is not ready yet.
     if (refused.status === 503) setTimeout(() => problem.value === refused && run(), RETRY_PAUSE);
   }
-  if (running.signal === signal) busy.value = 0;
+  if (busy.value === begun) busy.value = 0;
+}
+
+/** Asks the node where the query is wrong. */
+async function explain(error: unknown): Promise<NodeError> {
+  if (!(error instanceof NodeError)) return new NodeError(String(error), 0);
+  const { query } = place.value;
+  if (error.status !== 400 || !query) return error;
+  const reply = await askOwn<Diagnosis & { valid: boolean }>("check", { query }).catch(() => null);
+  if (reply && !reply.data.valid) error.diagnosis = reply.data;
+  return error;
+}
+
+/** Looks up the line in the address. Without a query, the page shows the stream of that line. */
+async function aimAt(address: string, signal: AbortSignal): Promise<void> {
+  if (target.value?.address !== address) target.value = await findTarget(address, signal);
+  if (place.value.query) return;
+  place.value = { ...place.value, ...placeAround(target.value) };
+  history.replaceState(null, "", addressFor(place.value));
+}
+
+/** Minutes that are shown before and after a line. */
+const AROUND = 30;
+
+function placeAround({ address, time, circles }: Target): Partial<Place> {
+  const minute = Math.round(+time / 60e9);
+  const span = { from: (minute - AROUND) * 60e3, to: (minute + AROUND) * 60e3 };
+  return { tab: "lines", query: circles[0], span, line: address };
 }
 
 interface Run {
@@ -199,12 +276,12 @@ interface Run {
 }
 
 async function readLines({ begun, asked, query, range, signal, replies }: Run, start: Start): Promise<void> {
-  const next = new Lines(query, range, start);
+  const next = new Lines(query, range, start, note);
   const reply = await next.open(signal);
   signal.throwIfAborted();
   batch(() => {
     accept(reply, replies);
-    answer.value = { run: begun, asked, query, range, lines: next, series: [], ...cost(reply, begun) };
+    answer.value = { run: begun, asked, query, range, lines: next, series: [], bytes: bytesOf(reply) };
     lines.value = next;
     select(place.value.selection, false);
   });
@@ -217,68 +294,78 @@ async function readSeries({ begun, asked, query, range, signal, replies }: Run):
     bars.value = null;
     lines.value = null;
     const series = reply.data.resultType === "matrix" ? reply.data.result : [];
-    answer.value = { run: begun, asked, query, range, lines: null, series, ...cost(reply, begun) };
+    answer.value = { run: begun, asked, query, range, lines: null, series, bytes: bytesOf(reply) };
   });
 }
 
-const cost = (reply: Reply<QueryData>, begun: number) => ({
-  bytes: reply.data.stats?.summary.totalBytesProcessed ?? 0,
-  took: performance.now() - begun,
-});
+const bytesOf = (reply: Reply<QueryData>): number => reply.data.stats?.summary.totalBytesProcessed ?? 0;
 
 /** Adds what a reply says about its completeness to that of the other replies of this run. */
 function accept(reply: Completeness, replies: Completeness[]): void {
-  replies.push({ complete: reply.complete, warnings: reply.warnings });
-  problem.value = null;
+  replies.push({ complete: reply.complete, missing: reply.missing });
   said.value = [...replies];
 }
 
-/** Draws the amount of data in the streams, which the nodes know long before they have counted the lines. */
-async function draft({ begun, query, range, signal }: Run): Promise<void> {
-  // With a filter, the final bars could have another shape.
-  if (filtersOf(query).length) return;
-  const before = bars.value;
-  const step = stepOf(range[1] - range[0]);
-  const params = { query: selector(query), ...bounds(range), step: `${step / 1000}s` };
-  const reply = await ask<QueryData>("index/volume_range", params, signal);
-  if (signal.aborted || bars.value !== before || reply.data.resultType !== "matrix") return;
-  // A point covers the time after it, unlike those of a metric query.
-  const series = reply.data.result.map(({ values }) => ({
-    metric: {},
-    values: values.map(([time, n]): [number, string] => [time + step / 1000, n]),
-  }));
-  bars.value = { ...toBars(series, range, step), run: begun, levels: new Set(before?.levels), isDraft: true };
+/** Adds the completeness of a later request about the answer, such as that for more lines. */
+export function note(reply: Completeness): void {
+  if (!reply.complete && complete.value) accept(reply, []);
 }
 
-/** Lets the nodes count the lines by time and level. */
-async function count({ begun, query, range, signal, replies }: Run): Promise<void> {
-  const step = stepOf(range[1] - range[0]);
-  // A point covers the time before it, including its own nanosecond. A bar begins with its first nanosecond.
-  const first = addNanos(nanos(range[0] + step), -1);
-  const end = addNanos(nanos(range[0] + Math.ceil((range[1] - range[0]) / step) * step), -1);
-  const counted = `count_over_time(${withStage(query, "| drop __error__, __error_details__")} [${step / 1000}s])`;
-  const params = { query: `sum by (detected_level) (${counted})`, start: first, end, step: `${step / 1000}s` };
-  const reply = await ask<QueryData>("query_range", params, signal);
-  signal.throwIfAborted();
-  accept(reply, replies);
-  const series = reply.data.resultType === "matrix" ? reply.data.result : [];
-  bars.value = { ...toBars(series, range, step), run: begun, isDraft: false };
+/** Shows why a later request about the answer failed, unless it was cancelled. */
+export function report(error: unknown): void {
+  if (error instanceof NodeError) problem.value = error;
 }
 
-function toBars(series: Series[], range: Range, step: number): Pick<Bars, "range" | "step" | "bars" | "levels"> {
+/** Milliseconds until the volume is asked for. Most counts are faster, and the request would delay them. */
+const VOLUME_DELAY = 400;
+
+/** Lets the nodes count the lines by time and level. The bars appear from right to left. */
+async function count(run: Run): Promise<void> {
+  const { begun, query, range, signal, replies } = run;
+  const step = stepOf(range[1] - range[0]);
+  const drafting = untilStopped();
+  const timer = setTimeout(() => readVolume(run, step, drafting.signal).catch(() => undefined), VOLUME_DELAY);
+  volume.value = [];
+  const params = { query, ...bounds(range), step: step / 1000 };
+  await askCounts<{ levels: Record<string, number[]> }>("levels", params, signal, result => {
+    accept(result, replies);
+    bars.value = {
+      ...toBars(result.data.levels, range, step),
+      run: begun,
+      progress: result.progress,
+      bytes: result.bytes,
+    };
+  }).finally(() => {
+    clearTimeout(timer);
+    drafting.abort();
+  });
+}
+
+async function readVolume({ begun, query, range }: Run, step: number, signal: AbortSignal): Promise<void> {
+  const params = { query: selector(query), ...bounds(range), step: step / 1000 };
+  const { data } = await ask<{ result: Series[] }>("index/volume_range", params, signal);
+  if (bars.value?.run !== begun) bars.value = { ...toBars({}, range, step), run: begun, progress: 0, bytes: 0 };
+  const sizes = bars.value.bars.map(() => 0);
+  for (const [time, n] of data.result.flatMap(({ values }) => values)) {
+    const at = Math.round((time * 1000 - range[0]) / step);
+    if (at in sizes) sizes[at] += +n;
+  }
+  volume.value = sizes;
+}
+
+function toBars(
+  levels: Record<string, number[]>,
+  range: Range,
+  step: number,
+): Omit<Bars, "run" | "progress" | "bytes"> {
   const amount = Math.ceil((range[1] - range[0]) / step);
   const all = Array.from({ length: amount }, () => ({ error: 0, warn: 0, info: 0, debug: 0 }));
-  const levels = new Set<string>();
-  for (const { metric, values } of series) {
-    const level = metric.detected_level || "unknown";
-    levels.add(level);
-    for (const [time, n] of values) {
-      const bar = all[Math.round((time * 1000 - range[0]) / step) - 1];
-      if (bar) bar[groupOf(level)] += +n;
-    }
-  }
-  return { range, step, bars: all, levels };
+  for (const [level, lines] of Object.entries(levels))
+    all.forEach((bar, at) => (bar[groupOf(level)] += lines[at] ?? 0));
+  return { range, step, bars: all, levels: new Set(Object.keys(levels)) };
 }
+
+let selecting = new AbortController();
 
 /** Limits lines and fields to a part of the range, or shows all again. The graph keeps the whole range. */
 export function select(selection: Range | null, isStep = true): void {
@@ -287,30 +374,28 @@ export function select(selection: Range | null, isStep = true): void {
   place.value = next;
   const all = answer.value?.lines;
   if (!all) return;
+  selecting.abort();
+  if (selection) live.value = false;
   if (!selection) lines.value = all;
   else if (all.isWhole) lines.value = all.within(selection);
   else {
-    const part = new Lines(all.query, selection, "oldest");
-    part.open().then(
-      () => place.value.selection === selection && (lines.value = part),
-      () => undefined,
-    );
+    const part = new Lines(all.query, selection, "oldest", note);
+    selecting = untilStopped();
+    part.open(selecting.signal).then(() => (lines.value = part), report);
   }
 }
 
-/** Shows the lines around a line: those of its stream, or of a wider selection. */
-export function around(line: Line, query: string): void {
-  const [from, to] = answer.value!.range;
-  const isInside = line.time >= from && line.time < to;
-  const span = isInside ? { from, to } : { from: line.time - 30 * 60e3, to: line.time + 30 * 60e3 };
-  go({ query, line: idOf(line), span });
+/** Shows a line among the others of its stream. */
+export async function around(line: Line): Promise<void> {
+  target.value = await findTarget(await findAddress(line, answer.value!.query));
+  await go(placeAround(target.value));
 }
 
 /** Shows the first or last lines of the range, which can be far from those that were read. */
 export async function readFrom(start: "oldest" | "newest"): Promise<void> {
   const shown = lines.value;
   if (!shown) return;
-  const next = new Lines(shown.query, shown.range, start);
+  const next = new Lines(shown.query, shown.range, start, note);
   await next.open();
   if (lines.value === shown) lines.value = next;
 }
@@ -324,38 +409,19 @@ export const hasReturned = signal(false);
 export async function recheck(): Promise<void> {
   const { current, was } = { current: answer.value, was: complete.value };
   if (!current || busy.value || live.value || hasReturned.value) return;
+  if (problem.value?.status === 0) return run();
   const until = "since" in place.value.span ? Date.now() : current.range[1];
   const query = isLogQuery(current.query) ? selector(current.query) : undefined;
   try {
     const reply = await ask("labels", { query, ...bounds([current.range[0], until]) });
     if (answer.value !== current) return;
+    if (reply.complete && said.value[0]?.missing?.[0].reason === SAME_TIME) return;
     // The answer on the page lacks the lines of the node that has returned.
     if (!reply.complete || was) accept(reply, []);
     else if (isReading.value) hasReturned.value = true;
     else await run();
   } catch {
     // The next change of the members, or the next query, will tell.
-  }
-}
-
-const HISTORY = "logmesh.queries";
-const HISTORY_MAX = 30;
-
-export function recent(): string[] {
-  try {
-    const queries = JSON.parse(localStorage.getItem(HISTORY) ?? "[]");
-    return Array.isArray(queries) ? queries.filter(query => typeof query === "string") : [];
-  } catch {
-    return [];
-  }
-}
-
-function remember(query: string): void {
-  const queries = [query, ...recent().filter(other => other !== query)].slice(0, HISTORY_MAX);
-  try {
-    localStorage.setItem(HISTORY, JSON.stringify(queries));
-  } catch {
-    // Without storage, the page works without a history.
   }
 }
 

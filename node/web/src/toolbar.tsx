@@ -3,24 +3,30 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { wider } from "./detail";
 import { download, type Format } from "./download";
 import { showSheet } from "./fieldlist";
 import { clock, count, length, moment } from "./format";
 import { zoom } from "./histogram";
-import { rows, toEnd, unseen } from "./list";
-import { idOf } from "./lines";
+import { resume, rows } from "./list";
+import { unseen } from "./live";
 import { ALL } from "./logql";
-import { around, busy, newestFirst, place, select, total, wrap } from "./search";
+import { patterns } from "./patterns";
+import { busy, go, newestFirst, place, report, select, showTab, target, total, wrap } from "./search";
 
 export function Toolbar(): VNode {
-  const { selection, line } = place.value;
+  const { selection, line, tab } = place.value;
   return (
     <div class="tabs">
-      <h2>
+      <button type="button" class="tab" aria-pressed={tab === "lines"} onClick={() => showTab("lines")}>
         Lines
-        <span>{total.value !== null ? count(total.value) : busy.value ? "…" : `${count(rows.value.length)}+`}</span>
-      </h2>
+        <span id="total">
+          {total.value !== null ? count(total.value) : busy.value ? "…" : `${count(rows.value.length)}+`}
+        </span>
+      </button>
+      <button type="button" class="tab" aria-pressed={tab === "patterns"} onClick={() => showTab("patterns")}>
+        Patterns
+        {patterns.value && <span>{count(patterns.value.length)}</span>}
+      </button>
       {line ? <AroundChip id={line} /> : selection && <SelectionChip from={selection[0]} to={selection[1]} />}
       <span class="gap" />
       <button type="button" class="btn slim" onClick={showSheet}>
@@ -69,16 +75,16 @@ const SelectionChip = ({ from, to }: { from: number; to: number }): VNode => (
 );
 
 function AroundChip({ id }: { id: string }): VNode {
-  const target = rows.value.find(line => id.startsWith(line.ns) && idOf(line) === id);
-  const next = wider(place.value.query, target);
+  const circles = target.value?.address === id ? target.value.circles : [];
+  const next = circles[circles.indexOf(place.value.query) + 1];
   return (
     <span class="chip">
       <span>Around {moment(+id.split("-")[0] / 1e6, 12)}</span>
-      {next && target && (
+      {next && (
         <button
           type="button"
           title={`Show ${next === ALL ? "all lines" : next} around it`}
-          onClick={() => around(target, next)}
+          onClick={() => go({ query: next, line: id })}
         >
           Wider
         </button>
@@ -147,7 +153,7 @@ function Download(): VNode {
               type="button"
               onClick={() => {
                 isOpen.value = false;
-                download(format);
+                download(format).catch(report);
               }}
             >
               {name}
@@ -161,7 +167,7 @@ function Download(): VNode {
 
 export const Unseen = (): VNode | null =>
   unseen.value ? (
-    <button type="button" class="btn go more" onClick={toEnd}>
-      {count(unseen.value)} new {unseen.value === 1 ? "line" : "lines"} ↓
+    <button type="button" class="btn go more" onClick={resume}>
+      {count(unseen.value)} new {unseen.value === 1 ? "line" : "lines"} {newestFirst.value ? "↑" : "↓"}
     </button>
   ) : null;

@@ -1,0 +1,64 @@
+// The text field of the query: CodeMirror, coloured with the grammar of LogQL. Nodes decide what is an error.
+
+import { history, historyKeymap, insertNewline } from "@codemirror/commands";
+import { Compartment, type EditorState, type Extension, type Range } from "@codemirror/state";
+import { Decoration, type DecorationSet, EditorView, keymap, placeholder } from "@codemirror/view";
+import { parser } from "@grafana/lezer-logql";
+import { StyleModule } from "style-mod";
+
+// CodeMirror would add a <style> element, which the page's security policy forbids.
+const sheet = new CSSStyleSheet();
+let mounted = "";
+document.adoptedStyleSheets = [sheet];
+StyleModule.mount = (_, modules) => {
+  const rules = [modules].flat().reduce((all, module) => `${all}${module.getRules()}\n`, "");
+  if (rules !== mounted) sheet.replaceSync((mounted = rules));
+};
+
+const changing = new Compartment();
+
+export const createEditor = (parent: Element, handlers: Extension): EditorView =>
+  new EditorView({
+    parent,
+    extensions: [
+      handlers,
+      history(),
+      keymap.of([...historyKeymap, { key: "Shift-Enter", run: insertNewline }]),
+      placeholder('Search all lines: words, or {app="shop"}'),
+      EditorView.lineWrapping,
+      EditorView.decorations.compute(["doc"], colours),
+      EditorView.contentAttributes.of({ id: "query", "aria-label": "Query: words, or LogQL", tabindex: "0" }),
+      changing.of([]),
+    ],
+  });
+
+/** Replaces a part of the text, and puts the cursor after it. */
+export const replace = (view: EditorView, text: string, from = 0, to = view.state.doc.length): void => {
+  const insert = view.state.toText(text);
+  view.dispatch({ changes: { from, to, insert }, selection: { anchor: from + insert.length } });
+};
+
+/** Sets attributes of the field, and marks an error until the text changes. */
+export function annotate(view: EditorView, attributes: Record<string, string>, error: [number, number] | null): void {
+  const { doc } = view.state;
+  // If something is missing at the end, the last character is marked.
+  const to = Math.min(error?.[1] ?? 0, doc.length);
+  const marks = error && to ? [Decoration.mark({ class: "q-bad" }).range(Math.min(error[0], to - 1), to)] : [];
+  const marked = EditorView.decorations.compute(["doc"], now => Decoration.set(now.doc === doc ? marks : []));
+  view.dispatch({ effects: changing.reconfigure([EditorView.contentAttributes.of(attributes), marked]) });
+}
+
+function colours({ doc }: EditorState): DecorationSet {
+  const text = doc.toString();
+  const marks: Range<Decoration>[] = [];
+  // Plain words have no colours.
+  if (!/[{(]/.test(text)) return Decoration.none;
+  parser.parse(text).iterate({
+    enter({ node, name, from, to }) {
+      if (node.firstChild || node.type.isError || name === "Identifier" || from === to) return;
+      const kind = /["`\d]/.test(text[from]) ? "q-str" : /\w/.test(text[from]) ? "q-key" : "q-op";
+      marks.push(Decoration.mark({ class: kind }).range(from, to));
+    },
+  });
+  return Decoration.set(marks);
+}

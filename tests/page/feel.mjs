@@ -1,0 +1,162 @@
+// A benchmark: how fast the page is with ten million lines in its range, and how much memory live lines need.
+// Prints each figure with its goal, and fails if one is missed. Needs Linux and an idle machine.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { promisify } from "node:util";
+import { eventually, found, nodes, run } from "./browser.mjs";
+
+const LINES = 10e6;
+/** A little more than the average size of a generated line. */
+const LINE_BYTES = 212;
+const LIVE_SECONDS = +(process.env.LOGMESH_BENCH_LIVE_SECONDS ?? 30);
+const RUNS = 9;
+const missed = [];
+
+await run(async open => {
+  await fill();
+  const page = await open(`${nodes[0]}/mesh`);
+  await load(page);
+  await scroll(page);
+  await click(page);
+  await page.context().close();
+  await follow(await open());
+  assert.deepEqual(missed, []);
+});
+
+function report(name, values, unit, isGood = () => true) {
+  const sorted = values.map(Math.round).sort((a, b) => a - b);
+  const median = sorted[sorted.length >> 1];
+  console.log(`${name}: ${median} ${unit}${values.length > 1 ? ` (${sorted[0]} to ${sorted.at(-1)})` : ""}`);
+  if (!isGood(median)) missed.push(name);
+}
+
+/** Sends the logs of different hosts to each node. */
+function generate(...options) {
+  const to = (url, at) => ["generate", "--to", url, "--seed", `${at + 1}`, ...options];
+  return Promise.all(nodes.map((url, at) => promisify(execFile)(process.env.LOGMESH, to(url, at))));
+}
+
+async function fill() {
+  await generate("--since", "50m", "--size", `${Math.ceil((LINES * LINE_BYTES) / nodes.length / 1e6)}MB`);
+  for (const url of nodes)
+    await eventually(async () => {
+      const { segments } = await (await fetch(`${url}/logmesh/v1/status`)).json();
+      assert.equal(segments.sealed_batches, segments.batches);
+    }, 600e3);
+}
+
+/** Runs in the page. Notes when each part of the next answer has been painted, in milliseconds after `begun`. */
+function watch(begun) {
+  const one = selector => document.querySelector(selector);
+  const old = one(".row");
+  const parts = {
+    lines: () => one(".row") && !old?.isConnected,
+    bars: () => one(".ymax")?.textContent,
+    counts: () => one(".ymax")?.textContent && /\d$/.test(one("#total").textContent),
+    fields: () => one(".value") && !one(".progress"),
+  };
+  window.painted = {};
+  const look = () => {
+    for (const [name, isThere] of Object.entries(parts))
+      if (isThere() && delete parts[name]) setTimeout(() => (painted[name] = performance.now() - begun));
+    if (Object.keys(parts).length) requestAnimationFrame(look);
+  };
+  requestAnimationFrame(look);
+}
+
+async function load(page) {
+  const painted = async () => {
+    await page.waitForFunction(() => Object.keys(painted).length === 4, null, { polling: 500, timeout: 120e3 });
+    assert((await found(page)) >= LINES);
+    return page.evaluate(() => painted);
+  };
+  const [searches, loads] = [[], []];
+  for (let n = 0; n < RUNS; n++) {
+    await page.goto(`${nodes[0]}/?query={app="none"}`, { waitUntil: "networkidle" });
+    await page.fill("#query", "");
+    await page.evaluate(
+      `addEventListener("keydown", event => (${watch})(event.timeStamp), { capture: true, once: true })`,
+    );
+    await page.keyboard.press("Enter");
+    searches.push(await painted());
+  }
+  await page.addInitScript(watch, 0);
+  for (let n = 0; n < RUNS; n++) {
+    await page.goto(nodes[0]);
+    loads.push(await painted());
+  }
+  report("in the range", [await found(page)], "lines");
+  const of = (runs, part) => runs.map(times => times[part]);
+  report("first bars after Enter, goal 200", of(searches, "bars"), "ms", ms => ms <= 200);
+  report("first lines after Enter, goal 300", of(searches, "lines"), "ms", ms => ms <= 300);
+  report("all bars after Enter", of(searches, "counts"), "ms");
+  report("all open fields after Enter", of(searches, "fields"), "ms");
+  report("first bars after opening the address", of(loads, "bars"), "ms");
+  report("first lines after opening the address", of(loads, "lines"), "ms");
+  await page.screenshot({ path: `${process.env.SHOTS}/loaded.png` });
+}
+
+/** Scrolls up by three lines in each frame, so that the page has to read more lines several times. */
+async function scroll(page) {
+  const times = await page.locator("#list").evaluate(async list => {
+    const times = [];
+    while (times.length <= 600) {
+      times.push(await new Promise(requestAnimationFrame));
+      list.scrollTop -= 60;
+    }
+    return times;
+  });
+  assert((await page.getAttribute("#list", "aria-rowcount")) > 1800);
+  report("scrolling, goal 60", [600e3 / (times[600] - times[0])], "frames/s", rate => rate >= 59);
+  report(
+    "one frame",
+    times.slice(1).map((time, at) => time - times[at]),
+    "ms",
+  );
+}
+
+async function click(page) {
+  await page.evaluate(() =>
+    addEventListener("click", ({ timeStamp }) => {
+      window.took = new Promise(done =>
+        requestAnimationFrame(() => setTimeout(() => done(performance.now() - timeStamp))),
+      );
+    }),
+  );
+  for (const [name, target] of [
+    ["a line", page.locator(".row .t").nth(15)],
+    ["Wrap", page.getByRole("button", { name: "Wrap" })],
+    ["the order", page.getByRole("button", { name: /est first/ })],
+    ["a field", page.locator(".field > button").first()],
+  ]) {
+    const times = [];
+    for (let n = 0; n < 2 * RUNS; n++) {
+      await target.click({ delay: 50 });
+      times.push(await page.evaluate(() => took));
+    }
+    report(`click on ${name}, goal 50`, times, "ms", ms => ms < 50);
+  }
+}
+
+async function follow(page) {
+  await page.getByRole("button", { name: "Live" }).click();
+  await page.locator(".answer.live").waitFor();
+  const session = await page.context().browser().newBrowserCDPSession();
+  const { processInfo } = await session.send("SystemInfo.getProcessInfo");
+  // The private memory of the page's process, which Chromium's task manager shows as its footprint.
+  const footprint = ({ id }) => /RssAnon:\s+(\d+)/.exec(readFileSync(`/proc/${id}/status`, "utf8"))[1] * 1024e-6;
+  const [sizes, rates] = [[], []];
+  const timer = setInterval(async () => {
+    sizes.push(Math.max(...processInfo.filter(({ type }) => type === "renderer").map(footprint)));
+    rates.push(+(await page.locator(".answer .stats").innerText()).replace(/\D/g, ""));
+  }, 5000);
+  await generate("--rate", `${Math.ceil(1000 / nodes.length)}lines`, "--duration", `${LIVE_SECONDS}s`);
+  clearInterval(timer);
+  report("live, goal 1000", rates, "lines/s", rate => rate > 950);
+  report(`memory after ${LIVE_SECONDS} s of live lines`, sizes.slice(-1), "MB");
+  report("most memory meanwhile, goal 200", [Math.max(...sizes)], "MB", size => size < 200);
+  await page.getByText("Nothing dropped").waitFor();
+  await page.screenshot({ path: `${process.env.SHOTS}/live.png` });
+}
