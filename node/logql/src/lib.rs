@@ -6,6 +6,8 @@
 //!
 //! This crate must never do I/O, read a clock, or panic on input from clients or peers.
 
+pub mod compare;
+
 mod ast;
 mod budget;
 mod duration;

@@ -1,0 +1,176 @@
+//! Compares two sets of lines field by field: a selection and a baseline.
+//!
+//! Each node counts its lines of both sets, and returns the fields of those with the smallest hashes ([`SampleRunner`]).
+//! These samples merge into exactly the sample that a single node with all lines would take ([`Samples`]). The coordinator
+//! finds the differences in it ([`Report`]). Unlike counts per value, a sample stays small for fields with millions of
+//! values, and shows which values occur on the same lines.
+
+mod columns;
+mod findings;
+mod numbers;
+mod runner;
+mod sample;
+mod statistics;
+#[cfg(test)]
+mod tests;
+
+use logmesh_protocol::time::TimeRange;
+use serde::{Deserialize, Serialize};
+
+pub use runner::{SampleRunner, SampleScan};
+pub use sample::{SampleLimit, Samples};
+
+/// What a coordinator asks of each node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Comparison {
+    /// The selection and the baseline. A line that matches both belongs only to the selection.
+    pub sets: [LineSet; 2],
+    /// How much of each set a node returns.
+    pub limit: SampleLimit,
+}
+
+/// The lines of a log query in a time range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LineSet {
+    /// The log query.
+    pub query: String,
+    /// The time range.
+    pub range: TimeRange,
+}
+
+impl Comparison {
+    /// Returns the shortest time range that contains both sets.
+    pub fn range(&self) -> TimeRange {
+        let [one, other] = [self.sets[0].range, self.sets[1].range];
+        TimeRange { start: one.start.min(other.start), end: one.end.max(other.end) }
+    }
+
+    /// Returns the time ranges to read. They do not overlap, and leave out the time between the sets.
+    pub fn ranges(&self) -> Vec<TimeRange> {
+        let [one, other] = [self.sets[0].range, self.sets[1].range];
+        if one.end < other.start || other.end < one.start { vec![one, other] } else { vec![self.range()] }
+    }
+}
+
+/// The result of a comparison. Its JSON is part of the HTTP API.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Report {
+    /// Whether the sets differ.
+    pub verdict: Verdict,
+    /// The size of the selection.
+    pub selection: SetSize,
+    /// The size of the baseline.
+    pub baseline: SetSize,
+    /// The differences, largest first.
+    pub findings: Vec<Finding>,
+}
+
+impl Report {
+    /// Finds the differences whose score exceeds `threshold` and that chance does not explain. Leaves out the fields in
+    /// `ignored`.
+    pub fn new(samples: &Samples, threshold: f64, ignored: &[String]) -> Self {
+        let [selection, baseline] = samples.sizes();
+        if selection.examined.min(baseline.examined) < LINES_MIN as u64 {
+            return Self { verdict: Verdict::TooFewLines, selection, baseline, findings: Vec::new() };
+        }
+        let findings = findings::find(&columns::Table::new(samples, ignored), threshold);
+        let verdict = if findings.is_empty() { Verdict::Alike } else { Verdict::Different };
+        Self { verdict, selection, baseline, findings }
+    }
+}
+
+/// Whether two sets differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// There are findings.
+    Different,
+    /// There are no findings.
+    Alike,
+    /// A set has fewer than [`LINES_MIN`] lines.
+    TooFewLines,
+}
+
+/// The size of a set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetSize {
+    /// Number of lines.
+    pub lines: u64,
+    /// Number of lines in the sample.
+    pub examined: u64,
+}
+
+/// A difference in one field.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Finding {
+    /// The name of the field.
+    pub field: String,
+    /// Where lines have the field.
+    pub sources: Vec<FieldSource>,
+    /// What `selection` and `baseline` measure.
+    #[serde(flatten)]
+    pub measure: Measure,
+    /// The measurement of the selection.
+    pub selection: f64,
+    /// The measurement of the baseline.
+    pub baseline: f64,
+    /// The population stability index.
+    pub score: f64,
+    /// Further differences on nearly the same lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub with: Vec<Finding>,
+}
+
+/// What a finding measures.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum Measure {
+    /// The share of lines in which the field has a value, from 0 to 1.
+    Value {
+        /// The value.
+        value: String,
+    },
+    /// The share of lines that have the field, from 0 to 1.
+    Presence,
+    /// A quantile that shows how the distributions of numbers differ.
+    Numbers {
+        /// The quantile, such as 50 for the median.
+        percentile: u8,
+        /// The unit of the measurements.
+        unit: Unit,
+    },
+}
+
+/// The unit of numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Unit {
+    /// Plain numbers.
+    None,
+    /// Durations, such as `15ms`.
+    Seconds,
+    /// Sizes, such as `10KB`.
+    Bytes,
+}
+
+/// Where a line has a field. A client needs this to write a filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FieldSource {
+    /// The labels of the stream.
+    Labels,
+    /// Structured metadata.
+    Metadata,
+    /// A stage of the query sets the field.
+    Query,
+    /// The stage `json` would extract the field.
+    Json,
+    /// The stage `logfmt` would extract the field.
+    Logfmt,
+}
+
+/// The customary score above which a population has changed (Yurdakul and Naranjo, "Statistical properties of the
+/// population stability index", 2020).
+pub const THRESHOLD: f64 = 0.1;
+/// Minimum lines in each set. Smaller sets get no verdict. A guess.
+pub const LINES_MIN: usize = 10;

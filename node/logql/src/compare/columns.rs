@@ -1,0 +1,79 @@
+//! The sampled lines as a table with one column for each field.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logmesh_protocol::record::metadata_pairs;
+
+use super::{FieldSource, Finding, Measure, Samples};
+
+/// The lines of both sets, numbered in order of time.
+pub(super) struct Table<'a> {
+    /// The set of each line: 0 for the selection, 1 for the baseline.
+    pub(super) sets: Vec<usize>,
+    pub(super) columns: Vec<Column<'a>>,
+}
+
+/// A field.
+#[derive(Default)]
+pub(super) struct Column<'a> {
+    pub(super) name: &'a str,
+    sources: BTreeSet<FieldSource>,
+    /// The lines that have the field, in ascending order, and their values.
+    pub(super) cells: Vec<(usize, &'a str)>,
+}
+
+impl<'a> Table<'a> {
+    pub(super) fn new(samples: &'a Samples, ignored: &[String]) -> Self {
+        let mut lines: Vec<_> = (0..2).flat_map(|set| samples.0[set].lines().map(move |line| (set, line))).collect();
+        lines.sort_by_key(|(_, line)| line.timestamp);
+        let mut columns: BTreeMap<&str, Column<'_>> = BTreeMap::new();
+        for (at, (_, line)) in lines.iter().enumerate() {
+            for (source, pairs) in &line.fields {
+                for (name, value) in metadata_pairs(pairs) {
+                    if columns.len() < COLUMNS_MAX || columns.contains_key(name) {
+                        columns.entry(name).or_insert(Column { name, ..Column::default() }).add(*source, at, value);
+                    }
+                }
+            }
+        }
+        ignored.iter().for_each(|name| _ = columns.remove(name.as_str()));
+        columns.retain(|name, _| !CLOCKS.iter().any(|clock| name.trim_matches('_').eq_ignore_ascii_case(clock)));
+        Self { sets: lines.iter().map(|(set, _)| *set).collect(), columns: columns.into_values().collect() }
+    }
+
+    /// Returns how many of these lines belong to each set.
+    pub(super) fn count(&self, lines: impl Iterator<Item = usize>) -> [usize; 2] {
+        let mut counts = [0; 2];
+        lines.for_each(|line| counts[self.sets[line]] += 1);
+        counts
+    }
+}
+
+impl<'a> Column<'a> {
+    fn add(&mut self, source: FieldSource, line: usize, value: &'a str) {
+        if self.cells.last().is_none_or(|(last, _)| *last != line) {
+            self.sources.insert(source);
+            self.cells.push((line, value));
+        }
+    }
+
+    /// Returns the lines of each value.
+    pub(super) fn values(&self) -> BTreeMap<&'a str, Vec<usize>> {
+        let mut values: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for (line, value) in self.cells.iter().filter(|(_, value)| !value.is_empty()) {
+            values.entry(value).or_default().push(*line);
+        }
+        values
+    }
+
+    /// Returns a finding about this field.
+    pub(super) fn finding(&self, measure: Measure, [selection, baseline]: [f64; 2], score: f64) -> Finding {
+        let (field, sources) = (self.name.to_owned(), self.sources.iter().copied().collect());
+        Finding { field, sources, measure, selection, baseline, score, with: Vec::new() }
+    }
+}
+
+/// Fields with the time of the line. They differ between any two time ranges.
+const CLOCKS: &[&str] = &["ts", "time", "timestamp", "date", "datetime", "asctime", "time_local", "observed_timestamp"];
+/// Maximum fields. Those that first occur in later lines are ignored. A guess.
+const COLUMNS_MAX: usize = 50_000;
