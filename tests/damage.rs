@@ -100,6 +100,8 @@ fn flipped_bytes_in_sealed_blocks_are_repaired() {
     assert_whole(&mesh.client(2), &all);
     let found = mesh.client(2).metric("logmesh_damaged_batches_total").unwrap_or(0.0);
     assert!(found > 0.0, "no flipped byte was found");
+    harness::wait_event(&mesh.client(0), "damaged", "on its disk");
+    harness::wait_event(&mesh.client(0), "repaired", "damaged batch");
     // In the next step, only node c is up, so it reads its copies of the other nodes' records. Its answers may be
     // incomplete, but must say so, and must not contain damaged lines.
     mend_until_whole_alone(&mut mesh, &all);

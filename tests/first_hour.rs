@@ -119,12 +119,12 @@ fn metrics_carry_what_the_status_check_looks_at() {
         assert!(observed > Some(0.0), "{name}: {observed:?}");
     }
     assert_eq!(client.metric("logmesh_ready"), Some(1.0));
-    eventually(SHORT_TIMEOUT, "all is well", || is_well(&client, 0.0, 0.0));
+    eventually(SHORT_TIMEOUT, "all is well", || is_well(&client, 0.0, false));
 
     mesh.nodes[1].kill9();
     mesh.wait_member(0, "b", "away");
     Protocol::LokiJson.push_well(&client, "kept", &records(10));
-    eventually(SHORT_TIMEOUT, "the missing copies are exported", || is_well(&client, 1.0, 1.0));
+    eventually(SHORT_TIMEOUT, "the missing copies are exported", || is_well(&client, 1.0, true));
 }
 
 #[test]
@@ -253,9 +253,9 @@ fn a_full_disk_is_reported_as_such() {
     }
 }
 
-/// Returns `Some` if `/metrics` agrees with the status, `away` members are away, and `owed` batches must still be
-/// copied to other members.
-fn is_well(client: &Client, away: f64, owed: f64) -> Option<()> {
+/// Returns `Some` if `/metrics` agrees with the status, `away` members are away, and `is_owing` says whether
+/// batches must still be copied to other members.
+fn is_well(client: &Client, away: f64, is_owing: bool) -> Option<()> {
     let status = client.json("/logmesh/v1/status");
     let members = status["members"].as_array().unwrap();
     let sum = |name: &str| members.iter().map(|member| member[name].as_f64().unwrap()).sum::<f64>();
@@ -270,8 +270,8 @@ fn is_well(client: &Client, away: f64, owed: f64) -> Option<()> {
     ];
     let is_equal = expected.iter().all(|(name, value)| exported(name) == *value);
     let is_expected = text.contains(&format!("logmesh_members{{state=\"away\"}} {away}\n"))
-        && exported("owed_batches") == owed
-        && (exported("segments_under_copied") > 0.0) == (owed > 0.0);
+        && (exported("owed_batches") > 0.0) == is_owing
+        && (exported("segments_under_copied") > 0.0) == is_owing;
     (is_equal && is_expected).then_some(())
 }
 

@@ -24,7 +24,7 @@ pub(crate) use mesh::Mesh;
 pub(crate) use netns::{Namespaces, is_root};
 pub(crate) use node::{Node, NodePlan, free_address, run_logmesh, write_secret};
 pub(crate) use push::{Protocol, Record, now_nanos, records};
-pub(crate) use query::{Found, count, find_all};
+pub(crate) use query::{Found, count, find_all, wait_event};
 pub(crate) use tail::{Received, Tail};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

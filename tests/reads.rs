@@ -3,6 +3,10 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+#[path = "reads/compare.rs"]
+mod compare;
+#[path = "reads/events.rs"]
+mod events;
 #[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
 mod harness;
 

@@ -283,7 +283,7 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("clock", &[]),
     ("config", &[]),
     ("metrics", &[]),
-    ("handles", &["config"]),
+    ("handles", &["clock", "config"]),
     ("query", &["handles"]),
     ("http", &["clock", "config", "handles", "metrics", "query"]),
     ("shell", &["clock", "config", "handles", "http", "metrics", "query"]),

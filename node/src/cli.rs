@@ -11,6 +11,7 @@ use crate::config::ConfigError;
 use client::ClientError;
 
 mod client;
+mod compare;
 mod config;
 mod delete;
 mod entries;
@@ -51,6 +52,11 @@ enum Command {
     Query(query::Query),
     /// Print new log entries of all nodes as they arrive
     Tail(tail::Tail),
+    /// Show in which fields two sets of log entries differ
+    ///
+    /// Compares the entries of a query with a baseline: by default, with those of the preceding time range of the same
+    /// length. Examines labels, metadata, and the fields of JSON and logfmt lines.
+    Compare(compare::Compare),
     /// Delete log entries on all nodes, after showing them
     ///
     /// Deletes the entries that `logmesh query` finds with the same query and times. They disappear from all answers
@@ -89,6 +95,7 @@ impl Cli {
             Command::Push(push) => push.run(),
             Command::Query(query) => query.run(),
             Command::Tail(tail) => tail.run(),
+            Command::Compare(compare) => compare.run(),
             Command::Delete(delete) => delete.run(),
             Command::Generate(generate) => generate.run(),
             Command::Status(status) => status.run(),

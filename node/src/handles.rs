@@ -7,7 +7,9 @@ mod join;
 mod lookup;
 mod mesh;
 mod push;
+pub(crate) mod recorder;
 pub(crate) mod shared_settings;
+mod usage;
 
 pub(crate) use announce::{PeerRefusal, Seen, knows_mesh_settings};
 pub(crate) use budget::{Budget, Exhausted, Share};
@@ -16,6 +18,7 @@ pub(crate) use lookup::{Members, NotFound};
 pub(crate) use mesh::{Command, Mesh};
 pub(crate) use push::{Push, Refusal};
 pub(crate) use shared_settings::SharedSettings;
+pub(crate) use usage::Usage;
 
 /// The lifecycle of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -33,7 +33,7 @@ pub(crate) use connections::serve;
 
 use self::access::Access;
 use crate::config::Config;
-use crate::handles::{Budget, Join, Mesh, NodeState, Seen, SharedSettings};
+use crate::handles::{Budget, Join, Mesh, NodeState, Seen, SharedSettings, Usage};
 use crate::metrics::Metrics;
 use crate::query::{Coordinator, Deleted, Feed};
 
@@ -61,6 +61,8 @@ pub(crate) struct App {
     pub(crate) deleted: watch::Receiver<Deleted>,
     /// Passes newly stored batches to tails.
     pub(crate) feed: Arc<Feed>,
+    /// What this node has last gossiped about its usage.
+    pub(crate) usage: watch::Sender<Option<Usage>>,
 }
 
 pub(crate) type SharedApp = Arc<App>;
@@ -88,6 +90,7 @@ fn reads() -> Router<SharedApp> {
         )
         .route("/loki/api/v1/patterns", get(read::patterns).post(read::patterns))
         .route("/loki/api/v1/format_query", get(read::format_query).post(read::format_query))
+        .route("/logmesh/v1/compare", get(read::compare).post(read::compare))
         .route("/loki/api/v1/status/buildinfo", get(read::build_info))
         .route("/loki/api/v1/drilldown-limits", get(read::drilldown_limits))
         .route("/config", get(read::config))

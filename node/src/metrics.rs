@@ -33,8 +33,16 @@ pub(crate) struct Metrics {
     repair_batches: Counter,
     repair_bytes: Counter,
     damaged_batches: Counter,
-    mended_batches: Counter,
+    pub(crate) mended_batches: Counter,
     dropped_segments: Counter,
+    /// The dropped segments that had expired. Not exported.
+    pub(crate) expired_segments: Counter,
+    /// The other dropped segments. Not exported.
+    pub(crate) handed_over_segments: Counter,
+    /// The sum of `records` over all protocols. Not exported.
+    pub(crate) all_records: Counter,
+    /// The sum of `lines_bytes` over all protocols. Not exported.
+    pub(crate) all_lines_bytes: Counter,
     departures: Counter,
     clock_ahead_seconds: Gauge,
     clock_in_doubt: Gauge,
@@ -103,6 +111,10 @@ impl Metrics {
             damaged_batches: Counter::default(),
             mended_batches: Counter::default(),
             dropped_segments: Counter::default(),
+            expired_segments: Counter::default(),
+            handed_over_segments: Counter::default(),
+            all_records: Counter::default(),
+            all_lines_bytes: Counter::default(),
             departures: Counter::default(),
             clock_ahead_seconds: Gauge::default(),
             clock_in_doubt: Gauge::default(),
@@ -268,6 +280,8 @@ impl Metrics {
         self.records.get_or_create(&key).inc_by(accepted.record_count);
         self.lines_bytes.get_or_create(&key).inc_by(accepted.lines_bytes);
         self.rejected_records.get_or_create(&key).inc_by(accepted.rejected.count);
+        self.all_records.inc_by(accepted.record_count);
+        self.all_lines_bytes.inc_by(accepted.lines_bytes);
     }
 
     /// Counts and logs an event of the state machine.
@@ -292,6 +306,8 @@ impl Metrics {
             }
             Event::Dropped { segment, expired } => {
                 self.dropped_segments.inc();
+                let cause = if *expired { &self.expired_segments } else { &self.handed_over_segments };
+                cause.inc();
                 info!(%segment, expired, "segment dropped");
             }
             Event::DeletionsRecovered => info!("the lost deletions are known again; this node shows its records"),

@@ -3,6 +3,7 @@
 
 mod contacts;
 mod descriptors;
+mod events;
 mod group_commit;
 mod join;
 mod mesh;
@@ -14,6 +15,7 @@ mod replication;
 mod sender;
 mod start;
 mod tasks;
+mod usage;
 
 use start::End;
 pub(crate) use start::RunError;

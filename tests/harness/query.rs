@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::Client;
 use super::push::now_nanos;
+use super::{Client, SHORT_TIMEOUT, eventually};
 
 /// The result of all pages.
 #[derive(Clone, Debug, Default)]
@@ -82,6 +82,16 @@ pub(crate) fn count(client: &Client, selector: &str) -> u64 {
     let samples = json["data"]["result"].as_array().unwrap_or_else(|| panic!("not a vector: {}", reply.text()));
     let value = |sample: &Value| sample["value"][1].as_str().and_then(|text| text.parse::<f64>().ok());
     samples.iter().map(|sample| value(sample).unwrap_or_else(|| panic!("not a number: {sample}")) as u64).sum()
+}
+
+/// Waits until the mesh has recorded an event of this kind whose line contains `text`. Returns the number of such events.
+pub(crate) fn wait_event(client: &Client, event: &str, text: &str) -> usize {
+    let form = format!(r#"query={{service_name="logmesh"}} |= "{text}" | event="{event}""#);
+    eventually(SHORT_TIMEOUT, &form, || {
+        let reply = client.post("/loki/api/v1/query_range", &[("x-scope-orgid", "logmesh:events")], form.as_bytes());
+        let reply = reply.ok().filter(|reply| reply.status == 200)?;
+        Some(entries(&reply.json()).len()).filter(|count| *count > 0)
+    })
 }
 
 fn entries(json: &Value) -> Vec<(u64, String)> {

@@ -262,13 +262,13 @@ impl Query {
 }
 
 /// A spinner at the terminal while a query runs.
-struct Waiting {
+pub(super) struct Waiting {
     begun: Instant,
     bar: ProgressBar,
 }
 
 impl Waiting {
-    fn begin() -> Self {
+    pub(super) fn begin() -> Self {
         // The spinner hides itself if the standard error is not a terminal.
         let bar = ProgressBar::new_spinner().with_message("asking the mesh");
         let style = ProgressStyle::with_template("{spinner} {msg} for {elapsed}").expect("the template is sound");
@@ -278,7 +278,7 @@ impl Waiting {
     }
 
     /// Removes the spinner. Returns the elapsed time.
-    fn end(self) -> Duration {
+    pub(super) fn end(self) -> Duration {
         self.bar.finish_and_clear();
         self.begun.elapsed()
     }
@@ -325,7 +325,7 @@ const PROGRESS_AFTER: Duration = Duration::from_millis(300);
 /// Duration above which a query prints how much it has read.
 const LONG_QUERY: Duration = Duration::from_secs(1);
 /// Maximum time to wait for an answer. Longer than any sensible `query.timeout`.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[cfg(test)]
 mod tests {

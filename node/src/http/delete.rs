@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::body::read_form;
 use super::params::Params;
 use super::refusal::Refused;
-use super::tenant::tenant;
+use super::tenant::{tenant, writable_tenant};
 use super::{App, SharedApp};
 use crate::clock::Clock;
 use crate::query::read_query;
@@ -130,7 +130,7 @@ impl App {
 async fn read(request: Request) -> Result<(String, Params), Refused> {
     let (parts, body) = request.into_parts();
     let form = read_form(body, FORM_BYTES_MAX).await?;
-    Ok((tenant(&parts.headers)?, Params::read(&parts.uri, &form)))
+    Ok((writable_tenant(&parts.headers)?, Params::read(&parts.uri, &form)))
 }
 
 /// Parses a time as RFC 3339 or in seconds. On other routes, a whole number means nanoseconds.

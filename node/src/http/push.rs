@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::body;
 use super::params::Params;
 use super::refusal::Refused;
-use super::tenant::tenant;
+use super::tenant::writable_tenant;
 use super::{App, NodeState, SharedApp};
 use crate::clock::Clock;
 use crate::config::{show_duration, show_size};
@@ -108,7 +108,7 @@ async fn receive(app: &App, request: Request, protocol: Protocol) -> Result<Rece
     }
     let (parts, body) = request.into_parts();
     let params = Params::read(&parts.uri, &Bytes::new());
-    let tenant = tenant(&parts.headers)?;
+    let tenant = writable_tenant(&parts.headers)?;
     let copies_max = app.settings.current().copies;
     let copies = params.number("copies")?.map_or(copies_max.min(DEFAULT_COPIES), |copies| copies.min(255) as u8);
     if copies == 0 || copies > copies_max {

@@ -1,6 +1,7 @@
 //! Loki's query API. Every answer covers the whole mesh and says whether it is complete.
 
 mod about;
+mod compare;
 mod fields;
 mod labels;
 mod patterns;
@@ -11,6 +12,7 @@ mod stats;
 mod volume;
 
 pub(super) use about::{build_info, config, drilldown_limits, format_query};
+pub(super) use compare::compare;
 pub(super) use fields::{detected_field_values, detected_fields};
 pub(super) use labels::{detected_labels, label_values, labels, legacy_label_values, legacy_labels, series};
 pub(super) use patterns::patterns;

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{App, NodeState, settings};
-use crate::handles::PeerRefusal;
+use crate::handles::{PeerRefusal, Usage};
 
 /// Returns the whole state, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App) -> Option<Value> {
@@ -95,6 +95,8 @@ pub(super) struct Member {
     pub(super) owed_batches: u64,
     pub(super) owed_bytes: u64,
     pub(super) disk: String,
+    /// `None` if the member has not announced it.
+    usage: Option<Usage>,
 }
 
 impl Member {
@@ -132,6 +134,7 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
                 true => disk_state(&app.store.disk().state).to_owned(),
                 false => peer_disk(&fact("disk"), &fact("full")),
             },
+            usage: if own { *app.usage.borrow() } else { Usage::parse(&fact(Usage::FACT)) },
         }
     });
     Some(rows.collect())

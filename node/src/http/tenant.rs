@@ -2,9 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 
 use super::refusal::Refused;
+use crate::handles::recorder::RESERVED_TENANTS;
+
+/// Like [`tenant`], for requests that add or delete records. Refuses the tenants that only nodes write to.
+pub(super) fn writable_tenant(headers: &HeaderMap) -> Result<String, Refused> {
+    let tenant = tenant(headers)?;
+    if RESERVED_TENANTS.contains(&tenant.as_str()) {
+        let message = format!("X-Scope-OrgID: the tenant {tenant} is reserved; clients can only read it");
+        return Err(Refused::new(StatusCode::FORBIDDEN, message));
+    }
+    Ok(tenant)
+}
 
 /// Returns the tenant in `X-Scope-OrgID`, or `default` without that header. Refuses several tenants.
 pub(super) fn tenant(headers: &HeaderMap) -> Result<String, Refused> {
@@ -24,7 +35,7 @@ pub(super) fn tenants(headers: &HeaderMap) -> Result<Vec<String>, Refused> {
     let names: BTreeSet<&str> = value.to_str().unwrap_or("").split('|').collect();
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!-_.*'()".contains(&byte);
     let good = |name: &str| (1..=150).contains(&name.len()) && name.bytes().all(allowed) && name != "." && name != "..";
-    if !names.iter().all(|name| good(name)) {
+    if !names.iter().all(|name| good(name) || RESERVED_TENANTS.contains(name)) {
         let message = "X-Scope-OrgID: a tenant must have 1 to 150 letters, digits or !-_.*'(), and must not be . or ..";
         return Err(Refused::bad_request(message));
     }

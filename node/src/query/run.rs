@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use logmesh_logql::compare::{Comparison, SampleRunner};
 use logmesh_logql::{
     EvalError, Expr, Interrupt, Part, PartScan, PatternRunner, Runner, StreamMatcher, parse, parse_selector,
 };
@@ -91,6 +92,15 @@ impl ReadStats {
         Scanned { outcome, damaged, unreadable, bytes, rows, rows_kept, blocks }
     }
 
+    fn add(&mut self, other: Self) {
+        self.damaged.extend(other.damaged);
+        self.unreadable.extend(other.unreadable);
+        self.bytes += other.bytes;
+        self.rows += other.rows;
+        self.rows_kept += other.rows_kept;
+        self.blocks += other.blocks;
+    }
+
     /// Adds the batches that the store could not read.
     fn add_missing(&mut self, outcome: ScanOutcome) {
         self.damaged.extend(outcome.damaged);
@@ -138,6 +148,7 @@ impl Run<'_> {
             Work::Streams { range, selectors, list } => self.streams(range, &selectors, &list),
             Work::Volume(query) => self.volume(&query),
             Work::Patterns(query) => self.patterns(&query),
+            Work::Compare(comparison) => self.compare(&comparison),
         }
     }
 
@@ -251,6 +262,27 @@ impl Run<'_> {
         })?;
         read.rows_kept = runner.stats().rows_kept;
         Ok(read.with(Outcome::Patterns(runner.finish())))
+    }
+
+    fn compare(&self, comparison: &Comparison) -> Result<Scanned, String> {
+        let (mut runner, scan) = SampleRunner::new(comparison, self.cancelled)?;
+        let mut all = ReadStats::default();
+        for range in comparison.ranges() {
+            let wanted = RowRequest {
+                range,
+                matches: &|labels| scan.matches(labels),
+                tests: &scan.line_tests(self.cancelled),
+                newest_first: false,
+                lines: LineText::Lines,
+                counting: None,
+            };
+            all.add(self.rows(&wanted, &mut |rows, _| {
+                runner.add_rows(rows, range).map(ControlFlow::Continue).map_err(|error| error.to_string())
+            })?);
+        }
+        let samples = runner.finish();
+        all.rows_kept = samples.lines();
+        Ok(all.with(Outcome::Samples(samples)))
     }
 
     fn streams(&self, range: TimeRange, selectors: &[String], list: &Listing) -> Result<Scanned, String> {

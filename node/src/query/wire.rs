@@ -3,6 +3,7 @@
 //! A request uses the newest message version that both nodes support, and its answer uses the same version.
 
 use bytes::Bytes;
+use logmesh_logql::compare::{Comparison, Samples};
 use logmesh_logql::{Part, Partial, PatternPart};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
@@ -67,6 +68,8 @@ pub(crate) enum Work {
     Volume(VolumeQuery),
     /// Detects patterns in lines.
     Patterns(PatternsQuery),
+    /// Samples two sets of lines. An older release cannot decode this and stays silent, so others scan their copies.
+    Compare(Comparison),
 }
 
 /// A request for patterns.
@@ -99,6 +102,7 @@ impl Work {
             Self::Streams { range, .. } => *range,
             Self::Volume(query) => query.range,
             Self::Patterns(query) => query.range,
+            Self::Compare(comparison) => comparison.range(),
         }
     }
 }
@@ -157,6 +161,8 @@ pub(crate) enum Outcome {
     Volume(Vec<VolumeSeries>),
     /// The result of [`Work::Patterns`].
     Patterns(PatternPart),
+    /// The result of [`Work::Compare`].
+    Samples(Samples),
 }
 
 impl Outcome {
@@ -168,6 +174,7 @@ impl Outcome {
             Self::Texts(list) => list.iter().map(|text| text_bytes(text)).sum(),
             Self::Volume(list) => list.iter().map(VolumeSeries::size_bytes).sum(),
             Self::Patterns(part) => part.size_bytes(),
+            Self::Samples(samples) => samples.size_bytes(),
         }
     }
 }
@@ -233,6 +240,7 @@ fn split(answer: Answer) -> Vec<Answer> {
         Outcome::Texts(list) => cut(list, |text| text_bytes(text)).into_iter().map(Outcome::Texts).collect(),
         Outcome::Volume(list) => cut(list, VolumeSeries::size_bytes).into_iter().map(Outcome::Volume).collect(),
         Outcome::Patterns(part) => part.split(PART_BYTES).into_iter().map(Outcome::Patterns).collect(),
+        Outcome::Samples(samples) => vec![Outcome::Samples(samples)],
     };
     let without_cost = |outcome| Scanned {
         outcome,

@@ -31,7 +31,7 @@ use super::perform::{Performer, Told};
 use super::remembered::{self, STATE_KEY};
 use super::replication::Replication;
 use super::sender::Sender;
-use super::tasks;
+use super::{events, tasks, usage};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::shared_settings::{self, SETTINGS_KEY};
@@ -127,6 +127,7 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
     gossip.set_contacts(contacts.addresses);
     state_facts(&gossip, &config, http_address);
     info!(%node, http = %http_address, mesh = %bind, "node started");
+    info!("to search the logs, open {}", page_address(http_address));
 
     let settings = shared_settings::recovered(&config.mesh, &changes);
     let mut machine = config.machine();
@@ -211,6 +212,7 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
         tails: Arc::new(Semaphore::new(tails_max)),
         deleted,
         feed,
+        usage: watch::Sender::default(),
     });
     let end_sender = Arc::new(end_sender);
     tokio::spawn(watch_mesh(tokio::spawn(task.run(commands)), end_sender.clone()));
@@ -221,10 +223,22 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
     tokio::spawn(tasks::answer_requests(incoming.requests, local));
     tokio::spawn(contacts::keep(seen, gossip, store.clone()));
     tokio::spawn(join_watcher.run());
-    let (http_end, told) = oneshot::channel::<()>();
-    let limits = (connections_max, app.metrics.connections_closed.clone());
-    let http = tokio::spawn(http::serve(listener, http::router(app), limits, told.map(drop)));
+    let (http_end, http) = serve(app, listener, connections_max);
     Ok(Running { mesh, stopped, state, end, duplicate, http_end, http, store, gossip_interval })
+}
+
+/// Starts the tasks that need the whole node. Returns the sender that stops the HTTP server, and the server's task.
+fn serve(app: Arc<App>, listener: TcpListener, connections_max: usize) -> (oneshot::Sender<()>, JoinHandle<()>) {
+    tokio::spawn(usage::announce(app.clone()));
+    tokio::spawn(events::record(app.clone()));
+    let (end, told) = oneshot::channel::<()>();
+    let limits = (connections_max, app.metrics.connections_closed.clone());
+    (end, tokio::spawn(http::serve(listener, http::router(app), limits, told.map(drop))))
+}
+
+/// Returns the address of the page for a browser on this host.
+fn page_address(http: SocketAddr) -> String {
+    if http.ip().is_unspecified() { format!("http://localhost:{}/", http.port()) } else { format!("http://{http}/") }
 }
 
 /// Returns new metrics, which also measure the fsyncs of the store.

@@ -230,6 +230,11 @@ impl Replica {
         self.members.mine()
     }
 
+    /// Tells whether this node has joined with this start, because it is new or has lost its data.
+    pub fn is_new(&self) -> bool {
+        self.members.mine().disk == self.context.boot
+    }
+
     /// Tells whether another member knows this node's row. Until then, others may believe that this node has stopped
     /// cleanly.
     pub fn is_heard(&self) -> bool {

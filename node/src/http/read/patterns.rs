@@ -26,7 +26,11 @@ pub(in super::super) async fn patterns(
     let merged = app.run_blocking(move || {
         let parts = results.outcomes.into_iter().filter_map(|outcome| match outcome {
             Outcome::Patterns(part) => Some(part),
-            Outcome::Partial(_) | Outcome::Streams(_) | Outcome::Texts(_) | Outcome::Volume(_) => None,
+            Outcome::Partial(_)
+            | Outcome::Streams(_)
+            | Outcome::Texts(_)
+            | Outcome::Volume(_)
+            | Outcome::Samples(_) => None,
         });
         logql::merge_patterns(parts.collect())
     });

@@ -45,15 +45,7 @@ impl ReadRequest {
 
     /// Returns the requested time range. `default` is its length if the request does not specify one.
     pub(super) fn range(&self, app: &App, default: Duration) -> Result<TimeRange, Refused> {
-        let range = self.params.range(Clock::timestamp(), default)?;
-        let nanos = i128::from(range.end.as_nanos()) - i128::from(range.start.as_nanos());
-        let max = app.config.query.range_max;
-        if nanos > i128::try_from(max.as_nanos()).unwrap_or(i128::MAX) {
-            let hours = max.as_secs() / 3600;
-            let message = format!("the time range is longer than the maximum of {hours} h (query.range_max)");
-            return Err(Refused::bad_request(message));
-        }
-        Ok(range)
+        app.allowed_range(self.params.range(Clock::timestamp(), default)?)
     }
 
     /// Returns the parameter `limit`.
@@ -112,6 +104,18 @@ impl ReadRequest {
 }
 
 impl App {
+    /// Returns `range` unless it is too long for a query.
+    pub(super) fn allowed_range(&self, range: TimeRange) -> Result<TimeRange, Refused> {
+        let nanos = i128::from(range.end.as_nanos()) - i128::from(range.start.as_nanos());
+        let max = self.config.query.range_max;
+        if nanos > i128::try_from(max.as_nanos()).unwrap_or(i128::MAX) {
+            let hours = max.as_secs() / 3600;
+            let message = format!("the time range is longer than the maximum of {hours} h (query.range_max)");
+            return Err(Refused::bad_request(message));
+        }
+        Ok(range)
+    }
+
     /// Like [`App::scan_mesh`], but also counts the query in the metrics. If a query needs several scans, only one of
     /// them uses this method.
     pub(in super::super) async fn query_mesh(&self, tenants: &[String], work: Work) -> Result<ScanResults, Refused> {

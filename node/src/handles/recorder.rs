@@ -1,0 +1,156 @@
+//! Stores the node's own records in a reserved tenant. They are replicated, queried and expired like all others. Recording
+//! never blocks the caller, and has a limited rate.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use logmesh_ingest::{Limits, loki_push};
+use logmesh_protocol::time::Timestamp;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::sleep;
+
+use super::{Budget, Mesh, NodeState, Push};
+use crate::clock::Clock;
+
+/// Queues records for a [`RecordWriter`]. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Recorder {
+    queue: mpsc::Sender<(Timestamp, OwnRecord)>,
+    dropped: Arc<AtomicU64>,
+}
+
+/// The records that wait to be stored.
+pub(crate) struct RecordQueue {
+    queue: mpsc::Receiver<(Timestamp, OwnRecord)>,
+    dropped: Arc<AtomicU64>,
+}
+
+/// A sentence with structured metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct OwnRecord {
+    pub(crate) line: String,
+    metadata: Value,
+}
+
+/// How much attention a record needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Level {
+    Info,
+    Warn,
+}
+
+impl OwnRecord {
+    /// Returns a record. Programs rely on `event`, and people read `line`.
+    pub(crate) fn new(level: Level, event: &str, line: String) -> Self {
+        let level = match level {
+            Level::Info => "info",
+            Level::Warn => "warn",
+        };
+        Self { line, metadata: json!({ "detected_level": level, "event": event }) }
+    }
+
+    /// Adds metadata.
+    pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Self {
+        self.metadata[name] = value.to_string().into();
+        self
+    }
+}
+
+impl Recorder {
+    /// Returns a recorder, and the queue for its writer.
+    pub(crate) fn new() -> (Self, RecordQueue) {
+        let ((sender, queue), dropped) = (mpsc::channel(QUEUED_MAX), Arc::<AtomicU64>::default());
+        (Self { queue: sender, dropped: dropped.clone() }, RecordQueue { queue, dropped })
+    }
+
+    /// Queues a record with the current time.
+    pub(crate) fn record(&self, record: OwnRecord) {
+        if self.queue.try_send((Clock::timestamp(), record)).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+impl RecordQueue {
+    /// Waits for records, and returns all of them. Returns `None` when the last recorder is gone.
+    async fn take(&mut self) -> Option<Vec<(Timestamp, OwnRecord)>> {
+        let mut records = Vec::new();
+        self.queue.recv_many(&mut records, QUEUED_MAX).await;
+        let dropped = self.dropped.swap(0, Ordering::Relaxed);
+        if dropped > 0 {
+            let line = format!("too many events at once: {dropped} not recorded");
+            records.push((Clock::timestamp(), OwnRecord::new(Level::Warn, "dropped", line).with("count", dropped)));
+        }
+        Some(records).filter(|records| !records.is_empty())
+    }
+}
+
+/// Stores queued records in the stream `{service_name="logmesh", node=NAME}`.
+pub(crate) struct RecordWriter {
+    /// One of [`RESERVED_TENANTS`].
+    pub(crate) tenant: &'static str,
+    /// The name of this node.
+    pub(crate) name: String,
+    pub(crate) mesh: Mesh,
+    pub(crate) state: watch::Receiver<NodeState>,
+}
+
+impl RecordWriter {
+    /// Runs until the node stops or leaves. New records would then delay its handover.
+    pub(crate) async fn run(self, mut queue: RecordQueue) {
+        while let Some(records) = queue.take().await {
+            while *self.state.borrow() == NodeState::Running && !self.store(&records).await {
+                sleep(RETRY_PAUSE).await;
+            }
+            sleep(PAUSE_PER_RECORD * records.len() as u32).await;
+        }
+    }
+
+    /// Returns false if the records cannot be stored now, because the disk refuses them or the clock is in doubt. Drops
+    /// records that have expired or lie in the future, as for any client.
+    async fn store(&self, records: &[(Timestamp, OwnRecord)]) -> bool {
+        let asked = self.mesh.ask(|replica, now| (replica.clock_status(now).ahead_nanos, replica.retention_status()));
+        let Some((None, retention)) = asked.await else { return false };
+        let values =
+            records.iter().map(|(at, record)| json!([at.as_nanos().to_string(), record.line, record.metadata]));
+        let labels = json!({ "service_name": "logmesh", "node": self.name });
+        let body = json!({ "streams": [{ "stream": labels, "values": values.collect::<Value>() }] }).to_string();
+        let limits = Limits { past_max: retention.retention, ..Limits::default() };
+        let accepted = loki_push::decode_json(body.as_bytes(), &limits, Clock::timestamp());
+        let groups = accepted.into_iter().flat_map(|accepted| accepted.groups);
+        let groups: Vec<_> = groups.map(|group| (group.window, group.chunks)).collect();
+        // The queue limits the memory, so these records do not compete with clients for it.
+        let ((reply, answer), share) = (oneshot::channel(), Budget::new(0).share());
+        let push = Push { tenant: self.tenant.to_owned(), groups, copies: 1, share, reply };
+        push.groups.is_empty() || self.mesh.push(push, answer).await.is_ok()
+    }
+}
+
+/// The tenant with the events of the mesh.
+pub(crate) const EVENTS_TENANT: &str = "logmesh:events";
+/// The tenants that clients can only read. No other tenant has a colon in its name, so older releases refuse them, too.
+pub(crate) const RESERVED_TENANTS: &[&str] = &[EVENTS_TENANT];
+/// Maximum queued records. Further ones are dropped, and a later record says how many. Enough for the failure of a rack.
+const QUEUED_MAX: usize = 256;
+/// Limits the average rate to five records per second.
+const PAUSE_PER_RECORD: Duration = Duration::from_millis(200);
+/// Time between two attempts to store the same records.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_flood_is_cut_and_counted() {
+        let (recorder, mut queue) = Recorder::new();
+        (0..QUEUED_MAX + 7).for_each(|at| recorder.record(OwnRecord::new(Level::Info, "test", at.to_string())));
+        drop(recorder);
+        let records = queue.take().await.unwrap();
+        assert_eq!(records.len(), QUEUED_MAX + 1);
+        assert_eq!(records[QUEUED_MAX].1.line, "too many events at once: 7 not recorded");
+        assert_eq!(queue.take().await, None);
+    }
+}

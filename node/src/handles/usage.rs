@@ -1,0 +1,57 @@
+//! How full and how busy a node is. Nodes gossip this for people; no decision about data depends on it.
+
+use std::fmt;
+
+use serde::Serialize;
+
+/// The disk and the ingest rate of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(crate) struct Usage {
+    /// The size of the file system with the data directory.
+    pub(crate) disk_bytes: u64,
+    pub(crate) free_bytes: u64,
+    /// The size of the records on the disk, including copies for other nodes.
+    pub(crate) stored_bytes: u64,
+    /// Records that clients have sent recently.
+    pub(crate) lines_per_second: f64,
+    /// The size of their lines.
+    pub(crate) bytes_per_second: f64,
+}
+
+impl Usage {
+    /// The name of the gossip fact.
+    pub(crate) const FACT: &str = "usage";
+
+    /// Parses the gossip fact. Ignores further numbers, which newer releases may append.
+    pub(crate) fn parse(fact: &str) -> Option<Self> {
+        let mut numbers = fact.split(' ');
+        let mut next = || numbers.next()?.parse::<f64>().ok().filter(|number| number.is_finite());
+        Some(Self {
+            disk_bytes: next()? as u64,
+            free_bytes: next()? as u64,
+            stored_bytes: next()? as u64,
+            lines_per_second: next()?,
+            bytes_per_second: next()?,
+        })
+    }
+}
+
+impl fmt::Display for Usage {
+    /// Prints the gossip fact. Sizes have three digits and rates two, so that small changes cause no gossip.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { disk_bytes, free_bytes, stored_bytes, lines_per_second, bytes_per_second } = self;
+        write!(f, "{disk_bytes:.2e} {free_bytes:.2e} {stored_bytes:.2e} {lines_per_second:.1e} {bytes_per_second:.1e}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fact_is_rounded_and_can_grow() {
+        let usage = Usage::parse("512345678901 1234 0 0.25 98765 7").unwrap();
+        assert_eq!(usage.to_string(), "5.12e11 1.23e3 0.00e0 2.5e-1 9.9e4");
+        assert_eq!((Usage::parse(""), Usage::parse("1 2 3 4"), Usage::parse("1 2 3 4 NaN")), (None, None, None));
+    }
+}

@@ -1,0 +1,99 @@
+//! `compare`: the fields in which a selection of lines differs from a baseline.
+
+use axum::extract::State;
+use axum::response::Response;
+use logmesh_logql::compare::{Comparison, LineSet, Report, SampleLimit, Samples, THRESHOLD};
+use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
+use logmesh_protocol::time::TimeRange;
+use serde_json::json;
+
+use super::super::params::Params;
+use super::super::refusal::Refused;
+use super::super::{App, SharedApp};
+use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::query::{Outcome, Work};
+
+/// `/logmesh/v1/compare`
+pub(in super::super) async fn compare(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
+    let request = ReadRequest::read(request).await?;
+    let (sets, threshold) = (sets(&app, &request)?, threshold(&request.params)?);
+    let ignored = request.params.all("ignore").flat_map(|names| names.split(','));
+    let ignored: Vec<String> = ignored.chain(request.params.first("by")).map(str::to_owned).collect();
+    let work = |limit| Work::Compare(Comparison { sets: sets.clone(), limit });
+    let nodes = 1 + app.seen.borrow().view.peers.values().filter(|peer| peer.live).count();
+    let mut results = app.query_mesh(&request.tenants, work(SampleLimit::first(nodes))).await?;
+    let mut scans = 1;
+    let samples = loop {
+        let parts = std::mem::take(&mut results.outcomes).into_iter().filter_map(samples_of);
+        let samples = app.run_blocking(move || Samples::merge(parts)).await?;
+        let Some(limit) = samples.next_limit().filter(|_| scans < SCANS_MAX) else { break samples };
+        // The results hold a permit to run a query, which the next scan may need.
+        drop((results, samples));
+        results = app.scan_mesh(&request.tenants, work(limit)).await?;
+        scans += 1;
+    };
+    let report = app.run_blocking(move || Report::new(&samples, threshold, &ignored)).await?;
+    request.answer(&json!(report).to_string(), &results.completeness)
+}
+
+fn samples_of(outcome: Outcome) -> Option<Samples> {
+    if let Outcome::Samples(samples) = outcome { Some(samples) } else { None }
+}
+
+/// Returns the selection and the baseline.
+fn sets(app: &App, request: &ReadRequest) -> Result<[LineSet; 2], Refused> {
+    let params = &request.params;
+    let range = request.range(app, HOUR)?;
+    let start = params.timestamp("baseline_start")?.unwrap_or(range.start);
+    let end = params.timestamp("baseline_end")?.unwrap_or(range.end);
+    if end < start {
+        return Err(Refused::bad_request("the baseline ends before it starts (baseline_start, baseline_end)"));
+    }
+    let baseline_range = app.allowed_range(TimeRange { start, end })?;
+    let [query, baseline_query] = queries(params)?.map(|log| Expr::Log(log).to_string());
+    if query == baseline_query && range.start <= start && end <= range.end {
+        return Err(Refused::bad_request(
+            "the selection contains the whole baseline; give the baseline another query or time range (baseline_query, \
+             baseline_start, baseline_end), or compare by a label (by, of)",
+        ));
+    }
+    Ok([LineSet { query, range }, LineSet { query: baseline_query, range: baseline_range }])
+}
+
+fn queries(params: &Params) -> Result<[LogExpr; 2], Refused> {
+    let selection = log_query(params.required("query")?)?;
+    let baseline = params.first("baseline_query").map_or(Ok(selection.clone()), log_query);
+    let mut logs = [selection, baseline.map_err(|error| bad_request(format!("parameter baseline_query: {error}")))?];
+    if params.first("by").or(params.first("of")).is_none() {
+        return Ok(logs);
+    }
+    let name = params.required("by")?;
+    if name.starts_with(|c: char| c.is_ascii_digit()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        return Err(Refused::bad_request("parameter by: must be the name of a label, such as service_version"));
+    }
+    let values: Vec<&str> = params.required("of")?.split(',').collect();
+    if values.len() > 2 {
+        return Err(Refused::bad_request("parameter of: must be one value, or two with a comma between them"));
+    }
+    for (log, value) in logs.iter_mut().zip(values.into_iter().rev()) {
+        let matcher = Matcher { name: name.to_owned(), op: MatchOp::Equal, value: value.to_owned() };
+        log.stages.push(Stage::LabelFilter(LabelFilter::Text(matcher)));
+    }
+    Ok(logs)
+}
+
+fn log_query(text: &str) -> Result<LogExpr, Refused> {
+    match logql::parse(text).map_err(bad_request)? {
+        Expr::Log(log) => Ok(log),
+        Expr::Metric(_) => Err(Refused::bad_request("a comparison needs a log query, not a metric query")),
+    }
+}
+
+fn threshold(params: &Params) -> Result<f64, Refused> {
+    let Some(text) = params.first("threshold") else { return Ok(THRESHOLD) };
+    let threshold = text.parse().ok().filter(|number| (0.0..f64::INFINITY).contains(number));
+    threshold.ok_or_else(|| Refused::bad_request("parameter threshold: must be a number from 0 up, such as 0.1"))
+}
+
+/// Maximum scans for one comparison. After these, it uses the samples as they are, even if they could be larger.
+const SCANS_MAX: usize = 4;

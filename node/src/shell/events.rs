@@ -1,0 +1,102 @@
+//! Records what happens in the mesh in the tenant [`EVENTS_TENANT`]. Only observes the node, and never delays it.
+
+mod members;
+mod totals;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::replica::{self, MemberState, MemberStatus, RepairStatus};
+use logmesh_store::DiskState;
+use tokio::time::sleep;
+
+use self::members::MemberEvents;
+use self::totals::{Total, Totals};
+use crate::handles::recorder::{EVENTS_TENANT, Level, OwnRecord, RecordWriter, Recorder};
+use crate::handles::{Join, PeerRefusal, Seen, Usage};
+use crate::http::SharedApp;
+
+/// Records events from when the node has reached its mesh until the state machine stops.
+pub(super) async fn record(app: SharedApp) {
+    if app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await.is_err() {
+        return;
+    }
+    let Some(is_new) = app.mesh.ask(|replica, _| replica.is_new()).await else { return };
+    let (recorder, queue) = Recorder::new();
+    let (name, mesh, state) = (app.config.own.name.clone(), app.mesh.clone(), app.state.subscribe());
+    let (event, did) = if is_new { ("joined", "joined the mesh") } else { ("started", "started") };
+    let line = format!("{name} {did} with version {}", env!("CARGO_PKG_VERSION"));
+    recorder.record(OwnRecord::new(Level::Info, event, line).with("member", &name));
+    tokio::spawn(RecordWriter { tenant: EVENTS_TENANT, name, mesh, state }.run(queue));
+    let mut observer = Observer::default();
+    while let Some((members, repair)) =
+        app.mesh.ask(|replica, now| (replica.members(), replica.repair_status(now))).await
+    {
+        let events = [observer.of_others(&app, &members), observer.of_this_node(&app, &repair)];
+        events.into_iter().flatten().for_each(|event| recorder.record(event));
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Derives events from changes of the node's state.
+#[derive(Default)]
+struct Observer {
+    members: MemberEvents,
+    refused: BTreeMap<NodeId, PeerRefusal>,
+    totals: Totals,
+}
+
+impl Observer {
+    fn of_others(&mut self, app: &SharedApp, members: &[MemberStatus]) -> Vec<OwnRecord> {
+        let seen = app.seen.borrow().clone();
+        let name = |node: &NodeId| seen.names.get(node).cloned().unwrap_or_else(|| node.short());
+        // All nodes see the same changes. Only the first one that can store records reports them.
+        let is_reporter = app.store.disk().state == DiskState::Writable
+            && !members.iter().any(|member| member.node < app.node && can_record(&seen, member));
+        let mut events = Vec::new();
+        self.members.retain(members);
+        for member in members.iter().filter(|member| member.node != app.node) {
+            events.extend(self.members.observe(member, &name(&member.node), is_reporter, Instant::now()));
+        }
+        for (node, why) in seen.refused.iter().filter(|(node, _)| is_reporter && !self.refused.contains_key(node)) {
+            let line = format!("refused {}: {why}", name(node));
+            events.push(OwnRecord::new(Level::Warn, "refused", line).with("member", name(node)));
+        }
+        self.refused.clone_from(&seen.refused);
+        events
+    }
+
+    fn of_this_node(&mut self, app: &SharedApp, repair: &RepairStatus) -> Vec<OwnRecord> {
+        let (metrics, net, now) = (&app.metrics, app.net.counters(), Instant::now());
+        let totals = [
+            (Total::Received, repair.batches_received),
+            (Total::Damaged, repair.damaged_batches),
+            (Total::Repaired, metrics.mended_batches.get()),
+            (Total::HandedOver, metrics.handed_over_segments.get()),
+            (Total::Expired, metrics.expired_segments.get()),
+            (Total::Connections, net.connections_refused + net.handshakes_failed),
+        ];
+        let mut events: Vec<_> =
+            totals.into_iter().filter_map(|(total, n)| self.totals.observe(total, n, now)).collect();
+        if let Some(source) = app.gossip.undecryptable_sources().first() {
+            let event = self.totals.observe(Total::Gossip, app.gossip.counters().refused, now);
+            events.extend(event.map(|mut event| {
+                event.line += &format!("; {source} does not have the mesh secret");
+                event.with("address", source)
+            }));
+        }
+        events
+    }
+}
+
+/// Returns whether another member records events. Older releases do not, and they do not announce their usage either.
+fn can_record(seen: &Seen, member: &MemberStatus) -> bool {
+    let is_writable =
+        seen.view.peers.get(&member.node).is_some_and(|peer| peer.said.disk == replica::DiskState::Writable);
+    let is_current = seen.facts.get(&member.node).is_some_and(|facts| facts.contains_key(Usage::FACT));
+    member.live && !member.clean && member.state == MemberState::Joined && is_writable && is_current
+}
+
+/// How often the state is examined. A change that is undone sooner may have no event.
+const LOOK_EVERY: Duration = Duration::from_millis(500);

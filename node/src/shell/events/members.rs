@@ -1,0 +1,134 @@
+//! Events about other members: they go away, return and leave.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::replica::{MemberState, MemberStatus};
+
+use crate::handles::recorder::{Level, OwnRecord};
+
+/// The last known phase of each member.
+#[derive(Default)]
+pub(super) struct MemberEvents(BTreeMap<NodeId, Known>);
+
+#[derive(Clone, Copy)]
+struct Known {
+    phase: Phase,
+    /// When the phase began. `None` if this node did not see that.
+    since: Option<Instant>,
+    /// Whether this node has recorded the phase.
+    is_recorded: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Live,
+    Away,
+    Stopped,
+    Leaving,
+    Left,
+    Departed,
+}
+
+impl MemberEvents {
+    /// Forgets all nodes except these.
+    pub(super) fn retain(&mut self, members: &[MemberStatus]) {
+        let nodes: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect();
+        self.0.retain(|node, _| nodes.contains(node));
+    }
+
+    /// Returns the event that this node should record about a member. The reporter records all changes except returns.
+    /// The node that has recorded an absence also records its end, even if a partition gave the mesh several reporters.
+    pub(super) fn observe(
+        &mut self,
+        member: &MemberStatus,
+        name: &str,
+        is_reporter: bool,
+        now: Instant,
+    ) -> Option<OwnRecord> {
+        let phase = Phase::of(member);
+        let known = self.0.entry(member.node).or_insert(Known { phase, since: None, is_recorded: false });
+        let before = *known;
+        // A stopped member is away for a moment while it starts.
+        let is_changed = phase != before.phase && (before.phase, phase) != (Phase::Stopped, Phase::Away);
+        if is_changed {
+            *known = Known { phase, since: Some(now), is_recorded: false };
+        }
+        let is_due = match known.phase {
+            Phase::Live => is_changed && before.is_recorded && matches!(before.phase, Phase::Away | Phase::Stopped),
+            Phase::Away => is_reporter && !known.is_recorded && now - known.since? < TAKEOVER_TIME,
+            Phase::Stopped | Phase::Leaving | Phase::Left | Phase::Departed => is_reporter && is_changed,
+        };
+        known.is_recorded |= is_due;
+        is_due.then(|| phase.event(name))
+    }
+}
+
+impl Phase {
+    fn of(member: &MemberStatus) -> Self {
+        match member.state {
+            MemberState::Left => Self::Left,
+            MemberState::Departed => Self::Departed,
+            MemberState::Joined | MemberState::Leaving if member.clean => Self::Stopped,
+            MemberState::Joined | MemberState::Leaving if !member.live => Self::Away,
+            MemberState::Leaving => Self::Leaving,
+            MemberState::Joined => Self::Live,
+        }
+    }
+
+    fn event(self, name: &str) -> OwnRecord {
+        let (level, event, text) = match self {
+            Self::Live => (Level::Info, "back", "is back"),
+            Self::Away => (Level::Warn, "away", "is away"),
+            Self::Stopped => (Level::Info, "stopped", "shut down cleanly; answers stay complete without it"),
+            Self::Leaving => (Level::Info, "leaving", "is leaving the mesh"),
+            Self::Left => (Level::Info, "left", "handed over all its data and left the mesh"),
+            Self::Departed => (Level::Warn, "departed", "was given up as lost; other nodes replace its copies"),
+        };
+        OwnRecord::new(level, event, format!("{name} {text}")).with("member", name)
+    }
+}
+
+/// A new reporter records absences up to this age, because the previous reporter may have failed at the same time. A guess.
+const TAKEOVER_TIME: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each step has a time in seconds, whether the member is live, and whether this node is the reporter.
+    #[track_caller]
+    fn check(steps: &[(u64, bool, bool)], expected: &[&str]) {
+        let (mut events, start) = (MemberEvents::default(), Instant::now());
+        let lines = steps.iter().filter_map(|&(seconds, live, is_reporter)| {
+            let member = MemberStatus {
+                node: NodeId::from_bytes([1; 32]),
+                state: MemberState::Joined,
+                live,
+                refused: false,
+                since: None,
+                zone: String::new(),
+                weight: 1,
+                clean: false,
+                owed_batches: 0,
+                owed_bytes: 0,
+            };
+            Some(events.observe(&member, "b", is_reporter, start + Duration::from_secs(seconds))?.line)
+        });
+        assert_eq!(lines.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn one_node_records_an_absence_and_its_end() {
+        check(&[(0, true, true), (1, false, true), (2, false, true), (3, true, false)], &["b is away", "b is back"]);
+        check(&[(0, true, false), (1, false, false), (2, true, true)], &[]);
+        check(&[(0, false, true), (1, true, true)], &[]);
+    }
+
+    #[test]
+    fn a_new_reporter_records_only_recent_absences() {
+        check(&[(0, true, false), (1, false, false), (3, false, true)], &["b is away"]);
+        check(&[(0, true, false), (1, false, false), (60, false, true)], &[]);
+    }
+}
