@@ -1,6 +1,7 @@
 //! Loki's query API. Every answer covers the whole mesh and says whether it is complete.
 
 mod about;
+mod compare;
 mod counts;
 mod editing;
 mod fields;
@@ -14,6 +15,7 @@ mod stats;
 mod volume;
 
 pub(super) use about::{build_info, config, drilldown_limits, format_query};
+pub(super) use compare::compare;
 pub(super) use counts::counts;
 pub(super) use editing::{check, complete};
 pub(super) use fields::{detected_field_values, detected_fields};
