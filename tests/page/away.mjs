@@ -11,7 +11,7 @@ await run(async open => {
   const begun = Date.now();
   await page
     .locator(".answer.warn")
-    .getByText(/Lines that b received after [\d:]+ may be missing/)
+    .getByText(/Lines that b received after .*\d may be missing/)
     .waitFor({ timeout: 5000 });
   console.log(`the banner appeared after ${Date.now() - begun} ms`);
   await page.locator(".gone", { hasText: "b away" }).waitFor();

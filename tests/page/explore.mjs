@@ -144,7 +144,7 @@ async function rareStates(page) {
     ["starting", /query_range/, refuse(503, "not ready: this node is still looking for the other nodes"), "Not ready"],
     [
       "unreadable",
-      /query_range|labels/,
+      /query_range/,
       route => route.fulfill({ json, headers: { "logmesh-complete": "false" } }),
       "No intact",
     ],

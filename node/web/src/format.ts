@@ -16,7 +16,7 @@ export const day = (time: number): string =>
 
 /** Returns a time with its date, unless that is today. */
 export const moment = (time: number, parts = 8): string =>
-  time - (time % DAY) === Date.now() - (Date.now() % DAY) ? clock(time, parts) : `${day(time)} ${clock(time, parts)}`;
+  Math.floor(time / DAY) === Math.floor(Date.now() / DAY) ? clock(time, parts) : `${day(time)} ${clock(time, parts)}`;
 
 /** Returns a length of time in at most two units, such as "6 min 20 s". */
 export function length(ms: number): string {

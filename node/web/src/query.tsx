@@ -186,7 +186,7 @@ function Save(): VNode | null {
     else saved.add(query);
     say(isSaved ? "No longer saved" : "Saved in this browser. The empty query field offers it.");
   };
-  return query === ALL ? null : (
+  return !query || query === ALL ? null : (
     <button type="button" class="save" aria-label="Save the query" title="Save" aria-pressed={isSaved} onClick={toggle}>
       <svg class="i" aria-hidden="true" viewBox="0 0 16 16">
         <path d="M4.25 2.75h7.5v10.5L8 10.5l-3.75 2.75z" />

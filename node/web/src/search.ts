@@ -415,7 +415,9 @@ export async function recheck(): Promise<void> {
   try {
     const reply = await ask("labels", { query, ...bounds([current.range[0], until]) });
     if (answer.value !== current) return;
-    if (reply.complete && said.value[0]?.missing?.[0].reason === SAME_TIME) return;
+    // A list of labels reads no lines, so it cannot tell whether these causes have gone.
+    const causes = said.value.flatMap(({ missing }) => missing ?? []);
+    if (reply.complete && !was && causes.every(({ reason }) => reason === SAME_TIME || reason === "unreadable")) return;
     // The answer on the page lacks the lines of the node that has returned.
     if (!reply.complete || was) accept(reply, []);
     else if (isReading.value) hasReturned.value = true;

@@ -20,7 +20,11 @@ export function Toolbar(): VNode {
       <button type="button" class="tab" aria-pressed={tab === "lines"} onClick={() => showTab("lines")}>
         Lines
         <span id="total">
-          {total.value !== null ? count(total.value) : busy.value ? "…" : `${count(rows.value.length)}+`}
+          {total.value !== null
+            ? count(total.value)
+            : busy.value || !rows.value.length
+              ? "…"
+              : `${count(rows.value.length)}+`}
         </span>
       </button>
       <button type="button" class="tab" aria-pressed={tab === "patterns"} onClick={() => showTab("patterns")}>

@@ -103,8 +103,14 @@ fn nearest_keyword(word: &str) -> Option<&'static str> {
 const OPERATORS: [(&str, &str); 7] =
     [("=>", ">="), ("=<", "<="), ("<>", "!="), ("==", "="), (":", "="), ("|", "|="), ("and", ",")];
 /// The parser's names of tokens, and the words that replace them in messages.
-const NAMES: [(&str, &str); 4] =
-    [("IDENTIFIER", "a name"), ("STRING", "text in quotes"), ("NUMBER", "a number"), ("$end", "the end of the query")];
+const NAMES: [(&str, &str); 6] = [
+    ("IDENTIFIER", "a name"),
+    ("STRING", "text in quotes"),
+    ("NUMBER", "a number"),
+    ("BYTES", "a size"),
+    ("DURATION", "a duration"),
+    ("$end", "the end of the query"),
+];
 /// Maximum mistakes to correct. A query with more gets no suggestion.
 const MISTAKES_MAX: usize = 3;
 /// Maximum size of a query that gets a suggestion, because each attempt parses it again.
