@@ -9,7 +9,7 @@ import { eventually, found, nodes, run } from "./browser.mjs";
 
 const LINES = 10e6;
 /** A little more than the average size of a generated line. */
-const LINE_BYTES = 212;
+const LINE_BYTES = 224;
 const LIVE_SECONDS = +(process.env.LOGMESH_BENCH_LIVE_SECONDS ?? 30);
 const RUNS = 9;
 const missed = [];
@@ -39,7 +39,7 @@ function generate(...options) {
 }
 
 async function fill() {
-  await generate("--since", "50m", "--size", `${Math.ceil((LINES * LINE_BYTES) / nodes.length / 1e6)}MB`);
+  await generate("--since", "45m", "--size", `${Math.ceil((LINES * LINE_BYTES) / nodes.length / 1e6)}MB`);
   for (const url of nodes)
     await eventually(async () => {
       const { segments } = await (await fetch(`${url}/logmesh/v1/status`)).json();
