@@ -15,9 +15,13 @@ await run(async open => {
     .waitFor({ timeout: 5000 });
   console.log(`the banner appeared after ${Date.now() - begun} ms`);
   await page.locator(".gone", { hasText: "b away" }).waitFor();
+  await page.keyboard.press("d");
+  await page.locator(".diff", { hasText: "Incomplete: node b" }).waitFor();
   await look(page, "away");
+  await page.keyboard.press("d");
   await page.getByRole("link", { name: "What to do" }).click();
   await page.getByText("logmesh forget b").waitFor();
+  await page.locator(".events li", { hasText: "b is away" }).waitFor();
   await look(page, "mesh-away");
   await page.goBack();
   await page.locator(".answer.warn").waitFor();

@@ -17,6 +17,8 @@ interface ValueProps {
   filter: Omit<Filter, "op">;
   /** Numbers are compared, other values must be equal. */
   isAmount?: boolean;
+  /** Whether this stands for all other values. */
+  isNegated?: boolean;
   style?: Record<string, string | number>;
   /** What a screen reader says. */
   label: string;
@@ -24,9 +26,9 @@ interface ValueProps {
 }
 
 /** A value with its buttons. The keys `i` and `x` do the same. */
-export function Value({ filter: of, isAmount, label, children, ...rest }: ValueProps): VNode {
-  const only = () => filter({ ...of, op: isAmount ? ">=" : "=" });
-  const not = () => filter({ ...of, op: "!=" });
+export function Value({ filter: of, isAmount, isNegated, label, children, ...rest }: ValueProps): VNode {
+  const only = () => filter({ ...of, op: isAmount ? ">=" : isNegated ? "!=" : "=" });
+  const not = () => filter({ ...of, op: isNegated ? "=" : "!=" });
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
     if (event.key === "i" || (event.key === "Enter" && event.target === event.currentTarget)) only();

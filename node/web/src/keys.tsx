@@ -4,6 +4,7 @@ import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { copyAddress, copyLine, showAround } from "./detail";
+import { toggleDifferences } from "./differences";
 import { zoom } from "./histogram";
 import { active, focusActive, goToEnd, nextError, opened, step, toggle } from "./list";
 import { toggleLive } from "./live";
@@ -32,6 +33,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["f", "Find a field"],
   ["↑ ↓", "Among fields and values"],
   ["i x", "Only, or not, this value"],
+  ["d", "What is different here?"],
   ["t", "Time range"],
   ["z", "Zoom to the selection"],
   ["l", "Live"],
@@ -52,6 +54,7 @@ const ANYWHERE: Record<string, () => unknown> = {
 const IN_LOGS: Record<string, () => unknown> = {
   f: () => focus("#find"),
   t: openRange,
+  d: () => toggleDifferences(),
   j: () => step(1),
   k: () => step(-1),
   n: () => nextError(1),
@@ -104,7 +107,7 @@ function onKey(event: KeyboardEvent): void {
   const { key } = event;
   const target = event.target as HTMLElement;
   if (event.ctrlKey || event.metaKey || event.altKey || isHelpOpen.value) return;
-  const group = target.closest(".fields, .detail");
+  const group = target.closest(".fields, .detail, .diff");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
   const isTyping = target.matches("input, textarea");
   let act: (() => unknown) | undefined;

@@ -4,6 +4,7 @@ import { effect } from "@preact/signals";
 import { render, type VNode } from "preact";
 import { Answer } from "./answer";
 import { theme } from "./canvas";
+import { Differences } from "./differences";
 import { checkEmpty, Empty, isEmpty } from "./empty";
 import { FieldList } from "./fieldlist";
 import { Graph } from "./graph";
@@ -101,6 +102,7 @@ function Logs(): VNode {
             <Toolbar />
             <List />
             <Unseen />
+            <Differences />
           </section>
         </main>
       )}

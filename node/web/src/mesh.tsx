@@ -3,7 +3,8 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
-import { bytes, count, length, plural } from "./format";
+import { Events } from "./events";
+import { bytes, count, length, plural, share } from "./format";
 import { getJson, type Member, nameOf } from "./node";
 import { silentSince } from "./members";
 import { copy } from "./toast";
@@ -12,12 +13,10 @@ import { copy } from "./toast";
 interface Status {
   unready_reason: string | null;
   copies: number;
-  disk: { free_bytes: number; reserve_bytes: number; state: string; error: string | null };
   expiry: { retention_seconds: number; clock_in_doubt: boolean };
   members: Member[];
   refused: { node: string; reason: string }[];
   segments: { count: number; batches: number; bytes: number; under_copied: number };
-  store: { raw_bytes: number; tail_bytes: number; sealed_stored_bytes: number };
   repair: {
     in_sync: number;
     damaged_batches: number;
@@ -51,19 +50,19 @@ export function Mesh(): VNode {
       {shown?.unready_reason && <p class="answer warn">This node is not ready: {shown.unready_reason}</p>}
       {shown && <Figures status={shown} />}
       {shown && <Nodes status={shown} />}
+      {shown && <Events />}
     </main>
   );
 }
 
 function Figures({ status }: { status: Status }): VNode {
-  const { copies, disk, expiry, segments, repair, store } = status;
+  const { copies, expiry, segments, repair } = status;
   const members = status.members.filter(({ state }) => state !== "departed");
   const live = members.filter(({ state }) => state === "live");
   const away = members.filter(({ state }) => state === "away");
   const owed = members.filter(member => member.owed_bytes || member.owed_batches);
   const wanted = Math.min(copies, members.length);
   const full = segments.count - segments.under_copied;
-  const stored = store.tail_bytes + store.sealed_stored_bytes;
   const figures: [string, string, string][] = [
     [
       "Nodes",
@@ -88,7 +87,7 @@ function Figures({ status }: { status: Status }): VNode {
       owed.length ? bytes(owed.reduce((sum, member) => sum + member.owed_bytes, 0)) : "Nothing",
       owed.length ? `to ${owed.map(nameOf).join(", ")}` : "every node has what it should hold",
     ],
-    ["Disk", `${bytes(disk.free_bytes)} free`, `on this node; ${bytes(store.raw_bytes)} of logs take ${bytes(stored)}`],
+    ["Disk", ...disks(live)],
     [
       "Repair",
       repair.unrestored_batches
@@ -112,6 +111,43 @@ function Figures({ status }: { status: Status }): VNode {
   );
 }
 
+/** Returns the used part of a node's disk, from 0 to 1. */
+const used = ({ usage }: Member): number => (usage?.disk_bytes ? 1 - usage.free_bytes / usage.disk_bytes : 0);
+/** A disk that is fuller than this is marked. */
+const NEARLY_FULL = 0.85;
+
+/** Describes the fullest disk. A sum would hide it, and would count a disk twice that two nodes share. */
+function disks(members: Member[]): [figure: string, note: string] {
+  const [fullest] = [...members].sort((a, b) => used(b) - used(a));
+  if (!fullest?.usage) return ["–", "not known yet"];
+  const { free_bytes: free, disk_bytes: size } = fullest.usage;
+  return [`${bytes(free)} free`, `on the fullest: ${nameOf(fullest)}, ${share(size - free, size)} of ${bytes(size)} used`];
+}
+
+function UsageCells({ member }: { member: Member }): VNode {
+  const { usage, state } = member;
+  const rates = state === "away" ? null : usage;
+  const none = <span class="dim">–</span>;
+  return (
+    <>
+      <td class="num wide">{rates ? rates.lines_per_second.toLocaleString("en") : none}</td>
+      <td class="num wide">{rates ? `${bytes(rates.bytes_per_second)}/s` : none}</td>
+      <td class="num wide">{usage ? bytes(usage.stored_bytes) : none}</td>
+      <td>
+        {usage?.disk_bytes ? (
+          <span class="disk">
+            <i class={`meter wide${used(member) > NEARLY_FULL ? " full" : ""}`} style={{ "--share": used(member) }} />
+            {bytes(usage.free_bytes)}
+            <span class="dim wide">of {bytes(usage.disk_bytes)}</span>
+          </span>
+        ) : (
+          none
+        )}
+      </td>
+    </>
+  );
+}
+
 function Nodes({ status }: { status: Status }): VNode {
   const members = status.members
     .filter(({ state }) => state !== "departed")
@@ -125,8 +161,11 @@ function Nodes({ status }: { status: Status }): VNode {
           <tr>
             <th>Node</th>
             <th>State</th>
+            <th class="num wide">Lines/s</th>
+            <th class="num wide">Ingested</th>
+            <th class="num wide">Stored</th>
+            <th>Free disk</th>
             <th class="num">To replicate</th>
-            <th class="wide">Disk</th>
             <th class="wide">Version</th>
             <th class="wide">Address</th>
             <th class="wide">Id</th>
@@ -140,7 +179,7 @@ function Nodes({ status }: { status: Status }): VNode {
               {zones.length > 1 && (
                 <tr class="zone">
                   <th scope="rowgroup">{zone || "no zone"}</th>
-                  <td colSpan={6}>{live === inside.length ? "" : `${live} of ${inside.length} live`}</td>
+                  <td colSpan={9}>{live === inside.length ? "" : `${live} of ${inside.length} live`}</td>
                 </tr>
               )}
               {inside.map(member => (
@@ -173,11 +212,12 @@ function Node({ member, reason }: { member: Member; reason: string | undefined }
         <td class="st">
           {state === "away" && member.clean ? "stopped" : state}
           {since !== null && ` ${length(since * 1000)}`}
+          {disk !== "writable" && `, disk ${disk}`}
         </td>
+        <UsageCells member={member} />
         <td class="num" title={batches ? plural(batches, "batch", "batches") : undefined}>
           {batches || owed ? bytes(owed) : <span class="dim">–</span>}
         </td>
-        <td class={`wide${disk === "writable" ? " dim" : ""}`}>{disk || "–"}</td>
         <td class="dim wide">{member.version || "–"}</td>
         <td class="dim mono wide">{member.address || "–"}</td>
         <td class="dim mono wide" title={member.node}>
@@ -187,7 +227,7 @@ function Node({ member, reason }: { member: Member; reason: string | undefined }
       {state === "away" && <Away member={member} />}
       {reason && (
         <tr class="advice">
-          <td colSpan={7}>This node refuses it: {reason}</td>
+          <td colSpan={10}>This node refuses it: {reason}</td>
         </tr>
       )}
     </>
@@ -198,7 +238,7 @@ function Away({ member }: { member: Member }): VNode {
   const command = `logmesh forget ${nameOf(member)}`;
   return (
     <tr class="advice">
-      <td colSpan={7}>
+      <td colSpan={10}>
         <span class="cmd">
           Start it again, and it receives what it missed.{" "}
           {member.clean ? "It was stopped cleanly, so nothing is missing. " : ""}If its disk is lost, run

@@ -40,9 +40,9 @@ export function addressOf(path: string, params: Params = {}): URL {
   return url;
 }
 
-async function request(path: string, params: Params, signal?: AbortSignal): Promise<Response> {
+async function request(path: string, params: Params, signal?: AbortSignal, of = tenant.value): Promise<Response> {
   const headers: Record<string, string> = { "X-Loki-Response-Encoding-Flags": "categorize-labels" };
-  if (tenant.value) headers["X-Scope-OrgID"] = tenant.value;
+  if (of) headers["X-Scope-OrgID"] = of;
   let response: Response;
   try {
     response = await fetch(addressOf(path, params), { headers, signal });
@@ -59,8 +59,8 @@ export async function getJson<T>(path: string, signal?: AbortSignal): Promise<T>
 }
 
 /** Sends a query to one of the routes under `/loki/api/v1`. */
-export async function ask<T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> {
-  const response = await request(`loki/api/v1/${path}`, params, signal);
+export async function ask<T>(path: string, params: Params, signal?: AbortSignal, of?: string): Promise<Reply<T>> {
+  const response = await request(`loki/api/v1/${path}`, params, signal, of);
   const body = await response.json();
   return {
     data: body.data ?? body,
@@ -111,6 +111,8 @@ export interface Member {
   owed_batches: number;
   owed_bytes: number;
   disk: string;
+  /** None if the node has not announced it. */
+  usage: Record<"disk_bytes" | "free_bytes" | "stored_bytes" | "lines_per_second" | "bytes_per_second", number> | null;
 }
 
 /** Returns a node's name, or the end of its id, as in the node's own messages. */

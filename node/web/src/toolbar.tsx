@@ -4,6 +4,7 @@ import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { wider } from "./detail";
+import { DifferencesButton } from "./differences";
 import { download, type Format } from "./download";
 import { showSheet } from "./fieldlist";
 import { clock, count, length, moment } from "./format";
@@ -23,6 +24,7 @@ export function Toolbar(): VNode {
       </h2>
       {line ? <AroundChip id={line} /> : selection && <SelectionChip from={selection[0]} to={selection[1]} />}
       <span class="gap" />
+      <DifferencesButton />
       <button type="button" class="btn slim" onClick={showSheet}>
         Fields
       </button>
