@@ -22,6 +22,12 @@ fn a_cause_is_found_with_the_mouse() {
 }
 
 #[test]
+fn the_incident_of_the_demo_is_found_in_five_clicks() {
+    let _turn = one_at_a_time();
+    run_script("incident", &mut Mesh::start(3, &[]));
+}
+
+#[test]
 fn everything_works_with_the_keyboard() {
     let _turn = one_at_a_time();
     run_script("keyboard", &mut Mesh::start(1, &[]));
@@ -58,6 +64,7 @@ fn run_script(name: &str, mesh: &mut Mesh) {
     command.arg(copy_scripts().join(format!("{name}.mjs")));
     command.args((0..mesh.nodes.len()).map(|at| mesh.client(at).url("")));
     command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", env!("CARGO_BIN_EXE_logmesh"));
+    command.env("REPOSITORY", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Node.js is installed");
     let mut answers = child.stdin.take().expect("it is a pipe");
     for line in BufReader::new(child.stdout.take().expect("it is a pipe")).lines() {

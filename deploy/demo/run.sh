@@ -115,6 +115,18 @@ push() {
     total=$((total + ${accepted//,/}))
 }
 
+# push_shop NODE: sends the generated logs of a web shop, and adds their number to `total`.
+push_shop() {
+    local file=$directory/sent-shop.json records
+    awk -v now="$(date +%s)" -f deploy/demo/shop.awk >"$file"
+    show "curl -H 'Content-Type: application/json' --data-binary @.demo/sent-shop.json $(url "$1")/loki/api/v1/push"
+    curl -fsS --noproxy '*' --max-time 60 -H 'Content-Type: application/json' --data-binary "@$file" \
+        "$(url "$1")/loki/api/v1/push" || fail "node $1 did not accept the logs of the shop"
+    records=$(grep -c '"values"' "$file")
+    echo "$records records accepted"
+    total=$((total + records))
+}
+
 # ask NODE: asks a node over HTTP for the number of records in the whole mesh. Sets `count` and `complete`.
 ask() {
     local answer
@@ -169,7 +181,7 @@ for name in "${names[@]}"; do wait_ready "$name"; done
 for name in "${names[@]}"; do until_true 60 "node $name sees all three nodes" is_whole "$name"; done
 "$logmesh" status --node "$(url a)"
 
-say "2. Send logs to node a: those of this machine, and a generated web access log."
+say "2. Send logs to node a: those of this machine, and one hour of a generated web shop with five services."
 for file in /var/log/dpkg.log /var/log/apt/history.log /var/log/apt/term.log /var/log/*.log; do
     [[ -f $file && -r $file && -s $file ]] || continue
     source=$(basename "$file" .log)
@@ -183,15 +195,16 @@ if command -v journalctl >/dev/null && journalctl -q -n 1 --no-pager 2>/dev/null
     journalctl -q -n 20000 --no-pager -o short >"$directory/sent-journal.log" 2>/dev/null
     push a journal "$directory/sent-journal.log"
 fi
-awk -v lines=20000 -v span=3000 -v now="$(date +%s)" -v seed=1 -f deploy/demo/access_log.awk >"$directory/sent-web.log"
-push a web "$directory/sent-web.log"
-((total >= 20000)) || fail "only $total records were accepted"
+push_shop a
+# The times are fixed, so that the address still shows the incident hours later.
+page="$(url c)/?query=%7Bsource=%22shop%22%7D&start=$(date -u -d '1 hour ago' +%FT%TZ)&end=$(date -u +%FT%TZ)"
+((total >= 15000)) || fail "only $total records were accepted"
 
 say "3. Query node c, which received nothing from us. It finds all records."
 show "curl -G $(url c)/loki/api/v1/query --data-urlencode 'query=sum(count_over_time({job=\"demo\"}[30d]))'"
 check_count c
-query c '{source="web"} | json | status="500"' --limit 3 --output raw
-[[ $("$logmesh" query '{source="web"} |= "checkout"' --limit 5 --output raw --node "$(url c)" 2>/dev/null | grep -c checkout) == 5 ]] ||
+query c '{service_name="web"} | logfmt | status="404"' --limit 3 --output raw
+[[ $("$logmesh" query '{service_name="web"} |= "checkout"' --limit 5 --output raw --node "$(url c)" 2>/dev/null | grep -c checkout) == 5 ]] ||
     fail "node c does not find five lines with checkout"
 
 say "4. Kill node a, which received all the logs. Nodes b and c have copies and still find every record."
@@ -205,11 +218,11 @@ sees_a_away() { "$logmesh" status --json --node "$(url c)" | grep -q '"state":"a
 until_true 60 "node c notices that node a is down" sees_a_away
 check_count c
 echo "Every answer says whether it is complete. Now, a warning names node a:"
-query c '{source="web"} |= "checkout"' --limit 3 --output raw
+query c '{service_name="web"} |= "checkout"' --limit 3 --output raw
 
 say "5. Send more logs to node b while node a is down."
-awk -v lines=5000 -v span=60 -v now="$(date +%s)" -v seed=2 -f deploy/demo/access_log.awk >"$directory/sent-more.log"
-push b web "$directory/sent-more.log"
+seq -f 'sent newsletter %.0f of 5000' 5000 >"$directory/sent-more.log"
+push b mail "$directory/sent-more.log"
 check_count c
 
 say "6. Start node a again. It receives what it missed."
@@ -226,22 +239,27 @@ for name in "${names[@]}"; do
 done
 "$logmesh" status --node "$(url a)"
 
+[[ $("$logmesh" compare '{source="shop"}' --since 30m --node "$(url c)") == *"no free connection"* ]] ||
+    fail "logmesh compare does not find the incident"
+
 if [[ ${DEMO_ONCE:-} == 1 ]]; then
     say "All steps succeeded."
     exit 0
 fi
 
-say "The nodes keep running until you press Ctrl-C. Search the logs at $(url c) in a browser. In another terminal, try:"
+say "The nodes keep running until you press Ctrl-C. In another terminal, try:"
 cat <<TRY
   export PATH=\$PATH:$(dirname "$logmesh")
   export LOGMESH_URL=$(url c)
   logmesh status
   logmesh query '{job="demo"} |= "error"' --limit 20
   logmesh query 'sum by (source) (count_over_time({job="demo"}[1h]))' --step 10m
-  logmesh query '{source="web"} | json | ms > 500' --output raw
+  logmesh compare '{service_name="payments"}' --by service_version --of 2.13.0,2.14.0 --since 1d
   dmesg --follow | logmesh push --label job=kernel
   curl -G $(url b)/loki/api/v1/labels
   kill -9 ${pid[b]}     # kill another node, then query again
 To use Grafana, add a Loki data source with the URL of any node. The nodes write their logs to .demo/{a,b,c}.log.
 TRY
+say "Customers of the shop could not pay for 8 minutes. Find out why: drag over the red bars, and click \"What is different here?\""
+echo "  $page"
 wait
