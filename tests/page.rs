@@ -30,13 +30,26 @@ fn the_incident_of_the_demo_is_found_in_five_clicks() {
 #[test]
 fn everything_works_with_the_keyboard() {
     let _turn = one_at_a_time();
-    run_script("keyboard", &mut Mesh::start(1, &[]));
+    run_script("keyboard", &mut Mesh::start(3, &[]));
+}
+
+#[test]
+fn logs_are_explored_and_a_query_is_cancelled() {
+    let _turn = one_at_a_time();
+    run_script("explore", &mut Mesh::start(3, &[]));
+}
+
+#[test]
+#[ignore = "a benchmark: make bench-page, or make soak"]
+fn the_page_is_fast_with_ten_million_lines() {
+    let _turn = one_at_a_time();
+    run_script("feel", &mut Mesh::start(3, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "5s")]));
 }
 
 #[test]
 fn hostile_lines_are_only_text() {
     let _turn = one_at_a_time();
-    run_script("hostile", &mut Mesh::start(1, &[]));
+    run_script("hostile", &mut Mesh::start(3, &[]));
 }
 
 #[test]

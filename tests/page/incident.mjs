@@ -6,7 +6,8 @@ import { eventually, look, nodes, push, run } from "./browser.mjs";
 
 const NAME = { name: "What is different here?" };
 const panelOf = page => page.getByRole("region", NAME);
-const hasQuery = (page, pattern) => eventually(() => assert.match(new URL(page.url()).searchParams.get("query"), pattern));
+const hasQuery = (page, pattern) =>
+  eventually(() => assert.match(new URL(page.url()).searchParams.get("query"), pattern));
 const search = query => `${nodes[2]}/?query=${encodeURIComponent(query)}`;
 
 await run(async open => {
@@ -34,11 +35,11 @@ async function fiveClicks(page) {
   await page.mouse.up();
 
   await page.getByRole("button", NAME).click();
-  const first = page.locator(".odd").first();
-  assert.match(await first.innerText(), /^msg no free connection\s+\d+%\s+0%\s+with pool=ledger, in_use=2/);
+  const finding = page.locator(".odd").nth(1);
+  assert.match(await finding.innerText(), /^msg no free connection\s+\d+%\s+0%\s+with pool=ledger, in_use=2/);
   await look(page, "differences");
 
-  await first.getByRole("button", { name: "Only these" }).click();
+  await finding.getByRole("button", { name: "Only these" }).click();
   await hasQuery(page, /^\{source="shop"\} \| json \| logfmt \| msg="no free connection"$/);
   await page.getByText("Too few lines outside the selection").waitFor();
   await eventually(async () => assert.match(await page.locator(".row").first().innerText(), /no free connection/));
@@ -96,8 +97,10 @@ async function otherStates(open) {
   await page.locator(".odd", { hasText: "user is missing" }).waitFor();
   assert(await panelOf(page).evaluate(panel => panel.scrollWidth <= panel.clientWidth));
   await look(page, "hostile-narrow");
-  await page.goto(search('{app="odd"} | keep app, detected_level'));
-  await page.getByRole("button", NAME).click();
+  await page.locator(".odd", { hasText: "user is missing" }).getByRole("button", { name: "Not these" }).click();
+  await hasQuery(page, /\| json \| user!=""$/);
+  await panelOf(page).waitFor({ state: "detached" });
+  await page.goto(`${search('{app="odd"} | keep app, detected_level')}&compare=true`);
   await page.getByText("Nothing stands out").waitFor();
   await page.getByRole("button", { name: "Close the differences" }).click();
   await page.route("**/compare?*", route => route.abort());

@@ -11,6 +11,7 @@ pub mod compare;
 mod ast;
 mod budget;
 mod duration;
+mod editing;
 mod error;
 mod exact;
 mod field_paths;
@@ -44,6 +45,7 @@ pub use ast::{
     VectorOp, pretty,
 };
 pub use duration::{Nanoseconds, parse_duration};
+pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names, in_plain_words};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{ExactSum, Moments};
 pub use field_paths::json_field_paths;

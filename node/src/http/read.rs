@@ -2,8 +2,11 @@
 
 mod about;
 mod compare;
+mod counts;
+mod editing;
 mod fields;
 mod labels;
+mod line;
 mod patterns;
 mod queries;
 mod repeated;
@@ -13,8 +16,11 @@ mod volume;
 
 pub(super) use about::{build_info, config, drilldown_limits, format_query};
 pub(super) use compare::compare;
+pub(super) use counts::counts;
+pub(super) use editing::{check, complete};
 pub(super) use fields::{detected_field_values, detected_fields};
 pub(super) use labels::{detected_labels, label_values, labels, legacy_label_values, legacy_labels, series};
+pub(super) use line::{addresses, line, time_of_address};
 pub(super) use patterns::patterns;
 pub(super) use queries::{query, query_range};
 pub(super) use request::COMPLETE;

@@ -1,15 +1,14 @@
 // "What is different here?" Nodes compare the selection with the rest of the range, or errors with the other lines.
 
-import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { Value } from "./filter";
+import { Choice, filter } from "./filter";
 import { bytes, count, length, plural, share, visible } from "./format";
 import { focusActive } from "./list";
 import { type Filter, withStage } from "./logql";
 import { members } from "./members";
-import { ask, bounds, readWarning, type Reply } from "./node";
-import { type Answer, answer, place } from "./search";
+import { askOwn, bounds, type Reply, toMissing } from "./node";
+import { addressFor, type Answer, answer, place } from "./search";
 import { nanos, type Range } from "./time";
 
 /** The answer of `/logmesh/v1/compare`. */
@@ -33,11 +32,11 @@ type Finding = {
 );
 
 const TITLE = "What is different here?";
-const isOpen = signal(false);
 
 export function toggleDifferences(): void {
-  isOpen.value = !isOpen.value;
-  if (!isOpen.value) focusActive();
+  place.value = { ...place.value, compare: !place.value.compare };
+  history.replaceState(null, "", addressFor(place.value));
+  if (!place.value.compare) focusActive();
 }
 
 export const DifferencesButton = (): VNode => (
@@ -45,7 +44,7 @@ export const DifferencesButton = (): VNode => (
     type="button"
     class="btn"
     title="Compare the selection with the rest, or errors with other lines (d)"
-    aria-pressed={isOpen.value}
+    aria-pressed={!!place.value.compare}
     onClick={toggleDifferences}
   >
     {TITLE}
@@ -53,7 +52,7 @@ export const DifferencesButton = (): VNode => (
 );
 
 export const Differences = (): VNode | null =>
-  isOpen.value && answer.value?.lines ? <Panel of={answer.value} selection={place.value.selection} /> : null;
+  place.value.compare && answer.value?.lines ? <Panel of={answer.value} selection={place.value.selection} /> : null;
 
 function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNode {
   const panel = useRef<HTMLElement>(null);
@@ -73,6 +72,7 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
   };
   const reply = result instanceof Error ? null : result;
   const report = reply?.data;
+  const shares = report?.findings.filter(({ kind }) => kind !== "numbers").flatMap(sizesOf) ?? [];
   const names = selection ? ["Selection", "Rest of the range"] : ["Errors", "Other lines"];
   return (
     <section ref={panel} class="diff" tabIndex={0} aria-label={TITLE} onKeyDown={onKeyDown}>
@@ -92,16 +92,16 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
       <div role="status">
         {!result && <p class="note waiting">Comparing…</p>}
         {result instanceof Error && <p class="answer bad">{result.message}</p>}
-        {reply?.warnings.map(text => (
-          <p key={text} class="answer warn">
-            Incomplete: {readWarning(text, members.value).text}
+        {reply?.missing?.map((cause, at) => (
+          <p key={at} class="answer warn">
+            Incomplete: {toMissing(cause, members.value).text}
           </p>
         ))}
         {report && <p class={report.findings.length ? "sr" : "note"}>{summary(report, !!selection)}</p>}
       </div>
       <ul>
         {report?.findings.map((finding, at) => (
-          <Item key={at} finding={finding} names={names} />
+          <Item key={at} finding={finding} names={names} scale={Math.max(...shares)} />
         ))}
       </ul>
       {report && [report.selection, report.baseline].some(size => size.examined < size.lines) && (
@@ -125,7 +125,7 @@ function compare({ query, range }: Answer, selection: Range | null, signal: Abor
   };
   if (selection && selection[0] <= range[0] && selection[1] >= range[1])
     return Promise.reject(new Error("The whole range is selected. Select only a part of it."));
-  return ask<Report>("../../../logmesh/v1/compare", params, signal);
+  return askOwn<Report>("compare", params, signal);
 }
 
 function summary({ verdict, findings, selection, baseline }: Report, hasSelection: boolean): string {
@@ -137,19 +137,20 @@ function summary({ verdict, findings, selection, baseline }: Report, hasSelectio
   return isSmall ? "The selection has too few lines to compare." : "Too few lines outside the selection to compare.";
 }
 
-function Item({ finding, names }: { finding: Finding; names: string[] }): VNode {
-  const sizes = [finding.selection, finding.baseline].map(size => (isMissing(finding) ? 1 - size : size));
+/** A finding. `scale` is the share of lines that fills a bar. */
+function Item({ finding, names, scale }: { finding: Finding; names: string[]; scale: number }): VNode {
+  const sizes = sizesOf(finding);
   const texts = sizes.map(size => measurement(finding, size));
-  const whole = finding.kind === "numbers" ? Math.max(...sizes.map(Math.abs)) || 1 : 1;
+  const whole = finding.kind === "numbers" ? Math.max(...sizes.map(Math.abs)) || 1 : scale;
   const others = finding.with?.flatMap(one => (one.kind === "value" ? `${one.field}=${quoted(one.value)}` : []));
   const also = others?.length ? visible(`with ${others.join(", ")}`) : "";
   const title = `${finding.field} ${subject(finding)}`;
   return (
-    <Value
+    <Choice
       class="odd"
-      filter={filterOf(finding)}
+      only={() => choose(finding, true)}
+      not={() => choose(finding, false)}
       isAmount={finding.kind === "numbers"}
-      isNegated={finding.kind === "presence" && !isMissing(finding)}
       label={`${title}. ${names[0]}: ${texts[0]}. ${names[1]}: ${texts[1]}. ${also}`}
     >
       <p class="what mono" title={title}>
@@ -165,7 +166,7 @@ function Item({ finding, names }: { finding: Finding; names: string[] }): VNode 
           {also}
         </p>
       )}
-    </Value>
+    </Choice>
   );
 }
 
@@ -180,18 +181,29 @@ function subject(finding: Finding): string {
 /** A field that has become rarer is shown as the share of lines without it. */
 const isMissing = ({ kind, selection, baseline }: Finding): boolean => kind === "presence" && selection < baseline;
 
+const sizesOf = (finding: Finding): number[] =>
+  [finding.selection, finding.baseline].map(size => (isMissing(finding) ? 1 - size : size));
+
 function measurement(finding: Finding, size: number): string {
   if (finding.kind !== "numbers") return share(size, 1);
   if (finding.unit === "seconds") return size < 0.01 ? `${+(size * 1000).toPrecision(2)} ms` : length(size * 1000);
   return finding.unit === "bytes" ? bytes(size) : String(+size.toPrecision(4));
 }
 
-function filterOf(finding: Finding): Omit<Filter, "op"> {
+function choose(finding: Finding, isWanted: boolean): void {
+  // On a narrow screen, the panel would cover the lines.
+  if (matchMedia("(max-width: 760px)").matches) toggleDifferences();
+  filter(filterOf(finding, isWanted));
+}
+
+function filterOf(finding: Finding, isWanted: boolean): Filter {
   const { field: name, sources } = finding;
   const parser = sources.filter(source => source === "json" || source === "logfmt").join(" | ") || null;
   const isLabel = finding.kind === "value" && sources.join() === "labels";
   const source = parser ? "parsed" : isLabel ? "labels" : "metadata";
-  if (finding.kind !== "numbers") return { source, name, parser, value: finding.kind === "value" ? finding.value : "" };
+  const field = { source, name, parser } as const;
+  if (finding.kind === "value") return { ...field, op: isWanted ? "=" : "!=", value: finding.value };
+  if (finding.kind === "presence") return { ...field, op: isWanted === isMissing(finding) ? "=" : "!=", value: "" };
   const number = finding.selection.toLocaleString("en", { useGrouping: false, maximumFractionDigits: 9 });
-  return { source, name, parser, value: number + { none: "", seconds: "s", bytes: "B" }[finding.unit] };
+  return { ...field, op: ">=", value: number + { none: "", seconds: "s", bytes: "B" }[finding.unit] };
 }

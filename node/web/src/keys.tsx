@@ -9,6 +9,8 @@ import { zoom } from "./histogram";
 import { active, focusActive, goToEnd, nextError, opened, step, toggle } from "./list";
 import { toggleLive } from "./live";
 import type { Line } from "./lines";
+import { togglePatterns } from "./patterns";
+import { focusQuery } from "./query";
 import { openRange } from "./range";
 import { busy, go, live, newestFirst, place, select, stop, wrap } from "./search";
 import { openDownload } from "./toolbar";
@@ -37,6 +39,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["t", "Time range"],
   ["z", "Zoom to the selection"],
   ["l", "Live"],
+  ["p", "Patterns"],
   ["s", "Download"],
   ["o", "Order"],
   ["w", "Wrap"],
@@ -46,7 +49,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
 
 /** Keys that work anywhere except in text fields. */
 const ANYWHERE: Record<string, () => unknown> = {
-  "/": () => focus("#query"),
+  "/": focusQuery,
   "?": showHelp,
   m: () => go({ view: place.value.view === "mesh" ? "logs" : "mesh" }),
 };
@@ -66,6 +69,7 @@ const IN_LOGS: Record<string, () => unknown> = {
   y: onLine(copyAddress),
   z: zoom,
   l: toggleLive,
+  p: togglePatterns,
   s: openDownload,
   o: () => (newestFirst.value = !newestFirst.value),
   w: () => (wrap.value = !wrap.value),
@@ -87,6 +91,7 @@ const ON_LINES: Record<string, () => unknown> = {
 function back(): void {
   const line = active.value;
   if (busy.value) stop();
+  else if (place.value.tab === "patterns") togglePatterns();
   else if (line && opened.value.has(line)) toggle(line);
   else if (live.value) live.value = false;
   else if (place.value.selection) select(null);
@@ -94,7 +99,7 @@ function back(): void {
     // The browser needs a moment, and the next press must not go back twice.
     place.value = { ...place.value, line: null };
     history.back();
-  }
+  } else stop();
 }
 
 /** Tab enters a group once; arrows move within it. */
@@ -107,12 +112,12 @@ function onKey(event: KeyboardEvent): void {
   const { key } = event;
   const target = event.target as HTMLElement;
   if (event.ctrlKey || event.metaKey || event.altKey || isHelpOpen.value) return;
-  const group = target.closest(".fields, .detail, .diff");
+  const group = target.closest(".levels, .fields, .patterns, .detail, .diff");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
-  const isTyping = target.matches("input, textarea");
+  const isTyping = target.matches("input, #query");
   let act: (() => unknown) | undefined;
   if (group && by) act = () => moveWithin(group, target, by);
-  else if (key === "Escape") act = isTyping || target.closest(".detail") ? focusActive : back;
+  else if (key === "Escape") act = !busy.value && (isTyping || target.closest(".detail")) ? focusActive : back;
   else if (!isTyping) {
     const isLogs = place.value.view === "logs";
     act =

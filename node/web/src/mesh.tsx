@@ -121,7 +121,10 @@ function disks(members: Member[]): [figure: string, note: string] {
   const [fullest] = [...members].sort((a, b) => used(b) - used(a));
   if (!fullest?.usage) return ["–", "not known yet"];
   const { free_bytes: free, disk_bytes: size } = fullest.usage;
-  return [`${bytes(free)} free`, `on the fullest: ${nameOf(fullest)}, ${share(size - free, size)} of ${bytes(size)} used`];
+  return [
+    `${bytes(free)} free`,
+    `on the fullest: ${nameOf(fullest)}, ${share(size - free, size)} of ${bytes(size)} used`,
+  ];
 }
 
 function UsageCells({ member }: { member: Member }): VNode {
