@@ -37,10 +37,11 @@ async function fiveClicks(page) {
   await page.getByRole("button", NAME).click();
   const finding = page.locator(".odd").nth(1);
   assert.match(await finding.innerText(), /^msg no free connection\s+\d+%\s+0%\s+with pool=ledger, in_use=2/);
+  await page.locator(".value", { hasText: "median" }).waitFor();
   await look(page, "differences");
 
   await finding.getByRole("button", { name: "Only these" }).click();
-  await hasQuery(page, /^\{source="shop"\} \| json \| logfmt \| msg="no free connection"$/);
+  await hasQuery(page, /^\{source="shop"\} \| logfmt \| msg="no free connection"$/);
   await page.getByText("Too few lines outside the selection").waitFor();
   await eventually(async () => assert.match(await page.locator(".row").first().innerText(), /no free connection/));
 

@@ -14,6 +14,8 @@ mod statistics;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use logmesh_protocol::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
@@ -105,8 +107,8 @@ pub struct SetSize {
 pub struct Finding {
     /// The name of the field.
     pub field: String,
-    /// Where lines have the field.
-    pub sources: Vec<FieldSource>,
+    /// Where the lines of this finding have the field.
+    pub sources: BTreeSet<FieldSource>,
     /// What `selection` and `baseline` measure.
     #[serde(flatten)]
     pub measure: Measure,

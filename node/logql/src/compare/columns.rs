@@ -1,6 +1,6 @@
 //! The sampled lines as a table with one column for each field.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use logmesh_protocol::record::metadata_pairs;
 
@@ -17,9 +17,10 @@ pub(super) struct Table<'a> {
 #[derive(Default)]
 pub(super) struct Column<'a> {
     pub(super) name: &'a str,
-    sources: BTreeSet<FieldSource>,
     /// The lines that have the field, in ascending order, and their values.
     pub(super) cells: Vec<(usize, &'a str)>,
+    /// The source of each cell.
+    sources: Vec<FieldSource>,
 }
 
 impl<'a> Table<'a> {
@@ -52,7 +53,7 @@ impl<'a> Table<'a> {
 impl<'a> Column<'a> {
     fn add(&mut self, source: FieldSource, line: usize, value: &'a str) {
         if self.cells.last().is_none_or(|(last, _)| *last != line) {
-            self.sources.insert(source);
+            self.sources.push(source);
             self.cells.push((line, value));
         }
     }
@@ -68,7 +69,9 @@ impl<'a> Column<'a> {
 
     /// Returns a finding about this field.
     pub(super) fn finding(&self, measure: Measure, [selection, baseline]: [f64; 2], score: f64) -> Finding {
-        let (field, sources) = (self.name.to_owned(), self.sources.iter().copied().collect());
+        let is_meant = |found: &str| if let Measure::Value { value } = &measure { value == found } else { true };
+        let cells = self.cells.iter().zip(&self.sources).filter(|((_, value), _)| is_meant(value));
+        let (field, sources) = (self.name.to_owned(), cells.map(|(_, source)| *source).collect());
         Finding { field, sources, measure, selection, baseline, score, with: Vec::new() }
     }
 }

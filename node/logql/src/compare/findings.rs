@@ -71,10 +71,12 @@ struct Difference {
 }
 
 impl Difference {
-    /// Sorts values before presences, and then by score. Among equals, increases and long values tell the most.
+    /// Sorts values before presences, and then by score. Increases count double, so that "more errors" comes before
+    /// "fewer successes" and explains it. Among equals, long values tell the most.
     fn rank(&self) -> impl Ord + use<> {
         let length = if let Measure::Value { value } = &self.finding.measure { value.len() } else { 0 };
-        Reverse((length > 0, (self.finding.score * 1e6) as u64, self.is_increase(), length))
+        let weight = if self.is_increase() { 2e6 } else { 1e6 };
+        Reverse((length > 0, (self.finding.score * weight) as u64, length))
     }
 
     fn is_increase(&self) -> bool {
