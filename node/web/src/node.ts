@@ -69,9 +69,9 @@ export function addressOf(path: string, params: Params = {}): URL {
   return url;
 }
 
-async function request(path: string, params: Params, signal?: AbortSignal): Promise<Response> {
+async function request(path: string, params: Params, signal?: AbortSignal, of = tenant.value): Promise<Response> {
   const headers: Record<string, string> = { "X-Loki-Response-Encoding-Flags": "categorize-labels" };
-  if (tenant.value) headers["X-Scope-OrgID"] = tenant.value;
+  if (of) headers["X-Scope-OrgID"] = of;
   let response: Response;
   try {
     response = await fetch(addressOf(path, params), { headers, signal });
@@ -88,8 +88,8 @@ export async function getJson<T>(path: string, signal?: AbortSignal): Promise<T>
 }
 
 /** Sends a query to one of the routes under `/loki/api/v1`. */
-export const ask = <T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> =>
-  request(`loki/api/v1/${path}`, params, signal).then(readReply<T>);
+export const ask = <T>(path: string, params: Params, signal?: AbortSignal, tenant?: string): Promise<Reply<T>> =>
+  request(`loki/api/v1/${path}`, params, signal, tenant).then(readReply<T>);
 
 /** Sends a query to one of the routes under `/logmesh/v1`. */
 export const askOwn = <T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> =>
@@ -182,6 +182,8 @@ export interface Member {
   owed_batches: number;
   owed_bytes: number;
   disk: string;
+  /** None if the node has not announced it. */
+  usage: Record<"disk_bytes" | "free_bytes" | "stored_bytes" | "lines_per_second" | "bytes_per_second", number> | null;
 }
 
 /** Returns a node's name, or the end of its id, as in the node's own messages. */

@@ -27,6 +27,8 @@ import { parseLength, parseTime, type Range, rangeOf, type Span, stepOf, writeLe
 export interface Place {
   view: "logs" | "mesh";
   tab: "lines" | "patterns";
+  /** Whether "What is different here?" is open. */
+  compare?: boolean;
   /** Empty while the stream of `line` is not known. */
   query: string;
   span: Span;
@@ -131,6 +133,7 @@ function readAddress(): Place {
   return {
     view: location.pathname.endsWith("/mesh") ? "mesh" : "logs",
     tab: params.get("view") === "patterns" ? "patterns" : "lines",
+    compare: params.get("compare") === "true",
     query: params.get("query") || (line ? "" : ALL),
     span: from !== null && to !== null && from < to ? { from, to } : since ? { since } : DEFAULT_SPAN,
     selection: selection.length === 2 && selection[0] && selection[1] ? [selection[0], selection[1]] : null,
@@ -139,7 +142,7 @@ function readAddress(): Place {
 }
 
 /** Returns the address of a place, relative to the page. It uses the names of the API. */
-export function addressFor({ view, tab, query, span, selection, line }: Place): string {
+export function addressFor({ view, tab, compare, query, span, selection, line }: Place): string {
   const params = new URLSearchParams();
   if (view === "logs") {
     const iso = (time: number) => new Date(time).toISOString().replace(/\.000Z$/, "Z");
@@ -150,6 +153,7 @@ export function addressFor({ view, tab, query, span, selection, line }: Place): 
     if (selection) params.set("selection", selection.map(iso).join("/"));
     if (line) params.set("line", line);
     if (tab === "patterns") params.set("view", tab);
+    if (compare) params.set("compare", "true");
   }
   if (tenant.value) params.set("tenant", tenant.value);
   const text = params.toString().replaceAll("%2F", "/").replaceAll("%3A", ":");
@@ -182,7 +186,7 @@ addEventListener("popstate", () => {
   const before = place.value;
   const next = readAddress();
   place.value = next;
-  const same = (of: Place) => addressFor({ ...of, tab: "lines", selection: null });
+  const same = (of: Place) => addressFor({ ...of, tab: "lines", compare: false, selection: null });
   if (next.view !== "logs") leave();
   else if (!answer.value || same(before) !== same(next)) run();
   else select(next.selection, false);
@@ -388,7 +392,7 @@ export function select(selection: Range | null, isStep = true): void {
 /** Shows a line among the others of its stream. */
 export async function around(line: Line): Promise<void> {
   target.value = await findTarget(await findAddress(line, answer.value!.query));
-  await go(placeAround(target.value));
+  await go({ ...placeAround(target.value), compare: false });
 }
 
 /** Shows the first or last lines of the range, which can be far from those that were read. */
