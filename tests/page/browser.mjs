@@ -14,7 +14,7 @@ const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator](
 export async function run(check) {
   const browser = await chromium.launch({
     executablePath: process.env.CHROMIUM,
-    args: ["--no-sandbox", "--disable-background-networking"],
+    args: ["--no-sandbox", "--disable-gpu", "--disable-background-networking"],
   });
   let page = null;
   try {

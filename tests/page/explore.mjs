@@ -116,7 +116,7 @@ async function cancel(page) {
     Promise.all(
       nodes.map(async url => +/^logmesh_scans_running (\d+)/m.exec(await (await fetch(`${url}/metrics`)).text())[1]),
     );
-  await page.getByText(/\d\d% of the range is counted/).waitFor();
+  await page.getByText(/ [1-9]\d?% of the range is counted/).waitFor();
   await page.locator(".levels").getByText("1,500").waitFor();
   await look(page, "counting");
   await eventually(async () => assert((await scans()).every(Boolean)));

@@ -54,7 +54,7 @@ function watch(begun) {
   const parts = {
     lines: () => one(".row") && !old?.isConnected,
     bars: () => one(".ymax")?.textContent,
-    counts: () => one(".ymax")?.textContent && /\d$/.test(one("#total").textContent),
+    counts: () => one(".ymax")?.textContent && !one("main[aria-busy=true]"),
     fields: () => one(".value") && !one(".progress"),
   };
   window.painted = {};

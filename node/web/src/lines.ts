@@ -64,10 +64,12 @@ const PAGE_MAX = 5000;
 export const SAME_TIME = "same_time";
 /** Most lines and characters that the page keeps. Those furthest away are dropped, and read again when needed. */
 const KEPT_MAX = { lines: 10_000, characters: 16e6 };
+/** Most lines that are kept while following. The memory of a browser grows to a multiple of what a page keeps. */
+const FOLLOWED_MAX = 1500;
 
 /** Returns how many lines at the start (-1) or the end (1) of `rows` can be kept. */
-function fitting(rows: readonly Line[], end: -1 | 1): number {
-  const most = Math.min(rows.length, KEPT_MAX.lines);
+function fitting(rows: readonly Line[], end: -1 | 1, max: number): number {
+  const most = Math.min(rows.length, max);
   for (let n = 0, characters = 0; n < most; n++) {
     characters += rows[end < 0 ? n : rows.length - 1 - n].text.length;
     if (characters > KEPT_MAX.characters && n >= 2 * PAGE) return n;
@@ -151,12 +153,15 @@ export class Lines {
     const fresh = this.unknown(lines.sort(byTime));
     if (!fresh.length) return fresh;
     this.range = [this.range[0], Math.max(this.range[1], fresh[fresh.length - 1].time + 1)];
-    if (!this.hasNewer.value) this.keep(this.rows.value.concat(fresh).sort(byTime), isPaused ? -1 : 1);
+    if (this.hasNewer.value) return fresh;
+    const all = this.rows.value.concat(fresh).sort(byTime);
+    if (isPaused) this.keep(all, -1);
+    else this.keep(all, 1, FOLLOWED_MAX);
     return fresh;
   }
 
-  private keep(rows: Line[], end: -1 | 1): void {
-    const n = fitting(rows, end);
+  private keep(rows: Line[], end: -1 | 1, max = KEPT_MAX.lines): void {
+    const n = fitting(rows, end, max);
     if (n < rows.length) (end < 0 ? this.hasNewer : this.hasOlder).value = true;
     this.rows.value = end < 0 ? rows.slice(0, n) : rows.slice(-n);
   }

@@ -2,7 +2,7 @@
 
 import { computed, effect, signal, untracked } from "@preact/signals";
 import type { VNode } from "preact";
-import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Detail } from "./detail";
 import { clock, count, day, visible } from "./format";
 import { findFields } from "./fields";
@@ -26,19 +26,32 @@ export const opened = signal<ReadonlySet<Line>>(new Set());
 let heights = new WeakMap<Line, number>();
 const version = signal(0);
 const ROW = 20;
-const SPARE = 10;
+const SPARE = 4;
 
 const isNarrow = matchMedia("(max-width: 760px)");
 const size = signal({ width: 0, height: 0 });
 const scrolled = signal(0);
 
+/** Widths in pixels: of a character, and of the columns. The service has its own in each mesh. */
+const CHARACTER = 7.2;
+const hasDays = computed(() => !!answer.value && answer.value.range[1] - answer.value.range[0] > 86400e3);
+const timeWidth = computed(() => (hasDays.value ? 140 : 94));
+const serviceWidth = computed(() => {
+  const lengths = (lines.value?.rows.value ?? []).slice(-300).map(({ labels }) => labels.service_name?.length ?? 0);
+  return Math.min(20, Math.max(...lengths, 4)) * CHARACTER + 14;
+});
+/** The number of characters that fit next to the margins and the other columns. */
+const textColumns = computed(() => {
+  const taken = isNarrow.matches ? 24 : 70 + timeWidth.value + serviceWidth.value;
+  return Math.max(20, Math.floor((size.value.width - taken) / CHARACTER));
+});
+
 /** The distance of each line from the top. The last element is the height of all. */
 const tops = computed<Float64Array>(() => {
   version.value;
-  const { width } = size.value;
   const all = rows.value;
   const tops = new Float64Array(all.length + 1);
-  const columns = Math.max(20, Math.floor((width - (isNarrow.matches ? 24 : 250)) / 7.2));
+  const columns = textColumns.value;
   const guess = (line: Line) =>
     isNarrow.matches
       ? 23 + 17 * Math.min(12, Math.ceil(line.text.length / columns))
@@ -90,7 +103,8 @@ function noteScroll(): void {
 }
 
 const scrollTo = (y: number): void => {
-  box!.scrollTop = y;
+  // Setting the position would end a smooth scroll.
+  if (Math.abs(box!.scrollTop - y) >= 1) box!.scrollTop = y;
   noteScroll();
 };
 
@@ -181,13 +195,6 @@ export function resume(): void {
   goToEnd(!newestFirst.value);
 }
 
-/** Widths of the columns, in characters: the time, and the service, which has its own in each mesh. */
-const columns = computed(() => {
-  const range = answer.value?.range;
-  const longest = Math.max(...rows.value.slice(0, 300).map(({ labels }) => labels.service_name?.length ?? 0), 4);
-  return { isLong: !!range && range[1] - range[0] > 86400e3, service: Math.min(20, longest) };
-});
-
 export function List(): VNode {
   const element = useRef<HTMLDivElement>(null);
   const all = rows.value;
@@ -206,15 +213,19 @@ export function List(): VNode {
     };
   }, []);
   const shown = lines.value;
-  useLayoutEffect(showStart, [shown, newestFirst.value]);
-  useKeptPlace();
-  const { height } = size.value;
-  const from = Math.max(0, indexAt(scrolled.value) - SPARE);
-  const to = Math.min(all.length, indexAt(scrolled.value + height) + SPARE);
+  // Drawing lines is the slowest step, so none are drawn until it is known which are in sight.
+  const order = useMemo(() => ({}), [shown, newestFirst.value]);
+  const [placed, setPlaced] = useState({});
+  useLayoutEffect(() => {
+    showStart();
+    setPlaced(order);
+  }, [order]);
+  const top = useKeptPlace();
+  const from = Math.max(0, indexAt(top) - SPARE);
+  const to = placed === order ? Math.min(all.length, indexAt(top + size.value.height) + SPARE) : 0;
   const visibleRows = Array.from({ length: Math.max(0, to - from) }, (_, at) => from + at);
   const current = active.value ? all.indexOf(active.value) : -1;
   if (current >= 0 && (current < from || current >= to)) visibleRows.push(current);
-  const { isLong, service } = columns.value;
   return (
     <div
       ref={element}
@@ -223,7 +234,7 @@ export function List(): VNode {
       {...(all.length ? { role: "treegrid", "aria-label": "Lines", "aria-rowcount": all.length } : {})}
       tabIndex={-1}
       onScroll={noteScroll}
-      style={{ "--time": isLong ? "140px" : "94px", "--service": `${service * 7.2 + 14}px` }}
+      style={{ "--time": `${timeWidth.value}px`, "--service": `${serviceWidth.value}px` }}
     >
       <div class="sizer" role="none" style={{ height: `${tops.value[all.length]}px` }}>
         {visibleRows.map(at => (
@@ -242,23 +253,30 @@ export function List(): VNode {
   );
 }
 
-/** Keeps the first visible line where it is, or the newest line in sight if it was. */
-function useKeptPlace(): void {
+/** Keeps the same lines in sight when the layout changes. Returns where the list will be scrolled to. */
+function useKeptPlace(): number {
   const layout = tops.value;
+  const drawn = useRef(layout);
   useLayoutEffect(() => {
+    drawn.current = layout;
     const all = rows.value;
     if (!box || !all.length) return;
-    if ((live.value || lines.value?.start === "newest") && !isPaused.value) {
-      if (live.value) active.value = all[newestFirst.value ? 0 : all.length - 1];
-      return scrollTo(newestFirst.value ? 0 : layout[all.length]);
-    }
-    if (!anchor) return;
+    if (live.value && !isPaused.value) active.value = all[newestFirst.value ? 0 : all.length - 1];
     // The active line is dropped when it is far away.
-    if (!all.includes(active.value!)) active.value = anchor.line;
-    const at = all.indexOf(anchor.line);
-    const wanted = layout[at] + anchor.offset;
-    if (at >= 0 && Math.abs(box.scrollTop - wanted) >= 1) scrollTo(wanted);
+    else if (anchor && !all.includes(active.value!)) active.value = anchor.line;
+    scrollTo(keptTop());
   }, [layout]);
+  const top = scrolled.value;
+  return drawn.current === layout ? top : keptTop();
+}
+
+/** Returns the position at which the newest line stays in sight if it was, or else the first visible line. */
+function keptTop(): number {
+  const all = rows.value;
+  if ((live.value || lines.value?.start === "newest") && !isPaused.value)
+    return newestFirst.value ? 0 : Math.max(0, tops.value[all.length] - size.value.height);
+  const at = anchor ? all.indexOf(anchor.line) : -1;
+  return at < 0 ? scrolled.value : tops.value[at] + anchor!.offset;
 }
 
 const keys = new WeakMap<Line, number>();
@@ -295,7 +313,6 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
     observer.observe(element.current!);
     return () => observer.disconnect();
   }, [isWhole, line]);
-  const { isLong } = columns.value;
   const text = useMemo(
     () => <Text line={line} isWhole={isWhole} isOpen={isOpen} />,
     [line, isWhole, isOpen, answer.value],
@@ -312,7 +329,7 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
       onFocus={() => (active.value = line)}
     >
       <div class="l" role="none" onClick={() => !getSelection()?.toString() && toggle(line)}>
-        <Time line={line} before={before} isLong={isLong} />
+        <Time line={line} before={before} isLong={hasDays.value} />
         <span class="lv" role="gridcell">
           {LEVELS[line.level] ?? line.level}
         </span>
@@ -344,17 +361,20 @@ function Time({ line, before, isLong }: { line: Line; before: Line | undefined; 
   );
 }
 
-/** Most characters that are drawn of a line that is closed, wrapped or open. */
-const SHOWN = { closed: 600, wrapped: 4000, open: 300_000 };
+/** Most characters that are drawn of a line that is wrapped or open. */
+const SHOWN = { wrapped: 4000, open: 300_000 };
 /** An open line with more characters scrolls within itself. */
 const LONG = 3000;
 const KEY = /(^|[\s,{])("(?:[^"\\]|\\.){1,80}":|[A-Za-z_][\w.-]*=)/g;
 
 /** The text of a line: names of fields are paler, and what was looked for is marked. */
 function Text({ line, isWhole, isOpen }: { line: Line; isWhole: boolean; isOpen: boolean }): VNode {
-  const max = isOpen ? SHOWN.open : isWhole ? SHOWN.wrapped : SHOWN.closed;
-  let text = visible(line.text.slice(0, max));
+  const max = isOpen ? SHOWN.open : isWhole ? SHOWN.wrapped : textColumns.value - 1;
+  // Colours and indentation are removed, so more of the line may be needed.
+  let text = visible(line.text.slice(0, max + 600));
   if (!isWhole) text = text.replace(/\s*\n\s*/g, " ⏎ ");
+  const isCut = text.length > max || line.text.length > max + 600;
+  text = text.slice(0, max);
   const marks: [from: number, to: number, kind: "k" | "mark"][] = [];
   if (text.length < 10_000 && findFields(line).parser)
     for (const match of text.matchAll(KEY))
@@ -374,7 +394,7 @@ function Text({ line, isWhole, isOpen }: { line: Line; isWhole: boolean; isOpen:
     done = to;
   }
   parts.push(text.slice(done));
-  if (line.text.length > max) parts.push(<span class="k"> …</span>);
+  if (isCut) parts.push("…");
   const isLong = isOpen && text.length > LONG;
   return (
     <span class={`tx${isLong ? " long" : ""}`} role="gridcell" tabIndex={isLong ? 0 : undefined}>

@@ -320,7 +320,7 @@ export function report(error: unknown): void {
   if (error instanceof NodeError) problem.value = error;
 }
 
-/** Milliseconds until the volume is asked for. Most counts are faster, and the request would delay them. */
+/** Milliseconds until the volume is asked for. Most counts are well advanced by then, and do without it. */
 const VOLUME_DELAY = 400;
 
 /** Lets the nodes count the lines by time and level. The bars appear from right to left. */
@@ -332,6 +332,7 @@ async function count(run: Run): Promise<void> {
   volume.value = [];
   const params = { query, ...bounds(range), step: step / 1000 };
   await askCounts<{ levels: Record<string, number[]> }>("levels", params, signal, result => {
+    if (result.progress > 0.2) clearTimeout(timer);
     accept(result, replies);
     bars.value = {
       ...toBars(result.data.levels, range, step),

@@ -18,7 +18,7 @@ use logmesh_protocol::time::TimeRange;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
-use self::tally::Tally;
+use self::tally::{Tally, in_terms_of_counts};
 use super::super::refusal::Refused;
 use super::super::{SharedApp, missing};
 use super::repeated::repeated;
@@ -108,7 +108,7 @@ impl Count {
             Err(error) if error == bad_request(EvalError::ValuesMax(logql::VALUES_MAX)) && nanos(slice) > 1 => {
                 return Ok(Self { slice_nanos: nanos(slice).div_ceil(8), ..self });
             }
-            results => results?,
+            results => results.map_err(in_terms_of_counts)?,
         };
         missing::combine(&mut self.completeness, results.completeness);
         self.bytes += results.bytes;
@@ -142,5 +142,5 @@ fn nanos(range: TimeRange) -> u64 {
     range.end.as_nanos().abs_diff(range.start.as_nanos())
 }
 
-/// The range is this many times longer than its first slice. A fast query then needs three slices.
-const FIRST_SLICE_DIVISOR: u64 = 20;
+/// The range is this many times longer than its first slice. A fast query then needs four slices.
+const FIRST_SLICE_DIVISOR: u64 = 64;

@@ -70,10 +70,11 @@ impl Tally {
 
     /// Adds the results of all nodes for a slice.
     pub(super) fn add(&mut self, plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>) -> Result<(), Refused> {
-        let series = |outcomes| match merge(plan, outcomes, repeated).map_err(bad_request)? {
-            QueryResult::Matrix(series) => Ok::<_, Refused>(series),
-            QueryResult::Streams(_) | QueryResult::Vector(_) | QueryResult::Scalar { .. } => Ok(Vec::new()),
-        };
+        let series =
+            |outcomes| match merge(plan, outcomes, repeated).map_err(bad_request).map_err(in_terms_of_counts)? {
+                QueryResult::Matrix(series) => Ok::<_, Refused>(series),
+                QueryResult::Streams(_) | QueryResult::Vector(_) | QueryResult::Scalar { .. } => Ok(Vec::new()),
+            };
         match self {
             Self::Levels { range, step_nanos, lines } => add_levels(lines, *range, *step_nanos, series(outcomes)?),
             Self::Values { field, lines, .. } => add_values(lines, field, series(outcomes)?)?,
@@ -90,6 +91,11 @@ impl Tally {
             Self::Percentiles { numbers, .. } => numbers.to_json(),
         }
     }
+}
+
+/// Replaces the error about too many series, because the client did not write the metric query.
+pub(super) fn in_terms_of_counts(error: Refused) -> Refused {
+    if error == bad_request(logql::EvalError::SeriesMax(DISTINCT_MAX)) { bad_request(TOO_MANY) } else { error }
 }
 
 fn add_levels(lines: &mut BTreeMap<String, Vec<u64>>, range: TimeRange, step_nanos: u64, series: Vec<SeriesPoints>) {
@@ -109,7 +115,7 @@ fn add_values(lines: &mut BTreeMap<String, u64>, field: &str, series: Vec<Series
         *lines.entry(labels.value(field).unwrap_or_default().to_owned()).or_default() += count;
     }
     if lines.len() > DISTINCT_MAX as usize || lines.keys().map(String::len).sum::<usize>() > DISTINCT_BYTES_MAX {
-        return Err(bad_request(format!("{field} has too many different values to count them; select fewer lines")));
+        return Err(bad_request(TOO_MANY));
     }
     Ok(())
 }
@@ -178,6 +184,7 @@ fn unwrap_stages(request: &ReadRequest) -> Result<String, Refused> {
     }
 }
 
+const TOO_MANY: &str = "the field has too many different values; select fewer lines";
 const LEVEL: &str = "detected_level";
 /// Maximum different levels, because clients can invent their own. Further ones count as unknown.
 const LEVELS_MAX: usize = 32;
