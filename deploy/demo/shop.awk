@@ -50,7 +50,7 @@ function pay(order) {
     }
     took += 2000
     status = random() < 0.7 ? 502 : 499
-    emit("payments", 2, sprintf("level=error msg='no free connection' pool=ledger in_use=2 order_id=%d took=%dms", order, took))
+    emit("payments", 2, sprintf("level=error msg='no free connection' pool=ledger in_use=2 took=%dms", took))
     if (status == 502) emit("checkout", 2.002, sprintf("{'level':'warn','msg':'order not placed','err':'deadline exceeded','order_id':%d}", order))
 }
 

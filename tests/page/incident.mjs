@@ -38,6 +38,7 @@ async function fiveClicks(page) {
   const finding = page.locator(".odd").nth(1);
   assert.match(await finding.innerText(), /^msg no free connection\s+\d+%\s+0%\s+with pool=ledger, in_use=2/);
   await page.locator(".value", { hasText: "median" }).waitFor();
+  await page.locator("#list").evaluate(list => (list.scrollTop = 6000));
   await look(page, "differences");
 
   await finding.getByRole("button", { name: "Only these" }).click();
@@ -56,6 +57,7 @@ async function fiveClicks(page) {
 
 /** Node c shows the rate and the disk of node a, and the events of all nodes. */
 async function mesh(page) {
+  await push([{ labels: { app: "recent" }, line: "x".repeat(100_000) }]);
   await page.getByRole("link", { name: "Mesh", exact: true }).click();
   const a = page.locator(".nodes tbody tr").first();
   await eventually(async () => assert.match(await a.innerText(), /\d [kM]B\/s\s+[\d.]+ [kM]B\s+[\d.]+ \wB\s+of \d/));
