@@ -49,6 +49,17 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
         found.assert_complete();
         assert_eq!(count(&mesh.client(at), KEPT), found.lines.len() as u64, "no record is found twice");
     }
+    check_new_features(&mesh, kept.len());
+}
+
+/// Node c runs the previous release, which knows neither events nor comparisons.
+fn check_new_features(mesh: &Mesh, records: usize) {
+    harness::wait_event(&mesh.client(0), "started", "a started");
+    let forged = mesh.client(2).post("/logmesh/v1/lines?a=b", &[("x-scope-orgid", "logmesh:events")], b"forged");
+    assert_eq!(forged.expect("the node answers").status, 400);
+    let reply = mesh.client(0).get_with("/logmesh/v1/compare", &[("query", KEPT), ("by", "app"), ("of", "kept")]);
+    let reply = reply.expect("the node answers");
+    assert!(reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64), "others scan its copies");
 }
 
 /// Stops a node cleanly and restarts it with another binary, as an operator would.
