@@ -39,27 +39,29 @@ impl Column {
         (rows, row_count): (&RowSet, usize),
         needed: &ValueUse,
     ) -> Result<Coded, BlockError> {
-        if let Self::Number { format, numbers, .. } = self
-            && format.is_exact(numbers)
-        {
-            match needed {
-                ValueUse::Text => {}
-                ValueUse::Order(limits) => {
-                    let borders = borders(format, numbers, limits);
-                    let distinct = [&[numbers.minimum], &borders[..]].concat();
-                    if borders.is_empty() {
-                        return Ok(Coded::numbers(format, None, distinct));
-                    }
-                    let loaded = numbers.load(frames)?;
-                    let class = |row: usize| borders.iter().map(|border| u32::from(loaded[row] >= *border)).sum();
-                    return Ok(Coded::numbers(format, Some(rows.iter(row_count).map(class).collect()), distinct));
-                }
+        match (self, needed) {
+            (Self::Number { format, numbers, .. }, ValueUse::Order(limits)) if format.is_exact(numbers) => {
+                let borders = borders(format, numbers, limits);
+                let class = |number: i64| borders.iter().map(|border| u32::from(number >= *border)).sum();
+                let of = if borders.is_empty() { None } else { Some(rows.pick(&numbers.load(frames)?, class)) };
+                Ok(Coded::numbers(format, of, [&[numbers.minimum], &borders[..]].concat()))
+            }
+            (Self::Constant(_) | Self::Dictionary { .. }, _) | (_, ValueUse::Text | ValueUse::Order(_)) => {
+                self.code_exactly(frames, (rows, row_count))
+            }
+            (_, ValueUse::Equality(texts)) => {
+                let is_other =
+                    |value: &[u8]| is_literal(value) && texts.iter().all(|text| !equal(text.as_bytes(), value));
+                Ok(Coded::texts(&self.load(frames)?, rows.iter(row_count), is_other))
             }
         }
+    }
+
+    fn code_exactly(&self, frames: &Frames<'_>, (rows, row_count): (&RowSet, usize)) -> Result<Coded, BlockError> {
         Ok(match (self, self.load(frames)?) {
             (_, Loaded::Constant(value)) => Coded { of: None, text: value.to_vec(), ends: vec![value.len() as u32] },
             (_, Loaded::Dictionary { indexes, values }) => {
-                let of = rows.iter(row_count).map(|row| u32::from(indexes[row])).collect();
+                let of = rows.pick(indexes, u32::from);
                 Coded { of: Some(of), text: values.text.to_vec(), ends: values.ends }
             }
             (Self::Number { numbers: bounds, .. }, Loaded::Numbers { format, numbers, decimals: [] }) => {
@@ -69,7 +71,7 @@ impl Column {
                 let distinct = distinct.into_iter().map(|difference| bounds.minimum.wrapping_add_unsigned(difference));
                 Coded::numbers(format, Some(of), distinct.collect())
             }
-            (_, loaded) => Coded::texts(&loaded, rows.iter(row_count)),
+            (_, loaded) => Coded::texts(&loaded, rows.iter(row_count), |_| false),
         })
     }
 
@@ -81,7 +83,7 @@ impl Column {
         }
         let loaded = numbers.load(frames)?;
         let unit = format.unit();
-        Ok(Some(rows.iter(numbers.count).map(|row| loaded[row] as f64 / unit).collect()))
+        Ok(Some(rows.pick(&loaded, |number| number as f64 / unit)))
     }
 }
 
@@ -98,6 +100,12 @@ impl Format {
     fn unit(&self) -> f64 {
         10u64.pow(u32::from(self.decimals)) as f64
     }
+}
+
+/// Whether parsers take a value as it is. They change or skip empty values, escapes, arrays and `null`.
+fn is_literal(value: &[u8]) -> bool {
+    let is_plain = value.iter().fold(true, |all, byte| all & byte.is_ascii() & (*byte != b'\\'));
+    is_plain && !matches!(value, [] | [b'[', ..] | b"null")
 }
 
 /// Returns the least integers of `numbers` that are at or above each limit, or above it. Two integers compare in the
@@ -135,14 +143,22 @@ impl Coded {
         Self { of, text, ends }
     }
 
-    /// Prints the values of `rows` and finds the distinct ones.
-    fn texts(loaded: &Loaded<'_>, rows: impl Iterator<Item = usize>) -> Self {
+    /// Prints the values of `rows` and finds the distinct ones. The first value for which `is_other` is true replaces all
+    /// such values.
+    fn texts(loaded: &Loaded<'_>, rows: impl Iterator<Item = usize>, is_other: impl Fn(&[u8]) -> bool) -> Self {
         let (mut coded, mut table) = (Self { of: None, text: Vec::new(), ends: Vec::new() }, HashTable::new());
-        let seed = RandomState::new().hash_one(0);
+        let (seed, mut other) = (RandomState::new().hash_one(0), None);
         let of = rows.map(|row| {
             let start = coded.text.len();
             loaded.print(row, &mut coded.text);
             let value = &coded.text[start..];
+            if is_other(value) {
+                if let Some(code) = other {
+                    coded.text.truncate(start);
+                    return code;
+                }
+                other = Some(coded.ends.len() as u32);
+            }
             let hashed = hash(value, seed);
             let found = table.find(hashed, |(_, code): &(u64, u32)| equal(coded.value(*code), value));
             if let Some((_, code)) = found {
@@ -166,11 +182,12 @@ impl Coded {
 }
 
 impl Codes {
-    /// Returns the combinations of the values of several columns, which must have the same rows.
-    pub(crate) fn combine(columns: &[Coded]) -> Self {
+    /// Returns the combinations of the values of several columns, which must have the same rows. Takes the codes of the
+    /// rows out of the columns.
+    pub(crate) fn combine(columns: &mut [Coded]) -> Self {
         let mut all = Self { of: None, distinct: vec![Vec::with_capacity(columns.len())] };
         for column in columns {
-            all = match (all.of, &column.of) {
+            all = match (all.of, column.of.take()) {
                 (of, None) => {
                     all.distinct.iter_mut().for_each(|codes| codes.push(0));
                     Self { of, distinct: all.distinct }
@@ -178,11 +195,9 @@ impl Codes {
                 // The codes of the first column that varies already are combinations.
                 (None, Some(codes)) => {
                     let with = |code: u32| [&all.distinct[0][..], &[code]].concat();
-                    Self { of: Some(codes.clone()), distinct: (0..column.ends.len() as u32).map(with).collect() }
+                    Self { of: Some(codes), distinct: (0..column.ends.len() as u32).map(with).collect() }
                 }
-                (Some(of), Some(codes)) => {
-                    join(&all.distinct, column.ends.len(), of.into_iter().zip(codes.iter().copied()))
-                }
+                (Some(of), Some(codes)) => join(&all.distinct, column.ends.len(), of.into_iter().zip(codes)),
             };
         }
         all
@@ -200,7 +215,7 @@ fn join(combinations: &[Vec<u32>], code_count: usize, pairs: impl Iterator<Item 
 
 /// Numbers the distinct keys in the order of their first appearance. Returns the number of each key, and the distinct
 /// keys. All keys must be less than `end`.
-fn number(keys: impl Iterator<Item = u64>, end: u64) -> (Vec<u32>, Vec<u64>) {
+pub(crate) fn number(keys: impl Iterator<Item = u64>, end: u64) -> (Vec<u32>, Vec<u64>) {
     let mut distinct = Vec::new();
     let mut add = |key| {
         distinct.push(key);

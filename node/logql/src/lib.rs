@@ -10,6 +10,7 @@ pub mod compare;
 
 mod ast;
 mod budget;
+mod distribution;
 mod duration;
 mod editing;
 mod error;
@@ -44,6 +45,7 @@ pub use ast::{
     Matcher, Matching, MetricExpr, Quantity, RangeAggregation, RangeOp, Selector, Stage, Unwrap, VectorAggregation,
     VectorOp, pretty,
 };
+pub use distribution::Distribution;
 pub use duration::{Nanoseconds, parse_duration};
 pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names, in_plain_words};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
@@ -63,7 +65,7 @@ pub use predicate::Predicate;
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
 pub use root::Merge;
-pub use runner::{Counter, Runner, Stats};
+pub use runner::{Counter, Picker, Runner, Stats};
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;
 pub use summary::Summary;

@@ -10,6 +10,7 @@ use rocksdb::statistics::StatsLevel;
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Options};
 use thiserror::Error;
 
+use crate::catalog::Catalog;
 use crate::db::{CURRENT, DAMAGED, DATABASE, Db, ReadError, WRITE_BUFFERS, WriteError, is_damage, mark, staging};
 use crate::disk::DiskGauge;
 use crate::format;
@@ -75,6 +76,7 @@ fn open_database(path: &Path, settings: &Settings, cache: &Cache) -> Result<(Db,
         disk: DiskGauge::new(path, settings),
         settings: settings.clone(),
         readers: Readers::default(),
+        catalog: Catalog::new(settings.header_cache_bytes),
         counters: Counters::default(),
         changing: Mutex::new(()),
         dropping: Mutex::default(),
@@ -162,6 +164,8 @@ fn family_options(family: Family, settings: &Settings, cache: &Cache) -> Options
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(16 << 10);
+    // The indexes of open files stay in memory. This stores the common prefix of their long keys less often.
+    table.set_index_block_restart_interval(8);
     let mut options = Options::default();
     options.set_compression_type(DBCompressionType::None);
     options.set_level_compaction_dynamic_level_bytes(true);

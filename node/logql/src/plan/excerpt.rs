@@ -1,4 +1,4 @@
-//! Determines which fields of lines a metric query needs. The store then returns short excerpts with only these fields
+//! Determines which fields of lines a query needs. The store then returns short excerpts with only these fields
 //! instead of the lines. Many lines have equal excerpts, so the runner parses each distinct excerpt only once.
 
 use std::collections::BTreeMap;
@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use logmesh_protocol::rows::{KeptValue, Structure, Syntax, Template, ValueUse};
 
 use super::Leaf;
-use crate::ast::{Extraction, FormatValue, Grouping, LabelFilter, LabelPick, Quantity, Stage};
+use crate::ast::{Extraction, FormatValue, Grouping, LabelFilter, LabelPick, MatchOp, Quantity, Stage};
 use crate::pipeline::{bare_name, fields_of, push_sanitized};
 
 /// The fields that a query needs.
 #[derive(Debug)]
-pub(super) struct NeededFields {
+pub(crate) struct NeededFields {
     syntax: Syntax,
     /// The keys that `logfmt` extracts under other names. If empty, all fields become labels.
     extractions: Vec<Extraction>,
@@ -30,18 +30,31 @@ impl NeededFields {
         if parsing.iter().any(|leaf| parsers_of(leaf) > 1) || parsers.any(|other| other != parser) {
             return None;
         }
+        let mut uses = Uses { labels: BTreeMap::new(), sample: sample_of(&parsing) };
+        parsing.iter().try_for_each(|leaf| uses.add_leaf(leaf))?;
+        Self::new(parser, uses)
+    }
+
+    /// Returns the fields that these stages need to decide whether a line passes, or `None` if they need whole lines.
+    pub(crate) fn of_filters(stages: &[Stage]) -> Option<Self> {
+        let [parser] = stages.iter().filter(|stage| stage.reads_line()).collect::<Vec<_>>()[..] else { return None };
+        let mut uses = Uses { labels: BTreeMap::new(), sample: None };
+        stages.iter().try_for_each(|stage| uses.add_stage(stage))?;
+        // The details of an error can quote any part of the line.
+        Self::new(parser, uses).filter(|fields| !fields.uses.labels.contains_key("__error_details__"))
+    }
+
+    fn new(parser: &Stage, uses: Uses) -> Option<Self> {
         let (syntax, extractions) = match parser {
             Stage::Json(paths) if paths.is_empty() => (Syntax::Json, Vec::new()),
             Stage::Logfmt { fields, .. } => (Syntax::Logfmt, fields.clone()),
             _ => return None,
         };
-        let mut uses = Uses { labels: BTreeMap::new(), sample: sample_of(&parsing) };
-        parsing.iter().try_for_each(|leaf| uses.add_leaf(leaf))?;
         Some(Self { syntax, extractions, uses })
     }
 
     /// Returns how to shorten lines with this structure, or `None` if the query needs the whole lines.
-    pub(super) fn shorten(&self, structure: &Structure<'_>) -> Option<Template> {
+    pub(crate) fn shorten(&self, structure: &Structure<'_>) -> Option<Template> {
         if structure.syntax != self.syntax {
             return None;
         }
@@ -155,6 +168,9 @@ impl Uses {
 
     fn add_filter(&mut self, filter: &LabelFilter) {
         match filter {
+            LabelFilter::Text(matcher) if matches!(matcher.op, MatchOp::Equal | MatchOp::NotEqual) => {
+                self.add(&matcher.name, ValueUse::Equality(vec![matcher.value.clone()]));
+            }
             LabelFilter::Text(matcher) => self.add(&matcher.name, ValueUse::Text),
             LabelFilter::Compare { name, value: Quantity::Number(number), .. } if number.is_finite() => {
                 self.add(name, ValueUse::Order(vec![*number]));
@@ -172,6 +188,7 @@ impl Uses {
         for name in [Some(name), bare_name(name)].into_iter().flatten() {
             match (self.labels.get_mut(name), &needed) {
                 (Some(ValueUse::Order(limits)), ValueUse::Order(more)) => limits.extend(more),
+                (Some(ValueUse::Equality(texts)), ValueUse::Equality(more)) => texts.extend_from_slice(more),
                 (Some(known), _) => *known = ValueUse::Text,
                 (None, needed) => _ = self.labels.insert(name.to_owned(), needed.clone()),
             }
