@@ -22,15 +22,34 @@ fn a_cause_is_found_with_the_mouse() {
 }
 
 #[test]
+fn the_incident_of_the_demo_is_found_in_five_clicks() {
+    let _turn = one_at_a_time();
+    run_script("incident", &mut Mesh::start(3, &[]));
+}
+
+#[test]
 fn everything_works_with_the_keyboard() {
     let _turn = one_at_a_time();
-    run_script("keyboard", &mut Mesh::start(1, &[]));
+    run_script("keyboard", &mut Mesh::start(3, &[]));
+}
+
+#[test]
+fn logs_are_explored_and_a_query_is_cancelled() {
+    let _turn = one_at_a_time();
+    run_script("explore", &mut Mesh::start(3, &[]));
+}
+
+#[test]
+#[ignore = "a benchmark: make bench-page, or make soak"]
+fn the_page_is_fast_with_ten_million_lines() {
+    let _turn = one_at_a_time();
+    run_script("feel", &mut Mesh::start(3, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "5s")]));
 }
 
 #[test]
 fn hostile_lines_are_only_text() {
     let _turn = one_at_a_time();
-    run_script("hostile", &mut Mesh::start(1, &[]));
+    run_script("hostile", &mut Mesh::start(3, &[]));
 }
 
 #[test]
@@ -58,6 +77,7 @@ fn run_script(name: &str, mesh: &mut Mesh) {
     command.arg(copy_scripts().join(format!("{name}.mjs")));
     command.args((0..mesh.nodes.len()).map(|at| mesh.client(at).url("")));
     command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", env!("CARGO_BIN_EXE_logmesh"));
+    command.env("REPOSITORY", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Node.js is installed");
     let mut answers = child.stdin.take().expect("it is a pipe");
     for line in BufReader::new(child.stdout.take().expect("it is a pipe")).lines() {

@@ -3,8 +3,15 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+#[path = "reads/compare.rs"]
+mod compare;
+#[path = "reads/events.rs"]
+mod events;
 #[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
 mod harness;
+
+#[path = "reads/explore.rs"]
+mod explore;
 
 use serde_json::{Value, json};
 

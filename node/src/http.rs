@@ -9,6 +9,7 @@ mod delete;
 mod held;
 mod latency;
 mod lenient;
+mod missing;
 mod page;
 mod params;
 mod push;
@@ -33,7 +34,7 @@ pub(crate) use connections::serve;
 
 use self::access::Access;
 use crate::config::Config;
-use crate::handles::{Budget, Join, Mesh, NodeState, Seen, SharedSettings};
+use crate::handles::{Budget, Join, Mesh, NodeState, Seen, SharedSettings, Usage};
 use crate::metrics::Metrics;
 use crate::query::{Coordinator, Deleted, Feed};
 
@@ -61,6 +62,8 @@ pub(crate) struct App {
     pub(crate) deleted: watch::Receiver<Deleted>,
     /// Passes newly stored batches to tails.
     pub(crate) feed: Arc<Feed>,
+    /// What this node has last gossiped about its usage.
+    pub(crate) usage: watch::Sender<Option<Usage>>,
 }
 
 pub(crate) type SharedApp = Arc<App>;
@@ -88,8 +91,14 @@ fn reads() -> Router<SharedApp> {
         )
         .route("/loki/api/v1/patterns", get(read::patterns).post(read::patterns))
         .route("/loki/api/v1/format_query", get(read::format_query).post(read::format_query))
+        .route("/logmesh/v1/compare", get(read::compare).post(read::compare))
         .route("/loki/api/v1/status/buildinfo", get(read::build_info))
         .route("/loki/api/v1/drilldown-limits", get(read::drilldown_limits))
+        .route("/logmesh/v1/check", get(read::check).post(read::check))
+        .route("/logmesh/v1/complete", get(read::complete).post(read::complete))
+        .route("/logmesh/v1/counts/{kind}", get(read::counts).post(read::counts))
+        .route("/logmesh/v1/addresses", get(read::addresses).post(read::addresses))
+        .route("/logmesh/v1/line/{address}", get(read::line).post(read::line))
         .route("/config", get(read::config))
 }
 
@@ -120,6 +129,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
         .route("/logmesh/v1/leave", post(admin::leave))
         .route("/", get(page::index))
         .route("/mesh", get(page::index))
+        .route("/line/{address}", get(page::line))
         .route("/assets/{name}", get(page::asset))
         .fallback(admin::not_found)
         .method_not_allowed_fallback(admin::wrong_method)

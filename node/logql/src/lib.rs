@@ -6,10 +6,13 @@
 //!
 //! This crate must never do I/O, read a clock, or panic on input from clients or peers.
 
+pub mod compare;
+
 mod ast;
 mod budget;
 mod distribution;
 mod duration;
+mod editing;
 mod error;
 mod exact;
 mod field_paths;
@@ -44,6 +47,7 @@ pub use ast::{
 };
 pub use distribution::Distribution;
 pub use duration::{Nanoseconds, parse_duration};
+pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names, in_plain_words};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{ExactSum, Moments};
 pub use field_paths::json_field_paths;

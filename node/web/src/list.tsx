@@ -2,14 +2,15 @@
 
 import { computed, effect, signal, untracked } from "@preact/signals";
 import type { VNode } from "preact";
-import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Detail } from "./detail";
 import { clock, count, day, visible } from "./format";
 import { findFields } from "./fields";
-import { groupOf, idOf, type Line } from "./lines";
+import { groupOf, type Line } from "./lines";
+import { follow, isPaused, unseen } from "./live";
 import { needles } from "./logql";
 import { NothingFound } from "./nothing";
-import { answer, busy, isReading, lines, live, newestFirst, place, readFrom, wrap } from "./search";
+import { answer, busy, isReading, isTarget, lines, live, newestFirst, place, readFrom, report, wrap } from "./search";
 import { say } from "./toast";
 
 export const rows = computed<readonly Line[]>(() => {
@@ -20,26 +21,37 @@ export const rows = computed<readonly Line[]>(() => {
 /** The line that the keyboard acts on. */
 export const active = signal<Line | null>(null);
 export const opened = signal<ReadonlySet<Line>>(new Set());
-/** New lines below those in sight, while the page follows. */
-export const unseen = signal(0);
 
 /** Measured heights of lines that are open or wrapped. Others have the height of one line. */
 let heights = new WeakMap<Line, number>();
 const version = signal(0);
 const ROW = 20;
-const SPARE = 10;
+const SPARE = 4;
 
 const isNarrow = matchMedia("(max-width: 760px)");
 const size = signal({ width: 0, height: 0 });
 const scrolled = signal(0);
 
+/** Widths in pixels: of a character, and of the columns. The service has its own in each mesh. */
+const CHARACTER = 7.2;
+const hasDays = computed(() => !!answer.value && answer.value.range[1] - answer.value.range[0] > 86400e3);
+const timeWidth = computed(() => (hasDays.value ? 140 : 94));
+const serviceWidth = computed(() => {
+  const lengths = (lines.value?.rows.value ?? []).slice(-300).map(({ labels }) => labels.service_name?.length ?? 0);
+  return Math.min(20, Math.max(...lengths, 4)) * CHARACTER + 14;
+});
+/** The number of characters that fit next to the margins and the other columns. */
+const textColumns = computed(() => {
+  const taken = isNarrow.matches ? 24 : 70 + timeWidth.value + serviceWidth.value;
+  return Math.max(20, Math.floor((size.value.width - taken) / CHARACTER));
+});
+
 /** The distance of each line from the top. The last element is the height of all. */
 const tops = computed<Float64Array>(() => {
   version.value;
-  const { width } = size.value;
   const all = rows.value;
   const tops = new Float64Array(all.length + 1);
-  const columns = Math.max(20, Math.floor((width - (isNarrow.matches ? 24 : 250)) / 7.2));
+  const columns = textColumns.value;
   const guess = (line: Line) =>
     isNarrow.matches
       ? 23 + 17 * Math.min(12, Math.ceil(line.text.length / columns))
@@ -69,7 +81,8 @@ function indexAt(y: number): number {
 let box: HTMLElement | null = null;
 /** The line that keeps its place when lines are added above it or change their height. */
 let anchor: { line: Line; offset: number } | null = null;
-let isAtEnd = true;
+const isAtNewest = signal(true);
+effect(() => void (isPaused.value = !isAtNewest.value || opened.value.size > 0));
 const isScrolled = signal(false);
 effect(() => void (isReading.value = isScrolled.value || opened.value.size > 0));
 
@@ -79,19 +92,19 @@ function noteScroll(): void {
   const { height } = size.value;
   const end = tops.value[rows.value.length];
   scrolled.value = top;
-  isAtEnd = top + height > end - ROW;
-  if (isAtEnd) unseen.value = 0;
+  isAtNewest.value = !lines.value?.hasNewer.value && (newestFirst.value ? top < ROW : top + height > end - ROW);
   const at = indexAt(top);
   const line = rows.value[at];
   anchor = line ? { line, offset: top - tops.value[at] } : null;
-  isScrolled.value = lines.value?.start === "newest" ? !isAtEnd : top > 0;
+  isScrolled.value = lines.value?.start === "newest" ? !isAtNewest.value : top > 0;
   const [above, below] = newestFirst.value ? ([1, -1] as const) : ([-1, 1] as const);
-  if (top < 3 * height) lines.value?.more(above).catch(() => undefined);
-  if (top + 4 * height > end) lines.value?.more(below).catch(() => undefined);
+  if (top < 3 * height) lines.value?.more(above).catch(report);
+  if (top + 4 * height > end) lines.value?.more(below).catch(report);
 }
 
 const scrollTo = (y: number): void => {
-  box!.scrollTop = y;
+  // Setting the position would end a smooth scroll.
+  if (Math.abs(box!.scrollTop - y) >= 1) box!.scrollTop = y;
   noteScroll();
 };
 
@@ -100,8 +113,7 @@ let touched = 0;
 
 /** Returns the line that must be in sight: the one in the address, or one that was opened while the query ran. */
 function wantedLine(all: readonly Line[]): Line | null {
-  const { line } = place.value;
-  if (line) return all.find(one => line.startsWith(one.ns) && idOf(one) === line) ?? null;
+  if (place.value.line) return all.find(isTarget) ?? null;
   const last = active.value;
   if (!last || !busy.value || touched < busy.value || !opened.value.has(last)) return null;
   return all.find(one => one.ns === last.ns && one.text === last.text) ?? null;
@@ -142,12 +154,13 @@ export const step = (by: number): void => goTo(active.value ? rows.value.indexOf
 export async function goToEnd(isLast: boolean): Promise<void> {
   const isNewest = isLast !== newestFirst.value;
   const hasMore = isNewest ? lines.value?.hasNewer : lines.value?.hasOlder;
-  if (hasMore?.value) await readFrom(isNewest ? "newest" : "oldest").catch(() => undefined);
+  if (hasMore?.value && live.value && isNewest) await follow();
+  else if (hasMore?.value) await readFrom(isNewest ? "newest" : "oldest").catch(report);
   goTo(isLast ? rows.value.length - 1 : 0);
 }
 
 /** Most lines that are read to find an error. */
-const SEARCHED_MAX = 20_000;
+const SEARCHED_MAX = 8000;
 
 /** Goes to the next or previous error, and reads more lines if there is none among those that are here. */
 export async function nextError(way: 1 | -1): Promise<void> {
@@ -158,7 +171,7 @@ export async function nextError(way: 1 | -1): Promise<void> {
     for (let at = (from ? all.indexOf(from) : -1) + way; all[at]; at += way)
       if (groupOf(all[at].level) === "error") return goTo(at, true);
     known = all.length;
-    if (known < SEARCHED_MAX) await shown?.more(newestFirst.value ? (-way as 1 | -1) : way).catch(() => undefined);
+    if (known < SEARCHED_MAX) await shown?.more(newestFirst.value ? (-way as 1 | -1) : way).catch(report);
   }
   if (shown === lines.value)
     say(shown?.isWhole ? "No further error" : `No error in the nearest ${count(SEARCHED_MAX)} lines`);
@@ -176,14 +189,11 @@ export function toggle(line: Line | null): void {
   requestAnimationFrame(() => active.value === line && goTo(rows.value.indexOf(line)));
 }
 
-export const toEnd = (): void => scrollTo(tops.value[rows.value.length]);
-
-/** Widths of the columns, in characters: the time, and the service, which has its own in each mesh. */
-const columns = computed(() => {
-  const range = answer.value?.range;
-  const longest = Math.max(...rows.value.slice(0, 300).map(({ labels }) => labels.service_name?.length ?? 0), 4);
-  return { isLong: !!range && range[1] - range[0] > 86400e3, service: Math.min(20, longest) };
-});
+/** Ends the pause of live lines. */
+export function resume(): void {
+  opened.value = new Set();
+  goToEnd(!newestFirst.value);
+}
 
 export function List(): VNode {
   const element = useRef<HTMLDivElement>(null);
@@ -197,18 +207,25 @@ export function List(): VNode {
     measure();
     const observer = new ResizeObserver(measure);
     observer.observe(box);
-    return () => observer.disconnect();
+    return () => {
+      observer.disconnect();
+      box = null;
+    };
   }, []);
   const shown = lines.value;
-  useLayoutEffect(showStart, [shown, newestFirst.value]);
-  useKeptPlace();
-  const { height } = size.value;
-  const from = Math.max(0, indexAt(scrolled.value) - SPARE);
-  const to = Math.min(all.length, indexAt(scrolled.value + height) + SPARE);
+  // Drawing lines is the slowest step, so none are drawn until it is known which are in sight.
+  const order = useMemo(() => ({}), [shown, newestFirst.value]);
+  const [placed, setPlaced] = useState({});
+  useLayoutEffect(() => {
+    showStart();
+    setPlaced(order);
+  }, [order]);
+  const top = useKeptPlace();
+  const from = Math.max(0, indexAt(top) - SPARE);
+  const to = placed === order ? Math.min(all.length, indexAt(top + size.value.height) + SPARE) : 0;
   const visibleRows = Array.from({ length: Math.max(0, to - from) }, (_, at) => from + at);
   const current = active.value ? all.indexOf(active.value) : -1;
   if (current >= 0 && (current < from || current >= to)) visibleRows.push(current);
-  const { isLong, service } = columns.value;
   return (
     <div
       ref={element}
@@ -217,7 +234,7 @@ export function List(): VNode {
       {...(all.length ? { role: "treegrid", "aria-label": "Lines", "aria-rowcount": all.length } : {})}
       tabIndex={-1}
       onScroll={noteScroll}
-      style={{ "--time": isLong ? "140px" : "94px", "--service": `${service * 7.2 + 14}px` }}
+      style={{ "--time": `${timeWidth.value}px`, "--service": `${serviceWidth.value}px` }}
     >
       <div class="sizer" role="none" style={{ height: `${tops.value[all.length]}px` }}>
         {visibleRows.map(at => (
@@ -236,25 +253,30 @@ export function List(): VNode {
   );
 }
 
-/** Keeps the first visible line where it is, or the end in sight while following. */
-function useKeptPlace(): void {
-  const count = useRef(0);
+/** Keeps the same lines in sight when the layout changes. Returns where the list will be scrolled to. */
+function useKeptPlace(): number {
   const layout = tops.value;
+  const drawn = useRef(layout);
   useLayoutEffect(() => {
+    drawn.current = layout;
     const all = rows.value;
-    const added = all.length - count.current;
-    count.current = all.length;
     if (!box || !all.length) return;
-    if (live.value && isAtEnd && !newestFirst.value) {
-      active.value = all[all.length - 1];
-      return scrollTo(layout[all.length]);
-    }
-    if (live.value && added > 0) unseen.value += added;
-    if (!anchor) return;
-    const at = all.indexOf(anchor.line);
-    const wanted = layout[at] + anchor.offset;
-    if (at >= 0 && Math.abs(box.scrollTop - wanted) >= 1) scrollTo(wanted);
+    if (live.value && !isPaused.value) active.value = all[newestFirst.value ? 0 : all.length - 1];
+    // The active line is dropped when it is far away.
+    else if (anchor && !all.includes(active.value!)) active.value = anchor.line;
+    scrollTo(keptTop());
   }, [layout]);
+  const top = scrolled.value;
+  return drawn.current === layout ? top : keptTop();
+}
+
+/** Returns the position at which the newest line stays in sight if it was, or else the first visible line. */
+function keptTop(): number {
+  const all = rows.value;
+  if ((live.value || lines.value?.start === "newest") && !isPaused.value)
+    return newestFirst.value ? 0 : Math.max(0, tops.value[all.length] - size.value.height);
+  const at = anchor ? all.indexOf(anchor.line) : -1;
+  return at < 0 ? scrolled.value : tops.value[at] + anchor!.offset;
 }
 
 const keys = new WeakMap<Line, number>();
@@ -291,16 +313,14 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
     observer.observe(element.current!);
     return () => observer.disconnect();
   }, [isWhole, line]);
-  const { isLong } = columns.value;
   const text = useMemo(
     () => <Text line={line} isWhole={isWhole} isOpen={isOpen} />,
     [line, isWhole, isOpen, answer.value],
   );
-  const isTarget = place.value.line?.startsWith(line.ns) && idOf(line) === place.value.line;
   return (
     <div
       ref={element}
-      class={`row ${groupOf(line.level)}${isOpen ? " open" : ""}${isTarget ? " on" : ""}`}
+      class={`row ${groupOf(line.level)}${isOpen ? " open" : ""}${isTarget(line) ? " on" : ""}`}
       role="row"
       aria-rowindex={at + 1}
       aria-expanded={isOpen}
@@ -309,7 +329,7 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
       onFocus={() => (active.value = line)}
     >
       <div class="l" role="none" onClick={() => !getSelection()?.toString() && toggle(line)}>
-        <Time line={line} before={before} isLong={isLong} />
+        <Time line={line} before={before} isLong={hasDays.value} />
         <span class="lv" role="gridcell">
           {LEVELS[line.level] ?? line.level}
         </span>
@@ -341,17 +361,20 @@ function Time({ line, before, isLong }: { line: Line; before: Line | undefined; 
   );
 }
 
-/** Most characters that are drawn of a line that is closed, wrapped or open. */
-const SHOWN = { closed: 600, wrapped: 4000, open: 300_000 };
+/** Most characters that are drawn of a line that is wrapped or open. */
+const SHOWN = { wrapped: 4000, open: 300_000 };
 /** An open line with more characters scrolls within itself. */
 const LONG = 3000;
 const KEY = /(^|[\s,{])("(?:[^"\\]|\\.){1,80}":|[A-Za-z_][\w.-]*=)/g;
 
 /** The text of a line: names of fields are paler, and what was looked for is marked. */
 function Text({ line, isWhole, isOpen }: { line: Line; isWhole: boolean; isOpen: boolean }): VNode {
-  const max = isOpen ? SHOWN.open : isWhole ? SHOWN.wrapped : SHOWN.closed;
-  let text = visible(line.text.slice(0, max));
+  const max = isOpen ? SHOWN.open : isWhole ? SHOWN.wrapped : textColumns.value - 1;
+  // Colours and indentation are removed, so more of the line may be needed.
+  let text = visible(line.text.slice(0, max + 600));
   if (!isWhole) text = text.replace(/\s*\n\s*/g, " ⏎ ");
+  const isCut = text.length > max || line.text.length > max + 600;
+  text = text.slice(0, max);
   const marks: [from: number, to: number, kind: "k" | "mark"][] = [];
   if (text.length < 10_000 && findFields(line).parser)
     for (const match of text.matchAll(KEY))
@@ -371,7 +394,7 @@ function Text({ line, isWhole, isOpen }: { line: Line; isWhole: boolean; isOpen:
     done = to;
   }
   parts.push(text.slice(done));
-  if (line.text.length > max) parts.push(<span class="k"> …</span>);
+  if (isCut) parts.push("…");
   const isLong = isOpen && text.length > LONG;
   return (
     <span class={`tx${isLong ? " long" : ""}`} role="gridcell" tabIndex={isLong ? 0 : undefined}>
