@@ -50,7 +50,7 @@ fn many_streams() {
     }
 }
 
-/// Stores 1 GB of JSON lines, copies their extents to the 99 hours before, and starts the node several times.
+/// Stores 1 GB of JSON lines, copies their extents to 99 earlier hours, and starts the node several times.
 fn start_with_much_data() {
     let mut mesh = Mesh::start(1, SETTINGS);
     store(&mesh, "json", 1_000_000_000, &(now_nanos() / HOUR * HOUR - 1).to_string());
@@ -59,7 +59,7 @@ fn start_with_much_data() {
     let (stored, found) = Store::open(&mesh.nodes[0].plan.data.join("store"), settings).expect("the store opens");
     // The latest segments contain the node's own events.
     let segments: Vec<_> = found.segments.iter().filter(|found| found.held.len() > 10).collect();
-    for hours in 1..100 {
+    for hours in 2..=100 {
         segments.iter().for_each(|found| damage::copy_back(&stored, &found.segment, hours).expect("there is space"));
         stored.tidy().expect("there is space");
     }

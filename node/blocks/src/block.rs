@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 
+use crate::bytes::WIDE;
 use crate::directory::Directory;
 use crate::encode::{HEADER_BYTES, VERSION};
 use crate::error::BlockError;
@@ -130,7 +131,7 @@ impl<'a> Block<'a> {
         let mut shapes: Vec<Option<LoadedShape<'_>>> = Vec::new();
         shapes.resize_with(self.directory.lines.shapes.len(), || None);
         if *rows == RowSet::All {
-            text.text.reserve(self.directory.text_len);
+            text.text.reserve(self.directory.text_len + WIDE);
         }
         let mut print = |row: usize| {
             let (shape, at) = (places.shape[row] as usize, places.row[row] as usize);

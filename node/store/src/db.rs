@@ -47,6 +47,8 @@ pub(crate) struct Db {
     pub(crate) newest_files: Mutex<NewestFiles>,
     /// Bytes written and sealed until the last call of [`Db::shrink_if_idle`].
     pub(crate) bytes_at_last_shrink: AtomicU64,
+    /// Bytes sealed until [`Db::shrink_if_idle`] last compacted the tail.
+    pub(crate) sealed_at_last_compaction: AtomicU64,
     /// Number of failed flushes and compactions at the last call of [`Db::check_background`].
     pub(crate) background_errors: AtomicU64,
     /// Whether new extents get searchable blocks, which older releases cannot read.

@@ -4,11 +4,12 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use logmesh_protocol::batch::BatchFrame;
+use logmesh_protocol::id::BatchId;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 
-use crate::batch::{pack, unpack};
+use crate::batch::{pack, unpack, unpack_unknown};
 use crate::db::{ReadError, View};
 use crate::keys::{Family, batch_key};
 use crate::ledger::Held;
@@ -101,10 +102,15 @@ impl View<'_> {
         seq: u32,
         entry: &LedgerEntry,
     ) -> Result<Option<Vec<u8>>, ReadError> {
+        Ok(self.tail_unverified(segment, seq)?.filter(|canonical| BatchId::of(canonical) == entry.id))
+    }
+
+    /// Returns the bytes of a batch in the tail without comparing them with its id, or `None` if they cannot be decoded.
+    pub(crate) fn tail_unverified(&self, segment: &SegmentId, seq: u32) -> Result<Option<Vec<u8>>, ReadError> {
         let value = self.value_if_sound(Family::Tail, &batch_key(segment, seq))?;
         Ok(value.and_then(|value| {
             let (&TAIL_VERSION, body) = value.split_first()? else { return None };
-            unpack(body, &entry.id).ok()
+            unpack_unknown(body).ok()
         }))
     }
 }

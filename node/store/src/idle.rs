@@ -7,19 +7,21 @@ use crate::keys::Family;
 
 impl Db {
     /// Writes all buffers to disk if the store has been idle since the last call, so that RocksDB deletes its write-ahead
-    /// log. Does nothing if the log is small.
+    /// log. Does nothing if the log is small and few batches were sealed.
     pub(crate) fn shrink_if_idle(&self) -> Result<(), WriteError> {
         let stats = self.stats();
         let bytes = stats.raw_bytes + stats.sealed_raw_bytes;
         let new_bytes = bytes - self.bytes_at_last_shrink.swap(bytes, Ordering::Relaxed);
+        let sealed = stats.sealed_raw_bytes - self.sealed_at_last_compaction.load(Ordering::Relaxed);
         // One small buffer can keep the whole log, so its size counts, not the size of the buffers.
-        if new_bytes > IDLE_BYTES_MAX || self.log_bytes() < LOG_BYTES_MIN {
+        if new_bytes > IDLE_BYTES_MAX || self.log_bytes() < LOG_BYTES_MIN && sealed < SEALED_BYTES_MIN {
             return Ok(());
         }
         for family in Family::ALL {
             self.rocks.flush_cf(self.family(family)).map_err(|error| self.write_failed(error))?;
         }
         self.rocks.compact_range_cf(self.family(Family::Tail), None::<&[u8]>, None::<&[u8]>);
+        self.sealed_at_last_compaction.store(stats.sealed_raw_bytes, Ordering::Relaxed);
         Ok(())
     }
 
@@ -35,3 +37,5 @@ impl Db {
 const IDLE_BYTES_MAX: u64 = 1 << 20;
 /// A smaller write-ahead log is not worth a flush.
 const LOG_BYTES_MIN: u64 = 16 << 20;
+/// Fewer sealed bytes leave too little in the tail to be worth a compaction.
+const SEALED_BYTES_MIN: u64 = 64 << 20;

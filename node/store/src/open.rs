@@ -83,6 +83,7 @@ fn open_database(path: &Path, settings: &Settings, cache: &Cache) -> Result<(Db,
         generation: AtomicU64::new(started),
         newest_files: Mutex::default(),
         bytes_at_last_shrink: AtomicU64::new(0),
+        sealed_at_last_compaction: AtomicU64::new(0),
         background_errors: AtomicU64::new(0),
         is_searchable: AtomicBool::new(false),
     };
@@ -176,7 +177,11 @@ fn family_options(family: Family, settings: &Settings, cache: &Cache) -> Options
     options.set_level_zero_stop_writes_trigger(FILES_UNTIL_STOP);
     options.set_soft_pending_compaction_bytes_limit(0);
     match family {
-        Family::Tail => options.set_write_buffer_size(settings.tail_memtable_bytes),
+        Family::Tail => {
+            options.set_write_buffer_size(settings.tail_memtable_bytes);
+            // A later compaction has less to copy, because more of the batches are sealed by then.
+            options.set_level_zero_file_num_compaction_trigger(8);
+        }
         Family::Ledger => {
             // No compression, because ids are hashes, and RocksDB already omits the bytes that a key shares with the
             // previous key.

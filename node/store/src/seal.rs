@@ -22,7 +22,17 @@ use crate::stats::Counters;
 /// Seals the batches `range` of `segment`.
 pub(crate) fn seal(db: &Db, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
     let id = ExtentId { segment: *segment, from: range.start, to: range.end };
-    let source = Source::read(&db.view(), &id)?;
+    // The check of the extent hashes all batches. They are hashed before, too, only to find the cause of a failure.
+    try_seal(db, id).map_err(|error| match error {
+        SealError::Damaged(_) | SealError::Unsealable(_) | SealError::Encoding(_) => {
+            Source::read(&db.view(), &id, true).err().unwrap_or(error)
+        }
+        other => other,
+    })
+}
+
+fn try_seal(db: &Db, id: ExtentId) -> Result<Extent, SealError> {
+    let source = Source::read(&db.view(), &id, false)?;
     if !db.disk.may_use_reserve(source.raw_bytes()) {
         return Err(SealError::DiskFull);
     }
@@ -64,7 +74,8 @@ struct Source {
 }
 
 impl Source {
-    fn read(view: &View<'_>, id: &ExtentId) -> Result<Self, SealError> {
+    /// Reads the batches. Compares those of the tail with their ids only if `verifies`.
+    fn read(view: &View<'_>, id: &ExtentId, verifies: bool) -> Result<Self, SealError> {
         let held = view.held_within(&id.segment, id.from..id.to)?;
         let entries = entries_within(&held, id).ok_or(SealError::Incomplete)?;
         let raw_bytes: u64 = entries.iter().map(|entry| u64::from(entry.raw_bytes)).sum();
@@ -74,9 +85,9 @@ impl Source {
         let (mut batches, mut damaged) = (Vec::with_capacity(entries.len()), SeqSet::new());
         for held in held {
             match held {
-                Held::Batch(seq, entry) => match view.tail_canonical(&id.segment, seq, &entry)? {
-                    Some(canonical) => batches.push(canonical),
-                    None => _ = damaged.insert(seq),
+                Held::Batch(seq, entry) => match view.tail_unverified(&id.segment, seq)? {
+                    Some(canonical) if !verifies || BatchId::of(&canonical) == entry.id => batches.push(canonical),
+                    Some(_) | None => _ = damaged.insert(seq),
                 },
                 Held::Extent(inner, entries) => {
                     let lost = view.batches((&inner, &entries), &|_| true, &mut |_, batch| batches.push(batch))?;

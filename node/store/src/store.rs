@@ -228,7 +228,7 @@ impl Store {
     }
 
     /// Saves disk space and files: merges the files of small extents, and shrinks the write-ahead log of an idle store.
-    /// Call this regularly, every half minute or so.
+    /// Call this regularly, several times a minute.
     pub fn tidy(&self) -> Result<(), WriteError> {
         self.db().catalog.tidy();
         self.db().shrink_if_idle()?;

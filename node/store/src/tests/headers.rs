@@ -91,13 +91,6 @@ fn an_extent_of_format_4_is_read_as_it_is() {
     assert_eq!(world.rows("default", &[id.segment], ALWAYS).0.len(), 60);
 }
 
-#[test]
-fn dump() {
-    let (store, found) = crate::Store::open("/var/tmp/q/old/store".as_ref(), Settings::default()).unwrap();
-    let id = store.extents(&found.segments[0].segment).unwrap()[0].id;
-    std::fs::write("src/tests/format-4.extent", store.extent_bytes(&id).unwrap()).unwrap();
-}
-
 fn searchable(settings: Settings) -> World {
     let world = World::with(Settings { disk_reserve_bytes: 0, ..settings });
     world.store.allow_searchable().unwrap();
