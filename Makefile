@@ -13,7 +13,7 @@ help:
 	@echo "make build   build $(LOGMESH)"
 	@echo "make test    run all tests, including the end-to-end tests with real processes"
 	@echo "make bench   measure speed and disk usage in a few minutes (GB=10 NODES=3: more logs, more nodes)"
-	@echo "make soak    measure the page with 10 million lines and 10 minutes of live lines (make bench-page: 30 seconds)"
+	@echo "make soak    run millions of random queries, and measure the page for 10 minutes (make bench-page: briefly)"
 	@echo "make lint    check formatting, clippy and documentation"
 	@echo "make sim     run the simulator (ARGS='--help' lists its commands)"
 	@echo "make web     rebuild the page after a change in node/web/src (needs Node.js)"
@@ -43,17 +43,20 @@ test: setup-tests previous
 # The size of each kind of log in GB, and the number of nodes.
 GB := 1
 NODES := 1
+# Selects the measurements, see node/benches/node.rs.
+BENCH := summary
 
 # Uses the profile `dev`, because cargo's profile for benchmarks would compile RocksDB again. For the detailed benchmarks
 # of all crates, run `cargo bench --workspace --benches --profile dev`.
 bench: setup
-	LOGMESH_BENCH_BYTES=$(GB)000000000 LOGMESH_BENCH_NODES=$(NODES) \
-		cargo bench -p logmesh --bench node --profile dev -- summary
+	LOGMESH_BENCH_BYTES=$$(awk 'BEGIN { printf "%.0f", $(GB) * 1e9 }') LOGMESH_BENCH_NODES=$(NODES) \
+		cargo bench --workspace --bench node --profile dev -- '$(BENCH)'
 
 bench-page: setup-tests
 	cargo test --workspace --test page -- --ignored --nocapture
 
-soak:
+soak: setup
+	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
 lint: setup
