@@ -226,6 +226,8 @@ export function List(): VNode {
   const visibleRows = Array.from({ length: Math.max(0, to - from) }, (_, at) => from + at);
   const current = active.value ? all.indexOf(active.value) : -1;
   if (current >= 0 && (current < from || current >= to)) visibleRows.push(current);
+  // Live lines reuse the elements of earlier ones, because browsers are slow to free removed elements.
+  const isFollowing = live.value && !isPaused.value;
   return (
     <div
       ref={element}
@@ -239,7 +241,7 @@ export function List(): VNode {
       <div class="sizer" role="none" style={{ height: `${tops.value[all.length]}px` }}>
         {visibleRows.map(at => (
           <Row
-            key={keyOf(all[at])}
+            key={isFollowing ? `place ${newestFirst.value ? at : all.length - at}` : keyOf(all[at])}
             line={all[at]}
             before={all[at - 1]}
             at={at}
