@@ -306,6 +306,7 @@ impl Run<'_> {
             let wanted = RowRequest {
                 range,
                 matches: &|labels| scan.matches(labels),
+                required: &[],
                 tests: &scan.line_tests(self.cancelled),
                 newest_first: false,
                 lines: LineText::Lines,
