@@ -23,7 +23,7 @@ interface Frame extends Completeness {
 /** Most lines that wait for the next update. Timers are slow in a hidden tab, so more cause an update at once. */
 const WAITING_MAX = 5000;
 /** Pause between two updates of the page. */
-const PAUSE = 250;
+const PAUSE = 500;
 
 let socket: WebSocket | null = null;
 
