@@ -121,7 +121,7 @@ function compare({ query, range }: Answer, selection: Range | null, signal: Abor
     baseline_start: nanos(range[0]),
     baseline_end: nanos(range[1]),
     // The histogram already shows the levels.
-    ignore: "detected_level,level,severity,severity_text,severity_number",
+    ignore: "detected_level,level,level_extracted,severity,severity_text,severity_number",
   };
   if (selection && selection[0] <= range[0] && selection[1] >= range[1])
     return Promise.reject(new Error("The whole range is selected. Select only a part of it."));
