@@ -61,6 +61,11 @@ impl Distribution {
         self.counted.is_empty().then_some(&mut self.recent)
     }
 
+    /// Returns values and their numbers of samples, in no particular order. A value can occur several times.
+    pub fn weighted(&self) -> impl Iterator<Item = (f64, u64)> {
+        self.counted.iter().copied().chain(self.recent.iter().map(|value| (*value, 1)))
+    }
+
     /// Returns how many values are stored.
     pub(crate) fn stored(&self) -> usize {
         self.counted.len() + self.recent.len()

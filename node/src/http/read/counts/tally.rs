@@ -135,15 +135,20 @@ impl Histogram {
         let Outcome::Partial(Partial::Metric { leaves }) = outcome else { return };
         for pane in leaves.iter().flatten().flat_map(|series| &series.panes) {
             if let Summary::Values(numbers) = &pane.summary {
-                numbers.iter().filter(|number| number.is_finite()).for_each(|number| self.add(*number));
+                numbers.iter().for_each(|number| self.add(*number, 1));
+            } else if let Summary::Distribution(numbers) = &pane.summary {
+                numbers.weighted().for_each(|(number, times)| self.add(number, times));
             }
         }
     }
 
-    fn add(&mut self, number: f64) {
+    fn add(&mut self, number: f64, times: u64) {
+        if !number.is_finite() {
+            return;
+        }
         let size = (number.abs().to_bits() >> DROPPED_BITS) as i64;
         let (count, greatest) = self.0.entry(if number < 0.0 { -size } else { size }).or_insert((0, number));
-        *count += 1;
+        *count += times;
         *greatest = greatest.max(number);
     }
 
