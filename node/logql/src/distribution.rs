@@ -13,8 +13,8 @@ pub struct Distribution {
 
 impl Distribution {
     #[inline]
-    pub(crate) fn add(&mut self, value: f64) {
-        self.recent.push(value);
+    pub(crate) fn add(&mut self, values: &[f64]) {
+        self.recent.extend_from_slice(values);
     }
 
     pub(crate) fn merge(&mut self, other: Self) {
@@ -59,6 +59,11 @@ impl Distribution {
     /// Returns the samples in no particular order, unless some were combined.
     pub(crate) fn unsettled(&mut self) -> Option<&mut [f64]> {
         self.counted.is_empty().then_some(&mut self.recent)
+    }
+
+    /// Returns values and their numbers of samples, in no particular order. A value can occur several times.
+    pub fn weighted(&self) -> impl Iterator<Item = (f64, u64)> {
+        self.counted.iter().copied().chain(self.recent.iter().map(|value| (*value, 1)))
     }
 
     /// Returns how many values are stored.
