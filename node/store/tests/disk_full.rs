@@ -8,7 +8,6 @@ use std::sync::mpsc;
 
 use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::record::{ChunkWriter, Labels};
-use logmesh_protocol::rows::LineText;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::{Append, Commit, CommitError, ScanRequest, Settings, Store};
