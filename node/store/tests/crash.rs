@@ -14,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use logmesh_protocol::id::{BatchId, Boot, JournalId, NodeId};
 use logmesh_protocol::record::{ChunkWriter, Labels};
-use logmesh_protocol::rows::LineText;
 use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
