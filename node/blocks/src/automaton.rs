@@ -1,5 +1,5 @@
 //! Runs an automaton over lines without rebuilding them. It reads each constant text once for all rows in the same state,
-//! and skips columns whose characters cannot change its state. For most regular expressions, few columns are left.
+//! and skips columns whose characters cannot affect the result. For most regular expressions, few columns are left.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -22,10 +22,15 @@ impl Block<'_> {
         if within.is_empty() {
             return Ok(RowSet::none());
         }
-        let reader = Reader { frames: &self.frames, automaton, stable: RefCell::default() };
+        let reader = Reader { frames: &self.frames, automaton, reachable: RefCell::default() };
         let lines = &self.directory.lines;
         let places = if lines.shapes.len() > 1 { Some(self.places()?) } else { None };
-        let states = reader.read_shapes(lines, places, within, States::equal(automaton.start()))?;
+        let states = reader.read_shapes(
+            (lines, places),
+            within,
+            States::equal(automaton.start()),
+            After { text: &[], ends_line: true },
+        )?;
         let matches: Vec<bool> = states.distinct.iter().map(|state| automaton.matches(*state)).collect();
         if matches.iter().all(|matches| *matches) {
             return Ok(within.clone());
@@ -49,41 +54,62 @@ struct States {
 struct Reader<'b, 'a> {
     frames: &'b Frames<'a>,
     automaton: &'b dyn Automaton,
-    /// For each state, the groups of characters that do not change it (see [`groups`]).
-    stable: RefCell<HashMap<u32, u32>>,
+    /// The results of [`Reader::reachable`].
+    reachable: RefCell<HashMap<(u32, u32), Reachable>>,
+}
+
+/// The states that some characters can lead to. `None` if there are more than [`REACHABLE_MAX`].
+type Reachable = Option<Vec<u32>>;
+
+/// The constant text after a value.
+#[derive(Clone, Copy)]
+struct After<'a> {
+    text: &'a [u8],
+    /// Whether the line ends after the text.
+    ends_line: bool,
 }
 
 impl Reader<'_, '_> {
     /// Reads the values of `rows`. `places` has the place of each row, and may be `None` if there is only one shape.
     fn read_shapes(
         &self,
-        shapes: &Shapes,
-        places: Option<&Places>,
+        (shapes, places): (&Shapes, Option<&Places>),
         rows: &RowSet,
         states: States,
+        after: After<'_>,
     ) -> Result<States, BlockError> {
         let members = members(places, shapes.shapes.len(), rows);
         if let ([shape], [all]) = (&shapes.shapes[..], &members[..]) {
-            return self.read_shape(shape, &all.rows, states);
+            return self.read_shape(shape, &all.rows, states, after);
         }
-        let mut after = Vec::new();
+        let mut reached = Vec::new();
         for (shape, members) in shapes.shapes.iter().zip(members).filter(|(_, members)| !members.rows.is_empty()) {
             let before = match (&states.of, &members.places) {
                 (Some(_), Some(places)) => self.states(places.iter().map(|place| states.get(*place as usize))),
                 (None, _) | (_, None) => states.clone(),
             };
-            let states = self.read_shape(shape, &members.rows, before)?;
+            let states = self.read_shape(shape, &members.rows, before, after)?;
             let each = (0..members.rows.len(shape.row_count)).map(|at| states.get(at)).collect();
-            members.assign(each, &mut after, 0);
+            members.assign(each, &mut reached, 0);
         }
-        Ok(self.states(after.into_iter()))
+        Ok(self.states(reached.into_iter()))
     }
 
-    fn read_shape(&self, shape: &Shape, rows: &RowSet, mut states: States) -> Result<States, BlockError> {
+    fn read_shape(
+        &self,
+        shape: &Shape,
+        rows: &RowSet,
+        mut states: States,
+        after: After<'_>,
+    ) -> Result<States, BlockError> {
         let mut constants = shape.skeleton.split(|byte| *byte == 0);
         self.read_constant(constants.next().unwrap_or_default(), &mut states);
-        for (column, constant) in shape.columns.iter().zip(constants) {
-            states = self.read_column(column, (rows, shape.row_count), states)?;
+        for (at, (column, constant)) in shape.columns.iter().zip(constants).enumerate() {
+            let after = match (at + 1 == shape.columns.len(), constant) {
+                (true, []) => after,
+                (is_last, text) => After { text, ends_line: is_last && after.text.is_empty() && after.ends_line },
+            };
+            states = self.read_column(column, (rows, shape.row_count), states, after)?;
             self.read_constant(constant, &mut states);
         }
         Ok(states)
@@ -98,11 +124,13 @@ impl Reader<'_, '_> {
         column: &Column,
         (rows, row_count): (&RowSet, usize),
         mut states: States,
+        after: After<'_>,
     ) -> Result<States, BlockError> {
         let groups = column.groups();
-        let is_stable: Vec<bool> =
-            states.distinct.iter().map(|state| groups & !self.stable_groups(*state) == 0).collect();
-        if is_stable.iter().all(|stable| *stable) {
+        let is_constant = matches!(column, Column::Constant(_));
+        let can_skip: Vec<bool> =
+            states.distinct.iter().map(|state| !is_constant && self.can_skip(*state, groups, after)).collect();
+        if can_skip.iter().all(|skips| *skips) {
             return Ok(states);
         }
         match column {
@@ -112,7 +140,7 @@ impl Reader<'_, '_> {
             }
             Column::Split(split) => {
                 let places = if split.shapes.len() > 1 { Some(split.places(self.frames)?) } else { None };
-                self.read_shapes(split, places.as_ref(), rows, states)
+                self.read_shapes((split, places.as_ref()), rows, states, after)
             }
             Column::Dictionary { .. } | Column::Number { .. } | Column::Hexadecimal { .. } | Column::Strings(_) => {
                 let places = rows.iter(row_count).enumerate();
@@ -130,7 +158,7 @@ impl Reader<'_, '_> {
                         let mut text = Vec::new();
                         Ok(self.states(places.map(|(place, row)| {
                             let code = states.code(place);
-                            if is_stable[code] {
+                            if can_skip[code] {
                                 return states.distinct[code];
                             }
                             text.clear();
@@ -150,12 +178,31 @@ impl Reader<'_, '_> {
         States { of: (distinct.len() > 1).then_some(of), distinct }
     }
 
-    /// Returns the groups of characters that do not change `state`.
-    fn stable_groups(&self, state: u32) -> u32 {
-        *self.stable.borrow_mut().entry(state).or_insert_with(|| {
-            let changes = |byte: &u8| self.automaton.read(state, &[*byte]) != state;
-            !(0..=u8::MAX).filter(changes).fold(0, |changing, byte| changing | groups(&[byte]))
-        })
+    /// Returns whether every value with these groups of characters has the same effect as an empty one, once the text after
+    /// it is read.
+    fn can_skip(&self, state: u32, groups: u32, after: After<'_>) -> bool {
+        let effect = |state: u32| {
+            let state = self.automaton.read(state, after.text);
+            if after.ends_line { u32::from(self.automaton.matches(state)) } else { state }
+        };
+        let known = &mut *self.reachable.borrow_mut();
+        let reachable = known.entry((state, groups)).or_insert_with(|| self.reachable(state, groups));
+        reachable.as_ref().is_some_and(|states| states[1..].iter().all(|other| effect(*other) == effect(state)))
+    }
+
+    /// Returns the states that characters of the groups `allowed` can lead to, beginning with `state` itself.
+    fn reachable(&self, state: u32, allowed: u32) -> Reachable {
+        let bytes: Vec<u8> = (0..=u8::MAX).filter(|byte| groups(&[*byte]) & allowed != 0).collect();
+        let mut states = vec![state];
+        for at in 0..=REACHABLE_MAX {
+            let Some(from) = states.get(at).copied() else { return Some(states) };
+            for next in bytes.iter().map(|byte| self.automaton.read(from, &[*byte])) {
+                if !states.contains(&next) {
+                    states.push(next);
+                }
+            }
+        }
+        None
     }
 }
 
@@ -174,6 +221,9 @@ impl States {
         self.of.as_ref().map_or(0, |of| of[place] as usize)
     }
 }
+
+/// A column that can lead to more states is read without further examination. A guess.
+const REACHABLE_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
