@@ -68,5 +68,5 @@ const COLUMNS: u32 = 2;
 const SEARCHABLE: u32 = 3;
 /// Several extents can share a file, see [`crate::pack`].
 const PACKED: u32 = 4;
-/// Headers can count the entries of each minute, see [`crate::tally`].
+/// Headers can count entries by time and level, see [`crate::tally`].
 const TALLIED: u32 = 5;

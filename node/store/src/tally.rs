@@ -1,4 +1,4 @@
-//! Tallies: the number of a block's entries for each stream, minute and level. They are part of the header, so that a
+//! Tallies: the number of a block's entries for each stream, half minute and level. They are part of the header, so that a
 //! histogram of levels reads no blocks.
 
 use std::collections::BTreeSet;
@@ -11,24 +11,24 @@ use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
 use crate::columns::{ColumnError, take_count, take_u32};
 use crate::header::BlockEntry;
 
-/// The number of a block's entries for each stream, minute and level. Repeated entries count once.
+/// The number of a block's entries for each stream, half minute and level. Repeated entries count once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tally {
     /// The metadata of each level. It contains nothing but the level, and is empty for entries without one.
     pub(crate) levels: Vec<Bytes>,
     /// All other names in the metadata of the block, as metadata with empty values.
     pub(crate) other_names: Vec<u8>,
-    /// Sorted by stream and minute.
+    /// Sorted by stream and slot.
     pub(crate) cells: Vec<Cell>,
 }
 
-/// The entries of a stream with one level in one minute.
+/// The entries of a stream with one level in one slot of time (see [`slot_of`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cell {
     /// The index of the stream in the block.
     pub(crate) stream: u16,
-    /// Counted from the first minute of the block.
-    minute: u8,
+    /// Counted from the first slot of the block.
+    slot: u8,
     /// The index in [`Tally::levels`].
     pub(crate) level: u8,
     pub(crate) count: u32,
@@ -42,14 +42,14 @@ impl Tally {
         let mut repeated = entry.repeated.iter().map(|row| *row as usize).peekable();
         for (stream, mut rest) in entry.stream_ranges().enumerate() {
             while !rest.is_empty() {
-                let minute = minute_of(rows.timestamps[rest.start]);
-                let len = rows.timestamps[rest.clone()].partition_point(|time| minute_of(*time) == minute);
+                let slot = slot_of(rows.timestamps[rest.start]);
+                let len = rows.timestamps[rest.clone()].partition_point(|time| slot_of(*time) == slot);
                 let mut counts = [0; LEVELS_MAX];
                 for row in rest.by_ref().take(len).filter(|row| repeated.next_if_eq(row).is_none()) {
                     counts[level_of[rows.metadata_at.get(row).map_or(0, |at| *at as usize)]] += 1;
                 }
-                let (stream, minute) = (stream.try_into().ok()?, (minute - minute_of(entry.first)).try_into().ok()?);
-                let cells = (0..).zip(counts).map(|(level, count)| Cell { stream, minute, level, count });
+                let (stream, slot) = (stream.try_into().ok()?, (slot - slot_of(entry.first)).try_into().ok()?);
+                let cells = (0..).zip(counts).map(|(level, count)| Cell { stream, slot, level, count });
                 tally.cells.extend(cells.filter(|cell| cell.count > 0));
             }
         }
@@ -89,7 +89,7 @@ impl Tally {
         let mut stream = 0;
         for cell in &tally.cells {
             put_u64(out, u64::from(cell.stream - stream));
-            out.extend([cell.minute, cell.level]);
+            out.extend([cell.slot, cell.level]);
             put_u64(out, u64::from(cell.count));
             stream = cell.stream;
         }
@@ -107,31 +107,34 @@ impl Tally {
         let mut cells = Vec::with_capacity(count);
         for _ in 0..count {
             stream = take_u32(input)?.saturating_add(stream.into()).try_into().map_err(|_| ColumnError::Index)?;
-            let (&[minute, level], rest) = input.split_first_chunk().ok_or(ColumnError::Length)?;
+            let (&[slot, level], rest) = input.split_first_chunk().ok_or(ColumnError::Length)?;
             *input = rest;
             if usize::from(stream) >= stream_count || usize::from(level) >= levels.len() {
                 return Err(ColumnError::Index);
             }
-            cells.push(Cell { stream, minute, level, count: take_u32(input)? });
+            cells.push(Cell { stream, slot, level, count: take_u32(input)? });
         }
         Ok(Some(Self { levels, other_names, cells }))
     }
 }
 
 impl Cell {
-    /// Returns the times in the cell's minute. `first` is the first time of the block.
+    /// Returns the times in the cell's slot. `first` is the first time of the block.
     pub(crate) fn times(&self, first: i64) -> RangeInclusive<i64> {
-        let minute = minute_of(first) + i64::from(self.minute);
-        minute.saturating_mul(MINUTE).saturating_add(1)..=(minute + 1).saturating_mul(MINUTE)
+        let slot = slot_of(first) + i64::from(self.slot);
+        let border = slot.div_euclid(2).saturating_mul(HALF_MINUTE);
+        if slot % 2 == 0 { border..=border } else { border.saturating_add(1)..=border.saturating_add(HALF_MINUTE - 1) }
     }
 }
 
-/// Returns the number of a time's minute. A minute includes its end and excludes its start, like a range in LogQL.
-fn minute_of(time: i64) -> i64 {
-    time.saturating_sub(1).div_euclid(MINUTE)
+/// Returns the number of a time's slot. Each half minute is a slot. So is each border between two of them, because ranges
+/// in LogQL include their end, and the bars of the page include their start.
+fn slot_of(time: i64) -> i64 {
+    2 * time.div_euclid(HALF_MINUTE) + i64::from(time % HALF_MINUTE != 0)
 }
 
-const MINUTE: i64 = 60_000_000_000;
+/// The width of a bar when the page shows one hour.
+const HALF_MINUTE: i64 = 30_000_000_000;
 /// Maximum levels in a tally. Nodes detect eight, but clients can send others.
 const LEVELS_MAX: usize = 16;
 /// Maximum size of a level, and of the other names.

@@ -368,4 +368,4 @@ const AGGREGATIONS: &[&str] = &[
     "sum(rate_counter(LOG | unwrap took | __error__ = \"\" [RANGE]))",
 ];
 /// Ranges and steps in seconds. In the last one, some records are in no range.
-const STEPS: [(&str, u64); 6] = [("1m", 60), ("2m", 60), ("5m", 120), ("20s", 5), ("10s", 10), ("3s", 10)];
+const STEPS: [(&str, u64); 7] = [("30s", 30), ("1m", 60), ("2m", 60), ("5m", 120), ("20s", 5), ("10s", 10), ("3s", 10)];

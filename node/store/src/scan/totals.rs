@@ -17,9 +17,9 @@ impl Search<'_> {
         let reads_levels = tally.is_none_or(|tally| tally.levels.iter().any(|level| counting.reads_metadata(level)));
         let mut streams = self.matching.iter().flatten();
         if !(reads_levels || reads_others) || streams.all(|labels| counting.is_settled(labels)) {
-            return self.stream_totals(counting).or_else(|| self.minute_totals(counting, tally?, false));
+            return self.stream_totals(counting).or_else(|| self.tally_totals(counting, tally?, false));
         }
-        if reads_others { None } else { self.minute_totals(counting, tally?, true) }
+        if reads_others { None } else { self.tally_totals(counting, tally?, true) }
     }
 
     /// Returns one row for each stream.
@@ -38,7 +38,7 @@ impl Search<'_> {
     }
 
     /// Returns one row for each cell of the tally.
-    fn minute_totals(&self, counting: &dyn Counting, tally: &Tally, with_levels: bool) -> Option<Rows> {
+    fn tally_totals(&self, counting: &dyn Counting, tally: &Tally, with_levels: bool) -> Option<Rows> {
         let mut rows =
             Rows { metadata: if with_levels { tally.levels.clone() } else { Vec::new() }, ..self.reserved_rows() };
         let streams = tally.cells.chunk_by(|one, other| one.stream == other.stream);
