@@ -281,13 +281,28 @@ interface Run {
 
 async function readLines({ begun, asked, query, range, signal, replies }: Run, start: Start): Promise<void> {
   const next = new Lines(query, range, start, note);
-  const reply = await next.open(signal);
+  const [reply] = await Promise.all([next.open(signal), firstBars(begun)]);
   signal.throwIfAborted();
   batch(() => {
     accept(reply, replies);
     answer.value = { run: begun, asked, query, range, lines: next, series: [], bytes: bytesOf(reply) };
     lines.value = next;
     select(place.value.selection, false);
+  });
+}
+
+/** Most milliseconds that the lines of a run wait for its first bars. */
+const BARS_WAIT = 150;
+
+/** Waits until the first bars of a run are painted. Lines take much longer to draw, and would hold them back. */
+function firstBars(run: number): Promise<void> {
+  return new Promise(done => {
+    const dispose = effect(() => {
+      const shown = bars.value;
+      if (shown?.run === run && (shown.levels.size || shown.progress === 1))
+        requestAnimationFrame(() => setTimeout(done));
+    });
+    setTimeout(() => done(dispose()), BARS_WAIT);
   });
 }
 
