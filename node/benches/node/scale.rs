@@ -8,7 +8,7 @@ use serde_json::json;
 use super::harness::{Mesh, now_nanos};
 use super::process::file_sizes;
 use super::queries::{INSTANT, RANGE, median, timed};
-use super::summary::{ALL, MINUTE, SETTINGS, megabytes, store};
+use super::summary::{ALL, HOUR, MINUTE, SETTINGS, megabytes, store};
 use super::{Kind, ReferenceLines, wait_sealed};
 
 /// Runs the measurements whose name contains `wanted`.
@@ -90,4 +90,3 @@ fn start_with_much_data() {
 
 const PODS: u64 = 100_000;
 const HOURS: u64 = 30 * 24;
-const HOUR: u64 = 60 * MINUTE;

@@ -6,10 +6,10 @@
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use super::harness::{Mesh, count, now_nanos, run_logmesh, size_from_env};
+use super::harness::{Mesh, Protocol, Record, count, now_nanos, run_logmesh, size_from_env};
 use super::process::file_sizes;
 use super::queries::{INSTANT, RANGE, median, timed};
-use super::{processes, sealed_bytes, wait_sealed};
+use super::{processes, push, sealed_bytes, wait_sealed};
 
 /// A kind of log, and what to search for in it. Empty texts stand for things that it does not have.
 struct Logs {
@@ -56,11 +56,14 @@ pub(super) fn print(wanted: &str) {
 fn measure(logs: &Logs, bytes: u64, nodes: u64) -> JoinHandle<Column> {
     eprintln!("measuring {} logs …", logs.kind);
     let mesh = Mesh::start(nodes as usize, SETTINGS);
-    let end = now_nanos() / MINUTE * MINUTE;
-    let Stored { bytes, cpu_seconds, sealed_bytes } = store(&mesh, logs.kind, bytes, &end.to_string());
+    let end = now_nanos() / HOUR * HOUR;
+    let Stored { bytes, cpu_seconds, sealed_bytes } = thread::scope(|scope| {
+        scope.spawn(|| push_rare_lines(&mesh, end));
+        store(&mesh, logs.kind, bytes, &end.to_string())
+    });
     let (stored, memory) = (Instant::now(), mesh.nodes[0].memory("VmHWM"));
     let mut column = vec![("", logs.kind.to_owned())];
-    let (start, end) = ((end - 60 * MINUTE).to_string(), end.to_string());
+    let (start, end) = ((end - HOUR).to_string(), end.to_string());
     for (name, path, query) in searches(logs, &trace_id(&mesh)) {
         let time = |query: String| {
             let params = [("query", &*query), ("time", &end), ("start", &start), ("end", &end), ("step", "60")];
@@ -91,7 +94,8 @@ fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<St
     let quantile =
         format!("quantile_over_time(0.99, {ALL} | {parser} | unwrap {number} | __error__=`` [1h]) by ({field})");
     vec![
-        ("find a rare word", RANGE, find(rare)),
+        ("find a word in 5 lines", RANGE, Some("{job=~`.+`} |= `quokka`".to_owned())),
+        ("find a word in 1 of 200,000 lines", RANGE, find(rare)),
         ("find a trace id", RANGE, find(id)),
         ("find a part of an id", RANGE, find(id.get(3..14).unwrap_or_default())),
         ("find an IP address", RANGE, find(address)),
@@ -108,9 +112,18 @@ fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<St
     ]
 }
 
+/// Pushes five lines while the other logs arrive, so that they are sealed in different extents.
+fn push_rare_lines(mesh: &Mesh, end: u64) {
+    for nth in 0..5 {
+        thread::sleep(Duration::from_secs(1));
+        let record = Record { at: end - 30 * MINUTE + nth, line: "a quokka has entered the data centre".to_owned() };
+        push(&mesh.client(0), Protocol::LokiProtobuf, "zoo", &[record]);
+    }
+}
+
 /// Returns the trace id of a stored line, or an empty text if the lines have none.
 fn trace_id(mesh: &Mesh) -> String {
-    let reply = mesh.client(0).get_with(RANGE, &[("query", ALL)]).expect("the node answers").text();
+    let reply = mesh.client(0).get_with(RANGE, &[("query", ALL), ("since", "3h")]).expect("the node answers").text();
     let mut words = reply.split(|letter: char| !letter.is_ascii_hexdigit());
     words
         .find(|word| [16, 32].contains(&word.len()) && word.contains(char::is_alphabetic))
@@ -151,6 +164,7 @@ pub(super) fn store(mesh: &Mesh, kind: &str, bytes: u64, end: &str) -> Stored {
 pub(super) const SETTINGS: &[(&str, &str)] = &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s"), ("LOGMESH_LOG", "warn")];
 pub(super) const ALL: &str = r#"{job="generate"}"#;
 pub(super) const MINUTE: u64 = 60_000_000_000;
+pub(super) const HOUR: u64 = 60 * MINUTE;
 const SERVICE: Logs = Logs {
     kind: "",
     rare: "failover",
@@ -177,7 +191,7 @@ const LOGS: [Logs; 6] = [
     Logs { kind: "kubernetes", address: "192.0.2.254", stream: "service_name=`account`", ..SERVICE },
     Logs {
         kind: "syslog",
-        rare: "segfault",
+        rare: "",
         common: "session",
         regex: "port [0-9]+7 ssh2",
         address: "192.0.2.254",
