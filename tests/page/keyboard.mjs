@@ -34,6 +34,7 @@ await run(async open => {
   assert.equal(await query(page), '{service_name="payments"}');
 
   // To the last error, into its fields, and a filter from there.
+  await settled(page);
   await focused(".row");
   await press("N", "Enter");
   await page.locator(".row.open.error").waitFor();
@@ -44,6 +45,7 @@ await run(async open => {
   await eventually(async () =>
     assert.match(await query(page), /^\{service_name="payments"\} \| logfmt \| \w+="[^"]+"$/),
   );
+  await settled(page);
   await focused(".row");
   for (const [key, state] of [
     ["g", ".row[aria-rowindex='1']:focus"],

@@ -1,8 +1,6 @@
 // Everything can be done with the keyboard. The dialog lists the keys.
 
-import { signal } from "@preact/signals";
-import type { VNode } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
+import { createRef, type VNode } from "preact";
 import { copyAddress, copyLine, showAround } from "./detail";
 import { toggleDifferences } from "./differences";
 import { zoom } from "./histogram";
@@ -15,8 +13,8 @@ import { openRange } from "./range";
 import { busy, go, live, newestFirst, place, select, stop, wrap } from "./search";
 import { openDownload } from "./toolbar";
 
-const isHelpOpen = signal(false);
-export const showHelp = (): boolean => (isHelpOpen.value = true);
+const dialog = createRef<HTMLDialogElement>();
+export const showHelp = (): void => dialog.current?.showModal();
 
 const PAGE = 25;
 const focus = (selector: string) => document.querySelector<HTMLElement>(selector)?.focus();
@@ -111,7 +109,7 @@ function moveWithin(group: Element, target: Element, by: number): void {
 function onKey(event: KeyboardEvent): void {
   const { key } = event;
   const target = event.target as HTMLElement;
-  if (event.ctrlKey || event.metaKey || event.altKey || isHelpOpen.value) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || dialog.current?.open) return;
   const group = target.closest(".levels, .fields, .patterns, .detail, .diff");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
   const isTyping = target.matches("input, #query");
@@ -133,17 +131,11 @@ function onKey(event: KeyboardEvent): void {
 document.addEventListener("keydown", onKey);
 
 export function Help(): VNode {
-  const dialog = useRef<HTMLDialogElement>(null);
-  const isOpen = isHelpOpen.value;
-  useLayoutEffect(() => {
-    if (isOpen) dialog.current?.showModal();
-  }, [isOpen]);
   const licences = document.querySelector<HTMLLinkElement>("link[rel=license]")?.href;
   return (
     <dialog
       ref={dialog}
       aria-label="Keyboard"
-      onClose={() => (isHelpOpen.value = false)}
       onClick={event => event.target === dialog.current && dialog.current?.close()}
     >
       <div class="title">
