@@ -46,7 +46,7 @@ fn a_rolling_upgrade_refuses_no_push_and_leaves_no_answer_incomplete() {
 
 #[test]
 fn nodes_without_a_common_version_refuse_each_other_and_say_so() {
-    let next = Versions::new(5, 6).unwrap();
+    let next = Versions::new(6, 7).unwrap();
     let mut world = mesh(&[Versions::PRESENT, Versions::PRESENT, Versions::PRESENT]);
     write(&mut world, 5);
     world.crash(2);

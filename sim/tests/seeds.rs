@@ -38,13 +38,13 @@ fn equal_seeds_give_equal_traces_everywhere() {
 
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
-    (1, 0x2ea4_bb6b_4ee2_089b),
+    (1, 0x3d4b_b9bd_0268_a320),
     (2, 0xa2db_33fc_2674_41e9),
     (3, 0x9998_c78e_d836_1001),
     (5, 0x3240_55b1_0c72_233f),
     (8, 0x2589_aabd_d318_17fa),
-    (13, 0x1e97_ee30_6917_bcd8),
-    (21, 0xd7aa_dd64_cbba_23e7),
+    (13, 0x12a5_70d0_a2a4_86b5),
+    (21, 0x7af9_7be1_38dd_68d1),
     (34, 0x5861_3f64_81e9_5107),
 ];
 

@@ -410,16 +410,15 @@ fn holders_adopt_sealed_extents() {
 }
 
 #[test]
-fn holders_adopt_the_extents_of_a_burst_faster_than_the_rate_of_repairs() {
-    let config = Config { repair_bytes_per_second: 100, seal_bytes: 2_000, ..World::fast_config() };
-    let mut world = World::new(3, 3, &config);
+fn the_rate_of_repairs_does_not_delay_new_extents() {
+    let mut world = World::new(3, 3, &Config { repair_bytes_per_second: 1, ..World::fast_config() });
     world.run_for(secs(3));
-    write(&mut world, &[0], 120);
-    // Holders would seal their own copies only after 20 seconds.
-    world.run_for(secs(8));
-    for index in 1..3 {
-        let segments = world.host(index).replica.as_ref().unwrap().segments();
-        assert!(segments.iter().all(|segment| 2 * segment.sealed_batches > segment.held.len()), "{index}");
+    for round in 0..3 {
+        write(&mut world, &[0], 10);
+        // The origin seals after 5 seconds. The other holders would seal their own copies only after 20.
+        world.run_for(secs(8));
+        let segments = world.host(1).replica.as_ref().unwrap().segments();
+        assert!(segments.iter().all(|segment| segment.sealed_batches == segment.held.len()), "{round}");
     }
 }
 

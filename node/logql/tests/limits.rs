@@ -129,13 +129,14 @@ fn individual_values_are_limited() {
     assert_eq!(error, EvalError::ValuesMax(VALUES_MAX));
     assert!(error.to_string().starts_with("the query needs more than 4194304 individual values in memory"));
     let (_, mut merge) = self::runner("quantile_over_time(0.5, {s=~\".+\"} | unwrap s [1h]) by ()", 1);
-    let part = |count: u64| {
-        let pane = Pane { number: 1, summary: Summary::Values(vec![1.5; count as usize]) };
+    let part = |values: std::ops::Range<u64>| {
+        let pane = Pane { number: 1, summary: Summary::Values(values.map(|value| value as f64).collect()) };
         let part = SeriesPart { labels: series_labels(0), first: 0, counts: vec![], bytes: vec![], panes: vec![pane] };
         Partial::Metric { leaves: vec![vec![part]] }
     };
-    assert!(merge.add(part(VALUES_MAX)).is_ok());
-    assert_eq!(merge.add(part(1)), Err(EvalError::ValuesMax(VALUES_MAX)));
+    assert!(merge.add(part(0..VALUES_MAX)).is_ok());
+    assert!(merge.add(part(0..1_000)).is_ok(), "equal values are stored once");
+    assert_eq!(merge.add(part(VALUES_MAX..VALUES_MAX + 1)), Err(EvalError::ValuesMax(VALUES_MAX)));
 }
 
 #[test]
