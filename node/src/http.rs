@@ -62,7 +62,7 @@ pub(crate) struct App {
     pub(crate) deleted: watch::Receiver<Deleted>,
     /// Passes newly stored batches to tails.
     pub(crate) feed: Arc<Feed>,
-    /// What this node has last gossiped about its usage.
+    /// The usage that this node last sent by gossip.
     pub(crate) usage: watch::Sender<Option<Usage>>,
 }
 

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub use runner::{SampleRunner, SampleScan};
 pub use sample::{SampleLimit, Samples};
 
-/// What a coordinator asks of each node.
+/// The request that a coordinator sends to each node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Comparison {
     /// The selection and the baseline. A line that matches both belongs only to the selection.
@@ -123,7 +123,7 @@ pub struct Finding {
     pub with: Vec<Finding>,
 }
 
-/// What a finding measures.
+/// The quantity that a finding measures.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Measure {

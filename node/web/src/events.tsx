@@ -1,4 +1,4 @@
-// What has happened in the mesh. Nodes record their events as lines of a reserved tenant.
+// The events of the mesh. Nodes record them as lines of a reserved tenant.
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";

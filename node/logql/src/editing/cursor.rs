@@ -7,7 +7,7 @@ use super::{closed_len, is_word, spans};
 /// A position in a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor<'t> {
-    /// What can be written here.
+    /// The kind of text that is valid at this position.
     pub expected: Expected<'t>,
     /// The word or string that a completion replaces, including quotes.
     pub replaced: Range<usize>,

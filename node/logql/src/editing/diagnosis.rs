@@ -9,7 +9,7 @@ use super::{STAGE_NAMES, function_names, is_word, spans};
 use crate::error::ParseError;
 use crate::parser::parse;
 
-/// What is wrong with a query.
+/// An error in a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnosis {
     /// The error, without its position.

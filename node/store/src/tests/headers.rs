@@ -1,4 +1,4 @@
-//! What scans learn from headers: tallies, the directory of streams, and older formats.
+//! Tests of scans that use headers: tallies, the directory of streams, and older formats.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
