@@ -34,7 +34,7 @@ pub(crate) use connections::serve;
 
 use self::access::Access;
 use crate::config::Config;
-use crate::handles::{Budget, Join, Mesh, NodeState, Seen, SharedSettings, Usage};
+use crate::handles::{Budget, Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usage};
 use crate::metrics::Metrics;
 use crate::query::{Coordinator, Deleted, Feed};
 
@@ -49,6 +49,9 @@ pub(crate) struct App {
     pub(crate) metrics: Arc<Metrics>,
     /// The mesh-wide settings, which can change.
     pub(crate) settings: Arc<SharedSettings>,
+    /// The rows that all nodes share, such as tokens and limits.
+    #[allow(dead_code, reason = "tokens, limits and invitations will use this handle")]
+    pub(crate) policies: Policies,
     /// The memory for the bodies of pushes.
     pub(crate) budget: Budget,
     /// Whether the node has reached its mesh.

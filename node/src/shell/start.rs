@@ -35,7 +35,7 @@ use super::{events, tasks, usage};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::shared_settings::{self, SETTINGS_KEY};
-use crate::handles::{Budget, Join, Mesh, NodeState, Seen, SharedSettings, announce};
+use crate::handles::{Budget, Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
 use crate::http::{self, App};
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
@@ -194,10 +194,10 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
     };
     tokio::spawn(tasks::tidy_store(store.clone()));
     tokio::spawn(tasks::allow_searchable(store.clone(), mesh.clone(), joined.clone()));
-    let tails_max = config.query.tails_max as usize;
     let app = Arc::new(App {
         node,
         budget: Budget::new(INGEST_BYTES_MAX),
+        tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         config,
         mesh: mesh.clone(),
         store: store.clone(),
@@ -205,11 +205,11 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
         seen: seen.clone(),
         metrics: metrics.clone(),
         join: joined,
+        policies: Policies::default(),
         settings: settings.clone(),
         state: state.clone(),
         net: net.clone(),
         gossip: gossip.clone(),
-        tails: Arc::new(Semaphore::new(tails_max)),
         deleted,
         feed,
         usage: watch::Sender::default(),
