@@ -1,6 +1,7 @@
 //! Collects the records of a request. All decoders use this module to check the limits and to encode the records into
 //! chunks, separately for each window.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::mem::{Discriminant, discriminant};
@@ -25,7 +26,7 @@ pub(crate) struct RecordCollector<'a> {
     oldest: i64,
     newest: i64,
     streams: Vec<Stream>,
-    seen: HashMap<&'a [u8], StreamAt>,
+    seen: HashMap<Cow<'a, [u8]>, StreamAt>,
     surplus: Option<StreamAt>,
     /// The combinations of stream and error type that already have a message in the response.
     explained: HashSet<(StreamAt, Discriminant<RecordError>)>,
@@ -66,8 +67,13 @@ impl<'a> RecordCollector<'a> {
 
     /// Returns the index of the stream whose labels are written as `spelling` in the body. If the stream is new, calls
     /// `read` to decode the labels. A stream with invalid labels also gets an index, but all its records are rejected.
-    pub(crate) fn stream(&mut self, spelling: &'a [u8], read: impl FnOnce() -> Result<Labels, LabelError>) -> StreamAt {
-        if let Some(at) = self.seen.get(spelling) {
+    pub(crate) fn stream(
+        &mut self,
+        spelling: impl Into<Cow<'a, [u8]>>,
+        read: impl FnOnce() -> Result<Labels, LabelError>,
+    ) -> StreamAt {
+        let spelling = spelling.into();
+        if let Some(at) = self.seen.get(&spelling) {
             return *at;
         }
         if self.streams.len() >= self.limits.streams_max {
@@ -83,7 +89,7 @@ impl<'a> RecordCollector<'a> {
         let at = StreamAt(self.streams.len());
         self.streams.push(match read() {
             Ok(labels) => Stream::Good { labels: labels.to_bytes(), level: StreamLevel::of(&labels) },
-            Err(error) => Stream::Bad { error, spelling: Some(shortened(&String::from_utf8_lossy(spelling))) },
+            Err(error) => Stream::Bad { error, spelling: Some(shortened(&String::from_utf8_lossy(&spelling))) },
         });
         self.seen.insert(spelling, at);
         at

@@ -20,6 +20,7 @@ pub mod lines;
 pub mod loki_push;
 mod metadata;
 pub mod otlp;
+pub mod records;
 mod selector;
 pub mod timestamps;
 mod wire;
