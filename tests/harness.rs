@@ -17,6 +17,8 @@ mod push;
 mod query;
 #[path = "harness/tail.rs"]
 mod tail;
+#[path = "harness/tls.rs"]
+mod tls;
 
 pub(crate) use faulty_disk::FaultyDisk;
 pub(crate) use http::{Client, Reply};
@@ -26,6 +28,7 @@ pub(crate) use node::{Node, NodePlan, free_address, run_logmesh, write_secret};
 pub(crate) use push::{Protocol, Record, now_nanos, records};
 pub(crate) use query::{Found, count, find_all, wait_event};
 pub(crate) use tail::{Received, Tail};
+pub(crate) use tls::{Certificate, Stream};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

@@ -282,12 +282,13 @@ const CRATES: &[&str] =
 const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("clock", &[]),
     ("config", &[]),
+    ("tls", &["config"]),
     ("metrics", &[]),
     ("handles", &["clock", "config"]),
     ("query", &["handles"]),
-    ("http", &["clock", "config", "handles", "metrics", "query"]),
-    ("shell", &["clock", "config", "handles", "http", "metrics", "query"]),
-    ("cli", &["config", "shell"]),
+    ("http", &["clock", "config", "handles", "metrics", "query", "tls"]),
+    ("shell", &["clock", "config", "handles", "http", "metrics", "query", "tls"]),
+    ("cli", &["config", "shell", "tls"]),
 ];
 
 /// Names that the code of `protocol` must not contain. Clippy also rejects clocks, randomness and hash maps there.

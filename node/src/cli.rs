@@ -79,7 +79,7 @@ enum Command {
     Leave(leave::Leave),
     /// Change a setting on all nodes while they run
     Set(set::Set),
-    /// Create the secret for a new mesh (a group of connected nodes)
+    /// Create the secret for a new mesh (a group of connected nodes), or a certificate for TLS
     ///
     /// Create one secret for each mesh, and copy the file to every host. A node with a different secret cannot join.
     Keygen(keygen::Keygen),

@@ -17,6 +17,7 @@ mod mesh;
 mod nearest;
 mod reference;
 mod settings;
+mod tls;
 mod unit;
 mod yaml;
 
@@ -25,6 +26,7 @@ pub(crate) use mesh::{read_mesh_setting, show_mesh_setting};
 pub(crate) use nearest::nearest;
 pub(crate) use reference::reference;
 pub(crate) use settings::{Flag, flags};
+pub(crate) use tls::TlsFiles;
 pub(crate) use unit::{parse_duration, parse_size, show_duration, show_size};
 
 /// All settings of a node.
@@ -52,6 +54,8 @@ pub(crate) struct Own {
     pub(crate) data: PathBuf,
     /// The address of the HTTP API.
     pub(crate) http: SocketAddr,
+    /// The certificates of the HTTP API.
+    pub(crate) tls: TlsFiles,
     /// Additional host names of the HTTP API. Web pages from these hosts may call the API.
     pub(crate) allowed_hosts: Vec<String>,
     /// Maximum number of HTTP connections.
@@ -194,6 +198,7 @@ impl Default for Own {
         Self {
             data: PathBuf::from("./data"),
             http: SocketAddr::from(([127, 0, 0, 1], 3100)),
+            tls: TlsFiles::default(),
             allowed_hosts: Vec::new(),
             // A guess: several connections for each host that pushes to this node.
             connections_max: 4_096,

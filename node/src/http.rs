@@ -30,7 +30,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_store::Store;
 use tokio::sync::{Semaphore, watch};
 
-pub(crate) use connections::serve;
+pub(crate) use connections::{Listener, PROTOCOLS, serve};
 
 use self::access::Access;
 use crate::config::Config;

@@ -17,6 +17,7 @@ mod http;
 mod metrics;
 mod query;
 mod shell;
+mod tls;
 
 /// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the
 /// memory of a busy node. `.cargo/config.toml` has the settings.

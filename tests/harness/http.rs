@@ -1,17 +1,23 @@
 //! An HTTP client for one node. It opens a new connection for each request, because connections from before a restart
 //! of the node would fail.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use serde_json::Value;
+use ureq::RequestBuilder;
 use ureq::http::HeaderMap;
+
+use super::{Certificate, Stream};
 
 /// Sends requests to one node.
 #[derive(Clone)]
 pub(crate) struct Client {
-    agent: ureq::Agent,
-    base: String,
+    http: SocketAddr,
+    timeout: Duration,
+    tls: Option<Certificate>,
+    /// The value of the header `Authorization`.
+    pub(super) authorization: Option<String>,
 }
 
 /// A response.
@@ -29,18 +35,56 @@ impl Client {
 
     /// Returns a client with this timeout per request.
     pub(crate) fn with_timeout(http: SocketAddr, timeout: Duration) -> Self {
+        Self { http, timeout, tls: None, authorization: None }
+    }
+
+    /// Returns a client that uses TLS and trusts this certificate.
+    pub(crate) fn with_tls(&self, certificate: &Certificate) -> Self {
+        Self { tls: Some(certificate.clone()), ..self.clone() }
+    }
+
+    /// Returns a client that sends this bearer token, also in tails.
+    pub(crate) fn with_token(&self, token: &str) -> Self {
+        Self { authorization: Some(format!("Bearer {}", token.trim())), ..self.clone() }
+    }
+
+    /// Returns a client that sends no token.
+    pub(crate) fn without_token(&self) -> Self {
+        Self { authorization: None, ..self.clone() }
+    }
+
+    /// Opens a connection, with TLS if the client uses it.
+    pub(crate) fn connect(&self) -> Box<dyn Stream> {
+        let socket = TcpStream::connect(self.http).expect("the node listens");
+        socket.set_read_timeout(Some(self.timeout)).expect("a time-out can be set");
+        match &self.tls {
+            Some(certificate) => Box::new(certificate.connect(socket, b"http/1.1")),
+            None => Box::new(socket),
+        }
+    }
+
+    fn authorize<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        match &self.authorization {
+            Some(value) => request.header("authorization", value),
+            None => request,
+        }
+    }
+
+    /// Returns the HTTP client, which sends no token by itself.
+    pub(crate) fn agent(&self) -> ureq::Agent {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
             .proxy(None)
             .max_idle_connections(0)
             .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_global(Some(timeout));
-        Self { agent: config.build().new_agent(), base: format!("http://{http}") }
+            .timeout_global(Some(self.timeout))
+            .tls_config(self.tls.as_ref().map(Certificate::trusted).unwrap_or_default());
+        config.build().new_agent()
     }
 
     /// Returns the full URL of `path`.
     pub(crate) fn url(&self, path: &str) -> String {
-        format!("{}{path}", self.base)
+        format!("{}://{}{path}", if self.tls.is_some() { "https" } else { "http" }, self.http)
     }
 
     /// Sends a GET request. `path` may contain a query string.
@@ -50,7 +94,7 @@ impl Client {
 
     /// Encodes the parameters and sends them in a GET request.
     pub(crate) fn get_with(&self, path: &str, params: &[(&str, &str)]) -> Result<Reply, ureq::Error> {
-        let mut request = self.agent.get(self.url(path));
+        let mut request = self.authorize(self.agent().get(self.url(path)));
         for (name, value) in params {
             request = request.query(*name, *value);
         }
@@ -59,7 +103,7 @@ impl Client {
 
     /// Sends a POST request.
     pub(crate) fn post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Reply, ureq::Error> {
-        let mut request = self.agent.post(self.url(path));
+        let mut request = self.authorize(self.agent().post(self.url(path)));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -94,7 +138,8 @@ impl Client {
 }
 
 impl Reply {
-    fn read(mut response: ureq::http::Response<ureq::Body>) -> Result<Self, ureq::Error> {
+    /// Reads the whole response.
+    pub(crate) fn read(mut response: ureq::http::Response<ureq::Body>) -> Result<Self, ureq::Error> {
         let body = response.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec()?;
         Ok(Self { status: response.status().as_u16(), headers: response.headers().clone(), body })
     }

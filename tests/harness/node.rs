@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::{Client, SHORT_TIMEOUT, eventually};
+use super::{Certificate, Client, SHORT_TIMEOUT, eventually};
 
 /// How to start a node.
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub(crate) struct NodePlan {
     pub(crate) open_files: Option<u32>,
     /// The binary. `None` means the one under test.
     pub(crate) binary: Option<PathBuf>,
+    /// The certificate for HTTPS.
+    pub(crate) tls: Option<Certificate>,
 }
 
 /// A node that has been started. It may have exited since. Dropping this value kills it.
@@ -53,6 +55,7 @@ impl NodePlan {
             namespace: None,
             open_files: None,
             binary: None,
+            tls: None,
         }
     }
 
@@ -60,6 +63,11 @@ impl NodePlan {
     pub(crate) fn set(mut self, variable: &str, value: &str) -> Self {
         self.settings.push((variable.to_owned(), value.to_owned()));
         self
+    }
+
+    /// Makes the node use TLS with a new certificate.
+    pub(crate) fn with_tls(self) -> Self {
+        Self { tls: Some(Certificate::generate(&self.data.with_extension("tls"))), ..self }
     }
 
     /// Starts the node.
@@ -93,6 +101,9 @@ impl NodePlan {
         if let Some(file) = &self.secret_file {
             command.arg("--secret-file").arg(file);
         }
+        if let Some(tls) = &self.tls {
+            command.args(["--tls-cert", &tls.cert, "--tls-key", &tls.key]);
+        }
         command.args(&self.arguments);
         without_settings(&mut command);
         // To debug a test, set LOGMESH_TEST_LOG=debug.
@@ -115,9 +126,13 @@ impl Node {
         self.child = Some(command.spawn().expect("the node's binary starts"));
     }
 
-    /// Returns a client for this node.
+    /// Returns a client for this node. It sends the node's admin token, if the node has written one.
     pub(crate) fn client(&self) -> Client {
-        Client::new(self.plan.http)
+        let mut client = Client::new(self.plan.http);
+        if let Some(certificate) = &self.plan.tls {
+            client = client.with_tls(certificate);
+        }
+        fs::read_to_string(self.plan.data.join("admin.token")).map(|token| client.with_token(&token)).unwrap_or(client)
     }
 
     /// Returns the process id of the running node.

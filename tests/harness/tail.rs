@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tungstenite::client::IntoClientRequest;
 use tungstenite::{Error, HandshakeError, Message, WebSocket};
 
-use super::Client;
+use super::{Client, Stream};
 
 /// An open tail.
 pub(crate) struct Tail {
-    socket: WebSocket<TcpStream>,
+    socket: WebSocket<Box<dyn Stream>>,
 }
 
 /// Everything that a tail has received.
@@ -38,15 +37,14 @@ impl Tail {
     ) -> Result<Self, (u16, String)> {
         let query =
             params.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect::<Vec<_>>().join("&");
-        let url = client.url(&format!("/loki/api/v1/tail?{query}")).replace("http://", "ws://");
+        let url = client.url(&format!("/loki/api/v1/tail?{query}")).replacen("http", "ws", 1);
         let mut request = url.into_client_request().expect("the URL is valid");
-        for (name, value) in headers {
+        let authorization = client.authorization.as_deref().map(|value| ("authorization", value));
+        for (name, value) in authorization.iter().chain(headers) {
             let name: tungstenite::http::HeaderName = name.parse().expect("a header's name");
             request.headers_mut().insert(name, value.parse().expect("a header's value"));
         }
-        let host = request.uri().authority().expect("the URL has a host").to_string();
-        let stream = TcpStream::connect(host).expect("the node listens");
-        match tungstenite::client(request, stream) {
+        match tungstenite::client(request, client.connect()) {
             Ok((socket, _)) => Ok(Self { socket }),
             Err(HandshakeError::Failure(Error::Http(response))) => {
                 let message = response.body().as_deref().map(String::from_utf8_lossy).unwrap_or_default().into_owned();
@@ -65,7 +63,11 @@ impl Tail {
         enough: impl Fn(&Received) -> bool,
     ) {
         let begun = Instant::now();
-        self.socket.get_ref().set_read_timeout(Some(Duration::from_millis(200))).expect("a time-out can be set");
+        self.socket
+            .get_ref()
+            .socket()
+            .set_read_timeout(Some(Duration::from_millis(200)))
+            .expect("a time-out can be set");
         while !enough(received) {
             let (lines, dropped) = (received.times.len(), received.dropped);
             assert!(begun.elapsed() < deadline, "not within {deadline:?}: {what}; {lines} entries, {dropped} dropped");

@@ -1,14 +1,21 @@
 //! The HTTP client of the commands. It blocks, and limits the time and the size of responses.
 
+mod advice;
+mod credentials;
+mod websocket;
+
 use std::time::Duration;
 
 use clap::Args;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-use ureq::http::{Response, StatusCode};
-use ureq::{Agent, Body};
+use ureq::http::{HeaderValue, Response, StatusCode};
+use ureq::{Agent, Body, RequestBuilder};
 
+pub(super) use self::credentials::Credentials;
+pub(super) use self::websocket::WebSocket;
 use super::Exit;
+use crate::tls::Connector;
 
 /// The node that a command connects to.
 #[derive(Clone, Debug, Args)]
@@ -16,6 +23,8 @@ pub(super) struct Target {
     /// The HTTP address of the node to connect to
     #[arg(long, env = "LOGMESH_URL", default_value = DEFAULT_URL, value_name = "URL")]
     node: String,
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
 /// Connects to one node.
@@ -23,6 +32,9 @@ pub(super) struct Target {
 pub(super) struct Client {
     agent: Agent,
     base: String,
+    /// `None` for plain HTTP.
+    tls: Option<Connector>,
+    authorization: Option<HeaderValue>,
 }
 
 /// A response.
@@ -40,17 +52,19 @@ pub(super) struct Answer {
 
 impl Target {
     /// Returns the node at `url`.
-    pub(super) fn at(url: &str) -> Self {
-        Self { node: url.to_owned() }
+    pub(super) fn at(url: &str, credentials: &Credentials) -> Self {
+        Self { node: url.to_owned(), credentials: credentials.clone() }
     }
 
     /// Returns a client that waits for a response for at most `timeout`.
-    pub(super) fn client(&self, timeout: Duration) -> Client {
+    pub(super) fn client(&self, timeout: Duration) -> Result<Client, ClientError> {
+        let scheme = self.credentials.scheme();
         let base = match self.node.trim_end_matches('/') {
             url if url.contains("://") => url.to_owned(),
-            port if port.parse::<u16>().is_ok() => format!("http://127.0.0.1:{port}"),
-            address => format!("http://{address}"),
+            port if port.parse::<u16>().is_ok() => format!("{scheme}://127.0.0.1:{port}"),
+            address => format!("{scheme}://{address}"),
         };
+        let tls = base.to_ascii_lowercase().starts_with("https:").then(|| self.credentials.connector()).transpose()?;
         // Ignore configured proxies. They are meant for the internet and usually cannot reach nodes.
         let config = Agent::config_builder()
             .http_status_as_error(false)
@@ -58,8 +72,9 @@ impl Target {
             .timeout_connect(Some(CONNECT_TIMEOUT))
             .timeout_global(Some(timeout))
             .max_redirects(0)
+            .tls_config(tls.as_ref().map(Connector::for_requests).unwrap_or_default())
             .build();
-        Client { agent: config.into(), base }
+        Ok(Client { agent: config.into(), base, tls, authorization: self.credentials.authorization()? })
     }
 }
 
@@ -71,11 +86,8 @@ impl Client {
         parameters: &[(&str, &str)],
         headers: &[(&str, &str)],
     ) -> Result<Answer, ClientError> {
-        let mut request = self.agent.get(format!("{}{path}", self.base)).query_pairs(parameters.iter().copied());
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        self.read(request.call())
+        let request = self.agent.get(format!("{}{path}", self.base));
+        self.read(self.complete(request, parameters, headers).call())
     }
 
     /// Sends a POST request.
@@ -86,11 +98,8 @@ impl Client {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<Answer, ClientError> {
-        let mut request = self.agent.post(format!("{}{path}", self.base)).query_pairs(parameters.iter().copied());
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        self.read(request.send(body))
+        let request = self.agent.post(format!("{}{path}", self.base));
+        self.read(self.complete(request, parameters, headers).send(body))
     }
 
     /// Sends a DELETE request.
@@ -100,11 +109,8 @@ impl Client {
         parameters: &[(&str, &str)],
         headers: &[(&str, &str)],
     ) -> Result<Answer, ClientError> {
-        let mut request = self.agent.delete(format!("{}{path}", self.base)).query_pairs(parameters.iter().copied());
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        self.read(request.call())
+        let request = self.agent.delete(format!("{}{path}", self.base));
+        self.read(self.complete(request, parameters, headers).call())
     }
 
     /// Returns the URL of the node.
@@ -120,13 +126,35 @@ impl Client {
         ClientError::Refused { node: self.base.clone(), status, why }
     }
 
+    /// Adds the parameters, the headers and the token to a request.
+    fn complete<B>(
+        &self,
+        mut request: RequestBuilder<B>,
+        parameters: &[(&str, &str)],
+        headers: &[(&str, &str)],
+    ) -> RequestBuilder<B> {
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        if let Some(authorization) = &self.authorization {
+            request = request.header("authorization", authorization);
+        }
+        request.query_pairs(parameters.iter().copied())
+    }
+
+    fn failed(&self, error: ureq::Error) -> ClientError {
+        let node = self.base.clone();
+        if let Some(advice) = advice::about_tls(&error) {
+            return ClientError::Tls { node, advice };
+        }
+        match error {
+            ureq::Error::BadUri(_) | ureq::Error::Http(_) => ClientError::Address { node, why: error.to_string() },
+            other => ClientError::Unreachable { node, source: Box::new(other) },
+        }
+    }
+
     fn read(&self, outcome: Result<Response<Body>, ureq::Error>) -> Result<Answer, ClientError> {
-        let lost = |error: ureq::Error| match error {
-            ureq::Error::BadUri(_) | ureq::Error::Http(_) => {
-                ClientError::Address { node: self.base.clone(), why: error.to_string() }
-            }
-            other => ClientError::Unreachable { node: self.base.clone(), source: Box::new(other) },
-        };
+        let lost = |error| self.failed(error);
         let mut response = outcome.map_err(lost)?;
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).map(str::trim);
         let (copies, complete) = (header("logmesh-copies"), header("logmesh-complete"));
@@ -174,6 +202,17 @@ pub(super) enum ClientError {
         /// The reason.
         why: String,
     },
+    /// The token or a certificate cannot be read.
+    #[error("{0}")]
+    Credentials(String),
+    /// The TLS handshake failed. Another attempt would not help.
+    #[error("no secure connection to {node}: {advice}")]
+    Tls {
+        /// The node's address.
+        node: String,
+        /// The reason, and what to do.
+        advice: String,
+    },
     /// The node did not answer.
     #[error("no answer from {node}. Is the node running? Use --node or LOGMESH_URL for a node at another address")]
     Unreachable {
@@ -206,15 +245,15 @@ impl ClientError {
     /// Returns the exit code.
     pub(super) fn code(&self) -> Exit {
         match self {
-            Self::Address { .. } => Exit::Usage,
+            Self::Address { .. } | Self::Credentials(_) => Exit::Usage,
             Self::Unreachable { .. } => Exit::Unreachable,
-            Self::Refused { .. } | Self::NotJson { .. } => Exit::Failed,
+            Self::Tls { .. } | Self::Refused { .. } | Self::NotJson { .. } => Exit::Failed,
         }
     }
 }
 
-/// The default address of a node.
-pub(super) const DEFAULT_URL: &str = "http://127.0.0.1:3100";
+/// The default address of a node. It has no scheme, so that `--ca` selects https.
+pub(super) const DEFAULT_URL: &str = "127.0.0.1:3100";
 
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -66,7 +66,7 @@ struct Reply {
 impl Compare {
     /// Prints the differences, and warns if the answer may be incomplete.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         let parameters = self.parameters(now());
         let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let headers: Vec<_> = self.tenant.iter().map(|tenant| ("X-Scope-OrgID", tenant.as_str())).collect();

@@ -54,7 +54,7 @@ struct Deletion {
 impl Delete {
     /// Deletes, undoes a deletion, or lists all.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let node = Node { client: self.target.client(ANSWER_TIMEOUT), tenant: self.tenant.as_deref() };
+        let node = Node { client: self.target.client(ANSWER_TIMEOUT)?, tenant: self.tenant.as_deref() };
         match (&self.logql, &self.undo) {
             (Some(logql), _) => self.delete(&node, logql),
             (None, Some(id)) => {

@@ -28,7 +28,7 @@ pub(super) struct Forget {
 impl Forget {
     /// Sends the request to one node, which informs the others.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         let mut parameters = vec![("node", self.lost.as_str())];
         parameters.extend(self.force.then_some(("force", "true")));
         let answer = client.post("/logmesh/v1/forget", &parameters, &[], b"")?.accepted(&client)?;

@@ -18,7 +18,7 @@ use self::batches::Batches;
 use self::load::Load;
 use self::rate::{Rate, parse_rate};
 use self::report::Report;
-use super::client::ClientError;
+use super::client::{ClientError, Credentials};
 use super::output::warn;
 use super::period::{now, parse_time};
 use super::{Exit, Failure};
@@ -64,6 +64,8 @@ pub(super) struct Generate {
     /// Print the results as JSON
     #[arg(long, requires = "to")]
     json: bool,
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
 impl Generate {
@@ -90,14 +92,9 @@ impl Generate {
     }
 
     fn send(self, url: &str, out: &mut impl Write) -> Result<Exit, Failure> {
-        if url.starts_with("https://") {
-            return Err(Failure::Usage(
-                "--to needs an address with http://, because https is not supported".to_owned(),
-            ));
-        }
         let is_json = self.json;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (report, elapsed, outcome) = runtime.block_on(Load::new(self, url).run());
+        let (report, elapsed, outcome) = runtime.block_on(Load::new(self, url)?.run());
         // Do not wait for clients whose target hangs.
         runtime.shutdown_background();
         if is_json {
@@ -147,7 +144,7 @@ fn kind_parser() -> impl TypedValueParser<Value = Kind> {
 fn explained(error: ClientError) -> Failure {
     let ClientError::Refused { status, .. } = error else { return error.into() };
     let advice = match status {
-        401 | 403 => "if the target has several tenants, select one with --tenant",
+        401 | 403 => "give a token with --token, and if the target has several tenants, select one with --tenant",
         404 | 405 => "--to needs the address of a node or of Loki, such as http://127.0.0.1:3100",
         400 => "if the lines are too old for the target, choose a shorter --since",
         _ => return error.into(),

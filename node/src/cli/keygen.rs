@@ -1,36 +1,76 @@
-//! `logmesh keygen`: makes a mesh secret. Never overwrites a file. Only the owner can read the new file.
+//! `logmesh keygen`: makes a mesh secret, or a certificate with its key. Never overwrites a file. Only the owner can read
+//! secrets and keys.
+
+mod certificate;
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use logmesh_gossip::Secret;
 
 use super::{Exit, Failure};
 
-/// Creates the secret for a new mesh (a group of connected nodes).
-#[derive(Debug, Args)]
+/// Creates the secret for a new mesh (a group of connected nodes), or a certificate.
+#[derive(Debug, Default, Args)]
 pub(super) struct Keygen {
-    /// Write the secret to this new file, which only you can read [default: print it]
-    #[arg(long, value_name = "FILE")]
+    /// Write the secret to this new file, which only you can read [default: print it]. With --tls, the directory for the
+    /// two files [default: the current one]
+    #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
+    /// Create a self-signed certificate (tls.crt) and its key (tls.key) for the names and addresses of this host
+    #[arg(long)]
+    tls: bool,
+    /// Another host name or IP address for the certificate. Can be repeated
+    #[arg(long = "name", value_name = "NAME", requires = "tls", value_parser = certificate::parse_name)]
+    names: Vec<String>,
 }
 
 impl Keygen {
-    /// Writes a new secret to the file or to the standard output.
+    /// Creates the secret or the certificate.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let line = format!("{}\n", Secret::generate().reveal());
-        let Some(path) = self.out else {
-            io::stdout().lock().write_all(line.as_bytes())?;
-            return Ok(Exit::Done);
-        };
-        let failed = |source| Failure::File { what: format!("cannot create {}", path.display()), source };
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).map_err(failed)?;
-        file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-        Ok(Exit::Done)
+        if self.tls { self.write_pair() } else { self.write_secret() }.map(|()| Exit::Done)
     }
+
+    fn write_secret(self) -> Result<(), Failure> {
+        let line = format!("{}\n", Secret::generate().reveal());
+        match self.out {
+            Some(path) => create(&path, 0o600, &line),
+            None => Ok(io::stdout().lock().write_all(line.as_bytes())?),
+        }
+    }
+
+    fn write_pair(self) -> Result<(), Failure> {
+        let directory = self.out.unwrap_or_default();
+        let (cert, key) = (directory.join("tls.crt"), directory.join("tls.key"));
+        if let Some(path) = [&cert, &key].into_iter().find(|path| path.exists()) {
+            return Err(Failure::NotDone(format!("{} exists; name another directory with --out", path.display())));
+        }
+        let mut names = certificate::own_names();
+        names.extend(self.names);
+        let names = Vec::from_iter(names);
+        let pair = certificate::generate(&names)
+            .map_err(|error| Failure::NotDone(format!("cannot make a certificate: {error}")))?;
+        std::fs::create_dir_all(&directory).map_err(|source| not_created(&directory, source))?;
+        create(&key, 0o600, &pair.key)?;
+        create(&cert, 0o644, &pair.cert)?;
+        let (cert, key, mut out) = (cert.display(), key.display(), io::stdout().lock());
+        writeln!(out, "Created {cert} and {key}, valid until {} for {}.", pair.expires, names.join(", "))?;
+        writeln!(out, "Start the node with:  --tls-cert {cert} --tls-key {key}")?;
+        Ok(writeln!(out, "Give clients a copy of the certificate, but not the key:  --ca {cert}")?)
+    }
+}
+
+fn create(path: &Path, mode: u32, text: &str) -> Result<(), Failure> {
+    let failed = |source| not_created(path, source);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path).map_err(failed)?;
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)
+}
+
+fn not_created(path: &Path, source: io::Error) -> Failure {
+    Failure::File { what: format!("cannot create {}", path.display()), source }
 }
 
 #[cfg(test)]
@@ -43,7 +83,7 @@ mod tests {
     fn a_secret_is_private_and_never_overwritten() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("secret");
-        let keygen = || Keygen { out: Some(path.clone()) }.run();
+        let keygen = || Keygen { out: Some(path.clone()), ..Keygen::default() }.run();
         assert!(matches!(keygen(), Ok(Exit::Done)));
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(text.parse::<Secret>().is_ok());

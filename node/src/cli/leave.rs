@@ -24,7 +24,7 @@ pub(super) struct Leave {
 impl Leave {
     /// Tells the node to leave. With `--wait`, returns only when it has left.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         client.post("/logmesh/v1/leave", &[], &[], b"")?.accepted(&client)?;
         let said = if self.wait {
             wait_until_left(&client)?;

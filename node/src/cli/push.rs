@@ -16,7 +16,7 @@ use logmesh_ingest::timestamps::TimestampFormat;
 
 use self::sending::{Sending, Tally, sentence};
 use self::times::now_nanos;
-use super::client::{DEFAULT_URL, Target};
+use super::client::{Credentials, DEFAULT_URL, Target};
 use super::entries::local_time;
 use super::output::{human_bytes, human_count, human_duration, printable, progress_bar, warn};
 use super::{Exit, Failure};
@@ -62,6 +62,8 @@ pub(super) struct Push {
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
 /// How to find the time of a line. With `None`, all lines get the current time.
@@ -89,7 +91,7 @@ impl Push {
         let (sources, errors) = source::open_all(&self.files);
         let tally = Tally { complaints: errors.iter().map(|error| sentence(error)).collect(), ..Tally::default() };
         let bar = progress_bar(sources.iter().map(|source| source.bytes).sum());
-        let client = Target::at(&self.to).client(ANSWER_TIMEOUT);
+        let client = Target::at(&self.to, &self.credentials).client(ANSWER_TIMEOUT)?;
         let sending = Sending { push: &self, client, tally: Mutex::new(tally), bar };
         let outcome = sending.send_all(sources);
         sending.bar.finish_and_clear();

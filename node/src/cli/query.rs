@@ -140,7 +140,7 @@ impl Query {
             let example = "'sum(count_over_time({app=\"web\"}[1h]))'";
             return Err(Failure::Usage(format!("--instant needs a metric query, such as {example}")));
         }
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         let parameters = self.parameters(now());
         let waiting = Waiting::begin();
         let answer = self.ask(&client, &parameters);

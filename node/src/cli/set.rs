@@ -24,7 +24,7 @@ pub(super) struct Set {
 impl Set {
     /// Changes the setting on one node, which informs the others.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         let parameters = [("name", self.name.as_str()), ("value", self.value.as_str())];
         let answer = client.post("/logmesh/v1/settings", &parameters, &[], b"")?;
         answer.accepted(&client).map_err(|error| match error {

@@ -106,7 +106,7 @@ struct Repair {
 impl Status {
     /// Prints the state of the mesh.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         let (mut mesh, mut answer) = Mesh::ask(&client)?;
         // While records arrive, copies of the latest are always on their way. That is a problem only if it lasts.
         for _ in 1..CHECKS {

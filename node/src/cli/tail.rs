@@ -1,18 +1,15 @@
 //! `logmesh tail`: follows a log query over a WebSocket of Loki's API. Reconnects if the node restarts.
 
 use std::io::{self, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use tungstenite::client::IntoClientRequest;
-use tungstenite::http::HeaderValue;
-use tungstenite::{Error, HandshakeError, Message, WebSocket};
+use tungstenite::Message;
 
-use super::client::{Client, ClientError, Target};
+use super::client::{Client, ClientError, Target, WebSocket};
 use super::entries::{self, Direction, Output, StreamEntries};
 use super::output::{Paint, human_count, warn};
 use super::query::error::located;
@@ -86,7 +83,7 @@ impl Follow<'_> {
         if self.delay_for.as_secs() > 5 || self.delay_for.subsec_nanos() > 0 {
             return Err(Failure::Usage("--delay-for must be a whole number of seconds, at most 5".to_owned()));
         }
-        let client = self.target.client(CONNECT_TIMEOUT);
+        let client = self.target.client(CONNECT_TIMEOUT)?;
         let begun = jiff::Timestamp::now().as_nanosecond() - self.since.as_nanos() as i128;
         let (mut newest, mut limit) = (i64::try_from(begun).unwrap_or(0), self.limit);
         let mut socket = self.connect(&client, newest, limit).map_err(|error| located(self.logql, error))?;
@@ -116,38 +113,16 @@ impl Follow<'_> {
         }
     }
 
-    fn connect(&self, client: &Client, start: i64, limit: u64) -> Result<WebSocket<TcpStream>, ClientError> {
+    fn connect(&self, client: &Client, start: i64, limit: u64) -> Result<WebSocket, ClientError> {
         let (start, limit) = (start.to_string(), limit.to_string());
         let delay = self.delay_for.as_secs().to_string();
         let parameters = [("query", self.logql), ("start", &start), ("limit", &limit), ("delay_for", &delay)];
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
-        let bad = |why: String| ClientError::Address { node: client.base().to_owned(), why };
-        let Some(host) = client.base().strip_prefix("http://") else {
-            return Err(bad("following logs needs an address that begins with http://".to_owned()));
-        };
-        let url = format!("ws://{host}/loki/api/v1/tail?{query}");
-        let mut request = url.into_client_request().map_err(|error| bad(error.to_string()))?;
-        if let Some(tenant) = self.tenant {
-            let tenant = HeaderValue::from_str(tenant).map_err(|error| bad(error.to_string()))?;
-            request.headers_mut().insert("X-Scope-OrgID", tenant);
-        }
-        let away = |source: io::Error| ClientError::Unreachable {
-            node: client.base().to_owned(),
-            source: Box::new(ureq::Error::Io(source)),
-        };
-        let stream = open(host.split('/').next().unwrap_or(host)).map_err(away)?;
-        match tungstenite::client(request, stream) {
-            Ok((socket, _)) => Ok(socket),
-            Err(HandshakeError::Failure(Error::Http(response))) => {
-                let said = response.body().as_deref().map(String::from_utf8_lossy).unwrap_or_default();
-                Err(client.refused(response.status().as_u16(), said.trim()))
-            }
-            Err(error) => Err(away(io::Error::other(error.to_string()))),
-        }
+        client.websocket(&format!("/loki/api/v1/tail?{query}"), self.tenant)
     }
 
     /// Prints entries until the connection is lost. Returns the reason.
-    fn show(&self, socket: &mut WebSocket<TcpStream>, newest: &mut i64) -> Result<String, Failure> {
+    fn show(&self, socket: &mut WebSocket, newest: &mut i64) -> Result<String, Failure> {
         let mut out = io::BufWriter::new(io::stdout().lock());
         let mut warned = Vec::new();
         loop {
@@ -192,31 +167,7 @@ fn tell(before: &[String], now: &[String]) {
     }
 }
 
-/// Connects to the first address of `host` that answers.
-fn open(host: &str) -> io::Result<TcpStream> {
-    let with_port = if host.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok()) {
-        host.to_owned()
-    } else {
-        format!("{host}:80")
-    };
-    let mut failed = io::Error::from(io::ErrorKind::NotFound);
-    for address in with_port.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
-            Ok(stream) => {
-                // Nodes send pings regularly, so a connection without any message is broken.
-                stream.set_read_timeout(Some(SILENCE_MAX))?;
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
-            Err(error) => failed = error,
-        }
-    }
-    Err(failed)
-}
-
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time without any message after which the connection counts as lost. Nodes send a ping every 15 seconds.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// How long to try to reconnect.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);

@@ -14,6 +14,7 @@ pub(super) struct Problem {
 pub(super) fn check(config: &Config) -> Result<(), Problem> {
     check_names(&config.own)?;
     check_addresses(&config.own)?;
+    config.own.tls.check()?;
     check_ranges(config)?;
     check_relations(config)
 }

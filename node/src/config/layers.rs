@@ -155,7 +155,7 @@ impl fmt::Display for Source {
 /// `LOGMESH_PORT_3100_TCP_ADDR`.
 fn is_other_variable(name: &str) -> bool {
     let name = &name[PREFIX.len()..];
-    ["CONFIG", "URL", "TENANT"].contains(&name)
+    ["CONFIG", "URL", "TENANT", "TOKEN", "TOKEN_FILE", "CA", "CLIENT_CERT", "CLIENT_KEY"].contains(&name)
         || name.starts_with("TEST_")
         || name.ends_with("PORT")
         || ["SERVICE_HOST", "SERVICE_PORT", "_TCP", "_UDP"].iter().any(|part| name.contains(part))

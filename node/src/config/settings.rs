@@ -173,6 +173,14 @@ settings! {
     "node.stop_timeout": own.stop_timeout as duration in "0s"..="1h";
     /// Interval of gossip messages. The others notice after about five intervals that a node has failed.
     "node.gossip_interval": own.gossip_interval as duration in "20ms"..="10s";
+    /// PEM file with the certificate for HTTPS. Intermediate certificates follow it in the same file. The node reloads
+    /// the files for TLS when they change. `logmesh keygen --tls` makes a self-signed certificate and its key.
+    "http.tls_cert": own.tls.cert as optional_path, --"tls-cert FILE";
+    /// PEM file with the private key of the certificate.
+    "http.tls_key": own.tls.key as optional_path, --"tls-key FILE";
+    /// Require a client certificate that is in this PEM file or signed by an authority in it. A certificate does not
+    /// replace a token.
+    "http.tls_client_ca": own.tls.client_ca as optional_path, --"tls-client-ca FILE";
     /// Another host name under which clients reach the HTTP API, such as the public name of a reverse proxy. A node on a
     /// loopback address answers only to loopback names and to these. A node on another address refuses unknown
     /// names only from web browsers. Web pages of these hosts may use the API; those of other sites may not.

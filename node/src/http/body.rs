@@ -97,7 +97,7 @@ pub(super) async fn read_form(body: Body, bytes_max: usize) -> Result<Bytes, Ref
 
 /// Reads and discards the rest of a body for a while, because many clients read the response only after they have sent
 /// everything.
-async fn discard_stream(mut stream: axum::body::BodyDataStream) {
+pub(super) async fn discard_stream(mut stream: axum::body::BodyDataStream) {
     let _ = timeout(DISCARD_TIME_MAX, async {
         let mut discarded = 0;
         while let Some(Ok(piece)) = stream.next().await {

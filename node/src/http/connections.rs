@@ -1,56 +1,78 @@
-//! Accepts the connections of clients and serves HTTP/1.1 on them. Limits their number, because each connection takes a
-//! file descriptor, and the store and the mesh need descriptors too.
+//! Accepts the connections of clients and serves HTTP/1.1 and HTTP/2 on them, with or without TLS. Limits their number,
+//! because each connection takes a file descriptor, and the store and the mesh need descriptors too.
 //!
 //! At the limit, a new connection replaces the one that has been idle the longest. Clients that open connections and
 //! send nothing can therefore not lock out others. If all connections have a request in progress, new ones wait in the
 //! kernel's queue.
 
-use std::collections::BTreeMap;
-use std::io::{self, ErrorKind, IoSlice};
-use std::pin::{Pin, pin};
+mod activity;
+mod socket;
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::Router;
-use axum::response::Response;
+use axum::body::Body;
+use axum::extract::ConnectInfo;
+use axum::http::{Method, Request, StatusCode, Version};
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
+use hyper::server::conn::{http1, http2};
 use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use self::activity::{Activity, Idle, Watched};
+use self::socket::Client;
+use super::body::discard_stream;
 use super::held::hold;
 use super::lenient::Lenient;
+use super::refusal::Refused;
+use crate::tls::{Acceptor, Handshake};
+
+/// The port of the HTTP API.
+pub(crate) struct Listener {
+    pub(crate) socket: TcpListener,
+    /// `None` if the port serves plain HTTP.
+    pub(crate) tls: Option<Acceptor>,
+}
 
 /// Serves `router` on at most `connections_max` connections until `end`, then completes the requests in progress.
 /// `closed` counts the idle connections that are closed to make room for new ones.
 pub(crate) async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     router: Router,
     (connections_max, closed): (usize, Counter),
     end: impl Future<Output = ()>,
 ) {
     let places = Arc::new(Semaphore::new(connections_max));
-    let idle = Arc::new(Idle { closed, ..Idle::default() });
+    let idle = Arc::new(Idle::new(closed));
     let ending = CancellationToken::new();
     let mut tasks = JoinSet::new();
     let mut end = pin!(end);
     loop {
-        let client = tokio::select! {
-            client = accept(&listener, &places, &idle) => client,
+        let (client, peer) = tokio::select! {
+            client = accept(&listener.socket, &places, &idle) => client,
             () = &mut end => break,
         };
-        tasks.spawn(serve_client(client, router.clone(), idle.clone(), ending.clone()));
+        let (router, ending) = (router.clone(), ending.clone());
+        let (idle, tls) = (idle.clone(), listener.tls.clone());
+        // The connection counts as idle only once its task runs. Otherwise the next one could replace it unread.
+        tasks.spawn(async move {
+            Connection { router, peer, activity: Activity::new(idle), ending, defect: None }.run(client, tls).await;
+        });
         while tasks.try_join_next().is_some() {}
     }
     drop(listener);
@@ -59,10 +81,10 @@ pub(crate) async fn serve(
 }
 
 /// Accepts the next connection. At the limit, closes an idle connection, or waits until one ends.
-async fn accept(listener: &TcpListener, places: &Arc<Semaphore>, idle: &Idle) -> Client {
-    let socket = loop {
+async fn accept(listener: &TcpListener, places: &Arc<Semaphore>, idle: &Idle) -> (Client, SocketAddr) {
+    let (socket, peer) = loop {
         match listener.accept().await {
-            Ok((socket, _)) => break socket,
+            Ok(accepted) => break accepted,
             // The client has hung up already.
             Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset) => {}
             Err(error) => {
@@ -72,7 +94,7 @@ async fn accept(listener: &TcpListener, places: &Arc<Semaphore>, idle: &Idle) ->
             }
         }
     };
-    Client { socket, stall: None, _place: find_place(places, idle).await }
+    (Client::new(socket, find_place(places, idle).await), peer)
 }
 
 async fn find_place(places: &Arc<Semaphore>, idle: &Idle) -> OwnedSemaphorePermit {
@@ -87,169 +109,141 @@ async fn find_place(places: &Arc<Semaphore>, idle: &Idle) -> OwnedSemaphorePermi
     place().await
 }
 
-async fn serve_client(client: Client, router: Router, idle: Arc<Idle>, ending: CancellationToken) {
-    let connection = Arc::new(Connection { idle, since: Mutex::new(None), close: CancellationToken::new() });
-    connection.rest();
-    let close = connection.close.clone();
-    let service = service_fn(move |request| answer(router.clone(), connection.clone(), request));
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE_MAX)
-        .max_header_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(Lenient::new(client)), service)
-        .with_upgrades();
-    let mut served = pin!(served);
-    let outcome = tokio::select! {
-        outcome = served.as_mut() => outcome,
-        () = close.cancelled() => return,
-        () = ending.cancelled() => {
-            served.as_mut().graceful_shutdown();
-            served.await
-        }
-    };
-    if let Err(error) = outcome {
-        debug!(%error, "connection ended");
-    }
-}
-
-async fn answer(
-    router: Router,
-    connection: Arc<Connection>,
-    request: hyper::Request<Incoming>,
-) -> Result<Response, io::Error> {
-    // This fails if the connection is already being closed. The client then gets no answer and may send the request
-    // again.
-    let busy = Busy::begin(connection).ok_or(ErrorKind::ConnectionAborted)?;
-    let Ok(response) = TowerToHyperService::new(router).call(request).await;
-    Ok(hold(response, busy))
-}
-
-/// The idle connections: those without a request in progress.
-#[derive(Default)]
-struct Idle {
-    queue: Mutex<Queue>,
-    /// Counts idle connections that were closed to make room for new ones.
-    closed: Counter,
-    /// Notified when a connection becomes idle.
-    rested: Notify,
-}
-
-/// Tokens that close the idle connections, in the order in which the connections became idle.
-#[derive(Default)]
-struct Queue {
-    next: u64,
-    connections: BTreeMap<u64, CancellationToken>,
-}
-
-impl Idle {
-    /// Closes the connection that has been idle the longest. Returns false if none is idle.
-    fn close_longest(&self) -> bool {
-        let Some((_, close)) = self.queue.lock().connections.pop_first() else { return false };
-        close.cancel();
-        self.closed.inc();
-        true
-    }
-}
-
+/// The state that the requests of one connection share.
+#[derive(Clone)]
 struct Connection {
-    idle: Arc<Idle>,
-    /// The key of this connection in the queue of idle connections. `None` while it is not idle.
-    since: Mutex<Option<u64>>,
-    close: CancellationToken,
+    router: Router,
+    peer: SocketAddr,
+    activity: Arc<Activity>,
+    ending: CancellationToken,
+    /// The reason why this connection may only use [`PROBES`].
+    defect: Option<&'static str>,
 }
+
+/// A socket with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 impl Connection {
-    /// Adds the connection to the idle ones.
-    fn rest(&self) {
-        let mut queue = self.idle.queue.lock();
-        queue.next += 1;
-        let next = queue.next;
-        queue.connections.insert(next, self.close.clone());
-        *self.since.lock() = Some(next);
-        self.idle.rested.notify_one();
-    }
-
-    /// Removes the connection from the idle ones. Returns false if it is already being closed.
-    fn wake(&self) -> bool {
-        let mut queue = self.idle.queue.lock();
-        self.since.lock().take().is_none_or(|since| queue.connections.remove(&since).is_some())
-    }
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.wake();
-    }
-}
-
-/// A request in progress, until its answer is sent.
-struct Busy(Arc<Connection>);
-
-impl Busy {
-    fn begin(connection: Arc<Connection>) -> Option<Self> {
-        connection.wake().then(|| Self(connection))
-    }
-}
-
-impl Drop for Busy {
-    fn drop(&mut self) {
-        self.0.rest();
-    }
-}
-
-/// The socket of a client. It counts against the limit until its descriptor is closed, also after an upgrade to
-/// WebSocket. Writing fails if the client accepts no bytes for [`STALL_MAX`].
-struct Client {
-    socket: TcpStream,
-    stall: Option<Pin<Box<Sleep>>>,
-    _place: OwnedSemaphorePermit,
-}
-
-impl Client {
-    fn watch(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if written.is_ready() {
-            self.stall = None;
-            return written;
+    async fn run(mut self, client: Client, tls: Option<Acceptor>) {
+        let (close, peer) = (self.activity.close.clone(), self.peer);
+        tokio::select! {
+            // An answer that has just become ready is written before the connection closes.
+            biased;
+            outcome = self.serve(client, tls) => outcome.unwrap_or_else(|error| debug!(%peer, %error, "connection ended")),
+            () = close.cancelled() => {}
         }
-        let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(STALL_MAX)));
-        stall.as_mut().poll(cx).map(|()| Err(ErrorKind::TimedOut.into()))
+    }
+
+    async fn serve(&mut self, client: Client, tls: Option<Acceptor>) -> io::Result<()> {
+        let ending = self.ending.clone();
+        let opening = timeout(IDLE_MAX, self.open(client, tls));
+        let Some(opened) = ending.run_until_cancelled(opening).await else { return Ok(()) };
+        let (stream, is_http2) = opened??;
+        let outcome = if is_http2 { self.serve_http2(stream).await } else { self.serve_http1(stream).await };
+        outcome.map_err(io::Error::other)
+    }
+
+    /// Performs the handshake if there is one. Also returns whether the client uses HTTP/2.
+    async fn open(&mut self, mut client: Client, tls: Option<Acceptor>) -> io::Result<(Box<dyn Stream>, bool)> {
+        if let Some(tls) = tls {
+            if client.begins_with(TLS_HANDSHAKE).await? {
+                let (stream, defect) = match tls.accept(client).await? {
+                    Handshake::Trusted(stream) => (stream, None),
+                    Handshake::NoCertificate(stream) => (stream, Some(NO_CERTIFICATE)),
+                };
+                self.defect = defect;
+                let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+                return Ok((Box::new(stream), is_http2));
+            }
+            self.defect = Some(NO_TLS);
+        }
+        let is_http2 = client.begins_with(HTTP2_PREFACE).await?;
+        Ok((Box::new(client), is_http2))
+    }
+
+    async fn serve_http1(&self, stream: Box<dyn Stream>) -> hyper::Result<()> {
+        let served = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(IDLE_MAX)
+            .max_header_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(Lenient::new(stream)), service_fn(|request| self.clone().answer(request)))
+            .with_upgrades();
+        let mut served = pin!(served);
+        tokio::select! {
+            outcome = served.as_mut() => return outcome,
+            () = self.ending.cancelled() => served.as_mut().graceful_shutdown(),
+        }
+        served.await
+    }
+
+    /// Serves HTTP/2 without the extension for WebSockets (RFC 8441). Clients open those with HTTP/1.1.
+    async fn serve_http2(&self, stream: Box<dyn Stream>) -> hyper::Result<()> {
+        let served = http2::Builder::new(TokioExecutor::new())
+            .max_concurrent_streams(STREAMS_MAX)
+            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+            .max_header_list_size(HEAD_BYTES_MAX as u32)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .serve_connection(TokioIo::new(stream), service_fn(|request| self.clone().answer(request)));
+        let mut served = pin!(served);
+        tokio::select! {
+            outcome = served.as_mut() => return outcome,
+            () = self.ending.cancelled() => {}
+            () = self.activity.expired() => {}
+        }
+        served.as_mut().graceful_shutdown();
+        let ignored = sleep(GOAWAY_TIME_MAX).then(|()| self.activity.expired());
+        tokio::select! {
+            outcome = served => outcome,
+            () = ignored => Ok(()),
+        }
+    }
+
+    async fn answer(self, mut request: Request<Incoming>) -> io::Result<Response> {
+        if let Some(defect) = self.defect.filter(|_| !PROBES.contains(&request.uri().path())) {
+            return Ok(refuse(request, defect).await);
+        }
+        // This fails if the connection is already being closed. The client then gets no answer and may send the request
+        // again.
+        let busy = self.activity.begin().ok_or(ErrorKind::ConnectionAborted)?;
+        let is_http2 = request.version() == Version::HTTP_2;
+        request.extensions_mut().insert(ConnectInfo(self.peer));
+        let Ok(response) = TowerToHyperService::new(self.router).call(request).await;
+        let response = hold(response, busy.clone());
+        Ok(if is_http2 { response.map(|body| Body::new(Watched::new(body, busy))) } else { response })
     }
 }
 
-impl AsyncRead for Client {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_read(cx, buffer)
-    }
+/// Tells a client what its connection lacks. A POST gets a 503, so that log shippers keep their records until they are
+/// configured correctly. After a 400, they would drop them.
+async fn refuse(request: Request<Incoming>, defect: &str) -> Response {
+    let status =
+        if request.method() == Method::POST { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST };
+    discard_stream(Body::new(request.into_body()).into_data_stream()).await;
+    Refused::new(status, defect).into_response()
 }
 
-impl AsyncWrite for Client {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.socket).poll_write(cx, bytes);
-        self.watch(cx, written)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.socket).poll_write_vectored(cx, bytes);
-        self.watch(cx, written)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.socket.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(cx)
-    }
-}
-
+/// The versions of HTTP as ALPN names them, the preferred one first.
+pub(crate) const PROTOCOLS: &[&[u8]] = &[b"h2", b"http/1.1", b"http/1.0"];
+/// The paths that need neither TLS nor a client certificate, because many health checks support neither.
+const PROBES: [&str; 2] = ["/ready", "/live"];
+const NO_TLS: &str = "this node requires TLS; begin its address with https:// instead of http://";
+const NO_CERTIFICATE: &str = "this node requires a client certificate; give one with --client-cert and --client-key";
+/// The first byte of a TLS connection (RFC 8446, section 5.1).
+const TLS_HANDSHAKE: &[u8] = &[22];
+/// The first line of an HTTP/2 connection (RFC 9113, section 3.4).
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
+/// Maximum concurrent requests on an HTTP/2 connection; further ones wait in the client. RFC 9113 recommends at least
+/// 100. A client that resets more requests than this before the node has seen them is disconnected.
+const STREAMS_MAX: u32 = 100;
+/// Maximum bytes of one request's body that wait for its handler.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+/// Maximum bytes of all bodies of an HTTP/2 connection that wait for their handlers.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
+/// Maximum time for a client to confirm the end of an idle or stalled HTTP/2 connection.
+const GOAWAY_TIME_MAX: Duration = Duration::from_secs(2);
 /// Maximum time until the next request on a connection has arrived with all headers. Longer than 60 s, after which load
 /// balancers close idle connections by default. If the node closed a connection first, a load balancer could still send
 /// a request on it.
@@ -261,109 +255,4 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
-mod tests {
-    use std::net::SocketAddr;
-
-    use axum::routing::get;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::sync::oneshot;
-    use tokio::task::JoinHandle;
-    use tokio::time::{Instant, timeout};
-
-    use super::*;
-
-    /// A server with two routes: `/quick` answers immediately, and `/slow` waits for a permit from `answers`.
-    struct Served {
-        address: SocketAddr,
-        answers: Arc<Semaphore>,
-        end: oneshot::Sender<()>,
-        server: JoinHandle<()>,
-    }
-
-    async fn start(connections_max: usize) -> Served {
-        let answers = Arc::new(Semaphore::new(0));
-        let permits = answers.clone();
-        let slow = async move || {
-            permits.acquire().await.unwrap().forget();
-            "slow"
-        };
-        let router = Router::new().route("/quick", get("quick")).route("/slow", get(slow));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let (end, ended) = oneshot::channel();
-        let ended = async {
-            let _ = ended.await;
-        };
-        let server = tokio::spawn(serve(listener, router, (connections_max, Counter::default()), ended));
-        Served { address, answers, end, server }
-    }
-
-    impl Served {
-        async fn send(&self, path: &str) -> TcpStream {
-            let mut client = TcpStream::connect(self.address).await.unwrap();
-            client.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await.unwrap();
-            client
-        }
-    }
-
-    async fn read(client: &mut TcpStream) -> String {
-        let mut answer = vec![0; 1 << 10];
-        let length = timeout(Duration::from_secs(20), client.read(&mut answer)).await.expect("an answer").unwrap_or(0);
-        String::from_utf8_lossy(&answer[..length]).into_owned()
-    }
-
-    #[tokio::test]
-    async fn idle_connections_make_place_for_new_ones() {
-        let served = start(4).await;
-        let mut idle = Vec::new();
-        for number in 0..100 {
-            let mut client = TcpStream::connect(served.address).await.unwrap();
-            // A connection with an incomplete request is also idle.
-            let head: &[u8] = if number % 2 == 0 { b"" } else { b"GET /quick HTTP/1.1\r\n" };
-            let _ = client.write_all(head).await;
-            idle.push(client);
-        }
-        let mut client = served.send("/quick").await;
-        assert!(read(&mut client).await.ends_with("quick"));
-        assert_eq!(read(&mut idle[0]).await, "");
-    }
-
-    #[tokio::test]
-    async fn requests_in_progress_are_not_closed_for_new_connections() {
-        let served = start(2).await;
-        let (mut first, mut second) = (served.send("/slow").await, served.send("/slow").await);
-        let mut third = served.send("/quick").await;
-        let early = timeout(Duration::from_millis(200), third.read_u8()).await;
-        assert!(early.is_err(), "{early:?}");
-        served.answers.add_permits(2);
-        for (client, answer) in [(&mut first, "slow"), (&mut second, "slow"), (&mut third, "quick")] {
-            assert!(read(client).await.ends_with(answer));
-        }
-    }
-
-    #[tokio::test]
-    async fn a_server_that_ends_completes_requests_and_closes_idle_connections() {
-        let served = start(9).await;
-        let (mut slow, mut idle) = (served.send("/slow").await, served.send("/quick").await);
-        assert!(read(&mut idle).await.ends_with("quick"));
-        served.end.send(()).unwrap();
-        assert_eq!(read(&mut idle).await, "");
-        assert!(!served.server.is_finished());
-        served.answers.add_permits(1);
-        assert!(read(&mut slow).await.ends_with("slow"));
-        timeout(Duration::from_secs(20), served.server).await.expect("the server ends").unwrap();
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_that_stays_idle_is_closed() {
-        let served = start(9).await;
-        for begun in ["", "GET /quick HTTP/1.1\r\n"] {
-            let mut client = TcpStream::connect(served.address).await.unwrap();
-            client.write_all(begun.as_bytes()).await.unwrap();
-            let began = Instant::now();
-            let mut rest = Vec::new();
-            let _ = client.read_to_end(&mut rest).await;
-            assert!(began.elapsed() >= IDLE_MAX && began.elapsed() < 2 * IDLE_MAX, "{:?}", began.elapsed());
-        }
-    }
-}
+mod tests;

@@ -36,9 +36,10 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::shared_settings::{self, SETTINGS_KEY};
 use crate::handles::{Budget, Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
-use crate::http::{self, App};
+use crate::http::{self, App, Listener};
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
+use crate::tls::{Acceptor, TlsError};
 
 /// A running node.
 pub(super) struct Running {
@@ -80,6 +81,7 @@ impl Running {
 /// Starts a node. A node that has left the mesh starts only with `rejoin`.
 pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunError> {
     let clock = Clock::start();
+    let tls = Acceptor::start(&config.own.tls, http::PROTOCOLS)?;
     let data = config.own.data.clone();
     let settings = StoreSettings::default();
     let limit = descriptors::raise_limit();
@@ -102,6 +104,7 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
         .await
         .map_err(|source| RunError::Http { address: config.own.http, source })?;
     let http_address = listener.local_addr().unwrap_or(config.own.http);
+    let listener = Listener { socket: listener, tls };
 
     let net_settings = NetSettings {
         requests_max: REQUESTS_MAX,
@@ -127,7 +130,7 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
     gossip.set_contacts(contacts.addresses);
     state_facts(&gossip, &config, http_address);
     info!(%node, http = %http_address, mesh = %bind, "node started");
-    info!("to search the logs, open {}", page_address(http_address));
+    info!("to search the logs, open {}", page_address(http_address, config.own.tls.is_on()));
 
     let settings = shared_settings::recovered(&config.mesh, &changes);
     let mut machine = config.machine();
@@ -145,7 +148,7 @@ struct Rooms {
     net: Arc<Net>,
     incoming: Incoming,
     gossip: Arc<Gossip>,
-    listener: TcpListener,
+    listener: Listener,
     connections_max: usize,
     replica: Replica,
     /// The names of other nodes that the last run knew.
@@ -228,7 +231,7 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
 }
 
 /// Starts the tasks that need the whole node. Returns the sender that stops the HTTP server, and the server's task.
-fn serve(app: Arc<App>, listener: TcpListener, connections_max: usize) -> (oneshot::Sender<()>, JoinHandle<()>) {
+fn serve(app: Arc<App>, listener: Listener, connections_max: usize) -> (oneshot::Sender<()>, JoinHandle<()>) {
     tokio::spawn(usage::announce(app.clone()));
     tokio::spawn(events::record(app.clone()));
     let (end, told) = oneshot::channel::<()>();
@@ -237,8 +240,13 @@ fn serve(app: Arc<App>, listener: TcpListener, connections_max: usize) -> (onesh
 }
 
 /// Returns the address of the page for a browser on this host.
-fn page_address(http: SocketAddr) -> String {
-    if http.ip().is_unspecified() { format!("http://localhost:{}/", http.port()) } else { format!("http://{http}/") }
+fn page_address(http: SocketAddr, has_tls: bool) -> String {
+    let scheme = if has_tls { "https" } else { "http" };
+    if http.ip().is_unspecified() {
+        format!("{scheme}://localhost:{}/", http.port())
+    } else {
+        format!("{scheme}://{http}/")
+    }
 }
 
 /// Returns new metrics, which also measure the fsyncs of the store.
@@ -417,6 +425,9 @@ pub(crate) enum RunError {
         /// The cause.
         source: std::io::Error,
     },
+    /// A certificate or a key cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
     /// The node cannot listen on its mesh address (TCP).
     #[error(transparent)]
     Net(#[from] logmesh_net::StartError),

@@ -39,18 +39,18 @@ struct Progress {
 
 impl Load {
     /// Returns a load for the target at `url`, which can include the path for pushes.
-    pub(super) fn new(generate: Generate, url: &str) -> Self {
+    pub(super) fn new(generate: Generate, url: &str) -> Result<Self, ClientError> {
         let begun = Instant::now();
         let url = url.trim_end_matches('/');
-        Self {
-            client: Target::at(url.strip_suffix(PATH).unwrap_or(url)).client(ANSWER_TIMEOUT),
+        Ok(Self {
+            client: Target::at(url.strip_suffix(PATH).unwrap_or(url), &generate.credentials).client(ANSWER_TIMEOUT)?,
             begun,
             progress: Mutex::new(Progress { bytes: 0, next_at: begun }),
             report: Mutex::default(),
             stop: Stop::at(generate.duration.and_then(|duration| begun.checked_add(duration))),
             bar: progress_bar(generate.size()),
             generate,
-        }
+        })
     }
 
     /// Sends everything, or until the user presses Ctrl-C. Returns the results, the time that it took, and the error that

@@ -1,0 +1,70 @@
+//! Certificates for nodes and clients, and connections that trust them.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use ureq::tls::TlsConfig;
+
+use super::run_logmesh;
+
+/// The paths of a self-signed certificate and its key.
+#[derive(Clone, Debug)]
+pub(crate) struct Certificate {
+    pub(crate) cert: String,
+    pub(crate) key: String,
+    der: CertificateDer<'static>,
+}
+
+impl Certificate {
+    /// Creates the files in `directory` with `logmesh keygen --tls`.
+    pub(crate) fn generate(directory: &Path) -> Self {
+        let directory = directory.to_string_lossy();
+        let (status, _, log) = run_logmesh(&["keygen", "--tls", "--out", &directory]);
+        assert!(status.success(), "logmesh keygen --tls: {log}");
+        let (cert, key) = (format!("{directory}/tls.crt"), format!("{directory}/tls.key"));
+        Self { der: CertificateDer::from_pem_file(&cert).expect("the certificate can be read"), cert, key }
+    }
+
+    /// Returns a TLS client on `socket` that trusts this certificate and offers `protocol` with ALPN.
+    pub(crate) fn connect(&self, socket: TcpStream, protocol: &[u8]) -> StreamOwned<ClientConnection, TcpStream> {
+        let mut roots = RootCertStore::empty();
+        roots.add(self.der.clone()).expect("the certificate is valid");
+        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().expect("ring supports them");
+        let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+        config.alpn_protocols = vec![protocol.to_vec()];
+        let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().expect("it is a name"));
+        StreamOwned::new(connection.expect("the configuration is valid"), socket)
+    }
+
+    /// Returns the configuration of an HTTP client that trusts this certificate.
+    pub(crate) fn trusted(&self) -> TlsConfig {
+        let roots = [ureq::tls::Certificate::from_der(&self.der).to_owned()];
+        let provider = Arc::new(default_provider());
+        TlsConfig::builder().unversioned_rustls_crypto_provider(provider).root_certs(roots.into()).build()
+    }
+}
+
+/// A connection with or without TLS.
+pub(crate) trait Stream: Read + Write + Send {
+    /// Returns the socket below TLS.
+    fn socket(&self) -> &TcpStream;
+}
+
+impl Stream for TcpStream {
+    fn socket(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl Stream for StreamOwned<ClientConnection, TcpStream> {
+    fn socket(&self) -> &TcpStream {
+        &self.sock
+    }
+}
