@@ -286,8 +286,9 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("metrics", &[]),
     ("handles", &["clock", "config"]),
     ("query", &["handles"]),
-    ("http", &["clock", "config", "handles", "metrics", "query", "tls"]),
-    ("shell", &["clock", "config", "handles", "http", "metrics", "query", "tls"]),
+    ("intake", &["clock", "config", "handles", "metrics"]),
+    ("http", &["clock", "config", "handles", "intake", "metrics", "query", "tls"]),
+    ("shell", &["clock", "config", "handles", "http", "intake", "metrics", "query", "tls"]),
     ("cli", &["config", "shell", "tls"]),
 ];
 

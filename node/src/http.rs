@@ -34,7 +34,8 @@ pub(crate) use connections::{Listener, PROTOCOLS, serve};
 
 use self::access::Access;
 use crate::config::Config;
-use crate::handles::{Budget, Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usage};
+use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usage};
+use crate::intake::Intake;
 use crate::metrics::Metrics;
 use crate::query::{Coordinator, Deleted, Feed};
 
@@ -52,8 +53,8 @@ pub(crate) struct App {
     /// The rows that all nodes share, such as tokens and limits.
     #[allow(dead_code, reason = "tokens, limits and invitations will use this handle")]
     pub(crate) policies: Policies,
-    /// The memory for the bodies of pushes.
-    pub(crate) budget: Budget,
+    /// Limits and stores records from outside.
+    pub(crate) intake: Arc<Intake>,
     /// Whether the node has reached its mesh.
     pub(crate) join: watch::Receiver<Join>,
     pub(crate) state: Arc<watch::Sender<NodeState>>,

@@ -14,6 +14,7 @@ mod clock;
 mod config;
 mod handles;
 mod http;
+mod intake;
 mod metrics;
 mod query;
 mod shell;

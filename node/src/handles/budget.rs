@@ -38,11 +38,6 @@ impl Budget {
     pub(crate) fn share(&self) -> Share {
         Share { budget: self.clone(), permit: None, excess: None }
     }
-
-    /// Returns whether pushes wait for memory.
-    pub(crate) fn is_short(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
-    }
 }
 
 /// The memory that one push has reserved from the [`Budget`]. Dropping the share releases the memory.
@@ -54,6 +49,11 @@ pub(crate) struct Share {
 }
 
 impl Share {
+    /// Returns whether other pushes wait for memory.
+    pub(crate) fn is_short(&self) -> bool {
+        self.budget.waiting.load(Ordering::Relaxed) > 0
+    }
+
     /// Releases the share, then reserves `bytes`. The push therefore holds no memory while it waits.
     pub(crate) async fn retake(&mut self, bytes: usize) -> Result<(), Exhausted> {
         (self.permit, self.excess) = (None, None);

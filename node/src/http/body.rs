@@ -12,27 +12,28 @@ use futures::StreamExt;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::refusal::Refused;
-use crate::handles::{Budget, Exhausted, Share};
+use crate::handles::{Exhausted, Share};
+use crate::intake::IntakeError;
 
-/// Reads a body of at most `bytes_max`. Also returns the memory reserved for it: twice the received bytes, for the body
-/// and its decoded records.
+/// Reads a body of at most `bytes_max`. Grows `share` to twice the received bytes, for the body and its decoded
+/// records.
 pub(crate) async fn read(
     headers: &HeaderMap,
     body: Body,
     bytes_max: usize,
-    budget: &Budget,
-) -> Result<(Bytes, Share), Refused> {
+    share: &mut Share,
+) -> Result<Bytes, Refused> {
     let announced = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     if announced.is_some_and(|announced| announced > bytes_max) {
         discard_stream(body.into_data_stream()).await;
         return Err(too_large(bytes_max));
     }
-    let (mut share, mut reserved, mut read) = (budget.share(), 0, Vec::new());
+    let (mut reserved, mut read) = (0, Vec::new());
     let mut stream = body.into_data_stream();
     let mut pace = Pace::begin();
     loop {
         let Ok(piece) = timeout_at(pace.second_ends, stream.next()).await else {
-            pace.end_second(budget.is_short())?;
+            pace.end_second(share.is_short())?;
             continue;
         };
         let Some(piece) = piece else { break };
@@ -50,7 +51,7 @@ pub(crate) async fn read(
         pace.bytes += piece.len();
         read.extend_from_slice(&piece);
     }
-    Ok((read.into(), share))
+    Ok(read.into())
 }
 
 /// How fast a client sends.
@@ -112,8 +113,7 @@ pub(super) async fn discard_stream(mut stream: axum::body::BodyDataStream) {
 
 impl From<Exhausted> for Refused {
     fn from(_: Exhausted) -> Self {
-        let sentence = "this node is receiving as much as its memory allows; send this again a little later";
-        Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(SECOND)
+        IntakeError::Memory.into()
     }
 }
 
@@ -151,6 +151,11 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+    use crate::handles::Budget;
+
+    async fn read(headers: &HeaderMap, body: Body, bytes_max: usize, budget: &Budget) -> Result<Bytes, Refused> {
+        super::read(headers, body, bytes_max, &mut budget.share()).await
+    }
 
     async fn check(length: usize, claimed: Option<usize>, bytes_max: usize) -> Option<StatusCode> {
         let mut headers = HeaderMap::new();
@@ -160,7 +165,7 @@ mod tests {
         let pieces = (0..length.div_ceil(10)).map(|at| Ok::<_, std::io::Error>(vec![0u8; 10.min(length - 10 * at)]));
         let body = Body::from_stream(futures::stream::iter(pieces.collect::<Vec<_>>()));
         match read(&headers, body, bytes_max, &Budget::new(1 << 20)).await {
-            Ok((bytes, _)) => {
+            Ok(bytes) => {
                 assert_eq!(bytes.len(), length);
                 None
             }

@@ -35,8 +35,9 @@ use super::{events, tasks, usage};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::shared_settings::{self, SETTINGS_KEY};
-use crate::handles::{Budget, Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
+use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
 use crate::http::{self, App, Listener};
+use crate::intake::Intake;
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
 use crate::tls::{Acceptor, TlsError};
@@ -199,7 +200,7 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
     tokio::spawn(tasks::allow_searchable(store.clone(), mesh.clone(), joined.clone()));
     let app = Arc::new(App {
         node,
-        budget: Budget::new(INGEST_BYTES_MAX),
+        intake: Arc::new(Intake::new(&config, (&mesh, &store), &settings, &state, &metrics)),
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         config,
         mesh: mesh.clone(),
@@ -441,8 +442,6 @@ pub(crate) enum RunError {
 
 /// The name of the file in the data directory that holds the node's identity.
 pub(super) const KEY_FILE: &str = "node.key";
-/// Maximum memory for the bodies and decoded records of all pushes in progress. Only one push at a time may exceed it.
-const INGEST_BYTES_MAX: u64 = 64 << 20;
 /// Maximum time for a node to list its batches at the start of a query. After that, it counts as silent. The limit is
 /// generous, because the answer comes from memory.
 const SURVEY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);

@@ -1,0 +1,181 @@
+//! The one path by which records from outside reach the store: HTTP pushes, socket listeners and host collection. It
+//! admits, decodes, limits, counts and stores them. It must not depend on any protocol.
+
+mod error;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use logmesh_ingest::{Accepted, BodyError, Limits, Rejected, Untimely};
+use logmesh_protocol::time::Timestamp;
+use logmesh_store::Store;
+use tokio::sync::{oneshot, watch};
+
+pub(crate) use self::error::IntakeError;
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::handles::{Budget, Mesh, NodeState, Push, Share, SharedSettings};
+use crate::metrics::Metrics;
+
+/// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and
+/// [`Intake::store`]. Other callers use [`Intake::store_retrying`].
+pub(crate) struct Intake {
+    limits: Limits,
+    disk_reserve_bytes: u64,
+    budget: Budget,
+    mesh: Mesh,
+    store: Store,
+    settings: Arc<SharedSettings>,
+    state: watch::Receiver<NodeState>,
+    metrics: Arc<Metrics>,
+}
+
+/// Describes records that arrive together.
+#[derive(Clone, Debug)]
+pub(crate) struct Delivery {
+    /// The value of the label `protocol` in metrics.
+    pub(crate) protocol: &'static str,
+    /// The tenant. The caller has checked that the sender may write to it.
+    pub(crate) tenant: String,
+    /// Number of copies to wait for. Values above `mesh.copies` mean all copies.
+    pub(crate) copies: u8,
+}
+
+/// A delivery that may be read and decoded.
+pub(crate) struct Admitted {
+    delivery: Delivery,
+    /// The memory of the delivery. The caller grows it to cover the received bytes and the decoded records.
+    pub(crate) share: Share,
+}
+
+/// A stored delivery. Some of its records may have been rejected.
+#[derive(Debug)]
+pub(crate) struct Stored {
+    /// The stored and the rejected records.
+    pub(crate) accepted: Accepted,
+    /// Number of durable copies.
+    pub(crate) copies: u8,
+    /// Set if rejected records may be accepted later, because this node's clock may be wrong. Sending the delivery
+    /// again stores its other records twice.
+    pub(crate) postponed: Option<IntakeError>,
+}
+
+impl Delivery {
+    /// Returns a delivery that waits for the default number of copies.
+    pub(crate) fn new(protocol: &'static str, tenant: String) -> Self {
+        Self { protocol, tenant, copies: DEFAULT_COPIES }
+    }
+}
+
+impl Intake {
+    /// Returns the intake of a node.
+    pub(crate) fn new(
+        config: &Config,
+        (mesh, store): (&Mesh, &Store),
+        settings: &Arc<SharedSettings>,
+        state: &watch::Sender<NodeState>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        Self {
+            limits: config.limits.clone(),
+            disk_reserve_bytes: config.own.disk_reserve,
+            budget: Budget::new(MEMORY_BYTES_MAX),
+            mesh: mesh.clone(),
+            store: store.clone(),
+            settings: settings.clone(),
+            state: state.subscribe(),
+            metrics: metrics.clone(),
+        }
+    }
+
+    /// Admits and stores a delivery of about `bytes`. Waits and tries again for as long as a retry can help, so the
+    /// caller must drop the future when the node stops. Calls `decode` once for each attempt.
+    #[allow(dead_code, reason = "listeners and collectors are about to use it")]
+    pub(crate) async fn store_retrying(
+        &self,
+        delivery: Delivery,
+        bytes: usize,
+        decode: impl Fn(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + Sync + 'static,
+    ) -> Result<Stored, IntakeError> {
+        let decode = Arc::new(decode);
+        loop {
+            let attempt = async {
+                let (mut admitted, decode) = (self.admit(delivery.clone())?, decode.clone());
+                admitted.share.grow(2 * bytes).await?;
+                self.store(admitted, move |limits, now| decode(limits, now)).await
+            };
+            let outcome = attempt.await;
+            let Some(pause) = outcome.as_ref().err().and_then(IntakeError::retry_after) else { return outcome };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Makes the checks that need no records. Callers use it before they read a body.
+    pub(crate) fn admit(&self, delivery: Delivery) -> Result<Admitted, IntakeError> {
+        if *self.state.borrow() == NodeState::Left {
+            return Err(IntakeError::Left);
+        }
+        Ok(Admitted { delivery, share: self.budget.share() })
+    }
+
+    /// Runs `decode` on a blocking thread, with the tenant's limits and the current time, and stores the result.
+    pub(crate) async fn store(
+        &self,
+        admitted: Admitted,
+        decode: impl FnOnce(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + 'static,
+    ) -> Result<Stored, IntakeError> {
+        let (limits, now) = (self.limits(), Clock::timestamp());
+        let past_max = limits.past_max;
+        let accepted = run_blocking(move || decode(&limits, now)).await??;
+        self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
+        let copies = self.push(admitted, &accepted).await?;
+        let postponed = self.postpone_untimely(&accepted.rejected, past_max).await;
+        Ok(Stored { accepted, copies, postponed })
+    }
+
+    /// Returns the limits for records. Records older than the current retention are rejected, because they would be
+    /// deleted immediately.
+    fn limits(&self) -> Limits {
+        let past_max = self.limits.past_max.min(self.settings.current().retention);
+        Limits { past_max, ..self.limits.clone() }
+    }
+
+    /// Stores accepted records and returns the number of durable copies. The memory reserved for the records is
+    /// released only when they are stored, even if the client has disconnected.
+    async fn push(&self, admitted: Admitted, accepted: &Accepted) -> Result<u8, IntakeError> {
+        let Admitted { delivery, share } = admitted;
+        let copies = delivery.copies.min(self.settings.current().copies);
+        let groups: Vec<_> = accepted.groups.iter().map(|group| (group.window, group.chunks.clone())).collect();
+        if groups.is_empty() {
+            // There are no records to store, so report the requested number of copies.
+            return Ok(copies);
+        }
+        let (reply, answer) = oneshot::channel();
+        let outcome = self.mesh.push(Push { tenant: delivery.tenant, groups, copies, share, reply }, answer).await;
+        outcome.map_err(|refusal| IntakeError::of_refusal(refusal, &self.store.disk(), self.disk_reserve_bytes))
+    }
+
+    /// Returns an error if records were rejected for their timestamps while this node's clock is in doubt. After a
+    /// plain rejection, shippers would drop records that may be good.
+    async fn postpone_untimely(&self, rejected: &Rejected, past_max: Duration) -> Option<IntakeError> {
+        if rejected.untimely == Untimely::default() {
+            return None;
+        }
+        let clock = self.mesh.ask(|replica, now| replica.clock_status(now)).await?;
+        let ahead_nanos = clock.ahead_nanos?;
+        let may_be_timely = rejected.untimely.may_be_timely(clock.certain, past_max);
+        may_be_timely.then(|| IntakeError::Clock { ahead_nanos, rejected: rejected.to_string() })
+    }
+}
+
+/// Runs `work` on a blocking thread, because decoding can take long.
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, IntakeError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| IntakeError::Bug)
+}
+
+/// Maximum memory for the bodies and decoded records of all pushes in progress. Only one push at a time may exceed it.
+const MEMORY_BYTES_MAX: u64 = 64 << 20;
+/// Default number of copies that a delivery waits for: this node's and one more.
+const DEFAULT_COPIES: u8 = 2;
