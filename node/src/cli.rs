@@ -33,6 +33,7 @@ mod samples;
 mod set;
 mod status;
 mod tail;
+mod token;
 
 /// Stores logs on the hosts that write them, and searches the logs of all hosts from any of them.
 #[derive(Debug, Parser)]
@@ -79,6 +80,8 @@ enum Command {
     Leave(leave::Leave),
     /// Change a setting on all nodes while they run
     Set(set::Set),
+    /// Create, list and revoke the tokens of clients
+    Token(token::Token),
     /// Create the secret for a new mesh (a group of connected nodes), or a certificate for TLS
     ///
     /// Create one secret for each mesh, and copy the file to every host. A node with a different secret cannot join.
@@ -102,6 +105,7 @@ impl Cli {
             Command::Forget(forget) => forget.run(),
             Command::Leave(leave) => leave.run(),
             Command::Set(set) => set.run(),
+            Command::Token(token) => token.run(),
             Command::Keygen(keygen) => keygen.run(),
             Command::Config(config) => config.run(),
         };

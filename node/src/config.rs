@@ -56,6 +56,12 @@ pub(crate) struct Own {
     pub(crate) http: SocketAddr,
     /// The certificates of the HTTP API.
     pub(crate) tls: TlsFiles,
+    /// Whether HTTP clients need tokens.
+    pub(crate) auth: AuthMode,
+    /// Whether the API may be open to a network without TLS or tokens.
+    pub(crate) insecure: bool,
+    /// Whether `/metrics` needs no token.
+    pub(crate) open_metrics: bool,
     /// Additional host names of the HTTP API. Web pages from these hosts may call the API.
     pub(crate) allowed_hosts: Vec<String>,
     /// Maximum number of HTTP connections.
@@ -135,6 +141,17 @@ pub(crate) struct QueryLimits {
     pub(crate) tails_max: u64,
 }
 
+/// When HTTP clients need tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AuthMode {
+    /// If the node serves a network with TLS.
+    Auto,
+    /// Always.
+    Tokens,
+    /// Never.
+    None,
+}
+
 /// The format of the log on the standard error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogFormat {
@@ -199,6 +216,9 @@ impl Default for Own {
             data: PathBuf::from("./data"),
             http: SocketAddr::from(([127, 0, 0, 1], 3100)),
             tls: TlsFiles::default(),
+            auth: AuthMode::Auto,
+            insecure: false,
+            open_metrics: false,
             allowed_hosts: Vec::new(),
             // A guess: several connections for each host that pushes to this node.
             connections_max: 4_096,

@@ -1,5 +1,6 @@
 //! The metrics that a node serves at `/metrics`. Names follow Prometheus' rules: base units, and `_total` for counters.
 
+mod auth;
 mod health;
 mod latencies;
 
@@ -15,12 +16,14 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tracing::{info, warn};
 
+use self::auth::AuthMetrics;
 use self::health::Health;
 use self::latencies::Latencies;
 
 /// All counters, and the registry that names them.
 pub(crate) struct Metrics {
     registry: Registry,
+    pub(crate) auth: AuthMetrics,
     pub(crate) health: Health,
     pub(crate) latencies: Latencies,
     bodies_bytes: Family<ByProtocol, Counter>,
@@ -96,6 +99,7 @@ impl Metrics {
     pub(crate) fn new() -> Self {
         let mut registry = Registry::with_prefix("logmesh");
         let mut metrics = Self {
+            auth: AuthMetrics::register(&mut registry),
             health: Health::register(&mut registry),
             latencies: Latencies::register(&mut registry),
             registry,

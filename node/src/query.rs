@@ -17,5 +17,6 @@ pub(crate) use fields::{Field, FieldTable};
 pub(crate) use local::{CancelOnDrop, Local};
 pub(crate) use mask::{Deleted, Masks, read_query};
 pub(crate) use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent};
+pub(crate) use tenants::Scope;
 pub(crate) use volume::{Grouping, VolumeCell, VolumeMerge, VolumeQuery, VolumeSeries};
 pub(crate) use wire::{Ask, Listing, Outcome, PatternsQuery, Work, decode_ask, encode_answer, progress};

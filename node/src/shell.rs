@@ -1,9 +1,11 @@
 //! Runs a node: connects the store, gossip, the network, the state machine and the HTTP server, and stops them in
 //! order. No other module depends on all of them.
 
+mod audit;
 mod contacts;
 mod descriptors;
 mod events;
+mod exposure;
 mod group_commit;
 mod join;
 mod mesh;
@@ -57,6 +59,7 @@ pub(crate) async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError>
         return ended_by_itself(end);
     }
     info!("stopping; sending the other nodes what they lack");
+    node.audit.finish().await;
     node.state.send_replace(NodeState::Stopping);
     node.mesh.tell(Input::Stop).await;
     // The state machine has its own timeout. This one applies if the state machine is blocked.

@@ -34,6 +34,7 @@ impl Mesh {
     pub(crate) fn start_in_namespaces(namespaces: &Namespaces, settings: &[(&str, &str)]) -> Self {
         Self::start_changed(namespaces.count(), settings, |at, plan| {
             plan.namespace = Some(namespaces.name(at));
+            plan.arguments.push("--insecure".to_owned());
             plan.http.set_ip(namespaces.address(at));
             plan.mesh.set_ip(namespaces.address(at));
         })

@@ -76,7 +76,12 @@ impl Args for Flags {
             .help("Configuration file with any of the settings [env: LOGMESH_CONFIG]");
         let flag = |flag: crate::config::Flag| {
             let action = if flag.is_list { ArgAction::Append } else { ArgAction::Set };
-            Arg::new(flag.key).long(flag.name).value_name(flag.value).action(action).help(flag.help)
+            let arg = Arg::new(flag.key).long(flag.name).action(action).help(flag.help);
+            if flag.value.is_empty() {
+                arg.num_args(0).default_missing_value("true")
+            } else {
+                arg.value_name(flag.value)
+            }
         };
         command.args(flags().map(flag)).arg(file)
     }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use logmesh_store::Compression;
 
-use super::LogFormat;
 use super::settings::Shown;
 use super::unit::{parse_duration, parse_size, show_duration, show_size};
+use super::{AuthMode, LogFormat};
 
 pub(super) mod address {
     use std::net::SocketAddr;
@@ -158,6 +158,23 @@ pub(super) mod log_format {
             }
             .to_owned(),
         )
+    }
+}
+
+pub(super) mod auth_mode {
+    use super::{AuthMode, Shown};
+
+    pub(in crate::config) fn read(typed: &str) -> Result<AuthMode, String> {
+        match typed {
+            "auto" => Ok(AuthMode::Auto),
+            "tokens" => Ok(AuthMode::Tokens),
+            "none" => Ok(AuthMode::None),
+            other => Err(format!("{other:?} is not auto, tokens or none")),
+        }
+    }
+
+    pub(in crate::config) fn show(value: &AuthMode) -> Shown {
+        Shown::Text(format!("{value:?}").to_lowercase())
     }
 }
 

@@ -4,7 +4,8 @@
 
 use super::Config;
 use super::kind::{
-    address, compression, count, duration, list, log_format, optional_address, optional_path, path, size, switch, text,
+    address, auth_mode, compression, count, duration, list, log_format, optional_address, optional_path, path, size,
+    switch, text,
 };
 
 /// One setting.
@@ -31,7 +32,7 @@ pub(crate) struct Flag {
     pub(crate) key: &'static str,
     /// The name, without its dashes.
     pub(crate) name: &'static str,
-    /// The name of the value in the help text, such as `HOST:PORT`.
+    /// The name of the value in the help text, such as `HOST:PORT`. Empty for a switch.
     pub(crate) value: &'static str,
     /// The help text: the purpose of the setting, its default and its environment variable.
     pub(crate) help: String,
@@ -67,7 +68,7 @@ impl Setting {
 
     /// Returns the flag with its help text.
     fn to_flag(&self) -> Option<Flag> {
-        let (name, value) = self.flag?.split_once(' ')?;
+        let (name, value) = self.flag?.split_once(' ').unwrap_or((self.flag?, ""));
         let purpose = self.purpose.concat();
         let sentence = purpose.split(". ").next().unwrap_or_default().trim().trim_end_matches('.');
         let default = (self.show)(&Config::default());
@@ -140,7 +141,7 @@ macro_rules! settings {
 settings! {
     /// Directory for the node's identity and all its data.
     "node.data": own.data as path, --"data DIR";
-    /// Address of the HTTP API, which has no authentication: do not open it to networks that you do not trust.
+    /// Address of the HTTP API. Any address but a loopback one needs TLS and tokens, or http.insecure.
     "node.http": own.http as address, --"http IP:PORT";
     /// Address on which this node listens for the other nodes: TCP for data and UDP for gossip, on the same port
     /// number. Any address but a loopback one needs a mesh secret.
@@ -181,6 +182,13 @@ settings! {
     /// Require a client certificate that is in this PEM file or signed by an authority in it. A certificate does not
     /// replace a token.
     "http.tls_client_ca": own.tls.client_ca as optional_path, --"tls-client-ca FILE";
+    /// Whether HTTP clients need tokens: auto, tokens or none. With auto, they do if the node serves a network with TLS.
+    "http.auth": own.auth as auth_mode, --"auth MODE";
+    /// Serve a network without TLS or tokens, so that every host on it can read and delete all logs. Behind a proxy
+    /// that provides TLS, combine this with http.auth = "tokens".
+    "http.insecure": own.insecure as switch, --"insecure";
+    /// Serve /metrics without a token. Metrics contain the names of tenants, but no logs.
+    "http.open_metrics": own.open_metrics as switch, --"open-metrics";
     /// Another host name under which clients reach the HTTP API, such as the public name of a reverse proxy. A node on a
     /// loopback address answers only to loopback names and to these. A node on another address refuses unknown
     /// names only from web browsers. Web pages of these hosts may use the API; those of other sites may not.

@@ -1,5 +1,5 @@
 //! Stores the node's own records in a reserved tenant. They are replicated, queried and expired like all others. Recording
-//! never blocks the caller, and has a limited rate.
+//! never blocks the caller, and has a limited rate. Records that cannot be stored go to the node's log instead.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,6 +10,8 @@ use logmesh_protocol::time::Timestamp;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::info;
 
 use super::{Budget, Mesh, NodeState, Push};
 use crate::clock::Clock;
@@ -59,15 +61,16 @@ impl OwnRecord {
 }
 
 impl Recorder {
-    /// Returns a recorder, and the queue for its writer.
-    pub(crate) fn new() -> (Self, RecordQueue) {
-        let ((sender, queue), dropped) = (mpsc::channel(QUEUED_MAX), Arc::<AtomicU64>::default());
+    /// Returns a recorder, and the queue for its writer. Beyond `queued_max`, records are only logged and counted.
+    pub(crate) fn new(queued_max: usize) -> (Self, RecordQueue) {
+        let ((sender, queue), dropped) = (mpsc::channel(queued_max), Arc::<AtomicU64>::default());
         (Self { queue: sender, dropped: dropped.clone() }, RecordQueue { queue, dropped })
     }
 
     /// Queues a record with the current time.
     pub(crate) fn record(&self, record: OwnRecord) {
-        if self.queue.try_send((Clock::timestamp(), record)).is_err() {
+        if let Err(refused) = self.queue.try_send((Clock::timestamp(), record)) {
+            log_instead(&refused.into_inner());
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -77,7 +80,7 @@ impl RecordQueue {
     /// Waits for records, and returns all of them. Returns `None` when the last recorder is gone.
     async fn take(&mut self) -> Option<Vec<(Timestamp, OwnRecord)>> {
         let mut records = Vec::new();
-        self.queue.recv_many(&mut records, QUEUED_MAX).await;
+        self.queue.recv_many(&mut records, self.queue.max_capacity()).await;
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
             let line = format!("too many events at once: {dropped} not recorded");
@@ -93,19 +96,38 @@ pub(crate) struct RecordWriter {
     pub(crate) tenant: &'static str,
     /// The name of this node.
     pub(crate) name: String,
+    /// Returns the pause after storing this number of records.
+    pub(crate) pause: fn(u32) -> Duration,
+    /// Tells the writer to store the queued records and end.
+    pub(crate) end: CancellationToken,
     pub(crate) mesh: Mesh,
     pub(crate) state: watch::Receiver<NodeState>,
 }
 
 impl RecordWriter {
-    /// Runs until the node stops or leaves. New records would then delay its handover.
+    /// Runs until it is told to end, or the last recorder is gone.
     pub(crate) async fn run(self, mut queue: RecordQueue) {
-        while let Some(records) = queue.take().await {
-            while *self.state.borrow() == NodeState::Running && !self.store(&records).await {
-                sleep(RETRY_PAUSE).await;
-            }
-            sleep(PAUSE_PER_RECORD * records.len() as u32).await;
+        while let Some(Some(records)) = self.end.run_until_cancelled(queue.take()).await {
+            self.write(&records).await;
+            self.end.run_until_cancelled(sleep((self.pause)(records.len() as u32))).await;
         }
+        queue.queue.close();
+        if let Some(records) = queue.take().await {
+            self.write(&records).await;
+        }
+    }
+
+    /// Retries until the node stops or leaves. New records would then delay its handover.
+    async fn write(&self, records: &[(Timestamp, OwnRecord)]) {
+        while *self.state.borrow() == NodeState::Running {
+            if self.store(records).await {
+                return;
+            }
+            if self.end.run_until_cancelled(sleep(RETRY_PAUSE)).await.is_none() {
+                break;
+            }
+        }
+        records.iter().for_each(log_instead);
     }
 
     /// Returns false if the records cannot be stored now, because the disk refuses them or the clock is in doubt. Drops
@@ -128,14 +150,16 @@ impl RecordWriter {
     }
 }
 
+fn log_instead((at, record): &(Timestamp, OwnRecord)) {
+    info!(at = at.as_nanos(), line = record.line, metadata = %record.metadata, "event not stored");
+}
+
+/// The tenant with the audit trail. Only admins can read it.
+pub(crate) const AUDIT_TENANT: &str = "logmesh:audit";
 /// The tenant with the events of the mesh.
 pub(crate) const EVENTS_TENANT: &str = "logmesh:events";
 /// The tenants that clients can only read. No other tenant has a colon in its name, so older releases refuse them, too.
-pub(crate) const RESERVED_TENANTS: &[&str] = &[EVENTS_TENANT];
-/// Maximum queued records. Further ones are dropped, and a later record says how many. Enough for the failure of a rack.
-const QUEUED_MAX: usize = 256;
-/// Limits the average rate to five records per second.
-const PAUSE_PER_RECORD: Duration = Duration::from_millis(200);
+pub(crate) const RESERVED_TENANTS: &[&str] = &[AUDIT_TENANT, EVENTS_TENANT];
 /// Time between two attempts to store the same records.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
@@ -145,7 +169,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_is_cut_and_counted() {
-        let (recorder, mut queue) = Recorder::new();
+        const QUEUED_MAX: usize = 5;
+        let (recorder, mut queue) = Recorder::new(QUEUED_MAX);
         (0..QUEUED_MAX + 7).for_each(|at| recorder.record(OwnRecord::new(Level::Info, "test", at.to_string())));
         drop(recorder);
         let records = queue.take().await.unwrap();

@@ -1,4 +1,4 @@
-//! Refuses requests that a browser sends for a web page of another site. The API has no authentication, so any page
+//! Refuses requests that a browser sends for a web page of another site. On a node without tokens, any page
 //! that an operator opens could otherwise read and delete logs.
 //!
 //! There are two attacks:
@@ -117,7 +117,7 @@ fn is_page(path: &str, headers: &HeaderMap) -> bool {
 
 /// Tells whether a browser may have sent these headers. Browsers add `Accept-Language` and `User-Agent` to every
 /// request, and a page can change but not remove them (Fetch standard, "Fetching").
-fn is_browser(headers: &HeaderMap) -> bool {
+pub(super) fn is_browser(headers: &HeaderMap) -> bool {
     let is_mozilla = |agent: &HeaderValue| agent.as_bytes().starts_with(b"Mozilla/");
     [ORIGIN, SEC_FETCH_SITE, ACCEPT_LANGUAGE].iter().any(|name| headers.contains_key(name))
         || headers.get(USER_AGENT).is_some_and(is_mozilla)

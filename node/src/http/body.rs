@@ -96,6 +96,11 @@ pub(super) async fn read_form(body: Body, bytes_max: usize) -> Result<Bytes, Ref
     })
 }
 
+/// Discards the body of a request that was refused unread. Does not delay the response.
+pub(super) fn discard_later(body: Body) {
+    tokio::spawn(discard_stream(body.into_data_stream()));
+}
+
 /// Reads and discards the rest of a body for a while, because many clients read the response only after they have sent
 /// everything.
 pub(super) async fn discard_stream(mut stream: axum::body::BodyDataStream) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use logmesh_logql::parse_timestamp;
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
@@ -19,9 +19,9 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::body::read_form;
+use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use super::tenant::{tenant, writable_tenant};
 use super::{App, SharedApp};
 use crate::clock::Clock;
 use crate::query::read_query;
@@ -55,8 +55,8 @@ pub(super) async fn create(State(app): State<SharedApp>, request: Request) -> Re
 }
 
 /// `GET /loki/api/v1/delete`
-pub(super) async fn list(State(app): State<SharedApp>, headers: HeaderMap) -> Result<Json<Value>, Refused> {
-    let tenant = tenant(&headers)?;
+pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<Json<Value>, Refused> {
+    let tenant = caller.tenant()?;
     let known = move |replica: &logmesh_protocol::replica::Replica, _| {
         replica.deletions().of(&tenant).cloned().collect::<Vec<Deletion>>()
     };
@@ -130,7 +130,9 @@ impl App {
 async fn read(request: Request) -> Result<(String, Params), Refused> {
     let (parts, body) = request.into_parts();
     let form = read_form(body, FORM_BYTES_MAX).await?;
-    Ok((writable_tenant(&parts.headers)?, Params::read(&parts.uri, &form)))
+    let (caller, params) = (Caller::of(&parts)?, Params::read(&parts.uri, &form));
+    caller.audit(&params);
+    Ok((caller.writable_tenant()?, params))
 }
 
 /// Parses a time as RFC 3339 or in seconds. On other routes, a whole number means nanoseconds.

@@ -10,9 +10,9 @@ use axum::response::{IntoResponse, Response};
 use logmesh_ingest::{Accepted, BodyError, Form, Limits, decompress, lines, loki_push, otlp};
 
 use super::body;
+use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use super::tenant::writable_tenant;
 use super::{App, SharedApp};
 use crate::handles::Share;
 use crate::intake::{Admitted, Delivery, IntakeError, Stored, run_blocking};
@@ -101,7 +101,7 @@ impl Received {
 async fn receive(app: &App, request: Request, protocol: Protocol) -> Result<Received, Refused> {
     let (parts, body) = request.into_parts();
     let params = Params::read(&parts.uri, &Bytes::new());
-    let tenant = writable_tenant(&parts.headers)?;
+    let tenant = Caller::of(&parts)?.writable_tenant()?;
     let delivery = Delivery::new(protocol.name(), tenant);
     let copies_max = app.settings.current().copies;
     let copies = params.number("copies")?.map_or(copies_max.min(delivery.copies), |copies| copies.min(255) as u8);

@@ -28,6 +28,11 @@ impl Refused {
         Self::new(StatusCode::BAD_REQUEST, sentence)
     }
 
+    /// Returns the status.
+    pub(crate) fn status(&self) -> StatusCode {
+        self.status
+    }
+
     /// Adds the time after which a retry may succeed.
     pub(crate) fn retry_after(mut self, after: Duration) -> Self {
         self.retry_after = Some(after);

@@ -27,9 +27,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::debug;
 
 use self::buffer::{Buffer, Entry};
+use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use super::tenant::tenant;
 use super::{App, NodeState, SharedApp};
 use crate::clock::Clock;
 use crate::query::{Follow, MeshTail, Outcome, TailEvent, Work};
@@ -37,11 +37,12 @@ use crate::query::{Follow, MeshTail, Outcome, TailEvent, Work};
 /// `/loki/api/v1/tail`
 pub(super) async fn tail(
     State(app): State<SharedApp>,
+    caller: Caller,
     headers: HeaderMap,
     uri: Uri,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, Refused> {
-    let request = TailRequest::read(&app, &headers, &uri)?;
+    let request = TailRequest::read(&app, caller, &headers, &uri)?;
     let upgrade = upgrade.map_err(|_| {
         Refused::bad_request("this route needs a WebSocket: connect with ws:// and an Upgrade header, as logcli does")
     })?;
@@ -56,6 +57,7 @@ pub(super) async fn tail(
 
 /// The parameters of a tail.
 struct TailRequest {
+    caller: Caller,
     tenant: String,
     expr: Expr,
     start: Timestamp,
@@ -65,13 +67,16 @@ struct TailRequest {
 }
 
 impl TailRequest {
-    fn read(app: &App, headers: &HeaderMap, uri: &Uri) -> Result<Self, Refused> {
+    fn read(app: &App, caller: Caller, headers: &HeaderMap, uri: &Uri) -> Result<Self, Refused> {
         let params = Params::read(uri, &axum::body::Bytes::new());
-        let headers = &with_params(headers, &params)?;
         let bad = |error: &dyn std::fmt::Display| Refused::bad_request(error.to_string());
         let expr = logql::parse(params.required("query")?).map_err(|error| bad(&error))?;
-        if matches!(expr, Expr::Metric(_)) {
+        let Expr::Log(mut log) = expr else {
             return Err(Refused::bad_request("parameter query: must be a log query, not a metric query"));
+        };
+        if let Some(selector) = &caller.grant().selector {
+            let selector = logql::parse_selector(selector).map_err(|error| bad(&error))?;
+            log.selector.matchers.extend_from_slice(&selector.selector().matchers);
         }
         let delay = params.number("delay_for")?.unwrap_or(0);
         if delay > DELAY_SECONDS_MAX {
@@ -86,11 +91,13 @@ impl TailRequest {
         }
         let start = params.timestamp("start")?.unwrap_or_else(|| Clock::timestamp().saturating_sub(HOUR));
         let flags = headers.get("x-loki-response-encoding-flags").and_then(|value| value.to_str().ok());
+        let flags = flags.or(params.first("encoding_flags"));
         let categorize_labels =
             flags.is_some_and(|flags| flags.split(',').any(|flag| flag.trim() == "categorize-labels"));
         let request = Self {
-            tenant: tenant(headers)?,
-            expr,
+            tenant: caller.tenant()?,
+            caller,
+            expr: Expr::Log(log),
             start,
             limit,
             delay: Duration::from_secs(delay.into()),
@@ -109,19 +116,6 @@ impl TailRequest {
         let params = QueryParams { direction, limit, ..params };
         logql::plan(&self.expr, &params).map_err(|error| Refused::bad_request(error.to_string()))
     }
-}
-
-/// Adds the headers that are given as parameters, because browsers cannot set the headers of a WebSocket. Real headers
-/// take precedence, so a proxy can still decide the tenant.
-fn with_params(headers: &HeaderMap, params: &Params) -> Result<HeaderMap, Refused> {
-    let mut headers = headers.clone();
-    for (name, header) in [("tenant", "x-scope-orgid"), ("encoding_flags", "x-loki-response-encoding-flags")] {
-        if let Some(value) = params.first(name) {
-            let invalid = |_| Refused::bad_request(format!("parameter {name}: contains control characters"));
-            headers.entry(header).or_insert(value.parse().map_err(invalid)?);
-        }
-    }
-    Ok(headers)
 }
 
 /// Serves one client until it disconnects or times out, or the node stops.
@@ -145,7 +139,7 @@ enum End {
     Disconnected,
     /// This node is stopping.
     Stopping,
-    /// The query failed.
+    /// The query failed, or the token is no longer valid.
     Failed(String),
 }
 
@@ -183,7 +177,10 @@ async fn follow(
                 None => return End::Stopping,
             },
             _ = check.tick() => session.update_warnings(&tail).await,
-            _ = tick.tick() => if !session.send_due(sink).await { return End::Disconnected },
+            _ = tick.tick() => match app.check_validity(request.caller.grant()) {
+                Ok(()) => if !session.send_due(sink).await { return End::Disconnected },
+                Err(refused) => return End::Failed(refused.to_string()),
+            },
             message = stream.next() => match message {
                 Some(Ok(Message::Close(_)) | Err(_)) | None => return End::Disconnected,
                 // Any message shows that the client is still connected.
@@ -251,7 +248,8 @@ impl Session<'_> {
     async fn query_stored(&mut self, limit: u32) -> Result<(), String> {
         let plan = self.request.plan(self.since, Direction::Backward, limit).map_err(|refused| refused.to_string())?;
         let part = plan.part().expect("a log query reads records").clone();
-        let results = self.app.query_mesh(std::slice::from_ref(&self.request.tenant), Work::Part(part)).await;
+        let scope = self.request.caller.scope().map_err(|refused| refused.to_string())?;
+        let results = self.app.query_mesh(&scope, Work::Part(part)).await;
         let results = results.map_err(|refused| refused.to_string())?;
         self.last_query = (results.completeness, Instant::now());
         let merged = tokio::task::spawn_blocking(move || {
@@ -334,3 +332,5 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const CLIENT_BYTES_MAX: usize = 4 << 10;
 /// Maximum size of a close reason (RFC 6455, section 5.5).
 const CLOSE_BYTES_MAX: usize = 123;
+/// The path of the route.
+pub(super) const PATH: &str = "/loki/api/v1/tail";

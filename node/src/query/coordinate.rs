@@ -19,6 +19,7 @@ use tracing::debug;
 
 use super::admit::{Admission, Admitted, NoMemory};
 use super::local::Local;
+use super::tenants::Scope;
 use super::wire::{Answer, AnswerDecoder, AnswerError, Ask, Outcome, Scan, Scanned, Work, encode_ask};
 use crate::handles::{Mesh, Seen, SharedSettings};
 
@@ -77,13 +78,8 @@ pub(crate) enum QueryError {
 }
 
 impl Coordinator {
-    /// Runs `work` for `tenants` on all nodes that have their data.
-    pub(crate) async fn run(
-        &self,
-        tenants: &[String],
-        work: Work,
-        admitted: Admitted,
-    ) -> Result<ScanResults, QueryError> {
+    /// Runs `work` for `scope` on all nodes that have its data.
+    pub(crate) async fn run(&self, scope: &Scope, work: Work, admitted: Admitted) -> Result<ScanResults, QueryError> {
         let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
         let mut results = ScanResults::default();
         loop {
@@ -93,7 +89,7 @@ impl Coordinator {
                     query.next_step()
                 }
                 Step::Scan(orders) => {
-                    let scans = self.scan_all((tenants, &work), orders, &admitted).await;
+                    let scans = self.scan_all((scope, &work), orders, &admitted).await;
                     results.add_all(&mut query, scans)?;
                     query.next_step()
                 }
@@ -138,21 +134,25 @@ impl Coordinator {
 
     async fn scan_all(
         &self,
-        (tenants, work): (&[String], &Work),
+        (scope, work): (&Scope, &Work),
         orders: BTreeMap<NodeId, ScanOrder>,
         admitted: &Admitted,
     ) -> Vec<(NodeId, Result<Vec<Scanned>, Failure>)> {
         let scans = orders.into_iter().map(|(node, ScanOrder { own, assigned })| {
-            let scan = Scan { tenants: tenants.to_vec(), work: work.clone(), own, assigned };
+            let scan = Box::new(Scan { tenants: scope.tenants.clone(), work: work.clone(), own, assigned });
+            let scan = match &scope.selector {
+                None => Ask::Scan(scan),
+                Some(selector) => Ask::ScanWithin(scan, selector.clone()),
+            };
             async move { (node, self.scan(node, scan, admitted).await) }
         });
         join_all(scans).await
     }
 
     /// Runs a scan on one node, which may split a large result into parts.
-    async fn scan(&self, node: NodeId, scan: Scan, admitted: &Admitted) -> Result<Vec<Scanned>, Failure> {
+    async fn scan(&self, node: NodeId, scan: Ask, admitted: &Admitted) -> Result<Vec<Scanned>, Failure> {
         let mut parts = Vec::new();
-        for answer in self.ask(node, Ask::Scan(Box::new(scan)), self.silent_after, Some(admitted)).await? {
+        for answer in self.ask(node, scan, self.silent_after, Some(admitted)).await? {
             match answer {
                 Answer::Scanned(scanned) => parts.push(*scanned),
                 Answer::Failed(message) => return Err(Failure::Work(message)),

@@ -16,6 +16,7 @@ use tracing::warn;
 use super::mask::Deleted;
 use super::run::run;
 use super::tail::Feed;
+use super::tenants::Scope;
 use super::wire::{Answer, Ask, Scan, Scanned};
 use crate::handles::Mesh;
 
@@ -88,12 +89,13 @@ impl Local {
                 });
                 survey.await.unwrap_or_else(|| Answer::Failed("the node is stopping".to_owned()))
             }
-            Ask::Scan(scan) => self.scan(*scan).await,
+            Ask::Scan(scan) => self.scan(*scan, None).await,
+            Ask::ScanWithin(scan, selector) => self.scan(*scan, Some(selector)).await,
             Ask::Follow(_) => Answer::Failed("a tail request cannot have a single answer".to_owned()),
         }
     }
 
-    async fn scan(&self, scan: Scan) -> Answer {
+    async fn scan(&self, scan: Scan, selector: Option<String>) -> Answer {
         let Ok(permit) = self.scans.clone().acquire_owned().await else {
             return Answer::Unvouched;
         };
@@ -108,7 +110,7 @@ impl Local {
         let masks = self.deleted.borrow().masks.clone();
         counts.running.fetch_add(1, Ordering::Relaxed);
         let run = tokio::task::spawn_blocking(move || {
-            let run = || run(&store, (&tenants, work), selection, (&masks, &cancelled));
+            let run = || run(&store, (&Scope { tenants, selector }, work), selection, (&masks, &cancelled));
             let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
             counts.running.fetch_sub(1, Ordering::Relaxed);
             counts.cancelled.fetch_add(u64::from(cancelled.is_raised()), Ordering::Relaxed);

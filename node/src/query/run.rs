@@ -18,15 +18,15 @@ use logmesh_store::{ScanOutcome, ScanRequest, Store};
 use parking_lot::Mutex;
 
 use super::mask::{Masks, visible};
-use super::tenants::Tagger;
+use super::tenants::{Scope, Tagger};
 use super::volume::{VolumeMerge, VolumeQuery};
 use super::wire::{Listing, Outcome, PatternsQuery, Scanned, Work};
 
-/// Runs `work` for `tenants` over the selected batches, without the records that `masks` hide. Fails soon after
+/// Runs `work` for `scope` over the selected batches, without the records that `masks` hide. Fails soon after
 /// `cancelled` is raised.
 pub(super) fn run(
     store: &Store,
-    (tenants, work): (&[String], Work),
+    (Scope { tenants, selector }, work): (&Scope, Work),
     selection: BTreeMap<SegmentId, Selection>,
     (masks, cancelled): (&Masks, &Interrupt),
 ) -> Result<Scanned, String> {
@@ -35,7 +35,8 @@ pub(super) fn run(
         Selection::All => None,
         Selection::Only(seqs) => Some((segment, seqs)),
     });
-    let run = Run { store, tenants, ids: &ids, only: &only.collect(), masks, cancelled };
+    let selector = selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
+    let run = Run { store, tenants, selector, ids: &ids, only: &only.collect(), masks, cancelled };
     cancelled.within(|| run.work(work))
 }
 
@@ -56,6 +57,8 @@ fn add_rows(runner: &mut Runner, rows: &Rows, rest: Timestamp, newest_first: boo
 struct Run<'a> {
     store: &'a Store,
     tenants: &'a [String],
+    /// The selector of the [`Scope`].
+    selector: Option<StreamMatcher>,
     /// The segments to read.
     ids: &'a [SegmentId],
     /// For partly selected segments, the batches to read.
@@ -229,7 +232,7 @@ impl Run<'_> {
             mask.as_ref().is_some_and(|mask| mask.needs_lines() || matches!(wanted.lines, LineText::Picked(_)));
         let request = ScanRequest {
             only: Some(self.only),
-            matches: &|labels| tagger.with(labels, wanted.matches),
+            matches: &|labels| self.may_read(labels) && tagger.with(labels, wanted.matches),
             required: &tagger.stored(wanted.required),
             tests: wanted.tests,
             newest_first: wanted.newest_first,
@@ -257,6 +260,10 @@ impl Run<'_> {
             }
         };
         failed.into_inner().map_or(scanned.map_err(unreadable), Err)
+    }
+
+    fn may_read(&self, labels: &Labels) -> bool {
+        self.selector.as_ref().is_none_or(|selector| selector.matches(labels))
     }
 
     fn volume(&self, query: &VolumeQuery) -> Result<Scanned, String> {
@@ -332,7 +339,8 @@ impl Run<'_> {
             let mut maybe_deleted = BTreeSet::new();
             let mut sink = |labels: &Labels| {
                 tagger.with(labels, |tagged| {
-                    if selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged)) {
+                    let is_wanted = selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged));
+                    if is_wanted && self.may_read(labels) {
                         match &mask {
                             Some(mask) if mask.may_hide(labels) => _ = maybe_deleted.insert(labels.clone()),
                             Some(_) | None => found.add(tagged, list),

@@ -8,6 +8,14 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
 use parking_lot::Mutex;
 
+/// The streams that a query may read.
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
+    pub(crate) tenants: Vec<String>,
+    /// A stream selector from the client's token. Scans skip all other streams, whatever the query says.
+    pub(crate) selector: Option<String>,
+}
+
 /// The label with the tenant of a stream in queries over several tenants.
 const TENANT_LABEL: &str = "__tenant_id__";
 

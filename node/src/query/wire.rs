@@ -35,6 +35,9 @@ pub(crate) enum Ask {
     /// Starts a tail over the records that the node accepts from now on. Answered with a sequence of
     /// [`TailUpdate`](super::tail::TailUpdate)s, which ends only when the request is cancelled or the node stops.
     Follow(Box<Follow>),
+    /// Like [`Ask::Scan`], but only for the streams that match a selector. An older release cannot decode this and stays
+    /// silent, so it never returns other streams.
+    ScanWithin(Box<Scan>, String),
 }
 
 /// A request to scan batches.

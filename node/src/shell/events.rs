@@ -10,6 +10,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{self, MemberState, MemberStatus, RepairStatus};
 use logmesh_store::DiskState;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use self::members::MemberEvents;
 use self::totals::{Total, Totals};
@@ -23,12 +24,13 @@ pub(super) async fn record(app: SharedApp) {
         return;
     }
     let Some(is_new) = app.mesh.ask(|replica, _| replica.is_new()).await else { return };
-    let (recorder, queue) = Recorder::new();
+    let (recorder, queue) = Recorder::new(QUEUED_MAX);
     let (name, mesh, state) = (app.config.own.name.clone(), app.mesh.clone(), app.state.subscribe());
     let (event, did) = if is_new { ("joined", "joined the mesh") } else { ("started", "started") };
     let line = format!("{name} {did} with version {}", env!("CARGO_PKG_VERSION"));
     recorder.record(OwnRecord::new(Level::Info, event, line).with("member", &name));
-    tokio::spawn(RecordWriter { tenant: EVENTS_TENANT, name, mesh, state }.run(queue));
+    let (pause, end) = (|records| PAUSE_PER_RECORD * records, CancellationToken::new());
+    tokio::spawn(RecordWriter { tenant: EVENTS_TENANT, name, pause, end, mesh, state }.run(queue));
     let mut observer = Observer::default();
     while let Some((members, repair)) =
         app.mesh.ask(|replica, now| (replica.members(), replica.repair_status(now))).await
@@ -100,3 +102,7 @@ fn can_record(seen: &Seen, member: &MemberStatus) -> bool {
 
 /// How often the state is examined. A change that is undone sooner may have no event.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Maximum queued events. Enough for the failure of a rack.
+const QUEUED_MAX: usize = 256;
+/// Limits the average rate to five events per second.
+const PAUSE_PER_RECORD: Duration = Duration::from_millis(200);

@@ -22,8 +22,10 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tracing::info;
 
+use super::audit::AuditTrail;
 use super::contacts::{self, Contacts};
 use super::descriptors::{self, DESCRIPTORS_MIN, Descriptors};
+use super::exposure::{ADVICE, Exposure};
 use super::group_commit::GroupCommit;
 use super::join::JoinWatcher;
 use super::mesh::MeshTask;
@@ -36,7 +38,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::shared_settings::{self, SETTINGS_KEY};
 use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
-use crate::http::{self, App, Listener};
+use crate::http::{self, App, Auth, Listener, Token};
 use crate::intake::Intake;
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
@@ -52,6 +54,7 @@ pub(super) struct Running {
     pub(super) end: watch::Receiver<Option<End>>,
     /// Another process that runs with this node's identity.
     pub(super) duplicate: watch::Receiver<Option<Duplicate>>,
+    pub(super) audit: AuditTrail,
     http_end: oneshot::Sender<()>,
     http: JoinHandle<()>,
     store: Store,
@@ -81,6 +84,7 @@ impl Running {
 
 /// Starts a node. A node that has left the mesh starts only with `rejoin`.
 pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunError> {
+    let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
     let clock = Clock::start();
     let tls = Acceptor::start(&config.own.tls, http::PROTOCOLS)?;
     let data = config.own.data.clone();
@@ -96,6 +100,7 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
     };
     let opened = tokio::task::spawn_blocking(move || open(&data, settings)).await;
     let (store, identity, recovered, contacts, changes) = opened.expect("opening does not panic")?;
+    let admin = exposure.apply(&config.own.data).map_err(RunError::AdminToken)?;
     let node = identity.node();
     if recovered.has_left(node) && !rejoin {
         return Err(RunError::HasLeft { data: config.own.data });
@@ -139,7 +144,7 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let (connections_max, names) = (descriptors.connections, contacts.names);
     let rooms = Rooms { clock, config, store, net, incoming, gossip, listener, connections_max, replica, names };
-    join(rooms, node, settings)
+    join(rooms, node, settings, admin)
 }
 
 struct Rooms {
@@ -157,7 +162,7 @@ struct Rooms {
 }
 
 /// Starts the tasks that connect the crates.
-fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, RunError> {
+fn join(rooms: Rooms, node: NodeId, settings: MeshSettings, admin: Option<Token>) -> Result<Running, RunError> {
     let Rooms { clock, config, store, net, incoming, gossip, listener, connections_max, replica, names } = rooms;
     let metrics = metrics_of(&store);
     let (mesh, commands) = Mesh::new();
@@ -188,17 +193,9 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
     };
     let gossip_interval = config.own.gossip_interval;
     let (join, joined) = watch::channel(Join::Looking);
-    let join_watcher = JoinWatcher {
-        node,
-        replace: config.replace.clone(),
-        gossip: gossip.clone(),
-        mesh: mesh.clone(),
-        seen: seen.clone(),
-        join,
-    };
-    tokio::spawn(tasks::tidy_store(store.clone()));
-    tokio::spawn(tasks::allow_searchable(store.clone(), mesh.clone(), joined.clone()));
+    let audit = AuditTrail::start(config.own.name.clone(), mesh.clone(), state.subscribe());
     let app = Arc::new(App {
+        auth: admin.map(|admin| Auth::new(&admin, audit.recorder.clone())),
         node,
         intake: Arc::new(Intake::new(&config, (&mesh, &store), &settings, &state, &metrics)),
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
@@ -225,14 +222,17 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings) -> Result<Running, R
     tokio::spawn(tasks::watch_gossip(gossip.watch(), settings, (net, mesh.clone()), seen_sender));
     tokio::spawn(tasks::take_frames(incoming.frames, mesh.clone(), metrics));
     tokio::spawn(tasks::answer_requests(incoming.requests, local));
-    tokio::spawn(contacts::keep(seen, gossip, store.clone()));
-    tokio::spawn(join_watcher.run());
+    let replace = app.config.replace.clone();
+    tokio::spawn(JoinWatcher { node, replace, gossip, mesh: mesh.clone(), seen, join }.run());
     let (http_end, http) = serve(app, listener, connections_max);
-    Ok(Running { mesh, stopped, state, end, duplicate, http_end, http, store, gossip_interval })
+    Ok(Running { mesh, stopped, state, end, duplicate, audit, http_end, http, store, gossip_interval })
 }
 
 /// Starts the tasks that need the whole node. Returns the sender that stops the HTTP server, and the server's task.
 fn serve(app: Arc<App>, listener: Listener, connections_max: usize) -> (oneshot::Sender<()>, JoinHandle<()>) {
+    tokio::spawn(tasks::tidy_store(app.store.clone()));
+    tokio::spawn(tasks::allow_searchable(app.store.clone(), app.mesh.clone(), app.join.clone()));
+    tokio::spawn(contacts::keep(app.seen.clone(), app.gossip.clone(), app.store.clone()));
     tokio::spawn(usage::announce(app.clone()));
     tokio::spawn(events::record(app.clone()));
     let (end, told) = oneshot::channel::<()>();
@@ -381,6 +381,15 @@ pub(crate) enum RunError {
         /// The cause.
         source: std::io::Error,
     },
+    /// The HTTP API would be open to a network without protection.
+    #[error("other hosts can reach {address}, so the HTTP API needs TLS and tokens. {ADVICE}")]
+    Exposed {
+        /// The address.
+        address: SocketAddr,
+    },
+    /// The admin token cannot be read or created.
+    #[error("cannot use the file admin.token in the data directory: {0}")]
+    AdminToken(std::io::Error),
     /// The limit of open files is too low.
     #[error(
         "this process may open only {limit} files and connections, and a node needs {DESCRIPTORS_MIN}: raise the limit (ulimit -n, or LimitNOFILE= in its systemd unit)"

@@ -170,7 +170,7 @@ pub(super) async fn answer_requests(mut requests: mpsc::Receiver<IncomingRequest
 
 async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, local): (&Semaphore, &Local)) {
     // Scans can take long. Progress messages tell the coordinator that this node is still working.
-    let lasts = matches!(ask, Ask::Scan(_));
+    let lasts = matches!(ask, Ask::Scan(_) | Ask::ScanWithin(..));
     let answer = async {
         let _permit = if lasts { Some(answers.acquire().await.ok()?) } else { None };
         let answer = local.answer(ask).await;

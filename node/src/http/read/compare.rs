@@ -21,7 +21,7 @@ pub(in super::super) async fn compare(State(app): State<SharedApp>, request: Htt
     let ignored: Vec<String> = ignored.chain(request.params.first("by")).map(str::to_owned).collect();
     let work = |limit| Work::Compare(Comparison { sets: sets.clone(), limit });
     let nodes = 1 + app.seen.borrow().view.peers.values().filter(|peer| peer.live).count();
-    let mut results = app.query_mesh(&request.tenants, work(SampleLimit::first(nodes))).await?;
+    let mut results = app.query_mesh(&request.scope, work(SampleLimit::first(nodes))).await?;
     let mut scans = 1;
     let samples = loop {
         let parts = std::mem::take(&mut results.outcomes).into_iter().filter_map(samples_of);
@@ -29,7 +29,7 @@ pub(in super::super) async fn compare(State(app): State<SharedApp>, request: Htt
         let Some(limit) = samples.next_limit().filter(|_| scans < SCANS_MAX) else { break samples };
         // The results hold a permit to run a query, which the next scan may need.
         drop((results, samples));
-        results = app.scan_mesh(&request.tenants, work(limit)).await?;
+        results = app.scan_mesh(&request.scope, work(limit)).await?;
         scans += 1;
     };
     let report = app.run_blocking(move || Report::new(&samples, threshold, &ignored)).await?;

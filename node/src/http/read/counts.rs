@@ -102,9 +102,9 @@ impl Count {
         let (app, slice, begun) = (self.app.clone(), self.next_slice(), Instant::now());
         let plan = self.tally.plan(&self.log, slice)?;
         let part = plan.part().expect("a range aggregation reads records");
-        let tenants = &self.request.tenants;
-        let repeated = if self.tally.counts_lines() { repeated(&app, tenants, part).await } else { None };
-        let results = match app.scan_mesh(tenants, Work::Part(part.clone())).await {
+        let scope = &self.request.scope;
+        let repeated = if self.tally.counts_lines() { repeated(&app, scope, part).await } else { None };
+        let results = match app.scan_mesh(scope, Work::Part(part.clone())).await {
             Err(error) if error == bad_request(EvalError::ValuesMax(logql::VALUES_MAX)) && nanos(slice) > 1 => {
                 return Ok(Self { slice_nanos: nanos(slice).div_ceil(8), ..self });
             }

@@ -114,7 +114,7 @@ async fn sample(
     let Ok(expr @ Expr::Log(_)) = logql::parse(query) else { return Ok(Default::default()) };
     let range = request.range(app, HOUR)?;
     let params = QueryParams { limit: SAMPLE_LINES, ..QueryParams::range(range.start, range.end, HOUR) };
-    let (streams, completeness) = read_streams(app, &request.tenants, &expr, &params).await?;
+    let (streams, completeness) = read_streams(app, &request.scope, &expr, &params).await?;
     let texts = streams.iter().flat_map(pairs).filter_map(|(name, value)| match field {
         Some(field) => (name == field).then_some(value),
         None => Some(name),

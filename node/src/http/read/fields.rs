@@ -64,7 +64,7 @@ async fn table(app: &App, request: &ReadRequest) -> Result<(FieldTable, Complete
     let params = QueryParams { limit: line_limit, ..QueryParams::range(range.start, range.end, step) };
     let plan = logql::plan(&Expr::Log(log), &params).map_err(bad_request)?;
     let Some(part) = plan.part() else { return Ok((FieldTable::default(), Completeness::default())) };
-    let results = app.query_mesh(&request.tenants, Work::Part(part.clone())).await?;
+    let results = app.query_mesh(&request.scope, Work::Part(part.clone())).await?;
     let completeness = results.completeness;
     let table = app.run_blocking(move || {
         let mut merge = Merge::new(&plan);

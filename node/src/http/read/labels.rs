@@ -130,7 +130,7 @@ async fn list(app: &App, request: &ReadRequest, selectors: Vec<String>, list: Li
     for selector in &selectors {
         logql::parse_selector(selector).map_err(bad_request)?;
     }
-    app.query_mesh(&request.tenants, Work::Streams { range, selectors, list }).await
+    app.query_mesh(&request.scope, Work::Streams { range, selectors, list }).await
 }
 
 /// Maximum selectors per request, because each is matched against every stream. A guess.

@@ -62,7 +62,7 @@ pub(in super::super) async fn line(
         // The lines after it include the line itself.
         let read = limit + u32::from(direction == Direction::Forward);
         let params = QueryParams { limit: read, direction, ..QueryParams::range(start, end, HOUR) };
-        let (streams, part) = read_streams(&app, &request.tenants, &expr, &params).await?;
+        let (streams, part) = read_streams(&app, &request.scope, &expr, &params).await?;
         combine(&mut completeness, part);
         let others = in_order(streams).into_iter().filter(|other| other.address != address);
         answer[side] = others.take(limit as usize).map(|other| other.to_json()).collect();
@@ -108,7 +108,7 @@ fn address_of(time: Timestamp, labels: &Labels, text: &str) -> String {
 async fn find(app: &App, request: &ReadRequest, address: &str) -> Result<(Line, Completeness), Refused> {
     let time = time_of_address(address)?;
     let work = Work::Streams { range: instant(time), selectors: Vec::new(), list: Listing::Streams };
-    let listed = app.scan_mesh(&request.tenants, work).await?;
+    let listed = app.scan_mesh(&request.scope, work).await?;
     // The next scan needs the permit.
     drop(listed.admitted);
     let (mut completeness, mut selectors) = (listed.completeness, BTreeSet::new());
@@ -144,7 +144,7 @@ async fn lines_at(
     let params = QueryParams { limit: SAME_TIME_MAX, ..QueryParams::range(time, instant(time).end, HOUR) };
     let plan = logql::plan(expr, &params).map_err(bad_request)?;
     let part = plan.part().expect("a log query reads records").clone();
-    let results = app.query_mesh(&request.tenants, Work::Part(part)).await?;
+    let results = app.query_mesh(&request.scope, Work::Part(part)).await?;
     let lines = app.run_blocking(move || {
         let mut lines = BTreeSet::new();
         for outcome in results.outcomes {

@@ -22,7 +22,7 @@ pub(in super::super) async fn patterns(
     }
     let range = request.range(&app, HOUR)?;
     let step = request.step(&range)?;
-    let results = app.query_mesh(&request.tenants, Work::Patterns(PatternsQuery { range, step, query })).await?;
+    let results = app.query_mesh(&request.scope, Work::Patterns(PatternsQuery { range, step, query })).await?;
     let merged = app.run_blocking(move || {
         let parts = results.outcomes.into_iter().filter_map(|outcome| match outcome {
             Outcome::Patterns(part) => Some(part),

@@ -13,7 +13,7 @@ use super::repeated::repeated;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::stats::QueryStats;
 use crate::clock::Clock;
-use crate::query::{Outcome, ScanResults, Work};
+use crate::query::{Outcome, ScanResults, Scope, Work};
 
 /// `/loki/api/v1/query_range`
 pub(in super::super) async fn query_range(
@@ -48,11 +48,11 @@ async fn run_query(
     // Search for duplicates before running the query. In the opposite order, the search could find entries that arrived
     // after the query, and their number would be subtracted from a result that does not include them.
     let repeated = match plan.part() {
-        Some(part) => repeated(app, &request.tenants, part).await,
+        Some(part) => repeated(app, &request.scope, part).await,
         None => None,
     };
     let results = match plan.part() {
-        Some(part) => app.query_mesh(&request.tenants, Work::Part(part.clone())).await?,
+        Some(part) => app.query_mesh(&request.scope, Work::Part(part.clone())).await?,
         None => ScanResults::default(),
     };
     stats.scanned(&results);
@@ -75,13 +75,13 @@ async fn run_query(
 /// Returns the lines of a log query.
 pub(super) async fn read_streams(
     app: &App,
-    tenants: &[String],
+    scope: &Scope,
     expr: &Expr,
     params: &QueryParams,
 ) -> Result<(Vec<Stream>, Completeness), Refused> {
     let plan = logql::plan(expr, params).map_err(bad_request)?;
     let part = plan.part().expect("a log query reads records").clone();
-    let results = app.query_mesh(tenants, Work::Part(part)).await?;
+    let results = app.query_mesh(scope, Work::Part(part)).await?;
     let result = app.run_blocking(move || merge(&plan, results.outcomes, None)).await?.map_err(bad_request)?;
     let QueryResult::Streams(streams) = result else { unreachable!("a log query returns streams") };
     Ok((streams, results.completeness))

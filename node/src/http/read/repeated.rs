@@ -7,7 +7,7 @@ use tracing::debug;
 use super::super::App;
 use super::super::refusal::Refused;
 use super::request::bad_request;
-use crate::query::{Listing, Outcome, ScanResults, Work};
+use crate::query::{Listing, Outcome, ScanResults, Scope, Work};
 
 /// Returns the entries that the result of `part` counts too often, because several nodes have received them. Each node
 /// already ignores duplicates among its own entries.
@@ -15,28 +15,28 @@ use crate::query::{Listing, Outcome, ScanResults, Work};
 /// Searches for these entries separately for each range aggregation of the query. Gives up on an aggregation if a scan
 /// fails, or if more than [`ENTRIES_MAX`] entries or [`RANGES_MAX`] time ranges would have to be compared. The query may
 /// then count some entries twice.
-pub(super) async fn repeated(app: &App, tenants: &[String], part: &Part) -> Option<Rows> {
+pub(super) async fn repeated(app: &App, scope: &Scope, part: &Part) -> Option<Rows> {
     if !app.seen.borrow().view.peers.values().any(|peer| peer.live) {
         return None;
     }
     let mut repeated = Repeated::default();
     for source in part.sources() {
-        if let Err(reason) = add(app, tenants, &source, &mut repeated).await {
+        if let Err(reason) = add(app, scope, &source, &mut repeated).await {
             debug!(%reason, "search for duplicates failed; the query may count entries twice");
         }
     }
     repeated.into_rows()
 }
 
-async fn add(app: &App, tenants: &[String], source: &Source, repeated: &mut Repeated) -> Result<(), Refused> {
+async fn add(app: &App, scope: &Scope, source: &Source, repeated: &mut Repeated) -> Result<(), Refused> {
     let (range, selectors) = (source.range(), vec![source.selector()]);
-    let streams = app.scan_mesh(tenants, Work::Streams { range, selectors, list: Listing::Streams }).await?;
+    let streams = app.scan_mesh(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?;
     if !has_shared_streams(&streams) {
         return Ok(());
     }
     // Drop the results before the next scan. They hold a permit to run a query, and the next scan needs a permit, too.
     drop(streams);
-    let activity = app.scan_mesh(tenants, Work::Part(source.activity().map_err(bad_request)?)).await?;
+    let activity = app.scan_mesh(scope, Work::Part(source.activity().map_err(bad_request)?)).await?;
     let (ranges, entries) = source.shared(&partials(activity));
     if entries > u64::from(ENTRIES_MAX) || ranges.len() > RANGES_MAX {
         debug!(entries, ranges = ranges.len(), "too many entries to compare; the query may count entries twice");
@@ -44,7 +44,7 @@ async fn add(app: &App, tenants: &[String], source: &Source, repeated: &mut Repe
     }
     for range in ranges {
         let entries =
-            app.scan_mesh(tenants, Work::Part(source.entries(range, ENTRIES_MAX).map_err(bad_request)?)).await?;
+            app.scan_mesh(scope, Work::Part(source.entries(range, ENTRIES_MAX).map_err(bad_request)?)).await?;
         repeated.add(partials(entries));
     }
     Ok(())

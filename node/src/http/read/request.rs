@@ -16,13 +16,13 @@ use tokio::time::timeout;
 
 use super::super::App;
 use super::super::body::read_form;
+use super::super::caller::Caller;
 use super::super::missing;
 use super::super::params::Params;
 use super::super::refusal::Refused;
-use super::super::tenant::tenants;
 use crate::clock::Clock;
 use crate::handles::Join;
-use crate::query::{CancelOnDrop, QueryError, ScanResults, Work};
+use crate::query::{CancelOnDrop, QueryError, ScanResults, Scope, Work};
 
 pub(super) type HttpRequest = axum::http::Request<Body>;
 
@@ -30,7 +30,7 @@ pub(super) type HttpRequest = axum::http::Request<Body>;
 pub(super) struct ReadRequest {
     headers: HeaderMap,
     pub(super) params: Params,
-    pub(super) tenants: Vec<String>,
+    pub(super) scope: Scope,
     strict: bool,
 }
 
@@ -40,8 +40,10 @@ impl ReadRequest {
         let (parts, body) = request.into_parts();
         let form = read_form(body, FORM_BYTES_MAX).await?;
         let params = Params::read(&parts.uri, &form);
-        let (tenants, strict) = (tenants(&parts.headers)?, params.flag("strict")?);
-        Ok(Self { headers: parts.headers, params, tenants, strict })
+        let caller = Caller::of(&parts)?;
+        caller.audit(&params);
+        let (scope, strict) = (caller.scope()?, params.flag("strict")?);
+        Ok(Self { headers: parts.headers, params, scope, strict })
     }
 
     /// Returns the requested time range. `default` is its length if the request does not specify one.
@@ -128,8 +130,8 @@ impl App {
 
     /// Like [`App::scan_mesh`], but also counts the query in the metrics. If a query needs several scans, only one of
     /// them uses this method.
-    pub(in super::super) async fn query_mesh(&self, tenants: &[String], work: Work) -> Result<ScanResults, Refused> {
-        let results = self.scan_mesh(tenants, work).await?;
+    pub(in super::super) async fn query_mesh(&self, scope: &Scope, work: Work) -> Result<ScanResults, Refused> {
+        let results = self.scan_mesh(scope, work).await?;
         self.metrics.queries.inc();
         if !results.completeness.complete {
             self.metrics.queries_incomplete.inc();
@@ -147,15 +149,15 @@ impl App {
         Err(Refused::new(StatusCode::SERVICE_UNAVAILABLE, message).retry_after(Duration::from_secs(1)))
     }
 
-    /// Runs `work` for `tenants` on all nodes that have their data.
-    pub(super) async fn scan_mesh(&self, tenants: &[String], work: Work) -> Result<ScanResults, Refused> {
+    /// Runs `work` for `scope` on all nodes that have its data.
+    pub(super) async fn scan_mesh(&self, scope: &Scope, work: Work) -> Result<ScanResults, Refused> {
         self.refuse_while_looking()?;
         let join = self.join.borrow().clone();
         let admitted = self.coordinator.admission.admit(self.config.query.timeout).await.ok_or_else(|| {
             self.metrics.queries_refused.inc();
             busy("this node has reached its limit of queries (query.concurrency, query.memory_max)")
         })?;
-        let results = timeout(self.config.query.timeout, self.coordinator.run(tenants, work, admitted));
+        let results = timeout(self.config.query.timeout, self.coordinator.run(scope, work, admitted));
         let results = results.await.map_err(|_| self.took_too_long())?;
         let mut results = results.map_err(|error| match error {
             QueryError::Stopping => {
@@ -167,6 +169,10 @@ impl App {
                 busy(&message)
             }
         })?;
+        if scope.selector.is_some() {
+            // Streams share blocks, so these numbers could show whether a hidden stream contains a word.
+            (results.bytes, results.rows, results.blocks) = (0, results.rows_kept, 0);
+        }
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
         }

@@ -113,7 +113,7 @@ async fn run_volume_query(
     request: &ReadRequest,
     query: VolumeQuery,
 ) -> Result<(Vec<VolumeSeries>, Completeness), Refused> {
-    let results = app.query_mesh(&request.tenants, Work::Volume(query.clone())).await?;
+    let results = app.query_mesh(&request.scope, Work::Volume(query.clone())).await?;
     let merged = app.run_blocking(move || {
         let mut merge = VolumeMerge::new(&query);
         for outcome in results.outcomes {

@@ -1,0 +1,192 @@
+//! Finds out who sent a request, and refuses it unless the route's [`Rule`] allows it. Handlers get the result as a
+//! [`Caller`]. Credentials must never appear in logs or answers.
+
+mod failures;
+mod grant;
+mod token;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use data_encoding::BASE64;
+use parking_lot::Mutex;
+use tracing::warn;
+
+pub(super) use self::grant::{Grant, Right, Rule, Tenants};
+pub(crate) use self::token::Token;
+pub(super) use self::token::{StoredToken, TOKEN_ROWS};
+
+use self::failures::{FAILURES_MAX, Failures, PERIOD};
+use super::caller::Caller;
+use super::refusal::Refused;
+use super::status::rfc3339;
+use super::{App, SharedApp, audit, body};
+use crate::clock::Clock;
+use crate::handles::Join;
+use crate::handles::recorder::Recorder;
+
+/// The state of a node that requires tokens.
+pub(crate) struct Auth {
+    /// The token in the data directory, which is valid on this node only.
+    admin: StoredToken,
+    failures: Mutex<Failures>,
+    audit: Recorder,
+}
+
+impl Auth {
+    /// Accepts `admin` and the tokens of the mesh.
+    pub(crate) fn new(admin: &Token, audit: Recorder) -> Self {
+        let admin = StoredToken::new(admin, &Grant::admin("admin.token"));
+        Self { admin, failures: Mutex::new(Failures::new(Instant::now())), audit }
+    }
+
+    async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr) -> Result<Grant, Refused> {
+        let credential = credential(&request.headers)?;
+        let granted =
+            self.grant_of(app, &credential).await.and_then(|grant| app.check_validity(&grant).map(|()| grant));
+        granted.map_err(|refused| self.on_failure(app, refused, request, address))
+    }
+
+    async fn grant_of(&self, app: &App, credential: &str) -> Result<Grant, Refused> {
+        let token = Token::from(credential);
+        let row = app.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{}", token.id())).map(StoredToken::from);
+        // Every attempt costs one hash, whether or not its id exists.
+        let grant = row.as_ref().unwrap_or(&self.admin).verify(&token);
+        if grant.is_none() && *app.join.borrow() == Join::Looking {
+            // The token may be newer than this node's table. After a 401, shippers would drop their records.
+            app.refuse_while_looking()?;
+        }
+        grant.ok_or_else(|| {
+            unauthorized("this token is unknown, revoked or expired; ask an administrator for a new one")
+        })
+    }
+
+    /// Counts and logs a bad credential. Valid tokens are never limited, because many clients can share an address.
+    fn on_failure(&self, app: &App, refused: Refused, request: &Parts, address: IpAddr) -> Refused {
+        if refused.status() != StatusCode::UNAUTHORIZED {
+            return refused;
+        }
+        app.metrics.auth.failures.inc();
+        if !self.failures.lock().admit(address, Instant::now()) {
+            let sentence = format!("more than {FAILURES_MAX} bad tokens from this address in a minute: {refused}");
+            return Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(PERIOD);
+        }
+        warn!(%address, reason = %refused, "authentication failed");
+        self.audit.record(audit::failure(request, address, &refused));
+        refused
+    }
+}
+
+/// Passes a request on with its [`Caller`], or refuses it.
+pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let Some(auth) = &app.auth else {
+        parts.extensions.insert(Caller::new(Arc::new(Grant::admin("anonymous")), &parts));
+        return next.run(Request::from_parts(parts, body)).await;
+    };
+    if rule == Rule::Open {
+        return next.run(Request::from_parts(parts, body)).await;
+    }
+    let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
+    let address = peer.map_or(IpAddr::from([0; 4]), |peer| peer.ip().to_canonical());
+    let caller = match auth.authenticate(&app, &parts, address).await {
+        Ok(grant) => Caller::new(Arc::new(grant), &parts),
+        Err(refused) => {
+            body::discard_later(body);
+            return challenge(refused, &parts.headers);
+        }
+    };
+    let entry = audit::Entry::begin(&auth.audit, (&caller, address), rule, &parts);
+    let response = if let Err(refused) = caller.grant().check(rule) {
+        body::discard_later(body);
+        refused.into_response()
+    } else {
+        parts.extensions.insert(caller.clone());
+        next.run(Request::from_parts(parts, body)).await
+    };
+    app.metrics.auth.forbidden.inc_by(u64::from(response.status() == StatusCode::FORBIDDEN));
+    entry.finish(response.status());
+    response
+}
+
+impl App {
+    /// Refuses a grant that has expired, or whose token was revoked. Tails repeat this while they run.
+    pub(super) fn check_validity(&self, grant: &Grant) -> Result<(), Refused> {
+        if let Some(expires) = grant.expires.filter(|expires| *expires <= Clock::timestamp()) {
+            return Err(unauthorized(format!("this token expired at {}; use a new one", rfc3339(expires))));
+        }
+        let is_revoked = |id| self.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{id}")).is_none();
+        if grant.id.as_ref().is_some_and(is_revoked) { Err(unauthorized("this token was revoked")) } else { Ok(()) }
+    }
+}
+
+/// Returns a bearer token (RFC 6750), or the password of basic authentication (RFC 7617).
+fn credential(headers: &HeaderMap) -> Result<String, Refused> {
+    let mut values = headers.get_all(AUTHORIZATION).iter();
+    let (value, None) = (values.next(), values.next()) else {
+        return Err(Refused::bad_request("the header Authorization must appear only once"));
+    };
+    let credential = value.and_then(|value| {
+        let (scheme, rest) = value.to_str().ok()?.split_once(' ')?;
+        if scheme.eq_ignore_ascii_case("basic") {
+            let pair = String::from_utf8(BASE64.decode(rest.trim().as_bytes()).ok()?).ok()?;
+            return Some(pair.split_once(':')?.1.trim().to_owned());
+        }
+        scheme.eq_ignore_ascii_case("bearer").then(|| rest.trim().to_owned())
+    });
+    credential.ok_or_else(|| {
+        unauthorized(
+            "this node needs a token: send it as `Authorization: Bearer TOKEN`, or as the password of basic \
+             authentication (for logmesh commands: --token or LOGMESH_TOKEN)",
+        )
+    })
+}
+
+/// Names the accepted schemes, because some clients send their password only on request. Browsers are not offered basic
+/// authentication, because they would open a dialog in front of the page.
+fn challenge(refused: Refused, request: &HeaderMap) -> Response {
+    let mut response = refused.into_response();
+    if response.status() == StatusCode::UNAUTHORIZED {
+        if !super::access::is_browser(request) {
+            response.headers_mut().append(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"logmesh\""));
+        }
+        response.headers_mut().append(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"logmesh\""));
+    }
+    response
+}
+
+fn unauthorized(sentence: impl Into<String>) -> Refused {
+    Refused::new(StatusCode::UNAUTHORIZED, sentence)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_a_bearer_token_or_a_password() {
+        let cases: &[(&[&str], Result<&str, u16>)] = &[
+            (&["Bearer a"], Ok("a")),
+            (&["bearer  a "], Ok("a")),
+            (&["Basic dXNlcjphOmI="], Ok("a:b")),
+            (&["Basic OmE="], Ok("a")),
+            (&["Basic YQ=="], Err(401)),
+            (&["Basic !"], Err(401)),
+            (&["Digest a"], Err(401)),
+            (&[], Err(401)),
+            (&["Bearer a", "Bearer b"], Err(400)),
+        ];
+        for (values, expected) in cases {
+            let headers = values.iter().map(|value| (AUTHORIZATION, value.parse().unwrap())).collect();
+            let found = credential(&headers);
+            assert_eq!(found.as_deref().map_err(|refused| refused.status().as_u16()), *expected, "{values:?}");
+        }
+    }
+}

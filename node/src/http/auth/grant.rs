@@ -1,0 +1,134 @@
+//! The rights that a credential gives, and the rights that a route needs.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use axum::http::StatusCode;
+use logmesh_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::super::refusal::Refused;
+use super::super::status::rfc3339;
+use crate::handles::recorder::{AUDIT_TENANT, EVENTS_TENANT};
+
+/// The rights of a client. Unknown fields are refused, because a later release may use them to restrict a token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::http) struct Grant {
+    /// The name of the token or the person, for the audit trail.
+    pub(in crate::http) name: String,
+    /// The id of the token, if it is one that can be revoked.
+    pub(in crate::http) id: Option<String>,
+    pub(in crate::http) tenants: Tenants,
+    pub(in crate::http) rights: BTreeSet<Right>,
+    /// A stream selector. The client can read only the streams that match it.
+    pub(in crate::http) selector: Option<String>,
+    pub(in crate::http) expires: Option<Timestamp>,
+}
+
+/// The tenants to which rights apply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::http) enum Tenants {
+    All,
+    Only(BTreeSet<String>),
+}
+
+/// A kind of request that a client may send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::http) enum Right {
+    Push,
+    Read,
+    Delete,
+    /// Includes the other rights for all tenants, because an admin can create any token.
+    Admin,
+}
+
+/// The clients that may use a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::http) enum Rule {
+    /// All clients. The handler cannot extract a caller.
+    Open,
+    /// Clients with any valid token.
+    AnyToken,
+    /// Clients with this right.
+    Needs(Right),
+}
+
+impl Grant {
+    /// Returns a grant without any restriction.
+    pub(in crate::http) fn admin(name: &str) -> Self {
+        let rights = [Right::Admin].into();
+        Self { name: name.to_owned(), id: None, tenants: Tenants::All, rights, selector: None, expires: None }
+    }
+
+    /// Returns whether the client has `right`, or is an admin.
+    pub(in crate::http) fn has(&self, right: Right) -> bool {
+        self.rights.contains(&right) || self.rights.contains(&Right::Admin)
+    }
+
+    /// Returns whether the rights apply to `tenant`. All readers see the events of the mesh, which explain gaps in answers.
+    pub(in crate::http) fn covers(&self, tenant: &str) -> bool {
+        let is_granted = match &self.tenants {
+            Tenants::All => true,
+            Tenants::Only(tenants) => tenants.contains(tenant),
+        };
+        self.has(Right::Admin) || tenant == EVENTS_TENANT || (is_granted && tenant != AUDIT_TENANT)
+    }
+
+    /// Refuses a client that does not meet `rule`.
+    pub(super) fn check(&self, rule: Rule) -> Result<(), Refused> {
+        match rule {
+            Rule::Needs(right) if !self.has(right) => {
+                let sentence = format!("this request needs the right `{}`, which this token lacks", right.name());
+                Err(Refused::new(StatusCode::FORBIDDEN, sentence))
+            }
+            Rule::Open | Rule::AnyToken | Rule::Needs(_) => Ok(()),
+        }
+    }
+
+    /// Returns the grant as the API shows it. `tenants` is null if the rights apply to all tenants.
+    pub(in crate::http) fn to_json(&self) -> Value {
+        let tenants = match &self.tenants {
+            Tenants::All => None,
+            Tenants::Only(tenants) => Some(tenants),
+        };
+        json!({
+            "id": self.id, "name": self.name, "tenants": tenants, "rights": self.rights, "selector": self.selector,
+            "expires": self.expires.map(rfc3339),
+        })
+    }
+}
+
+impl Right {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Push => "push",
+            Self::Read => "read",
+            Self::Delete => "delete",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+impl FromStr for Right {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        let mut all = [Self::Push, Self::Read, Self::Delete, Self::Admin].into_iter();
+        all.find(|right| right.name() == name).ok_or("a right must be push, read, delete or admin")
+    }
+}
+
+impl Rule {
+    /// Returns the name in the list of routes and in the audit trail.
+    pub(in crate::http) fn name(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::AnyToken => "any",
+            Self::Needs(right) => right.name(),
+        }
+    }
+}

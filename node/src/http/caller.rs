@@ -1,0 +1,160 @@
+//! The sender of a request, and the tenants that the request may use. Handlers must never read `X-Scope-OrgID` themselves.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use axum::body::Bytes;
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+
+use super::auth::{Grant, Tenants};
+use super::params::Params;
+use super::refusal::Refused;
+use super::tail;
+use crate::handles::recorder::RESERVED_TENANTS;
+use crate::query::Scope;
+
+/// A client that has the right to use a route. On a node that requires no tokens, every client is an admin.
+#[derive(Clone)]
+pub(super) struct Caller {
+    grant: Arc<Grant>,
+    /// The values of `X-Scope-OrgID`.
+    requested: Vec<String>,
+    /// The parameters for the audit trail, if the URL does not contain all of them.
+    pub(super) audited: Arc<OnceLock<Params>>,
+}
+
+impl Caller {
+    /// Browsers cannot set the headers of a WebSocket, so a tail can name its tenant in a parameter. The header takes
+    /// precedence, so a proxy can still decide the tenant.
+    pub(super) fn new(grant: Arc<Grant>, request: &Parts) -> Self {
+        let values = request.headers.get_all("x-scope-orgid").iter();
+        let mut requested: Vec<String> = values.map(|value| value.to_str().unwrap_or("").to_owned()).collect();
+        if requested.is_empty() && request.uri.path() == tail::PATH {
+            requested.extend(Params::read(&request.uri, &Bytes::new()).first("tenant").map(str::to_owned));
+        }
+        Self { grant, requested, audited: Arc::default() }
+    }
+
+    /// Returns the caller of a request. Fails on a route that is open to all clients.
+    pub(super) fn of(request: &Parts) -> Result<Self, Refused> {
+        let bug = || Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "this route checks no token; this is a bug");
+        request.extensions.get().cloned().ok_or_else(bug)
+    }
+
+    pub(super) fn grant(&self) -> &Arc<Grant> {
+        &self.grant
+    }
+
+    /// Records `params` in the audit trail, instead of the parameters in the URL.
+    pub(super) fn audit(&self, params: &Params) {
+        self.audited.get_or_init(|| params.clone());
+    }
+
+    /// Like [`Caller::tenant`], for requests that add or delete records. Refuses the tenants that only nodes write to.
+    pub(super) fn writable_tenant(&self) -> Result<String, Refused> {
+        let tenant = self.tenant()?;
+        if RESERVED_TENANTS.contains(&tenant.as_str()) {
+            let message = format!("X-Scope-OrgID: the tenant {tenant} is reserved; clients can only read it");
+            return Err(Refused::new(StatusCode::FORBIDDEN, message));
+        }
+        Ok(tenant)
+    }
+
+    /// Returns the tenant of the request. Refuses several tenants.
+    pub(super) fn tenant(&self) -> Result<String, Refused> {
+        let sentence = "X-Scope-OrgID: name one tenant; several tenants are allowed only in queries, and not in tails";
+        let [tenant] = self.scope()?.tenants.try_into().map_err(|_| Refused::bad_request(sentence))?;
+        Ok(tenant)
+    }
+
+    /// Returns the streams that the request may read.
+    pub(super) fn scope(&self) -> Result<Scope, Refused> {
+        let tenants = self.requested_tenants()?;
+        if let Some(tenant) = tenants.iter().find(|tenant| !self.grant.covers(tenant)) {
+            let message = format!("X-Scope-OrgID: this token is not valid for the tenant {tenant}");
+            return Err(Refused::new(StatusCode::FORBIDDEN, message));
+        }
+        Ok(Scope { tenants, selector: self.grant.selector.clone() })
+    }
+
+    /// Returns the tenants in `X-Scope-OrgID`, separated by `|`, whether or not they are granted. Without that header,
+    /// returns those of the token, or `default` if it is valid for all.
+    pub(super) fn requested_tenants(&self) -> Result<Vec<String>, Refused> {
+        let names: BTreeSet<&str> = match (&self.requested[..], &self.grant.tenants) {
+            ([], Tenants::All) => ["default"].into(),
+            ([], Tenants::Only(tenants)) => tenants.iter().map(String::as_str).collect(),
+            ([value], _) => value.split('|').collect(),
+            // A proxy may have appended its own value to that of the client.
+            ([_, _, ..], _) => return Err(Refused::bad_request("X-Scope-OrgID: this header must appear only once")),
+        };
+        for name in names.iter().filter(|name| !RESERVED_TENANTS.contains(name)) {
+            check_tenant(name).map_err(|why| Refused::bad_request(format!("X-Scope-OrgID: {why}")))?;
+        }
+        if names.len() > TENANTS_MAX {
+            return Err(Refused::bad_request(format!("X-Scope-OrgID: more than {TENANTS_MAX} tenants in one request")));
+        }
+        Ok(names.into_iter().map(str::to_owned).collect())
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = Refused;
+
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Refused> {
+        Self::of(request)
+    }
+}
+
+/// Checks the name of a tenant by Loki's rules (Loki documentation, "Manage tenant isolation").
+pub(super) fn check_tenant(name: &str) -> Result<(), &'static str> {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!-_.*'()".contains(&byte);
+    let is_good = (1..=150).contains(&name.len()) && name.bytes().all(allowed) && name != "." && name != "..";
+    is_good.then_some(()).ok_or("a tenant must have 1 to 150 letters, digits or !-_.*'(), and must not be . or ..")
+}
+
+/// Maximum tenants per query, because each needs its own scan. A guess.
+pub(super) const TENANTS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::super::auth::Right;
+    use super::*;
+
+    fn check(grant: &Grant, values: &[&str], expected: Result<&str, u16>) {
+        let (mut request, ()) = axum::http::Request::new(()).into_parts();
+        request.headers =
+            values.iter().map(|value| ("x-scope-orgid".parse().unwrap(), value.parse().unwrap())).collect();
+        let found = Caller::new(Arc::new(grant.clone()), &request).scope().map(|scope| scope.tenants.join("|"));
+        assert_eq!(found.as_deref().map_err(|refused| refused.status().as_u16()), expected, "{values:?}");
+    }
+
+    #[test]
+    fn tenant_names_follow_lokis_rules() {
+        let admin = &Grant::admin("");
+        check(admin, &[], Ok("default"));
+        check(admin, &["team-a_1.x"], Ok("team-a_1.x"));
+        check(admin, &["b|a|b"], Ok("a|b"));
+        let many: Vec<String> = (0..=TENANTS_MAX).map(|number| number.to_string()).collect();
+        for bad in ["", "a b", "é", ".", "..", "a/b", &"x".repeat(151), "a|", "|", "a||b", "a|..", &many.join("|")] {
+            check(admin, &[bad], Err(400));
+        }
+    }
+
+    #[test]
+    fn the_header_only_narrows_the_tenants_of_a_token() {
+        let all = Grant { rights: [Right::Read].into(), ..Grant::admin("") };
+        let some = &Grant { tenants: Tenants::Only(["a".into(), "b".into()].into()), ..all.clone() };
+        check(some, &[], Ok("a|b"));
+        check(some, &["b"], Ok("b"));
+        check(some, &["a", "c"], Err(400));
+        for other in ["c", "a|c", "A", "*", "default", AUDIT] {
+            check(some, &[other], Err(403));
+        }
+        check(&all, &[AUDIT], Err(403));
+        check(&Grant::admin(""), &[AUDIT], Ok(AUDIT));
+    }
+
+    const AUDIT: &str = "logmesh:audit";
+}

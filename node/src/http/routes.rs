@@ -1,0 +1,129 @@
+//! The table of routes. Every route belongs to a group, and the group's [`Rule`] says which clients may use it.
+
+use std::sync::Arc;
+
+use axum::extract::{DefaultBodyLimit, State};
+use axum::handler::Handler;
+use axum::middleware::from_fn_with_state;
+use axum::routing::{MethodRouter, get, post};
+use axum::{Json, Router};
+use serde_json::{Value, json};
+
+use super::access::{self, Access};
+use super::auth::{self, Right, Rule};
+use super::{App, SharedApp, admin, delete, latency, page, push, read, settings, tail, tokens};
+
+type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
+
+/// Returns all routes.
+pub(crate) fn router(app: SharedApp) -> Router {
+    let mut router = Router::new();
+    for (rule, (path, handlers)) in table(&app) {
+        let handlers = match rule {
+            Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
+            Rule::Needs(Right::Read) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_query)),
+            Rule::Needs(Right::Delete | Right::Admin) | Rule::AnyToken | Rule::Open => handlers,
+        };
+        router = router.route(path, handlers.route_layer(from_fn_with_state((app.clone(), rule), auth::check)));
+    }
+    router
+        .fallback(admin::not_found)
+        .method_not_allowed_fallback(admin::wrong_method)
+        // The module `body` limits the size instead, because its error message names the setting.
+        .layer(DefaultBodyLimit::disable())
+        .layer(from_fn_with_state(Arc::new(Access::new(&app.config.own)), access::check))
+        .with_state(app)
+}
+
+fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<SharedApp>))> {
+    let metrics = if app.config.own.open_metrics { Rule::Open } else { Rule::Needs(Right::Admin) };
+    let deletions = get(delete::list).post(delete::create).put(delete::create).delete(delete::cancel);
+    let groups = [
+        (Rule::Open, open()),
+        (Rule::AnyToken, about()),
+        (Rule::Needs(Right::Push), pushes()),
+        (Rule::Needs(Right::Read), reads()),
+        (Rule::Needs(Right::Delete), vec![("/loki/api/v1/delete", deletions)]),
+        (Rule::Needs(Right::Admin), administration()),
+        (metrics, vec![("/metrics", get(admin::metrics))]),
+    ];
+    groups.into_iter().flat_map(|(rule, routes)| routes.into_iter().map(move |route| (rule, route)))
+}
+
+/// Returns the probes and the files of the page, which contain no data.
+fn open() -> Routes {
+    vec![
+        ("/ready", get(admin::ready)),
+        ("/live", get("live\n")),
+        ("/", get(page::index)),
+        ("/mesh", get(page::index)),
+        ("/line/{address}", get(page::line)),
+        ("/assets/{name}", get(page::asset)),
+    ]
+}
+
+fn about() -> Routes {
+    vec![("/logmesh/v1/whoami", get(tokens::whoami)), ("/loki/api/v1/status/buildinfo", get(read::build_info))]
+}
+
+fn pushes() -> Routes {
+    vec![
+        ("/loki/api/v1/push", post(push::loki)),
+        ("/api/prom/push", post(push::loki)),
+        ("/otlp/v1/logs", post(push::otlp_logs)),
+        ("/logmesh/v1/lines", post(push::plain_lines)),
+    ]
+}
+
+fn reads() -> Routes {
+    vec![
+        ("/loki/api/v1/query_range", get_or_form(read::query_range)),
+        ("/loki/api/v1/query", get_or_form(read::query)),
+        ("/loki/api/v1/labels", get_or_form(read::labels)),
+        ("/loki/api/v1/label", get_or_form(read::labels)),
+        ("/api/prom/label", get_or_form(read::legacy_labels)),
+        ("/loki/api/v1/label/{name}/values", get_or_form(read::label_values)),
+        ("/api/prom/label/{name}/values", get_or_form(read::legacy_label_values)),
+        ("/loki/api/v1/series", get_or_form(read::series)),
+        ("/api/prom/series", get_or_form(read::series)),
+        ("/loki/api/v1/index/stats", get_or_form(read::index_stats)),
+        ("/loki/api/v1/index/volume", get_or_form(read::volume)),
+        ("/loki/api/v1/index/volume_range", get_or_form(read::volume_range)),
+        ("/loki/api/v1/detected_labels", get_or_form(read::detected_labels)),
+        ("/loki/api/v1/detected_fields", get_or_form(read::detected_fields)),
+        ("/loki/api/v1/detected_field/{name}/values", get_or_form(read::detected_field_values)),
+        ("/loki/api/v1/patterns", get_or_form(read::patterns)),
+        ("/loki/api/v1/format_query", get_or_form(read::format_query)),
+        ("/logmesh/v1/compare", get_or_form(read::compare)),
+        ("/logmesh/v1/check", get_or_form(read::check)),
+        ("/logmesh/v1/complete", get_or_form(read::complete)),
+        ("/logmesh/v1/counts/{kind}", get_or_form(read::counts)),
+        ("/logmesh/v1/addresses", get_or_form(read::addresses)),
+        ("/logmesh/v1/line/{address}", get_or_form(read::line)),
+        (tail::PATH, get(tail::tail)),
+        ("/loki/api/v1/drilldown-limits", get(read::drilldown_limits)),
+        ("/logmesh/v1/status", get(admin::status)),
+        ("/logmesh/v1/members", get(admin::members)),
+    ]
+}
+
+fn administration() -> Routes {
+    vec![
+        ("/config", get(read::config)),
+        ("/logmesh/v1/routes", get(list)),
+        ("/logmesh/v1/segments", get(admin::segments)),
+        ("/logmesh/v1/settings", get(settings::list).post(settings::change)),
+        ("/logmesh/v1/tokens", get(tokens::list).post(tokens::create).delete(tokens::revoke)),
+        ("/logmesh/v1/forget", post(admin::forget)),
+        ("/logmesh/v1/leave", post(admin::leave)),
+    ]
+}
+
+fn get_or_form<T: 'static>(handler: impl Handler<T, SharedApp>) -> MethodRouter<SharedApp> {
+    get(handler.clone()).post(handler)
+}
+
+/// `GET /logmesh/v1/routes`
+async fn list(State(app): State<SharedApp>) -> Json<Value> {
+    Json(table(&app).map(|(rule, (path, _))| json!({ "path": path, "right": rule.name() })).collect())
+}

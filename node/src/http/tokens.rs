@@ -1,0 +1,149 @@
+//! `/logmesh/v1/tokens` creates, lists and revokes tokens. `/logmesh/v1/whoami` shows a client its own rights.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use logmesh_logql::parse_selector;
+use logmesh_protocol::time::Timestamp;
+use serde_json::{Value, json};
+
+use super::SharedApp;
+use super::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
+use super::caller::{Caller, TENANTS_MAX, check_tenant};
+use super::params::Params;
+use super::refusal::Refused;
+use crate::clock::Clock;
+use crate::config::show_duration;
+
+/// `GET /logmesh/v1/whoami`
+pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> Json<Value> {
+    let mut shown = caller.grant().to_json();
+    shown["authenticated"] = app.auth.is_some().into();
+    Json(shown)
+}
+
+/// `GET /logmesh/v1/tokens`
+pub(super) async fn list(State(app): State<SharedApp>) -> Json<Value> {
+    let table = app.policies.watch().borrow().clone();
+    let mut grants: Vec<_> =
+        table.with_prefix(TOKEN_ROWS).filter_map(|(_, row)| StoredToken::from(row).grant()).collect();
+    grants.sort_by_key(|grant| grant.expires);
+    Json(grants.iter().map(Grant::to_json).collect())
+}
+
+/// `POST /logmesh/v1/tokens`. The answer is the only place where the token appears.
+pub(super) async fn create(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Value>, Refused> {
+    let (params, token) = (Params::read(&uri, &Bytes::new()), Token::generate());
+    let grant = read_grant(&params, token.id(), Clock::timestamp())?;
+    caller.audit(&params.with("id", token.id()));
+    let forgotten = grant.expires.map(|expires| expires.saturating_add(LISTED_AFTER_EXPIRY));
+    app.policies.put(&format!("{TOKEN_ROWS}{}", token.id()), StoredToken::new(&token, &grant).0, forgotten).await?;
+    let mut shown = grant.to_json();
+    shown["token"] = token.reveal().into();
+    Ok(Json(shown))
+}
+
+/// `DELETE /logmesh/v1/tokens?id=…`
+pub(super) async fn revoke(State(app): State<SharedApp>, uri: Uri) -> Result<StatusCode, Refused> {
+    let key = format!("{TOKEN_ROWS}{}", Params::read(&uri, &Bytes::new()).required("id")?);
+    if app.policies.watch().borrow().get(&key).is_none() {
+        let sentence = "this node knows no token with this id; `logmesh token list` shows the ids";
+        return Err(Refused::new(StatusCode::NOT_FOUND, sentence));
+    }
+    app.policies.remove(&key).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn read_grant(params: &Params, id: &str, now: Timestamp) -> Result<Grant, Refused> {
+    // A misspelt or empty selector would otherwise give a token that reads everything.
+    if params.iter().any(|(name, value)| !PARAMS.contains(&name) || value.is_empty()) {
+        return Err(Refused::bad_request(format!("parameters must have a value, and be one of {}", PARAMS.join(", "))));
+    }
+    params.required("right")?;
+    let rights =
+        params.all("right").map(str::parse).collect::<Result<BTreeSet<_>, _>>().map_err(Refused::bad_request)?;
+    let lifetime = params.duration("expires")?.unwrap_or(LIFETIME);
+    if lifetime.is_zero() || lifetime > LIFETIME_MAX {
+        let sentence = format!("a token must expire in the future, after at most {}", show_duration(LIFETIME_MAX));
+        return Err(Refused::bad_request(sentence));
+    }
+    let name = params.first("name").unwrap_or(id);
+    if name.len() > NAME_BYTES_MAX || !name.chars().all(|letter| letter.is_alphanumeric() || "-_.@".contains(letter)) {
+        return Err(Refused::bad_request(format!("a name can have up to {NAME_BYTES_MAX} letters, digits or -_.@")));
+    }
+    Ok(Grant {
+        name: name.to_owned(),
+        id: Some(id.to_owned()),
+        tenants: read_tenants(params, &rights)?,
+        selector: params.first("selector").map(|selector| read_selector(selector, &rights)).transpose()?,
+        rights,
+        expires: Some(now.saturating_add(lifetime)),
+    })
+}
+
+fn read_tenants(params: &Params, rights: &BTreeSet<Right>) -> Result<Tenants, Refused> {
+    params.all("tenant").try_for_each(check_tenant).map_err(Refused::bad_request)?;
+    let named: BTreeSet<String> = params.all("tenant").map(str::to_owned).collect();
+    match (params.flag("all_tenants")? || rights.contains(&Right::Admin), named.len()) {
+        (true, 0) => Ok(Tenants::All),
+        (true, _) => Err(Refused::bad_request("admin tokens and tokens for all tenants cannot name a tenant")),
+        (false, 0) => Ok(Tenants::Only(["default".to_owned()].into())),
+        (false, 1..=TENANTS_MAX) => Ok(Tenants::Only(named)),
+        (false, _) => Err(Refused::bad_request(format!("a token can name at most {TENANTS_MAX} tenants"))),
+    }
+}
+
+fn read_selector(text: &str, rights: &BTreeSet<Right>) -> Result<String, Refused> {
+    if rights.iter().any(|right| *right != Right::Read) {
+        return Err(Refused::bad_request(
+            "a selector restricts only reading; create another token for the other rights",
+        ));
+    }
+    let selector = parse_selector(text).map_err(|error| Refused::bad_request(format!("selector: {error}")))?;
+    Ok(selector.to_string())
+}
+
+const PARAMS: [&str; 6] = ["name", "tenant", "all_tenants", "right", "selector", "expires"];
+/// The default lifetime. It is short, because a node that is cut off accepts a revoked token until it expires.
+const LIFETIME: Duration = Duration::from_secs(30 * 86_400);
+const LIFETIME_MAX: Duration = Duration::from_secs(3650 * 86_400);
+/// Time for which an expired token is still listed, so that operators can find out why a client stopped working.
+const LISTED_AFTER_EXPIRY: Duration = Duration::from_secs(7 * 86_400);
+const NAME_BYTES_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(form: &'static str) -> Result<Grant, Refused> {
+        read_grant(&Params::read(&Uri::from_static("/"), &form.into()), "1", Timestamp::from_nanos(0))
+    }
+
+    #[test]
+    fn a_token_never_allows_more_than_was_asked_for() {
+        let expected = json!({
+            "id": "1", "name": "1", "tenants": ["default"], "rights": ["push"], "selector": null,
+            "expires": "1970-01-31T00:00:00Z",
+        });
+        assert_eq!(read("right=push").unwrap().to_json(), expected);
+        for bad in [
+            "tenant=a",
+            "right=write",
+            "right=admin&tenant=a",
+            "right=read&tenant=logmesh:audit",
+            "right=read&selector=",
+            "right=read&selectr={a=`b`}",
+            "right=read&selector={a=`b`} |= `c`",
+            "right=read&right=delete&selector={a=`b`}",
+            "right=read&expires=0",
+            "right=read&expires=9999d",
+            "right=read&name=a%0Ab",
+        ] {
+            assert!(read(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Stores the audit trail in the background.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::handles::recorder::{AUDIT_TENANT, RecordWriter, Recorder};
+use crate::handles::{Mesh, NodeState};
+
+/// The task that stores the audit trail.
+pub(super) struct AuditTrail {
+    pub(super) recorder: Recorder,
+    end: CancellationToken,
+    writer: JoinHandle<()>,
+}
+
+impl AuditTrail {
+    /// Starts the task for the node called `name`.
+    pub(super) fn start(name: String, mesh: Mesh, state: watch::Receiver<NodeState>) -> Self {
+        let ((recorder, queue), end) = (Recorder::new(QUEUED_MAX), CancellationToken::new());
+        let writer = RecordWriter { tenant: AUDIT_TENANT, name, pause, end: end.clone(), mesh, state };
+        Self { recorder, end, writer: tokio::spawn(writer.run(queue)) }
+    }
+
+    /// Stores the queued records. Later ones go to the node's log.
+    pub(super) async fn finish(&mut self) {
+        self.end.cancel();
+        let _ = timeout(FINISH_MAX, &mut self.writer).await;
+    }
+}
+
+/// Lets the records of a second share one batch and one fsync, unless the queue fills quickly.
+fn pause(records: u32) -> Duration {
+    Duration::from_millis(if records < 100 { 1000 } else { 200 })
+}
+
+/// Maximum queued records, each of at most 7 kB.
+const QUEUED_MAX: usize = 4096;
+/// Maximum time by which a blocked disk delays the stop of the node.
+const FINISH_MAX: Duration = Duration::from_secs(2);
