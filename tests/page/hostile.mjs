@@ -1,7 +1,7 @@
 // Lines that try to run scripts, to change how the page looks, or to be too large for it.
 
 import assert from "node:assert/strict";
-import { finds, look, nodes, push, run } from "./browser.mjs";
+import { eventually, finds, look, nodes, push, run } from "./browser.mjs";
 
 const LINES = {
   html: `<img src=x onerror="alert(1)"><script>alert(2)</script></bdi></div><h1>big</h1>`,
@@ -47,7 +47,9 @@ await run(async open => {
           .sort((a, b) => a.top - b.top);
         return rows.slice(1).filter((row, at) => row.top < rows[at].bottom - 1).length;
       });
-    assert.equal(await overlap(), 0, "lines do not overlap");
+    // The page moves the lines just before the next frame, so a check between two frames can see an overlap.
+    const areApart = what => eventually(async () => assert.equal(await overlap(), 0, `${what}: lines do not overlap`));
+    await areApart("all");
     for (const [at, kind] of Object.keys(LINES).entries()) {
       if (options.width && !SHOWN.includes(kind)) continue;
       await page.locator("#list").press("g");
@@ -56,7 +58,7 @@ await run(async open => {
       await page.keyboard.press("Enter");
       await page.locator(".row.open .detail").waitFor();
       assert(Date.now() - begun < 3000, `${kind} opens quickly`);
-      assert.equal(await overlap(), 0, `${kind}: lines do not overlap`);
+      await areApart(kind);
       if (SHOWN.includes(kind)) await look(page, `${name}${kind}`);
       await page.keyboard.press("Enter");
       await page.locator(".row.open").waitFor({ state: "detached" });
