@@ -100,7 +100,7 @@ impl Create {
         ] {
             parameters.extend(values.iter().map(|value| (name, value.as_str())));
         }
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         let answer = client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(|error| match error {
             ClientError::Refused { status: 400, why, .. } => Failure::Usage(why),
             other => other.into(),
@@ -117,7 +117,7 @@ impl Revoke {
     fn run(self) -> Result<Exit, Failure> {
         // The secret part of a whole token must not reach the audit trail.
         let id = self.id.split('_').nth(1).unwrap_or(&self.id);
-        let client = self.target.client(ANSWER_TIMEOUT);
+        let client = self.target.client(ANSWER_TIMEOUT)?;
         client.delete(PATH, &[("id", id)], &[])?.accepted(&client)?;
         let note = "a node that is away accepts it until it reaches another node";
         writeln!(io::stdout().lock(), "token {} is revoked; {note}", printable(id))?;
@@ -126,7 +126,7 @@ impl Revoke {
 }
 
 fn list(target: &Target) -> Result<Exit, Failure> {
-    let client = target.client(ANSWER_TIMEOUT);
+    let client = target.client(ANSWER_TIMEOUT)?;
     let tokens: Vec<Listed> = client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?;
     let mut rows = vec![["ID", "NAME", "RIGHTS", "TENANTS", "EXPIRES", "SELECTOR"].map(str::to_owned).to_vec()];
     rows.extend(tokens.into_iter().map(Listed::into_row));

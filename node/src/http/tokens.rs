@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_logql::parse_selector;
 use logmesh_protocol::time::Timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::SharedApp;
 use super::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_token_never_allows_more_than_was_asked_for() {
-        let expected = json!({
+        let expected = serde_json::json!({
             "id": "1", "name": "1", "tenants": ["default"], "rights": ["push"], "selector": null,
             "expires": "1970-01-31T00:00:00Z",
         });
