@@ -19,9 +19,13 @@ mod entries;
 mod fake_node;
 mod forget;
 mod generate;
+mod invitation;
+mod invite;
+mod join;
 mod keygen;
 mod leave;
 mod loki_push;
+mod manual;
 mod output;
 mod period;
 mod pieces;
@@ -69,6 +73,16 @@ enum Command {
     Generate(generate::Generate),
     /// Show all nodes and any problems
     Status(status::Status),
+    /// Let another host join the mesh of this host
+    ///
+    /// Prints a `logmesh join` command with a token that works once, and waits until the new host runs it. On the first host
+    /// of a mesh, it then creates the mesh secret, opens the mesh port and restarts the service.
+    Invite(invite::Invite),
+    /// Add this host to a mesh, with a token from `logmesh invite`
+    ///
+    /// Fetches the mesh secret and the mesh-wide settings, writes them to the configuration and restarts the service. The
+    /// node keeps its logs.
+    Join(join::Join),
     /// Declare a node lost, so that the other nodes replace the copies that it had
     ///
     /// Use this only if the node's disk is lost. If the disk is intact, start the node again instead. Log entries that no
@@ -88,6 +102,11 @@ enum Command {
     Keygen(keygen::Keygen),
     /// Print and check the settings that `logmesh run` would use with the same flags
     Config(config::ShowConfig),
+    /// Print the completions for a shell
+    Completions(manual::Completions),
+    /// Write the manual pages
+    #[command(hide = true)]
+    Manual(manual::Manual),
 }
 
 impl Cli {
@@ -102,12 +121,16 @@ impl Cli {
             Command::Delete(delete) => delete.run(),
             Command::Generate(generate) => generate.run(),
             Command::Status(status) => status.run(),
+            Command::Invite(invite) => invite.run(),
+            Command::Join(join) => join.run(),
             Command::Forget(forget) => forget.run(),
             Command::Leave(leave) => leave.run(),
             Command::Set(set) => set.run(),
             Command::Token(token) => token.run(),
             Command::Keygen(keygen) => keygen.run(),
             Command::Config(config) => config.run(),
+            Command::Completions(completions) => completions.run(),
+            Command::Manual(manual) => manual.run(),
         };
         match outcome {
             Ok(done) => done.into(),

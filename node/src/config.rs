@@ -11,6 +11,7 @@ use logmesh_store::Compression;
 use serde::Serialize;
 
 mod check;
+mod edit;
 mod kind;
 mod layers;
 mod mesh;
@@ -21,6 +22,7 @@ mod tls;
 mod unit;
 mod yaml;
 
+pub(crate) use edit::edit;
 pub(crate) use layers::{ConfigError, Loaded, Typed};
 pub(crate) use mesh::{read_mesh_setting, show_mesh_setting};
 pub(crate) use nearest::nearest;

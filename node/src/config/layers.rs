@@ -93,6 +93,14 @@ impl Loaded {
         Ok(self.config)
     }
 
+    /// Like [`Self::admit`], but accepts a host that has no mesh secret yet.
+    pub(crate) fn admit_before_join(self) -> Result<Config, ConfigError> {
+        match &self.config.own.secret_file {
+            Some(path) if !matches!(path.try_exists(), Ok(false)) => self.admit(),
+            _ => self.check().map(|()| self.config),
+        }
+    }
+
     /// Checks the settings.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         match check::check(&self.config) {

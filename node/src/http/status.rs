@@ -19,6 +19,8 @@ pub(super) async fn whole(app: &App) -> Option<Value> {
     let Overview { members, segments, repair } = overview(app).await?;
     let expiry = |replica: &Replica, now| expiry_json(&replica.clock_status(now), &replica.retention_status());
     let expiry = app.mesh.ask(expiry).await?;
+    let deletions =
+        app.mesh.ask(|replica, _| replica.deletions().rows().filter(|row| !row.is_cancelled).count()).await?;
     let disk = app.store.disk();
     let stats = app.store.stats();
     let state = match *app.state.borrow() {
@@ -45,6 +47,7 @@ pub(super) async fn whole(app: &App) -> Option<Value> {
             "state": disk_state(&disk.state),
             "error": disk_error(&disk.state),
         },
+        "deletions": deletions,
         "expiry": expiry,
         "members": members,
         "message_versions": Versions::PRESENT.to_string(),

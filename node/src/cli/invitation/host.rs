@@ -1,0 +1,226 @@
+//! The installation on this host: its configuration file, its running node and its systemd service.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use logmesh_gossip::Secret;
+use serde::Deserialize;
+
+use super::files;
+use crate::cli::client::{Client, ClientError, Target};
+use crate::cli::output::printable;
+use crate::cli::{Exit, Failure};
+use crate::config::{Config, Loaded, Typed, edit};
+
+/// The flags that find the installation.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct HostFlags {
+    /// The configuration file of the node on this host
+    #[arg(long, env = "LOGMESH_CONFIG", default_value = SERVICE_CONFIG, value_name = "FILE")]
+    config: PathBuf,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The installation, with changes that are not saved yet.
+pub(in crate::cli) struct Host {
+    /// The settings of the file, before any change.
+    pub(in crate::cli) config: Config,
+    pub(in crate::cli) path: PathBuf,
+    client: Client,
+    changes: BTreeMap<String, String>,
+    /// The new content of the secret file.
+    secrets: Option<String>,
+}
+
+/// The parts of `GET /logmesh/v1/status` that an invitation needs.
+#[derive(Debug, Deserialize)]
+pub(in crate::cli) struct Running {
+    pub(in crate::cli) node: String,
+    /// All members, beginning with this node.
+    pub(in crate::cli) members: Vec<Member>,
+    pub(in crate::cli) mesh_settings: BTreeMap<String, MeshValue>,
+    /// Number of delete requests in force.
+    #[serde(default)]
+    pub(in crate::cli) deletions: usize,
+    copies: usize,
+}
+
+#[derive(Debug, Deserialize)]
+pub(in crate::cli) struct Member {
+    pub(in crate::cli) node: String,
+    pub(in crate::cli) address: String,
+    pub(in crate::cli) state: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub(in crate::cli) struct MeshValue {
+    pub(in crate::cli) value: String,
+    /// Whether the value comes from `logmesh set`.
+    pub(in crate::cli) changed: bool,
+}
+
+impl Running {
+    /// Returns the mesh addresses of the other nodes that are live.
+    pub(in crate::cli) fn live_peers(&self) -> impl Iterator<Item = SocketAddr> {
+        let live = self.members.iter().skip(1).filter(|member| member.state == "live");
+        live.filter_map(|member| member.address.parse().ok())
+    }
+}
+
+impl Host {
+    /// Reads the configuration file. A missing file counts as empty. Fails if this user cannot change it.
+    pub(in crate::cli) fn open(flags: &HostFlags) -> Result<Self, Failure> {
+        let path = flags.config.canonicalize().or_else(|_| std::path::absolute(&flags.config))?;
+        files::check_writable(&path).map_err(|source| {
+            let what = format!("cannot change {}; use sudo, or name another file with --config", path.display());
+            Failure::File { what, source }
+        })?;
+        let (config, client) = (read_config(&path)?, flags.target.client(ANSWER_TIMEOUT));
+        Ok(Self { config, path, client, changes: BTreeMap::new(), secrets: None })
+    }
+
+    /// Reads the configuration file again.
+    pub(in crate::cli) fn reload(&mut self) -> Result<(), Failure> {
+        self.config = read_config(&self.path)?;
+        Ok(())
+    }
+
+    /// Returns the state of the node. Waits for the service, because it may just have been installed.
+    pub(in crate::cli) fn running(&self) -> Result<Running, ClientError> {
+        let deadline = Instant::now() + if self.is_service() { START_TIMEOUT } else { Duration::ZERO };
+        loop {
+            match self.client.get("/logmesh/v1/status", &[], &[]) {
+                Err(ClientError::Unreachable { .. }) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
+                answer => return answer?.accepted(&self.client)?.json(&self.client),
+            }
+        }
+    }
+
+    /// Changes a setting.
+    pub(in crate::cli) fn set(&mut self, key: &str, value: String) {
+        self.changes.insert(key.to_owned(), value);
+    }
+
+    /// Moves the mesh port to `ip` if it is on loopback. Returns the address at which other nodes will reach it.
+    pub(in crate::cli) fn listen_on(&mut self, ip: IpAddr) -> SocketAddr {
+        let mut mesh = self.config.own.mesh;
+        if mesh.ip().is_loopback() && !ip.is_loopback() {
+            mesh.set_ip(ip);
+            self.set("node.mesh", mesh.to_string());
+        }
+        self.config.own.advertise.unwrap_or(mesh)
+    }
+
+    /// Changes the mesh secrets.
+    pub(in crate::cli) fn set_secrets(&mut self, secrets: &[Secret]) {
+        self.secrets = Some(secrets.iter().map(|secret| secret.reveal() + "\n").collect());
+        self.set("node.secret_file", self.secret_file().display().to_string());
+    }
+
+    /// Writes the changes.
+    pub(in crate::cli) fn save(&self) -> Result<(), Failure> {
+        if self.changes.is_empty() {
+            return Ok(());
+        }
+        let failed = |path: &Path, source| Failure::File { what: format!("cannot change {}", path.display()), source };
+        let text = self.edited().map_err(|error| failed(&self.path, error))?;
+        if let Some(secrets) = &self.secrets {
+            let path = self.secret_file();
+            files::write_secret(&path, secrets, &self.config.own.data).map_err(|error| failed(&path, error))?;
+        }
+        files::write_config(&self.path, &text).map_err(|error| failed(&self.path, error))?;
+        let mut out = io::stdout().lock();
+        writeln!(out, "Saved in {}:", self.path.display())?;
+        Ok(self.changes.iter().try_for_each(|(key, value)| writeln!(out, "  {key} = {value}"))?)
+    }
+
+    /// Restarts the service if its configuration has changed, and waits until its node sees the other one. Without a
+    /// service, tells the user what to do.
+    pub(in crate::cli) fn meet(&self, name: &str, address: SocketAddr) -> Result<Exit, Failure> {
+        let (mut out, name) = (io::stdout().lock(), printable(name));
+        if !self.is_service() {
+            if !self.changes.is_empty() {
+                writeln!(out, "Now start or restart the node: logmesh run --config {}", self.path.display())?;
+            }
+            writeln!(out, "`logmesh status` lists {name} as soon as both nodes run with these settings.")?;
+            return Ok(Exit::Done);
+        }
+        if !self.changes.is_empty() {
+            writeln!(out, "Restarting the service.")?;
+            if systemctl("restart").is_none() {
+                return Err(Failure::NotDone("the service did not restart; see `journalctl -u logmesh`".to_owned()));
+            }
+        }
+        let running = self.wait_for(&name, address)?;
+        writeln!(out, "Connected to {name}. Queries on any host now search the logs of all.")?;
+        let (nodes, copies) = (running.members.len(), running.copies);
+        if nodes < copies {
+            writeln!(
+                out,
+                "The mesh has {nodes} nodes and should keep {copies} copies. Add a host with `sudo logmesh invite`, or run \
+                 `logmesh set mesh.copies {nodes}`."
+            )?;
+        }
+        Ok(Exit::Done)
+    }
+
+    fn wait_for(&self, name: &str, address: SocketAddr) -> Result<Running, Failure> {
+        let deadline = Instant::now() + MEET_TIMEOUT;
+        while Instant::now() < deadline {
+            match self.running() {
+                Ok(running) if running.live_peers().any(|peer| peer == address) => return Ok(running),
+                _ => std::thread::sleep(POLL_INTERVAL),
+            }
+        }
+        Err(Failure::NotDone(format!(
+            "this node has not reached {name} at {address} yet. Allow TCP and UDP on the mesh port in both directions; \
+             behind NAT, set node.advertise. The nodes keep trying, so you need no new token. `logmesh status` and \
+             `journalctl -u logmesh` say more"
+        )))
+    }
+
+    /// Returns the text of the configuration file with all changes.
+    fn edited(&self) -> io::Result<String> {
+        let text = if self.path.exists() { std::fs::read_to_string(&self.path)? } else { String::new() };
+        self.changes.iter().try_fold(text, |text, (key, value)| edit(&text, key, value)).map_err(io::Error::other)
+    }
+
+    fn secret_file(&self) -> PathBuf {
+        self.config.own.secret_file.clone().unwrap_or_else(|| self.path.with_file_name("secret"))
+    }
+
+    /// Tells whether systemd runs the node of this configuration file.
+    fn is_service(&self) -> bool {
+        let is_its_file = Path::new(SERVICE_CONFIG).canonicalize().is_ok_and(|path| path == self.path);
+        is_its_file
+            && Path::new("/run/systemd/system").exists()
+            && systemctl("cat").is_some_and(|unit| unit.contains(SERVICE_CONFIG))
+    }
+}
+
+/// Ignores the environment, because the service has another one than this command.
+fn read_config(path: &Path) -> Result<Config, Failure> {
+    Ok(Loaded::load(&Typed { file: path.exists().then(|| path.to_owned()), ..Typed::default() })?
+        .admit_before_join()?)
+}
+
+/// Returns the output of the command, or `None` if it fails.
+fn systemctl(verb: &str) -> Option<String> {
+    let output = Command::new("systemctl").args([verb, "logmesh.service"]).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The file that `deploy/package/logmesh.service` uses.
+const SERVICE_CONFIG: &str = "/etc/logmesh/logmesh.toml";
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum wait for the service to open its HTTP port.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum wait for the other node. It may need 30 seconds to stop before it restarts.
+const MEET_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

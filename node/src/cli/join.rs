@@ -1,0 +1,148 @@
+//! `logmesh join`: fetches the mesh secret and the mesh-wide settings from `logmesh invite`, and configures this host.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use clap::Args;
+use logmesh_gossip::Secret;
+
+use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, Running};
+use super::output::{printable, warn};
+use super::{Exit, Failure};
+use crate::config::{parse_duration, show_duration};
+
+/// Adds this host to a mesh.
+#[derive(Debug, Args)]
+pub(super) struct Join {
+    /// The address that `logmesh invite` printed, or another address of that host
+    address: String,
+    /// The token that `logmesh invite` printed, or - to read it from the standard input
+    #[arg(value_name = "TOKEN")]
+    join_token: String,
+    /// Join even if this node brings other members, changed settings or delete requests into the mesh
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    host: HostFlags,
+}
+
+impl Join {
+    /// Joins the mesh. The node keeps its logs.
+    pub(super) fn run(self) -> Result<Exit, Failure> {
+        let token = self.token()?;
+        let mut host = Host::open(&self.host)?;
+        let has_run = host.config.own.data.read_dir().is_ok_and(|mut entries| entries.next().is_some());
+        let running = (has_run && !self.force).then(|| host.running()).transpose()?;
+        let offer = invitation::block_on(async {
+            let address = with_port(&self.address);
+            let mut channel = Channel::connect(&address, &token).await.map_err(|error| explain(&address, error))?;
+            let broken =
+                |source| Failure::File { what: "lost the other host; invite this one again".to_owned(), source };
+            let offer: Offer = channel.receive().await.map_err(broken)?;
+            let accepted = accept(&mut host, running.as_ref(), &offer, channel.local_ip()?);
+            let reply = match &accepted {
+                Ok(address) => Reply::Accepted { name: host.config.own.name.clone(), address: *address },
+                Err(failure) => Reply::Declined { why: failure.to_string() },
+            };
+            let sent = channel.send(&reply).await.map_err(broken);
+            accepted.and(sent).map(|()| offer)
+        })?;
+        host.meet(&offer.name, offer.address)
+    }
+
+    fn token(&self) -> Result<JoinToken, Failure> {
+        let text = match self.join_token.as_str() {
+            "-" => io::stdin().lines().next().transpose()?.unwrap_or_default(),
+            text => text.to_owned(),
+        };
+        text.parse().map_err(Failure::Usage)
+    }
+}
+
+/// Saves the offer, and returns the mesh address of this node. `ip` is the address of this host.
+fn accept(host: &mut Host, running: Option<&Running>, offer: &Offer, ip: IpAddr) -> Result<SocketAddr, Failure> {
+    if let Some(conflict) = running.and_then(|running| conflict(running, offer)) {
+        return Err(Failure::NotDone(format!(
+            "{}. Nothing has changed, but you need a new token",
+            printable(&conflict)
+        )));
+    }
+    let secrets: Result<Vec<Secret>, _> = offer.secrets.iter().map(|line| line.parse()).collect();
+    host.set_secrets(&secrets.map_err(|error| Failure::NotDone(format!("the invitation is invalid: {error}")))?);
+    let seeds: Vec<String> = [offer.address].iter().chain(&offer.other_seeds).map(SocketAddr::to_string).collect();
+    host.set("node.seeds", seeds.join(","));
+    // The other host must not change anything else, such as the files that this node collects.
+    for (key, value) in offer.settings.iter().filter(|(key, _)| key.starts_with("mesh.")) {
+        host.set(key, value.clone());
+    }
+    let address = host.listen_on(ip);
+    host.save()?;
+    let retention = offer.settings.get("mesh.retention").and_then(|text| parse_duration(text).ok());
+    if let Some(shorter) = retention.filter(|retention| *retention < host.config.mesh.retention) {
+        warn(&format!(
+            "the mesh keeps logs for only {}; older logs of this host will be deleted",
+            show_duration(shorter)
+        ));
+    }
+    Ok(address)
+}
+
+/// Returns how this node would harm the mesh. Nodes merge their members, settings and delete requests when they meet.
+fn conflict(running: &Running, offer: &Offer) -> Option<String> {
+    if running.node == offer.node {
+        return Some(
+            "this is the inviting node; run `logmesh join` on the new host. If this host is a clone of the other, delete \
+             node.key in its data directory and restart its node"
+                .to_owned(),
+        );
+    }
+    if running.members.iter().any(|member| member.node == offer.node) {
+        return None;
+    }
+    if running.members.len() > 1 {
+        return Some(
+            "this node belongs to another mesh. To add the other host to it, run `logmesh invite` here. To abandon it, add \
+             --force"
+                .to_owned(),
+        );
+    }
+    for (key, ours) in running.mesh_settings.iter().filter(|(_, ours)| ours.changed) {
+        if let Some(theirs) = offer.settings.get(key).filter(|theirs| **theirs != ours.value) {
+            return Some(format!(
+                "{key} was set to {} on this node, which could replace the value of the whole mesh. Run `logmesh set {key} \
+                 {theirs}` here first",
+                ours.value
+            ));
+        }
+    }
+    let deletions = "the delete requests of this node would also delete matching logs of all other hosts. Check them with \
+                     `logmesh delete --list`, and add --force if that is acceptable";
+    (running.deletions > 0).then(|| deletions.to_owned())
+}
+
+/// Adds the default port to an address that has none.
+fn with_port(address: &str) -> String {
+    match address.parse::<IpAddr>() {
+        Ok(ip) => SocketAddr::new(ip, invitation::PORT).to_string(),
+        Err(_) if address.contains(':') => address.to_owned(),
+        Err(_) => format!("{address}:{}", invitation::PORT),
+    }
+}
+
+/// Says why the connection to `logmesh invite` failed, and what to do.
+fn explain(address: &str, error: io::Error) -> Failure {
+    Failure::NotDone(match error.kind() {
+        io::ErrorKind::ConnectionRefused => format!(
+            "no invitation is open at {address}: the token was used, has expired or was cancelled, or a firewall rejects \
+             the port. Run `logmesh invite` on that host again, and leave it running"
+        ),
+        io::ErrorKind::InvalidData => {
+            format!(
+                "{address} does not know this token; copy the command that the running `logmesh invite` has printed"
+            )
+        }
+        _ => format!(
+            "cannot reach `logmesh invite` at {address} ({error}); check the address, the port and the firewalls"
+        ),
+    })
+}

@@ -1,0 +1,236 @@
+//! `logmesh invite` and `logmesh join` with real nodes, without systemd. `packages/debian.sh` tests them with it.
+
+#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
+mod harness;
+
+use std::fs;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::thread::{self, JoinHandle};
+
+use tempfile::TempDir;
+
+use harness::{
+    LONG_TIMEOUT, Node, NodePlan, Protocol, eventually, free_address, is_root, one_at_a_time, records, run_logmesh,
+};
+
+#[test]
+fn hosts_with_logs_of_their_own_become_one_mesh() {
+    let _turn = one_at_a_time();
+    let (mut a, mut b) = (Host::start("a", "[mesh]\ncopies = 2\nretention = \"9d\""), Host::start("b", "# a comment"));
+    for host in [&a, &b] {
+        Protocol::Lines.push_well(&host.node.client(), "before", &records(10));
+    }
+    fs::set_permissions(b.file(CONFIG), fs::Permissions::from_mode(0o640)).expect("the file is ours");
+    if is_root() {
+        chown(&b.node.plan.data, Some(65534), Some(65534)).expect("root can change owners");
+    }
+    let invitation = a.invite("10m");
+    let said = b.join(&invitation.address, &invitation.token, &[]).expect("b joins");
+    assert!(said.contains("logmesh run --config") && said.contains("keeps logs for only 9d"), "{said}");
+    assert!(invitation.succeeds());
+
+    let metadata = |name| fs::metadata(b.file(name)).expect("the file exists");
+    assert_eq!((metadata("secret").mode() & 0o777, metadata("secret").uid()), (0o600, metadata("b").uid()));
+    assert_eq!(metadata(CONFIG).mode() & 0o777, 0o640);
+    assert!(b.read(CONFIG).contains("# a comment"));
+    a.restart();
+    b.restart();
+    a.wait_lines(20);
+    b.wait_lines(20);
+
+    // Any member can invite, and needs no change for it.
+    let (mut c, before) = (Host::start("c", ""), b.read(CONFIG));
+    let invitation = b.invite("10m");
+    c.join(&invitation.address, &invitation.token, &[]).expect("c joins");
+    assert!(invitation.succeeds());
+    assert_eq!((b.read(CONFIG), c.read("secret")), (before, a.read("secret")));
+    c.restart();
+    c.wait_lines(20);
+
+    let stranger = Host::start("stranger", "");
+    let invitation = stranger.invite("10m");
+    c.assert_refused(&invitation.address, &invitation.token, "belongs to another mesh");
+}
+
+#[test]
+fn wrong_expired_and_replayed_tokens_get_nothing() {
+    let _turn = one_at_a_time();
+    let (a, b) = (Host::start("a", ""), Host::start("b", ""));
+    let expired = a.invite("1ms");
+    let (address, expired_token) = (expired.address.clone(), expired.token.clone());
+    assert!(!expired.succeeds());
+    b.assert_refused(&address, &expired_token, "has expired");
+    assert!(!a.file("secret").exists());
+
+    let invitation = a.invite("10m");
+    let (address, token) = (invitation.address.clone(), invitation.token.clone());
+    b.assert_refused(&address, &expired_token, "does not know this token");
+    b.assert_refused(&address, &"0".repeat(32), "does not know this token");
+    b.assert_refused(&address, &token[1..], "32 hexadecimal digits");
+    let _idle: Vec<_> = (0..100).map(|_| TcpStream::connect(&address).expect("the invitation is open")).collect();
+
+    let (relay, recording) = record(address.clone());
+    b.join(&relay, &token, &[]).expect("failed attempts and idle connections do not use up the token");
+    assert!(invitation.succeeds());
+    let wire = recording.join().expect("the relay works");
+    assert!(wire.len() > 1000 && !wire.contains(&token) && !wire.contains(a.read("secret").trim()));
+
+    b.assert_refused(&address, &token, "was used");
+    b.assert_refused(&a.invite("10m").address, &token, "does not know this token");
+}
+
+#[test]
+fn a_new_host_does_not_change_the_mesh_by_accident() {
+    let _turn = one_at_a_time();
+    let (a, b) = (Host::start("a", ""), Host::start("b", ""));
+    let check = |host: &Host, reason| {
+        let invitation = a.invite("10m");
+        host.assert_refused(&invitation.address, &invitation.token, reason);
+        assert!(!invitation.succeeds() && !a.file("secret").exists());
+    };
+    check(&a, "this is the inviting node");
+    b.run(&["set", "mesh.copies", "1"]).expect("the setting changes");
+    check(&b, "logmesh set mesh.copies 3");
+    b.run(&["set", "mesh.copies", "3"]).expect("the setting changes");
+    Protocol::Lines.push_well(&b.node.client(), "before", &records(1));
+    b.run(&["delete", SELECTOR, "--since", "1h", "--yes"]).expect("the line is deleted");
+    check(&b, "delete requests");
+    let invitation = a.invite("10m");
+    b.join(&invitation.address, &invitation.token, &["--force"]).expect("b joins");
+}
+
+#[test]
+fn a_host_without_a_node_or_a_configuration_can_join() {
+    let _turn = one_at_a_time();
+    let a = Host::start("a", "");
+    let (invitation, config) = (a.invite("10m"), a.file("new/logmesh.toml").display().to_string());
+    let (status, _, said) = run_logmesh(&["join", &invitation.address, &invitation.token, "--config", &config]);
+    assert!(status.success() && invitation.succeeds(), "{said}");
+    assert_eq!(a.read("new/secret"), a.read("secret"));
+    assert!(run_logmesh(&["config", "--config", &config]).0.success());
+    let said = a.run(&["invite", "--config", &config]).expect_err("the file belongs to another node");
+    assert!(said.contains("does not use the settings"), "{said}");
+}
+
+/// A node on loopback with a configuration file and without a secret, as after installing the package.
+struct Host {
+    node: Node,
+    directory: TempDir,
+}
+
+/// A running `logmesh invite`.
+struct Invitation {
+    process: Child,
+    address: String,
+    token: String,
+}
+
+impl Host {
+    fn start(name: &str, settings: &str) -> Self {
+        let directory = tempfile::tempdir().expect("a directory for the test");
+        let (plan, config) = (NodePlan::new(directory.path(), name), directory.path().join(CONFIG));
+        let text = format!("[node]\nname = {name:?}\ndata = {:?}\nmesh = \"{}\"\n{settings}\n", plan.data, plan.mesh);
+        fs::write(&config, text).expect("the directory is writable");
+        let mut node = plan.set("LOGMESH_CONFIG", &config.display().to_string()).start();
+        node.wait_ready();
+        Self { node, directory }
+    }
+
+    fn restart(&mut self) {
+        self.node.terminate();
+        self.node.restart();
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Returns the text of a file. A missing file counts as empty.
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.file(name)).unwrap_or_default()
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
+        command.args(arguments).env("LOGMESH_CONFIG", self.file(CONFIG)).env("LOGMESH_URL", self.node.client().url(""));
+        command
+    }
+
+    /// Returns everything that a command prints, as an error if it fails.
+    fn run(&self, arguments: &[&str]) -> Result<String, String> {
+        let output = self.command(arguments).output().expect("the binary starts");
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(said) } else { Err(said) }
+    }
+
+    fn invite(&self, expires: &str) -> Invitation {
+        let port = free_address().port().to_string();
+        let mut command = self.command(&["invite", "--port", &port, "--expires", expires]);
+        let mut process = command.stdout(Stdio::piped()).spawn().expect("the binary starts");
+        let mut lines = BufReader::new(process.stdout.as_mut().expect("it is piped")).lines().map_while(Result::ok);
+        let line = lines.find(|line| line.contains("logmesh join")).expect("invite prints a command");
+        let token = line.rsplit(' ').next().unwrap_or_default().to_owned();
+        Invitation { process, address: format!("127.0.0.1:{port}"), token }
+    }
+
+    fn join(&self, address: &str, token: &str, flags: &[&str]) -> Result<String, String> {
+        self.run(&[&["join", address, token], flags].concat())
+    }
+
+    fn assert_refused(&self, address: &str, token: &str, reason: &str) {
+        let before = (self.read(CONFIG), self.read("secret"));
+        let said = self.join(address, token, &[]).expect_err(reason);
+        assert!(said.contains(reason), "{said}");
+        assert_eq!((self.read(CONFIG), self.read("secret")), before);
+    }
+
+    fn wait_lines(&self, count: usize) {
+        eventually(LONG_TIMEOUT, "a complete answer has the lines of all hosts", || {
+            let said = self.run(&["query", SELECTOR, "--strict"]).ok()?;
+            (said.matches("app=\"before\"").count() == count).then_some(())
+        });
+    }
+}
+
+impl Invitation {
+    fn succeeds(mut self) -> bool {
+        eventually(LONG_TIMEOUT, "invite ends", || self.process.try_wait().expect("it is our child")).success()
+    }
+}
+
+impl Drop for Invitation {
+    fn drop(&mut self) {
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+/// Relays one connection to `target`. Returns the address of the relay, and a thread that returns all relayed bytes.
+fn record(target: String) -> (String, JoinHandle<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = listener.local_addr().expect("it listens").to_string();
+    let relay = move || -> io::Result<String> {
+        let (near, far) = (listener.accept()?.0, TcpStream::connect(target)?);
+        Ok(thread::scope(|scope| {
+            let sent = scope.spawn(|| copy(&near, &far));
+            copy(&far, &near) + &sent.join().expect("copying does not panic")
+        }))
+    };
+    (address, thread::spawn(|| relay().expect("the relay connects")))
+}
+
+fn copy(mut from: &TcpStream, mut to: &TcpStream) -> String {
+    let (mut seen, mut buffer) = (Vec::new(), [0; 4096]);
+    while let Ok(length @ 1..) = from.read(&mut buffer) {
+        seen.extend(&buffer[..length]);
+        let _ = to.write_all(&buffer[..length]);
+    }
+    let _ = to.shutdown(Shutdown::Write);
+    String::from_utf8_lossy(&seen).into_owned()
+}
+
+const CONFIG: &str = "logmesh.toml";
+const SELECTOR: &str = "{app=\"before\"}";
