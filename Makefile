@@ -1,4 +1,4 @@
-# Run `make` to list the commands. All use the same build profile, so that RocksDB is compiled only once.
+# Run `make` to list the commands. All but the packages use the same build profile, so that RocksDB is compiled only once.
 
 # Use ccache if it is installed, and find cargo even if it is not on the PATH.
 export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
@@ -11,6 +11,9 @@ LOGMESH := $(TARGET)/debug/logmesh
 help:
 	@echo "make demo    start three nodes, send logs, kill one, query, repair (DEMO_ONCE=1: stop at the end)"
 	@echo "make build   build $(LOGMESH)"
+	@echo "make deb     build the Debian package in $(OUT) (BINARY=FILE: pack this binary instead of a release build)"
+	@echo "make dist    build the archive with completions and manual pages, likewise"
+	@echo "make image   build the container image, likewise (IMAGE=NAME:TAG, ENGINE=docker or podman)"
 	@echo "make test    run all tests, including the end-to-end tests with real processes"
 	@echo "make bench   measure speed and disk usage in a few minutes (GB=10 NODES=3: more logs, more nodes)"
 	@echo "make soak    run millions of random queries, and measure the page for 10 minutes (make bench-page: briefly)"
@@ -27,6 +30,25 @@ setup-tests:
 
 build: setup
 	cargo build -p logmesh
+
+.PHONY: release deb dist image soak-packages
+
+# The binary to pack, and the directory for the packages.
+BINARY :=
+OUT := $(TARGET)/dist
+
+release: setup
+	cargo build --release --locked -p logmesh
+
+deb dist image: $(if $(BINARY),,release)
+	@bash deploy/setup.sh $@
+	@bash deploy/package/build.sh $@ "$(or $(BINARY),$(TARGET)/release/logmesh)" "$(OUT)"
+
+# Installs and runs the packages. Needs root.
+soak: soak-packages
+soak-packages: $(if $(BINARY),,build) previous
+	@bash deploy/setup.sh package-tests
+	for test in files debian compose; do bash tests/packages/$$test.sh "$(or $(BINARY),$(LOGMESH))" || exit; done
 
 demo: build
 	@LOGMESH=$(abspath $(LOGMESH)) bash deploy/demo/run.sh

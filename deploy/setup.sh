@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs missing packages for building Logmesh and running the demo, on Debian, Ubuntu and similar systems. Does not
 # install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, what `make web` needs.
+# `deb`, `image` and `package-tests` add the tools that build and test the packages.
 set -euo pipefail
 
 missing=()
@@ -26,6 +27,24 @@ if [[ ${1:-} == tests ]]; then
     need chromium chromium
     need syslog-ng syslog-ng-core
     compgen -G '/usr/lib/syslog-ng/*/libhttp.so' >/dev/null || missing+=(syslog-ng-mod-http)
+fi
+if [[ ${1:-} == deb ]]; then
+    need dpkg-shlibdeps dpkg-dev
+    need xz xz-utils
+fi
+if [[ ${1:-} == image ]]; then
+    docker info &>/dev/null || need podman podman
+fi
+if [[ ${1:-} == package-tests ]]; then
+    need debootstrap debootstrap
+    need systemd-nspawn systemd-container
+    need ip iproute2
+    need iptables iptables
+    need pgrep procps
+    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
+    need podman podman
+    need runc runc
+    need shellcheck shellcheck
 fi
 # The build generates RocksDB's bindings with libclang (not libclang-cpp).
 compgen -G '/usr/lib/llvm-*/lib/libclang.so*' >/dev/null ||
@@ -55,4 +74,9 @@ fi
 if ! command -v cargo >/dev/null; then
     echo "Rust is not installed. Follow https://rustup.rs, then run make again." >&2
     exit 1
+fi
+
+if [[ ${1:-} == deb ]] && ! cargo deb --version &>/dev/null; then
+    echo "Installing cargo-deb"
+    env -u CARGO_TARGET_DIR cargo install --locked --debug cargo-deb@3.8.0
 fi
