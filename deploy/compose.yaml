@@ -35,23 +35,23 @@ services:
     command: run --name a --mesh 172.29.46.11:7946
     networks: { default: { ipv4_address: 172.29.46.11 } }
     ports: ["127.0.0.1:3100:3100"]
-    volumes: ["a:/var/lib/logmesh", "secret:/etc/logmesh:ro"]
+    volumes: ["data-a:/var/lib/logmesh", "secret:/etc/logmesh:ro"]
   b:
     <<: *node
     command: run --name b --mesh 172.29.46.12:7946
     networks: { default: { ipv4_address: 172.29.46.12 } }
     ports: ["127.0.0.1:3101:3100"]
-    volumes: ["b:/var/lib/logmesh", "secret:/etc/logmesh:ro"]
+    volumes: ["data-b:/var/lib/logmesh", "secret:/etc/logmesh:ro"]
   c:
     <<: *node
     command: run --name c --mesh 172.29.46.13:7946
     networks: { default: { ipv4_address: 172.29.46.13 } }
     ports: ["127.0.0.1:3102:3100"]
-    volumes: ["c:/var/lib/logmesh", "secret:/etc/logmesh:ro"]
+    volumes: ["data-c:/var/lib/logmesh", "secret:/etc/logmesh:ro"]
 
 networks:
   default:
     ipam:
       config: [{ subnet: 172.29.46.0/24 }]
 
-volumes: { secret: {}, a: {}, b: {}, c: {} }
+volumes: { secret: {}, data-a: {}, data-b: {}, data-c: {} }

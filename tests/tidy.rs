@@ -250,6 +250,7 @@ const DOCUMENTS: &[&str] = &[
     "deploy/api.md",
     "deploy/faults.md",
     "deploy/guarantees.md",
+    "deploy/installing.md",
     "deploy/operating.md",
     "deploy/performance.md",
     "deploy/troubleshooting.md",

@@ -12,6 +12,7 @@ spec:
   template:
     metadata:
       labels: { app.kubernetes.io/name: logmesh }
+      annotations: { kubectl.kubernetes.io/default-container: logmesh }
     spec:
       serviceAccountName: logmesh
       enableServiceLinks: false
@@ -61,7 +62,7 @@ spec:
             # Commands in `kubectl exec` use these three.
             - { name: LOGMESH_URL, value: "https://localhost:3100" }
             - { name: LOGMESH_CA, value: /etc/logmesh/tls/tls.crt }
-            - { name: LOGMESH_TOKEN, value: "@/var/lib/logmesh/admin.token" }
+            - { name: LOGMESH_TOKEN_FILE, value: /var/lib/logmesh/admin.token }
           ports:
             - { name: https, containerPort: 3100 }
             - { name: mesh, containerPort: 7946, protocol: TCP }

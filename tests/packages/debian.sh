@@ -120,7 +120,7 @@ eventually on b 'logmesh status --check'
 
 step "A host with TLS and tokens can invite"
 on a 'logmesh keygen --tls --out /etc/logmesh; sed -Ei "s/^#(auth|tls_)/\1/" /etc/logmesh/logmesh.toml; systemctl restart logmesh'
-admin='--ca /etc/logmesh/tls.crt --token @/var/lib/logmesh/admin.token'
+admin='--node https://localhost:3100 --ca /etc/logmesh/tls.crt --token-file /var/lib/logmesh/admin.token'
 eventually on a "logmesh status $admin"
 prints 'logmesh join 10.0.0.1:7947' on a "! logmesh invite --expires 1s $admin 2>&1"
 

@@ -20,6 +20,9 @@ pub(super) struct Keygen {
     /// two files [default: the current one]
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
+    /// Succeed without a change if the file of --out exists
+    #[arg(long, requires = "out", conflicts_with = "tls")]
+    if_missing: bool,
     /// Create a self-signed certificate (tls.crt) and its key (tls.key) for the names and addresses of this host
     #[arg(long)]
     tls: bool,
@@ -37,6 +40,7 @@ impl Keygen {
     fn write_secret(self) -> Result<(), Failure> {
         let line = format!("{}\n", Secret::generate().reveal());
         match self.out {
+            Some(path) if self.if_missing && path.exists() => Ok(()),
             Some(path) => create(&path, 0o600, &line),
             None => Ok(io::stdout().lock().write_all(line.as_bytes())?),
         }
@@ -89,6 +93,7 @@ mod tests {
         assert!(text.parse::<Secret>().is_ok());
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(matches!(keygen(), Err(Failure::File { .. })));
+        assert!(Keygen { out: Some(path.clone()), if_missing: true, ..Keygen::default() }.run().is_ok());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
     }
 }

@@ -140,7 +140,8 @@ const LIBRARIES: &str = "chitchat=error,libp2p_swarm=warn,libp2p_tcp=warn,yamux=
 const EXAMPLES: &str = "\
 A node without flags listens on this machine only and keeps its data in ./data.
 
-To connect several hosts, make a secret with `logmesh keygen --out secret` and copy the file
+`logmesh invite` connects hosts that have a configuration file, such as that of the package.
+To connect hosts with flags, make a secret with `logmesh keygen --out secret` and copy the file
 to each host. Then start a node on each host. Give its own address with --mesh, and the address of
 one or two of the other hosts with --seed:
   logmesh run --secret-file secret --mesh 10.0.0.1:7946 --seed 10.0.0.2:7946

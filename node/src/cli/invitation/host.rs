@@ -81,7 +81,7 @@ impl Host {
             let what = format!("cannot change {}; use sudo, or name another file with --config", path.display());
             Failure::File { what, source }
         })?;
-        let (config, client) = (read_config(&path)?, flags.target.client(ANSWER_TIMEOUT));
+        let (config, client) = (read_config(&path)?, flags.target.client(ANSWER_TIMEOUT)?);
         Ok(Self { config, path, client, changes: BTreeMap::new(), secrets: None })
     }
 
