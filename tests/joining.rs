@@ -99,6 +99,8 @@ fn a_new_host_does_not_change_the_mesh_by_accident() {
     Protocol::Lines.push_well(&b.node.client(), "before", &records(1));
     b.run(&["delete", SELECTOR, "--since", "1h", "--yes"]).expect("the line is deleted");
     check(&b, "delete requests");
+    b.run(&["token", "create", "--right", "admin"]).expect("the token is created");
+    check(&b, "the tokens");
     let invitation = a.invite("10m");
     b.join(&invitation.address, &invitation.token, &["--force"]).expect("b joins");
 }

@@ -19,7 +19,7 @@ pub(super) struct Join {
     /// The token that `logmesh invite` printed, or - to read it from the standard input
     #[arg(value_name = "TOKEN")]
     join_token: String,
-    /// Join even if this node brings other members, changed settings or delete requests into the mesh
+    /// Join even if this node brings other members, changed settings, tokens, rules or delete requests into the mesh
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -87,7 +87,7 @@ fn accept(host: &mut Host, running: Option<&Running>, offer: &Offer, ip: IpAddr)
     Ok(address)
 }
 
-/// Returns how this node would harm the mesh. Nodes merge their members, settings and delete requests when they meet.
+/// Returns how this node would harm the mesh. Nodes merge their members, settings, policies and delete requests.
 fn conflict(running: &Running, offer: &Offer) -> Option<String> {
     if running.node == offer.node {
         return Some(
@@ -115,9 +115,16 @@ fn conflict(running: &Running, offer: &Offer) -> Option<String> {
             ));
         }
     }
+    if running.policy_count > 0 {
+        return Some(
+            "the tokens, limits, rules or retention classes of this node would apply to all other hosts. Remove them, or add \
+             --force if that is acceptable"
+                .to_owned(),
+        );
+    }
     let deletions = "the delete requests of this node would also delete matching logs of all other hosts. Check them with \
                      `logmesh delete --list`, and add --force if that is acceptable";
-    (running.deletions > 0).then(|| deletions.to_owned())
+    (running.deletion_count > 0).then(|| deletions.to_owned())
 }
 
 /// Adds the default port to an address that has none.

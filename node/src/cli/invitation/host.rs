@@ -47,7 +47,10 @@ pub(in crate::cli) struct Running {
     pub(in crate::cli) mesh_settings: BTreeMap<String, MeshValue>,
     /// Number of delete requests in force.
     #[serde(default)]
-    pub(in crate::cli) deletions: usize,
+    pub(in crate::cli) deletion_count: usize,
+    /// Number of tokens, limits, rules and retention classes.
+    #[serde(default)]
+    pub(in crate::cli) policy_count: usize,
     copies: usize,
 }
 
