@@ -29,6 +29,11 @@ pub fn append<T: Serialize>(out: &mut Vec<u8>, value: &T) {
         .expect("writing to a vector cannot fail");
 }
 
+/// Returns the first 16 bytes of the BLAKE3 hash of an encoded value.
+pub(crate) fn digest(bytes: &[u8]) -> [u8; 16] {
+    *blake3::hash(bytes).as_bytes().first_chunk().expect("a hash has more than 16 bytes")
+}
+
 /// Appends the output of bincode to a vector. Single bytes take a faster path, because they are frequent.
 struct Bytes<'a>(&'a mut Vec<u8>);
 

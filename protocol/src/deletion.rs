@@ -71,7 +71,7 @@ impl Deletion {
     /// Returns the id, which does not change when the deletion is cancelled.
     pub fn id(&self) -> DeletionId {
         let lasting = Self { is_cancelled: false, ..self.clone() };
-        DeletionId(truncated(&codec::encode(VERSION, &lasting)))
+        DeletionId(codec::digest(&codec::encode(VERSION, &lasting)))
     }
 
     /// Returns the covered record time.
@@ -183,7 +183,7 @@ impl DeletionTable {
     }
 
     fn compute_digest(&self) -> [u8; 16] {
-        if self.rows.is_empty() { [0; 16] } else { truncated(&self.encode()) }
+        if self.rows.is_empty() { [0; 16] } else { codec::digest(&self.encode()) }
     }
 }
 
@@ -198,10 +198,6 @@ pub enum TooMany {
     /// All tenants together have reached the limit.
     #[error("there are {REQUESTS_MAX} delete requests already; they expire with the data that they cover")]
     OfAll,
-}
-
-fn truncated(bytes: &[u8]) -> [u8; 16] {
-    *blake3::hash(bytes).as_bytes().first_chunk().expect("a hash has more than 16 bytes")
 }
 
 /// Maximum length of a deletion's query.

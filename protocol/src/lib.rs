@@ -20,9 +20,11 @@ pub mod message;
 pub mod placement;
 #[cfg(feature = "planted")]
 pub mod planted;
+pub mod policy;
 pub mod query;
 pub mod record;
 pub mod replica;
+pub mod retention;
 pub mod rows;
 pub mod segment;
 pub mod seq_set;

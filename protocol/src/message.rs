@@ -12,6 +12,7 @@
 //! | `Tree` | `Tree` one level lower, and finally `Suspect` |
 //! | `Offer` | `Take`, and then the extent |
 //! | `Deletions` | `DeletionsKnown`, or `Deletions` if the sender lacks rows |
+//! | `PolicyDigests` | `Policies` with the shards that differ, and `PolicyDigests` if the sender asks |
 //!
 //! Every message can be lost, duplicated or delayed. Nothing depends on a single message, because the sender asks
 //! again.
@@ -24,6 +25,7 @@ use crate::deletion::Deletion;
 use crate::id::{Boot, NodeId};
 use crate::member::MemberRow;
 use crate::merkle::Path;
+use crate::policy::PolicyRow;
 use crate::segment::{ExtentId, SegmentId};
 use crate::seq_set::SeqSet;
 use crate::version::Versions;
@@ -173,6 +175,18 @@ pub enum Message {
         /// The batches.
         seqs: SeqSet,
     },
+    /// Rows of the sender's table of policies. Exists since version 5.
+    Policies {
+        /// The rows.
+        rows: Vec<PolicyRow>,
+    },
+    /// The sender requests the shards of the table of policies that differ from its own. Exists since version 5.
+    PolicyDigests {
+        /// The digest of each shard.
+        digests: Vec<[u8; 16]>,
+        /// Whether the receiver should also answer with its own digests.
+        asks: bool,
+    },
 }
 
 /// One level of a comparison. Describes the sender's batches in the segments that both nodes should have.
@@ -286,7 +300,8 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
 
 /// Tells whether `version` has this message. All versions encode their common messages in the same way.
 fn is_in(version: u8, message: &Message) -> bool {
-    version >= 4 || !matches!(message, Message::Unavailable { .. })
+    let is_policy = matches!(message, Message::Policies { .. } | Message::PolicyDigests { .. });
+    (version >= 4 || !matches!(message, Message::Unavailable { .. })) && (version >= 5 || !is_policy)
 }
 
 /// Maximum segments in one `Ask`, `Have`, `Confirm` or `Want`. Further segments follow in the next message.
@@ -391,6 +406,14 @@ mod tests {
     }
 
     #[test]
+    fn policies_exist_since_version_five() {
+        let digests = Message::PolicyDigests { digests: Vec::new(), asks: true };
+        for (message, bytes) in [(Message::Policies { rows: Vec::new() }, "051200"), (digests, "05130001")] {
+            assert_eq!((encode(4, &message), hex(&encode(5, &message).unwrap())), (None, bytes.to_owned()));
+        }
+    }
+
+    #[test]
     fn unknown_versions_are_rejected() {
         let mut bytes = encode(4, &Message::MembersKnown { digest: [5; 16] }).unwrap().to_vec();
         for found in [0, 2, 6, 255] {
@@ -401,7 +424,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn noise_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 3u8..=4, tag in 0u8..19) {
+        fn noise_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 3u8..=5, tag in 0u8..21) {
             let _ = decode(&bytes);
             let _ = decode(&[&[version, tag], &bytes[..]].concat());
         }

@@ -48,6 +48,10 @@ pub enum Bug {
     NeverScrubbed,
     /// Restores a cancelled deletion when a peer sends the old row.
     CancellationUndone,
+    /// A value from a node that missed its removal replaces the tombstone.
+    RemovalUndone,
+    /// The shorter retention of a class applies without a notice period.
+    NoticeSkipped,
     /// Sends messages in the newest version, even to peers that do not support it.
     NewestVersionAlways,
     /// Treats an unreadable segment as empty, so the segment can be dropped.
@@ -64,7 +68,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 27] = [
+    pub const ALL: [Bug; 29] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -86,6 +90,8 @@ impl Bug {
         Bug::RefusesAlone,
         Bug::NeverScrubbed,
         Bug::CancellationUndone,
+        Bug::RemovalUndone,
+        Bug::NoticeSkipped,
         Bug::NewestVersionAlways,
         Bug::UnreadableTakenForEmpty,
         Bug::FailedPersistIgnored,

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use self::announce::Announced;
+use self::classes::Classes;
 use self::context::{Context, Timer};
 use self::deletions::{Deletions, Received};
 use self::disk::Disk;
@@ -19,9 +20,11 @@ use self::journal::Journal;
 use self::members::Members;
 use self::missing::Missing;
 use self::persistence::Persistence;
+use self::policies::Policies;
 use self::push::Push;
 use self::receive::Receiving;
 use self::repair::Rounds;
+use self::saved::Saved;
 use self::scope::{Facts, Scope};
 use self::scrub::Scrub;
 use self::seal::Seals;
@@ -48,10 +51,12 @@ macro_rules! scope {
 }
 
 mod announce;
+mod classes;
 mod context;
 mod deletions;
 mod disk;
 mod evidence;
+mod exchanges;
 mod expiry;
 mod fetch;
 mod footprint;
@@ -60,6 +65,7 @@ mod interface;
 mod journal;
 mod members;
 mod missing;
+mod on_classes;
 mod on_comparison;
 mod on_configure;
 mod on_handover;
@@ -68,9 +74,11 @@ mod on_persisted;
 mod on_stop;
 mod on_storage;
 mod persistence;
+mod policies;
 mod push;
 mod receive;
 mod repair;
+mod saved;
 mod scope;
 mod scrub;
 mod seal;
@@ -88,6 +96,8 @@ pub use self::interface::{
     Announcement, Append, DiskState, Event, Input, Output, Peer, Persistent, Purpose, Recovered, RecoveredSegment,
     StoreFailure, StoredBatch, Ticket, View,
 };
+pub use self::on_classes::{ClassError, ClassStatus, PendingTerms};
+pub use self::policies::Durability;
 pub use self::status::{MemberStatus, OwnSegment, RepairStatus, SegmentStatus};
 pub use crate::member::MemberState;
 
@@ -107,6 +117,8 @@ pub struct Replica {
     seals: Seals,
     scrub: Scrub,
     deletions: Deletions,
+    policies: Policies,
+    saved_classes: Saved,
     disk: Disk,
     persistence: Persistence,
     announced: Announced,
@@ -118,7 +130,9 @@ impl Replica {
     /// Creates the state machine of the node `id`. `boot` identifies this start of the node, and `found` is what its
     /// disk contains. Equal arguments and inputs give equal outputs. Call [`Replica::handle_timeout`] right afterwards.
     pub fn new(id: NodeId, boot: Boot, config: Config, found: Recovered, seed: u64) -> Self {
-        let context = Context::new(id, boot, config, seed);
+        let mut context = Context::new(id, boot, config, seed);
+        let policies = Policies::recovered(&found.policies);
+        context.classes = Classes::recovered(&found.classes, policies.table());
         // If the saved state is unreadable, the node joins as a new member and gets the member table from the others.
         let mut state = State::decode(&found.state).unwrap_or_default().of(id);
         let members = Members::recovered(&context, &mut state);
@@ -139,6 +153,8 @@ impl Replica {
             seals: Seals::default(),
             scrub: Scrub::default(),
             deletions: Deletions::recovered(&found.deletions, found.has_lost_deletions),
+            policies,
+            saved_classes: Saved::default(),
             disk: Disk::default(),
             persistence: Persistence::new(),
             announced: Announced::default(),
@@ -171,11 +187,13 @@ impl Replica {
             Input::Unreadable(segment) => self.on_unreadable(segment),
             Input::Dropped { segment, is_gone } => self.segments.on_dropped(&self.context, segment, is_gone),
             Input::Persisted { what, outcome } => self.on_persisted(what, outcome),
+            Input::Measured { segment, batches, bytes } => self.on_measured(&segment, batches, bytes),
             Input::Forget(node) => self.forget(node),
             Input::Replace(node) => self.replace(node),
             Input::Configure(settings) => self.configure(&settings),
             Input::Leave => self.leave(),
             Input::Delete(deletion) => self.deletions.delete(&mut self.context, &self.members, deletion),
+            Input::Policy(row) => self.policies.change(&mut self.context, &self.members, &[row]),
             Input::Stop => self.begin_stop(),
         }
     }
@@ -245,6 +263,7 @@ impl Replica {
         self.seals.tick(scope!(self), &self.receiving);
         self.tick_scrub();
         self.deletions.tick(&mut self.context, &self.members);
+        self.policies.tick(&mut self.context, &self.members);
         self.tick_handover();
         self.members.exchange(&mut self.context);
         self.segments.tidy(&mut self.context);
@@ -276,6 +295,10 @@ impl Replica {
                 self.deletions.on_rows(&mut self.context, &self.members, received);
             }
             Message::DeletionsKnown { digest } => self.deletions.on_known(&self.context, from, digest),
+            Message::Policies { rows } => self.policies.on_rows(&mut self.context, &self.members, rows),
+            Message::PolicyDigests { digests, asks } => {
+                self.policies.on_digests(&mut self.context, from, &digests, asks)
+            }
             Message::Unavailable { segment, seqs } => self.on_unavailable(from, segment, &seqs),
         }
     }

@@ -46,6 +46,20 @@ impl Window {
     }
 }
 
+/// The number of a [retention class](crate::retention).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Class(pub u8);
+
+impl Class {
+    /// The class whose retention is `mesh.retention`.
+    pub const DEFAULT: Self = Self(0);
+
+    /// Returns the [`SegmentId::part`] with this number in this class, or none if the number is too high.
+    pub fn part(self, number: u32) -> Option<u32> {
+        (number >> PART_BITS == 0).then_some(u32::from(self.0) << PART_BITS | number)
+    }
+}
+
 /// A segment: the part of a journal within one window. Segments are sorted by window first, so keys are in order of
 /// time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -55,7 +69,7 @@ pub struct SegmentId {
     /// The writer and its start.
     pub journal: JournalId,
     /// The number of this segment among those with the same window and journal. When a segment has reached its maximum
-    /// size, the next one begins.
+    /// size, the next one begins. The upper 8 bits are the retention class.
     pub part: u32,
 }
 
@@ -66,6 +80,11 @@ impl SegmentId {
     /// Returns the node that wrote the segment.
     pub fn origin(&self) -> NodeId {
         self.journal.node
+    }
+
+    /// Returns the retention class.
+    pub fn class(&self) -> Class {
+        Class((self.part >> PART_BITS) as u8)
     }
 
     /// Tells whether the retention of the segment is over.
@@ -117,6 +136,7 @@ impl ExtentId {
     }
 }
 
+const PART_BITS: u32 = 24;
 const LENGTH_NANOS: i64 = 3_600_000_000_000;
 
 #[cfg(test)]

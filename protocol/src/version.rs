@@ -47,6 +47,11 @@ impl Versions {
         self.most >= 5
     }
 
+    /// Tells whether a node with these versions shares policies, and keeps segments according to their retention class.
+    pub fn know_policies(self) -> bool {
+        self.most >= 5
+    }
+
     /// Returns the highest version.
     pub fn most(self) -> u8 {
         self.most

@@ -33,7 +33,11 @@ pub struct Disk {
     pub expiry: Bytes,
     /// The persisted deletions.
     pub deletions: Bytes,
-    /// Whether the disk has no space for batches. `state`, `expiry` and `deletions` can still be written.
+    /// The persisted shards of the policies.
+    pub policies: BTreeMap<u8, Bytes>,
+    /// The persisted notice periods of retention classes.
+    pub classes: Bytes,
+    /// Whether the disk has no space for batches. Other values can still be written.
     pub is_full: bool,
     /// Whether reads fail, although the data is intact.
     pub fails_reads: bool,
@@ -115,6 +119,8 @@ impl Disk {
         match value.what {
             Persistent::State => (self.state, self.incarnation) = (value.bytes.clone(), value.incarnation),
             Persistent::Expiry => self.expiry = value.bytes.clone(),
+            Persistent::Policies(shard) => _ = self.policies.insert(shard, value.bytes.clone()),
+            Persistent::Classes => self.classes = value.bytes.clone(),
             Persistent::Deletions => self.deletions = value.bytes.clone(),
         }
         Ok(())
@@ -327,6 +333,8 @@ impl Disk {
             expiry: self.expiry.clone(),
             deletions: self.deletions.clone(),
             has_lost_deletions: false,
+            classes: self.classes.clone(),
+            policies: self.policies.values().cloned().collect(),
             segments: segments.collect(),
         }
     }

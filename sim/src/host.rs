@@ -8,6 +8,7 @@ use logmesh_protocol::config::Config;
 use logmesh_protocol::id::{BatchId, Boot, NodeId};
 use logmesh_protocol::message::{self, Message};
 use logmesh_protocol::replica::{Append, Event, Input, Output, Purpose, Replica, StoredBatch, Ticket};
+use logmesh_protocol::retention::Definitions;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now};
@@ -144,6 +145,8 @@ pub enum Action {
     Assigned(Ticket, SegmentId, u32, BatchId),
     /// Announce facts by gossip.
     Announced(logmesh_protocol::replica::Announcement),
+    /// The policies have changed, and define these retention classes.
+    Classes(Definitions),
     /// End the process. The flag says whether the shutdown was clean.
     Stopped(bool),
     /// Record that the state machine drops a segment.
@@ -338,8 +341,9 @@ impl Host {
                 self.persisting.push(PersistedValue { what, bytes: bytes.clone(), incarnation });
                 actions.push(Action::DiskTask(DiskTask::Output(output)));
             }
-            // There is nothing to delete, because the simulator does not store records.
+            // The simulator has no records to hide.
             Output::ApplyDeletions(_) => {}
+            Output::ApplyPolicies(table) => actions.push(Action::Classes(Definitions::of(&table))),
             Output::Announce(said) => actions.push(Action::Announced(said)),
             Output::Event(event) => {
                 self.has_left |= event == Event::Left;

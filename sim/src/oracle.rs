@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use logmesh_protocol::id::{BatchId, NodeId};
 use logmesh_protocol::replica::Ticket;
-use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::segment::{Class, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
@@ -245,11 +245,12 @@ impl Oracle {
         }
     }
 
-    /// Marks all segments whose retention has passed at `now` as expired.
-    pub fn expire(&mut self, now: Timestamp, retention: Duration) {
-        // Segments are sorted by window, so the first one that has not expired ends the search.
-        let past = self.segments.iter().take_while(|(segment, _)| segment.is_expired(now, retention));
-        let past = past.filter(|(_, record)| !record.is_expired).map(|(segment, _)| *segment);
+    /// Marks all segments of a class before the window `first` as expired.
+    pub fn expire(&mut self, class: Class, first: Window) {
+        let past = self.segments.iter().take_while(|(segment, _)| segment.window < first);
+        let past = past
+            .filter(|(segment, record)| segment.class() == class && !record.is_expired)
+            .map(|(segment, _)| *segment);
         past.collect::<Vec<_>>().into_iter().for_each(|segment| self.mark_expired(segment));
     }
 

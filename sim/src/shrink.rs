@@ -143,6 +143,8 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
         | Fault::Skew { node, .. }
         | Fault::Drift { node, .. }
         | Fault::Delete { node }
+        | Fault::Policy { node, .. }
+        | Fault::DefineClass { node, .. }
         | Fault::CancelDeletion { node, .. }
         | Fault::InstallRelease { node, .. } => *node < count,
     }

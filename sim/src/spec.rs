@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use logmesh_protocol::config::Config;
+use logmesh_protocol::retention::Terms;
 use logmesh_protocol::version::Versions;
 
 /// A complete simulation.
@@ -385,6 +386,24 @@ pub enum Fault {
         node: u16,
         /// Selects the request: its index is this number modulo the number of requests so far.
         number: u16,
+    },
+    /// Sets or removes a policy on a node, if it is running.
+    Policy {
+        /// The node.
+        node: u16,
+        /// Selects the key.
+        key: u8,
+        /// Whether the key is removed.
+        removes: bool,
+    },
+    /// Creates or changes a retention class on a node, if it is running.
+    DefineClass {
+        /// The node.
+        node: u16,
+        /// The name of the class.
+        name: &'static str,
+        /// The retention and the budget. Each sealed batch counts as one byte.
+        terms: Terms,
     },
     /// Installs another release, which runs from the node's next start.
     InstallRelease {

@@ -15,6 +15,8 @@ use crate::host::CrashPoint;
 use crate::spec::{DiskFailure, DiskQuality, Fault, Latency, LinkQuality, Links, Load, NodeSpec, Shape, Spec};
 use crate::world::World;
 
+mod policies;
+
 /// A random simulation.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -90,6 +92,9 @@ pub fn draw(seed: u64) -> Plan {
     draw.upgrades(&mut plan);
     draw.disk_failures(&mut plan);
     draw.clocks(&mut plan);
+    if seed >= POLICY_SEEDS_FROM {
+        policies::add(&mut plan);
+    }
     plan
 }
 
@@ -555,3 +560,5 @@ const PUSH_ONLY_FEATURES: usize = 11;
 const WIPE_PAUSE: Duration = Duration::from_secs(10);
 /// Time between a crash and `forget`, so that the other nodes notice the crash.
 const FORGET_AFTER: Duration = Duration::from_secs(4);
+/// The first seed whose simulation has policies and retention classes. Lower seeds keep their simulations.
+pub const POLICY_SEEDS_FROM: u64 = 1_000_000_000_000;

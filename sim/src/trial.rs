@@ -46,6 +46,7 @@ pub fn run(plan: &Plan, keeps_log: bool) -> Outcome {
     }
     while world.age() < plan.healed_at && world.oracle.broken.is_empty() {
         world.run_for(STEP);
+        world.measure();
         world.check_always();
     }
     let converged = if world.oracle.broken.is_empty() { Some(check_recovery(plan, &mut world)) } else { None };

@@ -30,6 +30,7 @@ mod converge;
 mod deletions;
 mod faults;
 mod perform;
+mod policies;
 mod queries;
 
 /// A running simulation.
@@ -72,6 +73,7 @@ pub struct World {
     unannounced: BTreeSet<BatchPosition>,
     /// All delete requests, in order.
     deletions: Vec<DeletionId>,
+    policies: policies::Requested,
     /// Nodes that an operator removed from the mesh with `leave` or `forget`.
     removal_requested: BTreeSet<NodeId>,
     /// Whether any running host is not established (see [`Host::is_established`]).
@@ -166,6 +168,7 @@ impl World {
             compared_at: 0,
             unannounced: BTreeSet::new(),
             deletions: Vec::new(),
+            policies: policies::Requested::default(),
             removal_requested: BTreeSet::new(),
             has_unestablished: false,
             actions: Vec::new(),
@@ -332,6 +335,7 @@ impl World {
         self.host(index).disk = crate::disk::Disk::default();
         self.oracle.on_disk_wiped(self.nanos, node(index));
         self.oracle.deletions.wiped(index);
+        self.policies.on_wiped(index);
     }
 
     /// Corrupts a random batch on a host's disk. Chooses only among batches that are intact on another disk, because
@@ -378,9 +382,10 @@ impl World {
     fn give_append(&mut self, to: NodeId, window: Window, copies: u8, raw_bytes: u64) -> Ticket {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
+        let class = self.class_for(to, ticket);
         let nanos = self.nanos;
         let host = &mut self.hosts[&to];
-        host.queue_append(Append { ticket, window, raw_bytes, copies });
+        host.queue_append(Append { ticket, window, class, raw_bytes, copies });
         self.clients.on_request(ticket, nanos, window, host);
         ticket
     }

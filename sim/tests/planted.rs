@@ -7,9 +7,10 @@ use std::path::Path;
 
 use logmesh_protocol::planted::Bug;
 use logmesh_sim::catch::catch;
+use logmesh_sim::swarm::POLICY_SEEDS_FROM;
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 27] = [
+const FROM: [(Bug, u64); 29] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -31,6 +32,8 @@ const FROM: [(Bug, u64); 27] = [
     (Bug::RefusesAlone, 1),
     (Bug::NeverScrubbed, 92),
     (Bug::CancellationUndone, 3),
+    (Bug::RemovalUndone, POLICY_SEEDS_FROM),
+    (Bug::NoticeSkipped, POLICY_SEEDS_FROM),
     (Bug::NewestVersionAlways, 0),
     (Bug::UnreadableTakenForEmpty, 900),
     (Bug::FailedPersistIgnored, 60),

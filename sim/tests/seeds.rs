@@ -19,6 +19,17 @@ fn two_hundred_random_simulations_keep_all_promises() {
 }
 
 #[test]
+fn simulations_with_policies_and_retention_classes_keep_all_promises() {
+    let mut expiries = 0;
+    for seed in (swarm::POLICY_SEEDS_FROM..).take(40) {
+        let outcome = trial::run(&swarm::draw(seed), false);
+        assert_eq!(outcome.broken, Vec::<String>::new(), "repeat: logmesh-sim fuzz --seeds 1 --from {seed} --log");
+        expiries += u64::from(outcome.expired > 0);
+    }
+    assert!(expiries > 10, "segments expire in only {expiries} simulations");
+}
+
+#[test]
 fn seeds_that_found_a_bug_keep_all_promises() {
     for (seed, bug) in FIXED {
         assert_eq!(trial::run(&swarm::draw(*seed), false).broken, Vec::<String>::new(), "{seed}: {bug}");

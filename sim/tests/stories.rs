@@ -12,6 +12,8 @@ use logmesh_sim::host::CrashPoint;
 use logmesh_sim::spec::Spec;
 use logmesh_sim::world::{World, node};
 
+#[path = "stories/policies.rs"]
+mod policies;
 #[path = "stories/queries.rs"]
 mod queries;
 

@@ -166,9 +166,11 @@ fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
     if let Some(at) = announcement.at {
         facts.insert(AT.to_owned(), at.as_nanos().to_string());
     }
-    // Without deletions, there is no digest to compare.
-    if announcement.deletions != [0; 16] {
-        facts.insert(DELETIONS.to_owned(), hex(&announcement.deletions));
+    for (name, digest) in [(DELETIONS, announcement.deletions), (POLICIES, announcement.policies)] {
+        // An empty table has no digest to compare.
+        if digest != [0; 16] {
+            facts.insert(name.to_owned(), hex(&digest));
+        }
     }
     for ((window, part), count) in &announcement.heads {
         facts.insert(format!("{HEAD}{}/{part}", window.0), count.to_string());
@@ -194,7 +196,7 @@ fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
 /// Reads an announcement. Ignores unknown and malformed facts, which newer releases may send.
 fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
     let digest_of = |name: &str| facts.get(name).and_then(|hex| digest(hex)).unwrap_or_default();
-    let (members, deletions) = (digest_of(MEMBERS), digest_of(DELETIONS));
+    let (members, deletions, policies) = (digest_of(MEMBERS), digest_of(DELETIONS), digest_of(POLICIES));
     let said = |name: &str| facts.contains_key(name);
     let at = facts.get(AT).and_then(|nanos| nanos.parse().ok()).map(Timestamp::from_nanos);
     let heads = facts.iter().filter_map(|(key, count)| Some((head(key)?, count.parse().ok()?))).collect();
@@ -205,7 +207,7 @@ fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
     };
     let versions = facts.get(VERSIONS).and_then(|text| text.parse().ok()).unwrap_or_default();
     let (clean, settled, clock_unconfirmed) = (said(CLEAN), said(SETTLED), said(CLOCK_UNCONFIRMED));
-    Announcement { members, deletions, at, heads, clean, disk, settled, versions, clock_unconfirmed }
+    Announcement { members, deletions, policies, at, heads, clean, disk, settled, versions, clock_unconfirmed }
 }
 
 fn head(key: &str) -> Option<(Window, u32)> {
@@ -232,6 +234,7 @@ pub(crate) const VERSIONS: &str = "message_versions";
 pub(crate) const MESH_SETTINGS: &str = "mesh_settings";
 const MEMBERS: &str = "members";
 const DELETIONS: &str = "deletions";
+const POLICIES: &str = "policies";
 const AT: &str = "at";
 const CLEAN: &str = "clean";
 /// The gossip fact that a node sets while it cannot store batches, because its disk is full or has failed.
@@ -281,6 +284,7 @@ mod tests {
         Announcement {
             members: [5; 16],
             deletions: [6; 16],
+            policies: [7; 16],
             at,
             heads,
             clean: true,

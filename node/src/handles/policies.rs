@@ -1,60 +1,90 @@
 //! The handle to the policies: rows of text that all nodes share, such as tokens, limits and rules.
-#![allow(dead_code, reason = "tokens, limits and invitations will use this handle")]
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use logmesh_protocol::time::Timestamp;
+pub(crate) use logmesh_protocol::policy::PolicyTable;
+use logmesh_protocol::policy::{PolicyLimit, PolicyRow};
+use logmesh_protocol::replica::{Durability, Input, Replica};
+use logmesh_protocol::time::{Now, Timestamp};
 use thiserror::Error;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep};
+
+use super::mesh::Mesh;
 
 /// Reads and changes the policies. Cheap to clone.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Policies {
     table: watch::Sender<Arc<PolicyTable>>,
+    mesh: Mesh,
+    /// Orders the changes on this node, so that each one is based on the one before.
+    turn: Arc<Mutex<()>>,
 }
 
 impl Policies {
+    /// Returns a handle that begins with the saved `table`.
+    pub(crate) fn new(table: &Arc<PolicyTable>, mesh: &Mesh) -> Self {
+        Self { table: watch::Sender::new(table.clone()), mesh: mesh.clone(), turn: Arc::default() }
+    }
+
     /// Sets the value of `key` on all nodes. Returns when the row is durable on this node and visible in
     /// [`Policies::watch`]. Nodes forget the row some time after `expires`, so readers must check the expiry themselves.
-    pub(crate) async fn put(&self, key: &str, value: String, _expires: Option<Timestamp>) -> Result<(), PolicyError> {
-        self.table.send_modify(|table| drop(Arc::make_mut(table).rows.insert(key.to_owned(), value)));
-        Ok(())
+    pub(crate) async fn put(&self, key: &str, value: String, expires: Option<Timestamp>) -> Result<(), PolicyError> {
+        let key = key.to_owned();
+        let row = move |replica: &Replica, now| {
+            Ok(Some(replica.policies().put(&key, value, expires, replica.clock_status(now).certain)?))
+        };
+        self.change(row).await
     }
 
     /// Removes `key` on all nodes, and returns like [`Policies::put`]. Does nothing if this node has no such key.
     pub(crate) async fn remove(&self, key: &str) -> Result<(), PolicyError> {
-        self.table.send_modify(|table| drop(Arc::make_mut(table).rows.remove(key)));
-        Ok(())
+        let key = key.to_owned();
+        self.change(move |replica, _| Ok(replica.policies().remove(&key))).await
+    }
+
+    /// Adds the row that `make` derives from the present state, and returns like [`Policies::put`].
+    pub(crate) async fn change<E: From<PolicyError> + Send + 'static>(
+        &self,
+        make: impl FnOnce(&Replica, Now) -> Result<Option<PolicyRow>, E> + Send + 'static,
+    ) -> Result<(), E> {
+        let turn = self.turn.lock().await;
+        let Some(row) = self.mesh.ask(make).await.ok_or(PolicyError::Stopping)?? else { return Ok(()) };
+        self.mesh.tell(Input::Policy(row.clone())).await;
+        drop(turn);
+        Ok(self.wait_durable(Arc::new(row)).await?)
     }
 
     /// Returns a channel with the current table.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<PolicyTable>> {
         self.table.subscribe()
     }
-}
 
-/// All policies that a node knows. Unit tests collect one from pairs of key and value.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct PolicyTable {
-    rows: BTreeMap<String, String>,
-}
-
-impl PolicyTable {
-    /// Returns the value of `key`.
-    pub(crate) fn get(&self, key: &str) -> Option<&str> {
-        self.rows.get(key).map(String::as_str)
+    /// Shows the state machine's new table to readers.
+    pub(crate) fn publish(&self, table: Arc<PolicyTable>) {
+        self.table.send_replace(table);
     }
 
-    /// Returns the whole keys that begin with `prefix`, in order, and their values.
-    pub(crate) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.rows.iter().filter(move |(key, _)| key.starts_with(prefix)).map(|(key, value)| (&**key, &**value))
-    }
-}
-
-impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for PolicyTable {
-    fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
-        Self { rows: pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect() }
+    async fn wait_durable(&self, row: Arc<PolicyRow>) -> Result<(), PolicyError> {
+        let began = Instant::now();
+        loop {
+            sleep(POLL_PAUSE).await;
+            let row = row.clone();
+            let asked = self.mesh.ask(move |replica, now| {
+                // A stopped state machine ignores its inputs.
+                let is_applied = replica.policies().row(&row.key).is_some_and(|known| known.includes(&row));
+                (is_applied || row.is_over(now.timestamp)).then(|| replica.policy_durability(&row.key))
+            });
+            let patience = match asked.await.flatten().ok_or(PolicyError::Stopping)? {
+                Durability::Durable => return Ok(()),
+                Durability::Pending => PENDING_MAX,
+                Durability::Failing => FAILING_MAX,
+            };
+            if began.elapsed() >= patience {
+                return Err(PolicyError::Unsaved);
+            }
+        }
     }
 }
 
@@ -64,4 +94,19 @@ pub(crate) enum PolicyError {
     /// The node is stopping.
     #[error("this node is stopping; ask another one")]
     Stopping,
+    /// The row or the table is too large.
+    #[error(transparent)]
+    Limit(#[from] PolicyLimit),
+    /// The change applies, but is not durable on this node.
+    #[error(
+        "the change applies and was sent to the other nodes, but this node cannot save it yet; check its disk, and \
+         check the change on another node"
+    )]
+    Unsaved,
 }
+
+const POLL_PAUSE: Duration = Duration::from_millis(2);
+/// Maximum time to wait for a disk that does not answer.
+const PENDING_MAX: Duration = Duration::from_secs(30);
+/// Maximum time to wait for a disk that refuses writes. Long enough for another attempt.
+const FAILING_MAX: Duration = Duration::from_secs(3);

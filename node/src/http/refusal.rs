@@ -42,7 +42,11 @@ impl Refused {
 
 impl From<PolicyError> for Refused {
     fn from(error: PolicyError) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+        let status = match error {
+            PolicyError::Limit(_) => StatusCode::BAD_REQUEST,
+            PolicyError::Stopping | PolicyError::Unsaved => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.to_string())
     }
 }
 

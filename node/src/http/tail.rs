@@ -289,6 +289,7 @@ impl Session<'_> {
             complete: missing.is_empty() && unjoined.is_none(),
             missing,
             unjoined,
+            ..Completeness::default()
         });
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use logmesh_protocol::replica::{Append, Ticket};
-use logmesh_protocol::segment::Window;
+use logmesh_protocol::segment::{Class, Window};
 use tokio::sync::oneshot;
 
 use crate::handles::{Push, Refusal, Share};
@@ -158,7 +158,8 @@ impl GroupCommit {
             }
         }
         self.tickets.insert(ticket, waiters);
-        let append = Append { ticket, window: key.window, raw_bytes: bytes as u64, copies: key.copies };
+        let append =
+            Append { ticket, window: key.window, class: Class::DEFAULT, raw_bytes: bytes as u64, copies: key.copies };
         (append, Payload { tenant: key.tenant.clone(), chunks })
     }
 

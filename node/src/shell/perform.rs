@@ -20,8 +20,8 @@ use super::group_commit::Payload;
 use super::recent::Recent;
 use super::remembered::key_of;
 use super::sender::Sender;
-use crate::handles::Mesh;
 use crate::handles::announce::Announcer;
+use crate::handles::{Mesh, Policies};
 use crate::query::{Deleted, Feed, Masks};
 
 /// Executes the state machine's outputs.
@@ -46,6 +46,7 @@ pub(crate) struct Performer {
     feed: Arc<Feed>,
     /// Passes deletions to queries.
     deleted: watch::Sender<Deleted>,
+    policies: Policies,
 }
 
 impl Performer {
@@ -67,6 +68,7 @@ impl Performer {
             settings: limit(SETTINGS_MAX),
             feed: told.feed,
             deleted: told.deleted,
+            policies: told.policies,
         }
     }
 
@@ -122,6 +124,7 @@ impl Performer {
             Output::Drop(segment) => self.drop_segment(segment),
             Output::Persist { what, bytes } => self.persist(what, bytes),
             Output::ApplyDeletions(table) => self.apply_deletions(&table),
+            Output::ApplyPolicies(table) => self.policies.publish(table),
             Output::Announce(announcement) => self.announcer.tell(&announcement),
             Output::Send { .. }
             | Output::Acknowledge { .. }
@@ -275,7 +278,7 @@ impl Performer {
     fn persist(&self, what: Persistent, bytes: bytes::Bytes) {
         let key = key_of(what);
         self.beside(&self.settings, move |store, _| {
-            let outcome = store.put_setting(key, &bytes).map_err(|error| {
+            let outcome = store.put_setting(&key, &bytes).map_err(|error| {
                 warn!(key, %error, "setting not persisted");
                 failure_of(&error.into())
             });
@@ -291,12 +294,14 @@ impl Performer {
     }
 }
 
-/// The channels through which queries learn of new records and of deletions.
+/// The channels through which the rest of the node learns of new records, deletions and policies.
 pub(crate) struct Told {
     /// Passes new records to tails.
     pub(crate) feed: Arc<Feed>,
     /// Passes deletions to queries.
     pub(crate) deleted: watch::Sender<Deleted>,
+    /// Passes policies to their readers.
+    pub(crate) policies: Policies,
 }
 
 /// Passes durable records to tails.

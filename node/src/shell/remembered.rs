@@ -5,6 +5,8 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
+use bytes::Bytes;
+use logmesh_protocol::policy::SHARDS;
 use logmesh_protocol::replica::Persistent;
 use logmesh_store::{ReadError, Store};
 use tracing::{error, warn};
@@ -24,6 +26,10 @@ pub(super) struct Remembered {
     /// Whether the saved deletions were damaged and this node has not received them from other members yet. Survives
     /// restarts.
     pub(super) has_lost_deletions: bool,
+    /// The shards of the policies. Damaged ones are empty.
+    pub(super) policies: Vec<Bytes>,
+    /// The notice periods of retention classes. If they were damaged, they begin again.
+    pub(super) classes: Vec<u8>,
 }
 
 /// Reads all parts of the state. Fails if the disk cannot be read: the saved state may be intact, so the node must not
@@ -45,13 +51,26 @@ pub(super) fn read(store: &Store, data: &Path) -> Result<Remembered, RunError> {
              Without other members, delete deletions.damaged, restart the node, and repeat the delete requests"
         );
     }
-    Ok(Remembered { state, expiry, deletions, has_lost_deletions })
+    let mut policies = Vec::new();
+    for what in (0..SHARDS).map(Persistent::Policies) {
+        let (shard, is_damaged) = take(store, data, what)?;
+        if is_damaged {
+            error!(
+                file = file_of(what),
+                "some saved tokens, limits, rules or retention classes are damaged; they are missing until another \
+                 member sends them. Without other members, create them again"
+            );
+        }
+        policies.push(shard.into());
+    }
+    let (classes, _) = take(store, data, Persistent::Classes)?;
+    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes })
 }
 
 /// Returns the saved bytes, and whether they were damaged. Moves damaged bytes to a file and returns an empty vector in
 /// their place.
 fn take(store: &Store, data: &Path, what: Persistent) -> Result<(Vec<u8>, bool), RunError> {
-    let key = key_of(what);
+    let key = &key_of(what);
     let damaged = match store.setting(key) {
         Ok(bytes) => {
             let bytes = bytes.unwrap_or_default();
@@ -72,11 +91,13 @@ fn take(store: &Store, data: &Path, what: Persistent) -> Result<(Vec<u8>, bool),
 }
 
 /// Returns the key under which the store keeps this part of the state.
-pub(super) fn key_of(what: Persistent) -> &'static str {
+pub(super) fn key_of(what: Persistent) -> String {
     match what {
-        Persistent::State => STATE_KEY,
-        Persistent::Expiry => EXPIRY_KEY,
-        Persistent::Deletions => DELETIONS_KEY,
+        Persistent::State => STATE_KEY.to_owned(),
+        Persistent::Expiry => EXPIRY_KEY.to_owned(),
+        Persistent::Deletions => DELETIONS_KEY.to_owned(),
+        Persistent::Classes => "classes".to_owned(),
+        Persistent::Policies(shard) => format!("policies-{shard}"),
     }
 }
 

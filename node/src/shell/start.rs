@@ -173,8 +173,8 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings, admin: Option<Token>
     // Saved deletions apply from the first query on.
     let (deleted_sender, deleted) = watch::channel(Deleted { masks: Arc::new(Masks::new(replica.deletions())) });
     let feed = Arc::new(Feed::default());
-
-    let told = Told { feed: feed.clone(), deleted: deleted_sender };
+    let policies = Policies::new(replica.policies(), &mesh);
+    let told = Told { feed: feed.clone(), deleted: deleted_sender, policies: policies.clone() };
     let sender = Sender::new(net.clone(), metrics.clone());
     let performer = Performer::new(store.clone(), sender, gossip.clone(), mesh.clone(), told);
     let task = mesh_task((replica, clock), performer, metrics.clone(), stopped_sender, state.clone());
@@ -206,7 +206,7 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings, admin: Option<Token>
         seen: seen.clone(),
         metrics: metrics.clone(),
         join: joined,
-        policies: Policies::default(),
+        policies,
         settings: settings.clone(),
         state: state.clone(),
         net: net.clone(),
@@ -324,6 +324,8 @@ fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunError> {
         expiry: remembered.expiry.into(),
         deletions: remembered.deletions.into(),
         has_lost_deletions: remembered.has_lost_deletions,
+        policies: remembered.policies,
+        classes: remembered.classes.into(),
         segments: segments.collect(),
     };
     let settings = store.setting(SETTINGS_KEY).map_err(|error| RunError::Read(error.to_string()))?;

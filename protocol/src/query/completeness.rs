@@ -1,6 +1,6 @@
 //! How complete the answer to a query is, and from which nodes records may be missing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,9 @@ pub struct Completeness {
     /// Why the coordinator has not joined its mesh; none if it has joined or has no mesh to join. A coordinator that
     /// has not joined does not know the other nodes, which may hold records.
     pub unjoined: Option<String>,
+    /// One sentence for each retention class whose budget has deleted records in the range of the query. Like expired
+    /// records, these do not make an answer incomplete.
+    pub evicted: BTreeSet<String>,
 }
 
 impl Completeness {
@@ -42,13 +45,14 @@ impl Completeness {
 
     /// Returns one sentence for each reason why records may be missing.
     pub fn warnings(&self) -> Vec<String> {
-        self.unjoined.iter().cloned().chain(self.missing.iter().map(ToString::to_string)).collect()
+        let missing = self.missing.iter().map(ToString::to_string);
+        self.unjoined.iter().cloned().chain(missing).chain(self.evicted.iter().cloned()).collect()
     }
 }
 
 impl Default for Completeness {
     fn default() -> Self {
-        Self { complete: true, missing: Vec::new(), unjoined: None }
+        Self { complete: true, missing: Vec::new(), unjoined: None, evicted: BTreeSet::new() }
     }
 }
 

@@ -7,11 +7,13 @@ use std::time::Duration;
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use super::classes::Classes;
 use super::interface::{Event, Output};
 use super::sure_time::SureTime;
 use crate::config::Config;
 use crate::id::{Boot, JournalId, NodeId};
 use crate::message::{Message, Salt};
+use crate::segment::{Class, SegmentId, Window};
 use crate::time::{Instant, Now, Timestamp};
 
 /// Timers of the state machine. Each has at most one deadline at a time.
@@ -47,6 +49,7 @@ pub(super) struct Context {
     pub(super) config: Config,
     pub(super) now: Now,
     pub(super) sure: SureTime,
+    pub(super) classes: Classes,
     rng: ChaCha8Rng,
     outputs: VecDeque<Output>,
     /// When each timer is due, in the order of [`TIMERS`].
@@ -58,7 +61,8 @@ impl Context {
         let rng = ChaCha8Rng::seed_from_u64(seed);
         let mut timers = [None; TIMERS.len()];
         timers[Timer::Tick as usize] = Some(Instant::default());
-        Self { id, boot, config, now: Now::default(), sure: SureTime::default(), rng, outputs: VecDeque::new(), timers }
+        let (now, sure, classes, outputs) = Default::default();
+        Self { id, boot, config, now, sure, classes, rng, outputs, timers }
     }
 
     /// Returns the id of the journal that this node has been writing since its start.
@@ -122,6 +126,27 @@ impl Context {
     /// records.
     pub(super) fn forgetting_time(&self) -> Timestamp {
         if self.sure.is_own_unproven() { Timestamp::MIN } else { self.certain() }
+    }
+
+    /// Returns how long this node keeps the segments of a class.
+    pub(super) fn retention(&self, class: Class) -> Duration {
+        if class == Class::DEFAULT { self.config.retention } else { self.classes.terms(class).retention }
+    }
+
+    /// Returns the retentions of all known classes.
+    pub(super) fn retentions(&self) -> impl Iterator<Item = Duration> {
+        self.classes.defined().map(|definition| self.retention(definition.class)).chain([self.config.retention])
+    }
+
+    /// Tells whether the budget of a class has evicted a window. Ignores an eviction that reaches into the future.
+    pub(super) fn is_evicted(&self, class: Class, window: Window) -> bool {
+        let kept_from = self.classes.kept_from(class);
+        window < kept_from && kept_from <= Window::of(self.certain())
+    }
+
+    /// Tells whether a segment is evicted, or its retention is over at `time`.
+    pub(super) fn is_over(&self, segment: &SegmentId, time: Timestamp) -> bool {
+        segment.is_expired(time, self.retention(segment.class())) || self.is_evicted(segment.class(), segment.window)
     }
 
     /// Returns the latest time that a correct clock of a peer can show.

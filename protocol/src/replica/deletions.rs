@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::context::{Context, Timer};
+use super::exchanges::{EXCHANGES_AT_ONCE, Exchanges, divide};
 use super::interface::{Event, Output, Persistent};
 use super::members::{Members, RETURNING, set_membership};
-use super::persistence::RETRY;
+use super::saved::Saved;
 use crate::deletion::{Deletion, DeletionTable};
 use crate::id::NodeId;
 use crate::message::Message;
@@ -19,19 +20,13 @@ pub(super) struct Deletions {
     /// Whether deletions were lost from this node's disk. Until the node has recovered them from others, it serves no
     /// records.
     is_lost: bool,
-    /// The digest of the table on this node's disk. The node announces only this digest, because other nodes count it
-    /// as a durable copy of the table.
-    durable: Option<[u8; 16]>,
-    /// The digest of the table that is being written.
-    writing: Option<[u8; 16]>,
-    /// After a failed write, the table is not written again before this time.
-    not_before: Instant,
+    /// The table on this node's disk. The node announces only its digest, because other nodes count it as a durable copy.
+    saved: Saved,
     /// Peers whose table equals this node's. This node tells them when it has saved the table to disk.
     waiting: BTreeSet<NodeId>,
     /// Peers that have said that they have the same table.
     known_by: BTreeMap<NodeId, Known>,
-    /// When rows were last sent to each peer.
-    exchanged: BTreeMap<NodeId, Instant>,
+    exchanges: Exchanges,
     /// Live peers whose announced table differs from this node's.
     differing: BTreeSet<NodeId>,
 }
@@ -58,7 +53,7 @@ impl Deletions {
     /// Restores the table from the persisted `bytes`. If they cannot be read, the deletions count as lost.
     pub(super) fn recovered(bytes: &[u8], is_lost: bool) -> Self {
         match DeletionTable::decode(bytes) {
-            Ok(table) if !is_lost => Self { durable: Some(table.digest()), table, ..Self::default() },
+            Ok(table) if !is_lost => Self { saved: Saved::recovered(table.digest()), table, ..Self::default() },
             Ok(_) | Err(_) => Self { is_lost: true, ..Self::default() },
         }
     }
@@ -69,11 +64,11 @@ impl Deletions {
 
     /// Returns the digest of the table on this node's disk.
     pub(super) fn durable_digest(&self) -> [u8; 16] {
-        self.durable.unwrap_or_default()
+        self.saved.durable().unwrap_or_default()
     }
 
     pub(super) fn is_durable(&self) -> bool {
-        self.durable == Some(self.table.digest())
+        self.saved.durable() == Some(self.table.digest())
     }
 
     /// Tells whether this node knows all deletions. If not, it must not serve records, because they may be deleted.
@@ -156,26 +151,18 @@ impl Deletions {
         self.persist(context);
     }
 
-    /// Writes the table, unless it is durable or the store is still writing the previous one.
     fn persist(&mut self, context: &mut Context) {
-        let digest = self.table.digest();
-        let must_wait = self.writing.is_some() || self.not_before > context.now.instant;
         // An incomplete table must not be written, because the next start would take it for a complete one.
-        if must_wait || self.is_lost || self.is_durable() {
-            return;
+        if !self.is_lost {
+            self.saved.write(context, Persistent::Deletions, self.table.digest(), || self.table.encode());
         }
-        self.writing = Some(digest);
-        context.output(Output::Persist { what: Persistent::Deletions, bytes: self.table.encode().into() });
     }
 
     pub(super) fn on_persisted(&mut self, context: &mut Context, is_durable: bool) {
-        let Some(digest) = self.writing.take() else { return };
+        self.saved.on_written(context, is_durable);
         if is_durable {
-            self.durable = Some(digest);
             self.tell_durable(context);
             context.arm(Timer::Announce, Duration::ZERO);
-        } else {
-            self.not_before = context.now.instant + RETRY;
         }
         self.persist(context);
     }
@@ -188,22 +175,16 @@ impl Deletions {
         if self.table.forget(|row| has_expired(context, row)) {
             self.on_changed(context, members);
         }
-        self.exchanged.retain(|node, _| members.peer(*node).is_some());
         self.known_by.retain(|node, known| members.is_live(*node) && context.ago(known.at) < GOSSIP_WAIT);
         self.waiting.retain(|node| members.is_live(*node));
-        let is_due = |node: &NodeId| {
-            let recently = self.exchanged.get(node).is_some_and(|at| context.ago(*at) < EXCHANGE_PAUSE);
-            members.is_member(*node) && !recently && !self.known_by.contains_key(node)
-        };
+        let is_due = |node: &NodeId| members.is_member(*node) && !self.known_by.contains_key(node);
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose
         // tables differ.
-        let mut due: Vec<NodeId> = match self.is_lost {
-            true => members.live().filter(is_due).collect(),
-            false => self.differing.iter().copied().filter(is_due).collect(),
+        let due = match self.is_lost {
+            true => self.exchanges.choose(context, members.live().filter(is_due)),
+            false => self.exchanges.choose(context, self.differing.iter().copied().filter(is_due)),
         };
-        for _ in 0..EXCHANGES_AT_ONCE.min(due.len()) {
-            let at = context.below(due.len() as u64) as usize;
-            let node = due.swap_remove(at);
+        for node in due {
             self.send_rows(context, node, true);
         }
     }
@@ -226,19 +207,9 @@ impl Deletions {
     }
 
     fn send_rows(&mut self, context: &mut Context, to: NodeId, asks: bool) {
-        self.exchanged.insert(to, context.now.instant);
+        self.exchanges.note(context, to);
         let digest = self.table.digest();
-        let mut parts: Vec<Vec<Deletion>> = vec![Vec::new()];
-        let mut bytes = 0;
-        for row in self.table.rows() {
-            let row_bytes = row.query.len() + row.tenant.len() + ROW_BYTES;
-            if bytes + row_bytes > MESSAGE_ROWS_BYTES {
-                parts.push(Vec::new());
-                bytes = 0;
-            }
-            bytes += row_bytes;
-            parts.last_mut().expect("there is one").push(row.clone());
-        }
+        let parts = divide(self.table.rows(), |row| row.query.len() + row.tenant.len() + ROW_BYTES);
         let last = parts.len() - 1;
         for (at, rows) in parts.into_iter().enumerate() {
             context.send(to, Message::Deletions { digest, rows, asks: asks && at == last });
@@ -248,17 +219,13 @@ impl Deletions {
 
 /// Tells whether everything that a deletion covers has expired on all nodes.
 fn has_expired(context: &Context, row: &Deletion) -> bool {
-    row.expires(context.config.retention, context.config.clock_skew_max) <= context.forgetting_time()
+    let is_over = |retention| row.expires(retention, context.config.clock_skew_max) <= context.forgetting_time();
+    // This node may hold segments of a class that it does not know.
+    context.retentions().all(is_over) && context.classes.oldest_held.is_none_or(|window| window.start() > row.end)
 }
 
-/// Maximum number of peers that get the table in one tick.
-const EXCHANGES_AT_ONCE: usize = 3;
-/// Minimum time between two exchanges with one peer.
-const EXCHANGE_PAUSE: Duration = Duration::from_secs(2);
 /// After a peer has said that it has the same table, gossip to the contrary is ignored for this time. Gossip is slower
 /// than messages, so it may describe an older table.
 const GOSSIP_WAIT: Duration = Duration::from_secs(10);
-/// Approximate maximum size of the rows in one message: a quarter of the codec's limit.
-const MESSAGE_ROWS_BYTES: usize = crate::codec::MESSAGE_BYTES_MAX / 4;
 /// Approximate size of a row without its query and tenant.
 const ROW_BYTES: usize = 80;

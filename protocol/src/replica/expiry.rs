@@ -18,7 +18,7 @@ use super::members::{CLOCK_TOLD_LATELY, Members};
 use super::segments::Segments;
 use super::sure_time::{KeptTime, SureTime};
 use crate::codec;
-use crate::segment::{SegmentId, Window};
+use crate::segment::{Class, SegmentId, Window};
 use crate::time::{Instant, Now, Timestamp};
 
 /// What a node knows about clocks and retention.
@@ -178,17 +178,19 @@ impl Expiry {
         self.checked_at = Some(context.now.instant);
         self.check_clock(context, members);
         self.count_notice(context, segments, ran.unwrap_or_default());
+        context.classes.count_notice(ran.unwrap_or_default(), context.config.shorter_retention_after);
         self.note_misdated(context, segments);
-        // After a start, this node's clock may be wrong. So in the first minute, the node deletes nothing until it has
-        // compared its clock with a peer's.
-        let is_young = self.began.is_some_and(|began| context.ago(began.instant) < CLOCK_TOLD_LATELY);
-        if is_young && members.has_others() && members.clocks(context).is_empty() {
+        if self.awaits_peers(context, members) {
             return Some(Vec::new());
         }
-        // Segments are sorted by window. So after the first unexpired one, only misdated segments can have expired.
-        let oldest = segments.iter().map(|(id, _)| *id).take_while(|id| self.is_expired(context, id));
-        let misdated = self.misdated.keys().copied().filter(|id| self.is_expired(context, id));
-        Some(oldest.chain(misdated).filter(|id| segments.find(id).is_some()).collect())
+        Some(segments.iter().map(|(id, _)| *id).filter(|id| self.is_expired(context, id)).collect())
+    }
+
+    /// Tells whether the node must delete nothing yet. After a start, its clock may be wrong. So it waits for up to a
+    /// minute until it has compared the clock with a peer's.
+    pub(super) fn awaits_peers(&self, context: &Context, members: &Members) -> bool {
+        let is_young = self.began.is_some_and(|began| context.ago(began.instant) < CLOCK_TOLD_LATELY);
+        is_young && members.has_others() && members.clocks(context).is_empty()
     }
 
     /// Compares the wall clock with those of the peers, and reports when a doubt begins or ends.
@@ -230,8 +232,10 @@ impl Expiry {
             return;
         }
         let certain = context.certain();
-        let forgotten = AHEAD_MAX + Window::LENGTH + 2 * context.config.retention;
-        self.misdated.retain(|id, at| is_misdated(context, id.window) && at.saturating_add(forgotten) > certain);
+        self.misdated.retain(|id, at| {
+            let forgotten = context.retention(id.class()).saturating_mul(2).saturating_add(AHEAD_MAX + Window::LENGTH);
+            is_misdated(context, id.window) && at.saturating_add(forgotten) > certain
+        });
         for (id, _) in segments.iter().rev().take_while(|(id, _)| is_misdated(context, id.window)) {
             if self.misdated.len() < MISDATED_MAX {
                 self.misdated.entry(*id).or_insert(certain);
@@ -289,9 +293,12 @@ impl Expiry {
 
     /// Returns when a segment expires, without any allowance for differing clocks.
     fn expires(&self, context: &Context, segment: &SegmentId) -> Timestamp {
+        if context.is_evicted(segment.class(), segment.window) {
+            return Timestamp::MIN;
+        }
         let noticed = self.misdated.get(segment).filter(|_| is_misdated(context, segment.window));
         let end = noticed.map_or(segment.window.end(), |at| at.saturating_add(AHEAD_MAX + Window::LENGTH));
-        let expires = end.saturating_add(context.config.retention);
+        let expires = end.saturating_add(context.retention(segment.class()));
         if planted!(ExpiredEarly) { expires.saturating_sub(Window::LENGTH) } else { expires }
     }
 
@@ -311,25 +318,27 @@ impl Expiry {
         let Notice { retention, ran } = self.notice?;
         let certain = context.certain();
         let due = segments.iter().take_while(|(id, _)| id.is_expired(certain, retention));
+        let due = due.filter(|(id, _)| id.class() == Class::DEFAULT);
         let (segments, batches) = due.fold((0, 0), |sum, (_, segment)| (sum.0 + 1, sum.1 + segment.held.len()));
         let after = context.config.shorter_retention_after.saturating_sub(ran);
         Some(ShorterRetention { retention, after, segments, batches })
     }
 }
 
-/// Tells whether all segments of a window have expired on all nodes.
-pub(super) fn is_past(context: &Context, window: Window) -> bool {
-    is_past_at(context, window, context.certain())
+/// Tells whether a class's segments of a window have expired on all nodes.
+pub(super) fn is_past(context: &Context, class: Class, window: Window) -> bool {
+    is_past_at(context, class, window, context.certain())
 }
 
-/// Tells whether peers with correct clocks refuse all segments of a window because they have expired. This node may
+/// Tells whether peers with correct clocks refuse a class's segments of a window because they have expired. This node may
 /// still keep them while its own clock is in doubt.
-pub(super) fn is_past_elsewhere(context: &Context, window: Window) -> bool {
-    is_past_at(context, window, context.sure.latest(context.now))
+pub(super) fn is_past_elsewhere(context: &Context, class: Class, window: Window) -> bool {
+    is_past_at(context, class, window, context.sure.latest(context.now))
 }
 
-fn is_past_at(context: &Context, window: Window, time: Timestamp) -> bool {
-    window.end().saturating_add(context.config.retention + context.config.clock_skew_max) <= time
+fn is_past_at(context: &Context, class: Class, window: Window, time: Timestamp) -> bool {
+    let expires = window.end().saturating_add(context.retention(class));
+    expires.saturating_add(context.config.clock_skew_max) <= time || context.is_evicted(class, window)
 }
 
 /// Tells whether a window is further in the future than clients may write. Returns false while the clock is in doubt,

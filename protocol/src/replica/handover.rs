@@ -54,7 +54,8 @@ pub(super) fn judge(
     }
     let lately = if is_leaving { CONFIRMED_TO_LEAVING } else { CONFIRMED_LATELY };
     // A holder that is stopping does not count as up, because it may rely on this node's copy.
-    let are_all_up = planted!(DroppedTooEarly) || holders.iter().all(|holder| members.is_staying(*holder));
+    let is_up = |holder: &NodeId| members.is_staying(*holder) && members.keeps(*holder, &id);
+    let are_all_up = planted!(DroppedTooEarly) || holders.iter().all(is_up);
     let mut are_all_equal = are_all_up;
     for holder in holders.iter().copied().filter(|holder| members.is_live(*holder)) {
         let ago = segment.equal_since(members, holder).map(|at| context.ago(at));

@@ -13,7 +13,8 @@ use crate::id::{Boot, NodeId};
 use crate::ledger::LedgerEntry;
 use crate::mesh_settings::MeshSettings;
 use crate::message::Message;
-use crate::segment::{ExtentId, SegmentId, Window};
+use crate::policy::{PolicyRow, PolicyTable};
+use crate::segment::{Class, ExtentId, SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Timestamp;
 use crate::version::Versions;
@@ -137,6 +138,15 @@ pub enum Input {
         /// Whether the bytes are durable.
         outcome: Result<(), StoreFailure>,
     },
+    /// The size of a segment from [`Replica::unmeasured`](super::Replica::unmeasured).
+    Measured {
+        /// The segment.
+        segment: SegmentId,
+        /// The number of sealed batches with which the segment was listed.
+        batches: u64,
+        /// Size of its extents on disk.
+        bytes: u64,
+    },
     /// Mesh-wide settings have changed.
     Configure(MeshSettings),
     /// An operator removes a lost member.
@@ -147,6 +157,8 @@ pub enum Input {
     Leave,
     /// A client deletes records, or cancels a deletion.
     Delete(Deletion),
+    /// An operator changes or removes a policy.
+    Policy(PolicyRow),
     /// The process is about to exit. The node hands over its data, and then answers with [`Output::Stopped`].
     Stop,
 }
@@ -248,6 +260,8 @@ pub enum Output {
     /// Hide the records that these deletions cover. There is no answer. A separate [`Output::Persist`] makes the
     /// deletions durable.
     ApplyDeletions(Bytes),
+    /// Use these policies from now on. There is no answer.
+    ApplyPolicies(Arc<PolicyTable>),
     /// Announce this by gossip, in place of the previous announcement.
     Announce(Announcement),
     /// Report an event to logs and metrics.
@@ -279,6 +293,10 @@ pub enum Persistent {
     Expiry,
     /// [`Recovered::deletions`].
     Deletions,
+    /// One shard of [`Recovered::policies`].
+    Policies(u8),
+    /// [`Recovered::classes`].
+    Classes,
 }
 
 /// Whether a node's store can write.
@@ -309,6 +327,8 @@ pub struct Append {
     pub ticket: Ticket,
     /// The hour that contains the timestamps of all records.
     pub window: Window,
+    /// The retention class of all records.
+    pub class: Class,
     /// Uncompressed size of the records.
     pub raw_bytes: u64,
     /// Number of durable copies that the client waits for, including this node's.
@@ -372,6 +392,8 @@ pub struct Announcement {
     pub members: [u8; 16],
     /// The digest of the node's table of deletions.
     pub deletions: [u8; 16],
+    /// The digest of the node's table of policies.
+    pub policies: [u8; 16],
     /// When the node made this announcement, by its own wall clock; none if unknown. The announcement can arrive much
     /// later.
     pub at: Option<Timestamp>,
@@ -395,7 +417,7 @@ impl Announcement {
     /// Tells whether two announcements differ only in their heads and times.
     pub fn differs_in_heads_alone(&self, other: &Self) -> bool {
         let rest = |said: &Self| {
-            let store = (said.members, said.deletions, said.disk, said.settled);
+            let store = (said.members, said.deletions, said.policies, said.disk, said.settled);
             (store, said.clean, said.versions, said.clock_unconfirmed)
         };
         rest(self) == rest(other)
@@ -413,6 +435,10 @@ pub struct Recovered {
     pub deletions: Bytes,
     /// Whether the deletions were lost from the disk. The same is assumed if `deletions` cannot be decoded.
     pub has_lost_deletions: bool,
+    /// The last durable [`Persistent::Policies`] of each shard, in any order.
+    pub policies: Vec<Bytes>,
+    /// The last durable [`Persistent::Classes`]: the notice periods of retention classes.
+    pub classes: Bytes,
     /// All segments in the store.
     pub segments: Vec<RecoveredSegment>,
 }

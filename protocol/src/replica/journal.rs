@@ -9,19 +9,18 @@ use super::context::{Context, Timer};
 use super::interface::{Append, Output, StoreFailure, Ticket};
 use super::push::Push;
 use super::scope::Scope;
-use crate::segment::{SegmentId, Window};
+use crate::segment::{Class, SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Instant;
 
 /// The journal, and the appends that are not answered yet.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    /// For each window, the segment that gets new batches. If a window has several segments, they are numbered as
-    /// parts.
-    parts: BTreeMap<Window, Part>,
+    /// For each class and window, the segment that gets new batches. Several segments are numbered as parts.
+    parts: BTreeMap<(Class, Window), Part>,
     /// The latest window that has expired, and a part number that no expired window has used. If the clock is set back
     /// and these windows get new batches, the number ensures that no segment id is used twice.
-    expired: Option<(Window, u32)>,
+    expired: BTreeMap<Class, (Window, u32)>,
     /// Appends that the store has not answered yet. The caller limits their number.
     storing: BTreeMap<(SegmentId, u32), Pending>,
     /// Appends that are durable on this node and wait for copies on others.
@@ -55,11 +54,15 @@ impl Journal {
     pub(super) fn append(&mut self, context: &mut Context, append: Append) {
         let config = &context.config;
         let batches_max = config.segment_batches_max.min(crate::merkle::LEAVES_MAX);
-        let part = self.part(append.window);
+        let part = self.part(append.class, append.window);
         if part.next_seq >= batches_max || part.raw_bytes >= config.segment_bytes_max {
             *part = part.next();
         }
-        let segment = SegmentId { window: append.window, journal: context.journal(), part: part.number };
+        // Each failed write ends a part. After millions of them, the number would change the class.
+        let Some(number) = append.class.part(part.number) else {
+            return context.output(Output::Refuse { ticket: append.ticket, reason: StoreFailure::Refused });
+        };
+        let segment = SegmentId { window: append.window, journal: context.journal(), part: number };
         let seq = part.next_seq;
         part.next_seq += 1;
         part.raw_bytes += append.raw_bytes;
@@ -73,9 +76,9 @@ impl Journal {
     }
 
     /// Returns the part that gets the new batches of a window.
-    fn part(&mut self, window: Window) -> &mut Part {
-        let first = self.expired.filter(|(latest, _)| window <= *latest).map_or(0, |(_, next)| next);
-        self.parts.entry(window).or_insert(Part { number: first, ..Part::default() })
+    fn part(&mut self, class: Class, window: Window) -> &mut Part {
+        let first = self.expired.get(&class).filter(|(latest, _)| window <= *latest).map_or(0, |(_, next)| *next);
+        self.parts.entry((class, window)).or_insert(Part { number: first, ..Part::default() })
     }
 
     /// Notes that a batch is durable on this node, so that its client now waits only for copies on others. If too many
@@ -100,6 +103,8 @@ impl Journal {
     pub(super) fn on_stored_too_late(&mut self, context: &mut Context, segment: SegmentId, seq: u32) {
         if let Some(pending) = self.storing.remove(&(segment, seq)) {
             context.output(Output::Acknowledge { ticket: pending.ticket, copies: 1 });
+            // Wider terms can make the window writable again, and a segment must have no gap.
+            self.end_part(&segment);
         }
     }
 
@@ -117,16 +122,17 @@ impl Journal {
 
     /// Ends a segment: later batches of its window go to a new one.
     pub(super) fn end_part(&mut self, segment: &SegmentId) {
-        if let Some(part) = self.parts.get_mut(&segment.window).filter(|part| part.number == segment.part) {
+        let part = self.parts.get_mut(&(segment.class(), segment.window));
+        if let Some(part) = part.filter(|part| segment.class().part(part.number) == Some(segment.part)) {
             *part = part.next();
         }
     }
 
     /// Forgets a window that has expired.
-    pub(super) fn forget(&mut self, window: Window) {
-        let Some(part) = self.parts.remove(&window) else { return };
-        let (latest, next) = self.expired.unwrap_or((window, 0));
-        self.expired = Some((latest.max(window), next.max(part.number + 1)));
+    pub(super) fn forget(&mut self, class: Class, window: Window) {
+        let Some(part) = self.parts.remove(&(class, window)) else { return };
+        let (latest, next) = self.expired.entry(class).or_insert((window, 0));
+        (*latest, *next) = (window.max(*latest), (part.number + 1).max(*next));
     }
 
     /// Answers the clients whose records in this segment have enough copies: as many as the client wants, or as many as

@@ -16,7 +16,7 @@ use crate::id::{Boot, NodeId};
 use crate::member::{self, MemberRow, MemberState, MemberTable};
 use crate::placement::{self, Place};
 use crate::query::Heads;
-use crate::segment::SegmentId;
+use crate::segment::{Class, SegmentId};
 use crate::time::{Instant, Timestamp};
 
 mod departures;
@@ -263,6 +263,12 @@ impl Members {
     /// Tells whether a peer can read all extents of this node. Others receive the batches of an extent instead.
     pub(super) fn reads_extents(&self, node: NodeId) -> bool {
         self.peer(node).is_some_and(|peer| peer.said.versions.read_all_extents())
+    }
+
+    /// Tells whether a peer would keep a segment as long as its class demands. Older releases apply `mesh.retention` to
+    /// all classes, so no node may rely on their copies.
+    pub(super) fn keeps(&self, node: NodeId, segment: &SegmentId) -> bool {
+        segment.class() == Class::DEFAULT || self.peer(node).is_some_and(|peer| peer.said.versions.know_policies())
     }
 
     /// Tells whether a member is up and has not announced that it is stopping.

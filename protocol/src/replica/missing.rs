@@ -39,8 +39,8 @@ impl Missing {
 
     /// Forgets segments that have expired or were first found missing more than [`MISSING_KEPT`] ago.
     pub(super) fn tidy(&mut self, context: &Context) {
-        let (certain, retention) = (context.certain(), context.config.retention);
-        self.0.retain(|id, since| !id.is_expired(certain, retention) && context.ago(*since) < MISSING_KEPT);
+        let certain = context.certain();
+        self.0.retain(|id, since| !context.is_over(id, certain) && context.ago(*since) < MISSING_KEPT);
     }
 
     /// Returns the number of missing segments, and the maximum.

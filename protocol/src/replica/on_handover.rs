@@ -9,7 +9,7 @@ use super::show::show;
 use crate::id::NodeId;
 use crate::member::MemberState;
 use crate::message::Intent;
-use crate::segment::SegmentId;
+use crate::segment::{Class, SegmentId};
 
 impl Replica {
     pub(super) fn tick_handover(&mut self) {
@@ -53,12 +53,14 @@ impl Replica {
     pub(super) fn tick_expiry(&mut self) {
         let Some(expired) = self.expiry.tick(&mut self.context, &self.members, &self.segments) else { return };
         for id in expired {
-            // A misdated segment can be in the list twice.
-            if self.segments.find(&id).is_some() {
+            // Peers may know of a longer retention or a larger budget, or may not report the eviction yet.
+            let is_by_policy = id.class() != Class::DEFAULT || self.context.is_evicted(id.class(), id.window);
+            if !is_by_policy || self.policies.is_settled(&self.context) {
                 self.drop_segment(id, true);
-                self.journal.forget(id.window);
+                self.journal.forget(id.class(), id.window);
             }
         }
+        self.tick_classes();
         self.expiry.persist(&mut self.context);
         self.missing.tidy(&self.context);
     }

@@ -30,6 +30,7 @@ impl Replica {
     fn on_peer(&mut self, node: NodeId, seen: Peer) -> bool {
         let heard = self.members.hear(&mut self.context, node, seen);
         self.deletions.hear(&self.members, node);
+        self.policies.hear(&self.members, node);
         match heard.change {
             Some(Change::Restarted) => self.push.on_restarted(&mut self.context, &self.members, node),
             Some(Change::Returned) => self.push.on_returned(&mut self.context, &self.members, node),
@@ -38,6 +39,7 @@ impl Replica {
         }
         if matches!(heard.change, Some(Change::Restarted | Change::Returned)) {
             self.compare_soon(node);
+            self.policies.on_returned(&mut self.context, node);
         }
         heard.is_ability_changed
     }
@@ -159,6 +161,7 @@ impl Replica {
         Announcement {
             members: self.members.digest(),
             deletions: self.deletions.durable_digest(),
+            policies: self.policies.table().digest(),
             at: self.announced.at(),
             heads,
             clean: self.members.mine().clean.is_some() && self.members.is_mine_published(),

@@ -1,4 +1,4 @@
-//! Handles the results of writing the node's state, the expiry state and the deletions.
+//! Handles the results of writing the node's state, the expiry state and the shared tables.
 
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ impl Replica {
         match what {
             Persistent::State => self.on_state_persisted(outcome.is_ok()),
             Persistent::Expiry => self.on_expiry_persisted(outcome.is_ok()),
+            Persistent::Policies(_) => self.policies.on_persisted(&mut self.context, outcome.is_ok()),
+            Persistent::Classes => self.saved_classes.on_written(&self.context, outcome.is_ok()),
             Persistent::Deletions => self.deletions.on_persisted(&mut self.context, outcome.is_ok()),
         }
     }

@@ -79,7 +79,11 @@ impl Replica {
             }
             is_complete = false;
             let order = facts.order(&id);
-            let able = order.all().iter().copied().filter(|node| self.members.is_able(*node));
+            let able = order
+                .all()
+                .iter()
+                .copied()
+                .filter(|node| self.members.is_able(*node) && self.members.keeps(*node, &id));
             let chosen = stop.choose(&self.context, able).filter(|_| shows_segments);
             if let (Some(node), Some(segment)) = (chosen, self.segments.find_mut(&id)) {
                 ask_to_confirm(&self.context, (id, segment), node, &mut asks);

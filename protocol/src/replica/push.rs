@@ -17,7 +17,7 @@ use super::members::Members;
 use super::scope::Facts;
 use super::segments::Segment;
 use crate::id::NodeId;
-use crate::segment::{SegmentId, Window};
+use crate::segment::{Class, SegmentId, Window};
 use crate::seq_set::SeqSet;
 
 mod duties;
@@ -109,7 +109,8 @@ impl Push {
     /// Returns the batches of a segment that still have to reach a peer, including those on their way.
     fn owed(&self, facts: Facts<'_>, journal: &Journal, segment: &SegmentId, peer: NodeId) -> SeqSet {
         // Send nothing from an expired segment: peers with correct clocks would refuse it.
-        if is_past_elsewhere(facts.context, segment.window) {
+        let is_past = |class| is_past_elsewhere(facts.context, class, segment.window);
+        if is_past(segment.class()) || !facts.members.keeps(peer, segment) && is_past(Class::DEFAULT) {
             return SeqSet::new();
         }
         let duties = self.outgoing.get(segment).map(|outgoing| &outgoing.duties[..]).unwrap_or_default();

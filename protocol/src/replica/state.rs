@@ -6,12 +6,14 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use smallvec::SmallVec;
 
+use super::classes::Classes;
 use super::expiry::Expiry;
 use super::interface::{Persistent, Recovered};
 use crate::codec::{self, DecodeError};
 use crate::deletion::DeletionTable;
 use crate::id::NodeId;
 use crate::member::{MemberRow, MemberState, MemberTable};
+use crate::policy::PolicyTable;
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
 use crate::time::Timestamp;
@@ -63,6 +65,8 @@ impl Persistent {
         match self {
             Self::State => State::decode(bytes).is_ok(),
             Self::Expiry => Expiry::decodes(bytes),
+            Self::Policies(_) => PolicyTable::decode_shard(bytes).is_ok(),
+            Self::Classes => Classes::decodes(bytes),
             Self::Deletions => DeletionTable::decode(bytes).is_ok(),
         }
     }

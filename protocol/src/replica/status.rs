@@ -1,15 +1,18 @@
 //! What the state machine shows to operators and to query coordinators. Reading changes nothing.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Replica;
 use super::expiry::{self, ClockStatus, RetentionStatus};
+use super::policies::Durability;
 use super::segments::Segment;
 use crate::deletion::DeletionTable;
 use crate::id::NodeId;
 use crate::member::{MemberRow, MemberState, MemberTable};
 use crate::merkle::Digest;
+use crate::policy::PolicyTable;
 use crate::query::{self, Heads, OwnScan, SurveyAnswer, SurveyRow};
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
@@ -212,7 +215,7 @@ impl Replica {
     }
 }
 
-/// The member table and the deletions.
+/// The member table, the policies and the deletions.
 impl Replica {
     /// Returns the member table.
     pub fn members_table(&self) -> &MemberTable {
@@ -239,6 +242,16 @@ impl Replica {
     /// cleanly.
     pub fn is_heard(&self) -> bool {
         self.members.is_known()
+    }
+
+    /// Returns the policies that this node knows.
+    pub fn policies(&self) -> &Arc<PolicyTable> {
+        self.policies.table()
+    }
+
+    /// Tells whether the present row of `key` is on this node's disk.
+    pub fn policy_durability(&self, key: &str) -> Durability {
+        self.policies.durability(key)
     }
 
     /// Returns the deletions that this node knows.

@@ -6,7 +6,7 @@ use std::thread;
 
 use clap::Args;
 use logmesh_protocol::planted::Bug;
-use logmesh_sim::catch;
+use logmesh_sim::{catch, swarm};
 
 /// Options of `logmesh-sim planted`.
 #[derive(Args)]
@@ -36,7 +36,8 @@ impl Planted {
             for _ in 0..threads {
                 scope.spawn(|| {
                     while let Some(bug) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        match catch::catch(*bug, self.from..self.from + self.seeds) {
+                        let from = self.from.max(first_seed(*bug));
+                        match catch::catch(*bug, from..from + self.seeds) {
                             Some(caught) => println!(
                                 "{:<26} detected after {:>4} seeds, by seed {}: {}",
                                 format!("{bug:?}"),
@@ -55,4 +56,9 @@ impl Planted {
         });
         if missed.into_inner() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
+}
+
+/// Returns the first seed whose simulation can reach a bug.
+fn first_seed(bug: Bug) -> u64 {
+    if matches!(bug, Bug::RemovalUndone | Bug::NoticeSkipped) { swarm::POLICY_SEEDS_FROM } else { 0 }
 }

@@ -61,6 +61,7 @@ impl World {
         self.check_placement();
         self.check_heads();
         self.check_deletions();
+        self.check_removals();
     }
 
     /// Checks that no queue or table exceeds its limit.
@@ -172,7 +173,7 @@ impl World {
         let cannot_write = host.disk.is_full || host.disk.check_writable().is_err();
         let is_troubled = cannot_write || self.nanos < host.exempt_until + nanos(ANSWER_SLACK);
         let has_left = host.replica.as_ref().is_some_and(|replica| replica.row().state == MemberState::Left);
-        let is_past = window.end().saturating_add(self.spec.config.retention) <= self.latest();
+        let is_past = self.first_kept(self.latest()).values().any(|first| window < *first);
         if !host.is_stopping && !is_troubled && !has_left && !is_past {
             self.oracle.broken.push(format!("writable while up: {id:?} has refused an append"));
         }

@@ -48,6 +48,10 @@ impl World {
         if members.any(|(_, replica)| Some(holding(replica)) != deleted) {
             return Some("deletion tables differ".into());
         }
+        let sharing = running.iter().filter(|(node, _)| self.hosts[node].versions.know_policies());
+        if sharing.map(|(_, replica)| replica.policies().digest()).collect::<BTreeSet<_>>().len() > 1 {
+            return Some("policy tables differ".into());
+        }
         // Segments that are about to expire may differ, because nodes do not compare them.
         let lives = |segment: &SegmentId| !self.is_expiring(segment);
         let mut found: BTreeMap<SegmentId, BTreeMap<NodeId, _>> = BTreeMap::new();
@@ -98,14 +102,16 @@ impl World {
 
     /// Marks segments as expired when their retention has passed. Hosts with wrong clocks are ignored.
     pub(super) fn expire(&mut self) {
-        self.oracle.expire(self.latest(), self.spec.config.retention);
+        for (class, first) in self.first_kept(self.latest()) {
+            self.oracle.expire(class, first);
+        }
     }
 
     /// Returns whether a segment is so close to its expiry that a node may already have deleted it.
     pub fn is_expiring(&self, segment: &SegmentId) -> bool {
         let config = &self.spec.config;
         let soon = self.latest().saturating_add(config.clock_skew_max);
-        segment.is_expired(soon, config.retention) || self.oracle.is_expired(segment)
+        segment.is_expired(soon, self.retention(segment.class())) || self.oracle.is_expired(segment)
     }
 
     /// Returns the latest time on any host's clock. Clocks with a larger error than `clock_skew_max` are ignored.

@@ -77,6 +77,8 @@ impl World {
             Fault::Stop { node } => self.send_input(node, Input::Stop),
             Fault::Forget { node } => self.forget_at_any(node),
             Fault::Delete { node } => self.delete(node),
+            Fault::Policy { node, key, removes } => self.change_policy(node, key, removes),
+            Fault::DefineClass { node, name, terms } => self.define_class(node, name, terms),
             Fault::CancelDeletion { node, number } => self.cancel_deletion(node, number),
             Fault::Crash { .. } | Fault::Start { .. } | Fault::Join { .. } => {}
             ref other => self.inject_local_fault(other),

@@ -153,7 +153,7 @@ impl World {
     /// clock. A segment that a wrong clock dated into the future expires one retention period after it was written.
     fn check_expired(&mut self, id: NodeId, segment: SegmentId) {
         self.expire();
-        let kept_since = self.nanos.saturating_sub(nanos(self.spec.config.retention));
+        let kept_since = self.nanos.saturating_sub(nanos(self.retention(segment.class())));
         let is_misdated = segment.window.start() > self.latest().saturating_add(DAY);
         if is_misdated && self.oracle.is_older(&segment, kept_since) {
             self.oracle.mark_expired(segment);
@@ -195,6 +195,7 @@ impl World {
                     self.oracle.on_dropped((self.nanos, self.spec.config.copies), id, segment, &self.hosts);
                 }
             }
+            Action::Classes(definitions) => self.check_evictions(&definitions),
             Action::Broken(what) => self.oracle.broken.push(what),
             Action::Stopped(clean) => {
                 self.note(|| format!("{id:?} stopped, clean: {clean}"));

@@ -283,7 +283,8 @@ mod tests {
         let expected = |streams: &str, complete: &str| {
             Some(format!("{{\"streams\":[{streams}],\"dropped_entries\":[],\"complete\":{complete}}}"))
         };
-        let missing = || Completeness { complete: false, missing: Vec::new(), unjoined: Some("alone".to_owned()) };
+        let missing =
+            || Completeness { complete: false, unjoined: Some("alone".to_owned()), ..Completeness::default() };
         let reason = json!({ "reason": "unjoined", "message": "alone" });
         let warned = &format!(r#"false,"missing":[{reason}],"warnings":["alone"]"#);
         assert_eq!(frame(&|buffer| buffer.set_completeness(missing())), expected("", warned));

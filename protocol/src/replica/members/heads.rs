@@ -61,9 +61,9 @@ impl Members {
             return false;
         }
         self.tidied_at = Some(context.now.instant);
-        let (now, retention) = (context.forgetting_time(), context.config.retention);
+        let now = context.forgetting_time();
         self.peers.retain(|node, peer| {
-            peer.heads.counts.retain(|segment, _| !segment.is_expired(now, retention));
+            peer.heads.counts.retain(|segment, _| !context.is_over(segment, now));
             peer.live || self.table.is_member(*node)
         });
         self.unable.retain(|node| self.peers.contains_key(node));
@@ -86,11 +86,11 @@ impl PeerState {
     /// Returns the heads in the node's last announcement, except those of expired segments. Limits their number, so
     /// that there are at most [`HEADS_MAX`] together with the remembered heads.
     fn counts_said(&self, node: NodeId, context: &Context) -> impl Iterator<Item = (SegmentId, u32)> {
-        let (now, retention) = (context.forgetting_time(), context.config.retention);
+        let now = context.forgetting_time();
         let free = HEADS_MAX.saturating_sub(self.heads.counts.len());
         let said =
             self.boot.into_iter().flat_map(move |boot| of_journal(JournalId { node, boot }, &self.said).take(free));
-        said.filter(move |(segment, _)| !segment.is_expired(now, retention))
+        said.filter(move |(segment, _)| !context.is_over(segment, now))
     }
 
     /// Updates the heads of a node after a new announcement. `before` is the previous announcement, with the [`Boot`]
@@ -109,7 +109,7 @@ impl PeerState {
         digest: [u8; 16],
     ) {
         let Some(boot) = self.boot else { return };
-        let (certain, retention) = (context.forgetting_time(), context.config.retention);
+        let certain = context.forgetting_time();
         if self.said.at != before.1.at {
             self.told_at = context.now.instant;
         }
@@ -128,7 +128,7 @@ impl PeerState {
         }
         if !counts.is_empty() {
             let is_told = |segment: &SegmentId| segment.journal.boot == boot || self.said.settled;
-            counts.retain(|segment, _| (is_older || !is_told(segment)) && !segment.is_expired(certain, retention));
+            counts.retain(|segment, _| (is_older || !is_told(segment)) && !context.is_over(segment, certain));
         }
         self.note_heads_time(digest, context.peer_time_max());
     }

@@ -34,6 +34,10 @@ pub(in crate::replica) struct Segment {
     pub(in crate::replica) extents: BTreeSet<(u32, u32)>,
     /// Batches in extents.
     pub(in crate::replica) sealed: SeqSet,
+    /// Size of the extents when they were last measured.
+    pub(in crate::replica) sealed_bytes: u64,
+    /// Number of batches in extents at that time.
+    pub(in crate::replica) measured_batches: u64,
     /// Damaged batches that are not restored yet.
     pub(in crate::replica) quarantined: SeqSet,
     /// When the whole segment was last read and hashed.

@@ -1,0 +1,109 @@
+//! The terms that this node applies to each [retention class](crate::retention). Wider terms apply at once. Narrower
+//! ones apply after the node has run for a notice period, like a shorter `mesh.retention`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+use crate::policy::PolicyTable;
+use crate::retention::{Definition, Definitions, Terms};
+use crate::segment::{Class, Window};
+
+/// The classes that this node knows.
+#[derive(Default)]
+pub(super) struct Classes {
+    defined: BTreeMap<Class, Definition>,
+    /// The persistent part. If it is lost, notice periods begin again.
+    applied: BTreeMap<Class, Applied>,
+    /// The oldest window of which this node holds a segment outside the default class.
+    pub(super) oldest_held: Option<Window>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Applied {
+    /// The version of the definition.
+    version: u64,
+    terms: Terms,
+    /// How long the node has run during the notice period of this version; none until the next check.
+    ran: Option<Duration>,
+}
+
+impl Classes {
+    pub(super) fn recovered(bytes: &[u8], table: &PolicyTable) -> Self {
+        let mut classes = Self { applied: codec::decode(VERSION, bytes).unwrap_or_default(), ..Self::default() };
+        classes.adopt(table);
+        classes
+    }
+
+    pub(super) fn decodes(bytes: &[u8]) -> bool {
+        bytes.is_empty() || codec::decode::<BTreeMap<Class, Applied>>(VERSION, bytes).is_ok()
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        codec::encode(VERSION, &self.applied)
+    }
+
+    /// Reads the definitions. Each change of a class begins a new notice period.
+    pub(super) fn adopt(&mut self, table: &PolicyTable) {
+        self.defined = Definitions::of(table).iter().map(|(_, definition)| (definition.class, *definition)).collect();
+        for Definition { class, wanted, previous, version, .. } in self.defined.values().copied() {
+            let new = Applied { version, terms: wanted.widest(previous), ran: None };
+            let applied = self.applied.entry(class).or_insert(new);
+            if applied.version != version {
+                *applied = Applied { terms: applied.terms.widest(new.terms), ..new };
+            }
+            // Concurrent changes can have the same version.
+            applied.terms = applied.terms.widest(wanted);
+        }
+    }
+
+    /// Adds `ran` to all notice periods, and ends those that have lasted for `notice`.
+    pub(super) fn count_notice(&mut self, ran: Duration, notice: Duration) {
+        for (class, applied) in &mut self.applied {
+            let Some(wanted) = self.defined.get(class).map(|definition| definition.wanted) else { continue };
+            applied.ran = Some(applied.ran.map_or(Duration::ZERO, |before| before + ran));
+            if applied.terms == wanted || applied.ran >= Some(notice) || planted!(NoticeSkipped) {
+                (applied.terms, applied.ran) = (wanted, None);
+            }
+        }
+    }
+
+    pub(super) fn defined(&self) -> impl Iterator<Item = &Definition> {
+        self.defined.values()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.defined.is_empty()
+    }
+
+    /// Returns the terms that apply now. A node keeps all segments of a class that it does not know.
+    pub(super) fn terms(&self, class: Class) -> Terms {
+        let applied = self.applied.get(&class).filter(|_| self.defined.contains_key(&class));
+        applied.map_or(Terms::UNLIMITED, |applied| applied.terms)
+    }
+
+    /// Returns how much of a class's notice period has passed.
+    pub(super) fn ran(&self, class: Class) -> Duration {
+        self.applied.get(&class).and_then(|applied| applied.ran).unwrap_or_default()
+    }
+
+    /// Returns the first window that is not evicted.
+    pub(super) fn kept_from(&self, class: Class) -> Window {
+        self.defined.get(&class).map_or(Window(0), |definition| definition.kept_from)
+    }
+}
+
+const VERSION: u8 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_version_one_do_not_change() {
+        let classes = Classes::recovered(&[], &PolicyTable::from_iter([("retention/class/a", "7 60/5 90/4")]));
+        assert_eq!(classes.encode(), [1, 1, 7, 0, 90, 0, 1, 5, 0]);
+    }
+}

@@ -1,0 +1,180 @@
+//! Defines retention classes, shows their state, and evicts the oldest windows of those that exceed their budgets.
+
+use std::time::Duration;
+
+use thiserror::Error;
+
+use super::Replica;
+use super::interface::Persistent;
+use crate::codec;
+use crate::id::NodeId;
+use crate::policy::{PolicyLimit, PolicyRow};
+use crate::retention::{DEFAULT_NAME, Definition, Definitions, Terms};
+use crate::segment::{Class, SegmentId, Window};
+
+/// The state of a retention class on this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClassStatus {
+    /// The name.
+    pub name: String,
+    /// The terms that apply now.
+    pub terms: Terms,
+    /// Narrower terms that have not taken effect yet.
+    pub pending: Option<PendingTerms>,
+    /// The size that counts against the budget.
+    pub bytes: u64,
+    /// Earlier windows may lack records because of a budget.
+    pub evicted_before: Option<Window>,
+}
+
+/// Terms in their notice period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PendingTerms {
+    /// The terms.
+    pub terms: Terms,
+    /// How long the node must still run until they apply.
+    pub after: Duration,
+    /// Size of the sealed segments on this node that they would delete now.
+    pub deleted_bytes: u64,
+}
+
+/// Why a class cannot be defined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum ClassError {
+    /// A member would ignore the class.
+    #[error("node {} runs an older release, which knows no retention classes; upgrade it first", .0.short())]
+    OlderMember(NodeId),
+    /// All numbers are taken.
+    #[error("the mesh has its maximum of 255 retention classes; use one of them")]
+    TooMany,
+    /// The table of policies refuses the row.
+    #[error(transparent)]
+    Limit(#[from] PolicyLimit),
+}
+
+impl Replica {
+    /// Returns the row that creates or changes a class, for [`Input::Policy`](super::Input::Policy). Repeating a change
+    /// returns the existing row, so that the notice period does not begin again.
+    pub fn define_class(&self, name: &str, mut wanted: Terms) -> Result<PolicyRow, ClassError> {
+        let (table, definitions) = (self.policies.table(), Definitions::of(self.policies.table()));
+        let (class, known) = (definitions.number_for(name).ok_or(ClassError::TooMany)?, definitions.named(name));
+        if let (None, Some(node)) = (known, self.older_member()) {
+            return Err(ClassError::OlderMember(node));
+        }
+        if class == Class::DEFAULT {
+            wanted.retention = Terms::UNLIMITED.retention;
+        }
+        // A class without a definition can have segments if its row was lost or has not arrived yet.
+        let is_new =
+            known.is_none() && class != Class::DEFAULT && self.segments.iter().all(|(id, _)| id.class() != class);
+        let previous = if is_new { wanted } else { self.context.classes.terms(class) };
+        let (key, value) = Definition::encode(name, class, wanted, previous);
+        match table.row(&key).filter(|_| known.is_some_and(|known| known.wanted == wanted)) {
+            Some(row) => Ok(row.clone()),
+            None => Ok(table.put(&key, value, None, self.context.certain())?),
+        }
+    }
+
+    /// Returns the state of the default class and of all others.
+    pub fn classes(&self) -> Vec<ClassStatus> {
+        let definitions = Definitions::of(self.policies.table());
+        let others = definitions.iter().map(|(name, _)| name).filter(|name| *name != DEFAULT_NAME);
+        [DEFAULT_NAME].into_iter().chain(others).map(|name| self.class_status(name, definitions.named(name))).collect()
+    }
+
+    /// Returns the segments whose extents have changed since the last [`Input::Measured`](super::Input::Measured), each
+    /// with its number of sealed batches.
+    pub fn unmeasured(&self) -> impl Iterator<Item = (SegmentId, u64)> {
+        let changed = self.segments.iter().filter(|(_, segment)| segment.measured_batches != segment.sealed.len());
+        changed.map(|(id, segment)| (*id, segment.sealed.len()))
+    }
+
+    pub(super) fn on_measured(&mut self, id: &SegmentId, batches: u64, bytes: u64) {
+        if let Some(segment) = self.segments.find_mut(id) {
+            (segment.measured_batches, segment.sealed_bytes) = (batches, bytes);
+        }
+    }
+
+    /// Saves the notice periods, and publishes evictions.
+    pub(super) fn tick_classes(&mut self) {
+        let oldest = self.segments.iter().find(|(id, _)| id.class() != Class::DEFAULT);
+        self.context.classes.oldest_held = oldest.map(|(id, _)| id.window);
+        if self.context.classes.is_empty() {
+            return;
+        }
+        let bytes = self.context.classes.encode();
+        self.saved_classes.write(&mut self.context, Persistent::Classes, codec::digest(&bytes), || bytes);
+        if !self.may_evict() {
+            return;
+        }
+        let (classes, now) = (&self.context.classes, Window::of(self.context.certain()));
+        let evictions = classes.defined().filter_map(|definition| {
+            if definition.evicted_before > now {
+                return self.context.sure.is_trusted(self.context.now).then(|| definition.withdrawal(now));
+            }
+            let first = self.first_within(definition.class, classes.terms(definition.class))?;
+            (first > definition.kept_from).then(|| definition.eviction(first))
+        });
+        let rows: Vec<PolicyRow> = evictions.flatten().collect();
+        if !rows.is_empty() {
+            self.policies.change(&mut self.context, &self.members, &rows);
+        }
+    }
+
+    /// Tells whether this node has a good clock and current budgets, and whether all members would report an eviction.
+    fn may_evict(&self) -> bool {
+        let context = &self.context;
+        let is_informed = self.policies.is_settled(context) && !self.expiry.awaits_peers(context, &self.members);
+        is_informed && context.sure.doubt(context.now).is_none() && self.older_member().is_none()
+    }
+
+    fn older_member(&self) -> Option<NodeId> {
+        let older = self.members.peers().filter(|(_, peer)| peer.boot.is_some() && !peer.said.versions.know_policies());
+        older.map(|(node, _)| node).find(|node| self.members.is_member(*node))
+    }
+
+    /// Returns the first window that the budget lets this node keep, or none if it can keep all.
+    fn first_within(&self, class: Class, terms: Terms) -> Option<Window> {
+        let (budget, mut sum) = (terms.budget_bytes?, 0);
+        // The present hour and the one before stay, so that a class always accepts and shows new records.
+        let protected = Window::of(self.context.certain().saturating_sub(Window::LENGTH));
+        let (id, _) = self.counted(class).find(|(id, bytes)| {
+            sum += bytes;
+            sum > budget && id.window < protected
+        })?;
+        Some(Window(id.window.0 + 1))
+    }
+
+    /// Returns the segments that count against a budget, newest first, with their sizes. Tails, surplus copies and
+    /// future windows do not count, so that a passing load or a wrong clock evicts nothing.
+    fn counted(&self, class: Class) -> impl Iterator<Item = (SegmentId, u64)> {
+        let now = Window::of(self.context.certain());
+        let within = self.segments.iter().rev().filter(move |(id, _)| id.class() == class && id.window <= now);
+        let own = within.filter(|(id, _)| self.facts().is_holder(id, self.context.id));
+        // A measurement is too large if damaged batches were removed since.
+        let valid = own.filter(|(_, segment)| segment.measured_batches <= segment.sealed.len());
+        valid.map(|(id, segment)| (*id, segment.sealed_bytes))
+    }
+
+    fn class_status(&self, name: &str, definition: Option<&Definition>) -> ClassStatus {
+        let (context, class) = (&self.context, definition.map_or(Class::DEFAULT, |definition| definition.class));
+        let (applied, retention) = (context.classes.terms(class), context.retention(class));
+        let wanted = definition.map(|definition| definition.wanted).filter(|wanted| *wanted != applied);
+        let pending = wanted.map(|wanted| {
+            let terms = Terms { retention: wanted.retention.min(retention), ..wanted };
+            let first = self.first_within(class, terms);
+            let is_deleted =
+                |id: &SegmentId| Some(id.window) < first || id.is_expired(context.certain(), terms.retention);
+            let deleted_bytes = self.counted(class).filter(|(id, _)| is_deleted(id)).map(|(_, bytes)| bytes).sum();
+            let after = context.config.shorter_retention_after.saturating_sub(context.classes.ran(class));
+            PendingTerms { terms, after, deleted_bytes }
+        });
+        ClassStatus {
+            name: name.to_owned(),
+            terms: Terms { retention, ..applied },
+            pending,
+            bytes: self.counted(class).map(|(_, bytes)| bytes).sum(),
+            evicted_before: definition.map(|definition| definition.evicted_before).filter(|window| window.0 > 0),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Retention classes: how long the segments of a class are kept, and how much disk space they may take on each node.
+//! Only this module reads and writes their rows in the table of policies. A malformed row deletes nothing.
+//!
+//! A node that exceeds a budget must not drop its copies alone: repair would fetch them again, and queries expect an
+//! origin to have its segments. Instead, it publishes an *eviction*: the first window of the class that all nodes keep.
+//! An eviction applies only to the version of the class for which it was made. So a node that has missed the raise of a
+//! budget cannot make the others delete anything.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+use crate::policy::{PolicyRow, PolicyTable};
+use crate::segment::{Class, Window};
+
+/// The classes that operators have defined, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Definitions(BTreeMap<String, Definition>);
+
+/// One class, as all nodes know it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// The number in the ids of its segments.
+    pub class: Class,
+    /// The terms that the operator wants.
+    pub wanted: Terms,
+    /// The terms that applied at the last change. With them, even a new node knows that `wanted` needs a notice period.
+    pub(crate) previous: Terms,
+    pub(crate) version: u64,
+    /// How often an eviction was withdrawn.
+    withdrawals: u64,
+    /// Nodes delete and refuse earlier windows because of the budget.
+    pub kept_from: Window,
+    /// Earlier windows may lack records because of this or an earlier budget. Never before `kept_from`.
+    pub evicted_before: Window,
+}
+
+/// The limits of a class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// How long a segment is kept after the end of its window. The default class uses `mesh.retention` instead.
+    pub retention: Duration,
+    /// Maximum size of the sealed segments on each node.
+    pub budget_bytes: Option<u64>,
+}
+
+impl Definitions {
+    /// Reads the classes from the policies.
+    pub fn of(table: &PolicyTable) -> Self {
+        let rows = table.with_prefix(CLASS);
+        let read: Vec<_> =
+            rows.filter_map(|(key, _)| Some((&key[CLASS.len()..], Definition::read(table, key)?))).collect();
+        let combined = read.iter().map(|(name, definition)| {
+            let twins = read.iter().filter(|(other, twin)| twin.class == definition.class && other != name);
+            ((*name).to_owned(), twins.fold(*definition, |all, (_, twin)| all.shared_with(twin)))
+        });
+        Self(combined.collect())
+    }
+
+    /// Returns the class with this name.
+    pub fn named(&self, name: &str) -> Option<&Definition> {
+        self.0.get(name)
+    }
+
+    /// Returns all classes in order of their names.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Definition)> {
+        self.0.iter().map(|(name, definition)| (name.as_str(), definition))
+    }
+
+    /// Returns the number of the class `name`, or a free one. Returns none if all are taken. The number depends on the
+    /// name, so that nodes rarely give one number to two classes during a partition.
+    pub(crate) fn number_for(&self, name: &str) -> Option<Class> {
+        if name == DEFAULT_NAME {
+            return Some(Class::DEFAULT);
+        }
+        let first = codec::digest(name.as_bytes())[0];
+        let is_free = |class: &Class| *class != Class::DEFAULT && self.0.values().all(|known| known.class != *class);
+        let free = || (0..=u8::MAX).map(|step| Class(first.wrapping_add(step))).find(is_free);
+        self.named(name).map(|known| known.class).or_else(free)
+    }
+}
+
+impl Definition {
+    /// Returns the key and the value of the policy that defines a class.
+    pub(crate) fn encode(name: &str, class: Class, wanted: Terms, previous: Terms) -> (String, String) {
+        (format!("{CLASS}{name}"), format!("{} {} {}", class.0, wanted.encode(), previous.encode()))
+    }
+
+    /// Returns the rows that evict all windows before `window`.
+    pub fn eviction(&self, window: Window) -> [PolicyRow; 2] {
+        Self { kept_from: window, evicted_before: window, ..*self }.eviction_rows()
+    }
+
+    /// Returns the rows that withdraw an eviction of future windows, which only a wrong clock can have made.
+    pub(crate) fn withdrawal(&self, now: Window) -> [PolicyRow; 2] {
+        let withdrawals = self.withdrawals.saturating_add(1);
+        Self { kept_from: Window(0), evicted_before: now, withdrawals, ..*self }.eviction_rows()
+    }
+
+    /// Writes numbers with a fixed width, so that the latest window is the greatest value and wins.
+    fn eviction_rows(self) -> [PolicyRow; 2] {
+        let evicted = format!("{:010}", self.evicted_before.0);
+        let kept = format!("{:020} {:010}", self.version, self.kept_from.0);
+        let rows = [(EVICTED, evicted), (KEPT, kept)]
+            .map(|(key, value)| PolicyRow::new(format!("{key}{}", self.class.0), value));
+        rows.map(|row| PolicyRow { generation: self.withdrawals, ..row })
+    }
+
+    fn read(table: &PolicyTable, key: &str) -> Option<Self> {
+        let version = u64::try_from(table.row(key)?.version.as_nanos()).ok()?;
+        let mut words = table.get(key)?.split(' ');
+        let class = Class(words.next()?.parse().ok()?);
+        let (wanted, previous) = (Terms::decode(words.next()?)?, Terms::decode(words.next()?)?);
+        let window = |key: &str, prefix: &str| {
+            let text = table.get(&format!("{key}{}", class.0)).and_then(|text| text.strip_prefix(prefix));
+            Window(text.and_then(|text| text.parse().ok()).unwrap_or(0))
+        };
+        let evicted_before = window(EVICTED, "");
+        let kept_from = window(KEPT, &format!("{version:020} ")).min(evicted_before);
+        let generations =
+            [EVICTED, KEPT].map(|key| table.row(&format!("{key}{}", class.0)).map_or(0, |row| row.generation));
+        let withdrawals = generations[0].max(generations[1]);
+        // The rows travel separately. Until both are withdrawn, neither counts.
+        let kept_from = if generations[0] == generations[1] { kept_from } else { Window(0) };
+        Some(Self { class, wanted, previous, version, withdrawals, kept_from, evicted_before })
+    }
+
+    /// Combines two classes that got the same number during a partition. Their segments cannot be told apart, so both
+    /// get the longer retention and no budget.
+    fn shared_with(self, twin: &Self) -> Self {
+        Self {
+            wanted: Terms { budget_bytes: None, ..self.wanted.widest(twin.wanted) },
+            previous: self.previous.widest(twin.previous),
+            version: self.version.wrapping_add(twin.version),
+            kept_from: Window(0),
+            ..self
+        }
+    }
+}
+
+impl Terms {
+    /// The terms of a class that a node does not know.
+    pub const UNLIMITED: Self = Self { retention: Duration::from_secs(u64::MAX), budget_bytes: None };
+
+    /// Returns terms that keep everything that either of the two keeps.
+    pub(crate) fn widest(self, other: Self) -> Self {
+        let budget_bytes = self.budget_bytes.zip(other.budget_bytes).map(|(one, other)| one.max(other));
+        Self { retention: self.retention.max(other.retention), budget_bytes }
+    }
+
+    fn encode(self) -> String {
+        let budget = self.budget_bytes.map(|bytes| bytes.to_string());
+        format!("{}/{}", self.retention.as_secs(), budget.unwrap_or_default())
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let (seconds, budget) = text.split_once('/')?;
+        Some(Self { retention: Duration::from_secs(seconds.parse().ok()?), budget_bytes: budget.parse().ok() })
+    }
+}
+
+/// The name of [`Class::DEFAULT`]. This class has a definition only if an operator has set its budget.
+pub const DEFAULT_NAME: &str = "default";
+const CLASS: &str = "retention/class/";
+const KEPT: &str = "retention/kept/";
+const EVICTED: &str = "retention/evicted/";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time::Timestamp;
+
+    fn read(table: &PolicyTable, name: &str) -> Definition {
+        *Definitions::of(table).named(name).unwrap()
+    }
+
+    #[test]
+    fn an_eviction_never_moves_back_and_ends_when_its_class_changes() {
+        let mut table = PolicyTable::from_iter([("retention/class/a", "7 60/5 90/")]);
+        let old = read(&table, "a");
+        assert_eq!(Definition::encode("a", old.class, old.wanted, old.previous).1, "7 60/5 90/");
+        table.merge([10, 9].into_iter().flat_map(|window| old.eviction(Window(window))));
+        assert_eq!(read(&table, "a").kept_from, Window(10));
+        table.merge(table.put("retention/class/a", "7 60/50 60/5".to_owned(), None, Timestamp::default()));
+        table.merge(old.eviction(Window(11)));
+        assert_eq!((read(&table, "a").kept_from, read(&table, "a").evicted_before), (Window(0), Window(11)));
+    }
+
+    #[test]
+    fn classes_with_one_number_get_the_longer_retention_and_no_budget() {
+        let table =
+            PolicyTable::from_iter([("retention/class/a", "7 60/5 60/5"), ("retention/class/b", "7 90/6 90/6")]);
+        assert_eq!(read(&table, "a"), read(&table, "b"));
+        assert_eq!(read(&table, "a").wanted, Terms { retention: Duration::from_secs(90), budget_bytes: None });
+    }
+
+    #[test]
+    fn a_new_class_gets_a_free_number() {
+        let taken = |last: u8| (1..=last).map(|class| (format!("{CLASS}{class}"), format!("{class} 1/ 1/"))).collect();
+        assert_eq!(Definitions::of(&taken(254)).number_for("new"), Some(Class(255)));
+        let full = Definitions::of(&taken(255));
+        assert_eq!(["new", "9"].map(|name| full.number_for(name)), [None, Some(Class(9))]);
+    }
+}
