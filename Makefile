@@ -78,6 +78,7 @@ bench-page: setup-tests
 	cargo test --workspace --test page -- --ignored --nocapture
 
 soak: setup
+	cargo test --workspace --test tls -- --ignored --nocapture
 	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 

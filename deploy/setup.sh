@@ -21,6 +21,7 @@ if [[ ${1:-} == tests ]]; then
     need ip iproute2
     need nft nftables
     need mount mount
+    need openssl openssl
     need faketime faketime
     # tests/clients.rs installs Python clients in a virtual environment.
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)

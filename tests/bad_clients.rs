@@ -11,7 +11,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
 use harness::{Mesh, Protocol, Record, Reply, SHORT_TIMEOUT, Tail, count, eventually, one_at_a_time, records};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 #[test]
 fn a_web_page_of_another_site_cannot_delete_logs() {
@@ -77,7 +76,7 @@ fn a_web_page_of_another_site_cannot_follow_logs() {
 #[test]
 fn idle_connections_block_neither_clients_nor_the_store() {
     let _turn = one_at_a_time();
-    raise_own_limit();
+    harness::raise_file_limit();
     let mesh = Mesh::start(0, &[]);
     let mut plan = mesh.plan("a").set("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s");
     plan.open_files = Some(1024);
@@ -244,12 +243,6 @@ fn a_client_that_does_not_read_does_not_block_queries() {
     stalled.read_exact(&mut first).unwrap();
     assert_eq!(&first, b"HTTP/1.1 200");
     assert_eq!(count(&mesh.client(0), r#"{app="large"}"#), 4_000);
-}
-
-/// Raises the limit of open files of this process to its maximum.
-fn raise_own_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }).unwrap();
 }
 
 /// Sends a raw request and returns the response. The request must contain `Connection: close`.

@@ -1,5 +1,6 @@
 //! Real clients and a real node: Logmesh's own commands, curl, loggers for Python and Node.js, syslog-ng, and a
-//! WebSocket client. `clients/installed.rs` installs the packages for Python and Node.js.
+//! WebSocket client. All but the first two use TLS and tokens. `clients/installed.rs` installs the packages
+//! for Python and Node.js.
 
 #[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
 mod harness;
@@ -7,6 +8,7 @@ mod harness;
 #[path = "clients/installed.rs"]
 mod installed;
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -84,9 +86,9 @@ fn curl_can_push_and_query() {
 #[test]
 fn the_opentelemetry_sdk_for_python_can_push() {
     let _turn = one_at_a_time();
-    let mesh = Mesh::start(1, &[]);
+    let mesh = Mesh::start_secure(|_| ());
     let url = mesh.client(0).url("/otlp/v1/logs");
-    run(Command::new(installed::python()).arg(script("opentelemetry_sdk.py")).arg(url));
+    run(secure(installed::python(), &mesh, "push").arg(script("opentelemetry_sdk.py")).arg(url));
     let found = find_all(&mesh.client(0), r#"{service_name="shop"}"#);
     assert_eq!(found.lines.len(), 50, "{:?}", found.lines.keys().next());
     assert_eq!(count(&mesh.client(0), r#"{service_name="shop"} | order = `o-7`"#), 1, "attributes are metadata");
@@ -95,9 +97,9 @@ fn the_opentelemetry_sdk_for_python_can_push() {
 #[test]
 fn the_loki_handler_of_python_logging_can_push() {
     let _turn = one_at_a_time();
-    let mesh = Mesh::start(1, &[]);
+    let mesh = Mesh::start_secure(|_| ());
     let url = mesh.client(0).url("/loki/api/v1/push");
-    run(Command::new(installed::python()).arg(script("logging_handler.py")).arg(url));
+    run(secure(installed::python(), &mesh, "push").arg(script("logging_handler.py")).arg(url));
     let half = r#"{app="python-logging", severity="warning", logger="shop", part="1"} |= "Zürich""#;
     let found = find_all(&mesh.client(0), half);
     assert_eq!(found.lines.len(), 10, "{:?}", found.lines);
@@ -107,7 +109,7 @@ fn the_loki_handler_of_python_logging_can_push() {
 #[test]
 fn pino_and_winston_can_push() {
     let _turn = one_at_a_time();
-    let mesh = Mesh::start(1, &[]);
+    let mesh = Mesh::start_secure(|_| ());
     let directory = installed::node();
     let url = mesh.client(0).url("");
     for (name, selector) in
@@ -116,7 +118,7 @@ fn pino_and_winston_can_push() {
         // Node.js looks for modules next to the script.
         let copy = directory.join(format!("{name}.mjs"));
         fs::copy(script(&format!("{name}.mjs")), &copy).unwrap();
-        run(Command::new("node").arg(&copy).arg(&url));
+        run(secure("node", &mesh, "push").arg(&copy).arg(&url));
         let all = format!("{{app={name:?}}}");
         eventually(SHORT_TIMEOUT, "all lines are found", || (count(&mesh.client(0), &all) == 20).then_some(()));
         let found = find_all(&mesh.client(0), selector);
@@ -128,12 +130,12 @@ fn pino_and_winston_can_push() {
 #[test]
 fn syslog_ng_can_push() {
     let _turn = one_at_a_time();
-    let mesh = Mesh::start(1, &[]);
+    let mesh = Mesh::start_secure(|_| ());
     let conf = mesh.directory().join("syslog-ng.conf");
     let text = fs::read_to_string(script("syslog-ng.conf")).unwrap();
     fs::write(&conf, text.replace("LOKI", &mesh.client(0).url(""))).unwrap();
     let at = |name: &str| mesh.directory().join(name);
-    let mut syslog = Command::new("syslog-ng");
+    let mut syslog = secure("syslog-ng", &mesh, "push");
     syslog.args(["--foreground", "--no-caps", "--cfgfile"]).arg(&conf);
     syslog.arg("--persist-file").arg(at("persist")).arg("--pidfile").arg(at("pid")).arg("--control").arg(at("control"));
     let child = syslog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
@@ -157,11 +159,11 @@ fn syslog_ng_can_push() {
 #[test]
 fn a_python_websocket_client_can_tail() {
     let _turn = one_at_a_time();
-    let mesh = Mesh::start(2, &[]);
+    let mesh = Mesh::start_secure(|_| ());
     let before = records(3);
-    Protocol::Lines.push_well(&mesh.client(1), "followed", &before);
-    let url = mesh.client(0).url("/loki/api/v1/tail?query=%7Bapp%3D%22followed%22%7D").replace("http://", "ws://");
-    let mut client = Command::new(installed::python());
+    Protocol::Lines.push_well(&mesh.client(0), "followed", &before);
+    let url = mesh.client(0).url("/loki/api/v1/tail?query=%7Bapp%3D%22followed%22%7D").replace("https://", "wss://");
+    let mut client = secure(installed::python(), &mesh, "read");
     let client = client.arg(script("follow.py")).arg(url).arg("13").stdout(Stdio::piped()).spawn();
     let mut client = client.unwrap();
     let mut printed = BufReader::new(client.stdout.take().unwrap()).lines().map(Result::unwrap);
@@ -169,11 +171,19 @@ fn a_python_websocket_client_can_tail() {
     let first: Vec<String> = printed.by_ref().take(3).collect();
     assert_eq!(first, before.iter().map(|record| record.line.clone()).collect::<Vec<_>>());
     let after = records(10);
-    Protocol::LokiProtobuf.push_well(&mesh.client(1), "followed", &after);
+    Protocol::LokiProtobuf.push_well(&mesh.client(0), "followed", &after);
     let mut rest: Vec<String> = printed.collect();
     rest.sort();
     assert_eq!(rest, after.iter().map(|record| record.line.clone()).collect::<Vec<_>>());
     assert!(client.wait().unwrap().success());
+}
+
+/// Returns a command that trusts the node's certificate, and has a token with `right` in the variable `TOKEN`.
+fn secure(program: impl AsRef<OsStr>, mesh: &Mesh, right: &str) -> Command {
+    let trust = ["SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "OTEL_EXPORTER_OTLP_CERTIFICATE", "NODE_EXTRA_CA_CERTS"];
+    let mut command = Command::new(program);
+    command.env("TOKEN", mesh.token(right)).envs(trust.map(|name| (name, &mesh.certificate().cert)));
+    command
 }
 
 /// Returns the path of a test script.

@@ -33,6 +33,8 @@ pub(crate) use tls::{Certificate, Stream};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 /// Calls `ask` until it returns a value. Panics with `what` if that takes longer than `deadline`.
 pub(crate) fn eventually<T>(deadline: Duration, what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
@@ -55,6 +57,13 @@ pub(crate) fn one_at_a_time() -> MutexGuard<'static, ()> {
 /// in `make test`.
 pub(crate) fn size_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}
+
+/// Lets this process open as many files and connections as the system allows. Returns that number.
+pub(crate) fn raise_file_limit() -> u64 {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("the soft limit can be raised");
+    maximum.unwrap_or(u64::MAX)
 }
 
 /// Reports that a test is skipped because this machine lacks something, and how to install it. The caller must then

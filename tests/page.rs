@@ -13,7 +13,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use harness::{Mesh, one_at_a_time, skip};
+use harness::{Mesh, NodePlan, free_address, one_at_a_time, skip};
 
 #[test]
 fn a_cause_is_found_with_the_mouse() {
@@ -64,6 +64,33 @@ fn the_commands_of_an_empty_mesh_work_when_pasted() {
     run_script("first", &mut Mesh::start(1, &[]));
 }
 
+#[test]
+fn people_sign_in_with_a_token_or_a_provider() {
+    let _turn = one_at_a_time();
+    run_script("login", &mut Mesh::start_secure(add_provider));
+}
+
+#[test]
+fn only_valid_tokens_of_the_provider_are_accepted() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start_secure(|plan| {
+        add_provider(plan);
+        let secret = plan.data.with_extension("secret");
+        fs::write(&secret, "a secret: with + and %\n").unwrap();
+        *plan = plan.clone().set("LOGMESH_OIDC_CLIENT_SECRET_FILE", &secret.to_string_lossy());
+    });
+    run_script("forged", &mut mesh);
+}
+
+/// Adds the settings for `page/provider.mjs`, which uses the node's certificate.
+fn add_provider(plan: &mut NodePlan) {
+    *plan = plan
+        .clone()
+        .set("LOGMESH_OIDC_ISSUER", &format!("https://localhost:{}", free_address().port()))
+        .set("LOGMESH_OIDC_CA", &plan.tls.as_ref().expect("the node uses TLS").cert)
+        .set("LOGMESH_OIDC_GRANTS", "shop=read+delete:shop, web=read:web, operators=admin");
+}
+
 /// Runs a script with the addresses of all nodes. The script can ask to kill or start a node by printing, for example,
 /// `kill 2`, and waits for the answer `done`.
 fn run_script(name: &str, mesh: &mut Mesh) {
@@ -78,6 +105,10 @@ fn run_script(name: &str, mesh: &mut Mesh) {
     command.args((0..mesh.nodes.len()).map(|at| mesh.client(at).url("")));
     command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", env!("CARGO_BIN_EXE_logmesh"));
     command.env("REPOSITORY", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    if let Some(tls) = &mesh.nodes[0].plan.tls {
+        command.envs([("TLS_CERT", &tls.cert), ("TLS_KEY", &tls.key), ("NODE_EXTRA_CA_CERTS", &tls.cert)]);
+        command.env("ADMIN_TOKEN", mesh.token("admin")).envs(mesh.nodes[0].plan.settings.clone());
+    }
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Node.js is installed");
     let mut answers = child.stdin.take().expect("it is a pipe");
     for line in BufReader::new(child.stdout.take().expect("it is a pipe")).lines() {

@@ -16,6 +16,7 @@ mod kind;
 mod layers;
 mod mesh;
 mod nearest;
+mod oidc;
 mod reference;
 mod settings;
 mod tls;
@@ -26,6 +27,7 @@ pub(crate) use edit::edit;
 pub(crate) use layers::{ConfigError, Loaded, Typed};
 pub(crate) use mesh::{read_mesh_setting, show_mesh_setting};
 pub(crate) use nearest::nearest;
+pub(crate) use oidc::OidcSettings;
 pub(crate) use reference::reference;
 pub(crate) use settings::{Flag, flags};
 pub(crate) use tls::TlsFiles;
@@ -58,6 +60,8 @@ pub(crate) struct Own {
     pub(crate) http: SocketAddr,
     /// The certificates of the HTTP API.
     pub(crate) tls: TlsFiles,
+    /// The provider with which people sign in.
+    pub(crate) oidc: OidcSettings,
     /// Whether HTTP clients need tokens.
     pub(crate) auth: AuthMode,
     /// Whether the API may be open to a network without TLS or tokens.
@@ -218,6 +222,7 @@ impl Default for Own {
             data: PathBuf::from("./data"),
             http: SocketAddr::from(([127, 0, 0, 1], 3100)),
             tls: TlsFiles::default(),
+            oidc: OidcSettings::default(),
             auth: AuthMode::Auto,
             insecure: false,
             open_metrics: false,

@@ -12,6 +12,7 @@ mod delete;
 mod held;
 mod latency;
 mod lenient;
+mod login;
 mod missing;
 mod page;
 mod params;
@@ -30,7 +31,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_store::Store;
 use tokio::sync::{Semaphore, watch};
 
-pub(crate) use auth::{Auth, Token};
+pub(crate) use auth::{Auth, Oidc, OidcError, Token};
 pub(crate) use connections::{Listener, PROTOCOLS, serve};
 pub(crate) use routes::router;
 

@@ -74,5 +74,5 @@ const PYTHON: &[&str] = &[
 ];
 /// Two loggers for Node.js and their transports for Loki. pino sends JSON, and winston sends protobuf.
 const NODE: &[&str] = &["pino@10.4.0", "pino-loki@3.0.0", "winston@3.19.0", "winston-loki@6.1.7"];
-/// Drives Debian's Chromium, and checks the page's accessibility.
-const BROWSER: &[&str] = &["playwright-core@1.66.1", "axe-core@4.14.1"];
+/// Drives Debian's Chromium, checks the page's accessibility, and signs people in.
+const BROWSER: &[&str] = &["playwright-core@1.66.1", "axe-core@4.14.1", "oidc-provider@8.8.1"];

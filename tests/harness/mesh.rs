@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::node::write_secret;
-use super::{Client, Namespaces, Node, NodePlan, SHORT_TIMEOUT, eventually};
+use super::{Certificate, Client, Namespaces, Node, NodePlan, SHORT_TIMEOUT, eventually};
 
 /// A mesh in a temporary directory. Its nodes are called `a`, `b`, `c` and so on. When it is dropped, the test fails if
 /// a node has panicked.
@@ -23,6 +23,26 @@ impl Mesh {
     /// Starts `count` nodes with these settings and those of [`QUICK`], and waits until each node sees all others.
     pub(crate) fn start(count: usize, settings: &[(&str, &str)]) -> Self {
         Self::start_changed(count, settings, |_, _| ())
+    }
+
+    /// Starts one node that requires TLS and tokens. `change` can modify its plan.
+    pub(crate) fn start_secure(change: impl Fn(&mut NodePlan)) -> Self {
+        Self::start_changed(1, &[("LOGMESH_HTTP_AUTH", "tokens")], |_, plan| {
+            *plan = plan.clone().with_tls();
+            change(plan);
+        })
+    }
+
+    /// Returns the certificate of the first node.
+    pub(crate) fn certificate(&self) -> &Certificate {
+        self.nodes[0].plan.tls.as_ref().expect("the node uses TLS")
+    }
+
+    /// Creates a token for the default tenant. Commas separate the `rights`.
+    pub(crate) fn token(&self, rights: &str) -> String {
+        let path = format!("/logmesh/v1/tokens?right={}", rights.replace(',', "&right="));
+        let created = self.client(0).post(&path, &[], b"").expect("the node answers").json();
+        created["token"].as_str().expect("the node creates a token").to_owned()
     }
 
     /// Starts nodes with another binary.

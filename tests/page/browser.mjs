@@ -34,14 +34,16 @@ async function open(browser, url, { width = 1440, height = 900, ...options }) {
   await context.grantPermissions(["clipboard-read", "clipboard-write"]);
   const page = await context.newPage();
   page.setDefaultTimeout(20_000);
-  const own = new URL(url).host;
+  const hosts = [url, process.env.LOGMESH_OIDC_ISSUER ?? url].map(address => new URL(address).host);
   page.problems = [];
   page.on("pageerror", error => page.problems.push(`error: ${error}`));
   page.on("dialog", dialog => page.problems.push(`dialog: ${dialog.message()}`));
   page.on(
     "request",
     request =>
-      new URL(request.url()).host === own || /^(data|blob):/.test(request.url()) || page.problems.push(request.url()),
+      hosts.includes(new URL(request.url()).host) ||
+      /^(data|blob):/.test(request.url()) ||
+      page.problems.push(request.url()),
   );
   // The browser itself reports refused queries and lost connections; the page shows them.
   page.on(

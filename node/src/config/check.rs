@@ -15,6 +15,7 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     check_names(&config.own)?;
     check_addresses(&config.own)?;
     config.own.tls.check()?;
+    super::oidc::check(&config.own)?;
     check_ranges(config)?;
     check_relations(config)
 }

@@ -48,6 +48,7 @@ const HEAD: &str = "\
 const SECTIONS: &[(&str, &str)] = &[
     ("node", "The node: where it stores data, and how it finds the other nodes."),
     ("http", "Access to the HTTP API."),
+    ("oidc", "Signing in with OpenID Connect. Use the same settings on all nodes."),
     (
         "mesh",
         "Settings that must be equal on all nodes. The others refuse a node whose values differ,

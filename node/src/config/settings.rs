@@ -196,6 +196,22 @@ settings! {
     /// Maximum number of HTTP connections. A new one beyond it closes the one that has been idle the longest. The
     /// limit is lower if the process may not open that many files (ulimit -n).
     "http.connections_max": own.connections_max as count in 16..=1_000_000;
+    /// The URL of the provider, exactly as in the claim iss of its tokens. With a provider, all clients need tokens.
+    "oidc.issuer": own.oidc.issuer as text;
+    /// The id under which the provider knows Logmesh. Register the address of the page as its redirect URI.
+    "oidc.client_id": own.oidc.client_id as text;
+    /// File with the client's secret, if the provider requires one. The node reads it at the start.
+    "oidc.client_secret_file": own.oidc.client_secret_file as optional_path;
+    /// Audiences of accepted tokens besides client_id, such as the client id of a Grafana that forwards tokens.
+    "oidc.audiences": own.oidc.audiences as list;
+    /// The scopes that the page requests besides openid. Some providers need groups, and offline_access to renew tokens.
+    "oidc.scopes": own.oidc.scopes as list;
+    /// The claim whose values give rights. Dots separate nested names, as in realm_access.roles.
+    "oidc.claim": own.oidc.claim as text;
+    /// The rights for values of the claim, such as "shop-team=read+delete:shop+web", "support=read:*" and "ops=admin".
+    "oidc.grants": own.oidc.grants as list;
+    /// PEM file with the certificates that verify the provider, instead of those of the system.
+    "oidc.ca": own.oidc.ca as optional_path;
     /// Number of nodes that store each record; must be equal on all nodes.
     "mesh.copies": mesh.copies as count in 1..=9, --"copies N";
     /// How long records are kept. Their own time counts, not the time at which they arrived.

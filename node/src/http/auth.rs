@@ -3,6 +3,7 @@
 
 mod failures;
 mod grant;
+mod oidc;
 mod token;
 
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, WWW_AUTHENTICATE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
@@ -20,11 +21,13 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 pub(super) use self::grant::{Grant, Right, Rule, Tenants};
+pub(crate) use self::oidc::{Oidc, OidcError};
 pub(crate) use self::token::Token;
 pub(super) use self::token::{StoredToken, TOKEN_ROWS};
 
 use self::failures::{FAILURES_MAX, Failures, PERIOD};
 use super::caller::Caller;
+use super::connections::count_as_idle;
 use super::refusal::Refused;
 use super::status::rfc3339;
 use super::{App, SharedApp, audit, body};
@@ -36,25 +39,30 @@ use crate::handles::recorder::Recorder;
 pub(crate) struct Auth {
     /// The token in the data directory, which is valid on this node only.
     admin: StoredToken,
+    pub(super) oidc: Option<Oidc>,
     failures: Mutex<Failures>,
     audit: Recorder,
 }
 
 impl Auth {
-    /// Accepts `admin` and the tokens of the mesh.
-    pub(crate) fn new(admin: &Token, audit: Recorder) -> Self {
+    /// Accepts `admin`, the tokens of the mesh, and those of the provider.
+    pub(crate) fn new(admin: &Token, oidc: Option<Oidc>, audit: Recorder) -> Self {
         let admin = StoredToken::new(admin, &Grant::admin("admin.token"));
-        Self { admin, failures: Mutex::new(Failures::new(Instant::now())), audit }
+        Self { admin, oidc, failures: Mutex::new(Failures::new(Instant::now())), audit }
     }
 
-    async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr) -> Result<Grant, Refused> {
+    async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {
         let credential = credential(&request.headers)?;
         let granted =
-            self.grant_of(app, &credential).await.and_then(|grant| app.check_validity(&grant).map(|()| grant));
+            self.grant_of(app, &credential, rule).await.and_then(|grant| app.check_validity(&grant).map(|()| grant));
         granted.map_err(|refused| self.on_failure(app, refused, request, address))
     }
 
-    async fn grant_of(&self, app: &App, credential: &str) -> Result<Grant, Refused> {
+    async fn grant_of(&self, app: &App, credential: &str, rule: Rule) -> Result<Grant, Refused> {
+        // Only the tokens of a provider contain dots.
+        if let Some(oidc) = self.oidc.as_ref().filter(|_| credential.contains('.')) {
+            return oidc.grant(credential, rule).await;
+        }
         let token = Token::from(credential);
         let row = app.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{}", token.id())).map(StoredToken::from);
         // Every attempt costs one hash, whether or not its id exists.
@@ -92,14 +100,16 @@ pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request:
         return next.run(Request::from_parts(parts, body)).await;
     };
     if rule == Rule::Open {
+        count_as_idle(&parts);
         return next.run(Request::from_parts(parts, body)).await;
     }
     let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
     let address = peer.map_or(IpAddr::from([0; 4]), |peer| peer.ip().to_canonical());
-    let caller = match auth.authenticate(&app, &parts, address).await {
+    let caller = match auth.authenticate(&app, &parts, address, rule).await {
         Ok(grant) => Caller::new(Arc::new(grant), &parts),
         Err(refused) => {
             body::discard_later(body);
+            count_as_idle(&parts);
             return challenge(refused, &parts.headers);
         }
     };
@@ -141,12 +151,18 @@ fn credential(headers: &HeaderMap) -> Result<String, Refused> {
         }
         scheme.eq_ignore_ascii_case("bearer").then(|| rest.trim().to_owned())
     });
-    credential.ok_or_else(|| {
+    credential.or_else(|| websocket_credential(headers)).ok_or_else(|| {
         unauthorized(
             "this node needs a token: send it as `Authorization: Bearer TOKEN`, or as the password of basic \
              authentication (for logmesh commands: --token or LOGMESH_TOKEN)",
         )
     })
+}
+
+/// Returns the token in the subprotocol `bearer.TOKEN`. Browsers cannot set other headers of a WebSocket.
+fn websocket_credential(headers: &HeaderMap) -> Option<String> {
+    let mut protocols = headers.get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?.split(',');
+    protocols.find_map(|protocol| protocol.trim().strip_prefix("bearer.")).map(str::to_owned)
 }
 
 /// Names the accepted schemes, because some clients send their password only on request. Browsers are not offered basic

@@ -11,12 +11,13 @@ mod socket;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use axum::http::request::Parts;
 use axum::http::{Method, Request, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
@@ -34,7 +35,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use self::activity::{Activity, Idle, Watched};
+use self::activity::{Activity, Busy, Idle, Watched};
 use self::socket::Client;
 use super::body::discard_stream;
 use super::held::hold;
@@ -78,6 +79,14 @@ pub(crate) async fn serve(
     drop(listener);
     ending.cancel();
     while tasks.join_next().await.is_some() {}
+}
+
+/// Lets a new connection replace that of `request` although the request is in progress. Clients without a token can
+/// therefore not occupy all connections by sending or reading slowly.
+pub(super) fn count_as_idle(request: &Parts) {
+    if let Some(busy) = request.extensions.get::<Weak<Busy>>().and_then(Weak::upgrade) {
+        busy.end();
+    }
 }
 
 /// Accepts the next connection. At the limit, closes an idle connection, or waits until one ends.
@@ -210,6 +219,7 @@ impl Connection {
         let busy = self.activity.begin().ok_or(ErrorKind::ConnectionAborted)?;
         let is_http2 = request.version() == Version::HTTP_2;
         request.extensions_mut().insert(ConnectInfo(self.peer));
+        request.extensions_mut().insert(Arc::downgrade(&busy));
         let Ok(response) = TowerToHyperService::new(self.router).call(request).await;
         let response = hold(response, busy.clone());
         Ok(if is_http2 { response.map(|body| Body::new(Watched::new(body, busy))) } else { response })

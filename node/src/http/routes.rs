@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::access::{self, Access};
 use super::auth::{self, Right, Rule};
-use super::{App, SharedApp, admin, delete, latency, page, push, read, settings, tail, tokens};
+use super::{App, SharedApp, admin, delete, latency, login, page, push, read, settings, tail, tokens};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 
@@ -50,7 +50,7 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
     groups.into_iter().flat_map(|(rule, routes)| routes.into_iter().map(move |route| (rule, route)))
 }
 
-/// Returns the probes and the files of the page, which contain no data.
+/// Returns the probes, the files of the page and its login, which contain no data.
 fn open() -> Routes {
     vec![
         ("/ready", get(admin::ready)),
@@ -59,6 +59,7 @@ fn open() -> Routes {
         ("/mesh", get(page::index)),
         ("/line/{address}", get(page::line)),
         ("/assets/{name}", get(page::asset)),
+        ("/logmesh/v1/login", get(login::describe).post(login::exchange)),
     ]
 }
 

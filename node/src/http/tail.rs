@@ -52,6 +52,8 @@ pub(super) async fn tail(
         let message = format!("this node already serves {} tails (query.tails_max)", app.config.query.tails_max);
         return Err(Refused::new(StatusCode::TOO_MANY_REQUESTS, message).retry_after(Duration::from_secs(5)));
     };
+    // A browser that sends its token as a subprotocol needs another one that the node can confirm.
+    let upgrade = upgrade.protocols(["logmesh"]);
     Ok(upgrade.max_message_size(CLIENT_BYTES_MAX).on_upgrade(|socket| run(app, request, socket, permit)))
 }
 

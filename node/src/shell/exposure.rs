@@ -28,7 +28,7 @@ impl Exposure {
     fn decide(own: &Own, is_upgraded: bool) -> Option<Self> {
         let is_loopback = own.http.ip().to_canonical().is_loopback();
         let is_protected = !is_loopback && own.tls.is_on() && own.auth != AuthMode::None;
-        let needs_tokens = is_protected || own.auth == AuthMode::Tokens;
+        let needs_tokens = is_protected || own.auth == AuthMode::Tokens || own.oidc.is_on();
         if is_loopback || is_protected || own.insecure {
             return Some(Self::Chosen { needs_tokens });
         }

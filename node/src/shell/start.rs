@@ -38,7 +38,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::shared_settings::{self, SETTINGS_KEY};
 use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
-use crate::http::{self, App, Auth, Listener, Token};
+use crate::http::{self, App, Auth, Listener, Oidc, OidcError, Token};
 use crate::intake::Intake;
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
@@ -87,6 +87,7 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
     let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
     let clock = Clock::start();
     let tls = Acceptor::start(&config.own.tls, http::PROTOCOLS)?;
+    let oidc = Oidc::start(&config.own.oidc)?;
     let data = config.own.data.clone();
     let settings = StoreSettings::default();
     let limit = descriptors::raise_limit();
@@ -144,7 +145,7 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let (connections_max, names) = (descriptors.connections, contacts.names);
     let rooms = Rooms { clock, config, store, net, incoming, gossip, listener, connections_max, replica, names };
-    join(rooms, node, settings, admin)
+    join(rooms, node, settings, admin.map(|admin| (admin, oidc)))
 }
 
 struct Rooms {
@@ -162,7 +163,12 @@ struct Rooms {
 }
 
 /// Starts the tasks that connect the crates.
-fn join(rooms: Rooms, node: NodeId, settings: MeshSettings, admin: Option<Token>) -> Result<Running, RunError> {
+fn join(
+    rooms: Rooms,
+    node: NodeId,
+    settings: MeshSettings,
+    auth: Option<(Token, Option<Oidc>)>,
+) -> Result<Running, RunError> {
     let Rooms { clock, config, store, net, incoming, gossip, listener, connections_max, replica, names } = rooms;
     let metrics = metrics_of(&store);
     let (mesh, commands) = Mesh::new();
@@ -195,7 +201,7 @@ fn join(rooms: Rooms, node: NodeId, settings: MeshSettings, admin: Option<Token>
     let (join, joined) = watch::channel(Join::Looking);
     let audit = AuditTrail::start(config.own.name.clone(), mesh.clone(), state.subscribe());
     let app = Arc::new(App {
-        auth: admin.map(|admin| Auth::new(&admin, audit.recorder.clone())),
+        auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
         node,
         intake: Arc::new(Intake::new(&config, (&mesh, &store), &settings, &state, &metrics)),
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
@@ -440,6 +446,9 @@ pub(crate) enum RunError {
     /// A certificate or a key cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
+    /// A setting for OpenID Connect cannot be used.
+    #[error(transparent)]
+    Oidc(#[from] OidcError),
     /// The node cannot listen on its mesh address (TCP).
     #[error(transparent)]
     Net(#[from] logmesh_net::StartError),

@@ -4,8 +4,10 @@ import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
 import { ALL } from "./logql";
-import { ask, bounds, HOME } from "./node";
+import { ask, bounds, tenant } from "./node";
 import { answer, complete, place, run } from "./search";
+import { HOME } from "./send";
+import { caller, may } from "./session";
 import { copy } from "./toast";
 
 /** Whether the mesh has no logs at all, as far as the nodes that answer know. */
@@ -36,16 +38,21 @@ export function Empty(): VNode {
     return () => clearInterval(timer);
   }, []);
   const url = HOME.href.replace(/\/$/, "");
-  const to = /^http:\/\/(127\.0\.0\.1|localhost):3100$/.test(url) ? "" : ` --to ${url}`;
+  const address = /^http:\/\/(127\.0\.0\.1|localhost):3100$/.test(url) ? "" : ` --to ${url}`;
+  const of = tenant.value ? ` --tenant ${shellWord(tenant.value)}` : "";
+  const to = address + of;
+  const bearer = caller.value ? ' -H "Authorization: Bearer $LOGMESH_TOKEN"' : "";
+  const headers = bearer + (tenant.value && ` -H ${shellWord(`X-Scope-OrgID: ${tenant.value}`)}`);
   const hello = `echo "hello from $(hostname)" | logmesh push --label job=hello${to}`;
   return (
     <main class="empty">
       <div>
-        <h1>Send the first line</h1>
+        <h1>{may("push") ? "Send the first line" : "No lines yet"}</h1>
         <p>
           <span class="pulse" />
-          Waiting at {url}. It appears here as soon as it is stored.
+          Waiting at {url}. The first line appears here as soon as it is stored.
         </p>
+        {caller.value && <Credentials flags={` --node ${url}${of}`} />}
         <div class="first">
           <code>{hello}</code>
           <button type="button" class="btn go" onClick={() => copy(hello, "Command")}>
@@ -57,7 +64,7 @@ export function Empty(): VNode {
           rows={[
             ["This host's journal", `journalctl --follow | logmesh push --label job=journal${to}`],
             ["A file", `logmesh push /var/log/dpkg.log --label job=dpkg${to}`],
-            ["Without the binary", `echo "hello" | curl --data-binary @- '${url}/logmesh/v1/lines?job=hello'`],
+            ["Without the binary", `echo "hello" | curl${headers} --data-binary @- '${url}/logmesh/v1/lines?job=hello'`],
           ]}
         />
         <Group
@@ -72,6 +79,22 @@ export function Empty(): VNode {
     </main>
   );
 }
+
+/** Says how to get a token for the commands. Never shows the token of the session. */
+function Credentials({ flags }: { flags: string }): VNode {
+  const create = `logmesh token create --right push${flags}`;
+  const rows: [string, string][] = may("admin")
+    ? [["On the node's host", `export LOGMESH_TOKEN=$(${create} --token-file data/admin.token)`]]
+    : [
+        ["Ask an administrator for", create],
+        ["Then", "export LOGMESH_TOKEN=lm_…"],
+      ];
+  if (HOME.protocol === "https:") rows.unshift(["If self-signed", "export LOGMESH_CA=tls.crt CURL_CA_BUNDLE=tls.crt"]);
+  return <Group title="Senders need a token. Shippers send it as a bearer token, or as a password" rows={rows} />;
+}
+
+/** Quotes text for a shell. The tenant comes from the address, which a link can set. */
+const shellWord = (text: string): string => (/^[\w.-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
 const Group = ({ title, rows }: { title: string; rows: [string, string][] }): VNode => (
   <section>

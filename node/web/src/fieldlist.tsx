@@ -8,7 +8,7 @@ import { Value } from "./filter";
 import { count, length, share, visible, bytes } from "./format";
 import type { Lines } from "./lines";
 import { silentSince } from "./members";
-import { NodeError } from "./node";
+import { NodeError } from "./send";
 import { busy, lines, live, note, problem, stopped, untilStopped } from "./search";
 
 /** Lines from which the names of fields are taken. */

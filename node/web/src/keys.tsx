@@ -109,7 +109,9 @@ function moveWithin(group: Element, target: Element, by: number): void {
 function onKey(event: KeyboardEvent): void {
   const { key } = event;
   const target = event.target as HTMLElement;
-  if (event.ctrlKey || event.metaKey || event.altKey || dialog.current?.open) return;
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  // The dialog does not exist before the user has signed in.
+  if (!dialog.current || dialog.current.open || document.querySelector(":popover-open")) return;
   const group = target.closest(".levels, .fields, .patterns, .detail, .diff");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
   const isTyping = target.matches("input, #query");

@@ -2,8 +2,10 @@
 
 import { batch, effect, signal } from "@preact/signals";
 import { groupOf, type Line, toLine } from "./lines";
-import { addressOf, type Completeness, NodeError, type Stream, tenant } from "./node";
+import { addressOf, type Completeness, type Stream, tenant } from "./node";
 import { answer, type Bars, bars, busy, go, lines, live, place, problem, run, said, stopped } from "./search";
+import { NodeError } from "./send";
+import { currentToken } from "./session";
 import { nanos } from "./time";
 
 /** Whether the list stays where it is, because someone has scrolled away from the newest line or opened one. */
@@ -31,19 +33,29 @@ export async function follow(): Promise<void> {
   if (!("since" in place.value.span) || place.value.selection || place.value.line)
     await go({ span: { since: 15 * 60e3 } });
   else await run();
+  const token = await currentToken();
   const current = answer.value?.lines;
   if (!current || problem.value || busy.value || stopped.value) return;
   const rows = current.rows.value;
   const start = rows.length ? rows[rows.length - 1].ns : nanos(current.range[1]);
-  const headers = { tenant: tenant.value || undefined, encoding_flags: "categorize-labels" };
-  const url = addressOf("loki/api/v1/tail", { query: current.query, start, limit: WAITING_MAX, ...headers });
-  url.protocol = url.protocol.replace("http", "ws");
-  const mine = (socket = new WebSocket(url));
   live.value = true;
   dropped.value = 0;
+  connect(current.query, start, token);
+}
+
+function connect(query: string, start: string, token?: string): void {
+  const headers = { tenant: tenant.value || undefined, encoding_flags: "categorize-labels" };
+  const url = addressOf("loki/api/v1/tail", { query, start, limit: WAITING_MAX, ...headers });
+  url.protocol = url.protocol.replace("http", "ws");
+  // A page can set no other header of a WebSocket, and a token in the URL would appear in the logs of proxies.
+  const mine = (socket = new WebSocket(url, token ? ["logmesh", `bearer.${token}`] : []));
   const waiting: Line[] = [];
   // A request for more lines decides whether the new ones connect to the list, so they wait for it.
-  const update = () => socket === mine && live.value && !lines.value?.loading && show(waiting.splice(0));
+  const update = () => {
+    if (socket !== mine || !live.value || lines.value?.loading) return;
+    for (const { ns } of waiting) if (ns > start) start = ns;
+    show(waiting.splice(0));
+  };
   const timer = setInterval(update, PAUSE);
   socket.onmessage = ({ data }) => {
     const frame: Frame = JSON.parse(data);
@@ -53,9 +65,13 @@ export async function follow(): Promise<void> {
       for (const value of values) waiting.push(toLine(stream, value));
     if (waiting.length > WAITING_MAX) update();
   };
-  socket.onclose = ({ reason }) => {
+  socket.onclose = async ({ reason }) => {
     clearInterval(timer);
+    update();
+    const renewed = await currentToken();
     if (socket !== mine || !live.value) return;
+    // The node ends a tail when its token expires.
+    if (renewed && renewed !== token) return connect(query, start, renewed);
     live.value = false;
     problem.value = new NodeError(reason || "This node has ended the connection", 0);
   };

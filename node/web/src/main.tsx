@@ -2,6 +2,7 @@
 
 import { effect } from "@preact/signals";
 import { render, type VNode } from "preact";
+import { Account, Tenant } from "./account";
 import { Answer } from "./answer";
 import { theme } from "./canvas";
 import { Differences } from "./differences";
@@ -13,10 +14,13 @@ import { Help, showHelp } from "./keys";
 import { List } from "./list";
 import { Mesh } from "./mesh";
 import { present, self, watchMembers } from "./members";
-import { nameOf, tenant } from "./node";
+import { nameOf } from "./node";
 import { Patterns } from "./patterns";
 import { Query } from "./query";
-import { addressFor, answer, busy, complete, go, place, problem, recheck, run } from "./search";
+import { addressFor, answer, busy, complete, go, place, problem, readAddress, recheck, run } from "./search";
+import { hasStatus } from "./send";
+import { resume, session } from "./session";
+import { SignIn } from "./signin";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
 
@@ -57,16 +61,13 @@ function Header(): VNode {
         {link("mesh", "Mesh")}
       </nav>
       <span class="gap" />
-      {tenant.value && (
-        <span class="btn still wide">
-          Tenant <b>{tenant.value}</b>
-        </span>
-      )}
+      <Tenant />
       {self.value && (
         <span class="btn still wide" title="The node that answers. Any other gives the same answers.">
           Node <b>{nameOf(self.value)}</b>
         </span>
       )}
+      <Account />
       <button type="button" class="btn" aria-label="Switch between light and dark" onClick={switchTheme}>
         <svg class="i" aria-hidden="true" viewBox="0 0 16 16">
           <circle cx="8" cy="8" r="5.25" />
@@ -144,14 +145,34 @@ function switchTheme(): void {
   }
 }
 
+const RETRY_PAUSE = 2000;
+
+async function start(): Promise<void> {
+  try {
+    const state = await resume();
+    if (state === "open") showLogs();
+    else if (state === "closed") render(<SignIn />, document.body);
+  } catch (error) {
+    render(<SignIn reason={(error as Error).message} />, document.body);
+    // The node may be starting.
+    if (session().token && hasStatus(error, 0, 502, 503)) setTimeout(start, RETRY_PAUSE);
+  }
+}
+
+function showLogs(): void {
+  // The default tenant depends on the token.
+  place.value = readAddress();
+  // The nodes search while the page is drawn.
+  if (place.value.view === "logs") run().then(checkEmpty);
+  render(<Page />, document.body);
+  watchMembers(isChanged => {
+    // When all nodes are back, an answer can still be incomplete for a moment.
+    const isSettling = !complete.value && present.value.every(({ state }) => state === "live");
+    if (isChanged || isSettling) recheck();
+  });
+}
+
 chooseTheme();
 dark.addEventListener("change", chooseTheme);
 effect(() => void (document.documentElement.dataset.theme = theme.value));
-// The nodes search while the page is drawn.
-if (place.value.view === "logs") run().then(checkEmpty);
-render(<Page />, document.body);
-watchMembers(isChanged => {
-  // When all nodes are back, an answer can still be incomplete for a moment.
-  const isSettling = !complete.value && present.value.every(({ state }) => state === "live");
-  if (isChanged || isSettling) recheck();
-});
+start();

@@ -1,11 +1,10 @@
 // Requests to the node that serves this page. It answers for the whole mesh.
 
 import { signal } from "@preact/signals";
+import { HOME, NodeError, send } from "./send";
+import { withToken } from "./session";
 import type { Range } from "./time";
 import { nanos, parseTime } from "./time";
-
-/** The directory of the page. A proxy may serve the node under a prefix. */
-export const HOME = new URL(".", location.href);
 
 /** Whose logs are read. Empty means that the node, or a proxy before it, decides. */
 export const tenant = signal("");
@@ -46,20 +45,6 @@ export interface Reply<T> extends Completeness {
   data: T;
 }
 
-/** A request that the node refused or did not answer. */
-export class NodeError extends Error {
-  /** Where the query is wrong, if that is the reason. */
-  diagnosis?: Diagnosis;
-
-  constructor(
-    message: string,
-    /** The HTTP status; 0 if there was no answer. */
-    readonly status: number,
-  ) {
-    super(message);
-  }
-}
-
 type Params = Record<string, string | number | undefined>;
 
 export function addressOf(path: string, params: Params = {}): URL {
@@ -72,15 +57,7 @@ export function addressOf(path: string, params: Params = {}): URL {
 async function request(path: string, params: Params, signal?: AbortSignal, of = tenant.value): Promise<Response> {
   const headers: Record<string, string> = { "X-Loki-Response-Encoding-Flags": "categorize-labels" };
   if (of) headers["X-Scope-OrgID"] = of;
-  let response: Response;
-  try {
-    response = await fetch(addressOf(path, params), { headers, signal });
-  } catch (error) {
-    if (signal?.aborted) throw error;
-    throw new NodeError("This node does not answer", 0);
-  }
-  if (!response.ok) throw new NodeError((await response.text()).trim() || response.statusText, response.status);
-  return response;
+  return withToken(token => send(addressOf(path, params), { headers, signal }, token));
 }
 
 export async function getJson<T>(path: string, signal?: AbortSignal): Promise<T> {

@@ -11,7 +11,6 @@ import {
   type Completeness,
   type Diagnosis,
   type Missing,
-  NodeError,
   type QueryData,
   type Reply,
   type Series,
@@ -19,6 +18,8 @@ import {
   toMissing,
 } from "./node";
 import { members } from "./members";
+import { NodeError } from "./send";
+import { caller } from "./session";
 import { recent } from "./history";
 import { findAddress, findTarget, isLine, type Target } from "./target";
 import { parseLength, parseTime, type Range, rangeOf, type Span, stepOf, writeLength } from "./time";
@@ -123,9 +124,9 @@ export function within({ range, step, bars }: Bars, selection: Range | null): Re
   return sum;
 }
 
-function readAddress(): Place {
+export function readAddress(): Place {
   const params = new URLSearchParams(location.search);
-  tenant.value = params.get("tenant") ?? "";
+  tenant.value = params.get("tenant") || (caller.value?.tenants?.[0] ?? "");
   const [from, to] = [parseTime(params.get("start")), parseTime(params.get("end"))];
   const since = parseLength(params.get("since") ?? "");
   const selection = (params.get("selection") ?? "").split("/").map(parseTime);

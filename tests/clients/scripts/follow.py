@@ -4,12 +4,13 @@ The URL is that of the tail, with its query. `following` is printed once the con
 """
 
 import json
+import os
 import sys
 
 from websockets.sync.client import connect
 
 wanted = int(sys.argv[2])
-with connect(sys.argv[1]) as socket:
+with connect(sys.argv[1], additional_headers={"Authorization": "Bearer " + os.environ["TOKEN"]}) as socket:
     print("following", flush=True)
     while wanted > 0:
         frame = json.loads(socket.recv(timeout=60))

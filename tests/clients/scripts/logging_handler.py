@@ -1,13 +1,15 @@
 """Sends 20 records with the handler of Python's logging for Loki: python logging_handler.py URL"""
 
 import logging
+import os
 import sys
 
 import logging_loki
 
 # Otherwise, the handler ignores errors.
 logging.raiseExceptions = True
-handler = logging_loki.LokiHandler(url=sys.argv[1], tags={"app": "python-logging"}, version="1")
+auth = ("any", os.environ["TOKEN"])
+handler = logging_loki.LokiHandler(url=sys.argv[1], tags={"app": "python-logging"}, auth=auth, version="1")
 handler.handleError = lambda record: sys.exit(f"refused: {sys.exc_info()[1]}")
 logger = logging.getLogger("shop")
 logger.setLevel(logging.INFO)

@@ -1,6 +1,7 @@
 """Sends 50 records with the official OpenTelemetry SDK: python opentelemetry_sdk.py URL"""
 
 import logging
+import os
 import sys
 
 from opentelemetry.exporter.otlp.proto.http._log_exporter import OTLPLogExporter
@@ -8,8 +9,9 @@ from opentelemetry.sdk._logs import LoggerProvider, LoggingHandler
 from opentelemetry.sdk._logs.export import BatchLogRecordProcessor
 from opentelemetry.sdk.resources import Resource
 
+headers = {"Authorization": "Bearer " + os.environ["TOKEN"]}
 provider = LoggerProvider(resource=Resource.create({"service.name": "shop"}))
-provider.add_log_record_processor(BatchLogRecordProcessor(OTLPLogExporter(endpoint=sys.argv[1])))
+provider.add_log_record_processor(BatchLogRecordProcessor(OTLPLogExporter(endpoint=sys.argv[1], headers=headers)))
 logger = logging.getLogger("shop")
 logger.setLevel(logging.INFO)
 logger.addHandler(LoggingHandler(logger_provider=provider))

@@ -2,7 +2,8 @@
 import pino from 'pino'
 import { pinoLoki } from 'pino-loki'
 
-const stream = pinoLoki({ host: process.argv[2], labels: { app: 'pino' }, batching: { interval: 1 } })
+const basicAuth = { username: 'any', password: process.env.TOKEN }
+const stream = pinoLoki({ host: process.argv[2], basicAuth, labels: { app: 'pino' }, batching: { interval: 1 } })
 const logger = pino(stream)
 for (let number = 0; number < 20; number += 1) {
   logger.warn({ order: `o-${number}` }, `order ${number} was "shipped" to Zürich`)

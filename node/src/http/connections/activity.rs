@@ -133,19 +133,25 @@ pub(super) struct Busy {
 }
 
 impl Busy {
+    /// Stops counting the request. Further calls do nothing.
+    pub(super) fn end(&self) {
+        let Activity { idle, requests, close } = &*self.activity;
+        let mut requests = requests.lock();
+        if requests.running.remove(&self.request).is_some() && requests.running.is_empty() {
+            requests.idle = Some((idle.add(close.clone()), Instant::now()));
+        }
+    }
+
     fn set_waiting(&self, is_waiting: bool) {
-        self.activity.requests.lock().running.insert(self.request, is_waiting.then(Instant::now));
+        if let Some(since) = self.activity.requests.lock().running.get_mut(&self.request) {
+            *since = is_waiting.then(Instant::now);
+        }
     }
 }
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        let Activity { idle, requests, close } = &*self.activity;
-        let mut requests = requests.lock();
-        requests.running.remove(&self.request);
-        if requests.running.is_empty() {
-            requests.idle = Some((idle.add(close.clone()), Instant::now()));
-        }
+        self.end();
     }
 }
 

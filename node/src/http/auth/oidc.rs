@@ -1,0 +1,125 @@
+//! OpenID Connect: turns the signed tokens of a provider into grants. Nodes keep no sessions, so a token works on every
+//! node with the same settings.
+
+mod claims;
+mod jwt;
+mod keys;
+mod provider;
+mod roles;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+use thiserror::Error;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use self::claims::Claims;
+use self::jwt::Jwt;
+use self::keys::Keys;
+use self::provider::{Provider, ProviderError, Tokens};
+use self::roles::Roles;
+use super::super::refusal::Refused;
+use super::{Grant, Rule, unauthorized};
+use crate::clock::Clock;
+use crate::config::OidcSettings;
+
+/// Verifies the tokens of one provider.
+pub(crate) struct Oidc {
+    settings: OidcSettings,
+    roles: Roles,
+    provider: Arc<Provider>,
+    keys: Keys,
+    exchanges: Arc<Semaphore>,
+}
+
+/// A setting that cannot be used.
+#[derive(Debug, Error)]
+#[error("{key}: {why}")]
+pub(crate) struct OidcError {
+    key: &'static str,
+    why: String,
+}
+
+impl Oidc {
+    /// Begins to fetch the provider's keys, but does not wait for them. Returns `None` if no provider is configured.
+    pub(crate) fn start(settings: &OidcSettings) -> Result<Option<Self>, OidcError> {
+        if !settings.is_on() {
+            return Ok(None);
+        }
+        let roles = Roles::parse(&settings.grants).map_err(|why| OidcError { key: "oidc.grants", why })?;
+        let provider = Arc::new(Provider::new(settings)?);
+        let (keys, exchanges) = (Keys::start(provider.clone()), Arc::new(Semaphore::new(EXCHANGES_MAX)));
+        Ok(Some(Self { settings: settings.clone(), roles, provider, keys, exchanges }))
+    }
+
+    /// Returns the rights of `token` on a route with `rule`. The caller must check the grant's expiry.
+    pub(super) async fn grant(&self, token: &str, rule: Rule) -> Result<Grant, Refused> {
+        let claims = self.verify(token).await?;
+        let (name, claim) = (claims.name(), &self.settings.claim);
+        let Some((rights, tenants)) = self.roles.select(&claims.values(claim), rule) else {
+            let sentence = format!("{name} has no rights here: no value of the claim {claim:?} is in oidc.grants");
+            return Err(Refused::new(StatusCode::FORBIDDEN, sentence));
+        };
+        Ok(Grant { name, id: None, tenants, rights, selector: None, expires: Some(claims.expires()) })
+    }
+
+    /// Returns the values that a browser needs for an authorization request.
+    pub(in crate::http) async fn describe(&self) -> Result<Value, Refused> {
+        let published = self.keys.published(|_| true).await?;
+        let scopes = self.settings.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
+        let scope = Vec::from_iter(["openid"].into_iter().chain(scopes)).join(" ");
+        Ok(
+            json!({ "url": published.endpoints.authorization_endpoint, "client_id": self.settings.client_id, "scope": scope }),
+        )
+    }
+
+    /// Exchanges a code or a refresh token for an ID token. `form` has the parameters for the provider's token endpoint.
+    pub(in crate::http) async fn exchange(
+        &self,
+        form: Vec<(&'static str, String)>,
+        nonce: Option<&str>,
+    ) -> Result<Value, Refused> {
+        let (published, provider) = (self.keys.published(|_| true).await?, self.provider.clone());
+        let permit =
+            self.exchanges.clone().try_acquire_owned().map_err(|_| unavailable("too many people are signing in"))?;
+        let exchanged = spawn_blocking(move || {
+            let _permit = permit;
+            provider.exchange(&published.endpoints, form)
+        });
+        let Tokens { id_token, refresh_token } =
+            exchanged.await.map_err(unavailable)?.map_err(|error| match error {
+                ProviderError::Refused(_) => unauthorized(error.to_string()),
+                ProviderError::Failed { .. } => unavailable(error),
+            })?;
+        let claims = self.verify(&id_token).await?;
+        if nonce.is_some_and(|nonce| claims.text("nonce") != Some(nonce)) {
+            return Err(unauthorized("the provider's answer belongs to another attempt; sign in again"));
+        }
+        let expires_in = claims.expires().as_nanos().saturating_sub(Clock::timestamp().as_nanos()) / 1_000_000_000;
+        Ok(json!({ "token": id_token, "refresh_token": refresh_token, "expires_in": expires_in }))
+    }
+
+    async fn verify(&self, token: &str) -> Result<Claims, Refused> {
+        let jwt = Jwt::parse(token).map_err(unauthorized)?;
+        // Check the claims first, so that the tokens of other services cause no requests to the provider.
+        let claims = Claims::check(&jwt.payload, &self.settings, Clock::timestamp()).map_err(unauthorized)?;
+        let published = self.keys.published(|keys| keys.iter().any(|key| jwt.names(key))).await?;
+        if !published.keys.iter().any(|key| jwt.is_signed_by(key)) {
+            return Err(unauthorized("this token is not signed with a current key of the provider"));
+        }
+        Ok(claims)
+    }
+}
+
+/// Returns a 503, because the token may be valid. After a 401, clients would drop their records or their session.
+fn unavailable(why: impl std::fmt::Display) -> Refused {
+    Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("OpenID Connect is unavailable: {why}"))
+        .retry_after(RETRY_AFTER)
+}
+
+/// Maximum concurrent requests to the provider's token endpoint, each of which takes a thread. Further ones get a 503.
+const EXCHANGES_MAX: usize = 16;
+const RETRY_AFTER: Duration = Duration::from_secs(5);

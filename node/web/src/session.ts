@@ -1,0 +1,115 @@
+// The token with which the page reads logs. All tabs share it through the local storage. It is not a cookie, because
+// browsers send cookies to every port of a host. Signing in or out reloads the page, so that no lines stay in memory.
+
+import { signal } from "@preact/signals";
+import { exchange, returnFromProvider, type Tokens } from "./oidc";
+import { hasStatus, HOME, send } from "./send";
+
+/** The answer of `/logmesh/v1/whoami`. */
+export interface Caller {
+  authenticated: boolean;
+  name: string;
+  /** None if the rights apply to all tenants. */
+  tenants: string[] | null;
+  rights: string[];
+  selector: string | null;
+  expires: string | null;
+}
+
+interface Session extends Partial<Tokens> {
+  /** Why the last session ended. */
+  ended?: string;
+  /** Whether the provider must ask for a password, so that another account can be chosen. */
+  mustAsk?: boolean;
+}
+
+/** None if the node requires no token. */
+export const caller = signal<Caller | null>(null);
+
+const KEY = `logmesh.session:${HOME.pathname}`;
+/** Pause after a renewal that has failed because the provider does not answer. */
+const RENEW_PAUSE = 5000;
+
+export function session(): Session {
+  try {
+    return JSON.parse(localStorage.getItem(KEY) ?? "{}");
+  } catch {
+    // Without storage, only a node that requires no token can be used.
+    return {};
+  }
+}
+
+const save = (next: Session): void => localStorage.setItem(KEY, JSON.stringify(next));
+
+function restart(next: Session): void {
+  save(next);
+  location.reload();
+}
+
+export const may = (right: string, who = caller.value): boolean =>
+  !who || who.rights.includes(right) || who.rights.includes("admin");
+
+/** Finds out whether the page may read logs. Throws the reason if a token was refused. */
+export async function resume(): Promise<"open" | "closed" | "reloading"> {
+  const returned = await returnFromProvider();
+  if (returned) {
+    save({ mustAsk: true });
+    await signIn(returned);
+    return "reloading";
+  }
+  try {
+    const who = await withToken(identify);
+    caller.value = who.authenticated ? who : null;
+  } catch (error) {
+    if (hasStatus(error, 401)) return "closed";
+    // A proxy may block this route. Without a token, the first query then shows whether the node answers.
+    if (session().token) throw error;
+  }
+  return "open";
+}
+
+export async function signIn(tokens: Tokens): Promise<void> {
+  if (!may("read", await identify(tokens.token))) throw new Error("This page needs a token with the right to read");
+  restart(tokens);
+}
+
+export const signOut = (): void => restart({ mustAsk: true });
+
+const identify = async (token?: string): Promise<Caller> => (await send("logmesh/v1/whoami", {}, token)).json();
+
+/** Runs a request with the current token. Ends the session if the node no longer accepts it. */
+export async function withToken<T>(request: (token?: string) => Promise<T>, mayRepeat = true): Promise<T> {
+  const token = await currentToken();
+  try {
+    return await request(token);
+  } catch (error) {
+    if (!token || !hasStatus(error, 401)) throw error;
+    // The token can expire while its request is under way.
+    if (mayRepeat && (await currentToken()) !== token) return withToken(request, false);
+    if (session().token === token) restart({ ended: `Your session has ended: ${error.message}` });
+    throw error;
+  }
+}
+
+/** Returns the token, after renewing it if that is due. */
+export async function currentToken(): Promise<string | undefined> {
+  const isDue = ({ refresh_token, renewAt = 0 }: Session) => refresh_token && renewAt <= Date.now();
+  // Tabs take turns, because a provider may accept each refresh token only once.
+  if (isDue(session())) await navigator.locks.request(KEY, async () => isDue(session()) && renew(session()));
+  return session().token;
+}
+
+async function renew(old: Session): Promise<void> {
+  const next = await exchange({ refresh_token: old.refresh_token! }).catch(error =>
+    hasStatus(error, 400, 401) ? { token: old.token } : { ...old, renewAt: Date.now() + RENEW_PAUSE },
+  );
+  // The user may have signed out in the meantime.
+  if (session().token === old.token) save(next);
+}
+
+addEventListener("storage", ({ key, oldValue, newValue }) => {
+  const hasToken = (value: string | null) => !!JSON.parse(value ?? "{}").token;
+  if (key === KEY && hasToken(oldValue) !== hasToken(newValue)) location.reload();
+});
+// The Back button can restore a page from before the user signed out.
+addEventListener("pageshow", ({ persisted }) => persisted && caller.value && !session().token && location.reload());
