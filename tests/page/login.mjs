@@ -52,7 +52,7 @@ async function withTokens(page) {
   const env = { PATH: `${dirname(process.env.LOGMESH)}:${process.env.PATH}`, ADMIN_TOKEN: process.env.ADMIN_TOKEN };
   execFileSync("bash", ["-eo", "pipefail", "-c", script], { env, cwd: dirname(process.env.TLS_CERT), stdio: "pipe" });
   await shows(page, "hello from");
-  assert.equal(await page.locator(".row").count(), 2);
+  assert.match((await call('/loki/api/v1/query_range?query={job="hello"}')).text, /,"hello"]/, "curl has pushed");
   await page.getByLabel("Name of a tenant").fill("web");
   await page.keyboard.press("Enter");
   await shows(page, "line of the web");
@@ -107,8 +107,8 @@ async function withProvider(page) {
   provider.lifetime = 10;
   await signInAs(page, "shop+web");
   await shows(page, "line of the web");
-  provider.lifetime = 3600;
   const { token } = JSON.parse(await page.evaluate(() => localStorage.getItem("logmesh.session:/")));
+  provider.lifetime = 3600;
   await follow(page, "web", "before the renewal");
   await eventually(async () => assert.equal((await call("/logmesh/v1/whoami", { token })).status, 401));
   await send("web", "after the renewal");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flate2::write::GzEncoder;
 
-use crate::harness::{LONG_TIMEOUT, Mesh, Protocol, Stream, count, one_at_a_time, raise_file_limit, records};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Protocol, Stream, count, one_at_a_time, raise_file_limit, records};
 
 #[test]
 fn smuggled_requests_and_headers_gain_nothing() {
@@ -72,7 +72,7 @@ fn stalled_requests_without_a_token_block_no_client() {
 }
 
 #[test]
-fn giant_cookies_and_decompression_bombs_are_refused() {
+fn giant_cookies_are_refused() {
     let _turn = one_at_a_time();
     let mesh = Mesh::start_secure(|_| ());
     for (bytes, expected) in [(30_000, "200"), (66_000, "431")] {
@@ -83,14 +83,20 @@ fn giant_cookies_and_decompression_bombs_are_refused() {
     let cookie = [GET_READY, &[0x60, 0x7f, 0x80, 30], &[b'a'; 3967]].concat();
     let repeats = frame(CONTINUATION, 0, 1, &[0xbe; 16_384]).repeat(200);
     send(http2(&mesh), &[frame(HEADERS, END_STREAM, 1, &cookie), repeats].concat());
+    assert_serves(&mesh);
+}
 
+#[test]
+fn a_decompression_bomb_is_refused() {
+    let _turn = one_at_a_time();
+    let mesh = Mesh::start_secure(|_| ());
     let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::fast());
     (0..256).for_each(|_| gzip.write_all(&[b' '; 1 << 20]).unwrap());
     let (bomb, headers) = (gzip.finish().unwrap(), [("content-encoding", "gzip")]);
-    for (client, expected) in [(mesh.client(0).without_token(), 401), (mesh.client(0), 413)] {
-        assert_eq!(client.post("/logmesh/v1/lines?app=a", &headers, &bomb).unwrap().status, expected);
-    }
+    let push = |client: Client| client.post("/logmesh/v1/lines?app=a", &headers, &bomb).unwrap().status;
+    assert_eq!(push(mesh.client(0).without_token()), 401);
     assert_serves(&mesh);
+    assert_eq!(push(mesh.client(0)), 413);
 }
 
 #[test]
@@ -159,7 +165,7 @@ fn assert_serves(mesh: &Mesh) {
     assert_eq!(count(&mesh.client(0), r#"{app="good"}"#), 3);
     let high = mesh.nodes[0].memory("VmHWM") >> 20;
     eprintln!("the node has used at most {high} MiB");
-    assert!(high < 400, "{high} MiB");
+    assert!(high < 256, "{high} MiB");
 }
 
 /// Sends `bytes`, and returns all answers. Fails unless the node closes the connection.

@@ -5,6 +5,7 @@ import { useEffect, useState } from "preact/hooks";
 import { moment, visible } from "./format";
 import { type Line, toLine } from "./lines";
 import { addressOf, ask, type QueryData } from "./node";
+import { caller } from "./session";
 
 const TENANT = "logmesh:events";
 const SEARCH = { query: '{service_name="logmesh"}', since: "7d" };
@@ -24,6 +25,7 @@ export function Events(): VNode {
       const found = streams.flatMap(({ stream, values }) => values.map(value => toLine(stream, value)));
       setLines(found.sort((a, b) => b.time - a.time));
       if (!complete) setNote("The latest events of nodes that do not answer may be missing.");
+      else if (!found.length && caller.value?.selector) setNote("No events match the selector of your token.");
       else setNote(found.length ? "" : "Nothing has happened in the last 7 days.");
     };
     const look = async () => {
