@@ -80,6 +80,7 @@ bench-page: setup-tests
 soak: setup
 	cargo test --workspace --test tls -- --ignored --nocapture
 	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
+	cargo test --workspace --test limits -- --ignored --nocapture
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
 lint: setup

@@ -251,6 +251,7 @@ const DOCUMENTS: &[&str] = &[
     "deploy/faults.md",
     "deploy/guarantees.md",
     "deploy/installing.md",
+    "deploy/limits.md",
     "deploy/operating.md",
     "deploy/performance.md",
     "deploy/troubleshooting.md",
@@ -286,11 +287,13 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("tls", &["config"]),
     ("metrics", &[]),
     ("handles", &["clock", "config"]),
-    ("query", &["handles"]),
-    ("intake", &["clock", "config", "handles", "metrics"]),
-    ("http", &["clock", "config", "handles", "intake", "metrics", "query", "tls"]),
-    ("shell", &["clock", "config", "handles", "http", "intake", "metrics", "query", "tls"]),
-    ("cli", &["config", "shell", "tls"]),
+    ("limits", &["config", "handles", "metrics"]),
+    ("rules", &[]),
+    ("query", &["handles", "limits"]),
+    ("intake", &["clock", "config", "handles", "limits", "metrics", "rules"]),
+    ("http", &["clock", "config", "handles", "intake", "limits", "metrics", "query", "rules", "tls"]),
+    ("shell", &["clock", "config", "handles", "http", "intake", "limits", "metrics", "query", "tls"]),
+    ("cli", &["config", "rules", "shell", "tls"]),
 ];
 
 /// Names that the code of `protocol` must not contain. Clippy also rejects clocks, randomness and hash maps there.

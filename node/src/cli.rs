@@ -24,6 +24,7 @@ mod invite;
 mod join;
 mod keygen;
 mod leave;
+mod limits;
 mod loki_push;
 mod manual;
 mod output;
@@ -32,6 +33,7 @@ mod pieces;
 mod push;
 mod query;
 mod retry;
+mod rules;
 mod run;
 mod samples;
 mod set;
@@ -94,6 +96,10 @@ enum Command {
     Leave(leave::Leave),
     /// Change a setting on all nodes while they run
     Set(set::Set),
+    /// Show or change the limits of tenants
+    Limits(limits::Limits),
+    /// Drop or redact records before they are stored
+    Rules(rules::Rules),
     /// Create, list and revoke the tokens of clients
     Token(token::Token),
     /// Create the secret for a new mesh (a group of connected nodes), or a certificate for TLS
@@ -126,6 +132,8 @@ impl Cli {
             Command::Forget(forget) => forget.run(),
             Command::Leave(leave) => leave.run(),
             Command::Set(set) => set.run(),
+            Command::Limits(limits) => limits.run(),
+            Command::Rules(rules) => rules.run(),
             Command::Token(token) => token.run(),
             Command::Keygen(keygen) => keygen.run(),
             Command::Config(config) => config.run(),
@@ -198,6 +206,14 @@ enum Failure {
 }
 
 impl Failure {
+    /// Converts the error of a request whose parameters the user has typed.
+    fn of_arguments(error: ClientError) -> Self {
+        match error {
+            ClientError::Refused { status: 400, why, .. } => Self::Usage(why),
+            other => other.into(),
+        }
+    }
+
     fn code(&self) -> Exit {
         match self {
             Self::Config(_) | Self::Usage(_) => Exit::Usage,

@@ -10,6 +10,7 @@ use logmesh_ingest::Limits;
 use logmesh_store::Compression;
 use serde::Serialize;
 
+mod by_name;
 mod check;
 mod edit;
 mod kind;

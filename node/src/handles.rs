@@ -13,11 +13,11 @@ pub(crate) mod shared_settings;
 mod usage;
 
 pub(crate) use announce::{PeerRefusal, Seen, knows_mesh_settings};
-pub(crate) use budget::{Budget, Exhausted, Share};
+pub(crate) use budget::{Budget, Demand, Exhausted, Share};
 pub(crate) use join::Join;
 pub(crate) use lookup::{Members, NotFound};
 pub(crate) use mesh::{Command, Mesh};
-pub(crate) use policies::Policies;
+pub(crate) use policies::{Policies, PolicyTable};
 pub(crate) use push::{Push, Refusal};
 pub(crate) use shared_settings::SharedSettings;
 pub(crate) use usage::Usage;

@@ -12,6 +12,7 @@ mod delete;
 mod held;
 mod latency;
 mod lenient;
+mod limits;
 mod login;
 mod missing;
 mod page;
@@ -20,6 +21,7 @@ mod push;
 mod read;
 mod refusal;
 mod routes;
+mod rules;
 mod settings;
 mod status;
 mod tail;
@@ -38,6 +40,7 @@ pub(crate) use routes::router;
 use crate::config::Config;
 use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usage};
 use crate::intake::Intake;
+use crate::limits::Limiter;
 use crate::metrics::Metrics;
 use crate::query::{Coordinator, Deleted, Feed};
 
@@ -56,6 +59,8 @@ pub(crate) struct App {
     pub(crate) settings: Arc<SharedSettings>,
     /// The rows that all nodes share, such as tokens and limits.
     pub(crate) policies: Policies,
+    /// The limits of tenants.
+    pub(crate) limiter: Arc<Limiter>,
     /// Limits and stores records from outside.
     pub(crate) intake: Arc<Intake>,
     /// Whether the node has reached its mesh.

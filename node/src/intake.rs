@@ -1,7 +1,9 @@
 //! The one path by which records from outside reach the store: HTTP pushes, socket listeners and host collection. It
 //! admits, decodes, limits, counts and stores them. It must not depend on any protocol.
 
+mod enforce;
 mod error;
+mod rewrite;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,16 +13,19 @@ use logmesh_protocol::time::Timestamp;
 use logmesh_store::Store;
 use tokio::sync::{oneshot, watch};
 
+use self::enforce::{Rules, enforce};
 pub(crate) use self::error::IntakeError;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::{Budget, Mesh, NodeState, Push, Share, SharedSettings};
+use crate::limits::{Limiter, Tenant};
 use crate::metrics::Metrics;
 
 /// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and
 /// [`Intake::store`]. Other callers use [`Intake::store_retrying`].
 pub(crate) struct Intake {
-    limits: Limits,
+    limiter: Arc<Limiter>,
+    rules: Arc<Rules>,
     disk_reserve_bytes: u64,
     budget: Budget,
     mesh: Mesh,
@@ -44,6 +49,7 @@ pub(crate) struct Delivery {
 /// A delivery that may be read and decoded.
 pub(crate) struct Admitted {
     delivery: Delivery,
+    tenant: Tenant,
     /// The memory of the delivery. The caller grows it to cover the received bytes and the decoded records.
     pub(crate) share: Share,
 }
@@ -58,6 +64,8 @@ pub(crate) struct Stored {
     /// Set if rejected records may be accepted later, because this node's clock may be wrong. Sending the delivery
     /// again stores its other records twice.
     pub(crate) postponed: Option<IntakeError>,
+    /// Sentences for the sender about labels that became metadata. The node has logged them.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Delivery {
@@ -71,13 +79,14 @@ impl Intake {
     /// Returns the intake of a node.
     pub(crate) fn new(
         config: &Config,
-        (mesh, store): (&Mesh, &Store),
+        (mesh, store, limiter): (&Mesh, &Store, &Arc<Limiter>),
         settings: &Arc<SharedSettings>,
         state: &watch::Sender<NodeState>,
         metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
-            limits: config.limits.clone(),
+            limiter: limiter.clone(),
+            rules: Arc::new(Rules::new(limiter.policies())),
             disk_reserve_bytes: config.own.disk_reserve,
             budget: Budget::new(MEMORY_BYTES_MAX),
             mesh: mesh.clone(),
@@ -106,7 +115,7 @@ impl Intake {
             };
             let outcome = attempt.await;
             let Some(pause) = outcome.as_ref().err().and_then(IntakeError::retry_after) else { return outcome };
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(pause.min(PAUSE_MAX)).await;
         }
     }
 
@@ -115,7 +124,9 @@ impl Intake {
         if *self.state.borrow() == NodeState::Left {
             return Err(IntakeError::Left);
         }
-        Ok(Admitted { delivery, share: self.budget.share() })
+        let tenant = self.limiter.tenant(&delivery.tenant);
+        tenant.check_push()?;
+        Ok(Admitted { delivery, share: self.budget.share_of(tenant.memory()), tenant })
     }
 
     /// Runs `decode` on a blocking thread, with the tenant's limits and the current time, and stores the result.
@@ -124,26 +135,35 @@ impl Intake {
         admitted: Admitted,
         decode: impl FnOnce(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + 'static,
     ) -> Result<Stored, IntakeError> {
-        let (limits, now) = (self.limits(), Clock::timestamp());
+        let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
+        let decoder = tenant.start_decoding().await?;
+        let (limits, now) = (self.limits(&tenant), Clock::timestamp());
         let past_max = limits.past_max;
-        let accepted = run_blocking(move || decode(&limits, now)).await??;
+        let decoded = run_blocking(move || {
+            let _decoder = decoder;
+            let mut accepted = decode(&limits, now)?;
+            enforce(&rules, &tenant, &limits, &mut accepted).map(|effects| (accepted, effects, tenant))
+        });
+        let (mut accepted, effects, tenant) = decoded.await??;
+        tenant.on_rejected(&mut accepted.rejected);
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, &accepted).await?;
         let postponed = self.postpone_untimely(&accepted.rejected, past_max).await;
-        Ok(Stored { accepted, copies, postponed })
+        Ok(Stored { accepted, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
     }
 
     /// Returns the limits for records. Records older than the current retention are rejected, because they would be
     /// deleted immediately.
-    fn limits(&self) -> Limits {
-        let past_max = self.limits.past_max.min(self.settings.current().retention);
-        Limits { past_max, ..self.limits.clone() }
+    fn limits(&self, tenant: &Tenant) -> Limits {
+        let limits = &tenant.values.config.limits;
+        let past_max = limits.past_max.min(self.settings.current().retention);
+        Limits { past_max, ..limits.clone() }
     }
 
     /// Stores accepted records and returns the number of durable copies. The memory reserved for the records is
     /// released only when they are stored, even if the client has disconnected.
     async fn push(&self, admitted: Admitted, accepted: &Accepted) -> Result<u8, IntakeError> {
-        let Admitted { delivery, share } = admitted;
+        let Admitted { delivery, share, .. } = admitted;
         let copies = delivery.copies.min(self.settings.current().copies);
         let groups: Vec<_> = accepted.groups.iter().map(|group| (group.window, group.chunks.clone())).collect();
         if groups.is_empty() {
@@ -177,5 +197,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 
 /// Maximum memory for the bodies and decoded records of all pushes in progress. Only one push at a time may exceed it.
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
+/// Maximum pause between two attempts, so that a raised limit takes effect soon.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Default number of copies that a delivery waits for: this node's and one more.
 const DEFAULT_COPIES: u8 = 2;

@@ -15,8 +15,10 @@ mod config;
 mod handles;
 mod http;
 mod intake;
+mod limits;
 mod metrics;
 mod query;
+mod rules;
 mod shell;
 mod tls;
 

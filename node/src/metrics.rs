@@ -3,6 +3,7 @@
 mod auth;
 mod health;
 mod latencies;
+mod limits;
 
 use std::sync::atomic::Ordering;
 
@@ -19,6 +20,7 @@ use tracing::{info, warn};
 use self::auth::AuthMetrics;
 use self::health::Health;
 use self::latencies::Latencies;
+use self::limits::LimitCounters;
 
 /// All counters, and the registry that names them.
 pub(crate) struct Metrics {
@@ -26,6 +28,7 @@ pub(crate) struct Metrics {
     pub(crate) auth: AuthMetrics,
     pub(crate) health: Health,
     pub(crate) latencies: Latencies,
+    pub(crate) limits: LimitCounters,
     bodies_bytes: Family<ByProtocol, Counter>,
     records: Family<ByProtocol, Counter>,
     lines_bytes: Family<ByProtocol, Counter>,
@@ -102,6 +105,7 @@ impl Metrics {
             auth: AuthMetrics::register(&mut registry),
             health: Health::register(&mut registry),
             latencies: Latencies::register(&mut registry),
+            limits: LimitCounters::register(&mut registry),
             registry,
             bodies_bytes: Family::default(),
             records: Family::default(),

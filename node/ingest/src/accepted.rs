@@ -1,6 +1,7 @@
 //! The result of decoding a request: the accepted records, encoded in chunks and grouped by window, and the reasons for
 //! rejecting others.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -42,6 +43,10 @@ pub struct Rejected {
     pub first: Vec<String>,
     /// Summary of the records whose timestamps are outside the time limits.
     pub untimely: Untimely,
+    /// The names of the limits that records exceeded.
+    pub limits: BTreeSet<&'static str>,
+    /// Explanations that the caller adds to the messages.
+    pub notes: Vec<String>,
 }
 
 /// Records that were rejected because of their timestamps. If the node's clock is wrong, they may have been rejected by
@@ -85,6 +90,7 @@ impl fmt::Display for Rejected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let records = if self.count == 1 { "record was" } else { "records were" };
         write!(f, "{} {records} rejected, all others were kept: {}", self.count, self.first.join("; "))?;
+        self.notes.iter().try_for_each(|note| write!(f, " {note}"))?;
         if self.first.len() == Self::SENTENCES_MAX { f.write_str("; there may be further reasons") } else { Ok(()) }
     }
 }

@@ -135,10 +135,7 @@ impl<'a> RecordCollector<'a> {
         };
         let grown = group.push((stream, labels), timestamp, metadata, line);
         self.chunks_bytes = self.chunks_bytes.saturating_add(grown);
-        if self.chunks_bytes > self.limits.chunks_bytes_max {
-            let (what, limit) = ("decoded records", self.limits.chunks_bytes_max);
-            return Err(BodyError::TooLarge { what, limit, setting: "limits.chunks_bytes_max" });
-        }
+        self.limits.check_chunks(self.chunks_bytes)?;
         self.accepted.record_count += 1;
         self.accepted.lines_bytes += line.len() as u64;
         Ok(())
@@ -160,6 +157,10 @@ impl<'a> RecordCollector<'a> {
     /// Rejects a record of `stream`. For each stream and type of error, only the first record gets a message.
     pub(crate) fn reject(&mut self, stream: StreamAt, error: &RecordError) {
         let rejected = &mut self.accepted.rejected;
+        rejected.limits.extend(match &self.streams[stream.0] {
+            Stream::Good { .. } | Stream::Told => error.limit(),
+            Stream::Bad { error, .. } => error.limit(),
+        });
         match &self.streams[stream.0] {
             Stream::Good { labels, .. } => {
                 let is_full = self.explained.len() >= 2 * Rejected::SENTENCES_MAX;
@@ -330,6 +331,26 @@ pub(crate) enum RecordError {
     TooDeep { max: usize },
     #[error("a record, resource or scope has more than {max} values")]
     TooManyValues { max: usize },
+}
+
+impl RecordError {
+    /// Returns the name of the exceeded limit.
+    fn limit(&self) -> Option<&'static str> {
+        match self {
+            Self::LineBytes { .. } => Some("limits.line_bytes_max"),
+            Self::TooOld { .. } => Some("limits.past_max"),
+            Self::TooNew { .. } => Some("limits.future_max"),
+            Self::MetadataEntries { .. } => Some("limits.metadata_entries_max"),
+            Self::MetadataBytes { .. } => Some("limits.metadata_bytes_max"),
+            Self::Windows { .. } => Some("limits.windows_max"),
+            Self::Stream
+            | Self::NotATimestamp(_)
+            | Self::NotRfc3339(_)
+            | Self::MetadataNameless
+            | Self::TooDeep { .. }
+            | Self::TooManyValues { .. } => None,
+        }
+    }
 }
 
 /// Describes a timestamp outside the limits. Says so if it looks like seconds, milliseconds or microseconds, which

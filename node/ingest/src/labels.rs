@@ -34,7 +34,7 @@ pub(crate) fn check(mut pairs: Vec<(String, String)>, limits: &Limits) -> Result
 /// Returns the labels with `service_name` added, which does not count towards the limits. Its value is copied from the
 /// first label in `discover_service_name` that the stream has. If the stream has none of them, the value is
 /// `unknown_service` (Loki documentation, "Understand labels"). An existing `service_name` stays.
-pub(crate) fn with_service_name(labels: Labels, limits: &Limits) -> Labels {
+pub fn with_service_name(labels: Labels, limits: &Limits) -> Labels {
     let names = &limits.discover_service_name;
     if names.is_empty() || labels.value(SERVICE_NAME).is_some() {
         return labels;
@@ -72,6 +72,19 @@ pub(crate) enum LabelError {
     NotUtf8,
     #[error("the request has more than limits.streams_max ({max}) streams; send smaller requests")]
     Streams { max: usize },
+}
+
+impl LabelError {
+    /// Returns the name of the exceeded limit.
+    pub(crate) fn limit(&self) -> Option<&'static str> {
+        match self {
+            Self::Names { .. } => Some("limits.label_names_max"),
+            Self::NameBytes { .. } => Some("limits.label_name_bytes_max"),
+            Self::ValueBytes { .. } => Some("limits.label_value_bytes_max"),
+            Self::Streams { .. } => Some("limits.streams_max"),
+            Self::None | Self::Name(_) | Self::Doubled(_) | Self::Selector { .. } | Self::NotUtf8 => None,
+        }
+    }
 }
 
 /// The label that Grafana's Logs Drilldown uses to list services.

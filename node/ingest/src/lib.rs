@@ -30,5 +30,6 @@ mod sample;
 
 pub use accepted::{Accepted, Group, Rejected, Untimely};
 pub use body::{BodyError, Form, decompress};
+pub use labels::with_service_name;
 pub use level::LEVEL_SCAN_BYTES;
 pub use limits::{Limits, LimitsError};

@@ -5,6 +5,7 @@ use std::time::Duration;
 use logmesh_protocol::batch::BATCH_BYTES_MAX;
 use thiserror::Error;
 
+use crate::body::BodyError;
 use crate::labels::SERVICE_NAME;
 use crate::level::ENTRY_BYTES_MAX;
 
@@ -75,6 +76,19 @@ impl Limits {
         }
         let record = self.record_bytes_max();
         if record > BATCH_BYTES_MAX / 2 { Err(LimitsError::Record(record)) } else { Ok(()) }
+    }
+
+    /// Checks the total bytes of a request's chunks.
+    #[inline]
+    pub fn check_chunks(&self, bytes: usize) -> Result<(), BodyError> {
+        if bytes <= self.chunks_bytes_max {
+            return Ok(());
+        }
+        Err(BodyError::TooLarge {
+            what: "decoded records",
+            limit: self.chunks_bytes_max,
+            setting: "limits.chunks_bytes_max",
+        })
     }
 
     /// Returns the maximum bytes of a chunk with a single record.

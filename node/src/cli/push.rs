@@ -187,7 +187,8 @@ fn looks_like_label(path: &Path) -> bool {
     !path.exists() && path.to_str().is_some_and(|typed| parse_label(typed).is_ok())
 }
 
-fn parse_label(typed: &str) -> Result<(String, String), String> {
+/// Parses `name=value`.
+pub(super) fn parse_label(typed: &str) -> Result<(String, String), String> {
     let (name, value) = typed.split_once('=').ok_or("a label is written name=value")?;
     let begins_well = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
     if !begins_well || !name.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'_') {

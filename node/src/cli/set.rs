@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client::{ClientError, Target};
+use super::client::Target;
 use super::output::printable;
 use super::{Exit, Failure};
 
@@ -27,10 +27,7 @@ impl Set {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let parameters = [("name", self.name.as_str()), ("value", self.value.as_str())];
         let answer = client.post("/logmesh/v1/settings", &parameters, &[], b"")?;
-        answer.accepted(&client).map_err(|error| match error {
-            ClientError::Refused { status: 400, why, .. } => Failure::Usage(why),
-            other => other.into(),
-        })?;
+        answer.accepted(&client).map_err(Failure::of_arguments)?;
         let (name, value) = (printable(&self.name), printable(&self.value));
         writeln!(
             io::stdout().lock(),

@@ -12,10 +12,13 @@ use tokio::time::sleep;
 ///
 /// Pushes reserve memory in steps. They could therefore deadlock: each holds a part and waits for the rest. To prevent
 /// this, one push at a time may exceed the budget. When this push ends, its memory is free for the others.
+///
+/// One tenant can use up the budget. An additional reserve is therefore open to tenants whose whole [`Demand`] fits into it.
 #[derive(Clone, Debug)]
 pub(crate) struct Budget {
     kibibytes: Arc<Semaphore>,
     kibibytes_max: u32,
+    reserve: Arc<Semaphore>,
     /// The permit to exceed the budget.
     excess: Arc<Semaphore>,
     /// Number of pushes that wait for memory.
@@ -29,14 +32,45 @@ impl Budget {
         Self {
             kibibytes: Arc::new(Semaphore::new(kibibytes_max as usize)),
             kibibytes_max,
+            reserve: Arc::new(Semaphore::new((kibibytes_max / RESERVE_DIVISOR) as usize)),
             excess: Arc::new(Semaphore::new(1)),
             waiting: Arc::default(),
         }
     }
 
-    /// Returns a share that holds nothing yet.
+    /// Returns a share that holds nothing yet, and that cannot use the reserve.
     pub(crate) fn share(&self) -> Share {
-        Share { budget: self.clone(), permit: None, excess: None }
+        Share { budget: self.clone(), permit: None, reserve: None, excess: None, claim: None }
+    }
+
+    /// Returns a share that holds nothing yet, for the tenant with this demand.
+    pub(crate) fn share_of(&self, demand: Demand) -> Share {
+        Share { claim: Some(Claim { demand, kibibytes: 0 }), ..self.share() }
+    }
+}
+
+/// The kibibytes that all pushes of a tenant hold or wait for.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Demand(Arc<AtomicUsize>);
+
+/// The part of one push in a [`Demand`].
+#[derive(Debug)]
+struct Claim {
+    demand: Demand,
+    kibibytes: usize,
+}
+
+impl Claim {
+    /// Changes this part, and returns the whole demand.
+    fn set(&mut self, kibibytes: usize) -> usize {
+        self.demand.0.fetch_sub(std::mem::replace(&mut self.kibibytes, kibibytes), Ordering::Relaxed);
+        self.demand.0.fetch_add(kibibytes, Ordering::Relaxed) + kibibytes
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }
 
@@ -45,18 +79,20 @@ impl Budget {
 pub(crate) struct Share {
     budget: Budget,
     permit: Option<OwnedSemaphorePermit>,
+    reserve: Option<OwnedSemaphorePermit>,
     excess: Option<OwnedSemaphorePermit>,
+    claim: Option<Claim>,
 }
 
 impl Share {
-    /// Returns whether other pushes wait for memory.
+    /// Returns whether other pushes wait for the memory of this share.
     pub(crate) fn is_short(&self) -> bool {
-        self.budget.waiting.load(Ordering::Relaxed) > 0
+        self.permit.is_some() && self.budget.waiting.load(Ordering::Relaxed) > 0
     }
 
     /// Releases the share, then reserves `bytes`. The push therefore holds no memory while it waits.
     pub(crate) async fn retake(&mut self, bytes: usize) -> Result<(), Exhausted> {
-        (self.permit, self.excess) = (None, None);
+        (self.permit, self.reserve, self.excess) = (None, None, None);
         self.grow(bytes).await
     }
 
@@ -64,20 +100,18 @@ impl Share {
     /// whole budget.
     pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), Exhausted> {
         let wanted = u32::try_from(bytes >> 10).unwrap_or(u32::MAX).saturating_add(1).min(self.budget.kibibytes_max);
-        let had = self.permit.as_ref().map_or(0, |permit| u32::try_from(permit.num_permits()).unwrap_or(u32::MAX));
+        let had: u32 = self.permit.iter().chain(&self.reserve).map(|permit| permit.num_permits() as u32).sum();
         let Some(more) = wanted.checked_sub(had).filter(|more| *more > 0 && self.excess.is_none()) else {
             return Ok(());
         };
-        let permit = match self.budget.kibibytes.clone().try_acquire_many_owned(more) {
-            Ok(permit) => permit,
-            Err(_) => match self.wait(more).await? {
-                Some(permit) => permit,
-                None => return Ok(()),
-            },
-        };
-        match &mut self.permit {
-            Some(held) => held.merge(permit),
-            None => self.permit = Some(permit),
+        let reserve_max = (self.budget.kibibytes_max / RESERVE_DIVISOR) as usize;
+        let is_small = self.claim.as_mut().is_some_and(|claim| claim.set(wanted as usize) <= reserve_max);
+        if let Ok(permit) = self.budget.kibibytes.clone().try_acquire_many_owned(more) {
+            merge(&mut self.permit, permit);
+        } else if is_small && let Ok(permit) = self.budget.reserve.clone().try_acquire_many_owned(more) {
+            merge(&mut self.reserve, permit);
+        } else if let Some(permit) = self.wait(more).await? {
+            merge(&mut self.permit, permit);
         }
         Ok(())
     }
@@ -94,6 +128,13 @@ impl Share {
             }
             () = sleep(BUDGET_WAIT) => Err(Exhausted),
         }
+    }
+}
+
+fn merge(held: &mut Option<OwnedSemaphorePermit>, permit: OwnedSemaphorePermit) {
+    match held {
+        Some(held) => held.merge(permit),
+        None => *held = Some(permit),
     }
 }
 
@@ -119,3 +160,22 @@ pub(crate) struct Exhausted;
 
 /// How long a push waits for memory.
 const BUDGET_WAIT: Duration = Duration::from_secs(5);
+/// The reserve is a quarter of the budget, and so a fifth of the total.
+const RESERVE_DIVISOR: u32 = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_that_uses_up_the_budget_does_not_block_a_small_one() {
+        let (budget, loud, quiet) = (Budget::new(1 << 20), Demand::default(), Demand::default());
+        let mut all = budget.share_of(loud.clone());
+        all.grow(1 << 20).await.unwrap();
+        assert_eq!(budget.share_of(loud).grow(1).await, Err(Exhausted));
+        for _ in 0..3 {
+            assert_eq!(budget.share_of(quiet.clone()).grow(200 << 10).await, Ok(()));
+        }
+        assert_eq!(budget.share_of(quiet).grow(300 << 10).await, Err(Exhausted));
+    }
+}

@@ -39,6 +39,11 @@ impl Params {
         named.next().map(|(_, value)| value.as_str())
     }
 
+    /// Returns whether `name` is present, even with an empty value.
+    pub(crate) fn contains(&self, name: &str) -> bool {
+        self.0.iter().any(|(other, _)| other == name)
+    }
+
     /// Returns all values of `name` that are not empty.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let named = self.0.iter().filter(move |(other, value)| other == name && !value.is_empty());

@@ -59,11 +59,15 @@ struct Received {
     strict_copies: Option<u8>,
     /// The response if records were rejected and this node's clock may be the reason.
     postponed: Option<Refused>,
+    warnings: Vec<String>,
 }
 
 impl Received {
     fn with_copies(&self, mut response: Response) -> Response {
         response.headers_mut().insert(COPIES, HeaderValue::from(u16::from(self.copies)));
+        for warning in self.warnings.iter().filter_map(|warning| HeaderValue::from_str(warning).ok()) {
+            response.headers_mut().append(WARNING, warning);
+        }
         response
     }
 
@@ -110,12 +114,24 @@ async fn receive(app: &App, request: Request, protocol: Protocol) -> Result<Rece
     }
     let strict = params.flag("strict")?;
     let body_bytes_max = app.config.limits.body_bytes_max;
-    let mut admitted = app.intake.admit(Delivery { copies, ..delivery })?;
+    let mut admitted = match app.intake.admit(Delivery { copies, ..delivery }) {
+        Ok(admitted) => admitted,
+        Err(error) => {
+            body::discard_later(body);
+            return Err(error.into());
+        }
+    };
     let body = body::read(&parts.headers, body, body_bytes_max, &mut admitted.share).await?;
     app.metrics.on_body(protocol.name(), body.len());
     let stored = store(app, (&parts.headers, &parts.uri), body, protocol, admitted).await?;
     let (strict_copies, postponed) = (strict.then_some(copies), stored.postponed.map(Refused::from));
-    Ok(Received { accepted: stored.accepted, copies: stored.copies, strict_copies, postponed })
+    Ok(Received {
+        accepted: stored.accepted,
+        copies: stored.copies,
+        strict_copies,
+        postponed,
+        warnings: stored.warnings,
+    })
 }
 
 /// Decodes a body and stores its records.
@@ -188,6 +204,7 @@ impl From<IntakeError> for Refused {
     fn from(error: IntakeError) -> Self {
         let status = match error {
             IntakeError::Body(error) => return error.into(),
+            IntakeError::Limit(exceeded) => return exceeded.into(),
             IntakeError::Memory => StatusCode::TOO_MANY_REQUESTS,
             IntakeError::DiskFull { .. } => StatusCode::INSUFFICIENT_STORAGE,
             IntakeError::Bug => StatusCode::INTERNAL_SERVER_ERROR,
@@ -207,5 +224,7 @@ impl From<IntakeError> for Refused {
 
 /// The header with the number of nodes that have stored a push durably.
 pub(super) const COPIES: &str = "logmesh-copies";
+/// The header that names a label that became metadata.
+const WARNING: &str = "logmesh-warning";
 /// Usual compression ratio of logs.
 const USUAL_RATIO: usize = 12;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::access::{self, Access};
 use super::auth::{self, Right, Rule};
-use super::{App, SharedApp, admin, delete, latency, login, page, push, read, settings, tail, tokens};
+use super::{App, SharedApp, admin, delete, latency, limits, login, page, push, read, rules, settings, tail, tokens};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 
@@ -115,6 +115,8 @@ fn administration() -> Routes {
         ("/logmesh/v1/segments", get(admin::segments)),
         ("/logmesh/v1/settings", get(settings::list).post(settings::change)),
         ("/logmesh/v1/tokens", get(tokens::list).post(tokens::create).delete(tokens::revoke)),
+        ("/logmesh/v1/limits", get(limits::list).post(limits::set).delete(limits::unset)),
+        ("/logmesh/v1/rules", get(rules::list).post(rules::add).delete(rules::remove)),
         ("/logmesh/v1/forget", post(admin::forget)),
         ("/logmesh/v1/leave", post(admin::leave)),
     ]

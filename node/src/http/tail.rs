@@ -32,6 +32,7 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::{App, NodeState, SharedApp};
 use crate::clock::Clock;
+use crate::limits::{Limit, Slot};
 use crate::query::{Follow, MeshTail, Outcome, TailEvent, Work};
 
 /// `/loki/api/v1/tail`
@@ -47,6 +48,7 @@ pub(super) async fn tail(
         Refused::bad_request("this route needs a WebSocket: connect with ws:// and an Upgrade header, as logcli does")
     })?;
     app.refuse_while_looking()?;
+    let slot = app.limiter.tenant(&request.tenant).start_tail()?;
     let Ok(permit) = app.tails.clone().try_acquire_owned() else {
         app.metrics.tails_refused.inc();
         let message = format!("this node already serves {} tails (query.tails_max)", app.config.query.tails_max);
@@ -54,7 +56,7 @@ pub(super) async fn tail(
     };
     // A browser that sends its token as a subprotocol needs another one that the node can confirm.
     let upgrade = upgrade.protocols(["logmesh"]);
-    Ok(upgrade.max_message_size(CLIENT_BYTES_MAX).on_upgrade(|socket| run(app, request, socket, permit)))
+    Ok(upgrade.max_message_size(CLIENT_BYTES_MAX).on_upgrade(|socket| run(app, request, socket, (permit, slot))))
 }
 
 /// The parameters of a tail.
@@ -64,6 +66,7 @@ struct TailRequest {
     expr: Expr,
     start: Timestamp,
     limit: u32,
+    entries_max: u32,
     delay: Duration,
     encoding: Encoding,
 }
@@ -85,13 +88,14 @@ impl TailRequest {
             let message = format!("parameter delay_for: {delay} is above the maximum of {DELAY_SECONDS_MAX} seconds");
             return Err(Refused::bad_request(message));
         }
-        let entries_max = app.config.query.entries_max;
-        let limit = params.number("limit")?.unwrap_or(LIMIT);
-        if limit > entries_max {
-            let message = format!("parameter limit: {limit} is above the maximum of {entries_max} (query.entries_max)");
-            return Err(Refused::bad_request(message));
-        }
-        let start = params.timestamp("start")?.unwrap_or_else(|| Clock::timestamp().saturating_sub(HOUR));
+        let (readers, now) = (app.limiter.readers(&[caller.tenant()?]), Clock::timestamp());
+        readers.start_request()?;
+        let entries_max = readers.count_max(Limit::Entries);
+        let limit = params.number("limit")?.unwrap_or(LIMIT.min(entries_max));
+        readers.check_entries("limit", limit)?;
+        let start = params.timestamp("start")?.unwrap_or(now.saturating_sub(readers.range_within(HOUR)));
+        readers
+            .check_lookback(now.as_nanos().saturating_sub(start.as_nanos()), "parameter start: it is too long ago")?;
         let flags = headers.get("x-loki-response-encoding-flags").and_then(|value| value.to_str().ok());
         let flags = flags.or(params.first("encoding_flags"));
         let categorize_labels =
@@ -102,6 +106,7 @@ impl TailRequest {
             expr: Expr::Log(log),
             start,
             limit,
+            entries_max,
             delay: Duration::from_secs(delay.into()),
             encoding: Encoding { categorize_labels },
         };
@@ -121,7 +126,7 @@ impl TailRequest {
 }
 
 /// Serves one client until it disconnects or times out, or the node stops.
-async fn run(app: SharedApp, request: TailRequest, socket: WebSocket, _permit: OwnedSemaphorePermit) {
+async fn run(app: SharedApp, request: TailRequest, socket: WebSocket, _permits: (OwnedSemaphorePermit, Slot)) {
     let (mut sink, stream) = socket.split();
     app.metrics.tails.inc();
     let (code, reason) = match follow(&app, &request, &mut sink, stream).await {
@@ -235,7 +240,7 @@ impl Session<'_> {
             TailEvent::NodeAdded => {
                 // Query the entries that the added node accepted before the tail followed it. If this fails, the client
                 // does not get them.
-                let limit = self.app.config.query.entries_max;
+                let limit = self.request.entries_max;
                 if let Err(reason) = self.query_stored(limit).await {
                     debug!(reason, "tail failed to query the entries that it has missed");
                 }

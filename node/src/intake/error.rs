@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::config::{show_duration, show_size};
 use crate::handles::{Exhausted, Refusal};
+use crate::limits::Exceeded;
 
 /// Why a delivery was not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -15,6 +16,9 @@ pub(crate) enum IntakeError {
     /// The body cannot be decoded, or is too large.
     #[error(transparent)]
     Body(#[from] BodyError),
+    /// The tenant has reached a limit.
+    #[error(transparent)]
+    Limit(#[from] Exceeded),
     /// Other deliveries hold the memory that this one needs.
     #[error("this node is receiving as much as its memory allows; send this again a little later")]
     Memory,
@@ -52,6 +56,7 @@ impl IntakeError {
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         let seconds = match self {
             Self::Body(_) | Self::Bug => return None,
+            Self::Limit(exceeded) => return exceeded.retry_after,
             Self::Memory | Self::Store => 1,
             Self::Stopping | Self::DiskFailed(_) => 5,
             // Peers confirm a clock within 30 seconds.

@@ -9,7 +9,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::limits::{Exceeded, Readers, Slot};
 
 /// The limits on the queries that this node coordinates.
 #[derive(Debug)]
@@ -23,6 +25,7 @@ pub(crate) struct Admission {
 #[derive(Debug)]
 pub(crate) struct Admitted {
     _query: OwnedSemaphorePermit,
+    _slots: Vec<Slot>,
     memory: Memory,
 }
 
@@ -58,15 +61,23 @@ impl Admission {
         }
     }
 
-    /// Waits until a query may run. Returns `None` after `wait`.
-    pub(crate) async fn admit(&self, wait: Duration) -> Option<Admitted> {
+    /// Waits until a query of `readers` may run. Tenants take turns. After `wait`, fails if a tenant is still at its
+    /// limit, and returns `None` if the node is.
+    pub(crate) async fn admit(&self, readers: &Readers, wait: Duration) -> Result<Option<Admitted>, Exceeded> {
+        let deadline = Instant::now() + wait;
+        let slots = readers.start_query(deadline).await?;
         let admitted = async {
+            let _turn = readers.turn().await;
             let query = self.queries.clone().acquire_owned().await.ok()?;
             let held = self.kibibytes.clone().acquire_many_owned(FIRST_KIBIBYTES).await.ok()?;
             let (kibibytes, kibibytes_max) = (self.kibibytes.clone(), self.kibibytes_max);
-            Some(Admitted { _query: query, memory: Memory { kibibytes, kibibytes_max, held: Mutex::new(held) } })
+            Some(Admitted {
+                _query: query,
+                _slots: slots,
+                memory: Memory { kibibytes, kibibytes_max, held: Mutex::new(held) },
+            })
         };
-        timeout(wait, admitted).await.ok().flatten()
+        Ok(timeout_at(deadline, admitted).await.ok().flatten())
     }
 }
 
@@ -114,37 +125,55 @@ const MEMORY_WAIT: Duration = Duration::from_secs(5);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::Limiter;
 
     const WAIT: Duration = Duration::from_secs(1);
+
+    async fn admit(admission: &Admission) -> Option<Admitted> {
+        admission.admit(&Readers::default(), WAIT).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_tenants_take_turns() {
+        let (admission, limiter, order) =
+            (Admission::new(1, 16 << 20), Limiter::with_rows(&[]), Mutex::new(String::new()));
+        let query = async |tenant: char| {
+            let _admitted = admission.admit(&limiter.readers(&[tenant.to_string()]), WAIT).await.unwrap().unwrap();
+            order.lock().push(tenant);
+            tokio::time::sleep(WAIT / 100).await;
+        };
+        futures::future::join_all("aaaaaabb".chars().map(query)).await;
+        assert_eq!(*order.lock(), "aababaaa");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn the_number_of_queries_is_limited() {
         let admission = Admission::new(1, 16 << 20);
-        let first = admission.admit(WAIT).await.unwrap();
-        assert!(admission.admit(WAIT).await.is_none());
+        let first = admit(&admission).await.unwrap();
+        assert!(admit(&admission).await.is_none());
         // An answer that is being sent counts against the memory, but not against the number of queries.
         let _memory = first.into_memory(1 << 20);
-        assert!(admission.admit(WAIT).await.is_some());
+        assert!(admit(&admission).await.is_some());
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_memory_of_queries_is_limited() {
         let admission = Admission::new(9, 4 << 20);
-        let large = admission.admit(WAIT).await.unwrap();
+        let large = admit(&admission).await.unwrap();
         assert_eq!(large.reserve(2 << 20).await, Ok(()));
-        let other = admission.admit(WAIT).await.unwrap();
-        assert!(admission.admit(WAIT).await.is_none());
+        let other = admit(&admission).await.unwrap();
+        assert!(admit(&admission).await.is_none());
         assert_eq!(other.reserve(1).await, Err(NoMemory::Busy));
         assert_eq!(large.reserve(2 << 20).await, Err(NoMemory::TooLarge));
         large.release();
         assert_eq!(other.reserve(1 << 20).await, Ok(()));
-        assert!(admission.admit(WAIT).await.is_some());
+        assert!(admit(&admission).await.is_some());
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_of_two_queries_that_wait_for_each_others_memory_succeeds() {
         let admission = Admission::new(9, 8 << 20);
-        let (first, second) = (admission.admit(WAIT).await.unwrap(), admission.admit(WAIT).await.unwrap());
+        let (first, second) = (admit(&admission).await.unwrap(), admit(&admission).await.unwrap());
         let grow = async |query: Admitted| {
             for _ in 0..5 {
                 query.reserve(1 << 20).await?;

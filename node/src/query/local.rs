@@ -19,6 +19,7 @@ use super::tail::Feed;
 use super::tenants::Scope;
 use super::wire::{Answer, Ask, Scan, Scanned};
 use crate::handles::Mesh;
+use crate::limits::Limiter;
 
 /// Answers the requests of all coordinators, including the one on this node.
 #[derive(Clone)]
@@ -27,6 +28,7 @@ pub(crate) struct Local {
     store: Store,
     scans: Arc<Semaphore>,
     counts: Arc<Counts>,
+    limiter: Arc<Limiter>,
     /// The batches that this node accepts, for tails.
     pub(super) feed: Arc<Feed>,
     /// The current deletions.
@@ -57,16 +59,16 @@ impl Drop for CancelOnDrop {
 }
 
 impl Local {
-    /// Creates the service. It runs at most `scans_max` scans at once; further scans wait.
+    /// Creates the service. It runs at most [`SCANS_MAX`] scans at once; further scans wait.
     pub(crate) fn new(
         mesh: Mesh,
         store: Store,
-        scans_max: usize,
+        limiter: Arc<Limiter>,
         feed: Arc<Feed>,
         deleted: watch::Receiver<Deleted>,
     ) -> Self {
-        let scans = Arc::new(Semaphore::new(scans_max));
-        Self { mesh, store, scans, counts: Arc::default(), feed, deleted }
+        let scans = Arc::new(Semaphore::new(SCANS_MAX));
+        Self { mesh, store, scans, counts: Arc::default(), limiter, feed, deleted }
     }
 
     /// Returns the number of running scans, including cancelled ones that have not stopped yet.
@@ -108,9 +110,10 @@ impl Local {
         let cancel = CancelOnDrop::new(cancelled.clone());
         let (store, counts) = (self.store.clone(), self.counts.clone());
         let masks = self.deleted.borrow().masks.clone();
+        let readers = self.limiter.readers(&tenants);
         counts.running.fetch_add(1, Ordering::Relaxed);
         let run = tokio::task::spawn_blocking(move || {
-            let run = || run(&store, (&Scope { tenants, selector }, work), selection, (&masks, &cancelled));
+            let run = || run(&store, (&Scope { tenants, selector }, work), selection, (&masks, &cancelled), &readers);
             let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
             counts.running.fetch_sub(1, Ordering::Relaxed);
             counts.cancelled.fetch_add(u64::from(cancelled.is_raised()), Ordering::Relaxed);
@@ -149,3 +152,6 @@ impl Local {
         }
     }
 }
+
+/// Maximum concurrent scans of this node's data. Further ones wait. A guess: several for each core.
+const SCANS_MAX: usize = 16;

@@ -21,14 +21,16 @@ use super::mask::{Masks, visible};
 use super::tenants::{Scope, Tagger};
 use super::volume::{VolumeMerge, VolumeQuery};
 use super::wire::{Listing, Outcome, PatternsQuery, Scanned, Work};
+use crate::limits::{Limit, Readers};
 
 /// Runs `work` for `scope` over the selected batches, without the records that `masks` hide. Fails soon after
-/// `cancelled` is raised.
+/// `cancelled` is raised, or when it has scanned more than `readers` may.
 pub(super) fn run(
     store: &Store,
     (Scope { tenants, selector }, work): (&Scope, Work),
     selection: BTreeMap<SegmentId, Selection>,
     (masks, cancelled): (&Masks, &Interrupt),
+    readers: &Readers,
 ) -> Result<Scanned, String> {
     let ids: Vec<SegmentId> = selection.keys().copied().collect();
     let only = selection.into_iter().filter_map(|(segment, selected)| match selected {
@@ -36,7 +38,7 @@ pub(super) fn run(
         Selection::Only(seqs) => Some((segment, seqs)),
     });
     let selector = selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
-    let run = Run { store, tenants, selector, ids: &ids, only: &only.collect(), masks, cancelled };
+    let run = Run { store, tenants, selector, ids: &ids, only: &only.collect(), masks, cancelled, readers };
     cancelled.within(|| run.work(work))
 }
 
@@ -65,6 +67,7 @@ struct Run<'a> {
     only: &'a BTreeMap<SegmentId, SeqSet>,
     masks: &'a Masks,
     cancelled: &'a Interrupt,
+    readers: &'a Readers,
 }
 
 /// Which rows to read.
@@ -211,6 +214,7 @@ impl Run<'_> {
                 return Err(interrupted());
             }
             read.bytes += scanned.bytes_scanned;
+            self.readers.check_scanned(read.bytes).map_err(|exceeded| exceeded.to_string())?;
             read.rows += scanned.rows_scanned;
             read.blocks += scanned.blocks_read;
             read.add_missing(scanned);
@@ -239,6 +243,7 @@ impl Run<'_> {
             lines: if needs_lines { LineText::Lines } else { wanted.lines },
             counting: masked.as_ref().map(|masked| masked as &dyn Counting).or(wanted.counting),
             is_cancelled: &|| self.cancelled.is_raised(),
+            bytes_max: self.readers.max(Limit::ScannedBytes),
             ..ScanRequest::new(tenant, wanted.range, self.ids)
         };
         let (mask, failed) = (mask.map(Mutex::new), OnceLock::new());

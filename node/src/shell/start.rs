@@ -40,6 +40,7 @@ use crate::handles::shared_settings::{self, SETTINGS_KEY};
 use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
 use crate::http::{self, App, Auth, Listener, Oidc, OidcError, Token};
 use crate::intake::Intake;
+use crate::limits::Limiter;
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
 use crate::tls::{Acceptor, TlsError};
@@ -185,7 +186,8 @@ fn join(
     let performer = Performer::new(store.clone(), sender, gossip.clone(), mesh.clone(), told);
     let task = mesh_task((replica, clock), performer, metrics.clone(), stopped_sender, state.clone());
     let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
-    let local = Local::new(mesh.clone(), store.clone(), SCANS_MAX, feed.clone(), deleted.clone());
+    let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
+    let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
     let coordinator = Coordinator {
         node,
         mesh: mesh.clone(),
@@ -203,7 +205,8 @@ fn join(
     let app = Arc::new(App {
         auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
         node,
-        intake: Arc::new(Intake::new(&config, (&mesh, &store), &settings, &state, &metrics)),
+        intake: Arc::new(Intake::new(&config, (&mesh, &store, &limiter), &settings, &state, &metrics)),
+        limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         config,
         mesh: mesh.clone(),
@@ -471,8 +474,6 @@ const REQUESTS_MAX: usize = 256 + FOLLOWERS_MAX;
 const REQUESTS_PER_PEER_MAX: usize = 64 + TAILS_OF_ONE_MAX;
 /// Maximum live tails of one peer. Exceeds the default of `query.tails_max`, because a peer may have raised it.
 const TAILS_OF_ONE_MAX: usize = 128;
-/// Maximum concurrent scans of this node's data. Further ones wait. A guess: several for each core.
-const SCANS_MAX: usize = 16;
 const LAST_WORD_ROUNDS: u32 = 4;
 const HTTP_END_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 

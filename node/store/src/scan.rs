@@ -64,6 +64,8 @@ pub struct ScanRequest<'a> {
     pub counting: Option<&'a dyn Counting>,
     /// Returns whether to end the scan. Its rows are incomplete then.
     pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
+    /// The scan ends when [`ScanOutcome::bytes_scanned`] exceeds this. Its rows are incomplete then.
+    pub bytes_max: u64,
 }
 
 impl<'a> ScanRequest<'a> {
@@ -81,6 +83,7 @@ impl<'a> ScanRequest<'a> {
             lines: LineText::Lines,
             counting: None,
             is_cancelled: &|| false,
+            bytes_max: u64::MAX,
         }
     }
 }
@@ -159,7 +162,7 @@ impl Scan<'_> {
         };
         in_order(units, &work, &mut |at, (read, found)| {
             findings.add(found);
-            if (request.is_cancelled)() {
+            if (request.is_cancelled)() || findings.outcome.bytes_scanned > request.bytes_max {
                 return ControlFlow::Break(());
             }
             let Some(read) = read? else { return ControlFlow::Continue(()) };

@@ -8,13 +8,18 @@ use logmesh_logql as logql;
 use serde_json::{Value, json};
 
 use super::super::SharedApp;
+use super::super::caller::Caller;
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, bad_request};
 use crate::config::Config;
+use crate::limits::Limit;
 
 /// `/loki/api/v1/format_query`
-pub(in super::super) async fn format_query(request: HttpRequest) -> Result<Json<Value>, Refused> {
-    let request = ReadRequest::read(request).await?;
+pub(in super::super) async fn format_query(
+    State(app): State<SharedApp>,
+    request: HttpRequest,
+) -> Result<Json<Value>, Refused> {
+    let request = ReadRequest::read(&app, request).await?;
     let expr = logql::parse(request.params.required("query")?).map_err(bad_request)?;
     Ok(Json(json!({ "status": "success", "data": logql::pretty(&expr) })))
 }
@@ -32,35 +37,39 @@ pub(in super::super) async fn build_info() -> Json<Value> {
 }
 
 /// `/loki/api/v1/drilldown-limits`. Grafana's Logs Drilldown needs this to start.
-pub(in super::super) async fn drilldown_limits(State(app): State<SharedApp>) -> Json<Value> {
+pub(in super::super) async fn drilldown_limits(
+    State(app): State<SharedApp>,
+    caller: Caller,
+) -> Result<Json<Value>, Refused> {
+    let readers = app.limiter.readers(&caller.scope()?.tenants);
     let (query, limits) = (&app.config.query, &app.config.limits);
-    Json(json!({
+    Ok(Json(json!({
         "limits": {
             "discover_log_levels": true,
             "discover_service_name": limits.discover_service_name,
-            "max_entries_limit_per_query": query.entries_max,
-            "max_line_size": limits.line_bytes_max,
+            "max_entries_limit_per_query": readers.max(Limit::Entries),
+            "max_line_size": readers.max(Limit::LineBytes),
             "max_line_size_truncate": false,
-            "max_query_length": go_duration(query.range_max),
+            "max_query_length": go_duration(readers.range_within(std::time::Duration::MAX)),
             "max_query_lookback": "0s",
             "max_query_range": "0s",
-            "max_query_series": query.series_max,
+            "max_query_series": readers.max(Limit::Series),
             "metric_aggregation_enabled": false,
             "pattern_persistence_enabled": false,
             "query_timeout": go_duration(query.timeout),
             "retention_period": go_duration(app.settings.current().retention),
             "volume_enabled": true,
-            "volume_max_series": query.series_max,
+            "volume_max_series": readers.max(Limit::Series),
         },
         "pattern_ingester_enabled": true,
         "version": LOKI_VERSION,
-    }))
+    })))
 }
 
 /// `/config`: the settings as YAML. With `mode=diffs`, returns only the settings that differ from their defaults. With
 /// `mode=defaults`, returns the defaults.
 pub(in super::super) async fn config(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let config = Config { mesh: app.settings.current(), ..app.config.clone() };
     let text = match request.params.first("mode") {
         None => config.to_yaml(),

@@ -7,16 +7,16 @@ use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher,
 use logmesh_protocol::time::TimeRange;
 use serde_json::json;
 
+use super::super::SharedApp;
 use super::super::params::Params;
 use super::super::refusal::Refused;
-use super::super::{App, SharedApp};
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use crate::query::{Outcome, Work};
 
 /// `/logmesh/v1/compare`
 pub(in super::super) async fn compare(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
-    let (sets, threshold) = (sets(&app, &request)?, threshold(&request.params)?);
+    let request = ReadRequest::read(&app, request).await?;
+    let (sets, threshold) = (sets(&request)?, threshold(&request.params)?);
     let ignored = request.params.all("ignore").flat_map(|names| names.split(','));
     let ignored: Vec<String> = ignored.chain(request.params.first("by")).map(str::to_owned).collect();
     let work = |limit| Work::Compare(Comparison { sets: sets.clone(), limit });
@@ -41,15 +41,15 @@ fn samples_of(outcome: Outcome) -> Option<Samples> {
 }
 
 /// Returns the selection and the baseline.
-fn sets(app: &App, request: &ReadRequest) -> Result<[LineSet; 2], Refused> {
+fn sets(request: &ReadRequest) -> Result<[LineSet; 2], Refused> {
     let params = &request.params;
-    let range = request.range(app, HOUR)?;
+    let range = request.range(HOUR)?;
     let start = params.timestamp("baseline_start")?.unwrap_or(range.start);
     let end = params.timestamp("baseline_end")?.unwrap_or(range.end);
     if end < start {
         return Err(Refused::bad_request("the baseline ends before it starts (baseline_start, baseline_end)"));
     }
-    let baseline_range = app.allowed_range(TimeRange { start, end })?;
+    let baseline_range = request.allowed_range(TimeRange { start, end })?;
     let [query, baseline_query] = queries(params)?.map(|log| Expr::Log(log).to_string());
     if query == baseline_query && range.start <= start && end <= range.end {
         return Err(Refused::bad_request(

@@ -31,8 +31,8 @@ pub(in super::super) async fn counts(
     Path(kind): Path<String>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
-    let range = request.range(&app, HOUR)?;
+    let request = ReadRequest::read(&app, request).await?;
+    let range = request.range(HOUR)?;
     if range.start == range.end {
         return Err(Refused::bad_request("the time range is empty"));
     }
@@ -112,6 +112,7 @@ impl Count {
         };
         missing::combine(&mut self.completeness, results.completeness);
         self.bytes += results.bytes;
+        self.request.readers.check_scanned(self.bytes)?;
         self.left_nanos -= nanos(slice);
         self.slice_nanos = self.slice_nanos.max(nanos(slice).saturating_mul(growth(begun.elapsed())));
         app.run_blocking(move || self.tally.add(&plan, results.outcomes, repeated.as_ref()).map(|()| self)).await?

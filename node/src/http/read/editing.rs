@@ -18,7 +18,7 @@ use crate::query::Listing;
 
 /// `/logmesh/v1/check`
 pub(in super::super) async fn check(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let query = query_of(&request)?.to_owned();
     let answer = app.run_blocking(move || {
         let Some(logql::Diagnosis { message, span, suggestion }) = logql::diagnose(&query) else {
@@ -35,7 +35,7 @@ pub(in super::super) async fn complete(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let (query, limit) = (query_of(&request)?, request.limit(ITEMS_LIMIT)? as usize);
     let mut boundaries = query.char_indices().map(|(at, _)| at).chain([query.len()]);
     let at = request.params.number("position")?.map_or(Some(query.len()), |position| boundaries.nth(position as usize));
@@ -112,7 +112,7 @@ async fn sample(
     field: Option<&str>,
 ) -> Result<(BTreeSet<String>, Completeness), Refused> {
     let Ok(expr @ Expr::Log(_)) = logql::parse(query) else { return Ok(Default::default()) };
-    let range = request.range(app, HOUR)?;
+    let range = request.range(HOUR)?;
     let params = QueryParams { limit: SAMPLE_LINES, ..QueryParams::range(range.start, range.end, HOUR) };
     let (streams, completeness) = read_streams(app, &request.scope, &expr, &params).await?;
     let texts = streams.iter().flat_map(pairs).filter_map(|(name, value)| match field {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::super::refusal::Refused;
 use super::super::{App, SharedApp};
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::limits::Limit;
 use crate::query::{Field, FieldTable, Outcome, Work};
 
 /// `/loki/api/v1/detected_fields`
@@ -16,7 +17,7 @@ pub(in super::super) async fn detected_fields(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let limit = request.limit(FIELDS_LIMIT)?;
     let (table, completeness) = table(&app, &request).await?;
     let fields: Vec<Value> = table.iter().take(limit as usize).map(|(label, field)| to_json(label, field)).collect();
@@ -29,7 +30,7 @@ pub(in super::super) async fn detected_field_values(
     Path(name): Path<String>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let limit = request.limit(FIELDS_LIMIT)?;
     let (table, completeness) = table(&app, &request).await?;
     let values: Vec<&String> =
@@ -49,17 +50,14 @@ fn to_json(label: &str, field: &Field) -> Value {
 
 async fn table(app: &App, request: &ReadRequest) -> Result<(FieldTable, Completeness), Refused> {
     let log = request.log_query()?;
-    let range = request.range(app, HOUR)?;
+    let range = request.range(HOUR)?;
     let step = request.step(&range)?;
-    let entries_max = app.config.query.entries_max;
+    let entries_max = request.readers.count_max(Limit::Entries);
     let line_limit = match request.params.number("line_limit")? {
         Some(0) => return Err(Refused::bad_request("parameter line_limit: must be at least 1")),
-        Some(lines) if lines > entries_max => {
-            let message = format!("parameter line_limit: {lines} is more than {entries_max} (query.entries_max)");
-            return Err(Refused::bad_request(message));
-        }
         lines => lines.unwrap_or(LINE_LIMIT.min(entries_max)),
     };
+    request.readers.check_entries("line_limit", line_limit)?;
     let parsers = parsers(&log.stages);
     let params = QueryParams { limit: line_limit, ..QueryParams::range(range.start, range.end, step) };
     let plan = logql::plan(&Expr::Log(log), &params).map_err(bad_request)?;

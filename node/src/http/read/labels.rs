@@ -16,7 +16,7 @@ use crate::query::{Listing, Outcome, ScanResults, Work};
 
 /// `/loki/api/v1/labels`
 pub(in super::super) async fn labels(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let (names, completeness) = texts(&app, &request, Listing::Names).await?;
     request.answer(&json!(names).to_string(), &completeness)
 }
@@ -27,7 +27,7 @@ pub(in super::super) async fn label_values(
     Path(name): Path<String>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let (values, completeness) = texts(&app, &request, Listing::Values(name)).await?;
     request.answer(&json!(values).to_string(), &completeness)
 }
@@ -37,7 +37,7 @@ pub(in super::super) async fn legacy_labels(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let (names, completeness) = texts(&app, &request, Listing::Names).await?;
     request.answer_bare(json!({ "values": names }), &completeness)
 }
@@ -48,14 +48,14 @@ pub(in super::super) async fn legacy_label_values(
     Path(name): Path<String>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let (values, completeness) = texts(&app, &request, Listing::Values(name)).await?;
     request.answer_bare(json!({ "values": values }), &completeness)
 }
 
 /// `/loki/api/v1/series`
 pub(in super::super) async fn series(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let selectors: Vec<String> =
         request.params.all("match[]").chain(request.params.all("match")).map(str::to_owned).collect();
     if selectors.is_empty() {
@@ -79,7 +79,7 @@ pub(in super::super) async fn detected_labels(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let selectors = request.params.first("query").map(str::to_owned).into_iter().collect();
     let results = list(&app, &request, selectors, Listing::Streams).await?;
     let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -121,7 +121,7 @@ pub(super) async fn texts_of(
 }
 
 async fn list(app: &App, request: &ReadRequest, selectors: Vec<String>, list: Listing) -> Result<ScanResults, Refused> {
-    let range = request.range(app, SIX_HOURS)?;
+    let range = request.range(SIX_HOURS)?;
     if selectors.len() > SELECTORS_MAX {
         let message =
             format!("parameter match[]: {} selectors, but at most {SELECTORS_MAX} are allowed", selectors.len());

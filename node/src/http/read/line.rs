@@ -19,6 +19,7 @@ use super::super::refusal::Refused;
 use super::super::{App, SharedApp};
 use super::queries::read_streams;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::limits::Limit;
 use crate::query::{Listing, Outcome, Work};
 
 /// `/logmesh/v1/addresses`
@@ -26,10 +27,10 @@ pub(in super::super) async fn addresses(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let time = request.params.timestamp("time")?.ok_or_else(|| Refused::bad_request("parameter time is missing"))?;
     let (lines, completeness) = lines_at(&app, &request, &Expr::Log(request.log_query()?), time).await?;
-    let limit = app.config.query.entries_max as usize;
+    let limit = request.readers.count_max(Limit::Entries) as usize;
     let shown: Vec<Value> = lines.iter().take(limit).map(Line::to_json).collect();
     request.answer_bare(json!({ "lines": shown, "more": lines.len() > limit }), &completeness)
 }
@@ -40,13 +41,9 @@ pub(in super::super) async fn line(
     Path(address): Path<String>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
-    let (limit, max) = (request.params.number("around")?.unwrap_or(0), app.config.query.entries_max);
-    if limit > max {
-        return Err(bad_request(format!(
-            "parameter around: {limit} is above the maximum of {max} (query.entries_max)"
-        )));
-    }
+    let request = ReadRequest::read(&app, request).await?;
+    let limit = request.params.number("around")?.unwrap_or(0);
+    request.readers.check_entries("around", limit)?;
     let (line, mut completeness) = find(&app, &request, &address).await?;
     let circles = circles(&line.labels);
     let Some(circle) = circles.get(request.params.number("circle")?.unwrap_or(0) as usize) else {

@@ -15,12 +15,12 @@ pub(in super::super) async fn patterns(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let query = request.params.required("query")?.to_owned();
     if let Expr::Metric(_) = logql::parse(&query).map_err(bad_request)? {
         return Err(Refused::bad_request("parameter query: must be a log query, not a metric query"));
     }
-    let range = request.range(&app, HOUR)?;
+    let range = request.range(HOUR)?;
     let step = request.step(&range)?;
     let results = app.query_mesh(&request.scope, Work::Patterns(PatternsQuery { range, step, query })).await?;
     let merged = app.run_blocking(move || {

@@ -13,6 +13,7 @@ use super::repeated::repeated;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::stats::QueryStats;
 use crate::clock::Clock;
+use crate::limits::Limit;
 use crate::query::{Outcome, ScanResults, Scope, Work};
 
 /// `/loki/api/v1/query_range`
@@ -21,8 +22,8 @@ pub(in super::super) async fn query_range(
     request: HttpRequest,
 ) -> Result<Response, Refused> {
     let stats = QueryStats::start();
-    let request = ReadRequest::read(request).await?;
-    let range = request.range(&app, HOUR)?;
+    let request = ReadRequest::read(&app, request).await?;
+    let range = request.range(HOUR)?;
     let step = request.step(&range)?;
     let interval = request.params.duration("interval")?.filter(|interval| !interval.is_zero());
     let params = QueryParams { interval, ..QueryParams::range(range.start, range.end, step) };
@@ -32,7 +33,7 @@ pub(in super::super) async fn query_range(
 /// `/loki/api/v1/query`
 pub(in super::super) async fn query(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
     let stats = QueryStats::start();
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     let time = request.params.timestamp("time")?.unwrap_or_else(Clock::timestamp);
     run_query(&app, &request, QueryParams::instant(time), stats).await
 }
@@ -44,7 +45,12 @@ async fn run_query(
     mut stats: QueryStats,
 ) -> Result<Response, Refused> {
     let expr = logql::parse(request.params.required("query")?).map_err(bad_request)?;
-    let plan: Plan = logql::plan(&expr, &limited(app, request, &expr, params)?).map_err(bad_request)?;
+    let range_nanos = params.end.as_nanos().saturating_sub(params.start.as_nanos());
+    let plan: Plan = logql::plan(&expr, &limited(request, &expr, params)?).map_err(bad_request)?;
+    if let Some(read) = plan.part().map(logql::Part::range) {
+        let lookback = read.end.as_nanos().saturating_sub(read.start.as_nanos()).saturating_sub(range_nanos);
+        request.readers.check_lookback(lookback, "a window of the query is longer than the maximum")?;
+    }
     // Search for duplicates before running the query. In the opposite order, the search could find entries that arrived
     // after the query, and their number would be subtracted from a result that does not include them.
     let repeated = match plan.part() {
@@ -66,10 +72,20 @@ async fn run_query(
         data.push_str(&format!(",\"stats\":{}}}", stats.to_json()));
         Ok::<_, logql::EvalError>(data)
     });
-    let data = data.await?.map_err(bad_request)?;
+    let data = data.await?.map_err(|error| refusal(request, &error))?;
     let response = request.answer(&data, &completeness)?;
     // While a slow client reads the answer, its memory stays reserved, but the next query can start.
     Ok(hold(response, admitted.map(|admitted| admitted.into_memory(data.len()))))
+}
+
+/// Returns the response for a failed evaluation. Names the limit if the tenant's maximum of series is the cause.
+fn refusal(request: &ReadRequest, error: &logql::EvalError) -> Refused {
+    if let logql::EvalError::SeriesMax(reached) = error
+        && let Err(exceeded) = request.readers.check(Limit::Series, u64::from(*reached) + 1, error)
+    {
+        return exceeded.into();
+    }
+    bad_request(error)
 }
 
 /// Returns the lines of a log query.
@@ -106,13 +122,12 @@ pub(super) fn merge(
 }
 
 /// Adds the parameters that `query` and `query_range` have in common. Refuses a `limit` above `query.entries_max`.
-fn limited(app: &App, request: &ReadRequest, expr: &Expr, params: QueryParams) -> Result<QueryParams, Refused> {
-    let (entries_max, series_max) = (app.config.query.entries_max, app.config.query.series_max);
+fn limited(request: &ReadRequest, expr: &Expr, params: QueryParams) -> Result<QueryParams, Refused> {
+    let [entries_max, series_max] = [Limit::Entries, Limit::Series].map(|limit| request.readers.count_max(limit));
     let limit = request.limit(params.limit.min(entries_max))?;
     // Clients send `limit` with metric queries, too, where it has no effect.
-    if limit > entries_max && matches!(expr, Expr::Log(_)) {
-        let message = format!("parameter limit: {limit} is above the maximum of {entries_max} (query.entries_max)");
-        return Err(Refused::bad_request(message));
+    if matches!(expr, Expr::Log(_)) {
+        request.readers.check_entries("limit", limit)?;
     }
     let direction = match request.params.first("direction").map(str::to_ascii_lowercase).as_deref() {
         None | Some("backward") => Direction::Backward,

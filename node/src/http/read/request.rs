@@ -22,6 +22,7 @@ use super::super::params::Params;
 use super::super::refusal::Refused;
 use crate::clock::Clock;
 use crate::handles::Join;
+use crate::limits::{Limit, Readers};
 use crate::query::{CancelOnDrop, QueryError, ScanResults, Scope, Work};
 
 pub(super) type HttpRequest = axum::http::Request<Body>;
@@ -31,24 +32,35 @@ pub(super) struct ReadRequest {
     headers: HeaderMap,
     pub(super) params: Params,
     pub(super) scope: Scope,
+    /// The limits of the tenants in `scope`.
+    pub(super) readers: Readers,
     strict: bool,
 }
 
 impl ReadRequest {
-    /// Reads the parameters from the URL and the form.
-    pub(super) async fn read(request: HttpRequest) -> Result<Self, Refused> {
+    /// Reads the parameters from the URL and the form. Counts the request against the rate of its tenants.
+    pub(super) async fn read(app: &App, request: HttpRequest) -> Result<Self, Refused> {
         let (parts, body) = request.into_parts();
         let form = read_form(body, FORM_BYTES_MAX).await?;
         let params = Params::read(&parts.uri, &form);
         let caller = Caller::of(&parts)?;
         caller.audit(&params);
         let (scope, strict) = (caller.scope()?, params.flag("strict")?);
-        Ok(Self { headers: parts.headers, params, scope, strict })
+        let readers = app.limiter.readers(&scope.tenants);
+        readers.start_request()?;
+        Ok(Self { headers: parts.headers, params, scope, readers, strict })
     }
 
     /// Returns the requested time range. `default` is its length if the request does not specify one.
-    pub(super) fn range(&self, app: &App, default: Duration) -> Result<TimeRange, Refused> {
-        app.allowed_range(self.params.range(Clock::timestamp(), default)?)
+    pub(super) fn range(&self, default: Duration) -> Result<TimeRange, Refused> {
+        self.allowed_range(self.params.range(Clock::timestamp(), self.readers.range_within(default))?)
+    }
+
+    /// Returns `range` unless it is too long for a query.
+    pub(super) fn allowed_range(&self, range: TimeRange) -> Result<TimeRange, Refused> {
+        let nanos = range.end.as_nanos().abs_diff(range.start.as_nanos());
+        self.readers.check(Limit::Range, nanos / 1_000_000, "the time range is longer than the maximum")?;
+        Ok(range)
     }
 
     /// Returns the parameter `query`, which must be a log query.
@@ -116,18 +128,6 @@ impl ReadRequest {
 }
 
 impl App {
-    /// Returns `range` unless it is too long for a query.
-    pub(super) fn allowed_range(&self, range: TimeRange) -> Result<TimeRange, Refused> {
-        let nanos = i128::from(range.end.as_nanos()) - i128::from(range.start.as_nanos());
-        let max = self.config.query.range_max;
-        if nanos > i128::try_from(max.as_nanos()).unwrap_or(i128::MAX) {
-            let hours = max.as_secs() / 3600;
-            let message = format!("the time range is longer than the maximum of {hours} h (query.range_max)");
-            return Err(Refused::bad_request(message));
-        }
-        Ok(range)
-    }
-
     /// Like [`App::scan_mesh`], but also counts the query in the metrics. If a query needs several scans, only one of
     /// them uses this method.
     pub(in super::super) async fn query_mesh(&self, scope: &Scope, work: Work) -> Result<ScanResults, Refused> {
@@ -153,10 +153,12 @@ impl App {
     pub(super) async fn scan_mesh(&self, scope: &Scope, work: Work) -> Result<ScanResults, Refused> {
         self.refuse_while_looking()?;
         let join = self.join.borrow().clone();
-        let admitted = self.coordinator.admission.admit(self.config.query.timeout).await.ok_or_else(|| {
-            self.metrics.queries_refused.inc();
-            busy("this node has reached its limit of queries (query.concurrency, query.memory_max)")
-        })?;
+        let readers = self.limiter.readers(&scope.tenants);
+        let admitted =
+            self.coordinator.admission.admit(&readers, self.config.query.timeout).await?.ok_or_else(|| {
+                self.metrics.queries_refused.inc();
+                busy("this node has reached its limit of queries (query.concurrency, query.memory_max)")
+            })?;
         let results = timeout(self.config.query.timeout, self.coordinator.run(scope, work, admitted));
         let results = results.await.map_err(|_| self.took_too_long())?;
         let mut results = results.map_err(|error| match error {
@@ -173,6 +175,7 @@ impl App {
             // Streams share blocks, so these numbers could show whether a hidden stream contains a word.
             (results.bytes, results.rows, results.blocks) = (0, results.rows_kept, 0);
         }
+        readers.check_scanned(results.bytes)?;
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
         }

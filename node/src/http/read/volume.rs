@@ -19,10 +19,10 @@ pub(in super::super) async fn index_stats(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
+    let request = ReadRequest::read(&app, request).await?;
     request.params.required("query")?;
     let query = VolumeQuery {
-        range: request.range(&app, HOUR)?,
+        range: request.range(HOUR)?,
         selector: selector(&request)?.map(|(text, _)| text),
         step: None,
         grouping: Grouping::Streams,
@@ -36,8 +36,8 @@ pub(in super::super) async fn index_stats(
 
 /// `/loki/api/v1/index/volume`
 pub(in super::super) async fn volume(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
-    let (range, limit) = (request.range(&app, HOUR)?, request.limit(VOLUME_LIMIT)?);
+    let request = ReadRequest::read(&app, request).await?;
+    let (range, limit) = (request.range(HOUR)?, request.limit(VOLUME_LIMIT)?);
     let (series, completeness) = run_volume_query(&app, &request, parse_volume_query(&request, range, None)?).await?;
     let sample = |one: &VolumeSeries| json!({ "metric": metric(one), "value": [seconds(range.end), total(one).bytes.to_string()] });
     let result: Vec<Value> = largest(series, limit).iter().map(sample).collect();
@@ -49,8 +49,8 @@ pub(in super::super) async fn volume_range(
     State(app): State<SharedApp>,
     request: HttpRequest,
 ) -> Result<Response, Refused> {
-    let request = ReadRequest::read(request).await?;
-    let (range, limit) = (request.range(&app, HOUR)?, request.limit(VOLUME_LIMIT)?);
+    let request = ReadRequest::read(&app, request).await?;
+    let (range, limit) = (request.range(HOUR)?, request.limit(VOLUME_LIMIT)?);
     let step = request.step(&range)?;
     let span = i128::from(range.end.as_nanos()) - i128::from(range.start.as_nanos());
     let points = span / i128::try_from(step.as_nanos()).unwrap_or(i128::MAX).max(1);

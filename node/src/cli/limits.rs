@@ -1,0 +1,119 @@
+//! `logmesh limits`: shows the limits of tenants, and changes them on all nodes.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::Value;
+
+use super::client::Target;
+use super::output::{printable, table, warn};
+use super::{Exit, Failure};
+
+/// Shows or changes the limits of tenants.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+pub(super) struct Limits {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show all limits and their values. This is the default
+    Show(Scope),
+    /// Set a limit
+    Set {
+        /// The limit, such as bytes_per_second
+        name: String,
+        /// The value, such as 500, 4MiB, 7d or none
+        value: String,
+        #[command(flatten)]
+        scope: Scope,
+    },
+    /// Remove a value, so that the default applies again
+    Unset {
+        /// The limit, such as bytes_per_second
+        name: String,
+        #[command(flatten)]
+        scope: Scope,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Scope {
+    /// The tenant [default: each tenant without a value of its own]
+    #[arg(long)]
+    tenant: Option<String>,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Limits {
+    /// Sends the request, and prints the limits that apply afterwards.
+    pub(super) fn run(self) -> Result<Exit, Failure> {
+        let command = self.command.unwrap_or(Command::Show(self.scope));
+        let (Command::Show(scope) | Command::Set { scope, .. } | Command::Unset { scope, .. }) = &command;
+        let client = scope.target.client(ANSWER_TIMEOUT)?;
+        let tenant = scope.tenant.as_deref().map(|tenant| ("tenant", tenant));
+        let tenant = tenant.as_slice();
+        let answer = match &command {
+            Command::Show(_) => client.get(PATH, tenant, &[]),
+            Command::Set { name, value, .. } => {
+                client.post(PATH, &[tenant, &[("name", name), ("value", value)]].concat(), &[], b"")
+            }
+            Command::Unset { name, .. } => client.delete(PATH, &[tenant, &[("name", name)]].concat(), &[]),
+        };
+        let answer: Value = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
+        items(&answer["ignored"]).for_each(|why| warn(&format!("this node ignores {}", cell(why))));
+        match &command {
+            Command::Show(_) => print_all(&answer, scope)?,
+            Command::Set { name, .. } | Command::Unset { name, .. } => print_changed(&answer, scope, name)?,
+        }
+        Ok(Exit::Done)
+    }
+}
+
+fn print_all(answer: &Value, scope: &Scope) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    write!(out, "{}", columns(&answer["limits"], &["name", "value", "source", "meaning"]))?;
+    if scope.tenant.is_none() && items(&answer["overrides"]).next().is_some() {
+        write!(out, "\n{}", columns(&answer["overrides"], &["tenant", "name", "value"]))?;
+    }
+    Ok(())
+}
+
+fn print_changed(answer: &Value, scope: &Scope, typed: &str) -> io::Result<()> {
+    let subject = match &scope.tenant {
+        Some(tenant) => format!("tenant {tenant}"),
+        None => "each tenant without a value of its own".to_owned(),
+    };
+    let mut limits = items(&answer["limits"]).map(|limit| (cell(&limit["name"]), cell(&limit["value"])));
+    let changed = limits.find(|(name, _)| name == typed || name.ends_with(&format!(".{typed}")));
+    changed.map_or(Ok(()), |(name, value)| writeln!(io::stdout().lock(), "{name} is now {value} for {subject}"))
+}
+
+/// Returns a table with these fields of the objects in `list`.
+fn columns(list: &Value, fields: &[&str]) -> String {
+    let mut rows = vec![fields.iter().map(|field| field.to_uppercase()).collect()];
+    rows.extend(items(list).map(|item| fields.iter().map(|field| cell(&item[field])).collect()));
+    table(&rows)
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn cell(text: &Value) -> String {
+    printable(text.as_str().unwrap_or_default())
+}
+
+const PATH: &str = "/logmesh/v1/limits";
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const EXAMPLES: &str = "\
+Examples:
+  logmesh limits set bytes_per_second 4MiB                   # for each tenant, on each node
+  logmesh limits set bytes_per_second 20MiB --tenant shop
+  logmesh limits --tenant shop";

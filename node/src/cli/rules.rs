@@ -1,0 +1,209 @@
+//! `logmesh rules`: manages the rules that drop and redact records, and tries them. Tested lines never leave this host.
+
+use std::borrow::Cow;
+use std::io::{self, BufRead, IsTerminal, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use logmesh_ingest::{Limits, with_service_name};
+use logmesh_protocol::record::Labels;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::client::Target;
+use super::output::{printable, table, warn};
+use super::push::parse_label;
+use super::{Exit, Failure};
+use crate::rules::{Action, Content, Definition, Filter, Preset, Rule};
+
+/// Manages the rules that drop and redact records.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Rules {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Add a rule on all nodes. It does not change stored logs
+    Add {
+        /// A name for the rule. Rules redact in the order of their names
+        #[arg(requires = "action")]
+        name: String,
+        #[command(flatten)]
+        rule: RuleFlags,
+        /// Apply the rule only to this tenant
+        #[arg(long)]
+        tenant: Option<String>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Show all rules, and how many records each has affected on this node since its start
+    List(Target),
+    /// Remove a rule on all nodes
+    Remove {
+        /// The name of the rule
+        name: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Print lines as a node would store them
+    ///
+    /// Uses the rules of the node. With --drop or --redact, uses only this new rule and needs no node.
+    Test(Test),
+}
+
+#[derive(Debug, Args)]
+struct RuleFlags {
+    /// Discard the records that match
+    #[arg(long, group = "action")]
+    drop: bool,
+    /// Replace the matches in lines, metadata and label values
+    #[arg(long, group = "action")]
+    redact: bool,
+    /// The text to look for. If it has a group named secret, only this group is replaced
+    #[arg(long, requires = "action")]
+    regex: Option<String>,
+    /// A built-in pattern to look for
+    #[arg(long, requires = "action")]
+    preset: Option<Preset>,
+    /// Apply the rule only to these streams, such as '{app="web"}'
+    #[arg(long, requires = "action")]
+    selector: Option<String>,
+    /// The text that replaces a match, instead of `[redacted]`
+    #[arg(long, requires = "action", value_name = "TEXT")]
+    replacement: Option<String>,
+}
+
+#[derive(Debug, Args)]
+struct Test {
+    /// The lines [default: the standard input]
+    lines: Vec<String>,
+    /// A label of the lines. Can be repeated
+    #[arg(long = "label", short, value_name = "NAME=VALUE", value_parser = parse_label)]
+    labels: Vec<(String, String)>,
+    /// The tenant of the lines
+    #[arg(long, default_value = "default")]
+    tenant: String,
+    #[command(flatten)]
+    rule: RuleFlags,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// A rule in the answer of a node.
+#[derive(Deserialize)]
+struct Listed {
+    name: String,
+    rule: Definition,
+    records: u64,
+}
+
+impl Rules {
+    /// Runs the subcommand.
+    pub(super) fn run(self) -> Result<Exit, Failure> {
+        match self.command {
+            Command::Add { name, rule, tenant, target } => add(&target, &name, &rule.definition(tenant)),
+            Command::List(target) => list(&target),
+            Command::Remove { name, target } => remove(&target, &name),
+            Command::Test(test) => test.run(),
+        }
+        .map(|()| Exit::Done)
+    }
+}
+
+impl RuleFlags {
+    fn definition(self, tenant: Option<String>) -> Definition {
+        let Self { drop, redact: _, regex, preset, selector, replacement } = self;
+        let action = if drop { Action::Drop } else { Action::Redact };
+        Definition { action, tenant, selector, regex, preset, replacement }
+    }
+}
+
+fn add(target: &Target, name: &str, definition: &Definition) -> Result<(), Failure> {
+    let (client, rule) = (target.client(ANSWER_TIMEOUT)?, json!(definition));
+    let fields = FIELDS.iter().filter_map(|field| Some((*field, rule[field].as_str()?)));
+    let parameters: Vec<_> = fields.chain([("name", name)]).collect();
+    client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(Failure::of_arguments)?;
+    Ok(writeln!(io::stdout().lock(), "rule {name} applies to new records; the other nodes follow within seconds")?)
+}
+
+fn list(target: &Target) -> Result<(), Failure> {
+    let mut rows = vec![["name", "records"].iter().chain(&FIELDS).map(|field| field.to_uppercase()).collect()];
+    for Listed { name, rule, records } in fetch(target)? {
+        let rule = json!(rule);
+        let cells = FIELDS.map(|field| printable(rule[field].as_str().unwrap_or("-")));
+        rows.push([printable(&name), records.to_string()].into_iter().chain(cells).collect());
+    }
+    Ok(write!(io::stdout().lock(), "{}", table(&rows))?)
+}
+
+fn remove(target: &Target, name: &str) -> Result<(), Failure> {
+    let client = target.client(ANSWER_TIMEOUT)?;
+    client.delete(PATH, &[("name", name)], &[])?.accepted(&client)?;
+    Ok(writeln!(io::stdout().lock(), "rule {name} is removed; the other nodes follow within seconds")?)
+}
+
+fn fetch(target: &Target) -> Result<Vec<Listed>, Failure> {
+    let client = target.client(ANSWER_TIMEOUT)?;
+    Ok(client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?)
+}
+
+impl Test {
+    fn run(self) -> Result<(), Failure> {
+        let definitions = match self.rule.drop || self.rule.redact {
+            true => vec![("new".to_owned(), self.rule.definition(None))],
+            false => fetch(&self.target)?.into_iter().map(|listed| (listed.name, listed.rule)).collect(),
+        };
+        let rules = definitions.into_iter().map(|(name, definition)| Rule::new(&name, definition).map(Arc::new));
+        let (rules, limits) = (rules.collect::<Result<Vec<_>, _>>().map_err(Failure::Usage)?, Limits::default());
+        let Some(filter) = Filter::new(&rules, &self.tenant, &limits) else {
+            let why = format!("tenant {} has no rules; to try a new one, add --drop or --redact", self.tenant);
+            return Err(Failure::NotDone(why));
+        };
+        let labels = with_service_name(Labels::new(self.labels), &limits);
+        if !self.lines.is_empty() {
+            return Ok(try_lines(filter, &labels, self.lines.into_iter().map(|line| Ok(line.into_bytes())))?);
+        }
+        if io::stdin().is_terminal() {
+            warn("reading lines from the terminal; end with Ctrl-D");
+        }
+        Ok(try_lines(filter, &labels, io::stdin().lock().split(b'\n'))?)
+    }
+}
+
+/// Prints the remaining lines to the standard output, and the effect of each rule to the standard error.
+fn try_lines(
+    mut filter: Filter<'_>,
+    sent: &Labels,
+    lines: impl Iterator<Item = io::Result<Vec<u8>>>,
+) -> io::Result<()> {
+    let (labels, rules) = filter.stream(sent);
+    let (mut out, mut notes, mut total) = (io::stdout().lock(), io::stderr().lock(), 0_u64);
+    if labels != *sent {
+        writeln!(notes, "the labels become {labels}")?;
+    }
+    for line in lines {
+        let line = line?;
+        let line = String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(&line));
+        total += 1;
+        if let Some(kept) = filter.record(&rules, Content { metadata: Cow::default(), line }) {
+            writeln!(out, "{}", printable(&kept.line))?;
+        }
+    }
+    filter.finish().iter().try_for_each(|(rule, count)| {
+        writeln!(notes, "rule {} would {} {count} of {total} lines", rule.name, rule.definition.action.name())
+    })
+}
+
+/// The fields of a [`Definition`].
+const FIELDS: [&str; 6] = ["action", "tenant", "selector", "preset", "regex", "replacement"];
+const PATH: &str = "/logmesh/v1/rules";
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const EXAMPLES: &str = r#"Examples:
+  logmesh rules test --redact --preset card < app.log
+  logmesh rules add cards --redact --preset card
+  logmesh rules add passwords --redact --regex 'password=(?P<secret>\S+)'
+  logmesh rules add probes --drop --selector '{app="web"}' --regex 'GET /healthz'"#;

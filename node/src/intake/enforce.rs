@@ -1,0 +1,141 @@
+//! Applies the rules and the limits of a tenant to decoded records. Without rules and limits, it reads no record.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use logmesh_ingest::{Accepted, Limits};
+use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::error;
+
+use super::IntakeError;
+use super::rewrite::{Edit, arrivals, rewrite};
+use crate::handles::PolicyTable;
+use crate::limits::{Limit, Moved, Tenant};
+use crate::metrics::Metrics;
+use crate::rules::{Content, Definition, Filter, PREFIX, Rule, StreamRules};
+
+/// The compiled rules of all tenants.
+pub(super) struct Rules(Mutex<Compiled>);
+
+struct Compiled {
+    policies: watch::Receiver<Arc<PolicyTable>>,
+    rules: Arc<[Arc<Rule>]>,
+}
+
+/// The changes to a delivery. They are counted only after it is stored, because senders repeat refused deliveries.
+#[derive(Default)]
+pub(super) struct Effects {
+    rules: Vec<(Arc<Rule>, u64)>,
+    /// The cause and the number of records for each label that became metadata.
+    moved: BTreeMap<String, (Limit, u64)>,
+}
+
+/// Applies the rules first, so that dropped records count for no limit and no message contains redacted labels.
+pub(super) fn enforce(
+    rules: &Rules,
+    tenant: &Tenant,
+    limits: &Limits,
+    accepted: &mut Accepted,
+) -> Result<Effects, IntakeError> {
+    let mut effects = Effects::default();
+    if let Some(mut filter) = Filter::new(&rules.current(), &tenant.name, limits) {
+        rewrite(accepted, limits, &mut filter)?;
+        effects.rules = filter.finish();
+    }
+    let mut moves = Moves(HashMap::new());
+    for (arrival, moved) in tenant.accept_streams(|| arrivals(accepted))? {
+        for (name, _) in &moved.metadata {
+            effects.moved.entry(name.clone()).or_insert((moved.limit, 0)).1 += arrival.records;
+        }
+        moves.0.insert(arrival.labels, moved);
+    }
+    if !moves.0.is_empty() {
+        rewrite(accepted, limits, &mut moves)?;
+    }
+    let chunks = accepted.groups.iter().flat_map(|group| &group.chunks);
+    tenant.charge_push(chunks.map(|chunk| chunk.len() as u64).sum(), accepted.record_count);
+    Ok(effects)
+}
+
+impl Effects {
+    /// Counts the changes, and returns the warnings for the sender.
+    pub(super) fn report(self, tenant: &Tenant, metrics: &Metrics) -> Vec<String> {
+        for (rule, records) in self.rules {
+            metrics.limits.on_rule(&rule.name, rule.definition.action.name(), records);
+        }
+        let warn = |(label, (limit, records)): (String, _)| tenant.on_moved(limit, &label, records);
+        let mut warnings: Vec<String> = self.moved.into_iter().map(warn).collect();
+        warnings.truncate(WARNINGS_MAX);
+        warnings
+    }
+}
+
+impl Rules {
+    /// Follows the rules in `policies`.
+    pub(super) fn new(mut policies: watch::Receiver<Arc<PolicyTable>>) -> Self {
+        policies.mark_changed();
+        Self(Mutex::new(Compiled { policies, rules: Arc::default() }))
+    }
+
+    /// Returns the rules in the order of their names. Compiles new ones first, so no delivery passes a known rule.
+    fn current(&self) -> Arc<[Arc<Rule>]> {
+        let Compiled { policies, rules } = &mut *self.0.lock();
+        let changed = Some(policies.borrow_and_update()).filter(watch::Ref::has_changed).map(|table| table.clone());
+        if let Some(table) = changed {
+            let compiled = table.with_prefix(PREFIX).filter_map(|(key, text)| {
+                let rule = &key[PREFIX.len()..];
+                compile(rules, rule, text).inspect_err(|why| error!(rule, why, "rule ignored; upgrade this node")).ok()
+            });
+            *rules = compiled.collect();
+        }
+        rules.clone()
+    }
+}
+
+fn compile(known: &[Arc<Rule>], name: &str, text: &str) -> Result<Arc<Rule>, String> {
+    let definition: Definition = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    match known.iter().find(|rule| rule.name == name && rule.definition == definition) {
+        Some(rule) => Ok(rule.clone()),
+        None => Rule::new(name, definition).map(Arc::new),
+    }
+}
+
+impl Edit for Filter<'_> {
+    type Stream = StreamRules;
+
+    fn stream(&self, labels: Labels) -> (Labels, StreamRules) {
+        Filter::stream(self, &labels)
+    }
+
+    fn record<'r>(&mut self, stream: &StreamRules, content: Content<'r>) -> Option<Content<'r>> {
+        Filter::record(self, stream, content)
+    }
+}
+
+/// Turns labels into metadata. The keys are the labels as sent.
+struct Moves(HashMap<Labels, Moved>);
+
+impl Edit for Moves {
+    type Stream = Vec<(String, String)>;
+
+    fn stream(&self, labels: Labels) -> (Labels, Self::Stream) {
+        self.0.get(&labels).map_or((labels, Vec::new()), |moved| (moved.labels.clone(), moved.metadata.clone()))
+    }
+
+    fn record<'r>(&mut self, moved: &Self::Stream, mut content: Content<'r>) -> Option<Content<'r>> {
+        for (name, value) in moved {
+            let name = match metadata_pairs(&content.metadata).iter().find(|(other, _)| other == name) {
+                None => name,
+                Some((_, other)) if other == value => continue,
+                Some(_) => &format!("label_{name}"),
+            };
+            put_metadata(content.metadata.to_mut(), name, value);
+        }
+        Some(content)
+    }
+}
+
+/// Maximum warnings in a response. Proxies limit the size of headers.
+const WARNINGS_MAX: usize = 3;

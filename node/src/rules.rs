@@ -1,0 +1,238 @@
+//! Rules that drop records or redact text before it is stored. Nodes and `logmesh rules test` use the same code. It must
+//! never do I/O.
+
+mod pattern;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use logmesh_ingest::Limits;
+use logmesh_logql::{StreamMatcher, parse_selector};
+use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
+use serde::{Deserialize, Serialize};
+
+use self::pattern::Pattern;
+pub(crate) use self::pattern::Preset;
+
+/// A rule as an operator writes it. Its JSON is the value of a policy. Unknown fields are errors, because a node that
+/// ignores a condition would drop too much.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Definition {
+    pub(crate) action: Action,
+    /// `None` for all tenants.
+    pub(crate) tenant: Option<String>,
+    /// `None` for all streams.
+    pub(crate) selector: Option<String>,
+    pub(crate) regex: Option<String>,
+    pub(crate) preset: Option<Preset>,
+    pub(crate) replacement: Option<String>,
+}
+
+/// The effect of a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Action {
+    /// Discards records whose line matches.
+    Drop,
+    /// Replaces matches in lines, metadata values and label values.
+    Redact,
+}
+
+/// A compiled rule.
+#[derive(Debug)]
+pub(crate) struct Rule {
+    pub(crate) name: String,
+    pub(crate) definition: Definition,
+    selector: Option<StreamMatcher>,
+    pattern: Option<Pattern>,
+}
+
+impl Action {
+    /// Returns the word for metrics and the API.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Drop => "drop",
+            Self::Redact => "redact",
+        }
+    }
+}
+
+impl Rule {
+    /// Checks and compiles a rule.
+    pub(crate) fn new(name: &str, definition: Definition) -> Result<Self, String> {
+        let in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if !(1..=TEXT_BYTES_MAX).contains(&name.len()) || !name.bytes().all(in_name) {
+            return Err(format!("the name of a rule must have 1 to {TEXT_BYTES_MAX} letters, digits or -_."));
+        }
+        let selector = definition.selector.as_deref().map(parse_selector).transpose();
+        let selector = selector.map_err(|error| format!("selector: {error}"))?;
+        let pattern = match (&definition.regex, definition.preset) {
+            (Some(_), Some(_)) => return Err("a rule has either a regex or a preset; add two rules".to_owned()),
+            (Some(regex), None) => Some(Pattern::new(regex)?),
+            (None, preset) => preset.map(Pattern::of_preset),
+        };
+        let has_matchers = selector.as_ref().is_some_and(|selector| !selector.selector().matchers.is_empty());
+        match (definition.action, &pattern, &definition.replacement) {
+            (Action::Redact, None, _) => Err("a rule that redacts needs a regex or a preset".to_owned()),
+            (Action::Redact, _, Some(text)) if !(1..=TEXT_BYTES_MAX).contains(&text.len()) => {
+                Err(format!("a replacement must have 1 to {TEXT_BYTES_MAX} bytes"))
+            }
+            (Action::Drop, _, Some(_)) => Err("a rule that drops has no replacement".to_owned()),
+            (Action::Drop, None, _) if !has_matchers => {
+                Err("this rule would drop all records; add a selector, a regex or a preset".to_owned())
+            }
+            (Action::Drop | Action::Redact, ..) => Ok(Self { name: name.to_owned(), definition, selector, pattern }),
+        }
+    }
+
+    /// Redacts `text`, and returns whether it has changed. The text grows by at most `spare_bytes`, which are reduced
+    /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match.
+    fn redact(&self, text: &mut Cow<'_, str>, spare_bytes: &mut usize) -> bool {
+        let Some(pattern) = &self.pattern else { return false };
+        let replacement = self.definition.replacement.as_deref().unwrap_or(REPLACEMENT);
+        let Some(mut redacted) = pattern.replace(text, replacement) else { return false };
+        let bytes_max = text.len() + *spare_bytes;
+        if redacted.len() > bytes_max {
+            redacted = pattern.replace(text, "*").expect("the pattern has just matched");
+        }
+        *spare_bytes = bytes_max - redacted.len();
+        *text = Cow::Owned(redacted);
+        true
+    }
+}
+
+/// Applies the rules of a tenant to records, and counts their effects. Selectors and drop rules see a record as it was
+/// sent. Then the other rules redact it, in order.
+pub(crate) struct Filter<'a> {
+    /// The rules, each with the number of records that it has dropped or changed.
+    rules: Vec<(Arc<Rule>, u64)>,
+    limits: &'a Limits,
+}
+
+/// The rules of one stream, as indexes in its [`Filter`].
+#[derive(Default)]
+pub(crate) struct StreamRules {
+    drops: Vec<usize>,
+    /// Each index comes with whether the rule has changed the labels.
+    redactions: Vec<(usize, bool)>,
+}
+
+/// The content of a record.
+pub(crate) struct Content<'a> {
+    /// Canonical metadata bytes.
+    pub(crate) metadata: Cow<'a, [u8]>,
+    pub(crate) line: Cow<'a, str>,
+}
+
+impl<'a> Filter<'a> {
+    /// Returns `None` if no rule applies to `tenant`. Redacted records stay within `limits`.
+    pub(crate) fn new(rules: &[Arc<Rule>], tenant: &str, limits: &'a Limits) -> Option<Self> {
+        let own = rules.iter().filter(|rule| rule.definition.tenant.as_ref().is_none_or(|name| name == tenant));
+        let rules: Vec<_> = own.map(|rule| (rule.clone(), 0)).collect();
+        (!rules.is_empty()).then_some(Self { rules, limits })
+    }
+
+    /// Returns the redacted labels of a stream, and the rules for its records.
+    pub(crate) fn stream(&self, labels: &Labels) -> (Labels, StreamRules) {
+        let mut pairs: Vec<_> = labels.iter().map(|(name, value)| (name, Cow::from(value))).collect();
+        let mut rules = StreamRules::default();
+        for (at, (rule, _)) in self.rules.iter().enumerate() {
+            if rule.selector.as_ref().is_some_and(|selector| !selector.matches(labels)) {
+                continue;
+            }
+            let redact = |changed, (_, value): &mut (_, Cow<'_, str>)| {
+                let mut spare_bytes = self.limits.label_value_bytes_max.saturating_sub(value.len());
+                rule.redact(value, &mut spare_bytes) || changed
+            };
+            match rule.definition.action {
+                Action::Drop => rules.drops.push(at),
+                Action::Redact => rules.redactions.push((at, pairs.iter_mut().fold(false, redact))),
+            }
+        }
+        (Labels::new(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.into_owned()))), rules)
+    }
+
+    /// Returns the content to store, or `None` if a rule drops the record.
+    pub(crate) fn record<'r>(&mut self, rules: &StreamRules, content: Content<'r>) -> Option<Content<'r>> {
+        for at in &rules.drops {
+            let (rule, count) = &mut self.rules[*at];
+            if rule.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&content.line)) {
+                *count += 1;
+                return None;
+            }
+        }
+        Some(if rules.redactions.is_empty() { content } else { self.redact(rules, content) })
+    }
+
+    fn redact<'r>(&mut self, rules: &StreamRules, Content { metadata, mut line }: Content<'r>) -> Content<'r> {
+        let mut pairs: Vec<_> =
+            metadata_pairs(&metadata).iter().map(|(name, value)| (*name, Cow::from(*value))).collect();
+        let mut line_spare_bytes = self.limits.line_bytes_max.saturating_sub(line.len());
+        let mut metadata_spare_bytes = self.limits.metadata_bytes_max.saturating_sub(metadata.len());
+        for &(at, mut changed) in &rules.redactions {
+            let (rule, count) = &mut self.rules[at];
+            changed |= rule.redact(&mut line, &mut line_spare_bytes);
+            pairs.iter_mut().for_each(|(_, value)| changed |= rule.redact(value, &mut metadata_spare_bytes));
+            *count += u64::from(changed);
+        }
+        if pairs.iter().all(|(_, value)| matches!(value, Cow::Borrowed(_))) {
+            return Content { metadata, line };
+        }
+        let mut redacted = Vec::new();
+        pairs.iter().for_each(|(name, value)| put_metadata(&mut redacted, name, value));
+        Content { metadata: redacted.into(), line }
+    }
+
+    /// Returns each rule with the number of records that it has dropped or changed.
+    pub(crate) fn finish(self) -> Vec<(Arc<Rule>, u64)> {
+        self.rules
+    }
+}
+
+/// The beginning of the keys of policies that contain rules. The name of the rule follows.
+pub(crate) const PREFIX: &str = "rule/";
+/// Default replacement.
+const REPLACEMENT: &str = "[redacted]";
+/// Maximum bytes of a name or a replacement.
+const TEXT_BYTES_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn rule(definition: Value) -> Result<Arc<Rule>, String> {
+        Rule::new("r", serde_json::from_value(definition).map_err(|error| error.to_string())?).map(Arc::new)
+    }
+
+    #[test]
+    fn invalid_rules_are_refused() {
+        for (definition, why) in [
+            (json!({"action": "drop"}), "all records"),
+            (json!({"action": "drop", "selector": "{}"}), "selector"),
+            (json!({"action": "drop", "regex": "debug|"}), "empty text"),
+            (json!({"action": "drop", "regex": "a", "unless": "b"}), "unknown field"),
+            (json!({"action": "redact"}), "needs a regex"),
+            (json!({"action": "redact", "regex": "("}), "unclosed"),
+            (json!({"action": "redact", "regex": r"\w{900}"}), "size limit"),
+            (json!({"action": "redact", "regex": "a", "replacement": ""}), "1 to 64"),
+        ] {
+            let error = rule(definition).unwrap_err();
+            assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_redacted_line_stays_within_the_limit() {
+        let limits = Limits { line_bytes_max: 12, ..Limits::default() };
+        let rules = [rule(json!({"action": "redact", "regex": "x"})).unwrap()];
+        let mut filter = Filter::new(&rules, "t", &limits).unwrap();
+        let (_, stream) = filter.stream(&Labels::default());
+        for (line, expected) in [("a x", "a [redacted]"), ("x x", "* *")] {
+            let content = Content { metadata: Cow::default(), line: line.into() };
+            assert_eq!(filter.record(&stream, content).unwrap().line, expected);
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Finds the text that a rule looks for, by a regular expression or a preset.
+
+use std::ops::Range;
+
+use clap::ValueEnum;
+use regex::{Regex, RegexBuilder};
+use serde::{Deserialize, Serialize};
+
+/// A built-in pattern.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Preset {
+    /// Payment card numbers with a valid check digit
+    Card,
+    /// E-mail addresses
+    Email,
+    /// The token after the word Bearer
+    Bearer,
+}
+
+/// A compiled pattern.
+#[derive(Debug)]
+pub(super) struct Pattern {
+    regex: Regex,
+    secret: Secret,
+}
+
+/// The part of a match that is replaced.
+#[derive(Clone, Copy, Debug)]
+enum Secret {
+    Whole,
+    /// The group with this index, or the whole match if the group does not take part.
+    Group(usize),
+    /// The beginning of the match, if it is a card number.
+    Card,
+}
+
+impl Pattern {
+    /// Compiles a regular expression. If it has a group named `secret`, only this group is replaced.
+    pub(super) fn new(regex: &str) -> Result<Self, String> {
+        let regex = RegexBuilder::new(regex).size_limit(REGEX_BYTES_MAX).build();
+        let regex = regex.map_err(|error| {
+            // The other lines repeat the expression.
+            format!("regex: {}", error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: "))
+        })?;
+        if regex.is_match("") && regex.is_match("\u{1}") {
+            return Err("regex: it matches empty text, and therefore every line".to_owned());
+        }
+        let group = regex.capture_names().position(|name| name == Some("secret"));
+        Ok(Self { regex, secret: group.map_or(Secret::Whole, Secret::Group) })
+    }
+
+    /// Compiles a preset.
+    pub(super) fn of_preset(preset: Preset) -> Self {
+        let compile = |regex| Self::new(regex).expect("the tests compile all presets");
+        match preset {
+            Preset::Card => Self { secret: Secret::Card, ..compile(CARD) },
+            Preset::Email => compile(EMAIL),
+            Preset::Bearer => compile(BEARER),
+        }
+    }
+
+    /// Returns whether `text` contains a match.
+    pub(super) fn is_match(&self, text: &str) -> bool {
+        self.find(text, 0).is_some()
+    }
+
+    /// Replaces all secrets that are not empty. Returns `None` if there are none.
+    pub(super) fn replace(&self, text: &str, replacement: &str) -> Option<String> {
+        let (mut replaced, mut copied, mut from) = (String::new(), 0, 0);
+        while from < text.len()
+            && let Some(secret) = self.find(text, from)
+        {
+            from = text.ceil_char_boundary(secret.end.max(from + 1));
+            if !secret.is_empty() {
+                replaced.extend([&text[copied..secret.start], replacement]);
+                copied = secret.end;
+            }
+        }
+        (copied > 0).then(|| replaced + &text[copied..])
+    }
+
+    /// Returns the first secret at or after `from`.
+    fn find(&self, text: &str, mut from: usize) -> Option<Range<usize>> {
+        loop {
+            let found = self.regex.find_at(text, from)?;
+            let secret = match self.secret {
+                Secret::Whole => Some(found.range()),
+                Secret::Group(at) => {
+                    Some(self.regex.captures_at(text, found.start())?.get(at).unwrap_or(found).range())
+                }
+                Secret::Card => card(text.as_bytes(), found.range()),
+            };
+            if secret.is_some() {
+                return secret;
+            }
+            // A card number can begin at the next group of digits.
+            from = found.start() + text[found.start()..].bytes().take_while(u8::is_ascii_digit).count();
+        }
+    }
+}
+
+/// Returns the card number at the beginning of `found`. Parts of words, such as hashes, and fractions do not count.
+fn card(text: &[u8], found: Range<usize>) -> Option<Range<usize>> {
+    match text[..found.start] {
+        [.., b'\\', b'n' | b'r' | b't'] | [.., b'%', b'2' | b'3', _] => {}
+        [.., b'0'..=b'9', b'.'] | [.., b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z'] => return None,
+        _ => {}
+    }
+    // Three digits after four groups can be the security code instead of the end of the number.
+    let ends = [found.end, found.end.min(found.start + "4111 1111 1111 1111".len())];
+    let is_end = |end: &usize| !text.get(*end).is_some_and(u8::is_ascii_alphanumeric);
+    ends.into_iter().filter(is_end).map(|end| found.start..end).find(|number| passes_luhn(&text[number.clone()]))
+}
+
+/// Checks the last digit of a number (ISO/IEC 7812-1, annex B).
+fn passes_luhn(number: &[u8]) -> bool {
+    let digits = number.iter().rev().filter_map(|byte| char::from(*byte).to_digit(10));
+    let products = digits.zip([1, 2].into_iter().cycle()).map(|(digit, weight)| digit * weight);
+    products.map(|product| product / 10 + product % 10).sum::<u32>().is_multiple_of(10)
+}
+
+/// 13 to 19 digits, plain or in the usual groups. The large card networks begin with 2 to 6, and Unix times with 1.
+const CARD: &str = r"(?-u)[2-6]\d{3}(?:\d{9,15}|(?:[ -]\d{4}){3}(?:[ -]\d{3})?|[ -]\d{6}[ -]\d{4,5})";
+/// URLs contain `%40` instead of `@`. A preceding escape sequence is kept, so that JSON stays valid.
+const EMAIL: &str = r"(?:\\[nrt]|\\u00[0-7][0-9a-fA-F])?(?P<secret>[\w.%+-]+(?:@|%40)[\w-]+(?:\.[\w-]+)*\.\pL{2,})";
+/// The syntax of RFC 6750, section 2.1. The minimum length spares phrases such as "bearer token".
+const BEARER: &str = r"(?i-u)bearer(?:[ \t]+|%20)(?P<secret>[a-z0-9._~+/-]{8,}=*)";
+/// Maximum memory of a compiled expression. It also bounds the time for each byte of a line.
+const REGEX_BYTES_MAX: usize = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks that exactly the parts between `«` and `»` are replaced.
+    fn check(pattern: &Pattern, cases: &[&str]) {
+        for case in cases {
+            let text = case.replace(['«', '»'], "");
+            let expected = case.split(['«', '»']).step_by(2).collect::<Vec<_>>().join("#");
+            assert_eq!(pattern.replace(&text, "#").unwrap_or(text), expected);
+        }
+    }
+
+    #[test]
+    fn card_numbers_need_a_valid_check_digit() {
+        let cases = [
+            "«4111111111111111»,«5555-5555-5555-4444» and «3782 822463 10005».",
+            "2025 «4111 1111 1111 1111» 123",
+            r"card_«4222222222222» a\n«4111111111111111» pan%3D«4111111111111111»",
+            "4111111111111112 0.4111111111111111 f4111111111111111 4111111111111111f 41111111111111110000",
+            "ts=1700000000000000004",
+        ];
+        check(&Pattern::of_preset(Preset::Card), &cases);
+    }
+
+    #[test]
+    fn addresses_and_tokens_are_found() {
+        let addresses = [
+            "to <«jörg.b+c@mail.example.org»>.",
+            "?u=«a%40b.de»&x",
+            r"\n«a@b.de» \u003c«a@b.de»",
+            "root@host lib@1.2.3",
+        ];
+        check(&Pattern::of_preset(Preset::Email), &addresses);
+        check(&Pattern::of_preset(Preset::Bearer), &["\"Bearer «eyJh.b-c_d/e==»\"", "no bearer token"]);
+    }
+
+    #[test]
+    fn only_the_secret_group_is_replaced() {
+        check(&Pattern::new(r"pw=(?P<secret>\S*)|pin\d").unwrap(), &["pw= é pw=«é1» «pin4» pw="]);
+        check(&Pattern::new(r"\b").unwrap(), &["é é"]);
+    }
+}

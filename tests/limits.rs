@@ -1,0 +1,217 @@
+//! Limits of tenants and rules, on real nodes. Rates are far below the pushed amounts, so no test depends on speed.
+
+#[path = "limits/fairness.rs"]
+mod fairness;
+#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
+mod harness;
+
+use std::time::Duration;
+
+use harness::{Client, Mesh, Node, Protocol, Reply, Tail, eventually, now_nanos, records, run_logmesh};
+use serde_json::{Value, json};
+
+#[test]
+fn each_limit_of_pushes_is_named_and_counted() {
+    let mesh = Mesh::start(1, &[]);
+    let (node, client) = (&mesh.nodes[0], &mesh.client(0));
+    let times = [now_nanos() - 2 * HOUR_NANOS, now_nanos() + HOUR_NANOS / 7];
+    let values: Vec<_> = (0..2000).map(|at| json!([times[at % 2].to_string(), "a line", {"key": "value"}])).collect();
+    let streams = json!([{"stream": {"app": "web", "zone": "a"}, "values": values}, stream(json!({"app": "db"}), "x")]);
+    for (name, value, statuses, cited) in [
+        ("limits.bytes_per_second", "10B", [204, 429], " is 10B"),
+        ("limits.records_per_second", "1", [204, 429], " is 1"),
+        ("limits.stream_bytes_per_second", "10B", [204, 429], " is 10B"),
+        ("limits.stream_records_per_second", "1", [204, 429], " is 1"),
+        ("limits.active_streams_max", "1", [429; 2], " is 1"),
+        ("limits.line_bytes_max", "3", [400; 2], " is 3B"),
+        ("limits.label_names_max", "1", [400; 2], " is 1"),
+        ("limits.label_name_bytes_max", "3", [400; 2], " is 3B"),
+        ("limits.label_value_bytes_max", "2", [400; 2], " is 2B"),
+        ("limits.metadata_bytes_max", "3", [400; 2], " is 3B"),
+        ("limits.metadata_entries_max", "0", [400; 2], " is 0"),
+        ("limits.past_max", "1h", [400; 2], " is 1h"),
+        ("limits.future_max", "1s", [400; 2], " is 1s"),
+    ] {
+        // Each limit has a tenant of the same name.
+        command(node, &["limits", "set", name, value, "--tenant", name]);
+        assert_eq!(push(client, name, &streams).status, statuses[0], "{name}");
+        assert_refused(client, &push(client, name, &streams), statuses[1], (name, cited));
+        assert_eq!(push(client, "other", &streams).status, 204, "{name}");
+        command(node, &["limits", "unset", name, "--tenant", name]);
+        assert_eq!(push(client, name, &streams).status, 204, "{name}");
+    }
+}
+
+#[test]
+fn a_tenant_beyond_its_rate_gets_a_429_for_a_large_body_that_is_not_decoded() {
+    let mesh = Mesh::start(1, &[]);
+    command(&mesh.nodes[0], &["limits", "set", "bytes_per_second", "1"]);
+    let client = &mesh.client(0);
+    assert_eq!(push(client, "default", &json!([stream(json!({"app": "a"}), &"x".repeat(9000))])).status, 204);
+    let reply = client.post("/loki/api/v1/push", &[("Content-Encoding", "gzip")], &vec![0; 20 << 20]).unwrap();
+    assert_eq!(reply.status, 429, "{}", reply.text());
+}
+
+#[test]
+fn each_limit_of_queries_is_named_and_counted() {
+    let mesh = Mesh::start(1, &[]);
+    let (node, client) = (&mesh.nodes[0], &mesh.client(0));
+    let streams = json!([stream(json!({"app": "a"}), "one line"), stream(json!({"app": "b"}), "another line")]);
+    push(client, "other", &streams);
+    for (name, value, route, form) in [
+        ("query.range_max", "1h", "query_range", r#"query={app="a"}&since=2h"#),
+        ("query.range_max", "1h", "query", r#"query=rate({app="a"}[2h])"#),
+        ("query.entries_max", "5", "query_range", r#"query={app="a"}&limit=6"#),
+        ("query.series_max", "1", "query", r#"query=rate({app=~"a|b"}[1h])"#),
+        ("query.scanned_bytes_max", "5B", "query_range", r#"query={app="a"} |= "absent""#),
+    ] {
+        push(client, name, &streams);
+        command(node, &["limits", "set", name, value, "--tenant", name]);
+        for tenants in [name, &format!("other|{name}")] {
+            assert_refused(client, &read(client, tenants, route, form), 400, (name, &format!(" is {value}")));
+        }
+        assert_eq!(read(client, "other", route, form).status, 200);
+    }
+    assert_eq!(read(client, "query.range_max", "query_range", r#"query=rate({app="a"}[1h])&since=1h"#).status, 200);
+    assert_eq!(read(client, "query.range_max", "labels", "").status, 200, "a default range fits the limit");
+    let name = "query.requests_per_second";
+    command(node, &["limits", "set", name, "1", "--tenant", name]);
+    let refused = || Some(read(client, name, "labels", "")).filter(|reply| reply.status != 200);
+    assert_refused(client, &eventually(DEADLINE, "a refusal", refused), 429, (name, " is 1"));
+}
+
+#[test]
+fn tails_that_are_already_open_count_for_a_new_limit() {
+    let mesh = Mesh::start(1, &[]);
+    let open = |tenant| Tail::open(&mesh.client(0), &[("query", r#"{app="a"}"#), ("tenant", tenant)], &[]);
+    let first = open("a").unwrap();
+    command(&mesh.nodes[0], &["limits", "set", "tenant_tails_max", "1"]);
+    assert_eq!(open("a").err().unwrap().0, 429);
+    assert!(open("b").is_ok());
+    drop(first);
+    eventually(DEADLINE, "a free slot", || open("a").ok());
+}
+
+#[test]
+fn a_label_with_too_many_values_becomes_metadata() {
+    let mesh = Mesh::start(1, &[]);
+    let client = &mesh.client(0);
+    command(&mesh.nodes[0], &["limits", "set", "label_values_max", "10"]);
+    let streams = (0..500).map(|id| stream(json!({"app": "a", "trace_id": format!("t{id}")}), &format!("line {id}")));
+    let reply = push(client, "default", &streams.collect());
+    assert_eq!(reply.status, 204);
+    assert!(reply.header("logmesh-warning").unwrap().starts_with("label trace_id has too many values"));
+    assert_eq!(read(client, "default", "series", r#"match[]={app="a"}"#).json()["data"].as_array().unwrap().len(), 11);
+    assert_eq!(harness::count(client, r#"{app="a"}"#), 500);
+    assert_eq!(harness::count(client, r#"{app="a"} | trace_id=~"t1|t499""#), 2);
+    assert_eq!(counter(client, r#"label_moved_records_total{tenant="default",label="trace_id"}"#), 490);
+}
+
+#[test]
+fn limits_and_rules_reach_other_nodes_and_survive_a_restart() {
+    let mut mesh = Mesh::start(2, &[]);
+    command(&mesh.nodes[0], &["limits", "set", "line_bytes_max", "77", "--tenant", "shop"]);
+    command(&mesh.nodes[0], &["rules", "add", "mail", "--redact", "--preset", "email"]);
+    eventually(DEADLINE, "the rows on the other node", || {
+        let known = command(&mesh.nodes[1], &["limits"]) + &command(&mesh.nodes[1], &["rules", "list"]);
+        (known.contains("77") && known.contains("email")).then_some(())
+    });
+    mesh.nodes[0].kill9();
+    mesh.nodes[0].restart();
+    for client in [&mesh.client(0), &mesh.client(1)] {
+        let streams = ["x".repeat(78), "to a@b.org".to_owned()].map(|line| stream(json!({"app": "a"}), &line));
+        assert_eq!(push(client, "shop", &json!(streams)).status, 400);
+        let stored = read(client, "shop", "query_range", r#"query={app="a"}"#).text();
+        assert!(stored.contains("to [redacted]") && !stored.contains('@'), "{stored}");
+    }
+}
+
+#[test]
+fn rules_drop_and_redact_lines_metadata_and_labels() {
+    let mesh = Mesh::start(1, &[]);
+    let (node, client) = (&mesh.nodes[0], &mesh.client(0));
+    command(node, &["rules", "add", "cards", "--redact", "--preset", "card", "--replacement", "CARD"]);
+    command(node, &["rules", "add", "probes", "--drop", "--regex", "^GET /healthz"]);
+    command(node, &["rules", "add", "debug", "--drop", "--selector", r#"{level="debug"}"#, "--tenant", "shop"]);
+    let lines = [&format!("paid with {CARD}"), "GET /healthz", "order 4111111111111112"];
+    let kept = ["paid with CARD", lines[2]];
+    assert_eq!(command(node, &[&["rules", "test"], &lines[..]].concat()), kept.join("\n") + "\n");
+    for (at, protocol) in Protocol::ALL.into_iter().enumerate() {
+        let (app, mut records) = (format!("app{at}"), records(3));
+        records.iter_mut().zip(lines).for_each(|(record, line)| record.line = line.to_owned());
+        protocol.push_well(client, &app, &records);
+        let found = harness::find_all(client, &protocol.selector(&app));
+        found.assert_has(kept);
+        found.assert_nothing_else(kept);
+    }
+    for rule in [r#"rule="cards",action="redact""#, r#"rule="probes",action="drop""#] {
+        assert_eq!(counter(client, &format!("rule_records_total{{{rule}}}")), Protocol::ALL.len());
+    }
+    let values = json!([[now_nanos().to_string(), "a line", {"card": CARD}]]);
+    let streams = json!([{"stream": {"level": "debug", "app": CARD}, "values": values}]);
+    let [dropped, redacted] = ["shop", "other"].map(|tenant| {
+        assert_eq!(push(client, tenant, &streams).status, 204);
+        read(client, tenant, "query_range", r#"query={level="debug"}"#).json()["data"]["result"].to_string()
+    });
+    assert_eq!(dropped, "[]");
+    assert!(redacted.contains(r#""card":"CARD""#) && !redacted.contains(CARD), "{redacted}");
+    command(node, &["rules", "remove", "debug"]);
+    push(client, "shop", &streams);
+    assert!(read(client, "shop", "query_range", r#"query={app="CARD"}"#).text().contains("a line"));
+}
+
+#[test]
+fn invalid_changes_are_explained() {
+    let mesh = Mesh::start(1, &[]);
+    command(&mesh.nodes[0], &["rules", "add", "r", "--drop", "--regex", "a"]);
+    for (arguments, why) in [
+        ("limits set bytes_per_secnd 1", "did you mean limits.bytes_per_second"),
+        ("limits set bytes_per_second 0", "at least 1"),
+        ("limits set bytes_per_second 1 --tenant=", "a tenant must have"),
+        ("limits set line_bytes_max 4MiB", "half a batch"),
+        ("rules add r --drop --regex b", "another rule is named r"),
+        ("rules add all --drop", "would drop all records"),
+        ("rules remove absent", "no rule with this name"),
+    ] {
+        let arguments = format!("{arguments} --node {}", mesh.client(0).url(""));
+        let (status, _, errors) = run_logmesh(&arguments.split(' ').collect::<Vec<_>>());
+        assert!(!status.success() && errors.contains(why), "{arguments}: {errors}");
+    }
+}
+
+fn command(node: &Node, arguments: &[&str]) -> String {
+    let (status, output, errors) = run_logmesh(&[arguments, &["--node", &node.client().url("")]].concat());
+    assert!(status.success(), "{arguments:?}: {errors}");
+    output
+}
+
+fn stream(labels: Value, line: &str) -> Value {
+    json!({"stream": labels, "values": [[now_nanos().to_string(), line]]})
+}
+
+fn push(client: &Client, tenant: &str, streams: &Value) -> Reply {
+    let headers = [("X-Scope-OrgID", tenant), ("Content-Type", "application/json")];
+    client.post("/loki/api/v1/push", &headers, json!({"streams": streams}).to_string().as_bytes()).expect("an answer")
+}
+
+fn read(client: &Client, tenant: &str, route: &str, form: &str) -> Reply {
+    let headers = [("X-Scope-OrgID", tenant), ("Content-Type", "application/x-www-form-urlencoded")];
+    client.post(&format!("/loki/api/v1/{route}"), &headers, form.as_bytes()).expect("an answer")
+}
+
+/// Checks the refusal of the tenant `name` because of the limit `name`.
+fn assert_refused(client: &Client, reply: &Reply, status: u16, (name, cited): (&str, &str)) {
+    let text = reply.text();
+    assert_eq!((reply.status, reply.header("retry-after").is_some()), (status, status == 429), "{name}: {text}");
+    assert!(text.contains(&format!("{name}{cited} for tenant {name}; `logmesh limits set`")), "{text}");
+    assert!(counter(client, &format!(r#"limit_refusals_total{{tenant="{name}",limit="{name}"}}"#)) > 0, "{name}");
+}
+
+fn counter(client: &Client, series: &str) -> usize {
+    let (metrics, prefix) = (client.get("/metrics").expect("an answer").text(), format!("logmesh_{series} "));
+    metrics.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok()).unwrap_or(0)
+}
+
+const CARD: &str = "4111 1111 1111 1111";
+const HOUR_NANOS: u64 = 3_600_000_000_000;
+const DEADLINE: Duration = Duration::from_secs(60);
