@@ -22,6 +22,9 @@ if [[ ${1:-} == tests ]]; then
     need nft nftables
     need mount mount
     need openssl openssl
+    need journalctl systemd
+    need logrotate logrotate
+    need conmon conmon
     need faketime faketime
     # tests/clients.rs installs Python clients in a virtual environment.
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)

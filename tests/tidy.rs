@@ -23,9 +23,8 @@ fn crates_depend_only_on_protocol() {
             let ours = dependencies(&manifest, section).into_iter().filter(|name| name.starts_with("logmesh-"));
             // A crate may depend on itself, to enable a feature in its tests.
             let itself = format!("logmesh-{}", path.trim_start_matches("node/"));
-            let may_use = |name: &str| {
-                name == "logmesh-protocol" || name == itself || (*path, name) == ("node/store", "logmesh-blocks")
-            };
+            let may_use =
+                |name: &str| name == "logmesh-protocol" || name == itself || CRATE_USES.contains(&(path, name));
             let others: Vec<String> = ours.filter(|name| !may_use(name)).collect();
             assert!(others.is_empty(), "{path} depends on {others:?}");
         }
@@ -248,6 +247,7 @@ const DOCUMENTS: &[&str] = &[
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "deploy/api.md",
+    "deploy/collecting.md",
     "deploy/faults.md",
     "deploy/guarantees.md",
     "deploy/installing.md",
@@ -275,10 +275,21 @@ const PROTOCOL_DEPENDENCIES: &[&str] = &[
     "thiserror",
 ];
 
-/// Crates that may depend on `protocol`, but not on any other Logmesh crate. The crate `node` connects them. The store
-/// may also use its format, `node/blocks`.
-const CRATES: &[&str] =
-    &["node/store", "node/blocks", "node/logql", "node/ingest", "node/gossip", "node/net", "node/generate", "sim"];
+/// Crates that may depend on `protocol`, but not on any other Logmesh crate. The crate `node` connects them.
+const CRATES: &[&str] = &[
+    "node/store",
+    "node/blocks",
+    "node/logql",
+    "node/ingest",
+    "node/gossip",
+    "node/net",
+    "node/generate",
+    "node/collect",
+    "sim",
+];
+
+/// The exceptions: the store uses its format, and collection finds timestamps and encodes records as pushes do.
+const CRATE_USES: &[(&str, &str)] = &[("node/store", "logmesh-blocks"), ("node/collect", "logmesh-ingest")];
 
 /// The modules of `node`, each with the modules that it may import. These must be further up in the list.
 const NODE_IMPORTS: &[(&str, &[&str])] = &[

@@ -19,6 +19,7 @@ mod entries;
 mod fake_node;
 mod forget;
 mod generate;
+mod import;
 mod invitation;
 mod invite;
 mod join;
@@ -106,6 +107,8 @@ enum Command {
     ///
     /// Create one secret for each mesh, and copy the file to every host. A node with a different secret cannot join.
     Keygen(keygen::Keygen),
+    /// Translate a configuration of Promtail into settings for `logmesh run`
+    Import(import::Import),
     /// Print and check the settings that `logmesh run` would use with the same flags
     Config(config::ShowConfig),
     /// Print the completions for a shell
@@ -136,6 +139,7 @@ impl Cli {
             Command::Rules(rules) => rules.run(),
             Command::Token(token) => token.run(),
             Command::Keygen(keygen) => keygen.run(),
+            Command::Import(import) => import.run(),
             Command::Config(config) => config.run(),
             Command::Completions(completions) => completions.run(),
             Command::Manual(manual) => manual.run(),

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 mod by_name;
 mod check;
+mod collect;
 mod edit;
 mod kind;
 mod layers;
@@ -24,6 +25,7 @@ mod tls;
 mod unit;
 mod yaml;
 
+pub(crate) use collect::job_table;
 pub(crate) use edit::edit;
 pub(crate) use layers::{ConfigError, Loaded, Typed};
 pub(crate) use mesh::{read_mesh_setting, show_mesh_setting};
@@ -45,6 +47,8 @@ pub(crate) struct Config {
     pub(crate) limits: Limits,
     /// Limits of queries.
     pub(crate) query: QueryLimits,
+    /// The logs that the node collects on its host.
+    pub(crate) collect: logmesh_collect::Settings,
     /// The name or id of the lost node whose segments this node takes over. Empty if there is none.
     pub(crate) replace: String,
     /// The mesh secrets. The node encrypts with the first one, and can decrypt with any of them. Empty until
@@ -209,6 +213,7 @@ impl Default for Config {
             mesh,
             limits,
             query: QueryLimits::default(),
+            collect: logmesh_collect::Settings::default(),
             replace: String::new(),
             secrets: Vec::new(),
         }

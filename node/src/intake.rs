@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use logmesh_ingest::{Accepted, BodyError, Limits, Rejected, Untimely};
 use logmesh_protocol::time::Timestamp;
-use logmesh_store::Store;
+use logmesh_store::{Commit, CommitError, SettingChanges, Store};
 use tokio::sync::{oneshot, watch};
 
 use self::enforce::{Rules, enforce};
 pub(crate) use self::error::IntakeError;
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::handles::{Budget, Mesh, NodeState, Push, Share, SharedSettings};
+use crate::handles::{Budget, Mesh, NodeState, Push, Refusal, Share, SharedSettings};
 use crate::limits::{Limiter, Tenant};
 use crate::metrics::Metrics;
 
@@ -52,6 +52,8 @@ pub(crate) struct Admitted {
     tenant: Tenant,
     /// The memory of the delivery. The caller grows it to cover the received bytes and the decoded records.
     pub(crate) share: Share,
+    /// The positions of collection. They are stored in the same atomic write as the records.
+    pub(crate) positions: SettingChanges,
 }
 
 /// A stored delivery. Some of its records may have been rejected.
@@ -126,7 +128,12 @@ impl Intake {
         }
         let tenant = self.limiter.tenant(&delivery.tenant);
         tenant.check_push()?;
-        Ok(Admitted { delivery, share: self.budget.share_of(tenant.memory()), tenant })
+        Ok(Admitted {
+            delivery,
+            positions: SettingChanges::default(),
+            share: self.budget.share_of(tenant.memory()),
+            tenant,
+        })
     }
 
     /// Runs `decode` on a blocking thread, with the tenant's limits and the current time, and stores the result.
@@ -146,9 +153,13 @@ impl Intake {
         });
         let (mut accepted, effects, tenant) = decoded.await??;
         tenant.on_rejected(&mut accepted.rejected);
+        let mut postponed = self.postpone_untimely(&accepted.rejected, past_max).await;
+        // A position must not pass records that may still be accepted.
+        if let Some(error) = postponed.take_if(|_| !admitted.positions.is_empty()) {
+            return Err(error);
+        }
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, &accepted).await?;
-        let postponed = self.postpone_untimely(&accepted.rejected, past_max).await;
         Ok(Stored { accepted, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
     }
 
@@ -163,16 +174,32 @@ impl Intake {
     /// Stores accepted records and returns the number of durable copies. The memory reserved for the records is
     /// released only when they are stored, even if the client has disconnected.
     async fn push(&self, admitted: Admitted, accepted: &Accepted) -> Result<u8, IntakeError> {
-        let Admitted { delivery, share, .. } = admitted;
+        let Admitted { delivery, positions, share, .. } = admitted;
         let copies = delivery.copies.min(self.settings.current().copies);
         let groups: Vec<_> = accepted.groups.iter().map(|group| (group.window, group.chunks.clone())).collect();
         if groups.is_empty() {
             // There are no records to store, so report the requested number of copies.
-            return Ok(copies);
+            return self.store_positions(positions).await.map(|()| copies);
         }
         let (reply, answer) = oneshot::channel();
-        let outcome = self.mesh.push(Push { tenant: delivery.tenant, groups, copies, share, reply }, answer).await;
+        let outcome =
+            self.mesh.push(Push { tenant: delivery.tenant, groups, positions, copies, share, reply }, answer).await;
         outcome.map_err(|refusal| IntakeError::of_refusal(refusal, &self.store.disk(), self.disk_reserve_bytes))
+    }
+
+    /// Stores the positions of a delivery whose records were all dropped or rejected.
+    async fn store_positions(&self, positions: SettingChanges) -> Result<(), IntakeError> {
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let (reply, answer) = oneshot::channel();
+        self.store.commit_with(Commit::Append(Vec::new()), positions, Box::new(|outcome| _ = reply.send(outcome)));
+        let refusal = match answer.await {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(CommitError::DiskFull)) => Refusal::DiskFull,
+            Ok(Err(_)) | Err(_) => Refusal::Store,
+        };
+        Err(IntakeError::of_refusal(refusal, &self.store.disk(), self.disk_reserve_bytes))
     }
 
     /// Returns an error if records were rejected for their timestamps while this node's clock is in doubt. After a

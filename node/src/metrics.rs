@@ -1,6 +1,7 @@
 //! The metrics that a node serves at `/metrics`. Names follow Prometheus' rules: base units, and `_total` for counters.
 
 mod auth;
+mod collection;
 mod health;
 mod latencies;
 mod limits;
@@ -26,6 +27,7 @@ use self::limits::LimitCounters;
 pub(crate) struct Metrics {
     registry: Registry,
     pub(crate) auth: AuthMetrics,
+    pub(crate) collection: collection::Collection,
     pub(crate) health: Health,
     pub(crate) latencies: Latencies,
     pub(crate) limits: LimitCounters,
@@ -103,6 +105,7 @@ impl Metrics {
         let mut registry = Registry::with_prefix("logmesh");
         let mut metrics = Self {
             auth: AuthMetrics::register(&mut registry),
+            collection: collection::Collection::register(&mut registry),
             health: Health::register(&mut registry),
             latencies: Latencies::register(&mut registry),
             limits: LimitCounters::register(&mut registry),

@@ -2,6 +2,7 @@
 //! order. No other module depends on all of them.
 
 mod audit;
+mod collect;
 mod contacts;
 mod descriptors;
 mod events;

@@ -1,5 +1,6 @@
 //! `logmesh status`: the members of the mesh, its copies and its problems, as one node sees them.
 
+mod collect;
 mod problems;
 
 use std::io::{self, Write};
@@ -42,6 +43,7 @@ pub(super) struct Mesh {
     copies: u64,
     /// `running`, `leaving`, `left` or `stopping`.
     pub(super) state: String,
+    collect: Option<logmesh_collect::Status>,
     disk: Disk,
     members: Vec<Member>,
     refused: Vec<Refused>,
@@ -173,6 +175,7 @@ impl Mesh {
         let Segments { count, batches, .. } = self.segments;
         text.push_str(&format!("\nsegments  {} with {} batches, {under}\n", human_count(count), human_count(batches)));
         text.push_str(&format!("repair    {}\n", self.repair.show(paint)));
+        text.extend(self.collect.iter().map(collect::show));
         text
     }
 

@@ -17,6 +17,7 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     config.own.tls.check()?;
     super::oidc::check(&config.own)?;
     check_ranges(config)?;
+    config.collect.check().map_err(|error| Problem { key: error.key, why: error.why })?;
     check_relations(config)
 }
 

@@ -196,6 +196,9 @@ fn plain_text(value: toml::Value) -> Result<String, String> {
         toml::Value::String(text) => Ok(text),
         toml::Value::Integer(number) => Ok(number.to_string()),
         toml::Value::Boolean(on) => Ok(on.to_string()),
+        toml::Value::Array(tables) if tables.iter().all(toml::Value::is_table) => {
+            Ok(tables.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+        }
         toml::Value::Array(items) => Ok(items.into_iter().map(plain_text).collect::<Result<Vec<_>, _>>()?.join(",")),
         other => Err(format!("a {} is not allowed here", other.type_str())),
     }

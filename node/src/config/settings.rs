@@ -3,6 +3,7 @@
 //! [`Config::default`].
 
 use super::Config;
+use super::collect::{choice, jobs, pairs, sources};
 use super::kind::{
     address, auth_mode, compression, count, duration, list, log_format, optional_address, optional_path, path, size,
     switch, text,
@@ -220,6 +221,40 @@ settings! {
     "mesh.standin_after": mesh.standin_after as duration in "1s"..="7d";
     /// How long a node must be away before the mesh gives it up and copies its data elsewhere.
     "mesh.depart_after": mesh.depart_after as duration in "1s"..="365d";
+
+    /// Collect the logs of this host: the journal, containers and the files in /var/log.
+    "collect.enabled": collect.enabled as switch, --"collect";
+    /// The built-in sources to look for, or none. The files of syslog are read only if the journal is not.
+    "collect.sources": collect.sources as sources;
+    /// Further files for --collect, such as '/srv/**/*.log'. Their rotated files are found without being named.
+    "collect.paths": collect.paths as list, --"collect-path GLOB";
+    /// Globs of files that are never collected. A relative one, such as *.gz, applies in all directories.
+    "collect.exclude": collect.exclude as list;
+    /// Files with labels, encodings or formats of their own. Write each job as a table [[collect.jobs]].
+    "collect.jobs": collect.jobs as jobs;
+    /// The tenant of the collected records.
+    "collect.tenant": collect.tenant as text;
+    /// Labels for all collected records, each as NAME=VALUE.
+    "collect.labels": collect.labels as pairs;
+    /// Labels for the records from the journal, each as NAME=VALUE.
+    "collect.journal_labels": collect.journal_labels as pairs;
+    /// Joins stack traces in files and containers: none, java, python, go, node, auto for all four, or a regular
+    /// expression that matches the first line of each record.
+    "collect.multiline": collect.multiline as text;
+    /// Where a source starts when it runs for the first time: beginning, or end to skip its existing logs.
+    "collect.start": collect.start as choice;
+    /// The directory with the host's var and run, if the node runs in a container that mounts them elsewhere.
+    "collect.root": collect.root as path;
+    /// Maximum files that collection keeps open. Further files take turns.
+    "collect.open_files_max": collect.open_files_max as count in 1..=100000;
+    /// Maximum lines of the node's own log that are collected for each second. Others are dropped and counted.
+    "collect.own_lines_per_second": collect.own_lines_per_second as count;
+    /// Name of this host in Kubernetes (spec.nodeName). The name of the node if empty.
+    "collect.kubernetes_node": collect.kubernetes_node as text;
+    /// Directory with the files token and ca.crt for the Kubernetes API server.
+    "collect.kubernetes_account": collect.kubernetes_account as path;
+    /// Labels of pods that become labels of their logs, in addition to app.
+    "collect.pod_labels": collect.pod_labels as list;
     /// How long a push waits for another node to store the records too. After that, it succeeds with one copy, and
     /// the others follow.
     "replication.ack_timeout": own.ack_timeout as duration in "1ms"..="1m";

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use logmesh_protocol::segment::Window;
+use logmesh_store::SettingChanges;
 use tokio::sync::oneshot;
 
 use super::budget::Share;
@@ -13,6 +14,8 @@ pub(crate) struct Push {
     pub(crate) tenant: String,
     /// The encoded records of each window, in chunks.
     pub(crate) groups: Vec<(Window, Vec<Bytes>)>,
+    /// The positions of collection. If there are any, they and all records are stored in one atomic write.
+    pub(crate) positions: SettingChanges,
     /// The number of copies to wait for.
     pub(crate) copies: u8,
     /// The memory reserved for the records, until they are stored or dropped.

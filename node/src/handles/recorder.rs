@@ -145,7 +145,7 @@ impl RecordWriter {
         let groups: Vec<_> = groups.map(|group| (group.window, group.chunks)).collect();
         // The queue limits the memory, so these records do not compete with clients for it.
         let ((reply, answer), share) = (oneshot::channel(), Budget::new(0).share());
-        let push = Push { tenant: self.tenant.to_owned(), groups, copies: 1, share, reply };
+        let push = Push { tenant: self.tenant.to_owned(), groups, positions: Arc::default(), copies: 1, share, reply };
         push.groups.is_empty() || self.mesh.push(push, answer).await.is_ok()
     }
 }

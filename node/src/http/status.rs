@@ -49,6 +49,7 @@ pub(super) async fn whole(app: &App) -> Option<Value> {
         },
         "deletion_count": deletions,
         "policy_count": app.policies.watch().borrow().with_prefix("").count(),
+        "collect": app.metrics.collection.status(),
         "expiry": expiry,
         "members": members,
         "message_versions": Versions::PRESENT.to_string(),

@@ -27,6 +27,16 @@ pub(super) fn raise_limit() -> u64 {
     now.unwrap_or(u64::MAX)
 }
 
+/// Gives collection up to half of the spare descriptors, and lowers its setting to that. Returns the remaining ones.
+pub(super) fn reserve(limit: u64, collect: &mut logmesh_collect::Settings) -> u64 {
+    if !collect.enabled {
+        return limit;
+    }
+    let reserved = (limit.saturating_sub(DESCRIPTORS_MIN) / 2).min(collect.open_files_max as u64);
+    collect.open_files_max = reserved.max(1) as usize;
+    limit - reserved
+}
+
 impl Descriptors {
     /// Divides `limit` descriptors. Returns `None` if `limit` is less than [`DESCRIPTORS_MIN`].
     pub(super) fn divide(limit: u64, tables_max: i32, connections_max: usize) -> Option<Self> {

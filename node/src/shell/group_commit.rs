@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use logmesh_protocol::replica::{Append, Ticket};
 use logmesh_protocol::segment::{Class, Window};
+use logmesh_store::SettingChanges;
 use tokio::sync::oneshot;
 
 use crate::handles::{Push, Refusal, Share};
@@ -17,6 +18,8 @@ pub(crate) struct Payload {
     pub(crate) tenant: String,
     /// The chunks.
     pub(crate) chunks: Vec<Bytes>,
+    /// The positions of the push. Each of its batches has them, because any batch can be refused as expired.
+    pub(crate) positions: Option<SettingChanges>,
 }
 
 /// Records that wait to be stored, and pushes that wait for an answer.
@@ -26,6 +29,8 @@ pub(crate) struct GroupCommit {
     pending: BTreeMap<Key, VecDeque<Pending>>,
     /// The keys of `pending` in the order in which they are served, so that no push waits forever.
     order: VecDeque<Key>,
+    /// Pushes with positions. All batches of such a push belong to the same group.
+    indivisible: VecDeque<Indivisible>,
     pushes: BTreeMap<u64, Waiting>,
     tickets: BTreeMap<Ticket, Vec<u64>>,
 }
@@ -35,6 +40,12 @@ struct Key {
     tenant: String,
     window: Window,
     copies: u8,
+}
+
+#[derive(Debug)]
+struct Indivisible {
+    chunks: Vec<(Key, VecDeque<Pending>)>,
+    positions: SettingChanges,
 }
 
 #[derive(Debug)]
@@ -50,7 +61,7 @@ struct Waiting {
     open: usize,
     copies: u8,
     refused: Option<Refusal>,
-    /// Whether a part of the push was passed to the store.
+    /// Whether a part of the push was passed to the store, or is certain to be.
     is_begun: bool,
     reply: oneshot::Sender<Result<u8, Refusal>>,
     _share: Share,
@@ -61,17 +72,25 @@ impl GroupCommit {
     pub(crate) fn add(&mut self, push: Push) {
         let id = self.draw();
         let mut open = 0;
+        let mut indivisible = Indivisible { chunks: Vec::new(), positions: push.positions };
         for (window, chunks) in push.groups {
             let key = Key { tenant: push.tenant.clone(), window, copies: push.copies };
             open += chunks.len();
+            let chunks = chunks.into_iter().map(|chunk| Pending { push: id, chunk });
+            if !indivisible.positions.is_empty() {
+                indivisible.chunks.push((key, chunks.collect()));
+                continue;
+            }
             if !self.pending.contains_key(&key) {
                 self.order.push_back(key.clone());
             }
             let pending = self.pending.entry(key).or_default();
-            pending.extend(chunks.into_iter().map(|chunk| Pending { push: id, chunk }));
+            pending.extend(chunks);
         }
+        let is_begun = !indivisible.chunks.is_empty();
+        self.indivisible.extend(is_begun.then_some(indivisible));
         let (reply, share) = (push.reply, push.share);
-        let waiting = Waiting { open, copies: u8::MAX, refused: None, is_begun: false, reply, _share: share };
+        let waiting = Waiting { open, copies: u8::MAX, refused: None, is_begun, reply, _share: share };
         if open == 0 {
             waiting.answer();
         } else {
@@ -81,14 +100,14 @@ impl GroupCommit {
 
     /// Tells whether records wait to be stored.
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.pending.is_empty()
+        !self.pending.is_empty() || !self.indivisible.is_empty()
     }
 
     /// Returns the next group: about `bytes_max` bytes of waiting records, in batches of at most `batch_bytes_max`
-    /// bytes.
+    /// bytes. One push with positions comes in addition.
     pub(crate) fn take_group(&mut self, bytes_max: usize, batch_bytes_max: usize) -> Vec<(Append, Payload)> {
         self.drop_abandoned();
-        let mut group = Vec::new();
+        let mut group = self.take_indivisible(batch_bytes_max);
         let mut bytes = 0;
         while bytes < bytes_max {
             let Some(key) = self.order.pop_front() else { break };
@@ -136,6 +155,19 @@ impl GroupCommit {
         self.order.retain(|key| self.pending.contains_key(key));
     }
 
+    /// Returns all batches of the next push with positions.
+    fn take_indivisible(&mut self, batch_bytes_max: usize) -> Vec<(Append, Payload)> {
+        let Some(Indivisible { chunks, positions }) = self.indivisible.pop_front() else { return Vec::new() };
+        let mut batches = Vec::new();
+        for (key, mut pending) in chunks {
+            while !pending.is_empty() {
+                let (append, payload) = self.take_batch(&key, &mut pending, batch_bytes_max);
+                batches.push((append, Payload { positions: Some(positions.clone()), ..payload }));
+            }
+        }
+        batches
+    }
+
     /// Returns the next batch: at least one chunk, and more while they fit.
     fn take_batch(&mut self, key: &Key, pending: &mut VecDeque<Pending>, bytes_max: usize) -> (Append, Payload) {
         let ticket = Ticket(self.draw());
@@ -160,7 +192,7 @@ impl GroupCommit {
         self.tickets.insert(ticket, waiters);
         let append =
             Append { ticket, window: key.window, class: Class::DEFAULT, raw_bytes: bytes as u64, copies: key.copies };
-        (append, Payload { tenant: key.tenant.clone(), chunks })
+        (append, Payload { tenant: key.tenant.clone(), chunks, positions: None })
     }
 
     fn draw(&mut self) -> u64 {
@@ -195,7 +227,14 @@ mod tests {
         let (reply, answer) = oneshot::channel();
         let chunks = chunks.iter().map(|length| Bytes::from(vec![0; *length])).collect();
         let groups = vec![(Window(1), chunks)];
-        gather.add(Push { tenant: tenant.to_owned(), groups, copies: 2, share, reply });
+        gather.add(Push {
+            tenant: tenant.to_owned(),
+            groups,
+            positions: SettingChanges::default(),
+            copies: 2,
+            share,
+            reply,
+        });
         answer
     }
 
@@ -277,6 +316,19 @@ mod tests {
         assert!(budget.share().grow(1).await.is_err());
         assert!(gather.take_group(1000, 100).is_empty());
         assert!(budget.share().grow(1).await.is_ok());
+    }
+
+    #[test]
+    fn a_push_with_positions_is_never_divided_among_groups() {
+        let mut gather = GroupCommit::default();
+        let _other = push(&mut gather, "a", &[60; 3]);
+        let ((reply, _), share) = (oneshot::channel(), Budget::new(0).share());
+        let groups = [1, 2].map(|hour| (Window(hour), vec![Bytes::from(vec![0; 60]); 2])).to_vec();
+        let positions = [("file".to_owned(), vec![1])].into();
+        gather.add(Push { tenant: "a".to_owned(), groups, positions, copies: 2, share, reply });
+        let group = gather.take_group(60, 60);
+        let with_positions: Vec<_> = group.iter().map(|(_, payload)| payload.positions.is_some()).collect();
+        assert_eq!(with_positions, [true, true, true, true, false]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{Input, Output, Persistent, Purpose, StoreFailure, StoredBatch, Ticket};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_store::{Append, Commit, CommitError, Committed, Done, Store, Stored, Verified};
+use logmesh_store::{Append, Commit, CommitError, Committed, Done, SettingChanges, Store, Stored, Verified};
 use tokio::sync::{Semaphore, watch};
 use tracing::warn;
 
@@ -33,6 +33,8 @@ pub(crate) struct Performer {
     payloads: BTreeMap<Ticket, Payload>,
     recent: Arc<Recent>,
     group: Vec<Append>,
+    /// The positions that are stored together with `group`.
+    positions: Option<SettingChanges>,
     /// Limits concurrent reads. Further ones wait.
     reads: Arc<Semaphore>,
     /// Limits how many extents are sealed or received at the same time, because each needs a core.
@@ -62,6 +64,7 @@ impl Performer {
             payloads: BTreeMap::new(),
             recent: Arc::default(),
             group: Vec::new(),
+            positions: None,
             reads,
             seals,
             scrubs,
@@ -97,7 +100,8 @@ impl Performer {
             }
             mesh.group_stored_blocking(inputs_of(outcome, None, places, &recent));
         };
-        self.commit(Commit::Append(group), Box::new(done));
+        let positions = self.positions.take().unwrap_or_default();
+        self.commit(Commit::Append(group), positions, Box::new(done));
         true
     }
 
@@ -113,6 +117,7 @@ impl Performer {
             Output::SendExtent { to, extent, purpose } => self.send_extent((to, purpose), extent),
             Output::StoreAppend { ticket, segment, seq } => {
                 let payload = self.payloads.remove(&ticket).expect("the machine places an append once");
+                self.positions = self.positions.take().or(payload.positions);
                 self.group.push(Append { segment, seq, tenant: payload.tenant, chunks: payload.chunks });
             }
             Output::StoreFrames { from, frames } => self.store_frames(from, frames),
@@ -197,9 +202,9 @@ impl Performer {
     }
 
     /// Commits on a blocking thread, because [`Store::commit`] encodes and hashes the batches before it returns.
-    fn commit(&self, work: Commit, done: Done) {
+    fn commit(&self, work: Commit, settings: SettingChanges, done: Done) {
         let store = self.store.clone();
-        tokio::task::spawn_blocking(move || store.commit(work, done));
+        tokio::task::spawn_blocking(move || store.commit_with(work, settings, done));
     }
 
     fn store_frames(&self, from: NodeId, frames: Vec<BatchFrame>) {
@@ -208,7 +213,7 @@ impl Performer {
         let done = move |outcome| {
             inputs_of(outcome, Some(from), places, &recent).into_iter().for_each(|input| mesh.tell_blocking(input));
         };
-        self.commit(Commit::Frames(frames), Box::new(done));
+        self.commit(Commit::Frames(frames), SettingChanges::default(), Box::new(done));
     }
 
     fn adopt(&self, from: NodeId, extent: ExtentId, bytes: bytes::Bytes) {

@@ -33,7 +33,7 @@ use super::perform::{Performer, Told};
 use super::remembered::{self, STATE_KEY};
 use super::replication::Replication;
 use super::sender::Sender;
-use super::{events, tasks, usage};
+use super::{collect, events, tasks, usage};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::shared_settings::{self, SETTINGS_KEY};
@@ -84,7 +84,7 @@ impl Running {
 }
 
 /// Starts a node. A node that has left the mesh starts only with `rejoin`.
-pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunError> {
+pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, RunError> {
     let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
     let clock = Clock::start();
     let tls = Acceptor::start(&config.own.tls, http::PROTOCOLS)?;
@@ -92,7 +92,11 @@ pub(super) async fn start(config: Config, rejoin: bool) -> Result<Running, RunEr
     let data = config.own.data.clone();
     let settings = StoreSettings::default();
     let limit = descriptors::raise_limit();
-    let descriptors = Descriptors::divide(limit, settings.open_files_max, config.own.connections_max);
+    let descriptors = Descriptors::divide(
+        descriptors::reserve(limit, &mut config.collect),
+        settings.open_files_max,
+        config.own.connections_max,
+    );
     let descriptors = descriptors.ok_or(RunError::Descriptors { limit })?;
     let settings = StoreSettings {
         disk_reserve_bytes: config.own.disk_reserve,
@@ -242,6 +246,7 @@ fn serve(app: Arc<App>, listener: Listener, connections_max: usize) -> (oneshot:
     tokio::spawn(tasks::tidy_store(app.store.clone()));
     tokio::spawn(tasks::allow_searchable(app.store.clone(), app.mesh.clone(), app.join.clone()));
     tokio::spawn(contacts::keep(app.seen.clone(), app.gossip.clone(), app.store.clone()));
+    tokio::spawn(collect::run(app.clone()));
     tokio::spawn(usage::announce(app.clone()));
     tokio::spawn(events::record(app.clone()));
     let (end, told) = oneshot::channel::<()>();

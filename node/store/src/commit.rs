@@ -25,6 +25,9 @@ pub enum Commit {
     Frames(Vec<BatchFrame>),
 }
 
+/// Small values by key, as [`Store::put_setting`](crate::Store::put_setting) takes them.
+pub type SettingChanges = Arc<[(String, Vec<u8>)]>;
+
 /// A new batch.
 #[derive(Clone, Debug)]
 pub struct Append {
@@ -126,14 +129,15 @@ pub type Done = Box<dyn FnOnce(Result<Committed, CommitError>) + Send>;
 pub(crate) struct Job {
     pub(crate) batches: Vec<Packed>,
     pub(crate) refused: Vec<Refused>,
+    pub(crate) settings: SettingChanges,
     pub(crate) bytes: usize,
     pub(crate) done: Done,
 }
 
 impl Job {
     /// Encodes the batches of `commit`. Rejects malformed batches individually.
-    pub(crate) fn prepare(commit: &Commit, bytes: usize, done: Done) -> Self {
-        let mut job = Self { batches: Vec::new(), refused: Vec::new(), bytes, done };
+    pub(crate) fn prepare(commit: &Commit, settings: SettingChanges, bytes: usize, done: Done) -> Self {
+        let mut job = Self { batches: Vec::new(), refused: Vec::new(), settings, bytes, done };
         match commit {
             Commit::Append(appends) => {
                 appends.iter().for_each(|append| job.take(append.segment, append.seq, Packed::from_append(append)));

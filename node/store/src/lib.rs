@@ -47,7 +47,7 @@ mod writer;
 
 pub use adopt::AdoptError;
 pub use batch::InvalidBatch;
-pub use commit::{Append, Commit, CommitError, Committed, Done, RefusalReason, Refused, Stored};
+pub use commit::{Append, Commit, CommitError, Committed, Done, RefusalReason, Refused, SettingChanges, Stored};
 pub use db::{ReadError, WriteError};
 pub use disk::{Disk, DiskState};
 pub use extent::Extent;

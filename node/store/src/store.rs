@@ -1,5 +1,6 @@
 //! The crate's public API.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
 use crate::adopt::{AdoptError, adopt};
-use crate::commit::{Commit, Done, Job, Queue, Stored, bytes_of};
+use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored, bytes_of};
 use crate::db::{Db, ReadError, SETTING_BYTES_MAX, WriteError};
 use crate::disk::Disk;
 use crate::extent::{Extent, Filed, decoder};
@@ -33,7 +34,7 @@ use crate::seal::{SealError, seal};
 use crate::settings::Settings;
 use crate::stats::{FsyncObserver, Stats};
 use crate::verify::Verified;
-use crate::writer;
+use crate::writer::{self, SETTING_VERSION};
 
 /// An open store. Clones share it; dropping the last clone writes all queued commits and closes the store.
 #[derive(Clone)]
@@ -80,9 +81,14 @@ impl Store {
     /// per MiB. Never blocks: if the queue would exceed [`Settings::commit_queue_bytes_max`], the commit is refused as
     /// busy.
     pub fn commit(&self, work: Commit, done: Done) {
-        let bytes = bytes_of(&work);
+        self.commit_with(work, SettingChanges::default(), done);
+    }
+
+    /// Like [`Store::commit`], and stores `settings` in the same atomic write.
+    pub fn commit_with(&self, work: Commit, settings: SettingChanges, done: Done) {
+        let bytes = bytes_of(&work) + settings.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         match self.inner.queue.reserve(bytes) {
-            Ok(()) => self.inner.queue.push(Job::prepare(&work, bytes, done)),
+            Ok(()) => self.inner.queue.push(Job::prepare(&work, settings, bytes, done)),
             Err(error) => done(Err(error)),
         }
     }
@@ -188,10 +194,7 @@ impl Store {
             return Err(WriteError::TooLarge);
         }
         let mut batch = WriteBatch::default();
-        match value {
-            [] => batch.delete_cf(db.family(Family::Settings), key),
-            _ => batch.put_cf(db.family(Family::Settings), key, [&[SETTING_VERSION], value].concat()),
-        }
+        writer::put_setting(db, &mut batch, key, value);
         db.write(batch)
     }
 
@@ -203,6 +206,17 @@ impl Store {
             Some([SETTING_VERSION, value @ ..]) => Ok(Some(value.to_vec())),
             Some(_) => Err(ReadError::Damaged),
         }
+    }
+
+    /// Returns all settings whose keys begin with `prefix`.
+    pub fn settings(&self, prefix: &str) -> Result<BTreeMap<String, Vec<u8>>, ReadError> {
+        let (view, mut settings) = (self.db().view(), BTreeMap::new());
+        for item in view.range(Family::Settings, prefix.as_bytes(), &[prefix.as_bytes(), &[0xff]].concat()) {
+            let (key, value) = item?;
+            let value = value.strip_prefix(&[SETTING_VERSION]).ok_or(ReadError::Damaged)?;
+            settings.insert(String::from_utf8_lossy(&key).into_owned(), value.to_vec());
+        }
+        Ok(settings)
     }
 
     /// Clears [`Recovered::has_lost_data`] for later starts. Call this after deleting the saved state in which the node
@@ -270,5 +284,3 @@ impl Store {
         &self.inner.db
     }
 }
-
-const SETTING_VERSION: u8 = 1;

@@ -94,6 +94,7 @@ enum Decision<'a> {
 #[derive(Default)]
 struct Group<'a> {
     new: Vec<&'a Packed>,
+    settings: Vec<&'a (String, Vec<u8>)>,
     committed: Vec<Committed>,
 }
 
@@ -133,17 +134,19 @@ impl<'a> Group<'a> {
                 }
             }
             group.committed.push(committed);
+            group.settings.extend(job.settings.iter());
         }
         Ok(Decision::Write(group))
     }
 
     fn write(&self, db: &Db) -> Result<(), CommitError> {
-        if self.new.is_empty() {
+        if self.new.is_empty() && self.settings.is_empty() {
             return Ok(());
         }
         let bytes = self.new.iter().map(|packed| packed.body.len() + 256).sum();
         let mut batch = WriteBatch::with_capacity_bytes(bytes);
         self.new.iter().for_each(|packed| put_batch(db, &mut batch, packed));
+        self.settings.iter().for_each(|(key, value)| put_setting(db, &mut batch, key, value));
         db.write(batch)?;
         Counters::add(&db.counters.commit_groups, 1);
         for packed in &self.new {
@@ -189,5 +192,15 @@ pub(crate) fn put_batch(db: &Db, batch: &mut WriteBatch, packed: &Packed) {
     batch.put_cf(db.family(Family::Ledger), key, encode_entries(&[packed.entry]));
 }
 
+/// Adds a setting to `batch`. An empty value removes the key.
+pub(crate) fn put_setting(db: &Db, batch: &mut WriteBatch, key: &str, value: &[u8]) {
+    match value {
+        [] => batch.delete_cf(db.family(Family::Settings), key),
+        _ => batch.put_cf(db.family(Family::Settings), key, [&[SETTING_VERSION], value].concat()),
+    }
+}
+
+/// The first byte of every setting.
+pub(crate) const SETTING_VERSION: u8 = 1;
 /// The first byte of every value in the tail.
 pub(crate) const TAIL_VERSION: u8 = 1;

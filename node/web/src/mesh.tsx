@@ -7,11 +7,13 @@ import { Events } from "./events";
 import { bytes, count, length, plural, share } from "./format";
 import { getJson, type Member, nameOf } from "./node";
 import { silentSince } from "./members";
+import { type Collection, Sources } from "./sources";
 import { copy } from "./toast";
 
 /** The parts of `/logmesh/v1/status` that the page shows. */
 interface Status {
   unready_reason: string | null;
+  collect: Collection | null;
   copies: number;
   expiry: { retention_seconds: number; clock_in_doubt: boolean };
   members: Member[];
@@ -50,6 +52,7 @@ export function Mesh(): VNode {
       {shown?.unready_reason && <p class="answer warn">This node is not ready: {shown.unready_reason}</p>}
       {shown && <Figures status={shown} />}
       {shown && <Nodes status={shown} />}
+      {shown?.collect && <Sources collection={shown.collect} />}
       {shown && <Events />}
     </main>
   );

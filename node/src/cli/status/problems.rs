@@ -9,6 +9,7 @@ use super::{Member, Mesh, short};
 /// Returns one sentence for each problem.
 pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     let mut problems = own_problems(mesh);
+    problems.extend(mesh.collect.iter().flat_map(super::collect::problems));
     if mesh.no_peer_answers.is_some() {
         // The other nodes probably work, and this one has the problem.
         return problems;

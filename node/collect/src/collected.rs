@@ -1,0 +1,160 @@
+//! The result of a poll: records, and the positions after them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use logmesh_ingest::records::Records;
+use logmesh_ingest::{Accepted, BodyError, Limits};
+use logmesh_protocol::codec;
+use logmesh_protocol::time::Timestamp;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tracing::warn;
+
+use crate::settings::Settings;
+
+/// Records and positions that must be stored in one atomic write.
+#[derive(Debug, Default)]
+pub struct Collected {
+    /// The positions that have changed, by key. An empty value removes its key. Every record changes a position.
+    pub positions: Vec<(String, Vec<u8>)>,
+    /// Whether the next poll should follow without a pause.
+    pub has_more: bool,
+    pub(crate) records: Vec<Record>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Record {
+    pub(crate) labels: Arc<Labels>,
+    pub(crate) time: Timestamp,
+    pub(crate) metadata: Labels,
+    pub(crate) line: String,
+    /// Whether this is only a part of the original.
+    pub(crate) is_cut: bool,
+}
+
+pub(crate) type Labels = BTreeMap<String, String>;
+
+impl Collected {
+    /// Returns the approximate memory of the records.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the number of records up to and including a time.
+    pub fn count_until(&self, time: Timestamp) -> u64 {
+        self.records.iter().filter(|record| record.time <= time).count() as u64
+    }
+
+    /// Encodes the records. No sender could correct a rejected record, so records are made to fit the limits: a long
+    /// line becomes several records, and a time in the future becomes the present.
+    pub fn encode(&self, limits: &Limits, now: Timestamp) -> Result<Accepted, BodyError> {
+        // The size of a poll already bounds these three.
+        let limits =
+            Limits { streams_max: usize::MAX, windows_max: usize::MAX, chunks_bytes_max: usize::MAX, ..limits.clone() };
+        let mut encoded = Records::new(&limits, now);
+        let (latest, mut present) = (now.saturating_add(limits.future_max), now);
+        for records in self.records.chunk_by(|one, next| one.labels == next.labels) {
+            let labels =
+                records[0].labels.iter().map(|(name, value)| (name, prefix(value, limits.label_value_bytes_max)));
+            let stream = encoded.stream(&labels.collect::<Vec<_>>());
+            for record in records {
+                let (metadata, mut own_time) = (record.metadata_within(&limits), record.time);
+                let time = if record.time > latest { &mut present } else { &mut own_time };
+                for piece in pieces(&record.line, limits.line_bytes_max) {
+                    encoded.push(stream, *time, &metadata, piece)?;
+                    *time = time.saturating_add(Duration::from_nanos(1));
+                }
+            }
+        }
+        Ok(encoded.finish())
+    }
+
+    pub(crate) fn push(&mut self, record: Record) {
+        let own_labels = record.labels.iter().filter(|_| Arc::strong_count(&record.labels) == 1);
+        let pairs = record.metadata.iter().chain(own_labels).map(|(name, value)| name.len() + value.len());
+        self.bytes += size_of::<Record>() + record.line.len() + pairs.sum::<usize>();
+        self.records.push(record);
+    }
+
+    pub(crate) fn put_position(&mut self, key: String, position: &impl Serialize) {
+        self.positions.push((key, codec::encode(POSITION_VERSION, position)));
+    }
+}
+
+impl Record {
+    /// Returns the metadata that fits, and the mark of a record that is not whole.
+    fn metadata_within(&self, limits: &Limits) -> Vec<(&str, &str)> {
+        let mut free_bytes = limits.metadata_bytes_max.saturating_sub(CUT.0.len() + CUT.1.len());
+        let mut kept = Vec::new();
+        for (name, value) in &self.metadata {
+            if name.len() + value.len() <= free_bytes && kept.len() + 1 < limits.metadata_entries_max {
+                free_bytes -= name.len() + value.len();
+                kept.push((name.as_str(), value.as_str()));
+            }
+        }
+        let is_cut = self.is_cut || kept.len() < self.metadata.len() || self.line.len() > limits.line_bytes_max;
+        kept.extend((is_cut && limits.metadata_entries_max > 0).then_some(CUT));
+        kept
+    }
+}
+
+/// Limits the records of the node's own log, so that storing them cannot cause ever more of them. Counts by the time of
+/// the records, so that a backlog is not mistaken for a flood.
+pub(crate) struct OwnLimit {
+    per_second: u32,
+    second: i64,
+    count: u32,
+}
+
+impl OwnLimit {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self { per_second: settings.own_lines_per_second, second: 0, count: 0 }
+    }
+
+    /// Counts a record, and returns whether it is within the limit.
+    pub(crate) fn admits(&mut self, time: Timestamp) -> bool {
+        let second = time.as_nanos() / 1_000_000_000;
+        self.count = if second == self.second { self.count.saturating_add(1) } else { 1 };
+        self.second = second;
+        self.count <= self.per_second
+    }
+}
+
+/// Decodes a stored position. Without it, the source is read again, because repeated lines are better than lost ones.
+pub(crate) fn decode_position<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Option<T> {
+    let decoded = codec::decode(POSITION_VERSION, bytes);
+    decoded.inspect_err(|error| warn!(key, %error, "position unreadable; its source is read again")).ok()
+}
+
+/// Returns the pairs whose values are not empty.
+pub(crate) fn labels_of<const N: usize>(pairs: [(&str, &str); N]) -> Labels {
+    pairs.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.into(), value.into())).collect()
+}
+
+/// Splits a line into at least one piece. Prefers to cut after a space, so that searches and redaction see whole words.
+fn pieces(line: &str, bytes_max: usize) -> impl Iterator<Item = &str> {
+    let mut rest = Some(line);
+    std::iter::from_fn(move || {
+        let line = rest?;
+        let longest = prefix(line, bytes_max.max(char::MAX.len_utf8()));
+        let space = (longest.len() < line.len()).then(|| longest.rfind(' ').filter(|at| *at > bytes_max / 2));
+        let (piece, after) = line.split_at(space.flatten().map_or(longest.len(), |at| at + 1));
+        rest = Some(after).filter(|after| !after.is_empty());
+        Some(piece)
+    })
+}
+
+fn prefix(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
+}
+
+/// The size of the records at which a poll ends. The rest waits for the next poll.
+pub(crate) const POLL_BYTES: usize = 2 << 20;
+/// The name of a node's process, container and image.
+pub(crate) const OWN_NAME: &str = "logmesh";
+/// The metadata of a record that is not whole.
+const CUT: (&str, &str) = ("cut", "true");
+const POSITION_VERSION: u8 = 1;

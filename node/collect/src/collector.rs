@@ -1,0 +1,71 @@
+//! The crate's public API: polls all sources of a host.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use logmesh_protocol::time::Timestamp;
+
+use crate::collected::Collected;
+use crate::files::Files;
+use crate::host::{self, Host};
+use crate::journal::Journal;
+use crate::pods::Pods;
+use crate::settings::{Settings, SettingsError, SourceKind};
+use crate::status::SourceStatus;
+
+/// Reads all sources of a host.
+pub struct Collector {
+    files: Files,
+    journal: Option<Journal>,
+}
+
+impl Collector {
+    /// Returns a collector that continues at the stored `positions`.
+    pub fn new(settings: &Settings, host: &Host, positions: &BTreeMap<String, Vec<u8>>) -> Result<Self, SettingsError> {
+        let mut settings = settings.clone();
+        settings.labels.entry("host".to_owned()).or_insert_with(|| host.name.clone());
+        let has_journal = settings.sources.contains(&SourceKind::Journal) && host::has_journal(&settings.root);
+        let jobs = host::jobs(&settings, host, has_journal && host::has_journalctl())?;
+        let url = host.kubernetes_url.as_ref().filter(|_| settings.sources.contains(&SourceKind::Kubernetes));
+        let pods = url.map(|url| Pods::watch(&settings, url, &host.name));
+        let journal = has_journal.then(|| Journal::new(&settings, positions));
+        Ok(Self { files: Files::new(&settings, jobs, pods, positions), journal })
+    }
+
+    /// Returns new records and the positions after them. The result of the previous call must have been stored.
+    pub fn poll(&mut self, now: Timestamp) -> Collected {
+        let mut collected = Collected::default();
+        if let Some(journal) = &mut self.journal {
+            journal.poll(now, &mut collected);
+        }
+        self.files.poll(now, &mut collected);
+        collected
+    }
+
+    /// Notes that the result of the last poll is stored.
+    pub fn handle_stored(&mut self) {
+        self.files.handle_stored();
+        self.journal.iter_mut().for_each(Journal::handle_stored);
+    }
+
+    /// Notes that the result of the last poll is not stored yet. Opens new files, so that a rotation cannot remove
+    /// them unread.
+    pub fn handle_waiting(&mut self, now: Timestamp) {
+        self.files.check(now);
+    }
+
+    /// Notes that the node has refused the result of the last poll for now. Also limits the deleted files that stay open.
+    pub fn handle_blocked(&mut self, now: Timestamp) {
+        self.files.handle_blocked(now);
+    }
+
+    /// Returns the state of each source.
+    pub fn status(&self, now: Timestamp) -> Vec<SourceStatus> {
+        self.journal.iter().map(|journal| journal.status(now)).chain(self.files.status(now)).collect()
+    }
+}
+
+/// The prefix of the keys of all positions.
+pub const POSITION_PREFIX: &str = "collect/";
+/// The pause after a poll that has read everything.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(250);

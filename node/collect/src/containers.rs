@@ -1,0 +1,95 @@
+//! The log formats of container runtimes, and the labels that the path of a container's log reveals.
+
+use std::borrow::Cow;
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::Path;
+
+use logmesh_protocol::time::Timestamp;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::collected::{Labels, labels_of};
+use crate::settings::Format;
+
+/// The content of one line of a file.
+#[derive(Debug)]
+pub(crate) struct Fragment<'a> {
+    pub(crate) text: Cow<'a, str>,
+    /// An index into [`STREAMS`].
+    pub(crate) stream: usize,
+    pub(crate) time: Option<Timestamp>,
+    /// Whether the next fragment of the same stream continues the line.
+    pub(crate) is_partial: bool,
+}
+
+/// Decodes a line. A line that does not have the format is kept as it is.
+pub(crate) fn decode(format: Format, line: &str) -> Fragment<'_> {
+    let decoded = match format {
+        Format::Plain => None,
+        // With Docker as the runtime of Kubernetes, `/var/log/pods` contains Docker's format.
+        Format::Docker | Format::Cri if line.starts_with('{') => decode_docker(line),
+        Format::Docker | Format::Cri => decode_cri(line),
+    };
+    decoded.unwrap_or(Fragment { text: line.into(), stream: 0, time: None, is_partial: false })
+}
+
+/// Returns the labels in `/var/log/pods/NAMESPACE_POD_UID/CONTAINER/0.log`.
+pub(crate) fn pod_labels(log: &Path) -> Option<Labels> {
+    let mut directories = log.iter().rev().skip(1);
+    let container = directories.next()?.to_str()?;
+    let (namespace, rest) = directories.next()?.to_str()?.split_once('_')?;
+    let (pod, _) = rest.split_once('_')?;
+    let job = format!("{namespace}/{container}");
+    Some(labels_of([("namespace", namespace), ("pod", pod), ("container", container), ("job", &job)]))
+}
+
+/// Returns the labels of a Docker container. They come from the file next to its log, because access to Docker's socket
+/// would give the node the rights of root.
+pub(crate) fn docker_labels(log: &Path) -> Option<Labels> {
+    let file = File::open(log.with_file_name("config.v2.json")).ok()?;
+    let config: Value = serde_json::from_reader(BufReader::new(file.take(CONFIG_BYTES_MAX))).ok()?;
+    let label = |name: &str| config["Config"]["Labels"][name].as_str().unwrap_or_default();
+    Some(labels_of([
+        ("container", config["Name"].as_str()?.trim_start_matches('/')),
+        ("image", config["Config"]["Image"].as_str().unwrap_or_default()),
+        ("app", label("com.docker.compose.service")),
+        ("compose_project", label("com.docker.compose.project")),
+    ]))
+}
+
+fn decode_docker(line: &str) -> Option<Fragment<'_>> {
+    #[derive(Deserialize)]
+    struct Entry<'a> {
+        log: String,
+        stream: &'a str,
+        time: &'a str,
+    }
+    let Entry { mut log, stream, time } = serde_json::from_str(line).ok()?;
+    let is_partial = !log.ends_with('\n');
+    if !is_partial {
+        log.truncate(log.trim_end_matches(['\r', '\n']).len());
+    }
+    Some(Fragment { text: log.into(), stream: stream_index(stream)?, time: Some(parse_time(time)?), is_partial })
+}
+
+/// Decodes `TIME STREAM TAGS TEXT`. The first tag is `P` for a partial line and `F` for a full one.
+fn decode_cri(line: &str) -> Option<Fragment<'_>> {
+    let mut parts = line.splitn(4, ' ');
+    let (time, stream) = (parse_time(parts.next()?)?, stream_index(parts.next()?)?);
+    let is_partial = parts.next()?.starts_with('P');
+    Some(Fragment { text: parts.next().unwrap_or_default().into(), stream, time: Some(time), is_partial })
+}
+
+fn stream_index(name: &str) -> Option<usize> {
+    STREAMS.iter().position(|stream| *stream == name)
+}
+
+fn parse_time(text: &str) -> Option<Timestamp> {
+    text.parse::<jiff::Timestamp>().ok()?.as_nanosecond().try_into().ok().map(Timestamp::from_nanos)
+}
+
+/// The output streams of a container. A plain file uses only the first.
+pub(crate) const STREAMS: [&str; 2] = ["stdout", "stderr"];
+/// Maximum size of a container's configuration. The logs of a container with a larger one do not get its labels.
+const CONFIG_BYTES_MAX: u64 = 4 << 20;

@@ -1,0 +1,288 @@
+//! Follows the files of all jobs by polling. `scan` decides which files are open, and this module reads them in turn.
+
+mod content;
+mod lines;
+mod listing;
+mod position;
+mod reader;
+mod scan;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::Path;
+use std::time::Duration;
+
+use logmesh_protocol::time::Timestamp;
+use tracing::warn;
+
+use self::listing::{Directories, Kind, describe};
+use self::position::{Position, Stamp};
+use self::reader::{Context, Reader, State};
+use crate::collected::{Collected, OwnLimit, POLL_BYTES, decode_position};
+use crate::job::Job;
+use crate::pods::Pods;
+use crate::settings::{Format, Settings, Start};
+use crate::status::SourceStatus;
+use crate::times::between;
+
+/// The files of all jobs.
+pub(crate) struct Files {
+    jobs: Vec<Job>,
+    /// The counters and the problem of each job.
+    statuses: Vec<SourceStatus>,
+    /// The jobs that run for the first time.
+    new_jobs: BTreeSet<usize>,
+    start: Start,
+    pods: Option<Pods>,
+    own: OwnLimit,
+    open_max: usize,
+    known: BTreeMap<u64, Known>,
+    next_id: u64,
+    /// The files whose positions have changed or were removed since the last poll.
+    changed: BTreeSet<u64>,
+    /// Files that are not read because they are copies, each with its original.
+    copies: HashMap<Stamp, u64>,
+    directories: Directories,
+    /// Whether the next check must scan even if no directory has changed.
+    must_scan: bool,
+    scanned_at: Timestamp,
+    checked_at: Timestamp,
+    /// The file with which the next poll begins.
+    turn: u64,
+}
+
+/// A file with a position. It may be open, closed or gone.
+struct Known {
+    position: Position,
+    /// The index of the job. `None` if the job is no longer configured.
+    job: Option<usize>,
+    reader: Option<Box<Reader>>,
+    /// The result of the last scan. `None` if it has not found the file.
+    kind: Option<Kind>,
+    gone_since: Option<Timestamp>,
+    behind_since: Option<Timestamp>,
+    /// Bytes that the last poll has read, until they are stored.
+    storing_bytes: u64,
+}
+
+impl Files {
+    pub(crate) fn new(
+        settings: &Settings,
+        jobs: Vec<Job>,
+        pods: Option<Pods>,
+        positions: &BTreeMap<String, Vec<u8>>,
+    ) -> Self {
+        let restore = |(key, bytes): (&String, &Vec<u8>)| {
+            let id: u64 = key.strip_prefix(FILE_PREFIX)?.parse().ok()?;
+            let position: Position = decode_position(key, bytes)?;
+            Some((id, Known::new(jobs.iter().position(|job| job.name == position.job), position)))
+        };
+        let known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
+        Self {
+            statuses: jobs.iter().map(|job| SourceStatus { name: job.name.clone(), ..Default::default() }).collect(),
+            new_jobs: (0..jobs.len()).filter(|at| !positions.contains_key(&job_key(&jobs[*at]))).collect(),
+            jobs,
+            start: settings.start,
+            pods,
+            own: OwnLimit::new(settings),
+            open_max: settings.open_files_max,
+            next_id: known.last_key_value().map_or(0, |(id, _)| id + 1),
+            known,
+            changed: BTreeSet::new(),
+            copies: HashMap::new(),
+            directories: Directories::default(),
+            must_scan: true,
+            scanned_at: Timestamp::MIN,
+            checked_at: Timestamp::MIN,
+            turn: 0,
+        }
+    }
+
+    /// Adds new records and all positions that have changed.
+    pub(crate) fn poll(&mut self, now: Timestamp, collected: &mut Collected) {
+        self.check(now);
+        let in_turn = self.known.range(self.turn..).chain(self.known.range(..self.turn));
+        let due: Vec<u64> = in_turn.filter(|(_, file)| file.has_work()).map(|(id, _)| *id).collect();
+        for id in due {
+            if collected.bytes() >= POLL_BYTES {
+                (self.turn, collected.has_more) = (id, true);
+                break;
+            }
+            if self.take_over(now, id) {
+                self.read(now, id, collected);
+            }
+        }
+        for id in std::mem::take(&mut self.changed) {
+            let key = format!("{FILE_PREFIX}{id}");
+            match self.known.get(&id) {
+                Some(file) => collected.put_position(key, &file.position),
+                None => collected.positions.push((key, Vec::new())),
+            }
+        }
+        for job in std::mem::take(&mut self.new_jobs) {
+            collected.put_position(job_key(&self.jobs[job]), &());
+        }
+    }
+
+    pub(crate) fn handle_stored(&mut self) {
+        for file in self.known.values_mut() {
+            file.storing_bytes = 0;
+            file.behind_since = file.behind_since.filter(|_| file.lag_bytes() > 0);
+        }
+    }
+
+    /// Opens new files, and closes deleted ones beyond their limit, because these may be the reason for a full disk.
+    pub(crate) fn handle_blocked(&mut self, now: Timestamp) {
+        self.check(now);
+        let mut held_bytes = 0;
+        let is_deleted = |file: &&mut Known| file.reader.as_ref().is_some_and(|reader| reader.is_deleted);
+        for file in self.known.values_mut().rev().filter(is_deleted) {
+            held_bytes += file.position.stamp.bytes;
+            if held_bytes > DELETED_BYTES_MAX || file.position.unread_bytes == 0 {
+                file.reader = None;
+            }
+        }
+    }
+
+    pub(crate) fn status(&self, now: Timestamp) -> impl Iterator<Item = SourceStatus> {
+        let mut statuses = self.statuses.clone();
+        for file in self.known.values() {
+            let (Some(job), Some(since)) = (file.job, file.behind_since) else { continue };
+            let status = &mut statuses[job];
+            *status.lag_bytes.get_or_insert(0) += file.lag_bytes();
+            status.lag_seconds = status.lag_seconds.max(between(since, now).as_secs());
+        }
+        statuses.into_iter().zip(&self.jobs).filter_map(|(mut status, job)| {
+            let is_used = status.files > Some(0) || status.records > 0;
+            let pods = self.pods.as_ref().filter(|_| is_used && job.format == Format::Cri);
+            status.problem = status.problem.or_else(|| pods?.problem());
+            (is_used || !job.is_built_in || status.problem.is_some()).then_some(status)
+        })
+    }
+
+    /// Looks for changes: in active files at every call, and in other files and in directories once per interval.
+    pub(crate) fn check(&mut self, now: Timestamp) {
+        let is_due = between(self.checked_at, now) >= CHECK_INTERVAL;
+        for file in self.known.values_mut() {
+            let Some(reader) = &mut file.reader else { continue };
+            let is_active = between(reader.changed_at, now) < ACTIVE_DURATION;
+            // The next read reports the error.
+            if (is_due || is_active) && reader.check(now, &mut file.position).is_err() {
+                reader.state = State::Behind;
+            }
+            self.must_scan |= reader.state == State::Truncated;
+            if file.lag_bytes() > 0 {
+                file.behind_since.get_or_insert(now);
+            }
+        }
+        if !is_due {
+            return;
+        }
+        self.checked_at = now;
+        let has_changed = self.directories.have_changed();
+        if has_changed || self.must_scan || between(self.scanned_at, now) >= SCAN_INTERVAL {
+            // The time of a directory is coarse, so a change during this scan may not alter it. Scan once more.
+            (self.must_scan, self.scanned_at) = (has_changed || self.scanned_at == Timestamp::MIN, now);
+            self.scan(now);
+        }
+    }
+
+    fn read(&mut self, now: Timestamp, id: u64, collected: &mut Collected) {
+        let Some(file) = self.known.get_mut(&id) else { return };
+        let (Some(reader), Some(job)) = (&mut file.reader, file.job) else { return };
+        let (position, status) = (&mut file.position, &mut self.statuses[job]);
+        let (offsets, unread_bytes) = (position.offsets, position.unread_bytes);
+        let mut context =
+            Context { now, job: &self.jobs[job], pods: self.pods.as_ref(), own: &mut self.own, status, collected };
+        let outcome = reader.read(&mut context, position, file.kind);
+        file.storing_bytes = unread_bytes.saturating_sub(position.unread_bytes);
+        if (offsets, unread_bytes) != (position.offsets, position.unread_bytes) {
+            self.changed.insert(id);
+        }
+        match (outcome, reader.state) {
+            (Ok(()), State::Behind | State::AtEnd) => return,
+            (Ok(()), State::Done) => self.must_scan |= file.kind.is_none(),
+            (Ok(()), State::Truncated) => {
+                count_truncation(status, &position.log);
+                (file.kind, self.must_scan) = (None, true);
+            }
+            (Err(error), _) => status.problem = Some(describe(Path::new(&position.log), &error)),
+        }
+        if reader.is_deleted || reader.state == State::Truncated {
+            // The inode may now get other lines that look the same.
+            position.stamp.inode = (0, 0);
+            self.changed.insert(id);
+        }
+        file.reader = None;
+    }
+
+    /// Moves unfinished lines to a container's new file, because runtimes can rotate between the fragments of a line.
+    /// Returns false if the file must wait until the earlier ones are read.
+    fn take_over(&mut self, now: Timestamp, id: u64) -> bool {
+        let file = &self.known[&id];
+        let is_container = file.job.is_some_and(|job| self.jobs[job].format != Format::Plain);
+        if !is_container
+            || file.position.unread_bytes == 0
+            || !file.reader.as_ref().is_some_and(|reader| reader.is_at_start())
+        {
+            return true;
+        }
+        let log = file.position.log.clone();
+        let mut files: Vec<_> =
+            self.known.iter_mut().filter(|(_, file)| file.reader.is_some() && file.position.log == log).collect();
+        files.sort_by_key(|(_, file)| (file.kind == Some(Kind::Current), file.position.stamp.modified));
+        let at = files.iter().position(|(other, _)| **other == id).expect("the file is open");
+        let [.., (earlier_id, earlier), (_, file)] = &mut files[..=at] else { return true };
+        let (Some(from), Some(to)) = (&mut earlier.reader, &mut file.reader) else { return true };
+        if from.check(now, &mut earlier.position).is_ok() && from.state == State::Behind {
+            return false;
+        }
+        to.take_over(from, &mut earlier.position);
+        self.changed.insert(**earlier_id);
+        true
+    }
+}
+
+impl Known {
+    fn new(job: Option<usize>, position: Position) -> Self {
+        Self { position, job, reader: None, kind: None, gone_since: None, behind_since: None, storing_bytes: 0 }
+    }
+
+    fn state(&self) -> Option<State> {
+        self.reader.as_ref().map(|reader| reader.state)
+    }
+
+    fn has_work(&self) -> bool {
+        self.reader.is_some() && !(self.is_idle() && self.kind == Some(Kind::Current))
+    }
+
+    fn is_idle(&self) -> bool {
+        self.state() == Some(State::AtEnd) && self.position.unread_bytes == 0
+    }
+
+    /// Returns the bytes that wait to be stored. An unfinished record at the end waits for its writer and does not count.
+    fn lag_bytes(&self) -> u64 {
+        self.storing_bytes + if self.state() == Some(State::Behind) { self.position.unread_bytes } else { 0 }
+    }
+}
+
+fn count_truncation(status: &mut SourceStatus, log: &str) {
+    status.truncations += 1;
+    if status.truncations.is_power_of_two() {
+        let count = status.truncations;
+        warn!(file = log, count, "file truncated; lines written just before can be lost, so rotate it by renaming");
+    }
+}
+
+fn job_key(job: &Job) -> String {
+    format!("collect/job/{}", job.name)
+}
+
+const FILE_PREFIX: &str = "collect/file/";
+/// The interval at which directories and quiet files are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a file is checked at every poll after a change.
+const ACTIVE_DURATION: Duration = Duration::from_secs(5);
+/// The interval of scans while no directory changes. They notice new permissions, and closed files that have grown.
+const SCAN_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum size of the deleted files that stay open while nothing can be stored. The oldest are closed and count as lost.
+const DELETED_BYTES_MAX: u64 = 1 << 30;

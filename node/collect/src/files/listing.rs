@@ -1,0 +1,173 @@
+//! Lists the files that match the globs of the jobs, together with their rotated files.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ffi::OsString;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use glob::{MatchOptions, Pattern};
+
+use super::position::Stamp;
+use crate::job::Job;
+
+/// The result of one search.
+#[derive(Default)]
+pub(super) struct Listing {
+    /// Each file once, even if it has several names.
+    pub(super) files: Vec<Listed>,
+    pub(super) directories: Directories,
+    /// The first problem of each job.
+    pub(super) problems: BTreeMap<usize, String>,
+    inodes: HashSet<(u64, u64)>,
+}
+
+/// The directories that were searched, and their stamps. A missing directory has none.
+#[derive(Default)]
+pub(super) struct Directories(Vec<(PathBuf, Option<Stamp>)>);
+
+/// A file that belongs to a job.
+pub(super) struct Listed {
+    /// The index of the job.
+    pub(super) job: usize,
+    pub(super) path: PathBuf,
+    /// The path without the suffix that a rotation has added.
+    pub(super) log: String,
+    pub(super) stamp: Stamp,
+    pub(super) kind: Kind,
+}
+
+/// The stages of rotation. A file can be a copy of a file in an earlier stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Current,
+    Rotated,
+    Compressed,
+}
+
+impl Directories {
+    /// Returns whether a file may have been created, renamed or deleted since the search.
+    pub(super) fn have_changed(&self) -> bool {
+        self.0.iter().any(|(path, stamp)| stamp_of(path) != *stamp)
+    }
+}
+
+impl Listing {
+    pub(super) fn search(jobs: &[Job]) -> Self {
+        let mut listing = Self::default();
+        for job in jobs.iter().enumerate() {
+            job.1.paths.iter().for_each(|parts| listing.walk(job, Path::new("/"), parts));
+        }
+        listing.directories.0.dedup();
+        listing
+    }
+
+    fn walk(&mut self, job: (usize, &Job), directory: &Path, parts: &[Pattern]) {
+        let [part, rest @ ..] = parts else { return };
+        if !rest.is_empty() && !part.as_str().contains(['*', '?', '[']) {
+            return self.walk(job, &directory.join(part.as_str()), rest);
+        }
+        let trees = job.1.exclude.iter().filter(|glob| glob.as_str().ends_with("/**"));
+        if matches_any(trees, &directory.join("file")) {
+            return;
+        }
+        let entries = self.read_directory(job.0, directory);
+        if rest.is_empty() {
+            let names = entries.iter().map(|(name, _)| name.to_string_lossy().into_owned()).collect();
+            return entries.iter().for_each(|(name, _)| self.add(job, directory.join(name), part, &names));
+        }
+        let is_recursive = part.as_str() == "**";
+        if is_recursive {
+            self.walk(job, directory, rest);
+        }
+        for (name, kind) in entries {
+            // `**` does not follow links, because they can form a cycle.
+            if is_recursive && kind.is_dir() {
+                self.walk(job, &directory.join(name), parts);
+            } else if !is_recursive && !kind.is_file() && part.matches(&name.to_string_lossy()) {
+                self.walk(job, &directory.join(name), rest);
+            }
+        }
+    }
+
+    fn read_directory(&mut self, job: usize, directory: &Path) -> Vec<(OsString, fs::FileType)> {
+        if self.is_at_limit(job, self.directories.0.len()) {
+            return Vec::new();
+        }
+        self.directories.0.push((directory.to_owned(), stamp_of(directory)));
+        let entries = fs::read_dir(directory).map_err(|error| self.note(job, directory, &error));
+        let entries = entries.into_iter().flatten().flatten().take(PATHS_MAX);
+        let entries: Vec<_> = entries.filter_map(|entry| Some((entry.file_name(), entry.file_type().ok()?))).collect();
+        self.is_at_limit(job, entries.len());
+        entries
+    }
+
+    fn add(&mut self, (index, job): (usize, &Job), path: PathBuf, pattern: &Pattern, names: &BTreeSet<String>) {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let matches = pattern.matches(&name);
+        // A name such as `worker-1` that matches by itself counts as rotated only next to a file `worker`.
+        let original = originals(&name).find(|name| pattern.matches(name) && (!matches || names.contains(*name)));
+        let kind = match original {
+            None if !matches => return,
+            _ if name.ends_with(".gz") => Kind::Compressed,
+            Some(_) => Kind::Rotated,
+            None => Kind::Current,
+        };
+        let log = path.with_file_name(original.unwrap_or(&name));
+        if matches_any(job.exclude.iter(), &path) || (original.is_some() && matches_any(job.exclude.iter(), &log)) {
+            return;
+        }
+        let Ok(metadata) = fs::metadata(&path).map_err(|error| self.note(index, &path, &error)) else { return };
+        let stamp = Stamp::of(&metadata);
+        if metadata.is_file() && !self.is_at_limit(index, self.files.len()) && self.inodes.insert(stamp.inode) {
+            self.files.push(Listed { job: index, log: log.to_string_lossy().into_owned(), path, stamp, kind });
+        }
+    }
+
+    fn is_at_limit(&mut self, job: usize, count: usize) -> bool {
+        if count >= PATHS_MAX {
+            let problem =
+                format!("only {PATHS_MAX} files or directories are read; narrow the globs or delete old files");
+            self.problems.insert(job, problem);
+        }
+        count >= PATHS_MAX
+    }
+
+    fn note(&mut self, job: usize, path: &Path, error: &io::Error) {
+        if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) {
+            self.problems.entry(job).or_insert_with(|| describe(path, error));
+        }
+    }
+}
+
+/// Returns a message about a file that cannot be read.
+pub(super) fn describe(path: &Path, error: &io::Error) -> String {
+    let is_denied = error.kind() == ErrorKind::PermissionDenied;
+    let advice = if is_denied { "; let the node's user read it, or add it to collect.exclude" } else { "" };
+    format!("cannot read {}: {error}{advice}", path.display())
+}
+
+/// Returns the names that a rotation can have turned into `name`, shortest first. A rotation appends a number or a date,
+/// and then possibly `.gz`.
+fn originals(name: &str) -> impl Iterator<Item = &str> {
+    let uncompressed = name.strip_suffix(".gz");
+    let name = uncompressed.unwrap_or(name);
+    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit() || ".-_T".contains(c)).len();
+    let is_suffix = move |at: &usize| matches!(name.as_bytes()[*at..], [b'.' | b'-', b'0'..=b'9', ..]);
+    (stem.max(1)..name.len()).filter(is_suffix).map(|at| &name[..at]).chain(uncompressed)
+}
+
+fn matches_any<'a>(mut globs: impl Iterator<Item = &'a Pattern>, path: &Path) -> bool {
+    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+    let path = path.to_string_lossy();
+    // Comparing the literal end first makes a search several times faster.
+    let may_match = |glob: &Pattern| path.ends_with(glob.as_str().rsplit(['*', '?', ']']).next().unwrap_or_default());
+    globs.any(|glob| may_match(glob) && glob.matches_with(&path, options))
+}
+
+fn stamp_of(path: &Path) -> Option<Stamp> {
+    fs::metadata(path).ok().as_ref().map(Stamp::of)
+}
+
+/// Maximum files, maximum directories, and maximum entries of one directory. The status reports an excess.
+const PATHS_MAX: usize = 100_000;

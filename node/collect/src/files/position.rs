@@ -1,0 +1,125 @@
+//! The position in a file, and the means to recognise the file after a rename, a copy or a restart. A position contains
+//! hashes but no text, because text must pass the redaction rules before it reaches the disk.
+
+use std::fs::Metadata;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+
+use logmesh_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::content::Content;
+use crate::times::Times;
+
+/// The stored state of a file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Position {
+    /// The name of the job.
+    pub(super) job: String,
+    /// The path under which the file was written, before any rotation.
+    pub(super) log: String,
+    /// Whether the file no longer has the name `log`.
+    pub(super) is_rotated: bool,
+    pub(super) stamp: Stamp,
+    pub(super) fingerprint: Fingerprint,
+    /// For each stream, the offset of its first line that is not stored. The offsets differ while one stream has an
+    /// unfinished record.
+    pub(super) offsets: [u64; 2],
+    /// Bytes of the file that were not stored when it had this `stamp`.
+    pub(super) unread_bytes: u64,
+    pub(super) times: Times,
+}
+
+/// The identity and the version of a file, as `stat` reports them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Stamp {
+    /// The device and the inode.
+    pub(super) inode: (u64, u64),
+    pub(super) bytes: u64,
+    pub(super) modified: Timestamp,
+}
+
+/// Hashes of three parts of a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Fingerprint {
+    /// Recognises a copy that is shorter than `head`.
+    first_line: Part,
+    /// The first bytes. Grows with the file up to [`HEAD_BYTES`].
+    head: Part,
+    /// The last bytes that were read. Distinguishes files that begin with the same header.
+    tail: Part,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Part {
+    offset: u64,
+    length: u16,
+    hash: [u8; 8],
+}
+
+/// How a file compares with a fingerprint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Likeness {
+    /// The file has all parts.
+    Same,
+    /// The file has the first parts, and ends before the others.
+    Shorter,
+    Different,
+}
+
+impl Stamp {
+    pub(super) fn of(metadata: &Metadata) -> Self {
+        let nanos = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
+        Self { inode: (metadata.dev(), metadata.ino()), bytes: metadata.len(), modified: Timestamp::from_nanos(nanos) }
+    }
+}
+
+impl Fingerprint {
+    /// Returns the number of bytes at the beginning that the fingerprint covers.
+    pub(super) fn head_bytes(&self) -> usize {
+        self.head.length.into()
+    }
+
+    /// Sets the first [`HEAD_BYTES`] bytes, or all bytes of a shorter file.
+    pub(super) fn set_head(&mut self, head: &[u8]) {
+        let first_line = head.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+        (self.first_line, self.head) = (Part::of(0, first_line), Part::of(0, head));
+    }
+
+    /// Notes that `bytes` were read at `offset`.
+    pub(super) fn set_tail(&mut self, offset: u64, bytes: &[u8]) {
+        let skipped = bytes.len().saturating_sub(TAIL_BYTES);
+        self.tail = Part::of(offset + skipped as u64, &bytes[skipped..]);
+    }
+
+    /// Compares a file whose first bytes are `head`.
+    pub(super) fn compare(&self, head: &[u8], content: &mut Content) -> io::Result<Likeness> {
+        if self.first_line.compare(head) != Likeness::Same {
+            return Ok(Likeness::Different);
+        }
+        match self.head.compare(head) {
+            Likeness::Same => Ok(self.tail.compare(&content.read(self.tail.offset, self.tail.length.into())?)),
+            other @ (Likeness::Shorter | Likeness::Different) => Ok(other),
+        }
+    }
+}
+
+impl Part {
+    fn of(offset: u64, bytes: &[u8]) -> Self {
+        let hash = *blake3::hash(bytes).as_bytes().first_chunk().expect("a hash has 32 bytes");
+        Self { offset, length: bytes.len() as u16, hash }
+    }
+
+    fn compare(&self, bytes: &[u8]) -> Likeness {
+        match bytes.get(..self.length.into()) {
+            None => Likeness::Shorter,
+            Some(bytes) if bytes.is_empty() || Self::of(self.offset, bytes) == *self => Likeness::Same,
+            Some(_) => Likeness::Different,
+        }
+    }
+}
+
+/// Maximum bytes at the beginning of a file that identify it.
+pub(super) const HEAD_BYTES: usize = 1024;
+/// Maximum bytes before the position that identify a file.
+pub(super) const TAIL_BYTES: usize = 256;

@@ -1,0 +1,261 @@
+//! Follows one open file and turns its new bytes into records.
+
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use encoding_rs::Encoding;
+use logmesh_protocol::time::Timestamp;
+
+use super::content::Content;
+use super::lines::{LINE_TIMEOUT, Lines, RECORD_BYTES_MAX};
+use super::listing::Kind;
+use super::position::{HEAD_BYTES, Likeness, Position, Stamp};
+use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, Record, labels_of};
+use crate::containers::{STREAMS, docker_labels, pod_labels};
+use crate::job::Job;
+use crate::pods::Pods;
+use crate::settings::Format;
+use crate::status::SourceStatus;
+use crate::times::between;
+
+/// An open file.
+pub(super) struct Reader {
+    content: Content,
+    lines: Lines,
+    /// The labels of each stream. `None` until they are known.
+    labels: Option<[Arc<Labels>; 2]>,
+    /// Whether a container's labels are still missing.
+    lacks_labels: bool,
+    /// Whether this is the log of a Logmesh node.
+    pub(super) is_own: bool,
+    pub(super) state: State,
+    pub(super) is_deleted: bool,
+    opened_at: Timestamp,
+    /// The time at which the last write, rename or deletion was noticed.
+    pub(super) changed_at: Timestamp,
+    /// Whether a line had a timestamp since the reader was last at the end. Lines without one then follow that line.
+    is_dated: bool,
+}
+
+/// The next step of a reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// The file may have unread lines.
+    Behind,
+    /// All whole lines are read.
+    AtEnd,
+    /// The file no longer has the content that was read. The reader must be closed.
+    Truncated,
+    /// Everything is read, and no more is expected. The reader must be closed.
+    Done,
+}
+
+/// The surroundings of a read.
+pub(super) struct Context<'a> {
+    pub(super) now: Timestamp,
+    pub(super) job: &'a Job,
+    pub(super) pods: Option<&'a Pods>,
+    pub(super) own: &'a mut OwnLimit,
+    pub(super) status: &'a mut SourceStatus,
+    pub(super) collected: &'a mut Collected,
+}
+
+impl Reader {
+    pub(super) fn new(job: &Job, now: Timestamp, content: Content, position: &Position) -> Self {
+        Self {
+            content,
+            lines: Lines::new(position.offsets, job.encoding),
+            labels: None,
+            lacks_labels: true,
+            is_own: false,
+            state: State::Behind,
+            is_deleted: false,
+            opened_at: now,
+            changed_at: now,
+            is_dated: false,
+        }
+    }
+
+    /// Notices whether the file has changed. For an unchanged file, this costs one system call.
+    pub(super) fn check(&mut self, now: Timestamp, position: &mut Position) -> io::Result<()> {
+        let metadata = self.content.metadata()?;
+        let stamp = Stamp::of(&metadata);
+        self.is_deleted = metadata.nlink() == 0;
+        if stamp == position.stamp || !self.verify(position)? {
+            return Ok(());
+        }
+        position.unread_bytes = (position.unread_bytes + stamp.bytes).saturating_sub(position.stamp.bytes);
+        (position.stamp, self.changed_at, self.state) = (stamp, now, State::Behind);
+        Ok(())
+    }
+
+    /// Returns whether the file still has the content that was read, and extends its fingerprint.
+    pub(super) fn verify(&mut self, position: &mut Position) -> io::Result<bool> {
+        if self.content.is_gzip() {
+            return Ok(true);
+        }
+        let head = self.content.read(0, HEAD_BYTES)?;
+        if self.state == State::Truncated || position.fingerprint.compare(&head, &mut self.content)? != Likeness::Same {
+            self.state = State::Truncated;
+            return Ok(false);
+        }
+        self.set_head(position, &head);
+        Ok(true)
+    }
+
+    /// Notes the first bytes of the file. A byte order mark overrides the encoding of the job.
+    pub(super) fn set_head(&mut self, position: &mut Position, head: &[u8]) {
+        position.fingerprint.set_head(head);
+        self.lines.encoding = Encoding::for_bom(head).map_or(self.lines.encoding, |(encoding, _)| encoding);
+    }
+
+    pub(super) fn is_at_start(&self) -> bool {
+        self.lines.offset == 0
+    }
+
+    /// Takes the unfinished records of the previous file, whose position passes them. The caller must read this file in the
+    /// same poll, which finishes them.
+    pub(super) fn take_over(&mut self, previous: &mut Self, position: &mut Position) {
+        (self.labels, self.lacks_labels, self.is_own) =
+            (previous.labels.clone(), previous.lacks_labels, previous.is_own);
+        self.lines.take_over(&mut previous.lines);
+        position.offsets = previous.lines.offsets();
+    }
+
+    /// Reads the next part of the file. `kind` is `None` if the globs no longer match the file.
+    pub(super) fn read(
+        &mut self,
+        context: &mut Context<'_>,
+        position: &mut Position,
+        kind: Option<Kind>,
+    ) -> io::Result<()> {
+        let quiet = between(self.changed_at, context.now);
+        let is_over = match kind {
+            _ if self.content.is_gzip() && context.job.format == Format::Plain => true,
+            Some(Kind::Current) => false,
+            None if !self.is_deleted => quiet >= MOVED_WAIT,
+            None | Some(Kind::Rotated | Kind::Compressed) => quiet >= ROTATED_WAIT,
+        };
+        let is_final = is_over || quiet >= LINE_TIMEOUT;
+        let mut outcome = Ok(());
+        if self.state == State::Behind || (self.state == State::AtEnd && is_final && position.unread_bytes > 0) {
+            if !self.find_labels(context, &position.log) {
+                return Ok(());
+            }
+            outcome = self.read_lines(context, position, is_final);
+        }
+        self.lines.finish_inherited();
+        if self.state != State::Behind {
+            self.lines.expire(context.job, context.now, is_over || self.state == State::Truncated);
+        }
+        self.emit(context, position);
+        self.is_dated &= self.state == State::Behind;
+        context.collected.has_more |= outcome.is_ok() && self.state == State::Behind;
+        position.offsets = self.lines.offsets();
+        let read_bytes = self.content.bytes_before(position.offsets[0].min(position.offsets[1]));
+        position.unread_bytes = position.stamp.bytes.saturating_sub(read_bytes);
+        if self.content.is_gzip() {
+            // The decoder reads ahead, so it reaches the end of the file before the last line is read.
+            position.unread_bytes =
+                if is_over && self.state == State::AtEnd { 0 } else { position.unread_bytes.max(1) };
+        }
+        if is_over && self.state == State::AtEnd {
+            self.state = State::Done;
+        }
+        outcome
+    }
+
+    fn read_lines(&mut self, context: &mut Context<'_>, position: &mut Position, is_final: bool) -> io::Result<()> {
+        let offset = self.lines.offset;
+        // Bytes beyond the stamp wait for the next check, because the fingerprint of an empty file proves nothing.
+        let known = if self.content.is_gzip() { u64::MAX } else { position.stamp.bytes.saturating_sub(offset) };
+        let mut length = READ_BYTES;
+        let mut bytes = self.content.read(offset, known.min(length as u64) as usize)?;
+        if bytes.len() == length && self.lines.line_length(&bytes).is_none() {
+            length = RECORD_BYTES_MAX;
+            bytes = self.content.read(offset, known.min(length as u64) as usize)?;
+        }
+        // Verify after reading. Otherwise the file could be truncated and filled again between the two.
+        if !self.verify(position)? {
+            return Ok(());
+        }
+        self.state = if bytes.len() < length { State::AtEnd } else { State::Behind };
+        self.lines.consume(context.job, context.now, &bytes, is_final && self.state == State::AtEnd);
+        if self.lines.offset > offset {
+            position.fingerprint.set_tail(offset, &bytes[..(self.lines.offset - offset) as usize]);
+        }
+        Ok(())
+    }
+
+    /// Passes the finished records on.
+    fn emit(&mut self, context: &mut Context<'_>, position: &mut Position) {
+        let Some(labels) = self.labels.as_ref().filter(|_| !self.lines.finished.is_empty()) else { return };
+        let (job, modified) = (context.job, position.stamp.modified.min(context.now));
+        let (timestamps, latest) = (job.timestamps(modified), context.now.saturating_add(FUTURE_MAX));
+        for text in std::mem::take(&mut self.lines.finished) {
+            let (line, fields) = (&text.text, job.extract.fields(&text.text));
+            let find = || timestamps.as_ref()?.find(job.extract.timestamp(&fields, line).as_bytes());
+            let written = text.time.or_else(|| find().map(|found| Timestamp::from_nanos(found.nanos)));
+            let written = written.filter(|written| *written <= latest);
+            self.is_dated |= written.is_some();
+            let time = match written {
+                Some(written) => position.times.at(written, line.len()),
+                None => position.times.after(if self.is_dated { Timestamp::MIN } else { modified }, line.len()),
+            };
+            context.status.records += 1;
+            if (!job.drop.is_empty() && job.drop.is_match(line)) || (self.is_own && !context.own.admits(time)) {
+                context.status.dropped += 1;
+                continue;
+            }
+            let labels = labels[text.stream].clone();
+            let mut record = Record { labels, time, metadata: Labels::new(), line: text.text, is_cut: text.is_cut };
+            job.extract.apply(fields, &mut record);
+            context.collected.push(record);
+        }
+    }
+
+    /// Determines the labels. Returns false while the file waits for those of its container.
+    fn find_labels(&mut self, context: &Context<'_>, log: &str) -> bool {
+        if !self.lacks_labels {
+            return true;
+        }
+        let job = context.job;
+        let mut labels = labels_of([("job", &job.name), ("filename", log)]);
+        let further = match job.format {
+            Format::Plain => Some(Labels::new()),
+            Format::Docker => docker_labels(Path::new(log)),
+            Format::Cri => {
+                labels.extend(pod_labels(Path::new(log)).unwrap_or_default());
+                context.pods.map_or(Some(Labels::new()), |pods| pods.labels(&labels))
+            }
+        };
+        self.lacks_labels = further.is_none();
+        if self.lacks_labels && self.labels.is_none() && between(self.opened_at, context.now) < LABELS_WAIT {
+            return false;
+        }
+        // A pod must not override its namespace, because tokens can be limited to one.
+        let labels: Labels = further.into_iter().flatten().chain(labels).chain(job.labels.clone()).collect();
+        let image = labels.get("image").and_then(|image| image.rsplit('/').next()?.split([':', '@']).next());
+        self.is_own |= image == Some(OWN_NAME) || labels.get("container").is_some_and(|name| name == OWN_NAME);
+        let of_stream = |stream| Arc::new(labels_of([("stream", stream)]).into_iter().chain(labels.clone()).collect());
+        self.labels = Some(match job.format {
+            Format::Plain => [Arc::new(labels), Arc::default()],
+            Format::Docker | Format::Cri => STREAMS.map(of_stream),
+        });
+        true
+    }
+}
+
+/// Bytes that are read from one file before it is the turn of the next.
+const READ_BYTES: usize = 256 << 10;
+/// How long a rotated or deleted file stays open after its last change. A rotated file is opened again if it grows.
+const ROTATED_WAIT: Duration = Duration::from_secs(5);
+/// How long a file stays open after its last change if it was moved to a place that no glob matches.
+const MOVED_WAIT: Duration = Duration::from_secs(300);
+/// How long a new file waits for the labels of its container. After that, it is read without them.
+const LABELS_WAIT: Duration = Duration::from_secs(5);
+/// A timestamp that is further in the future is ignored. The usual cause is a wrong time zone.
+const FUTURE_MAX: Duration = Duration::from_secs(60);

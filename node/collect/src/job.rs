@@ -1,0 +1,135 @@
+//! A job: a set of files and the way to read them, parsed from its settings.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use encoding_rs::{Encoding, UTF_8};
+use glob::Pattern;
+use jiff::SignedDuration;
+use jiff::tz::TimeZone;
+use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
+use logmesh_protocol::time::Timestamp;
+use regex::RegexSet;
+
+use crate::collected::Labels;
+use crate::extract::Extract;
+use crate::multiline::Multiline;
+use crate::settings::{Format, JobSettings, Settings, SettingsError};
+
+/// A job whose settings are valid.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) name: String,
+    /// Each glob as the patterns of its components, from the root directory.
+    pub(crate) paths: Vec<Vec<Pattern>>,
+    pub(crate) exclude: Vec<Pattern>,
+    pub(crate) labels: Labels,
+    pub(crate) format: Format,
+    pub(crate) encoding: &'static Encoding,
+    pub(crate) multiline: Option<Multiline>,
+    pub(crate) multiline_timeout: Duration,
+    pub(crate) extract: Extract,
+    pub(crate) drop: RegexSet,
+    /// A built-in job is shown only if the host has files for it.
+    pub(crate) is_built_in: bool,
+    timestamp: Option<TimestampFormat>,
+    zone: TimeZone,
+}
+
+impl Job {
+    /// Parses a job, and adds the settings that apply to all jobs.
+    pub(crate) fn new(all: &Settings, job: &JobSettings) -> Result<Self, String> {
+        if job.name.is_empty() || job.paths.is_empty() {
+            return Err("a job needs a `name` and `paths`".to_owned());
+        }
+        check_label_names(job.labels.keys().chain(job.labels_from.keys()))?;
+        Ok(Self {
+            name: job.name.clone(),
+            paths: job.paths.iter().map(|path| components(path)).collect::<Result<_, _>>()?,
+            exclude: job.exclude.iter().chain(&all.exclude).map(|path| exclusion(path)).collect::<Result<_, _>>()?,
+            labels: all.labels.clone().into_iter().chain(job.labels.clone()).collect(),
+            format: job.format,
+            encoding: encoding(&job.encoding)?,
+            multiline: Multiline::parse(if job.multiline.is_empty() { &all.multiline } else { &job.multiline })?,
+            multiline_timeout: timeout(&job.multiline_timeout)?,
+            extract: Extract::new(job)?,
+            drop: RegexSet::new(&job.drop).map_err(|error| error.to_string())?,
+            is_built_in: false,
+            timestamp: match job.timestamp.as_str() {
+                "" => Some(TimestampFormat::Common),
+                "none" => None,
+                typed => Some(typed.parse().map_err(|why| format!("timestamp {typed:?}: {why}"))?),
+            },
+            zone: match job.timezone.as_str() {
+                "" => TimeZone::system(),
+                name => TimeZone::get(name).map_err(|error| error.to_string())?,
+            },
+        })
+    }
+
+    /// Returns the reader for the timestamps of a file that was last written at `modified`.
+    pub(crate) fn timestamps(&self, modified: Timestamp) -> Option<TimestampReader> {
+        let latest = jiff::Timestamp::from_nanosecond(modified.as_nanos().into()).ok()?;
+        Some(TimestampReader { format: self.timestamp.clone()?, zone: self.zone.clone(), latest })
+    }
+}
+
+impl Settings {
+    /// Checks all globs, regular expressions and names.
+    pub fn check(&self) -> Result<(), SettingsError> {
+        let at = |key| move |why| SettingsError { key, why };
+        self.paths.iter().try_for_each(|path| components(path).map(drop)).map_err(at("collect.paths"))?;
+        self.exclude.iter().try_for_each(|path| exclusion(path).map(drop)).map_err(at("collect.exclude"))?;
+        Multiline::parse(&self.multiline).map_err(at("collect.multiline"))?;
+        check_label_names(self.labels.keys()).map_err(at("collect.labels"))?;
+        check_label_names(self.journal_labels.keys()).map_err(at("collect.journal_labels"))?;
+        let mut names: BTreeSet<&str> = self.source_names().collect();
+        for job in &self.jobs {
+            let invalid = |why: String| at("collect.jobs")(format!("job {:?}: {why}", job.name));
+            Job::new(self, job).map_err(invalid)?;
+            if !names.insert(&job.name) {
+                return Err(invalid("another job or a source in `collect.sources` has this name".to_owned()));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn components(glob: &str) -> Result<Vec<Pattern>, String> {
+    let invalid = |error: &dyn std::error::Error| format!("{glob:?} is not a valid glob: {error}");
+    let mut path = std::path::absolute(glob).map_err(|error| invalid(&error))?;
+    if path.ends_with("**") {
+        path.push("*");
+    }
+    path.iter().skip(1).map(|part| Pattern::new(&part.to_string_lossy()).map_err(|error| invalid(&error))).collect()
+}
+
+/// Parses an exclusion. A relative one applies in every directory.
+fn exclusion(glob: &str) -> Result<Pattern, String> {
+    let prefix = if glob.starts_with('/') { "" } else { "/**/" };
+    Pattern::new(&format!("{prefix}{glob}")).map_err(|error| format!("{glob:?} is not a valid glob: {error}"))
+}
+
+fn encoding(name: &str) -> Result<&'static Encoding, String> {
+    let found = if name.is_empty() { Some(UTF_8) } else { Encoding::for_label_no_replacement(name.as_bytes()) };
+    found.ok_or_else(|| format!("{name:?} is not an encoding such as utf-8, utf-16le, latin1 or shift_jis"))
+}
+
+fn timeout(typed: &str) -> Result<Duration, String> {
+    if typed.is_empty() {
+        return Ok(MULTILINE_TIMEOUT);
+    }
+    let duration = typed.parse::<SignedDuration>().ok().and_then(|duration| duration.try_into().ok());
+    duration.ok_or_else(|| format!("multiline_timeout {typed:?} is not a duration such as 500ms or 3s"))
+}
+
+fn check_label_names<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
+    let is_valid = |name: &str| {
+        name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
+    let invalid = names.find(|name| !is_valid(name));
+    invalid.map_or(Ok(()), |name| Err(format!("{name:?} is not a label name; use letters, digits and _")))
+}
+
+/// The default time that a record waits for its next line. A guess: programs write a stack trace at once.
+const MULTILINE_TIMEOUT: Duration = Duration::from_secs(1);

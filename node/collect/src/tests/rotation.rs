@@ -1,0 +1,200 @@
+//! Files that are renamed, copied, truncated, compressed and deleted.
+
+use proptest::prelude::{Just, Strategy, prop_oneof, proptest};
+
+use super::World;
+use crate::Start;
+
+#[derive(Clone, Debug)]
+enum Step {
+    Write(usize),
+    Poll(u64),
+    Kill,
+    Rename,
+    /// Copies the file, or truncates it if it has just been copied.
+    CopyTruncate,
+    /// Compresses the oldest rotated file, or deletes it if it has been compressed.
+    Compress,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        3 => prop_oneof![1..3usize, 50..90usize].prop_map(Step::Write),
+        3 => prop_oneof![Just(0), Just(1), Just(30)].prop_map(Step::Poll),
+        1 => Just(Step::Kill),
+        1 => Just(Step::Rename),
+        2 => Just(Step::CopyTruncate),
+        2 => Just(Step::Compress),
+    ]
+}
+
+fn check(steps: &[Step]) {
+    let mut world = World::new();
+    let (mut written, mut rotated, mut compressed, mut is_copied) = (Vec::new(), 0, 0, false);
+    world.append("a.log", "");
+    for step in steps {
+        let (newest, oldest) = (format!("a.log.{rotated}"), format!("a.log.{compressed}"));
+        match *step {
+            Step::Poll(seconds) => world.poll(seconds),
+            Step::Kill => world.kill(),
+            Step::Write(_) | Step::Rename | Step::CopyTruncate if is_copied => {
+                world.truncate("a.log");
+                (rotated, is_copied) = (rotated + 1, false);
+            }
+            Step::Write(count) => {
+                let lines: Vec<_> = (written.len()..).take(count).map(|at| format!("this is line {at:06}")).collect();
+                world.append("a.log", lines.join("\n") + "\n");
+                written.extend(lines);
+            }
+            Step::Rename => {
+                world.rename("a.log", &newest);
+                world.append("a.log", "");
+                rotated += 1;
+            }
+            Step::CopyTruncate => {
+                world.copy("a.log", &newest);
+                is_copied = true;
+            }
+            Step::Compress if compressed == rotated => {}
+            Step::Compress if world.path(&format!("{oldest}.gz")).exists() => {
+                world.remove(&oldest);
+                compressed += 1;
+            }
+            Step::Compress => world.compress(&oldest),
+        }
+    }
+    world.settle();
+    assert!(world.sorted_lines() == written, "{} lines instead of {}", world.records.len(), written.len());
+    assert!(world.records.iter().all(|record| record.labels["filename"].ends_with("/a.log")));
+    let status = world.status();
+    assert_eq!((status.lost_bytes, status.lag_bytes, status.problem), (0, Some(0), None));
+}
+
+proptest! {
+    #[test]
+    fn rotations_and_kills_in_any_order_neither_lose_nor_repeat_a_line(steps in proptest::collection::vec(step(), 0..40)) {
+        check(&steps);
+    }
+}
+
+#[test]
+fn a_file_that_is_refilled_after_the_same_header_is_read_again() {
+    for is_killed in [false, true] {
+        let (mut world, header) = (World::new(), "#".repeat(2000));
+        world.append("a.log", format!("{header}\nold\n"));
+        world.poll(1);
+        world.collector.take_if(|_| is_killed);
+        world.truncate("a.log");
+        world.append("a.log", format!("{header}\nnew\nmore\n"));
+        world.settle();
+        assert_eq!(world.lines(), [&header, "old", &header, "new", "more"]);
+    }
+}
+
+#[test]
+fn files_with_equal_content_are_all_read() {
+    let mut world = World::new();
+    world.append("b.log", "done\n");
+    for day in 0..3 {
+        world.append("a.log", "done\n");
+        world.settle();
+        world.rename("a.log", &format!("a.log-2027010{day}"));
+    }
+    world.append("a.log", "done\n");
+    world.settle();
+    world.remove("a.log");
+    world.settle();
+    world.append("a.log", "done\n");
+    world.settle();
+    assert_eq!(world.lines(), ["done"; 6]);
+}
+
+#[test]
+fn a_copy_that_lacks_the_last_lines_is_not_read_again() {
+    let mut world = World::new();
+    world.append("a.log", "1\n2\n");
+    world.copy("a.log", "a.log.1");
+    world.append("a.log", "3\n");
+    world.poll(1);
+    world.truncate("a.log");
+    world.append("a.log", "\0".repeat(6) + "4\n");
+    world.settle();
+    world.kill();
+    world.settle();
+    assert_eq!(world.lines(), ["1", "2", "3", "4"]);
+}
+
+#[test]
+fn a_writer_can_continue_in_a_file_that_was_moved() {
+    for name in ["a.log.1", "elsewhere", "b.log"] {
+        let mut world = World::new();
+        world.append("a.log", "1\n");
+        world.poll(1);
+        world.rename("a.log", name);
+        (0..3).for_each(|_| world.poll(30));
+        world.append(name, "2\n");
+        world.settle();
+        assert_eq!(world.lines(), ["1", "2"], "{name}");
+    }
+}
+
+#[test]
+fn while_the_store_is_blocked_deleted_files_are_kept_and_truncated_bytes_are_counted() {
+    let mut world = World::new();
+    world.append("deleted.log", "kept\n");
+    world.append("truncated.log", "lost line\n");
+    let now = world.now;
+    world.collector().handle_blocked(now);
+    world.now = now.saturating_add(std::time::Duration::from_secs(7));
+    assert_eq!((world.status().lag_bytes, world.status().lag_seconds), (Some(15), 7));
+    world.remove("deleted.log");
+    world.truncate("truncated.log");
+    world.settle();
+    assert_eq!(world.lines(), ["kept"]);
+    assert_eq!((world.status().truncations, world.status().lost_bytes, world.status().lag_seconds), (1, 10, 0));
+    world.poll(86_400);
+    assert_eq!(world.positions.keys().filter(|key| key.contains("/file/")).count(), 1);
+}
+
+#[test]
+fn files_beyond_the_limit_of_open_files_take_turns() {
+    let mut world = World::new();
+    world.settings.open_files_max = 2;
+    for round in 1..=2 {
+        (0..7).for_each(|file| world.append(&format!("{file}.log"), "line\n"));
+        world.settle();
+        assert_eq!(world.records.len(), 7 * round);
+    }
+}
+
+#[test]
+fn starting_at_the_end_skips_only_the_lines_before_the_first_start() {
+    let mut world = World::new();
+    world.settings.start = Start::End;
+    world.append("a.log", "old\n");
+    world.append("a.log.1", "older\n");
+    world.compress("a.log.1");
+    world.remove("a.log.1");
+    world.poll(30);
+    world.kill();
+    world.append("a.log", "1\n");
+    world.append("b.log", "2\n");
+    world.settle();
+    assert_eq!(world.sorted_lines(), ["1", "2"]);
+}
+
+#[test]
+fn a_large_compressed_file_continues_after_a_kill_and_a_damaged_one_is_reported() {
+    let mut world = World::new();
+    let lines: Vec<_> = (0..6000).map(|at| format!("{at:0100}")).collect();
+    world.append("a.log", lines.join("\n"));
+    world.compress("a.log");
+    world.remove("a.log");
+    world.append("b.log.gz", "this is not gzip");
+    for _ in 0..5 {
+        world.kill();
+        world.poll(30);
+    }
+    assert!(world.lines() == lines);
+    assert!(world.status().problem.unwrap().contains("b.log.gz: invalid gzip header"));
+}

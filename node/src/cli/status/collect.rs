@@ -1,0 +1,55 @@
+//! The part of `logmesh status` about the logs that the node collects on its host.
+
+use std::time::Duration;
+
+use logmesh_collect::{SourceStatus, Status};
+
+use super::super::output::{human_bytes, human_count, human_duration, printable, table};
+
+/// Returns a table of the sources.
+pub(super) fn show(status: &Status) -> String {
+    if status.sources.is_empty() {
+        return "collect   no logs found on this host; name files with --collect-path\n".to_owned();
+    }
+    let mut rows = vec![["SOURCE", "FILES", "RECORDS", "LAG", "NOTES"].map(str::to_owned).to_vec()];
+    rows.extend(status.sources.iter().map(row));
+    let mut text = format!("\n{}", table(&rows));
+    if status.too_old > 0 {
+        text.push_str(&format!("skipped   records older than the retention: {}\n", human_count(status.too_old)));
+    }
+    if let Some(reason) = &status.last_rejection {
+        text.push_str(&format!(
+            "rejected  records: {}; the last reason: {}\n",
+            human_count(status.rejected),
+            printable(reason)
+        ));
+    }
+    text
+}
+
+/// Returns one sentence for each problem.
+pub(super) fn problems(status: &Status) -> impl Iterator<Item = String> {
+    let blocked = status.blocked.iter().map(|reason| format!("collection waits: {reason}"));
+    let sources = status
+        .sources
+        .iter()
+        .filter_map(|source| Some(format!("source {}: {}", source.name, source.problem.as_ref()?)));
+    blocked.chain(sources).map(|problem| printable(&problem))
+}
+
+fn row(source: &SourceStatus) -> Vec<String> {
+    let time = human_duration(Duration::from_secs(source.lag_seconds));
+    let notes = [
+        (source.dropped > 0).then(|| format!("{} dropped", human_count(source.dropped))),
+        (source.lost_bytes > 0).then(|| format!("{} lost", human_bytes(source.lost_bytes))),
+        (source.truncations > 0)
+            .then(|| format!("{} truncations, which can lose lines", human_count(source.truncations))),
+    ];
+    vec![
+        printable(&source.name),
+        source.files.map_or("-".to_owned(), human_count),
+        human_count(source.records),
+        source.lag_bytes.map_or(time.clone(), |bytes| format!("{time}, {}", human_bytes(bytes))),
+        notes.into_iter().flatten().collect::<Vec<_>>().join("; "),
+    ]
+}

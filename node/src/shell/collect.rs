@@ -1,0 +1,150 @@
+//! Collects the logs of this host on a thread of its own: polls the collector, and stores each result before the next.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX};
+use logmesh_ingest::Rejected;
+use tokio::runtime::Handle;
+use tracing::{error, info, warn};
+
+use crate::clock::Clock;
+use crate::handles::NodeState;
+use crate::http::App;
+use crate::intake::{Delivery, IntakeError, Stored};
+
+struct Driver {
+    app: Arc<App>,
+    runtime: Handle,
+    collector: Collector,
+}
+
+/// Collects until the node stops or leaves, if collection is enabled.
+pub(super) async fn run(app: Arc<App>) {
+    if !app.config.collect.enabled {
+        return;
+    }
+    let collection = app.metrics.collection.clone();
+    let outcome = tokio::task::spawn_blocking(|| Driver::new(app).map(Driver::run)).await;
+    if let Err(error) = outcome.unwrap_or_else(|panic| Err(panic.to_string())) {
+        error!(%error, "collection has ended");
+        collection.update(|status| status.blocked = Some(format!("{error}; restart the node")));
+    }
+}
+
+impl Driver {
+    fn new(app: Arc<App>) -> Result<Self, String> {
+        let positions =
+            app.store.settings(POSITION_PREFIX).map_err(|error| format!("cannot read the positions: {error}"))?;
+        let own = &app.config.own;
+        let host = Host { name: own.name.clone(), data: own.data.clone(), kubernetes_url: kubernetes_url() };
+        let collector = Collector::new(&app.config.collect, &host, &positions).map_err(|error| error.to_string())?;
+        Ok(Self { app, runtime: Handle::current(), collector })
+    }
+
+    fn run(mut self) {
+        while self.is_running() {
+            let collected = Arc::new(self.collector.poll(Clock::timestamp()));
+            if !collected.positions.is_empty() {
+                self.store(&collected);
+            }
+            self.collector.handle_stored();
+            self.report(None);
+            if !collected.has_more {
+                thread::sleep(POLL_INTERVAL);
+            }
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        *self.app.state.borrow() == NodeState::Running
+    }
+
+    /// Returns when the records are stored, or when the node stops.
+    fn store(&mut self, collected: &Arc<Collected>) {
+        while self.is_running() {
+            let error = match self.attempt(collected) {
+                Ok(stored) => return self.count(collected, &stored.accepted.rejected),
+                Err(error) => error,
+            };
+            let pause = error.retry_after().map_or(RETRY_PAUSE_MAX, |pause| pause.min(RETRY_PAUSE_MAX));
+            // If a window expires during a push, the push is refused although its other windows are stored.
+            let is_stored = |(key, value): &(String, Vec<u8>)| {
+                self.app.store.setting(key).is_ok_and(|stored| stored.unwrap_or_default() == *value)
+            };
+            if collected.positions.iter().all(is_stored) {
+                return;
+            }
+            self.collector.handle_blocked(Clock::timestamp());
+            self.report(Some(error.to_string()));
+            thread::sleep(pause);
+        }
+    }
+
+    fn attempt(&mut self, collected: &Arc<Collected>) -> Result<Stored, IntakeError> {
+        let (app, collected) = (self.app.clone(), collected.clone());
+        let (sender, outcome) = mpsc::sync_channel(1);
+        self.runtime.spawn(async move { sender.send(deliver(&app, collected).await).is_ok() });
+        loop {
+            match outcome.recv_timeout(RETRY_PAUSE_MAX) {
+                Ok(outcome) => return outcome,
+                Err(RecvTimeoutError::Disconnected) => return Err(IntakeError::Bug),
+                // Files keep rotating while the disk is slow.
+                Err(RecvTimeoutError::Timeout) => self.collector.handle_waiting(Clock::timestamp()),
+            }
+            self.report(None);
+        }
+    }
+
+    fn count(&self, collected: &Collected, rejected: &Rejected) {
+        let too_old =
+            rejected.untimely.latest_old.map_or(0, |latest| collected.count_until(latest)).min(rejected.count);
+        self.app.metrics.collection.update(|status| {
+            status.too_old += too_old;
+            if rejected.count > too_old {
+                status.rejected += rejected.count - too_old;
+                if status.last_rejection.replace(rejected.first.join("; ")).is_none() {
+                    warn!(%rejected, "collected records rejected; `logmesh status` counts further ones");
+                }
+            }
+        });
+    }
+
+    /// Publishes the state, and logs new sources and new problems.
+    fn report(&self, blocked: Option<String>) {
+        let sources = self.collector.status(Clock::timestamp());
+        let before = self.app.metrics.collection.status().unwrap_or_default();
+        for source in &sources {
+            let known = before.sources.iter().find(|known| known.name == source.name);
+            if known.is_none() {
+                info!(source = source.name, files = source.files, "collecting");
+            }
+            if let Some(problem) = source.problem.as_ref().filter(|_| known.is_none_or(|known| known.problem.is_none()))
+            {
+                warn!(source = source.name, "{problem}");
+            }
+        }
+        self.app.metrics.collection.update(|status| (status.sources, status.blocked) = (sources, blocked));
+    }
+}
+
+async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeError> {
+    // Waiting for copies would only slow down the reader, because the position advances with the local write.
+    let delivery = Delivery::new("collect", app.config.collect.tenant.clone());
+    let mut admitted = app.intake.admit(Delivery { copies: 1, ..delivery })?;
+    admitted.positions = collected.positions.clone().into();
+    admitted.share.grow(2 * collected.bytes()).await?;
+    app.intake.store(admitted, move |limits, now| collected.encode(limits, now)).await
+}
+
+/// Returns the address of the API server from the variables that Kubernetes sets in every container.
+fn kubernetes_url() -> Option<String> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    Some(if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") })
+}
+
+/// Maximum time between two attempts to store the same records, and between two looks for new files meanwhile.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,136 @@
+//! `logmesh run --collect` with real writers. The tests print their tables with `--nocapture`.
+
+#[allow(dead_code, unused_imports, reason = "each test binary uses a part of the harness")]
+mod harness;
+#[path = "collect/host.rs"]
+mod host;
+#[path = "collect/kubernetes.rs"]
+mod kubernetes;
+#[path = "collect/load.rs"]
+mod load;
+#[path = "collect/writers.rs"]
+mod writers;
+
+use std::thread;
+use std::time::Duration;
+
+use harness::{LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time, run_logmesh};
+use host::{Host, sources, wait_count};
+use writers::Writer;
+
+#[test]
+fn kills_neither_lose_nor_repeat_a_line() {
+    let _turn = one_at_a_time();
+    let Some(host) = Host::with_tools(&["journalctl", "logrotate", "conmon", "syslog-ng"]) else { return };
+    let writers = vec![
+        writers::journal(&host),
+        writers::rotated(&host, "create"),
+        writers::rotated(&host, "copytruncate"),
+        writers::syslog(&host),
+        writers::conmon(&host),
+        writers::imitated_docker(&host),
+    ];
+    let node = check_exactly_once(&host, writers);
+    wait_count(&node, r#"{job="systemd-journal", host="a", app="earlier"} | detected_level="error" | uid="0""#, 1);
+}
+
+#[test]
+#[ignore = "starts a Docker engine; run it with make soak"]
+fn kills_neither_lose_nor_repeat_a_line_of_a_real_docker() {
+    let _turn = one_at_a_time();
+    let Some(host) = Host::with_tools(&["dockerd", "docker", "busybox"]) else { return };
+    check_exactly_once(&host, vec![writers::docker(&host)]);
+}
+
+#[test]
+fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
+    let (_turn, host) = (one_at_a_time(), Host::new());
+    host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));
+    let (status, settings, notes) = run_logmesh(&["import", &host.path("promtail.yaml")]);
+    assert!(status.success(), "{notes}");
+    let expected = ["shop: stage 7 (template)", "journal: journal.max_age", "journal: the relabel rule drop"];
+    assert!(notes.lines().count() == 3 && expected.iter().all(|note| notes.contains(note)), "{notes}");
+    host.append("logmesh.toml", &settings);
+    host.append("shop/a.log", "31/01/2001 10:00:00,123 INFO ann too old\n");
+    let mut node = host.plan().set("LOGMESH_CONFIG", &host.path("logmesh.toml")).start();
+    node.wait_ready();
+    let too_old = |node: &Node| node.client().metric("logmesh_collect_too_old_total");
+    eventually(LONG_TIMEOUT, "the old line is counted", || (too_old(&node) == Some(1.0)).then_some(()));
+    let (_, shown, _) = run_logmesh(&["status", "--node", &node.client().url("")]);
+    assert!(shown.contains("SOURCE") && shown.contains("older than the retention: 1"), "{shown}");
+
+    assert!(node.terminate().success());
+    let now = jiff::Timestamp::now().strftime("%d/%m/%Y %H:%M:%S,000");
+    host.append("shop/a.log", &format!("{now} INFO bob GET /health\n{now} WARN bob slow\n  at pay\n"));
+    node.restart();
+    wait_count(&node, r#"{job="shop", site="north", level="WARN"} |= "slow\n  at pay" | user="bob""#, 1);
+    assert_eq!(count(&node.client(), r#"{job="shop"}"#), 1);
+    eventually(LONG_TIMEOUT, "the dropped line is counted", || (sources(&node, "dropped") == 1).then_some(()));
+    assert_eq!(too_old(&node), Some(0.0), "a position is stored even without records");
+}
+
+/// Writes lines to a healthy node, and then while the node is killed again and again.
+fn check_exactly_once(host: &Host, mut writers: Vec<Writer<'_>>) -> Node {
+    let mut node = host.plan().set("LOGMESH_COLLECT_PATHS", &host.path("srv/*.log")).start();
+    node.wait_ready();
+    println!("| source and writer | kills | sent | found | lost | repeated |\n|---|---|---|---|---|---|");
+    for (kills, rounds) in [(0, 5), (KILLS, KILLS)] {
+        let (prefix, mut sent) = (format!("kills={kills} "), Vec::new());
+        for round in 0..rounds {
+            thread::scope(|scope| {
+                let killer = scope.spawn(|| (kills > 0).then(|| kill_at_random(&mut node, round)));
+                for _ in 0..BURSTS {
+                    // Container runtimes split the long line.
+                    let line = |at| format!("{prefix}{at} {}", "x".repeat(if at % 199 == 0 { 20_000 } else { 20 }));
+                    let lines: Vec<String> = (sent.len()..).take(20).map(line).collect();
+                    writers.iter_mut().for_each(|writer| (writer.write)(&lines));
+                    sent.extend(lines);
+                    thread::sleep(ROUND / BURSTS);
+                }
+                killer.join().expect("the node restarts");
+            });
+        }
+        node.wait_ready();
+        for writer in &writers {
+            check_lines(&node, (writer, kills), &prefix, &sent);
+        }
+    }
+    node.assert_no_panic();
+    node
+}
+
+/// Kills the node and starts it with a new label. Queries merge equal entries of one stream, which would hide a repeat.
+fn kill_at_random(node: &mut Node, round: u32) {
+    let (client, began) = (node.client(), std::time::Instant::now());
+    let accepted = || client.metric(r#"logmesh_records_total{protocol="collect"}"#);
+    let (before, wait) = (accepted(), ROUND.mul_f64(rand::random()));
+    // Every second kill aims at a write to the store, which directly follows a change of this counter.
+    if round.is_multiple_of(2) {
+        thread::sleep(wait);
+    } else {
+        while accepted() == before && began.elapsed() < ROUND {}
+        thread::sleep(wait / 200);
+    }
+    node.kill9();
+    node.plan = node.plan.clone().set("LOGMESH_COLLECT_LABELS", &format!("run={round}"));
+    node.start();
+    eventually(LONG_TIMEOUT, "the node answers", || client.get("/live").ok());
+}
+
+fn check_lines(node: &Node, (writer, kills): (&Writer, u32), prefix: &str, sent: &[String]) {
+    let query = format!("{} |= {prefix:?}", writer.selector);
+    wait_count(node, &query, sent.len() as u64);
+    let found = find_all(&node.client(), &query).lines;
+    let distinct: std::collections::BTreeSet<&str> =
+        found.keys().filter_map(|line| line.get(line.find(prefix)?..)).collect();
+    let total = found.values().sum::<u64>() as usize;
+    let (lost, repeated) =
+        (sent.iter().filter(|line| !distinct.contains(line.as_str())).count(), total - distinct.len());
+    println!("| {} | {kills} | {} | {total} | {lost} | {repeated} |", writer.name, sent.len());
+    assert_eq!((total, lost, repeated), (sent.len(), 0, 0), "{}", writer.name);
+}
+
+const KILLS: u32 = 20;
+/// The time within which the node is killed once, and the number of writes in this time.
+const ROUND: Duration = Duration::from_millis(500);
+const BURSTS: u32 = 10;
