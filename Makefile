@@ -80,7 +80,7 @@ bench-page: setup-tests
 soak: setup
 	cargo test --workspace --test tls -- --ignored --nocapture
 	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
-	cargo test --workspace --test limits -- --ignored --nocapture
+	cargo test --workspace --test tenants -- --ignored --nocapture
 	LOGMESH_TEST_ROTATION_SECONDS=300 cargo test --workspace --test collect -- --include-ignored --nocapture
 	PROPTEST_CASES=20000 cargo test --workspace --lib rotations_and_kills
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page

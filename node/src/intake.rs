@@ -17,7 +17,7 @@ use self::enforce::{Rules, enforce};
 pub(crate) use self::error::IntakeError;
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::handles::{Budget, Mesh, NodeState, Push, Refusal, Share, SharedSettings};
+use crate::handles::{Budget, Join, Mesh, NodeState, Push, Refusal, Share, SharedSettings};
 use crate::limits::{Limiter, Tenant};
 use crate::metrics::Metrics;
 
@@ -32,6 +32,8 @@ pub(crate) struct Intake {
     store: Store,
     settings: Arc<SharedSettings>,
     state: watch::Receiver<NodeState>,
+    /// Set on a node that joins a mesh for the first time, and so does not know its rules yet.
+    first_join: Option<watch::Receiver<Join>>,
     metrics: Arc<Metrics>,
 }
 
@@ -78,12 +80,12 @@ impl Delivery {
 }
 
 impl Intake {
-    /// Returns the intake of a node.
+    /// Returns the intake of a node. `first_join` is `None` if the node has met others before.
     pub(crate) fn new(
         config: &Config,
         (mesh, store, limiter): (&Mesh, &Store, &Arc<Limiter>),
         settings: &Arc<SharedSettings>,
-        state: &watch::Sender<NodeState>,
+        (state, first_join): (&watch::Sender<NodeState>, Option<watch::Receiver<Join>>),
         metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
@@ -95,6 +97,7 @@ impl Intake {
             store: store.clone(),
             settings: settings.clone(),
             state: state.subscribe(),
+            first_join: first_join.filter(|_| !config.own.seeds.is_empty()),
             metrics: metrics.clone(),
         }
     }
@@ -142,6 +145,9 @@ impl Intake {
         admitted: Admitted,
         decode: impl FnOnce(&Limits, Timestamp) -> Result<Accepted, BodyError> + Send + 'static,
     ) -> Result<Stored, IntakeError> {
+        if let Some(mut join) = self.first_join.clone() {
+            join.wait_for(|join| *join != Join::Looking).await.map(drop).map_err(|_| IntakeError::Stopping)?;
+        }
         let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
         let decoder = tenant.start_decoding().await?;
         let (limits, now) = (self.limits(&tenant), Clock::timestamp());

@@ -32,6 +32,9 @@ impl JoinWatcher {
     /// Runs until the state machine has stopped.
     pub(super) async fn run(self) {
         if let Some(join) = self.search().await {
+            if timeout(POLICY_WAIT, self.until_policies_known()).await.is_err() {
+                warn!("the tokens, limits and rules of other nodes have not arrived yet; starting with the known ones");
+            }
             self.join.send_replace(join);
         }
         let mut silent_since = None;
@@ -115,6 +118,18 @@ impl JoinWatcher {
 
     async fn until_met(&self) {
         while !self.has_met().await {
+            sleep(MEET_AGAIN).await;
+        }
+    }
+
+    /// Waits until a live peer has the same policies, or until no live peer has any.
+    async fn until_policies_known(&self) {
+        while let Some(own) = self.mesh.ask(|replica, _| replica.policies().digest()).await {
+            let seen = self.seen.borrow().clone();
+            let digests = || seen.view.peers.values().filter(|peer| peer.live).map(|peer| peer.said.policies);
+            if digests().all(|digest| digest == [0; 16]) || (own != [0; 16] && digests().any(|digest| digest == own)) {
+                return;
+            }
             sleep(MEET_AGAIN).await;
         }
     }
@@ -218,6 +233,8 @@ const LOOK_AROUND: Duration = Duration::from_secs(1);
 const MEET_AGAIN: Duration = Duration::from_millis(50);
 /// How long a node looks for its seeds before it answers queries without them.
 const JOIN_WAIT: Duration = Duration::from_secs(10);
+/// Maximum time for the policies to arrive after the search. A guess; they usually arrive together with the members.
+const POLICY_WAIT: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Time without contact to any peer after which the seeds are probed. The probes are repeated at the same interval.
 const DIAGNOSE_AFTER: Duration = Duration::from_secs(15);

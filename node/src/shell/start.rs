@@ -205,11 +205,12 @@ fn join(
     };
     let gossip_interval = config.own.gossip_interval;
     let (join, joined) = watch::channel(Join::Looking);
+    let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
     let audit = AuditTrail::start(config.own.name.clone(), mesh.clone(), state.subscribe());
     let app = Arc::new(App {
         auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
         node,
-        intake: Arc::new(Intake::new(&config, (&mesh, &store, &limiter), &settings, &state, &metrics)),
+        intake: Arc::new(Intake::new(&config, (&mesh, &store, &limiter), &settings, (&state, first_join), &metrics)),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         config,

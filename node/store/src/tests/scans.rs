@@ -45,6 +45,16 @@ fn a_scan_of_some_batches_reports_missing_ones() {
     assert_eq!(outcome.damaged, [(segment(0), SeqSet::from_iter([12]))]);
 }
 
+#[test]
+fn a_scan_ends_when_it_has_exceeded_its_bytes() {
+    let (world, segments) = (world(), [segment(0)]);
+    let scanned =
+        |bytes_max| world.scan(&ScanRequest { bytes_max, ..ScanRequest::new("default", ALWAYS, &segments) }).1;
+    let all = scanned(u64::MAX);
+    assert_eq!(scanned(all.bytes_scanned), all);
+    assert!((2..all.bytes_scanned).contains(&scanned(1).bytes_scanned));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 

@@ -1,6 +1,6 @@
 //! Limits of tenants and rules, on real nodes. Rates are far below the pushed amounts, so no test depends on speed.
 
-#[path = "limits/fairness.rs"]
+#[path = "tenants/fairness.rs"]
 mod fairness;
 #[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
 mod harness;
@@ -124,6 +124,18 @@ fn limits_and_rules_reach_other_nodes_and_survive_a_restart() {
         let stored = read(client, "shop", "query_range", r#"query={app="a"}"#).text();
         assert!(stored.contains("to [redacted]") && !stored.contains('@'), "{stored}");
     }
+}
+
+#[test]
+fn a_new_node_applies_rules_to_its_first_push() {
+    let mesh = Mesh::start(1, &[]);
+    command(&mesh.nodes[0], &["rules", "add", "mail", "--redact", "--preset", "email"]);
+    let mut new = mesh.plan("new").start();
+    let client = new.client();
+    let reply = eventually(DEADLINE, "an open port", || client.post("/logmesh/v1/lines?app=a", &[], b"a@b.org").ok());
+    assert_eq!(reply.status, 204);
+    new.wait_ready();
+    harness::find_all(&client, r#"{app="a"}"#).assert_has(["[redacted]"]);
 }
 
 #[test]
