@@ -50,7 +50,7 @@ fn read_all(reader: impl Read, compressed_bytes: usize, limits: &Limits) -> std:
 
 /// Returns whether the body has a zlib header (RFC 1950, section 2.2): the low four bits of the first byte are 8
 /// (deflate), and the first two bytes as a big-endian number are a multiple of 31.
-fn has_zlib_header(body: &[u8]) -> bool {
+pub(crate) fn has_zlib_header(body: &[u8]) -> bool {
     matches!(body, [method, flags, ..] if method & 15 == 8 && u16::from_be_bytes([*method, *flags]).is_multiple_of(31))
 }
 

@@ -179,6 +179,11 @@ impl<'a> RecordCollector<'a> {
         self.streams[stream.0] = Stream::Told;
     }
 
+    /// Returns the records that were rejected so far.
+    pub(crate) fn rejected(&mut self) -> &mut Rejected {
+        &mut self.accepted.rejected
+    }
+
     pub(crate) fn finish(self) -> Accepted {
         let mut groups: Vec<Group> = self.groups.into_iter().map(OpenGroup::finish).collect();
         groups.sort_unstable_by_key(|group| group.window);

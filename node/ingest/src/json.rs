@@ -243,6 +243,22 @@ impl<'a> Json<'a> {
         }
     }
 
+    /// Consumes a value of any kind and returns it as it is written.
+    pub(crate) fn raw_value(&mut self) -> Result<&'a [u8], JsonError> {
+        self.peek();
+        let start = *self;
+        self.skip_value()?;
+        Ok(start.until(self))
+    }
+
+    /// Consumes a value. Returns strings unquoted, null as empty, and anything else verbatim.
+    pub(crate) fn value_as_text(&mut self) -> Result<Cow<'a, str>, JsonError> {
+        if self.peek() == Some(b'"') {
+            return self.string("a value");
+        }
+        Ok(if self.take_null()? { Cow::Borrowed("") } else { text(self.raw_value()?) })
+    }
+
     fn skip_string(&mut self) -> Result<(), JsonError> {
         self.at += 1;
         loop {

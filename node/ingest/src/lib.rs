@@ -11,7 +11,13 @@
 
 mod accepted;
 mod body;
+pub mod cloudevents;
 mod collector;
+pub mod elasticsearch;
+mod entries;
+pub mod forward;
+pub mod framing;
+pub mod gelf;
 mod json;
 mod labels;
 mod level;
@@ -19,9 +25,12 @@ mod limits;
 pub mod lines;
 pub mod loki_push;
 mod metadata;
+mod msgpack;
+mod order;
 pub mod otlp;
 pub mod records;
 mod selector;
+pub mod syslog;
 pub mod timestamps;
 mod wire;
 
@@ -30,6 +39,8 @@ mod sample;
 
 pub use accepted::{Accepted, Group, Rejected, Untimely};
 pub use body::{BodyError, Form, decompress};
+pub use entries::Arrival;
 pub use labels::with_service_name;
 pub use level::LEVEL_SCAN_BYTES;
 pub use limits::{Limits, LimitsError};
+pub use order::Order;

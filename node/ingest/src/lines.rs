@@ -6,11 +6,12 @@
 //! decimals. The size of a number determines its unit: seconds below 10¹¹, milliseconds below 10¹⁴, microseconds below
 //! 10¹⁷, and nanoseconds above. Numbers below 10⁸ are ignored, because they are usually uptimes or counters.
 //!
-//! All other lines get the current time, plus one nanosecond for each preceding line to preserve their order.
+//! All other lines get the current time, plus one nanosecond for each preceding line to preserve their order. Equal
+//! lines with a coarse timestamp are moved apart by one nanosecond each.
 
 mod time;
 
-pub(crate) use time::of_count as nanos_of_count;
+pub(crate) use time::{of_count as nanos_of_count, of_text as nanos_of_text};
 
 use logmesh_protocol::time::Timestamp;
 use memchr::memchr_iter;
@@ -21,6 +22,7 @@ use crate::collector::RecordCollector;
 use crate::labels;
 use crate::limits::Limits;
 use crate::metadata::Metadata;
+use crate::order::Order;
 use crate::wire::text;
 
 /// Decodes lines into records of the stream `labels`. If the labels are invalid, the whole body is rejected.
@@ -39,6 +41,7 @@ pub fn decode(
     let mut collector = RecordCollector::new(limits, now);
     let stream = collector.stream(b"", || Ok(labels));
     let (metadata, mut start, mut index) = (Metadata::new(limits), 0, 0);
+    let order = Order::default();
     for end in memchr_iter(b'\n', body).chain([body.len()]) {
         let line = body[start..end].strip_suffix(b"\r").unwrap_or(&body[start..end]);
         start = end + 1;
@@ -46,7 +49,7 @@ pub fn decode(
             continue;
         }
         let own = if line[0] == b'{' { time::of_object(line) } else { None };
-        let timestamp = own.unwrap_or_else(|| now.as_nanos().saturating_add(index));
+        let timestamp = own.map_or(now.as_nanos().saturating_add(index), |own| order.refine(line, own));
         collector.push(stream, timestamp, &metadata, &text(line))?;
         index += 1;
     }

@@ -1,5 +1,8 @@
 //! Shared by the tests of all decoders: request types, and functions that decode chunks.
 
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr};
+
 use logmesh_protocol::record::{Chunk, Labels};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
@@ -11,6 +14,13 @@ use crate::{Accepted, Limits};
 pub(crate) type Row = (String, i64, Vec<(String, String)>, String);
 
 pub(crate) const NOW: Timestamp = Timestamp::from_nanos(1_700_000_000_000_000_000);
+pub(crate) const SENDER: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
+
+pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
 
 /// Returns the default limits, but without adding `service_name`.
 pub(crate) fn plain_limits() -> Limits {

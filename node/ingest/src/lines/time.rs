@@ -31,7 +31,8 @@ fn first_time(json: &mut Json<'_>) -> Result<Option<i64>, JsonError> {
     Ok(None)
 }
 
-fn of_text(text: &str) -> Option<i64> {
+/// Converts an RFC 3339 time or a Unix time to nanoseconds.
+pub(crate) fn of_text(text: &str) -> Option<i64> {
     if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         return of_count(text);
     }

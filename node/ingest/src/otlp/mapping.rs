@@ -13,11 +13,14 @@ use crate::collector::{RecordCollector, RecordError, StreamAt};
 use crate::labels::{SERVICE_NAME, UNKNOWN_SERVICE, with_service_name};
 use crate::limits::Limits;
 use crate::metadata::{Metadata, sanitised};
+use crate::order::Order;
 
 /// Converts the records of one request.
 pub(super) struct Mapping<'a> {
     collector: RecordCollector<'a>,
+    /// The timestamp for the next record that has none.
     now: i64,
+    order: Order,
     metadata: Metadata,
     text_bytes_max: usize,
 }
@@ -36,6 +39,7 @@ impl<'a> Mapping<'a> {
         Self {
             collector: RecordCollector::new(limits, now),
             now: now.as_nanos(),
+            order: Order::default(),
             metadata: Metadata::new(limits),
             text_bytes_max: limits.line_bytes_max.max(limits.metadata_bytes_max),
         }
@@ -90,10 +94,18 @@ impl<'a> Mapping<'a> {
         }
         self.gather(origin, record);
         let timestamp = [record.time_unix_nano, record.observed_time_unix_nano].into_iter().find(|time| *time != 0);
-        let timestamp = timestamp.map_or(self.now, |time| i64::try_from(time).unwrap_or(i64::MAX));
         let line = match &record.body {
             Value::Text(text) => Cow::Borrowed(&**text),
             other => other.to_text(self.text_bytes_max),
+        };
+        let timestamp = match timestamp {
+            Some(time) => self
+                .order
+                .refine((origin.stream, self.metadata.bytes(), &line), i64::try_from(time).unwrap_or(i64::MAX)),
+            None => {
+                let next = self.now.saturating_add(1);
+                std::mem::replace(&mut self.now, next)
+            }
         };
         self.collector.push(origin.stream, timestamp, &self.metadata, &line)
     }

@@ -1,0 +1,141 @@
+//! Tests of all protocols that decode into entries. A record is written as `LABELS TIME METADATA | LINE`, with the time
+//! in nanoseconds after `NOW`, which is 2023-11-14T22:13:20Z.
+
+use bytes::Bytes;
+use jiff::tz::{TimeZone, offset};
+use proptest::collection::vec;
+use proptest::prelude::{any, proptest};
+
+use crate::sample::{NOW, Row, SENDER, corrupt, gzip, plain_limits, rows};
+use crate::{Accepted, Arrival, BodyError, Limits, Order, cloudevents, elasticsearch, forward, gelf, syslog};
+
+type Decoder = fn(Arrival<'_>, &[u8]) -> Result<Accepted, BodyError>;
+
+const SYSLOG: Decoder = |arrival, input| syslog::decode(arrival, [(SENDER, input)], &TimeZone::fixed(offset(1)));
+const GELF: Decoder = |arrival, input| gelf::decode(arrival, [input]);
+const BULK: Decoder = |arrival, input| Ok(elasticsearch::decode(arrival, input, "default")?.0);
+const FORWARD: Decoder =
+    |arrival, input| forward::decode(arrival, &[forward::Message::parse(&Bytes::copy_from_slice(input))?], 1 << 20);
+const EVENTS: Decoder = |arrival, input| cloudevents::decode(arrival, "application/cloudevents-batch+json", &[], input);
+const LINES: Decoder = |arrival, input| crate::lines::decode(input, &[("a".into(), "b".into())], arrival.limits, NOW);
+const OTLP: Decoder = |arrival, input| crate::otlp::decode_json(input, arrival.limits, NOW);
+const BINARY_EVENT: Decoder = |arrival, input| {
+    let attributes = [("id", "1"), ("type", "t"), ("inferenceservicename", "iris")];
+    cloudevents::decode(arrival, "", &attributes.map(|(name, value)| (name.into(), value.into())), input)
+};
+
+fn with_arrival<T>(decode: impl FnOnce(Arrival<'_>) -> T) -> T {
+    let limits = Limits { line_bytes_max: 99, metadata_entries_max: 9, ..plain_limits() };
+    decode(Arrival { limits: &limits, now: NOW, order: &Order::default() })
+}
+
+fn check(decoder: Decoder, input: &[u8], expected: &[&str]) {
+    let accepted = with_arrival(|arrival| decoder(arrival, input)).unwrap();
+    let show = |(labels, nanos, metadata, line): Row| {
+        let metadata: String = metadata.iter().map(|(name, value)| format!(" {name}={value}")).collect();
+        format!("{} {}{metadata} | {line}", labels.replace('"', ""), nanos - NOW.as_nanos())
+    };
+    let found: Vec<String> = rows(&accepted).into_iter().map(show).chain(accepted.rejected.first).collect();
+    assert_eq!(found, expected, "{}", input.escape_ascii());
+}
+
+const CASES: &[(Decoder, &[u8], &[&str])] = &[
+    (SYSLOG, br#"<163>1 2023-11-14T22:13:20.003Z h a 7 M [x@1 k="a\"\]\n"][y] text"#,
+        &[r#"{app=a, host=h, job=syslog} 3000000 pid=7 msgid=M x_k=a"]\n y=true facility=local4 level=error severity=err | text"#]),
+    (SYSLOG, b"<0>1 - - - - - - \xef\xbb\xbf[a]\n", &["{host=10.0.0.1, job=syslog} 0 facility=kern level=fatal severity=emerg | [a]"]),
+    (SYSLOG, b"<6>1 - h - - - [open k", &["{host=h, job=syslog} 0 facility=kern level=info severity=info | [open k"]),
+    (SYSLOG, b"<6>Nov 14 23:13:21 h su[7]: a: b", &["{app=su, host=h, job=syslog} 1000000000 pid=7 facility=kern level=info severity=info | a: b"]),
+    (SYSLOG, b"<6>Nov  9 23:13:20 su: b", &["{app=su, host=10.0.0.1, job=syslog} -432000000000000 facility=kern level=info severity=info | b"]),
+    (SYSLOG, b"<6>2023-11-15T22:13:20Z ::1 b", &["{host=::1, job=syslog} 0 facility=kern level=info severity=info original_timestamp=2023-11-15T22:13:20Z | b"]),
+    (SYSLOG, b"<6>52: %LINK-3: up", &["{host=10.0.0.1, job=syslog} 0 facility=kern level=info severity=info | 52: %LINK-3: up"]),
+    (SYSLOG, b"<192>\xff", &["{host=10.0.0.1, job=syslog} 0 | <192>\u{fffd}"]),
+    (SYSLOG, b"<6>1 - h - - - [a][b][c][d][e] m", &["{host=h, job=syslog} 0 | <6>1 - h - - - [a][b][c][d][e] m"]),
+    (GELF, br#"{"version":"1.1","host":"h","short_message":"m","timestamp":1700000000.25,"level":4,"_user":9}"#,
+        &["{host=h, job=gelf} 250000000 user=9 level=warn severity=warning | m"]),
+    (GELF, b"no JSON", &["{job=gelf} 0 | no JSON"]),
+    (gelf::decode_body, b"{\"short_message\":\"m\"}\n{\"short_message\":\"m\"}", &["{job=gelf} 0 | m", "{job=gelf} 1 | m"]),
+    (BULK, br#"{"create":{"_index":"i"}}
+            {"@timestamp":"2023-11-14T22:13:21Z","log":{"file.path":"/a"},"message":"m","host":{"name":"h"},"t":[1],"n":null}
+            {"index":{}}
+            {"no":"message"}
+            {"index":{}}
+            {"msg":"m","a":1,"b":1,"c":1,"d":1,"e":1,"f":1,"g":1,"h":1,"app":"a"}"#,
+        &["{host=h, index=i, job=elasticsearch} 1000000000 log_file_path=/a t=[1] | m",
+          r#"{index=default, job=elasticsearch} 1 | {"no":"message"}"#,
+          r#"{app=a, index=default, job=elasticsearch} 2 | {"msg":"m","a":1,"b":1,"c":1,"d":1,"e":1,"f":1,"g":1,"h":1,"app":"a"}"#]),
+    (FORWARD, b"\x93\xa1t\xce\x65\x53\xf1\x01\x82\xa3log\xa2m\n\xaecontainer_name\xa2/c", &["{container=c, job=fluent, tag=t} 1000000000 | m"]),
+    (FORWARD, b"\x92\xa1t\x92\x01\x92\x92\xd7\0\x65\x53\xf1\0\0\0\0\x07\x81\xa1k\xc3\x81\x01\x92\xd0\xfe\xc0",
+        &[r#"{job=fluent, tag=t} 7 fluent_metadata={"k":true} | {"1":[-2,null]}"#, "an event is not an array of a time and a record"]),
+    (FORWARD, b"\x92\xa1t\xc4\x09\x92\0\x81\xa3log\xa1m", &["{job=fluent, tag=t} 0 | m"]),
+    (FORWARD, b"\xc0", &[]),
+    (LINES, b"{\"ts\":1700000000}\n{\"ts\":1700000000}", &[r#"{a=b} 0 | {"ts":1700000000}"#, r#"{a=b} 1 | {"ts":1700000000}"#]),
+    (OTLP, br#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[
+            {},{},{"timeUnixNano":"1700000000001000000"},{"timeUnixNano":"1700000000001000000"}]}]}]}"#,
+      &["{service_name=unknown_service} 0 | ","{service_name=unknown_service} 1 | ","{service_name=unknown_service} 1000000 | ","{service_name=unknown_service} 1000001 | "]),
+    (EVENTS, br#"[{"id":"1","type":"t","time":"2023-11-14T22:13:21Z","data":{"a":1}},{"id":"2","type":"t","data_base64":"aGk="}]"#,
+        &[r#"{job=cloudevents} 1000000000 ce_id=1 ce_type=t | {"a":1}"#, "{job=cloudevents} 1 ce_id=2 ce_type=t | hi"]),
+    (BINARY_EVENT, b"\xff", &["{app=iris, job=cloudevents} 0 ce_id=1 ce_type=t ce_inferenceservicename=iris encoding=base64 | /w=="]),
+];
+
+#[test]
+fn messages_become_records() {
+    for (decoder, input, expected) in CASES {
+        check(*decoder, input, expected);
+    }
+}
+
+#[test]
+fn a_long_line_from_a_socket_is_cut_and_marked() {
+    check(GELF, "ü".repeat(60).as_bytes(), &[&format!("{{job=gelf}} 0 truncated=true | {}", "ü".repeat(49))]);
+}
+
+#[test]
+fn a_compressed_forward_message_keeps_equal_events_apart_and_is_acknowledged() {
+    let packed = gzip(&b"\x92\xce\x65\x53\xf1\0\x81\xa3log\xa1m".repeat(2));
+    let options = b"\x82\xaacompressed\xa4gzip\xa5chunk\xa2id";
+    let frame = [&b"\x93\xa1t\xc4"[..], &[packed.len() as u8], &packed, options].concat();
+    check(FORWARD, &frame, &["{job=fluent, tag=t} 0 | m", "{job=fluent, tag=t} 1 | m"]);
+    let message = forward::Message::parse(&frame.into()).unwrap();
+    assert_eq!(message.acknowledgement().unwrap(), b"\x81\xa3ack\xa2id");
+    let error = with_arrival(|arrival| forward::decode(arrival, &[message], 25)).unwrap_err();
+    assert!(error.to_string().ends_with("raise listen.message_bytes_max"), "{error}");
+}
+
+#[test]
+fn each_bulk_action_gets_its_own_status() {
+    let body = r#"{"delete":{}} {"create":{}} {} {"update":{}} {} {"index":{}} {"time":"2001-01-01T00:00:00Z"} {"index":{}} {"#;
+    let body = body.replace(' ', "\n");
+    let (accepted, response) = with_arrival(|arrival| elasticsearch::decode(arrival, body.as_bytes(), "")).unwrap();
+    let response: serde_json::Value = serde_json::from_str(&response).unwrap();
+    let expected = [("delete", 400), ("create", 201), ("update", 400), ("index", 400), ("index", 400)];
+    for (at, (verb, status)) in expected.into_iter().enumerate() {
+        assert_eq!(response["items"][at][verb]["status"], status, "{response}");
+    }
+    assert_eq!((accepted.record_count, accepted.rejected.count, &response["errors"]), (1, 4, &true.into()));
+}
+
+#[test]
+fn deep_nesting_does_not_overflow_the_stack() {
+    let packed = [&b"\x93\xa1t\0"[..], &b"\x81\xa1k".repeat(100_000), b"\0"].concat();
+    let json = format!("{}1{}", r#"{"k":"#.repeat(100_000), "}".repeat(100_000));
+    for (decoder, input) in [(FORWARD, packed), (GELF, json.into_bytes())] {
+        assert_eq!(with_arrival(|arrival| decoder(arrival, &input)).unwrap().record_count, 1);
+    }
+}
+
+proptest! {
+    #[test]
+    fn no_input_causes_a_panic(change: (usize, u8), cut: usize, noise in vec(any::<u8>(), 0..40)) {
+        for (decoder, input, _) in CASES {
+            let (before, after) = input.split_at(cut % input.len());
+            for input in [corrupt(input, change, cut), [before, &noise, after].concat()] {
+                _ = with_arrival(|arrival| decoder(arrival, &input)).map(|accepted| rows(&accepted));
+            }
+        }
+    }
+
+    #[test]
+    fn syslog_keeps_every_message(message in r#"<[0-9]{1,3}>(1 |Nov 14 23:13:21 )?(- |[a:ü@ \[\]\\"]|="){0,80}"#) {
+        assert_eq!(with_arrival(|arrival| SYSLOG(arrival, message.as_bytes())).unwrap().record_count, 1);
+    }
+}

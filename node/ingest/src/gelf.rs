@@ -1,0 +1,49 @@
+//! The Graylog Extended Log Format, version 1.1: one JSON object per message.
+
+mod datagrams;
+
+pub use self::datagrams::Datagrams;
+use crate::accepted::Accepted;
+use crate::body::BodyError;
+use crate::entries::{Arrival, Entries, Entry};
+use crate::json::{Json, JsonError};
+use crate::limits::Limits;
+use crate::wire::text;
+
+/// Decodes messages from a socket. A message that is not a JSON object is stored as a plain line.
+pub fn decode<'m>(arrival: Arrival<'_>, messages: impl IntoIterator<Item = &'m [u8]>) -> Result<Accepted, BodyError> {
+    let mut entries = Entries::new(arrival, JOB);
+    for message in messages {
+        let message = message.strip_suffix(b"\0").unwrap_or(message);
+        entries.push_adapted(entry(arrival.limits, message).unwrap_or_else(|_| Entry::plain(text(message))))?;
+    }
+    Ok(entries.finish())
+}
+
+/// Decodes the body of an HTTP request: messages with optional white space between them.
+pub fn decode_body(arrival: Arrival<'_>, body: &[u8]) -> Result<Accepted, BodyError> {
+    let (mut entries, mut json) = (Entries::new(arrival, JOB), Json::new(body));
+    while json.peek().is_some() {
+        entries.push(entry(arrival.limits, json.raw_value()?)?)?;
+    }
+    Ok(entries.finish())
+}
+
+fn entry(limits: &Limits, message: &[u8]) -> Result<Entry, JsonError> {
+    let mut entry = Entry::default().with_document(limits, message)?;
+    let mut severity = None;
+    entry.metadata.retain(|(name, value)| match (name.as_str(), value.as_bytes()) {
+        ("version", b"1.0" | b"1.1") => false,
+        ("level", [digit @ b'0'..=b'7']) => {
+            severity = Some(digit - b'0');
+            false
+        }
+        _ => true,
+    });
+    if let Some(severity) = severity {
+        entry.severity(limits, severity);
+    }
+    Ok(entry)
+}
+
+const JOB: &str = "gelf";
