@@ -77,12 +77,13 @@ bench: setup
 bench-page: setup-tests
 	cargo test --workspace --test page -- --ignored --nocapture
 
-soak: setup
+soak: setup-tests
 	cargo test --workspace --test tls -- --ignored --nocapture
 	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
 	cargo test --workspace --test tenants -- --ignored --nocapture
 	LOGMESH_TEST_ROTATION_SECONDS=300 cargo test --workspace --test collect -- --include-ignored --nocapture
 	PROPTEST_CASES=20000 cargo test --workspace --lib rotations_and_kills
+	cargo test --workspace --test senders -- --ignored --nocapture
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
 lint: setup

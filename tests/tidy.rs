@@ -254,6 +254,7 @@ const DOCUMENTS: &[&str] = &[
     "deploy/limits.md",
     "deploy/operating.md",
     "deploy/performance.md",
+    "deploy/sending.md",
     "deploy/troubleshooting.md",
     "sim/README.md",
 ];
@@ -302,8 +303,9 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("rules", &[]),
     ("query", &["handles", "limits"]),
     ("intake", &["clock", "config", "handles", "limits", "metrics", "rules"]),
+    ("listen", &["config", "handles", "intake", "metrics", "tls"]),
     ("http", &["clock", "config", "handles", "intake", "limits", "metrics", "query", "rules", "tls"]),
-    ("shell", &["clock", "config", "handles", "http", "intake", "limits", "metrics", "query", "tls"]),
+    ("shell", &["clock", "config", "handles", "http", "intake", "limits", "listen", "metrics", "query", "tls"]),
     ("cli", &["config", "rules", "shell", "tls"]),
 ];
 

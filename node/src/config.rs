@@ -16,6 +16,7 @@ mod collect;
 mod edit;
 mod kind;
 mod layers;
+pub(crate) mod listen;
 mod mesh;
 mod nearest;
 mod oidc;
@@ -25,6 +26,7 @@ mod tls;
 mod unit;
 mod yaml;
 
+pub(crate) use check::check_tenant;
 pub(crate) use collect::job_table;
 pub(crate) use edit::edit;
 pub(crate) use layers::{ConfigError, Loaded, Typed};
@@ -49,6 +51,8 @@ pub(crate) struct Config {
     pub(crate) query: QueryLimits,
     /// The logs that the node collects on its host.
     pub(crate) collect: logmesh_collect::Settings,
+    /// The listeners for syslog, GELF and Forward.
+    pub(crate) listen: listen::Listen,
     /// The name or id of the lost node whose segments this node takes over. Empty if there is none.
     pub(crate) replace: String,
     /// The mesh secrets. The node encrypts with the first one, and can decrypt with any of them. Empty until
@@ -214,6 +218,7 @@ impl Default for Config {
             limits,
             query: QueryLimits::default(),
             collect: logmesh_collect::Settings::default(),
+            listen: listen::Listen::default(),
             replace: String::new(),
             secrets: Vec::new(),
         }

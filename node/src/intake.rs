@@ -8,7 +8,7 @@ mod rewrite;
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_ingest::{Accepted, BodyError, Limits, Rejected, Untimely};
+use logmesh_ingest::{Accepted, BodyError, Limits, Order, Rejected, Untimely};
 use logmesh_protocol::time::Timestamp;
 use logmesh_store::{Commit, CommitError, SettingChanges, Store};
 use tokio::sync::{oneshot, watch};
@@ -29,6 +29,7 @@ pub(crate) struct Intake {
     disk_reserve_bytes: u64,
     budget: Budget,
     mesh: Mesh,
+    order: Order,
     store: Store,
     settings: Arc<SharedSettings>,
     state: watch::Receiver<NodeState>,
@@ -94,6 +95,7 @@ impl Intake {
             disk_reserve_bytes: config.own.disk_reserve,
             budget: Budget::new(MEMORY_BYTES_MAX),
             mesh: mesh.clone(),
+            order: Order::default(),
             store: store.clone(),
             settings: settings.clone(),
             state: state.subscribe(),
@@ -102,9 +104,13 @@ impl Intake {
         }
     }
 
+    /// Returns the order of a tenant's records with coarse timestamps, which continues across deliveries.
+    pub(crate) fn order(&self, tenant: &str) -> Order {
+        self.order.for_tenant(tenant)
+    }
+
     /// Admits and stores a delivery of about `bytes`. Waits and tries again for as long as a retry can help, so the
     /// caller must drop the future when the node stops. Calls `decode` once for each attempt.
-    #[allow(dead_code, reason = "listeners and collectors are about to use it")]
     pub(crate) async fn store_retrying(
         &self,
         delivery: Delivery,

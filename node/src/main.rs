@@ -16,6 +16,7 @@ mod handles;
 mod http;
 mod intake;
 mod limits;
+mod listen;
 mod metrics;
 mod query;
 mod rules;

@@ -5,6 +5,7 @@ mod collection;
 mod health;
 mod latencies;
 mod limits;
+mod listeners;
 
 use std::sync::atomic::Ordering;
 
@@ -22,6 +23,7 @@ use self::auth::AuthMetrics;
 use self::health::Health;
 use self::latencies::Latencies;
 use self::limits::LimitCounters;
+use self::listeners::Listeners;
 
 /// All counters, and the registry that names them.
 pub(crate) struct Metrics {
@@ -29,6 +31,7 @@ pub(crate) struct Metrics {
     pub(crate) auth: AuthMetrics,
     pub(crate) collection: collection::Collection,
     pub(crate) health: Health,
+    pub(crate) listeners: Listeners,
     pub(crate) latencies: Latencies,
     pub(crate) limits: LimitCounters,
     bodies_bytes: Family<ByProtocol, Counter>,
@@ -107,6 +110,7 @@ impl Metrics {
             auth: AuthMetrics::register(&mut registry),
             collection: collection::Collection::register(&mut registry),
             health: Health::register(&mut registry),
+            listeners: Listeners::register(&mut registry),
             latencies: Latencies::register(&mut registry),
             limits: LimitCounters::register(&mut registry),
             registry,

@@ -60,6 +60,7 @@ pub(crate) async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError>
         return ended_by_itself(end);
     }
     info!("stopping; sending the other nodes what they lack");
+    node.listeners.drain().await;
     node.audit.finish().await;
     node.state.send_replace(NodeState::Stopping);
     node.mesh.tell(Input::Stop).await;

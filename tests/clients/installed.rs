@@ -1,5 +1,5 @@
-//! Installs the clients that the tests need from PyPI and npm into the target directory. Versions are pinned, and later
-//! runs reuse the installation.
+//! Installs the clients that the tests need from PyPI, npm and Debian into the target directory. Versions from PyPI and
+//! npm are pinned, and later runs reuse the installation.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ pub(crate) fn python() -> PathBuf {
             Command::new("python3").args(["-m", "venv", "--clear"]).arg(&directory),
             "install python3-venv (deploy/setup.sh tests)",
         );
-        let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
+        let pip = ["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"];
         run(Command::new(&python).args(pip).args(PYTHON), "is PyPI, or pip's configured mirror, reachable?");
         remember(&directory, PYTHON);
     }
@@ -30,6 +30,20 @@ pub(crate) fn node() -> PathBuf {
 /// Like [`node`], with the packages in [`BROWSER`].
 pub(crate) fn browser() -> PathBuf {
     npm("clients-browser", BROWSER)
+}
+
+/// Returns a directory with the files of the packages in [`RSYSLOG`]. Installing them would remove syslog-ng.
+pub(crate) fn rsyslog() -> PathBuf {
+    let (directory, is_there) = place("clients-rsyslog", RSYSLOG);
+    if !is_there {
+        fs::create_dir_all(&directory).expect("the directory of the tests can be written");
+        let script = r#"apt-get download "$@" || { apt-get update; apt-get download "$@"; }
+            for package in *.deb; do dpkg --extract "$package" .; done"#;
+        let mut shell = Command::new("sh");
+        run(shell.args(["-ec", script, "sh"]).args(RSYSLOG).current_dir(&directory), "run apt-get update as root");
+        remember(&directory, RSYSLOG);
+    }
+    directory
 }
 
 fn npm(name: &str, packages: &[&str]) -> PathBuf {
@@ -65,14 +79,23 @@ fn run(command: &mut Command, hint: &str) {
 
 /// Name of the file that lists the installed packages.
 const MARK: &str = "installed";
-/// The OpenTelemetry SDK with its exporter, a handler for Python's `logging`, and a WebSocket client.
+/// The OpenTelemetry SDK with its exporters, a client for each of the other protocols, and a WebSocket client.
 const PYTHON: &[&str] = &[
     "opentelemetry-sdk==1.45.2",
     "opentelemetry-exporter-otlp-proto-http==1.45.2",
+    "opentelemetry-exporter-otlp-proto-grpc==1.45.2",
+    "cloudevents==2.2.0",
+    "elasticsearch==9.5.1",
+    "fluent-logger==0.11.1",
+    "pygelf==0.4.3",
     "python-logging-loki==0.3.1",
     "websockets==17.4",
 ];
-/// Two loggers for Node.js and their transports for Loki. pino sends JSON, and winston sends protobuf.
-const NODE: &[&str] = &["pino@10.4.0", "pino-loki@3.0.0", "winston@3.19.0", "winston-loki@6.1.7"];
+/// Two loggers for Node.js and their transports for Loki. pino sends JSON, and winston sends protobuf. The last
+/// package sends Fluent Forward.
+const NODE: &[&str] =
+    &["pino@10.4.0", "pino-loki@3.0.0", "winston@3.19.0", "winston-loki@6.1.7", "@fluent-org/logger@1.0.10"];
+/// rsyslog with its modules and its own libraries.
+const RSYSLOG: &[&str] = &["rsyslog", "rsyslog-gnutls", "rsyslog-elasticsearch", "libestr0", "libfastjson4"];
 /// Drives Debian's Chromium, checks the page's accessibility, and signs people in.
 const BROWSER: &[&str] = &["playwright-core@1.66.1", "axe-core@4.14.1", "oidc-provider@8.8.1"];

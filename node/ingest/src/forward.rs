@@ -122,8 +122,13 @@ fn entry(limits: &Limits, tag: &str, mut event: Reader<'_>) -> Option<Entry> {
         time.token();
     }
     entry.nanos = nanos(time.token()?);
-    event.put_json(&mut record, DEPTH_MAX)?;
-    let mut entry = entry.with_document(limits, record.as_bytes()).unwrap_or_else(|_| Entry::plain(record));
+    if let Token::Bytes(line) = event.peek()? {
+        // The specification requires a map, but Python's handler sends a string by default.
+        entry.line = text(line).into_owned();
+    } else {
+        event.put_json(&mut record, DEPTH_MAX)?;
+        entry = entry.with_document(limits, record.as_bytes()).unwrap_or_else(|_| Entry::plain(record));
+    }
     entry.label(limits, "tag", tag);
     if let Some(Token::Map(1..)) = time.peek() {
         let mut metadata = String::new();

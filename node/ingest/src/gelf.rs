@@ -4,7 +4,7 @@ mod datagrams;
 
 pub use self::datagrams::Datagrams;
 use crate::accepted::Accepted;
-use crate::body::BodyError;
+use crate::body::{BodyError, has_zlib_header};
 use crate::entries::{Arrival, Entries, Entry};
 use crate::json::{Json, JsonError};
 use crate::limits::Limits;
@@ -29,6 +29,11 @@ pub fn decode_body(arrival: Arrival<'_>, body: &[u8]) -> Result<Accepted, BodyEr
     Ok(entries.finish())
 }
 
+/// Recognises a compressed message by its first bytes, and returns its content encoding.
+pub fn compression(message: &[u8]) -> Option<&'static str> {
+    if message.starts_with(GZIP_MAGIC) { Some("gzip") } else { has_zlib_header(message).then_some("deflate") }
+}
+
 fn entry(limits: &Limits, message: &[u8]) -> Result<Entry, JsonError> {
     let mut entry = Entry::default().with_document(limits, message)?;
     let mut severity = None;
@@ -46,4 +51,5 @@ fn entry(limits: &Limits, message: &[u8]) -> Result<Entry, JsonError> {
     Ok(entry)
 }
 
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const JOB: &str = "gelf";

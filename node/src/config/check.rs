@@ -18,6 +18,7 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     super::oidc::check(&config.own)?;
     check_ranges(config)?;
     config.collect.check().map_err(|error| Problem { key: error.key, why: error.why })?;
+    config.listen.check(&config.own)?;
     check_relations(config)
 }
 
@@ -33,6 +34,13 @@ fn check_names(own: &Own) -> Result<(), Problem> {
         }
     }
     Ok(())
+}
+
+/// Checks the name of a tenant by Loki's rules (Loki documentation, "Manage tenant isolation").
+pub(crate) fn check_tenant(name: &str) -> Result<(), &'static str> {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!-_.*'()".contains(&byte);
+    let is_good = (1..=150).contains(&name.len()) && name.bytes().all(allowed) && name != "." && name != "..";
+    is_good.then_some(()).ok_or("a tenant must have 1 to 150 letters, digits or !-_.*'(), and must not be . or ..")
 }
 
 fn check_addresses(own: &Own) -> Result<(), Problem> {

@@ -99,6 +99,20 @@ pub(super) mod list {
     }
 }
 
+pub(super) mod parsed_list {
+    use std::str::FromStr;
+
+    use super::{Shown, list};
+
+    pub(in crate::config) fn read<T: FromStr<Err = String>>(typed: &str) -> Result<Vec<T>, String> {
+        list::read(typed)?.iter().map(|item| item.parse()).collect()
+    }
+
+    pub(in crate::config) fn show<T: ToString>(value: &[T]) -> Shown {
+        Shown::List(value.iter().map(T::to_string).collect())
+    }
+}
+
 pub(super) mod duration {
     use std::time::Duration;
 

@@ -49,6 +49,7 @@ const SECTIONS: &[(&str, &str)] = &[
     ("node", "The node: where it stores data, and how it finds the other nodes."),
     ("http", "Access to the HTTP API."),
     ("oidc", "Signing in with OpenID Connect. Use the same settings on all nodes."),
+    ("listen", "Sockets for protocols other than HTTP. They cannot check tokens."),
     (
         "mesh",
         "Settings that must be equal on all nodes. The others refuse a node whose values differ,

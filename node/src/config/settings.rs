@@ -5,8 +5,8 @@
 use super::Config;
 use super::collect::{choice, jobs, pairs, sources};
 use super::kind::{
-    address, auth_mode, compression, count, duration, list, log_format, optional_address, optional_path, path, size,
-    switch, text,
+    address, auth_mode, compression, count, duration, list, log_format, optional_address, optional_path, parsed_list,
+    path, size, switch, text,
 };
 
 /// One setting.
@@ -213,6 +213,21 @@ settings! {
     "oidc.grants": own.oidc.grants as list;
     /// PEM file with the certificates that verify the provider, instead of those of the system.
     "oidc.ca": own.oidc.ca as optional_path;
+    /// Socket that receives syslog, GELF or Fluent Forward, such as syslog+udp://127.0.0.1:5514. The protocols are
+    /// syslog, gelf and forward; the transports are udp, tcp and tls. Append /NAME to write to another tenant than
+    /// default. Any address but a loopback one needs allowed_networks, tls_client_ca or http.insecure.
+    "listen.endpoints": listen.endpoints as parsed_list, --"listen URL";
+    /// Address or network, such as 10.0.0.0/8, that may send to the sockets of --listen. All may send if empty.
+    "listen.allowed_networks": listen.allowed_networks as parsed_list, --"listen-allow NETWORK";
+    /// PEM file with the authorities whose client certificates the TLS sockets of --listen require. If empty,
+    /// http.tls_client_ca applies. The node's own certificate is http.tls_cert.
+    "listen.tls_client_ca": listen.tls_client_ca as optional_path, --"listen-client-ca FILE";
+    /// Maximum connections of each endpoint. Further ones are closed.
+    "listen.connections_max": listen.connections_max as count in 1..=100000;
+    /// Maximum size of a message over TCP or TLS, before and after decompression. Larger ones are dropped.
+    "listen.message_bytes_max": listen.message_bytes_max as size in "64KiB"..="256MiB";
+    /// Time zone of syslog timestamps that have none, such as Europe/Berlin. That of this host if empty.
+    "listen.syslog_timezone": listen.syslog_timezone as text;
     /// Number of nodes that store each record; must be equal on all nodes.
     "mesh.copies": mesh.copies as count in 1..=9, --"copies N";
     /// How long records are kept. Their own time counts, not the time at which they arrived.

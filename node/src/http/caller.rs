@@ -12,6 +12,7 @@ use super::auth::{Grant, Tenants};
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
+use crate::config::check_tenant;
 use crate::handles::recorder::RESERVED_TENANTS;
 use crate::query::Scope;
 
@@ -105,13 +106,6 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Refused> {
         Self::of(request)
     }
-}
-
-/// Checks the name of a tenant by Loki's rules (Loki documentation, "Manage tenant isolation").
-pub(super) fn check_tenant(name: &str) -> Result<(), &'static str> {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!-_.*'()".contains(&byte);
-    let is_good = (1..=150).contains(&name.len()) && name.bytes().all(allowed) && name != "." && name != "..";
-    is_good.then_some(()).ok_or("a tenant must have 1 to 150 letters, digits or !-_.*'(), and must not be . or ..")
 }
 
 /// Maximum tenants per query, because each needs its own scan. A guess.

@@ -27,7 +27,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use prometheus_client::metrics::counter::Counter;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -173,7 +173,11 @@ impl Connection {
     }
 
     async fn serve_http1(&self, stream: Box<dyn Stream>) -> hyper::Result<()> {
+        let mut stream = BufReader::with_capacity(GELF_REQUEST.len(), stream);
+        let start = self.ending.run_until_cancelled(timeout(IDLE_MAX, stream.fill_buf())).await;
+        let Some(Ok(Ok(start))) = start else { return Ok(()) };
         let served = http1::Builder::new()
+            .half_close(start == GELF_REQUEST)
             .timer(TokioTimer::new())
             .header_read_timeout(IDLE_MAX)
             .max_header_size(HEAD_BYTES_MAX)
@@ -241,6 +245,8 @@ pub(crate) const PROTOCOLS: &[&[u8]] = &[b"h2", b"http/1.1", b"http/1.0"];
 const PROBES: [&str; 2] = ["/ready", "/live"];
 const NO_TLS: &str = "this node requires TLS; begin its address with https:// instead of http://";
 const NO_CERTIFICATE: &str = "this node requires a client certificate; give one with --client-cert and --client-key";
+/// Some GELF libraries close their connection without reading the response. This must not cancel their request.
+const GELF_REQUEST: &[u8] = b"POST /gelf";
 /// The first byte of a TLS connection (RFC 8446, section 5.1).
 const TLS_HANDSHAKE: &[u8] = &[22];
 /// The first line of an HTTP/2 connection (RFC 9113, section 3.4).

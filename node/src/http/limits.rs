@@ -9,10 +9,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use serde_json::{Value, json};
 
-use super::caller::check_tenant;
 use super::params::Params;
 use super::refusal::Refused;
 use super::{App, SharedApp};
+use crate::config::check_tenant;
 use crate::handles::recorder::RESERVED_TENANTS;
 use crate::limits::{Exceeded, Limit, Values, key, rows};
 

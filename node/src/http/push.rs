@@ -1,55 +1,162 @@
-//! Receives records by Loki's push protocol, by OTLP and as plain lines. The three differ only in how they are decoded.
+//! Receives records over HTTP. The protocols differ only in how they decode the body and report the result.
+
+pub(super) mod elasticsearch;
+pub(super) mod grpc;
 
 use std::time::Duration;
 
-use axum::body::{Body, Bytes};
-use axum::extract::State;
-use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::body::Bytes;
+use axum::extract::{Request, State};
+use axum::http::header::{AsHeaderName, CONTENT_ENCODING, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use logmesh_ingest::{Accepted, BodyError, Form, Limits, decompress, lines, loki_push, otlp};
+use logmesh_ingest::{
+    Accepted, Arrival, BodyError, Form, Limits, Order, cloudevents, decompress, gelf, lines, loki_push, otlp,
+};
+use percent_encoding::percent_decode;
 
 use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::{App, SharedApp};
-use crate::handles::Share;
-use crate::intake::{Admitted, Delivery, IntakeError, Stored, run_blocking};
+use crate::intake::{Admitted, Delivery, IntakeError, run_blocking};
 
 /// `POST /loki/api/v1/push`
 pub(super) async fn loki(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
-    let received = receive(&app, request, Protocol::Loki).await?;
-    Ok(received.answer(StatusCode::NO_CONTENT.into_response()))
+    let mut push = Push::read(&app, request, "loki").await?;
+    let decode = match push.form()? {
+        Form::Json => loki_push::decode_json,
+        Form::Protobuf => {
+            push.unpack().await?;
+            let unpacked = loki_push::unpacked_bytes(&push.body).min(app.config.limits.body_bytes_max);
+            push.admitted.share.retake(2 * unpacked + push.body.len()).await?;
+            loki_push::decode_protobuf
+        }
+    };
+    let received = push.store(move |arrival, body| decode(body, arrival.limits, arrival.now)).await?;
+    Ok(received.answer(StatusCode::NO_CONTENT))
 }
 
 /// `POST /otlp/v1/logs`
 pub(super) async fn otlp_logs(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
-    let form = form_of(request.headers())?;
-    let received = receive(&app, request, Protocol::Otlp).await?;
-    if let Some(refused) = received.retry_response() {
-        return Ok(refused);
-    }
-    // OTLP reports rejected records as a partial success, with status 200.
-    let body = otlp::response(&received.accepted, form == Form::Json);
-    let kind = if form == Form::Json { "application/json" } else { "application/x-protobuf" };
-    let response = ([(CONTENT_TYPE, kind)], body).into_response();
-    Ok(received.with_copies(response))
+    let push = Push::read(&app, request, "otlp").await?;
+    let is_json = push.form()? == Form::Json;
+    let decode = if is_json { otlp::decode_json } else { otlp::decode_protobuf };
+    let received = push.store(move |arrival, body| decode(body, arrival.limits, arrival.now)).await?;
+    let kind = if is_json { "application/json" } else { "application/x-protobuf" };
+    Ok(received.answer_partial(([(CONTENT_TYPE, kind)], otlp::response(&received.accepted, is_json)).into_response()))
 }
 
 /// `POST /logmesh/v1/lines`
 pub(super) async fn plain_lines(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
-    let received = receive(&app, request, Protocol::Lines).await?;
-    Ok(received.answer(StatusCode::NO_CONTENT.into_response()))
+    let labels = Params::read(request.uri(), &Bytes::new()).others(&["copies", "strict"]);
+    let push = Push::read(&app, request, "lines").await?;
+    let received = push.store(move |arrival, body| lines::decode(body, &labels, arrival.limits, arrival.now)).await?;
+    Ok(received.answer(StatusCode::NO_CONTENT))
 }
 
-type Request = axum::http::Request<Body>;
+/// `POST /gelf`
+pub(super) async fn gelf_messages(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
+    let mut push = Push::read(&app, request, "gelf+http").await?;
+    // Some libraries send `Content-Encoding: gzip,deflate` for either of the two.
+    push.encoding = gelf::compression(&push.body).map(str::to_owned).or(push.encoding);
+    Ok(push.store(gelf::decode_body).await?.answer(StatusCode::ACCEPTED))
+}
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Protocol {
-    Loki,
-    Otlp,
-    Lines,
+/// `POST /cloudevents`
+pub(super) async fn cloud_events(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
+    let push = Push::read(&app, request, "cloudevents").await?;
+    let content_type = header(&push.headers, CONTENT_TYPE).unwrap_or_default().to_owned();
+    let mut attributes = Vec::new();
+    for (name, value) in &push.headers {
+        if let Some(name) = name.as_str().strip_prefix("ce-") {
+            attributes.push((name.to_owned(), percent_decode(value.as_bytes()).decode_utf8_lossy().into_owned()));
+        }
+    }
+    let received = push.store(move |arrival, body| cloudevents::decode(arrival, &content_type, &attributes, body));
+    Ok(received.await?.answer(StatusCode::OK))
+}
+
+/// An admitted push whose body has arrived.
+struct Push<'a> {
+    app: &'a App,
+    admitted: Admitted,
+    order: Order,
+    strict_copies: Option<u8>,
+    headers: HeaderMap,
+    body: Bytes,
+    /// The compression of `body`.
+    encoding: Option<String>,
+}
+
+impl<'a> Push<'a> {
+    /// Admits a request and reads its body. `protocol` is the name in metrics.
+    async fn read(app: &'a App, request: Request, protocol: &'static str) -> Result<Self, Refused> {
+        let (parts, body) = request.into_parts();
+        let params = Params::read(&parts.uri, &Bytes::new());
+        let tenant = Caller::of(&parts)?.writable_tenant()?;
+        let (order, delivery) = (app.intake.order(&tenant), Delivery::new(protocol, tenant));
+        let copies_max = app.settings.current().copies;
+        let copies = params.number("copies")?.map_or(copies_max.min(delivery.copies), |copies| copies.min(255) as u8);
+        if copies == 0 || copies > copies_max {
+            return Err(Refused::bad_request(format!("parameter copies: {copies} is not between 1 and {copies_max}")));
+        }
+        let strict_copies = params.flag("strict")?.then_some(copies);
+        let mut admitted = match app.intake.admit(Delivery { copies, ..delivery }) {
+            Ok(admitted) => admitted,
+            Err(error) => {
+                body::discard_later(body);
+                return Err(error.into());
+            }
+        };
+        let body = body::read(&parts.headers, body, app.config.limits.body_bytes_max, &mut admitted.share).await?;
+        app.metrics.on_body(protocol, body.len());
+        let encoding = header(&parts.headers, CONTENT_ENCODING).map(str::to_owned);
+        Ok(Self { app, admitted, order, strict_copies, headers: parts.headers, body, encoding })
+    }
+
+    fn form(&self) -> Result<Form, BodyError> {
+        Form::of(header(&self.headers, CONTENT_TYPE))
+    }
+
+    /// Decompresses and decodes the body, and stores its records.
+    async fn store(
+        mut self,
+        decode: impl FnOnce(Arrival<'_>, &[u8]) -> Result<Accepted, BodyError> + Send + 'static,
+    ) -> Result<Received, Refused> {
+        self.unpack().await?;
+        let Self { app, admitted, order, strict_copies, body, .. } = self;
+        let decode = move |limits: &Limits, now| decode(Arrival { limits, now, order: &order }, &body);
+        let stored = app.intake.store(admitted, decode).await?;
+        let postponed = stored.postponed.map(Refused::from);
+        Ok(Received {
+            accepted: stored.accepted,
+            copies: stored.copies,
+            strict_copies,
+            postponed,
+            warnings: stored.warnings,
+        })
+    }
+
+    /// Decompresses the body. Reserves the memory first: the usual amount for a body of this length, or the maximum if
+    /// the usual amount was too little.
+    async fn unpack(&mut self) -> Result<(), Refused> {
+        let Some(encoding) = self.encoding.take() else { return Ok(()) };
+        let bytes_max = self.app.config.limits.body_bytes_max;
+        let usual = self.body.len().saturating_mul(USUAL_RATIO).min(bytes_max);
+        for bytes in [usual, bytes_max] {
+            self.admitted.share.retake(self.body.len() + 2 * bytes).await?;
+            let (encoding, body, limits) = (encoding.clone(), self.body.clone(), self.app.config.limits.clone());
+            let limits = Limits { body_bytes_max: bytes, ..limits };
+            let unpacked = run_blocking(move || decompress(Some(&encoding), body, &limits)).await?;
+            if bytes == bytes_max || !matches!(unpacked, Err(BodyError::TooLarge { .. })) {
+                self.body = unpacked?;
+                break;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// A stored push. Some of its records may have been rejected.
@@ -90,107 +197,22 @@ impl Received {
 
     /// Returns `good` if all records were stored, and a 400 if some were rejected. If the client should send the push
     /// again, returns a 503 instead.
-    fn answer(&self, good: Response) -> Response {
-        if let Some(refused) = self.retry_response() {
-            return refused;
-        }
+    fn answer(&self, good: StatusCode) -> Response {
         let rejected = &self.accepted.rejected;
-        if rejected.is_empty() {
-            return self.with_copies(good);
-        }
-        self.with_copies(Refused::bad_request(rejected.to_string()).into_response())
+        let outcome = if rejected.is_empty() { Ok(good) } else { Err(Refused::bad_request(rejected.to_string())) };
+        self.answer_partial(outcome.into_response())
+    }
+
+    /// Returns `response`, which already reports the rejected records, or a 503 if the client should send the push
+    /// again.
+    fn answer_partial(&self, response: Response) -> Response {
+        self.retry_response().unwrap_or_else(|| self.with_copies(response))
     }
 }
 
-async fn receive(app: &App, request: Request, protocol: Protocol) -> Result<Received, Refused> {
-    let (parts, body) = request.into_parts();
-    let params = Params::read(&parts.uri, &Bytes::new());
-    let tenant = Caller::of(&parts)?.writable_tenant()?;
-    let delivery = Delivery::new(protocol.name(), tenant);
-    let copies_max = app.settings.current().copies;
-    let copies = params.number("copies")?.map_or(copies_max.min(delivery.copies), |copies| copies.min(255) as u8);
-    if copies == 0 || copies > copies_max {
-        return Err(Refused::bad_request(format!("parameter copies: {copies} is not between 1 and {copies_max}")));
-    }
-    let strict = params.flag("strict")?;
-    let body_bytes_max = app.config.limits.body_bytes_max;
-    let mut admitted = match app.intake.admit(Delivery { copies, ..delivery }) {
-        Ok(admitted) => admitted,
-        Err(error) => {
-            body::discard_later(body);
-            return Err(error.into());
-        }
-    };
-    let body = body::read(&parts.headers, body, body_bytes_max, &mut admitted.share).await?;
-    app.metrics.on_body(protocol.name(), body.len());
-    let stored = store(app, (&parts.headers, &parts.uri), body, protocol, admitted).await?;
-    let (strict_copies, postponed) = (strict.then_some(copies), stored.postponed.map(Refused::from));
-    Ok(Received {
-        accepted: stored.accepted,
-        copies: stored.copies,
-        strict_copies,
-        postponed,
-        warnings: stored.warnings,
-    })
-}
-
-/// Decodes a body and stores its records.
-async fn store(
-    app: &App,
-    (headers, uri): (&HeaderMap, &Uri),
-    body: Bytes,
-    protocol: Protocol,
-    mut admitted: Admitted,
-) -> Result<Stored, Refused> {
-    let form = if protocol == Protocol::Lines { Form::Json } else { form_of(headers)? };
-    let labels = Params::read(uri, &Bytes::new()).others(&["copies", "strict"]);
-    let body = unpack(app, headers, body, &mut admitted.share).await?;
-    if (protocol, form) == (Protocol::Loki, Form::Protobuf) {
-        let unpacked = loki_push::unpacked_bytes(&body).min(app.config.limits.body_bytes_max);
-        admitted.share.retake(2 * unpacked + body.len()).await?;
-    }
-    let decode = move |limits: &Limits, now| match (protocol, form) {
-        (Protocol::Loki, Form::Json) => loki_push::decode_json(&body, limits, now),
-        (Protocol::Loki, Form::Protobuf) => loki_push::decode_protobuf(&body, limits, now),
-        (Protocol::Otlp, Form::Json) => otlp::decode_json(&body, limits, now),
-        (Protocol::Otlp, Form::Protobuf) => otlp::decode_protobuf(&body, limits, now),
-        (Protocol::Lines, Form::Json | Form::Protobuf) => lines::decode(&body, &labels, limits, now),
-    };
-    Ok(app.intake.store(admitted, decode).await?)
-}
-
-/// Decompresses a body. Reserves the memory first: the usual amount for a body of this length, or the maximum if the
-/// usual amount was too little.
-async fn unpack(app: &App, headers: &HeaderMap, body: Bytes, share: &mut Share) -> Result<Bytes, Refused> {
-    let Some(encoding) = headers.get(CONTENT_ENCODING) else { return Ok(body) };
-    let encoding = encoding.to_str().unwrap_or("?").to_owned();
-    let bytes_max = app.config.limits.body_bytes_max;
-    let usual = body.len().saturating_mul(USUAL_RATIO).min(bytes_max);
-    for bytes in [usual, bytes_max] {
-        share.retake(body.len() + 2 * bytes).await?;
-        let (encoding, body, limits) = (encoding.clone(), body.clone(), app.config.limits.clone());
-        let limits = Limits { body_bytes_max: bytes, ..limits };
-        let unpacked = run_blocking(move || decompress(Some(&encoding), body, &limits)).await?;
-        let again = bytes < bytes_max && matches!(unpacked, Err(BodyError::TooLarge { .. }));
-        if !again {
-            return Ok(unpacked?);
-        }
-    }
-    unreachable!("the last round returns")
-}
-
-fn form_of(headers: &HeaderMap) -> Result<Form, Refused> {
-    Ok(Form::of(headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or("?")))?)
-}
-
-impl Protocol {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Loki => "loki",
-            Self::Otlp => "otlp",
-            Self::Lines => "lines",
-        }
-    }
+/// Returns the value of a header. A value that is not ASCII becomes `?`.
+fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or("?"))
 }
 
 impl From<BodyError> for Refused {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, State};
 use axum::handler::Handler;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
 use super::auth::{self, Right, Rule};
+use super::push::{elasticsearch, grpc};
 use super::{App, SharedApp, admin, delete, latency, limits, login, page, push, read, rules, settings, tail, tokens};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
@@ -32,6 +33,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
         // The module `body` limits the size instead, because its error message names the setting.
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(Arc::new(Access::new(&app.config.own)), access::check))
+        .layer(from_fn(grpc::translate_refusal))
         .with_state(app)
 }
 
@@ -41,6 +43,7 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
     let groups = [
         (Rule::Open, open()),
         (Rule::AnyToken, about()),
+        (Rule::AnyToken, elasticsearch::probes()),
         (Rule::Needs(Right::Push), pushes()),
         (Rule::Needs(Right::Read), reads()),
         (Rule::Needs(Right::Delete), vec![("/loki/api/v1/delete", deletions)]),
@@ -73,6 +76,11 @@ fn pushes() -> Routes {
         ("/api/prom/push", post(push::loki)),
         ("/otlp/v1/logs", post(push::otlp_logs)),
         ("/logmesh/v1/lines", post(push::plain_lines)),
+        ("/opentelemetry.proto.collector.logs.v1.LogsService/Export", post(grpc::export)),
+        ("/elasticsearch/_bulk", post(elasticsearch::bulk).put(elasticsearch::bulk)),
+        ("/elasticsearch/{name}/_bulk", post(elasticsearch::bulk).put(elasticsearch::bulk)),
+        ("/gelf", post(push::gelf_messages)),
+        ("/cloudevents", post(push::cloud_events)),
     ]
 }
 

@@ -13,10 +13,11 @@ use serde_json::Value;
 
 use super::SharedApp;
 use super::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
-use super::caller::{Caller, TENANTS_MAX, check_tenant};
+use super::caller::{Caller, TENANTS_MAX};
 use super::params::Params;
 use super::refusal::Refused;
 use crate::clock::Clock;
+use crate::config::check_tenant;
 use crate::config::show_duration;
 
 /// `GET /logmesh/v1/whoami`

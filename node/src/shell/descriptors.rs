@@ -11,6 +11,8 @@ pub(super) struct Descriptors {
     pub(super) tables: i32,
     /// Connections of HTTP clients.
     pub(super) connections: usize,
+    /// Connections for syslog, GELF and Forward.
+    pub(super) senders: usize,
 }
 
 /// Raises the soft limit of open files to the hard limit. Returns the new soft limit.
@@ -39,13 +41,14 @@ pub(super) fn reserve(limit: u64, collect: &mut logmesh_collect::Settings) -> u6
 
 impl Descriptors {
     /// Divides `limit` descriptors. Returns `None` if `limit` is less than [`DESCRIPTORS_MIN`].
-    pub(super) fn divide(limit: u64, tables_max: i32, connections_max: usize) -> Option<Self> {
+    pub(super) fn divide(limit: u64, tables_max: i32, connections_max: usize, senders_max: usize) -> Option<Self> {
         let shared = usize::try_from(limit).unwrap_or(usize::MAX).checked_sub(OTHERS)?;
         let tables = usize::try_from(tables_max).unwrap_or(usize::MAX).min(shared / 4);
         let mesh = MESH_MAX.min(shared / 4);
-        let connections = connections_max.min(shared - tables - mesh);
+        let senders = senders_max.min((shared - tables - mesh) / 2);
+        let connections = connections_max.min(shared - tables - mesh - senders);
         let tables = i32::try_from(tables).unwrap_or(i32::MAX);
-        (limit >= DESCRIPTORS_MIN).then_some(Self { tables, connections })
+        (limit >= DESCRIPTORS_MIN).then_some(Self { tables, connections, senders })
     }
 }
 
@@ -72,8 +75,10 @@ mod tests {
             (255, None),
             (0, None),
         ] {
-            let divided = Descriptors::divide(limit, 512, 4096);
+            let divided = Descriptors::divide(limit, 512, 4096, 0);
             assert_eq!(divided.map(|divided| (divided.tables, divided.connections)), expected, "{limit}");
         }
+        let shared = Descriptors { tables: 232, connections: 232, senders: 232 };
+        assert_eq!(Descriptors::divide(1024, 512, 4096, 1024), Some(shared));
     }
 }

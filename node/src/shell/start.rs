@@ -41,6 +41,7 @@ use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, anno
 use crate::http::{self, App, Auth, Listener, Oidc, OidcError, Token};
 use crate::intake::Intake;
 use crate::limits::Limiter;
+use crate::listen::{self, ListenError, Sockets};
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
 use crate::tls::{Acceptor, TlsError};
@@ -56,6 +57,7 @@ pub(super) struct Running {
     /// Another process that runs with this node's identity.
     pub(super) duplicate: watch::Receiver<Option<Duplicate>>,
     pub(super) audit: AuditTrail,
+    pub(super) listeners: listen::Stop,
     http_end: oneshot::Sender<()>,
     http: JoinHandle<()>,
     store: Store,
@@ -96,6 +98,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
         descriptors::reserve(limit, &mut config.collect),
         settings.open_files_max,
         config.own.connections_max,
+        config.listen.all_connections_max(),
     );
     let descriptors = descriptors.ok_or(RunError::Descriptors { limit })?;
     let settings = StoreSettings {
@@ -117,6 +120,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
         .map_err(|source| RunError::Http { address: config.own.http, source })?;
     let http_address = listener.local_addr().unwrap_or(config.own.http);
     let listener = Listener { socket: listener, tls };
+    let sockets = Sockets::bind(&config, descriptors.senders).await?;
 
     let net_settings = NetSettings {
         requests_max: REQUESTS_MAX,
@@ -149,7 +153,8 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     settings.apply(&mut machine);
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let (connections_max, names) = (descriptors.connections, contacts.names);
-    let rooms = Rooms { clock, config, store, net, incoming, gossip, listener, connections_max, replica, names };
+    let rooms =
+        Rooms { clock, config, store, net, incoming, gossip, listener, sockets, connections_max, replica, names };
     join(rooms, node, settings, admin.map(|admin| (admin, oidc)))
 }
 
@@ -161,6 +166,7 @@ struct Rooms {
     incoming: Incoming,
     gossip: Arc<Gossip>,
     listener: Listener,
+    sockets: Sockets,
     connections_max: usize,
     replica: Replica,
     /// The names of other nodes that the last run knew.
@@ -174,7 +180,8 @@ fn join(
     settings: MeshSettings,
     auth: Option<(Token, Option<Oidc>)>,
 ) -> Result<Running, RunError> {
-    let Rooms { clock, config, store, net, incoming, gossip, listener, connections_max, replica, names } = rooms;
+    let Rooms { clock, config, store, net, incoming, gossip, listener, sockets, connections_max, replica, names } =
+        rooms;
     let metrics = metrics_of(&store);
     let (mesh, commands) = Mesh::new();
     let (stopped_sender, stopped) = oneshot::channel();
@@ -238,8 +245,9 @@ fn join(
     tokio::spawn(tasks::answer_requests(incoming.requests, local));
     let replace = app.config.replace.clone();
     tokio::spawn(JoinWatcher { node, replace, gossip, mesh: mesh.clone(), seen, join }.run());
+    let listeners = sockets.serve(&app.intake, &app.metrics, state.subscribe());
     let (http_end, http) = serve(app, listener, connections_max);
-    Ok(Running { mesh, stopped, state, end, duplicate, audit, http_end, http, store, gossip_interval })
+    Ok(Running { mesh, stopped, state, end, duplicate, audit, listeners, http_end, http, store, gossip_interval })
 }
 
 /// Starts the tasks that need the whole node. Returns the sender that stops the HTTP server, and the server's task.
@@ -407,6 +415,9 @@ pub(crate) enum RunError {
     /// The admin token cannot be read or created.
     #[error("cannot use the file admin.token in the data directory: {0}")]
     AdminToken(std::io::Error),
+    /// A socket for syslog, GELF or Forward cannot be opened.
+    #[error(transparent)]
+    Listen(#[from] ListenError),
     /// The limit of open files is too low.
     #[error(
         "this process may open only {limit} files and connections, and a node needs {DESCRIPTORS_MIN}: raise the limit (ulimit -n, or LimitNOFILE= in its systemd unit)"

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use crate::body::{decompress, has_zlib_header};
+use super::compression;
+use crate::body::decompress;
 use crate::limits::Limits;
 
 /// The messages of one socket whose chunks have not all arrived.
@@ -45,9 +46,7 @@ impl Datagrams {
             None => Some(datagram.to_vec()),
         };
         let Some(message) = message else { return Ok(None) };
-        let encoding =
-            if message.starts_with(GZIP_MAGIC) { Some("gzip") } else { has_zlib_header(&message).then_some("deflate") };
-        let message = decompress(encoding, message.into(), &self.limits);
+        let message = decompress(compression(&message), message.into(), &self.limits);
         // The copy has no spare capacity, so its length tells a queue how much memory it holds.
         message
             .map(|message| Some(Bytes::copy_from_slice(&message)))
@@ -93,7 +92,6 @@ impl Datagrams {
 }
 
 const CHUNK_MAGIC: &[u8] = &[0x1e, 0x0f];
-const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 /// Maximum chunks of a message, from the specification.
 const CHUNKS_MAX: u8 = 128;
 /// All chunks of a message must arrive within this time, from the specification.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::config::check_tenant;
 use crate::http::auth::{Right, Rule, Tenants};
-use crate::http::caller::check_tenant;
 
 /// The entries of `oidc.grants`.
 pub(super) struct Roles(Vec<Role>);

@@ -1,0 +1,30 @@
+# Not run: the tests have no Docker engine.
+# One container for each of Docker's own log drivers. Start them with `docker compose -f docker-log-drivers.yaml up`.
+# The node, on the same host:
+#   logmesh run --listen forward+tcp://127.0.0.1:24224 --listen gelf+udp://127.0.0.1:12201 --listen syslog+tcp://127.0.0.1:5514
+services:
+  # Only this driver has acknowledgements.
+  fluentd:
+    image: hello-world
+    logging:
+      driver: fluentd
+      options:
+        fluentd-address: 127.0.0.1:24224
+        fluentd-async: "true"
+        fluentd-request-ack: "true"
+        fluentd-sub-second-precision: "true"
+        tag: docker
+  gelf:
+    image: hello-world
+    logging:
+      driver: gelf
+      options:
+        gelf-address: udp://127.0.0.1:12201
+  syslog:
+    image: hello-world
+    logging:
+      driver: syslog
+      options:
+        syslog-address: tcp://127.0.0.1:5514
+        syslog-format: rfc5424micro
+        tag: "{{.Name}}"

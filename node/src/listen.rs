@@ -1,0 +1,102 @@
+//! Listeners for the protocols that do not use HTTP: syslog, GELF and Forward. If the node cannot keep up, TCP senders
+//! wait and datagrams are dropped. Every drop is counted and logged.
+
+mod sink;
+mod stop;
+mod tcp;
+mod udp;
+
+use std::io;
+use std::sync::Arc;
+
+use thiserror::Error;
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::sync::watch;
+use tracing::info;
+
+use self::sink::{Loss, Message, Sink};
+pub(crate) use self::stop::Stop;
+use crate::config::Config;
+use crate::config::listen::{Endpoint, Listen, Transport};
+use crate::handles::NodeState;
+use crate::intake::Intake;
+use crate::metrics::Metrics;
+use crate::tls::{Acceptor, TlsError};
+
+/// The sockets of all endpoints, which are bound but not yet read.
+pub(crate) struct Sockets {
+    sockets: Vec<(Endpoint, Socket)>,
+    settings: Listen,
+}
+
+enum Socket {
+    Udp(UdpSocket),
+    Tcp(TcpListener, Option<Acceptor>),
+}
+
+/// Why an endpoint cannot be opened.
+#[derive(Debug, Error)]
+pub(crate) enum ListenError {
+    #[error("cannot listen on {endpoint}: {source}; {}", advice(source))]
+    Bind { endpoint: String, source: io::Error },
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
+impl Sockets {
+    /// Binds all endpoints. Together, they may have `connections_max` connections.
+    pub(crate) async fn bind(config: &Config, connections_max: usize) -> Result<Self, ListenError> {
+        let (mut settings, mut sockets) = (config.listen.clone(), Vec::new());
+        settings.connections_max = settings.connections_max * connections_max / settings.all_connections_max().max(1);
+        for endpoint in &settings.endpoints {
+            let failed = |source| ListenError::Bind { endpoint: endpoint.to_string(), source };
+            let tcp = async { TcpListener::bind(endpoint.address).await.map_err(failed) };
+            let socket = match endpoint.transport {
+                Transport::Udp => Socket::Udp(udp::bind(endpoint.address).await.map_err(failed)?),
+                Transport::Tcp => Socket::Tcp(tcp.await?, None),
+                Transport::Tls => Socket::Tcp(tcp.await?, Acceptor::start(&settings.tls(&config.own.tls), &[])?),
+            };
+            sockets.push((endpoint.clone(), socket));
+        }
+        Ok(Self { sockets, settings })
+    }
+
+    /// Starts to receive. The sockets close when the node has left the mesh, so that senders can choose another node.
+    pub(crate) fn serve(
+        self,
+        intake: &Arc<Intake>,
+        metrics: &Arc<Metrics>,
+        mut state: watch::Receiver<NodeState>,
+    ) -> Stop {
+        let stop = Stop::default();
+        for (endpoint, socket) in self.sockets {
+            info!(%endpoint, "receiving logs");
+            let sink = Sink {
+                endpoint,
+                timezone: self.settings.timezone(),
+                settings: self.settings.clone(),
+                intake: intake.clone(),
+                metrics: metrics.clone(),
+                stop: stop.clone(),
+                warned: Default::default(),
+            };
+            match socket {
+                Socket::Udp(socket) => stop.spawn(udp::serve(sink, socket)),
+                Socket::Tcp(socket, tls) => stop.spawn(tcp::serve(sink, socket, tls)),
+            }
+        }
+        let after_leaving = stop.clone();
+        tokio::spawn(async move {
+            _ = state.wait_for(|state| *state == NodeState::Left).await;
+            after_leaving.drain().await;
+        });
+        stop
+    }
+}
+
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => "use a port above 1023, or give the node CAP_NET_BIND_SERVICE",
+        _ => "name another address with --listen",
+    }
+}

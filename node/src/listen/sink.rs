@@ -1,0 +1,170 @@
+//! Passes the messages of one endpoint to the intake, and reports those that are lost.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use jiff::tz::TimeZone;
+use logmesh_ingest::{Accepted, Arrival, BodyError, forward, gelf, syslog};
+use parking_lot::Mutex;
+use tracing::warn;
+
+use super::Stop;
+use crate::config::listen::{Endpoint, Listen, Protocol};
+use crate::intake::{Delivery, Intake, IntakeError, run_blocking};
+use crate::metrics::Metrics;
+
+/// The destination of an endpoint's messages.
+pub(super) struct Sink {
+    pub(super) endpoint: Endpoint,
+    pub(super) settings: Listen,
+    pub(super) timezone: TimeZone,
+    pub(super) intake: Arc<Intake>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) stop: Stop,
+    /// The time of the last warning for each reason.
+    pub(super) warned: Mutex<BTreeMap<Loss, Instant>>,
+}
+
+/// A complete message without its framing.
+pub(super) struct Message {
+    pub(super) sender: IpAddr,
+    pub(super) bytes: Bytes,
+}
+
+/// The reason for dropping a message or refusing a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    Forbidden,
+    Connections,
+    Overflow,
+    Incomplete,
+    Malformed,
+    Rejected,
+    Stopped,
+}
+
+impl Sink {
+    /// Stores messages, and waits for as long as the node cannot take them. Returns the bytes that acknowledge the
+    /// durable ones.
+    pub(super) async fn store(&self, messages: Vec<Message>) -> Vec<u8> {
+        let (count, bytes) = (messages.len(), messages.iter().map(|message| message.bytes.len()).sum());
+        self.metrics.on_body(self.endpoint.scheme, bytes);
+        let (batch, zone) = (Batch { count, bytes, is_acknowledged: false }, self.timezone.clone());
+        match self.endpoint.protocol {
+            Protocol::Syslog => {
+                self.deliver(batch, move |arrival| {
+                    syslog::decode(arrival, messages.iter().map(|message| (message.sender, &*message.bytes)), &zone)
+                })
+                .await
+            }
+            Protocol::Gelf => {
+                self.deliver(batch, move |arrival| {
+                    gelf::decode(arrival, messages.iter().map(|message| &*message.bytes))
+                })
+                .await
+            }
+            Protocol::Forward => return self.store_forward(messages, bytes).await,
+        };
+        Vec::new()
+    }
+
+    /// Returns whether an address may send. Counts a refusal.
+    pub(super) fn admits(&self, sender: IpAddr) -> bool {
+        let is_allowed = self.settings.allows(sender);
+        if !is_allowed {
+            self.on_loss(Loss::Forbidden, 1, format_args!("{sender} is not in listen.allowed_networks"));
+        }
+        is_allowed
+    }
+
+    /// Counts lost messages, and logs the cause unless this reason was logged recently.
+    pub(super) fn on_loss(&self, loss: Loss, count: u64, cause: impl Display) {
+        if count == 0 {
+            return;
+        }
+        self.metrics.listeners.on_dropped(self.endpoint.scheme, loss.name(), count);
+        let mut warned = self.warned.lock();
+        if warned.get(&loss).is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            warned.insert(loss, Instant::now());
+            warn!(endpoint = %self.endpoint, reason = loss.name(), count, %cause, "dropped incoming logs");
+        }
+    }
+
+    async fn store_forward(&self, frames: Vec<Message>, bytes: usize) -> Vec<u8> {
+        let parse = move || {
+            frames.iter().map(|frame| (frame.sender, forward::Message::parse(&frame.bytes))).collect::<Vec<_>>()
+        };
+        let (mut messages, mut response) = (Vec::new(), Vec::new());
+        for (sender, parsed) in run_blocking(parse).await.unwrap_or_default() {
+            match parsed {
+                Ok(message) => messages.push(message),
+                Err(error) => self.on_loss(Loss::Malformed, 1, format_args!("{sender}: {error}")),
+            }
+        }
+        // A compressed message is stored alone, because it can fail and its size is unknown.
+        let bytes_max = self.settings.message_bytes_max;
+        for group in messages.chunk_by(|one, next| !one.is_compressed() && !next.is_compressed()) {
+            let acknowledgements: Vec<u8> =
+                group.iter().filter_map(forward::Message::acknowledgement).flatten().collect();
+            let bytes = if group[0].is_compressed() { bytes_max } else { bytes };
+            let batch = Batch { count: group.len(), bytes, is_acknowledged: !acknowledgements.is_empty() };
+            let group = group.to_vec();
+            if self.deliver(batch, move |arrival| forward::decode(arrival, &group, bytes_max)).await {
+                response.extend(acknowledgements);
+            }
+        }
+        response
+    }
+
+    /// Returns whether the batch is durable.
+    async fn deliver(
+        &self,
+        batch: Batch,
+        decode: impl Fn(Arrival<'_>) -> Result<Accepted, BodyError> + Send + Sync + 'static,
+    ) -> bool {
+        let mut delivery = Delivery::new(self.endpoint.scheme, self.endpoint.tenant.clone());
+        if !batch.is_acknowledged {
+            // Other nodes get their copies anyway. Waiting for them would only delay the next messages.
+            delivery.copies = 1;
+        }
+        let order = self.intake.order(&delivery.tenant);
+        let store = self
+            .intake
+            .store_retrying(delivery, batch.bytes, move |limits, now| decode(Arrival { limits, now, order: &order }));
+        let outcome = self.stop.storing.run_until_cancelled(store).await;
+        match &outcome {
+            Some(Ok(stored)) => self.on_loss(Loss::Rejected, stored.accepted.rejected.count, &stored.accepted.rejected),
+            Some(Err(error)) => self.on_loss(Loss::Malformed, batch.count as u64, error),
+            None => self.on_loss(Loss::Stopped, batch.count as u64, IntakeError::Stopping),
+        }
+        matches!(outcome, Some(Ok(_)))
+    }
+}
+
+/// Describes messages that are stored together.
+struct Batch {
+    count: usize,
+    bytes: usize,
+    is_acknowledged: bool,
+}
+
+impl Loss {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Forbidden => "forbidden",
+            Self::Connections => "connections",
+            Self::Overflow => "overflow",
+            Self::Incomplete => "incomplete",
+            Self::Malformed => "malformed",
+            Self::Rejected => "rejected",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+/// Minimum time between warnings with the same endpoint and reason. The node's log may be sent to this listener.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
