@@ -195,7 +195,7 @@ impl Connection {
     async fn serve_http2(&self, stream: Box<dyn Stream>) -> hyper::Result<()> {
         let served = http2::Builder::new(TokioExecutor::new())
             .max_concurrent_streams(STREAMS_MAX)
-            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+            .max_pending_accept_reset_streams(RESETS_MAX)
             .max_header_list_size(HEAD_BYTES_MAX as u32)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -251,13 +251,15 @@ const GELF_REQUEST: &[u8] = b"POST /gelf";
 const TLS_HANDSHAKE: &[u8] = &[22];
 /// The first line of an HTTP/2 connection (RFC 9113, section 3.4).
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
-/// Maximum concurrent requests on an HTTP/2 connection; further ones wait in the client. RFC 9113 recommends at least
-/// 100. A client that resets more requests than this before the node has seen them is disconnected.
-const STREAMS_MAX: u32 = 100;
+/// Maximum concurrent requests on an HTTP/2 connection. Clients delay further ones, or open another connection.
+const STREAMS_MAX: u32 = 32;
+/// Maximum requests that a client has reset before the node has begun them. Beyond it, the connection is closed.
+const RESETS_MAX: usize = 100;
 /// Maximum bytes of one request's body that wait for its handler.
-const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-/// Maximum bytes of all bodies of an HTTP/2 connection that wait for their handlers.
-const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
+const STREAM_WINDOW_BYTES: u32 = 128 << 10;
+/// Maximum bytes of all bodies of a connection that wait for their handlers. With a smaller window, pushes that wait for
+/// memory would block the push that can release it.
+const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX * STREAM_WINDOW_BYTES;
 /// Maximum time for a client to confirm the end of an idle or stalled HTTP/2 connection.
 const GOAWAY_TIME_MAX: Duration = Duration::from_secs(2);
 /// Maximum time until the next request on a connection has arrived with all headers. Longer than 60 s, after which load
