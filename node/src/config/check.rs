@@ -17,6 +17,7 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     config.own.tls.check()?;
     super::oidc::check(&config.own)?;
     check_ranges(config)?;
+    check_tenant(&config.collect.tenant).or_else(|why| refuse("collect.tenant", why.to_owned()))?;
     config.collect.check().map_err(|error| Problem { key: error.key, why: error.why })?;
     config.listen.check(&config.own)?;
     check_relations(config)

@@ -23,7 +23,11 @@ struct Driver {
 
 /// Collects until the node stops or leaves, if collection is enabled.
 pub(super) async fn run(app: Arc<App>) {
-    if !app.config.collect.enabled {
+    let settings = &app.config.collect;
+    if !settings.enabled {
+        if !settings.paths.is_empty() || !settings.jobs.is_empty() {
+            warn!("collect.paths and collect.jobs have no effect without --collect");
+        }
         return;
     }
     let collection = app.metrics.collection.clone();

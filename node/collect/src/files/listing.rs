@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
@@ -117,7 +118,7 @@ impl Listing {
         if matches_any(job.exclude.iter(), &path) || (original.is_some() && matches_any(job.exclude.iter(), &log)) {
             return;
         }
-        let Ok(metadata) = fs::metadata(&path).map_err(|error| self.note(index, &path, &error)) else { return };
+        let Ok(metadata) = follow(&path).map_err(|error| self.note(index, &path, &error)) else { return };
         let stamp = Stamp::of(&metadata);
         if metadata.is_file() && !self.is_at_limit(index, self.files.len()) && self.inodes.insert(stamp.inode) {
             self.files.push(Listed { job: index, log: log.to_string_lossy().into_owned(), path, stamp, kind });
@@ -163,6 +164,20 @@ fn matches_any<'a>(mut globs: impl Iterator<Item = &'a Pattern>, path: &Path) ->
     // Comparing the literal end first makes a search several times faster.
     let may_match = |glob: &Pattern| path.ends_with(glob.as_str().rsplit(['*', '?', ']']).next().unwrap_or_default());
     globs.any(|glob| may_match(glob) && glob.matches_with(&path, options))
+}
+
+/// Returns the metadata of a file or of a link's target. The node may be able to read every file, so a user who can write
+/// to a log directory must not direct it to the files of others.
+fn follow(path: &Path) -> io::Result<fs::Metadata> {
+    let link = fs::symlink_metadata(path)?;
+    if !link.is_symlink() {
+        return Ok(link);
+    }
+    let target = fs::metadata(path)?;
+    if target.is_file() && ![0, target.uid()].contains(&link.uid()) {
+        return Err(io::Error::other("it is a link to the file of another user; name that file itself"));
+    }
+    Ok(target)
 }
 
 fn stamp_of(path: &Path) -> Option<Stamp> {

@@ -1,6 +1,7 @@
 //! A running `journalctl`. If the node is killed, `journalctl` ends because its output is closed.
 
 use std::io::{self, BufRead, BufReader, Read};
+use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, OnceLock};
@@ -22,6 +23,8 @@ impl Journalctl {
     pub(super) fn start(arguments: &[String]) -> io::Result<Self> {
         let mut command = Command::new("journalctl");
         command.args(["--output=export", "--all", "--no-pager"]).args(arguments);
+        // Ctrl-C must reach only the node, which would otherwise report a failure of the program.
+        command.process_group(0);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let mut output = BufReader::new(child.stdout.take().expect("it is piped"));
         let mut errors = BufReader::new(child.stderr.take().expect("it is piped"));

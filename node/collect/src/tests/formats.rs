@@ -55,8 +55,10 @@ fn a_partial_line_continues_in_the_next_file() {
         world.append(log, "2027-01-15T07:00:00Z stdout P a\n");
         world.poll(1);
         world.collector.take_if(|_| is_killed);
-        world.compress(log);
-        world.remove(log);
+        let rotated = format!("{log}.20270115-070000");
+        world.rename(log, &rotated);
+        world.compress(&rotated);
+        world.remove(&rotated);
         world.append(log, "2027-01-15T07:00:00Z stdout F b\n");
         (0..2).for_each(|_| world.poll(1));
         world.kill();
@@ -126,6 +128,18 @@ fn each_file_of_a_host_has_at_most_one_source() {
     world.settle();
     let jobs: Vec<_> = world.records.iter().map(|record| record.labels["job"].as_str()).collect();
     assert_eq!((world.lines(), jobs), (vec!["syslog", "nginx/error.log"], vec!["syslog", "varlogs"]));
+}
+
+#[test]
+fn a_link_to_the_file_of_another_user_is_not_followed() {
+    let mut world = World::new();
+    world.append("secret", "password\n");
+    std::os::unix::fs::symlink(world.path("secret"), world.path("a.log")).unwrap();
+    // Only root can give a link away.
+    if std::os::unix::fs::lchown(world.path("a.log"), Some(54_321), None).is_ok() {
+        world.settle();
+        assert!(world.records.is_empty() && world.status().problem.unwrap().contains("another user"));
+    }
 }
 
 #[test]
