@@ -52,8 +52,14 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
     check_new_features(&mesh, kept.len());
 }
 
-/// Node c runs the previous release, which knows neither events nor comparisons.
+/// Node c runs the previous release, which knows no events, comparisons or policies.
 fn check_new_features(mesh: &Mesh, records: usize) {
+    let post = |path| mesh.client(0).post(path, &[], b"").expect("the node answers").status;
+    assert_eq!(post("/logmesh/v1/retention?class=long&keep=90d"), 409);
+    assert_eq!(post("/logmesh/v1/retention/assignments?class=default&tenant=shop"), 200);
+    eventually(LONG_TIMEOUT, "the policy reaches b", || {
+        mesh.client(1).json("/logmesh/v1/retention")["assignments"].get(0).cloned()
+    });
     harness::wait_event(&mesh.client(0), "started", "a started");
     let forged = mesh.client(2).post("/logmesh/v1/lines?a=b", &[("x-scope-orgid", "logmesh:events")], b"forged");
     assert_eq!(forged.expect("the node answers").status, 400);

@@ -33,6 +33,7 @@ mod period;
 mod pieces;
 mod push;
 mod query;
+mod retention;
 mod retry;
 mod rules;
 mod run;
@@ -97,6 +98,8 @@ enum Command {
     Leave(leave::Leave),
     /// Change a setting on all nodes while they run
     Set(set::Set),
+    /// Keep some tenants or streams longer or shorter, or within a disk budget
+    Retention(retention::Retention),
     /// Show or change the limits of tenants
     Limits(limits::Limits),
     /// Drop or redact records before they are stored
@@ -134,6 +137,7 @@ impl Cli {
             Command::Join(join) => join.run(),
             Command::Forget(forget) => forget.run(),
             Command::Leave(leave) => leave.run(),
+            Command::Retention(retention) => retention.run(),
             Command::Set(set) => set.run(),
             Command::Limits(limits) => limits.run(),
             Command::Rules(rules) => rules.run(),

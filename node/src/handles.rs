@@ -9,6 +9,7 @@ mod mesh;
 pub(crate) mod policies;
 mod push;
 pub(crate) mod recorder;
+pub(crate) mod retention;
 pub(crate) mod shared_settings;
 mod usage;
 
@@ -18,7 +19,7 @@ pub(crate) use join::Join;
 pub(crate) use lookup::{Members, NotFound};
 pub(crate) use mesh::{Command, Mesh};
 pub(crate) use policies::{Policies, PolicyTable};
-pub(crate) use push::{Push, Refusal};
+pub(crate) use push::{Groups, Push, Refusal};
 pub(crate) use shared_settings::SharedSettings;
 pub(crate) use usage::Usage;
 

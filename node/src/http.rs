@@ -20,6 +20,7 @@ mod params;
 mod push;
 mod read;
 mod refusal;
+mod retention;
 mod routes;
 mod rules;
 mod settings;

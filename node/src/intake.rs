@@ -17,7 +17,8 @@ use self::enforce::{Rules, enforce};
 pub(crate) use self::error::IntakeError;
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::handles::{Budget, Join, Mesh, NodeState, Push, Refusal, Share, SharedSettings};
+use crate::handles::retention::Classifier;
+use crate::handles::{Budget, Groups, Join, Mesh, NodeState, Policies, Push, Refusal, Share, SharedSettings};
 use crate::limits::{Limiter, Tenant};
 use crate::metrics::Metrics;
 
@@ -32,6 +33,7 @@ pub(crate) struct Intake {
     order: Order,
     store: Store,
     settings: Arc<SharedSettings>,
+    policies: Policies,
     state: watch::Receiver<NodeState>,
     /// Set on a node that joins a mesh for the first time, and so does not know its rules yet.
     first_join: Option<watch::Receiver<Join>>,
@@ -62,7 +64,7 @@ pub(crate) struct Admitted {
 /// A stored delivery. Some of its records may have been rejected.
 #[derive(Debug)]
 pub(crate) struct Stored {
-    /// The stored and the rejected records.
+    /// The numbers of stored and rejected records, without the records themselves.
     pub(crate) accepted: Accepted,
     /// Number of durable copies.
     pub(crate) copies: u8,
@@ -85,7 +87,7 @@ impl Intake {
     pub(crate) fn new(
         config: &Config,
         (mesh, store, limiter): (&Mesh, &Store, &Arc<Limiter>),
-        settings: &Arc<SharedSettings>,
+        (settings, policies): (&Arc<SharedSettings>, &Policies),
         (state, first_join): (&watch::Sender<NodeState>, Option<watch::Receiver<Join>>),
         metrics: &Arc<Metrics>,
     ) -> Self {
@@ -98,6 +100,7 @@ impl Intake {
             order: Order::default(),
             store: store.clone(),
             settings: settings.clone(),
+            policies: policies.clone(),
             state: state.subscribe(),
             first_join: first_join.filter(|_| !config.own.seeds.is_empty()),
             metrics: metrics.clone(),
@@ -156,14 +159,17 @@ impl Intake {
         }
         let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
         let decoder = tenant.start_decoding().await?;
-        let (limits, now) = (self.limits(&tenant), Clock::timestamp());
+        let classifier = self.policies.retention().classifier(&tenant.name, self.settings.current().retention);
+        let (limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
         let past_max = limits.past_max;
         let decoded = run_blocking(move || {
             let _decoder = decoder;
             let mut accepted = decode(&limits, now)?;
-            enforce(&rules, &tenant, &limits, &mut accepted).map(|effects| (accepted, effects, tenant))
+            let effects = enforce(&rules, &tenant, &limits, &mut accepted)?;
+            let groups = classifier.with_moved(effects.moved_labels()).divide(&mut accepted, now);
+            Ok::<_, IntakeError>((accepted, groups, effects, tenant))
         });
-        let (mut accepted, effects, tenant) = decoded.await??;
+        let (mut accepted, groups, effects, tenant) = decoded.await??;
         tenant.on_rejected(&mut accepted.rejected);
         let mut postponed = self.postpone_untimely(&accepted.rejected, past_max).await;
         // A position must not pass records that may still be accepted.
@@ -171,24 +177,23 @@ impl Intake {
             return Err(error);
         }
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
-        let copies = self.push(admitted, &accepted).await?;
+        let copies = self.push(admitted, groups).await?;
         Ok(Stored { accepted, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
     }
 
-    /// Returns the limits for records. Records older than the current retention are rejected, because they would be
+    /// Returns the limits for records. Records older than the longest retention are rejected, because they would be
     /// deleted immediately.
-    fn limits(&self, tenant: &Tenant) -> Limits {
+    fn limits(tenant: &Tenant, classifier: &Classifier) -> Limits {
         let limits = &tenant.values.config.limits;
-        let past_max = limits.past_max.min(self.settings.current().retention);
+        let past_max = limits.past_max.min(classifier.longest());
         Limits { past_max, ..limits.clone() }
     }
 
     /// Stores accepted records and returns the number of durable copies. The memory reserved for the records is
     /// released only when they are stored, even if the client has disconnected.
-    async fn push(&self, admitted: Admitted, accepted: &Accepted) -> Result<u8, IntakeError> {
+    async fn push(&self, admitted: Admitted, groups: Groups) -> Result<u8, IntakeError> {
         let Admitted { delivery, positions, share, .. } = admitted;
         let copies = delivery.copies.min(self.settings.current().copies);
-        let groups: Vec<_> = accepted.groups.iter().map(|group| (group.window, group.chunks.clone())).collect();
         if groups.is_empty() {
             // There are no records to store, so report the requested number of copies.
             return self.store_positions(positions).await.map(|()| copies);

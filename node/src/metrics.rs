@@ -6,6 +6,7 @@ mod health;
 mod latencies;
 mod limits;
 mod listeners;
+mod retention;
 
 use std::sync::atomic::Ordering;
 
@@ -24,12 +25,14 @@ use self::health::Health;
 use self::latencies::Latencies;
 use self::limits::LimitCounters;
 use self::listeners::Listeners;
+use self::retention::RetentionMetrics;
 
 /// All counters, and the registry that names them.
 pub(crate) struct Metrics {
     registry: Registry,
     pub(crate) auth: AuthMetrics,
     pub(crate) collection: collection::Collection,
+    pub(crate) retention: RetentionMetrics,
     pub(crate) health: Health,
     pub(crate) listeners: Listeners,
     pub(crate) latencies: Latencies,
@@ -109,6 +112,7 @@ impl Metrics {
         let mut metrics = Self {
             auth: AuthMetrics::register(&mut registry),
             collection: collection::Collection::register(&mut registry),
+            retention: RetentionMetrics::register(&mut registry),
             health: Health::register(&mut registry),
             listeners: Listeners::register(&mut registry),
             latencies: Latencies::register(&mut registry),

@@ -15,6 +15,7 @@ mod probe;
 mod recent;
 mod remembered;
 mod replication;
+mod retention;
 mod sender;
 mod start;
 mod tasks;

@@ -108,5 +108,6 @@ const FIXED: &[(u64, &str)] = &[
     (340_008_709, "simulator: it expected a batch whose last holder was forgotten before the query began"),
     (330_089_932, "simulator: it expected a node to leave although its clock was in doubt"),
     (350_012_434, "a node stopped cleanly because of a confirmation from a disk that had been lost since"),
+    (1_000_000_000_243, "simulator: it expected a new node to accept records that were too old by its fast clock"),
     (350_093_398, "a new node with a fast clock forgot deletions that its peers had just told it"),
 ];

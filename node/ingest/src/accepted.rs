@@ -77,6 +77,15 @@ impl Rejected {
         self.count == 0
     }
 
+    /// Counts a decoded record that is too old to be stored.
+    pub fn add_old(&mut self, timestamp: Timestamp, sentence: &str) {
+        self.untimely.latest_old = self.untimely.latest_old.max(Some(timestamp));
+        match self.first.iter().any(|known| known == sentence) {
+            true => self.count += 1,
+            false => self.add(|| sentence.to_owned()),
+        }
+    }
+
     pub(crate) fn add(&mut self, sentence: impl FnOnce() -> String) {
         if self.first.len() < Self::SENTENCES_MAX {
             self.first.push(sentence());

@@ -12,6 +12,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
 use super::mesh::Mesh;
+use super::retention::Retention;
 
 /// Reads and changes the policies. Cheap to clone.
 #[derive(Clone)]
@@ -20,12 +21,18 @@ pub(crate) struct Policies {
     mesh: Mesh,
     /// Orders the changes on this node, so that each one is based on the one before.
     turn: Arc<Mutex<()>>,
+    retention: Arc<parking_lot::Mutex<Arc<Retention>>>,
 }
 
 impl Policies {
     /// Returns a handle that begins with the saved `table`.
     pub(crate) fn new(table: &Arc<PolicyTable>, mesh: &Mesh) -> Self {
-        Self { table: watch::Sender::new(table.clone()), mesh: mesh.clone(), turn: Arc::default() }
+        Self {
+            table: watch::Sender::new(table.clone()),
+            mesh: mesh.clone(),
+            turn: Arc::default(),
+            retention: Arc::default(),
+        }
     }
 
     /// Sets the value of `key` on all nodes. Returns when the row is durable on this node and visible in
@@ -59,6 +66,16 @@ impl Policies {
     /// Returns a channel with the current table.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<PolicyTable>> {
         self.table.subscribe()
+    }
+
+    /// Returns the retention classes and their assignments. Reads them again only after a change of the table.
+    pub(crate) fn retention(&self) -> Arc<Retention> {
+        let mut cached = self.retention.lock();
+        let table = self.table.borrow().clone();
+        if !cached.is_of(&table) {
+            *cached = Arc::new(Retention::of(table));
+        }
+        cached.clone()
     }
 
     /// Shows the state machine's new table to readers.

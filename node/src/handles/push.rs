@@ -1,7 +1,9 @@
 //! A push on its way from the HTTP server to the store.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use logmesh_protocol::segment::Window;
+use logmesh_protocol::segment::{Class, Window};
 use logmesh_store::SettingChanges;
 use tokio::sync::oneshot;
 
@@ -12,8 +14,8 @@ use super::budget::Share;
 pub(crate) struct Push {
     /// The tenant.
     pub(crate) tenant: String,
-    /// The encoded records of each window, in chunks.
-    pub(crate) groups: Vec<(Window, Vec<Bytes>)>,
+    /// The records.
+    pub(crate) groups: Groups,
     /// The positions of collection. If there are any, they and all records are stored in one atomic write.
     pub(crate) positions: SettingChanges,
     /// The number of copies to wait for.
@@ -23,6 +25,9 @@ pub(crate) struct Push {
     /// Receives the number of durable copies.
     pub(crate) reply: oneshot::Sender<Result<u8, Refusal>>,
 }
+
+/// The encoded records of each retention class and window, in chunks.
+pub(crate) type Groups = BTreeMap<(Class, Window), Vec<Bytes>>;
 
 /// Why records were not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -101,6 +101,7 @@ pub(crate) struct RecordWriter {
     /// Tells the writer to store the queued records and end.
     pub(crate) end: CancellationToken,
     pub(crate) mesh: Mesh,
+    pub(crate) policies: super::Policies,
     pub(crate) state: watch::Receiver<NodeState>,
 }
 
@@ -139,10 +140,10 @@ impl RecordWriter {
             records.iter().map(|(at, record)| json!([at.as_nanos().to_string(), record.line, record.metadata]));
         let labels = json!({ "service_name": "logmesh", "node": self.name });
         let body = json!({ "streams": [{ "stream": labels, "values": values.collect::<Value>() }] }).to_string();
-        let limits = Limits { past_max: retention.retention, ..Limits::default() };
-        let accepted = loki_push::decode_json(body.as_bytes(), &limits, Clock::timestamp());
-        let groups = accepted.into_iter().flat_map(|accepted| accepted.groups);
-        let groups: Vec<_> = groups.map(|group| (group.window, group.chunks)).collect();
+        let classifier = self.policies.retention().classifier(self.tenant, retention.retention);
+        let (limits, now) = (Limits { past_max: classifier.longest(), ..Limits::default() }, Clock::timestamp());
+        let mut accepted = loki_push::decode_json(body.as_bytes(), &limits, now).unwrap_or_default();
+        let groups = classifier.divide(&mut accepted, now);
         // The queue limits the memory, so these records do not compete with clients for it.
         let ((reply, answer), share) = (oneshot::channel(), Budget::new(0).share());
         let push = Push { tenant: self.tenant.to_owned(), groups, positions: Arc::default(), copies: 1, share, reply };

@@ -39,6 +39,8 @@ pub(super) async fn wrong_method(method: Method, uri: Uri) -> Refused {
 
 /// `/metrics`
 pub(super) async fn metrics(State(app): State<SharedApp>) -> Response {
+    let classes = app.mesh.ask(|replica, _| replica.classes()).await;
+    classes.iter().flatten().for_each(|class| app.metrics.retention.set(class));
     app.refresh_health().await;
     app.refresh_counters();
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";

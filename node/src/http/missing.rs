@@ -5,14 +5,12 @@ use serde_json::{Map, Value, json};
 
 use super::status::rfc3339;
 
-/// Returns the fields `warnings` and `missing`, or no fields if nothing is missing.
+/// Returns the fields `warnings` and `missing`, unless they are empty.
 pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
     let unjoined = completeness.unjoined.iter().map(|message| json!({ "reason": "unjoined", "message": message }));
     let missing: Vec<Value> = unjoined.chain(completeness.missing.iter().map(to_json)).collect();
-    if missing.is_empty() {
-        return Map::new();
-    }
-    Map::from_iter([("missing".to_owned(), missing.into()), ("warnings".to_owned(), completeness.warnings().into())])
+    let lists = [("missing", missing), ("warnings", completeness.warnings().into_iter().map(Value::from).collect())];
+    lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| (name.to_owned(), list.into())).collect()
 }
 
 /// Returns [`fields`] as text that continues a JSON object.
@@ -23,6 +21,7 @@ pub(super) fn fields_text(completeness: &Completeness) -> String {
 /// Adds the completeness of one scan to that of an answer that needs several. Each node stays listed once.
 pub(super) fn combine(all: &mut Completeness, part: Completeness) {
     all.complete &= part.complete;
+    all.evicted.extend(part.evicted);
     all.unjoined = all.unjoined.take().or(part.unjoined);
     for missing in part.missing {
         match all.missing.iter_mut().find(|known| known.node == missing.node) {

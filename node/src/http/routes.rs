@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use super::access::{self, Access};
 use super::auth::{self, Right, Rule};
 use super::push::{elasticsearch, grpc};
-use super::{App, SharedApp, admin, delete, latency, limits, login, page, push, read, rules, settings, tail, tokens};
+use super::{
+    App, SharedApp, admin, delete, latency, limits, login, page, push, read, retention, rules, settings, tail, tokens,
+};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 
@@ -120,6 +122,8 @@ fn administration() -> Routes {
     vec![
         ("/config", get(read::config)),
         ("/logmesh/v1/routes", get(list)),
+        ("/logmesh/v1/retention", get(retention::list).post(retention::define)),
+        ("/logmesh/v1/retention/assignments", post(retention::assign).delete(retention::unassign)),
         ("/logmesh/v1/segments", get(admin::segments)),
         ("/logmesh/v1/settings", get(settings::list).post(settings::change)),
         ("/logmesh/v1/tokens", get(tokens::list).post(tokens::create).delete(tokens::revoke)),

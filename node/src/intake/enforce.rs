@@ -60,6 +60,11 @@ pub(super) fn enforce(
 }
 
 impl Effects {
+    /// Returns the names of the labels that became metadata.
+    pub(super) fn moved_labels(&self) -> Vec<String> {
+        self.moved.keys().cloned().collect()
+    }
+
     /// Counts the changes, and returns the warnings for the sender.
     pub(super) fn report(self, tenant: &Tenant, metrics: &Metrics) -> Vec<String> {
         for (rule, records) in self.rules {

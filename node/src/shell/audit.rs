@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::handles::recorder::{AUDIT_TENANT, RecordWriter, Recorder};
-use crate::handles::{Mesh, NodeState};
+use crate::handles::{Mesh, NodeState, Policies};
 
 /// The task that stores the audit trail.
 pub(super) struct AuditTrail {
@@ -19,9 +19,9 @@ pub(super) struct AuditTrail {
 
 impl AuditTrail {
     /// Starts the task for the node called `name`.
-    pub(super) fn start(name: String, mesh: Mesh, state: watch::Receiver<NodeState>) -> Self {
+    pub(super) fn start(name: String, mesh: Mesh, policies: Policies, state: watch::Receiver<NodeState>) -> Self {
         let ((recorder, queue), end) = (Recorder::new(QUEUED_MAX), CancellationToken::new());
-        let writer = RecordWriter { tenant: AUDIT_TENANT, name, pause, end: end.clone(), mesh, state };
+        let writer = RecordWriter { tenant: AUDIT_TENANT, name, pause, end: end.clone(), mesh, policies, state };
         Self { recorder, end, writer: tokio::spawn(writer.run(queue)) }
     }
 

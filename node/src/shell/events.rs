@@ -30,7 +30,8 @@ pub(super) async fn record(app: SharedApp) {
     let line = format!("{name} {did} with version {}", env!("CARGO_PKG_VERSION"));
     recorder.record(OwnRecord::new(Level::Info, event, line).with("member", &name));
     let (pause, end) = (|records| PAUSE_PER_RECORD * records, CancellationToken::new());
-    tokio::spawn(RecordWriter { tenant: EVENTS_TENANT, name, pause, end, mesh, state }.run(queue));
+    let policies = app.policies.clone();
+    tokio::spawn(RecordWriter { tenant: EVENTS_TENANT, name, pause, end, mesh, policies, state }.run(queue));
     let mut observer = Observer::default();
     while let Some((members, repair)) =
         app.mesh.ask(|replica, now| (replica.members(), replica.repair_status(now))).await

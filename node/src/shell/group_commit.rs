@@ -38,6 +38,7 @@ pub(crate) struct GroupCommit {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     tenant: String,
+    class: Class,
     window: Window,
     copies: u8,
 }
@@ -73,8 +74,8 @@ impl GroupCommit {
         let id = self.draw();
         let mut open = 0;
         let mut indivisible = Indivisible { chunks: Vec::new(), positions: push.positions };
-        for (window, chunks) in push.groups {
-            let key = Key { tenant: push.tenant.clone(), window, copies: push.copies };
+        for ((class, window), chunks) in push.groups {
+            let key = Key { tenant: push.tenant.clone(), class, window, copies: push.copies };
             open += chunks.len();
             let chunks = chunks.into_iter().map(|chunk| Pending { push: id, chunk });
             if !indivisible.positions.is_empty() {
@@ -191,7 +192,7 @@ impl GroupCommit {
         }
         self.tickets.insert(ticket, waiters);
         let append =
-            Append { ticket, window: key.window, class: Class::DEFAULT, raw_bytes: bytes as u64, copies: key.copies };
+            Append { ticket, window: key.window, class: key.class, raw_bytes: bytes as u64, copies: key.copies };
         (append, Payload { tenant: key.tenant.clone(), chunks, positions: None })
     }
 
@@ -226,7 +227,7 @@ mod tests {
     ) -> oneshot::Receiver<Result<u8, Refusal>> {
         let (reply, answer) = oneshot::channel();
         let chunks = chunks.iter().map(|length| Bytes::from(vec![0; *length])).collect();
-        let groups = vec![(Window(1), chunks)];
+        let groups = [((Class::DEFAULT, Window(1)), chunks)].into();
         gather.add(Push {
             tenant: tenant.to_owned(),
             groups,
@@ -323,7 +324,7 @@ mod tests {
         let mut gather = GroupCommit::default();
         let _other = push(&mut gather, "a", &[60; 3]);
         let ((reply, _), share) = (oneshot::channel(), Budget::new(0).share());
-        let groups = [1, 2].map(|hour| (Window(hour), vec![Bytes::from(vec![0; 60]); 2])).to_vec();
+        let groups = [1, 2].map(|hour| ((Class::DEFAULT, Window(hour)), vec![Bytes::from(vec![0; 60]); 2])).into();
         let positions = [("file".to_owned(), vec![1])].into();
         gather.add(Push { tenant: "a".to_owned(), groups, positions, copies: 2, share, reply });
         let group = gather.take_group(60, 60);

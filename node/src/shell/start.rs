@@ -213,11 +213,13 @@ fn join(
     let gossip_interval = config.own.gossip_interval;
     let (join, joined) = watch::channel(Join::Looking);
     let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
-    let audit = AuditTrail::start(config.own.name.clone(), mesh.clone(), state.subscribe());
+    let intake =
+        Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, first_join), &metrics);
+    let audit = AuditTrail::start(config.own.name.clone(), mesh.clone(), policies.clone(), state.subscribe());
     let app = Arc::new(App {
         auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
         node,
-        intake: Arc::new(Intake::new(&config, (&mesh, &store, &limiter), &settings, (&state, first_join), &metrics)),
+        intake: Arc::new(intake),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         config,
@@ -257,6 +259,7 @@ fn serve(app: Arc<App>, listener: Listener, connections_max: usize) -> (oneshot:
     tokio::spawn(contacts::keep(app.seen.clone(), app.gossip.clone(), app.store.clone()));
     tokio::spawn(collect::run(app.clone()));
     tokio::spawn(usage::announce(app.clone()));
+    tokio::spawn(super::retention::watch(app.clone()));
     tokio::spawn(events::record(app.clone()));
     let (end, told) = oneshot::channel::<()>();
     let limits = (connections_max, app.metrics.connections_closed.clone());

@@ -25,7 +25,7 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
     }
     {
         let _changing = db.changing.lock();
-        db.finish_drop(&id.segment).map_err(AdoptError::Write)?;
+        db.prepare_write(&id.segment).map_err(AdoptError::Write)?;
     }
     if let Some(entries) = covering(db, id)? {
         return Ok(stored(id, &entries));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::segment::{Class, SegmentId};
 use parking_lot::Mutex;
 use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, Direction, ErrorKind, IngestExternalFileOptions, IteratorMode, Options,
@@ -64,6 +64,24 @@ impl Db {
     /// Sets whether new extents get searchable blocks.
     pub(crate) fn with_searchable(self, is_searchable: bool) -> Self {
         Self { is_searchable: AtomicBool::new(is_searchable), ..self }
+    }
+
+    /// Raises the format of the store. The caller must hold [`Db::changing`].
+    pub(crate) fn allow_searchable(&self) -> std::io::Result<()> {
+        if !self.is_searchable.load(Ordering::Relaxed) {
+            crate::format::allow_searchable(&self.path)?;
+            self.is_searchable.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Prepares a write of batches to `segment`. The caller must hold [`Db::changing`].
+    pub(crate) fn prepare_write(&self, segment: &SegmentId) -> Result<(), WriteError> {
+        // Older releases would delete the segment after `mesh.retention`, so they must refuse to open the store.
+        if segment.class() != Class::DEFAULT {
+            self.allow_searchable().map_err(|error| WriteError::Format(error.kind()))?;
+        }
+        self.finish_drop(segment)
     }
 
     /// Returns the format of the blocks in new extents.
@@ -353,6 +371,9 @@ pub enum WriteError {
     /// Existing data had to be read before the write, and this failed.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// The format file could not be written.
+    #[error("cannot change the format of the store: {0}")]
+    Format(std::io::ErrorKind),
     /// The value of a setting is larger than 16 MiB.
     #[error("the value is larger than {SETTING_BYTES_MAX} bytes")]
     TooLarge,

@@ -68,5 +68,5 @@ const COLUMNS: u32 = 2;
 const SEARCHABLE: u32 = 3;
 /// Several extents can share a file, see [`crate::pack`].
 const PACKED: u32 = 4;
-/// Headers can count entries by time and level, see [`crate::tally`].
+/// Headers can count entries by time and level, see [`crate::tally`]. Segments can have retention classes.
 const TALLIED: u32 = 5;

@@ -1,22 +1,23 @@
 //! Packs: merges the files of extents, so that a store with much data has few files.
 //!
-//! A pack contains extents of one window, because these expire together. Their bytes are copied unchanged. Readers use a
-//! pack only when one atomic write has changed the headers of its extents, so a crash at any moment leaves either the
-//! old files or the pack unused, and the next start deletes them. The bytes of an extent that is dropped or replaced
-//! stay in the pack until all its extents are gone.
+//! A pack contains extents of one window and retention class, because these expire together.
+//!
+//! The bytes are copied unchanged. Readers use a pack only when one atomic write has changed the headers of its extents,
+//! so a crash at any moment leaves either the old files or the pack unused, and the next start deletes them. The bytes of
+//! an extent that is dropped or replaced stay in the pack until all its extents are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
+use logmesh_protocol::segment::{Class, ExtentId, SegmentId, Window};
 use rocksdb::WriteBatch;
 
 use crate::db::{Db, ReadError, View, WriteError};
 use crate::extent::{HEADER_AT, place_bytes, place_of};
 use crate::keys::{EXTENT_KEY_BYTES, Family, Home, LedgerKey, Pack, Place, extent_key};
 
-/// The highest number of a file in each window, and when [`Db::pack`] first saw it.
-pub(crate) type NewestFiles = BTreeMap<Window, (u64, Instant)>;
+/// The highest number of a file in each window and class, and when [`Db::pack`] first saw it.
+pub(crate) type NewestFiles = BTreeMap<(Window, Class), (u64, Instant)>;
 
 /// A file of [`Family::Blocks`], and its size.
 type BlockFile = (Contents, u64);
@@ -49,6 +50,17 @@ impl Contents {
         }
     }
 
+    /// Returns the retention class of a file with this last key.
+    fn class(&self, last_key: &[u8]) -> Class {
+        match self {
+            Self::Extent(place) => place.id.segment.class(),
+            Self::Pack(pack) => {
+                let segment = last_key.strip_prefix(&pack.key()).and_then(<[u8]>::first_chunk);
+                segment.map_or(Class::DEFAULT, |bytes| SegmentId::from_bytes(bytes).class())
+            }
+        }
+    }
+
     fn number(&self) -> u64 {
         match self {
             Self::Extent(place) => place.generation,
@@ -64,9 +76,9 @@ impl Db {
         let windows = self.block_files()?;
         newest.retain(|window, _| windows.contains_key(window));
         let mut merged = 0;
-        for (window, files) in windows {
+        for ((window, class), files) in windows {
             let last = files.iter().map(|(contents, _)| contents.number()).max().unwrap_or(0);
-            let seen = newest.entry(window).or_insert((last, Instant::now()));
+            let seen = newest.entry((window, class)).or_insert((last, Instant::now()));
             if seen.0 != last {
                 *seen = (last, Instant::now());
             }
@@ -86,13 +98,14 @@ impl Db {
         }
     }
 
-    /// Returns the files of extents and the packs, by window.
-    fn block_files(&self) -> Result<BTreeMap<Window, Vec<BlockFile>>, ReadError> {
+    /// Returns the files of extents and the packs, by window and class.
+    fn block_files(&self) -> Result<BTreeMap<(Window, Class), Vec<BlockFile>>, ReadError> {
         let mut windows: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for file in self.rocks.live_files().map_err(ReadError::Unreadable)? {
             let is_ours = file.column_family_name == Family::Blocks.name();
             if let Some(contents) = file.start_key.filter(|_| is_ours).and_then(|key| Contents::parse(&key)) {
-                windows.entry(contents.window()).or_default().push((contents, file.size as u64));
+                let class = contents.class(&file.end_key.unwrap_or_default());
+                windows.entry((contents.window(), class)).or_default().push((contents, file.size as u64));
             }
         }
         Ok(windows)

@@ -23,7 +23,6 @@ use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored, bytes_of};
 use crate::db::{Db, ReadError, SETTING_BYTES_MAX, WriteError};
 use crate::disk::Disk;
 use crate::extent::{Extent, Filed, decoder};
-use crate::format;
 use crate::frames::Frames;
 use crate::keys::Family;
 use crate::open::{LOSS, OpenError, open, remove_mark};
@@ -234,11 +233,8 @@ impl Store {
     /// extents, and refuse to open the store.
     pub fn allow_searchable(&self) -> std::io::Result<()> {
         let db = self.db();
-        if !self.is_searchable() {
-            format::allow_searchable(&db.path)?;
-            db.is_searchable.store(true, Ordering::Relaxed);
-        }
-        Ok(())
+        let _changing = db.changing.lock();
+        db.allow_searchable()
     }
 
     /// Saves disk space and files: merges the files of small extents, and shrinks the write-ahead log of an idle store.

@@ -66,7 +66,7 @@ fn write_group(db: &Db, jobs: &[Job]) -> Result<Vec<Committed>, CommitError> {
     }
     let _changing = db.changing.lock();
     let segments: BTreeSet<SegmentId> = jobs.iter().flat_map(|job| &job.batches).map(|batch| batch.segment).collect();
-    segments.iter().try_for_each(|segment| db.finish_drop(segment))?;
+    segments.iter().try_for_each(|segment| db.prepare_write(segment))?;
     loop {
         let view = db.view();
         match Group::decide(&view, jobs)? {

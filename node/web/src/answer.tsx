@@ -18,6 +18,7 @@ import {
   place,
   problem,
   run,
+  said,
   stop,
   stopped,
   took,
@@ -80,6 +81,16 @@ export function Answer(): VNode {
       </Bar>
     );
   if (!answer.value) return <Bar kind="busy" />;
+  const warnings = new Set(said.value.flatMap(({ warnings }) => warnings ?? []));
+  if (warnings.size)
+    return (
+      <Bar kind="warn">
+        <p>
+          <b>Older lines are gone:</b> {[...warnings].join("; ")}.
+        </p>
+        <Stats />
+      </Bar>
+    );
   const live_ = present.value.filter(({ state }) => state === "live" || state === "leaving").length;
   return (
     <Bar kind="">

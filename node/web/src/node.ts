@@ -12,6 +12,8 @@ export const tenant = signal("");
 export interface Completeness {
   complete: boolean;
   missing?: Cause[];
+  /** A complete answer has warnings if a disk budget has deleted lines in its range. */
+  warnings?: string[];
 }
 
 /** A reason why lines may be missing, as `deploy/api.md` describes it. */
@@ -78,6 +80,7 @@ async function readReply<T>(response: Response): Promise<Reply<T>> {
     data: body.data ?? body,
     complete: response.headers.get("Logmesh-Complete") !== "false",
     missing: body.missing,
+    warnings: body.warnings,
   };
 }
 

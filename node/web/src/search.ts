@@ -322,7 +322,7 @@ const bytesOf = (reply: Reply<QueryData>): number => reply.data.stats?.summary.t
 
 /** Adds what a reply says about its completeness to that of the other replies of this run. */
 function accept(reply: Completeness, replies: Completeness[]): void {
-  replies.push({ complete: reply.complete, missing: reply.missing });
+  replies.push({ complete: reply.complete, missing: reply.missing, warnings: reply.warnings });
   said.value = [...replies];
 }
 

@@ -89,9 +89,14 @@ impl Classes {
         self.applied.get(&class).and_then(|applied| applied.ran).unwrap_or_default()
     }
 
-    /// Returns the first window that is not evicted.
+    /// Returns the first window that is not evicted. If the class was changed on a node that did not know the larger budget
+    /// that applies here, that node has skipped the notice period. Its evictions then wait for this node's notice.
     pub(super) fn kept_from(&self, class: Class) -> Window {
-        self.defined.get(&class).map_or(Window(0), |definition| definition.kept_from)
+        let is_informed = |definition: &&Definition| {
+            let known = definition.wanted.widest(definition.previous);
+            known.widest(self.terms(class)).budget_bytes == known.budget_bytes
+        };
+        self.defined.get(&class).filter(is_informed).map_or(Window(0), |definition| definition.kept_from)
     }
 }
 

@@ -34,7 +34,7 @@ pub struct PendingTerms {
     pub terms: Terms,
     /// How long the node must still run until they apply.
     pub after: Duration,
-    /// Size of the sealed segments on this node that they would delete now.
+    /// Approximate size of the segments on this node that they would delete now.
     pub deleted_bytes: u64,
 }
 
@@ -165,7 +165,8 @@ impl Replica {
             let first = self.first_within(class, terms);
             let is_deleted =
                 |id: &SegmentId| Some(id.window) < first || id.is_expired(context.certain(), terms.retention);
-            let deleted_bytes = self.counted(class).filter(|(id, _)| is_deleted(id)).map(|(_, bytes)| bytes).sum();
+            let deleted = self.segments.iter().filter(|(id, _)| id.class() == class && is_deleted(id));
+            let deleted_bytes = deleted.map(|(_, segment)| segment.disk_bytes()).sum();
             let after = context.config.shorter_retention_after.saturating_sub(context.classes.ran(class));
             PendingTerms { terms, after, deleted_bytes }
         });

@@ -173,7 +173,9 @@ impl World {
         let cannot_write = host.disk.is_full || host.disk.check_writable().is_err();
         let is_troubled = cannot_write || self.nanos < host.exempt_until + nanos(ANSWER_SLACK);
         let has_left = host.replica.as_ref().is_some_and(|replica| replica.row().state == MemberState::Left);
-        let is_past = self.first_kept(self.latest()).values().any(|first| window < *first);
+        // A new node believes its clock even if it is ahead. Clients date late records by the same clock.
+        let now = self.latest().max(host.now(self.nanos).timestamp);
+        let is_past = self.first_kept(now).values().any(|first| window < *first);
         if !host.is_stopping && !is_troubled && !has_left && !is_past {
             self.oracle.broken.push(format!("writable while up: {id:?} has refused an append"));
         }

@@ -144,6 +144,21 @@ fn a_node_that_missed_a_larger_budget_cannot_make_others_evict() {
 }
 
 #[test]
+fn a_node_that_takes_a_class_for_new_cannot_skip_the_notice_of_others() {
+    let mut world = filled(None);
+    world.crash(0);
+    world.wipe(0);
+    world.start(0);
+    world.run_for(Duration::from_micros(1));
+    define(&mut world, 100, Some(3));
+    run(&mut world, NOTICE - 10);
+    assert_eq!(hours(&world), [3, 10, 10]);
+    define(&mut world, 100, None);
+    run(&mut world, 30);
+    assert_eq!(hours(&world), [10, 10, 10]);
+}
+
+#[test]
 fn an_eviction_from_the_future_is_withdrawn() {
     let mut world = filled(Some(50));
     let class = |world: &World| *Definitions::of(replica(world, 1).policies()).named("a").unwrap();

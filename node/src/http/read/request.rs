@@ -152,7 +152,7 @@ impl App {
     /// Runs `work` for `scope` on all nodes that have its data.
     pub(super) async fn scan_mesh(&self, scope: &Scope, work: Work) -> Result<ScanResults, Refused> {
         self.refuse_while_looking()?;
-        let join = self.join.borrow().clone();
+        let (join, range) = (self.join.borrow().clone(), work.range());
         let readers = self.limiter.readers(&scope.tenants);
         let admitted =
             self.coordinator.admission.admit(&readers, self.config.query.timeout).await?.ok_or_else(|| {
@@ -176,6 +176,7 @@ impl App {
             (results.bytes, results.rows, results.blocks) = (0, results.rows_kept, 0);
         }
         readers.check_scanned(results.bytes)?;
+        results.completeness.evicted = self.policies.retention().warnings(&scope.tenants, range);
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
         }

@@ -50,7 +50,9 @@ impl Total {
             Self::Damaged => (Level::Warn, "damaged", format!("found {count} damaged batch{es} on its disk")),
             Self::Repaired => (Level::Info, "repaired", format!("repaired {count} damaged batch{es}")),
             Self::HandedOver => (Level::Info, "handed_over", format!("handed over {count} segment{s} to other nodes")),
-            Self::Expired => (Level::Info, "expired", format!("deleted {count} segment{s} older than the retention")),
+            Self::Expired => {
+                (Level::Info, "expired", format!("deleted {count} segment{s} beyond their retention or disk budget"))
+            }
             Self::Connections => (Level::Warn, "refused", format!("refused {count} connection{s} to the mesh port")),
             Self::Gossip => (Level::Warn, "refused", format!("refused {count} gossip message{s}")),
         };

@@ -6,7 +6,7 @@ use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
 use crate::keys::{Family, Pack};
 use crate::{ScanRequest, Settings, Verified};
-use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_protocol::segment::{Class, ExtentId, SegmentId};
 use std::time::Duration;
 
 /// Returns a store with three segments of four extents each, every extent in a file of its own.
@@ -133,4 +133,33 @@ fn an_idle_store_deletes_its_write_ahead_log() {
     assert_eq!(world.store.db().log_bytes(), before);
     world.store.tidy().unwrap();
     assert!(world.store.db().log_bytes() < 1 << 20);
+}
+
+#[test]
+fn each_retention_class_has_its_own_packs() {
+    let (world, _) = world();
+    let classed = segment(Class(7).part(0).unwrap());
+    for seq in 0..3 {
+        world.append(&classed, seq, &[BatchRows::plain(1, 500, 20)]);
+        world.store.seal(&classed, seq..seq + 1).unwrap();
+        world.store.tidy().unwrap();
+        assert_eq!(files(&world), 2);
+    }
+    world.store.begin_drop(&classed);
+    world.store.drop_segment(&classed).unwrap();
+    assert_eq!(files(&world), 1);
+}
+
+#[test]
+fn a_retention_class_locks_older_releases_out() {
+    let directory = tempfile::tempdir().unwrap();
+    let (store, _) =
+        crate::Store::open(directory.path(), Settings { disk_reserve_bytes: 0, ..Settings::default() }).unwrap();
+    for (class, is_raised) in [(0, false), (7, true)] {
+        let append = BatchRows::plain(1, 0, 1).append(&segment(Class(class).part(0).unwrap()), 0);
+        let (done, outcome) = std::sync::mpsc::channel();
+        store.commit(crate::Commit::Append(vec![append]), Box::new(move |outcome| done.send(outcome).unwrap()));
+        outcome.recv().unwrap().unwrap();
+        assert_eq!(crate::format::check(directory.path()).unwrap(), is_raised);
+    }
 }

@@ -203,6 +203,14 @@ impl Segment {
         seqs.len() * (sizes.size_bytes / sizes.batches.max(1)).max(SIZE_GUESS_MIN)
     }
 
+    /// Returns the approximate size on disk.
+    pub(in crate::replica) fn disk_bytes(&self) -> u64 {
+        match self.measured_batches == self.sealed.len() {
+            true => self.sealed_bytes + self.size_of(&self.held.difference(&self.sealed)),
+            false => self.size_of(&self.held),
+        }
+    }
+
     /// Returns the uncompressed size of some batches. This is an estimate if the ledger is not in memory.
     pub(in crate::replica) fn raw_of(&self, seqs: &SeqSet) -> u64 {
         if let Some(ledger) = self.warm() {

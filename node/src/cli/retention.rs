@@ -1,0 +1,179 @@
+//! `logmesh retention`: manages retention classes, and assigns tenants and streams to them.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+
+use super::client::Target;
+use super::output::{human_bytes, human_duration, printable, table};
+use super::{Exit, Failure};
+
+/// Manages retention classes.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct Retention {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Show all classes and assignments
+    List(Target),
+    /// Create or change a class on all nodes. A change that deletes more applies after 24 hours
+    Set {
+        /// The name of the class. Records without an assignment have the class `default`
+        class: String,
+        /// How long the class keeps records, such as 7d
+        #[arg(long, value_name = "DURATION", required_unless_present = "budget")]
+        keep: Option<String>,
+        /// Maximum disk space on each node, such as 50GiB, or `none`. Beyond it, the oldest hours are deleted
+        #[arg(long, value_name = "SIZE")]
+        budget: Option<String>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Put new records of a tenant, or of some of its streams, into a class
+    Assign {
+        /// The name of the class
+        class: String,
+        #[command(flatten)]
+        streams: Streams,
+    },
+    /// Remove an assignment. Stored records keep their class
+    Unassign(Streams),
+}
+
+#[derive(Debug, Args)]
+struct Streams {
+    /// The tenant [default with --selector: default]
+    #[arg(long, value_name = "NAME", required_unless_present = "selector")]
+    tenant: Option<String>,
+    /// Only the streams that match, such as '{level="debug"}'
+    #[arg(long)]
+    selector: Option<String>,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The answer of a node.
+#[derive(Deserialize)]
+struct Listed {
+    classes: Vec<Class>,
+    assignments: Vec<Assignment>,
+}
+
+#[derive(Deserialize)]
+struct Class {
+    name: String,
+    keep: String,
+    budget: Option<String>,
+    used_bytes: u64,
+    evicted_before: Option<String>,
+    pending: Option<Pending>,
+}
+
+#[derive(Deserialize)]
+struct Pending {
+    keep: String,
+    budget: Option<String>,
+    after_seconds: u64,
+    deleted_bytes: u64,
+}
+
+#[derive(Deserialize)]
+struct Assignment {
+    tenant: String,
+    selector: Option<String>,
+    class: String,
+}
+
+impl Retention {
+    /// Sends the request, and prints the resulting classes.
+    pub(super) fn run(self) -> Result<Exit, Failure> {
+        let (client, parameters) = (self.action.target().client(ANSWER_TIMEOUT)?, self.action.parameters());
+        let answer = match self.action {
+            Action::List(_) => client.get(CLASSES, &parameters, &[]),
+            Action::Set { .. } => client.post(CLASSES, &parameters, &[], b""),
+            Action::Assign { .. } => client.post(ASSIGNMENTS, &parameters, &[], b""),
+            Action::Unassign(_) => client.delete(ASSIGNMENTS, &parameters, &[]),
+        };
+        let listed: Listed = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
+        listed.print(&mut io::stdout().lock())?;
+        Ok(Exit::Done)
+    }
+}
+
+impl Action {
+    fn target(&self) -> &Target {
+        match self {
+            Self::List(target) | Self::Set { target, .. } => target,
+            Self::Assign { streams, .. } | Self::Unassign(streams) => &streams.target,
+        }
+    }
+
+    fn parameters(&self) -> Vec<(&str, &str)> {
+        let all = match self {
+            Self::List(_) => return Vec::new(),
+            Self::Set { class, keep, budget, .. } => {
+                [("class", Some(class.as_str())), ("keep", keep.as_deref()), ("budget", budget.as_deref())]
+            }
+            Self::Assign { class, streams } => streams.parameters(Some(class)),
+            Self::Unassign(streams) => streams.parameters(None),
+        };
+        all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    }
+}
+
+impl Streams {
+    fn parameters<'a>(&'a self, class: Option<&'a str>) -> [(&'a str, Option<&'a str>); 3] {
+        [
+            ("class", class),
+            ("tenant", self.tenant.as_deref().or(Some("default"))),
+            ("selector", self.selector.as_deref()),
+        ]
+    }
+}
+
+impl Listed {
+    fn print(&self, out: &mut impl Write) -> io::Result<()> {
+        let row = |cells: &[&str]| cells.iter().map(|cell| printable(cell)).collect::<Vec<_>>();
+        let mut rows = vec![row(&["CLASS", "KEEP", "BUDGET", "USED HERE", "EVICTED BEFORE"])];
+        for class in &self.classes {
+            let (budget, evicted) =
+                (class.budget.as_deref().unwrap_or("none"), class.evicted_before.as_deref().unwrap_or("-"));
+            rows.push(row(&[&class.name, &class.keep, budget, &human_bytes(class.used_bytes), evicted]));
+        }
+        write!(out, "{}", table(&rows))?;
+        if !self.assignments.is_empty() {
+            let mut rows = vec![row(&["TENANT", "STREAMS", "CLASS OF NEW RECORDS"])];
+            for Assignment { tenant, selector, class } in &self.assignments {
+                rows.push(row(&[tenant, selector.as_deref().unwrap_or("all"), class]));
+            }
+            write!(out, "\n{}", table(&rows))?;
+        }
+        self.classes.iter().filter_map(Class::notice).try_for_each(|notice| writeln!(out, "\n{}", printable(&notice)))
+    }
+}
+
+impl Class {
+    fn notice(&self) -> Option<String> {
+        let Pending { keep, budget, after_seconds, deleted_bytes } = self.pending.as_ref()?;
+        let (name, budget) = (&self.name, budget.as_deref().unwrap_or("none"));
+        let (after, deleted) = (human_duration(Duration::from_secs(*after_seconds)), human_bytes(*deleted_bytes));
+        Some(format!(
+            "In {after}, {name} changes to keep {keep}, budget {budget}. Today this would delete {deleted} on this node. \
+             Until then, you can set it back."
+        ))
+    }
+}
+
+const CLASSES: &str = "/logmesh/v1/retention";
+const ASSIGNMENTS: &str = "/logmesh/v1/retention/assignments";
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const EXAMPLES: &str = "Examples:
+  logmesh retention set debug --keep 3d --budget 20GiB
+  logmesh retention assign debug --tenant shop --selector '{level=\"debug\"}'
+  logmesh retention list";
