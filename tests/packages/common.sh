@@ -24,9 +24,9 @@ prints() {
     output=$("${@:2}") && grep -q -- "$1" <<<"$output"
 }
 
-# Repeats a command until it succeeds, for at most three minutes.
+# Repeats a command until it succeeds, for at most 90 seconds.
 eventually() {
-    local deadline=$((SECONDS + 180))
+    local deadline=$((SECONDS + 90))
     while ((SECONDS < deadline)); do
         "$@" &>/dev/null && return
         sleep 0.2

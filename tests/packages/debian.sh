@@ -18,6 +18,7 @@ finds() { prints "$2" on "$1" "logmesh query --strict '{job=~\".+\"} |= \"$2\"'"
 boot() {
     local network=logmesh-$$-$1 flags=() own=() hierarchy
     ip -n "$network" address add "$2/24" dev eth0
+    ip -n "$network" link set lo up
     ip -n "$network" link set eth0 up
     ip -n "$network" route add default dev eth0
     cp -a "$cache/debian" "$work/$1"
@@ -120,7 +121,7 @@ eventually on b 'logmesh status --check'
 
 step "A host with TLS and tokens can invite"
 on a 'logmesh keygen --tls --out /etc/logmesh; sed -Ei "s/^#(auth|tls_)/\1/" /etc/logmesh/logmesh.toml; systemctl restart logmesh'
-admin='--node https://localhost:3100 --ca /etc/logmesh/tls.crt --token-file /var/lib/logmesh/admin.token'
+admin='--node https://127.0.0.1:3100 --ca /etc/logmesh/tls.crt --token-file /var/lib/logmesh/admin.token'
 eventually on a "logmesh status $admin"
 prints 'logmesh join 10.0.0.1:7947' on a "! logmesh invite --expires 1s $admin 2>&1"
 
