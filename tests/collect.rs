@@ -14,7 +14,7 @@ mod writers;
 use std::thread;
 use std::time::Duration;
 
-use harness::{LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time, run_logmesh};
+use harness::{FaultyDisk, LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time, run_logmesh};
 use host::{Host, sources, wait_count};
 use writers::Writer;
 
@@ -71,7 +71,10 @@ fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
 
 /// Writes lines to a healthy node, and then while the node is killed again and again.
 fn check_exactly_once(host: &Host, mut writers: Vec<Writer<'_>>) -> Node {
-    let mut node = host.plan().set("LOGMESH_COLLECT_PATHS", &host.path("srv/*.log")).start();
+    // With a slow fsync, many kills happen after a write and before its confirmation.
+    let disk = FaultyDisk::new(host.path("").as_ref());
+    disk.fail(&["sync 50 .log"]);
+    let mut node = disk.beneath(host.plan()).set("LOGMESH_COLLECT_PATHS", &host.path("srv/*.log")).start();
     node.wait_ready();
     println!("| source and writer | kills | sent | found | lost | repeated |\n|---|---|---|---|---|---|");
     for (kills, rounds) in [(0, 5), (KILLS, KILLS)] {
@@ -102,14 +105,16 @@ fn check_exactly_once(host: &Host, mut writers: Vec<Writer<'_>>) -> Node {
 /// Kills the node and starts it with a new label. Queries merge equal entries of one stream, which would hide a repeat.
 fn kill_at_random(node: &mut Node, round: u32) {
     let (client, began) = (node.client(), std::time::Instant::now());
-    let accepted = || client.metric(r#"logmesh_records_total{protocol="collect"}"#);
+    let accepted = || client.metric("logmesh_records_total");
     let (before, wait) = (accepted(), ROUND.mul_f64(rand::random()));
     // Every second kill aims at a write to the store, which directly follows a change of this counter.
     if round.is_multiple_of(2) {
         thread::sleep(wait);
     } else {
-        while accepted() == before && began.elapsed() < ROUND {}
-        thread::sleep(wait / 200);
+        while accepted() == before && began.elapsed() < ROUND {
+            thread::sleep(ROUND / 100);
+        }
+        thread::sleep(wait / 10);
     }
     node.kill9();
     node.plan = node.plan.clone().set("LOGMESH_COLLECT_LABELS", &format!("run={round}"));
