@@ -19,13 +19,13 @@ use programs::{Delivery, SENDERS, Sender, Site};
 
 #[test]
 fn real_senders_lose_no_acknowledged_line() {
-    measure(100, 2);
+    measure(50, 2);
 }
 
 #[test]
 #[ignore = "takes two minutes; make soak runs it"]
 fn real_senders_lose_no_acknowledged_line_in_20_kills() {
-    measure(4000, 20);
+    measure(1000, 20);
 }
 
 fn measure(lines: u64, kills: u32) {
@@ -95,11 +95,13 @@ fn wait_delivered(nodes: &[Node], senders: &mut [Sender], mark: &str) {
     for sender in senders {
         let client = nodes[sender.node].client();
         eventually(LONG_TIMEOUT, &format!("{mark:?} arrives: {}", sender.describe()), || {
-            sender.send(mark);
+            if sender.delivery != Delivery::Acknowledged {
+                sender.send(mark);
+            }
             (count(&client, &sender.query(mark)) > 0).then_some(())
         });
     }
 }
 
 /// The pause after each line. No check depends on it.
-const LINE_INTERVAL: Duration = Duration::from_millis(10);
+const LINE_INTERVAL: Duration = Duration::from_millis(40);

@@ -134,9 +134,9 @@ impl Sender {
         };
     }
 
-    /// Returns a query for the lines of this sender that begin with `text`. It fails to find undecoded messages.
+    /// Returns a query for the lines of this sender that begin with `text`. Undecoded messages do not match.
     pub(crate) fn query(&self, text: &str) -> String {
-        format!(r#"{{service_name=~".+"}} |~ "^row={} {text}""#, self.row)
+        format!(r#"{{service_name=~".+"}} |= "row={0} {text}" |~ "^row={0} ""#, self.row)
     }
 
     pub(crate) fn describe(&self) -> String {

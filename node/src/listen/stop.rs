@@ -11,7 +11,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) struct Stop {
     tasks: TaskTracker,
     pub(super) accepting: CancellationToken,
-    reading: CancellationToken,
+    pub(super) reading: CancellationToken,
     pub(super) storing: CancellationToken,
 }
 

@@ -130,6 +130,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Connection<'a, S> {
             Some((_, deadline)) => timeout_at(*deadline, read).await.map_err(|_| ConnectionError::Slow)?,
             None => read.await,
         };
+        if read.is_none() && stop.reading.is_cancelled() {
+            return Err(ConnectionError::Stopped);
+        }
         Ok(!matches!(read, Some(Ok(1..))))
     }
 
@@ -177,6 +180,8 @@ enum ConnectionError {
     OtherProtocol,
     #[error("a message or its acknowledgement took more than {TRANSFER_TIMEOUT:?}")]
     Slow,
+    #[error("the node stopped before it had read everything")]
+    Stopped,
     #[error(transparent)]
     Frame(#[from] FrameError),
 }
@@ -187,6 +192,7 @@ impl ConnectionError {
             Self::Handshake(_) | Self::NoCertificate => Loss::Forbidden,
             Self::OtherProtocol | Self::Frame(FrameError::TooLarge(_)) => Loss::Malformed,
             Self::Slow | Self::Frame(FrameError::Incomplete) => Loss::Incomplete,
+            Self::Stopped => Loss::Stopped,
         }
     }
 }
