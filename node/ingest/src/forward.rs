@@ -1,7 +1,10 @@
 //! The Forward protocol of Fluentd and Fluent Bit, version 1, in the modes Message, Forward, PackedForward and
 //! CompressedPackedForward. The handshake with a shared key is not supported.
 
+use std::io::{self, Read};
+
 use bytes::Bytes;
+use flate2::bufread::MultiGzDecoder;
 
 use crate::accepted::Accepted;
 use crate::body::{BodyError, decompress, shortened};
@@ -33,9 +36,17 @@ impl Message {
         Self::read(frame).ok_or_else(|| BodyError::Malformed(sentence.to_owned()))
     }
 
-    /// Returns whether decoding needs memory for decompression.
-    pub fn is_compressed(&self) -> bool {
-        self.compression.is_some()
+    /// Measures the decompressed events without keeping them. Returns `bytes_max` if they are larger, damaged, or
+    /// compressed with anything but gzip.
+    pub fn unpacked_bytes(&self, bytes_max: usize) -> usize {
+        match self.compression.as_deref() {
+            None => self.events.len(),
+            Some("gzip") => {
+                let mut events = MultiGzDecoder::new(&self.events[..]).take(bytes_max as u64);
+                io::copy(&mut events, &mut io::sink()).map_or(bytes_max, |bytes| bytes as usize)
+            }
+            Some(_) => bytes_max,
+        }
     }
 
     /// Returns the response that tells the sender that the message is durable, if the sender expects one.

@@ -67,7 +67,7 @@ impl Sink {
                 })
                 .await
             }
-            Protocol::Forward => return self.store_forward(messages, bytes).await,
+            Protocol::Forward => return self.store_forward(messages).await,
         };
         Vec::new()
     }
@@ -94,25 +94,14 @@ impl Sink {
         }
     }
 
-    async fn store_forward(&self, frames: Vec<Message>, bytes: usize) -> Vec<u8> {
-        let parse = move || {
-            frames.iter().map(|frame| (frame.sender, forward::Message::parse(&frame.bytes))).collect::<Vec<_>>()
-        };
-        let (mut messages, mut response) = (Vec::new(), Vec::new());
-        for (sender, parsed) in run_blocking(parse).await.unwrap_or_default() {
-            match parsed {
-                Ok(message) => messages.push(message),
-                Err(error) => self.on_loss(Loss::Malformed, 1, format_args!("{sender}: {error}")),
-            }
-        }
-        // A compressed message is stored alone, because it can fail and its size is unknown.
-        let bytes_max = self.settings.message_bytes_max;
-        for group in messages.chunk_by(|one, next| !one.is_compressed() && !next.is_compressed()) {
+    async fn store_forward(&self, frames: Vec<Message>) -> Vec<u8> {
+        let (bytes_max, mut response) = (self.settings.message_bytes_max, Vec::new());
+        let (groups, errors) = run_blocking(move || group_forward(&frames, bytes_max)).await.unwrap_or_default();
+        errors.iter().for_each(|error| self.on_loss(Loss::Malformed, 1, error));
+        for (group, bytes) in groups {
             let acknowledgements: Vec<u8> =
                 group.iter().filter_map(forward::Message::acknowledgement).flatten().collect();
-            let bytes = if group[0].is_compressed() { bytes_max } else { bytes };
             let batch = Batch { count: group.len(), bytes, is_acknowledged: !acknowledgements.is_empty() };
-            let group = group.to_vec();
             if self.deliver(batch, move |arrival| forward::decode(arrival, &group, bytes_max)).await {
                 response.extend(acknowledgements);
             }
@@ -143,6 +132,24 @@ impl Sink {
         }
         matches!(outcome, Some(Ok(_)))
     }
+}
+
+/// Parses Forward messages. Returns groups with their decompressed size, and the errors. A group has less than
+/// `bytes_max` or a single message, so a message that cannot be decompressed fails alone.
+fn group_forward(frames: &[Message], bytes_max: usize) -> (Vec<(Vec<forward::Message>, usize)>, Vec<String>) {
+    let (mut groups, mut errors) = (Vec::<(Vec<_>, usize)>::new(), Vec::new());
+    for frame in frames {
+        let parsed = forward::Message::parse(&frame.bytes).map(|message| (message.unpacked_bytes(bytes_max), message));
+        match (parsed, groups.last_mut()) {
+            (Ok((bytes, message)), Some((group, total))) if *total + bytes < bytes_max => {
+                group.push(message);
+                *total += bytes;
+            }
+            (Ok((bytes, message)), _) => groups.push((vec![message], bytes)),
+            (Err(error), _) => errors.push(format!("{}: {error}", frame.sender)),
+        }
+    }
+    (groups, errors)
 }
 
 /// Describes messages that are stored together.

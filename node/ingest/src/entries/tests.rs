@@ -96,6 +96,7 @@ fn a_compressed_forward_message_keeps_equal_events_apart_and_is_acknowledged() {
     let frame = [&b"\x93\xa1t\xc4"[..], &[packed.len() as u8], &packed, options].concat();
     check(FORWARD, &frame, &["{job=fluent, tag=t} 0 | m", "{job=fluent, tag=t} 1 | m"]);
     let message = forward::Message::parse(&frame.into()).unwrap();
+    assert_eq!((message.unpacked_bytes(99), message.unpacked_bytes(25)), (26, 25));
     assert_eq!(message.acknowledgement().unwrap(), b"\x81\xa3ack\xa2id");
     let error = with_arrival(|arrival| forward::decode(arrival, &[message], 25)).unwrap_err();
     assert!(error.to_string().ends_with("raise listen.message_bytes_max"), "{error}");
