@@ -185,6 +185,9 @@ impl Db {
         writer.finish().map_err(failed)?;
         Counters::add(&self.counters.file_bytes, writer.file_size());
         let mut options = IngestExternalFileOptions::default();
+        // Older snapshots may see the file, because none of their headers refers to it. Hiding it would make RocksDB rewrite
+        // the file, and a file cannot be deleted while it is being rewritten.
+        options.set_snapshot_consistency(false);
         options.set_move_files(true);
         self.rocks.ingest_external_file_cf_opts(self.family(Family::Blocks), &options, vec![path]).map_err(failed)
     }

@@ -137,7 +137,7 @@ fn an_idle_store_deletes_its_write_ahead_log() {
 
 #[test]
 fn each_retention_class_has_its_own_packs() {
-    let (world, _) = world();
+    let (world, segments) = world();
     let classed = segment(Class(7).part(0).unwrap());
     for seq in 0..3 {
         world.append(&classed, seq, &[BatchRows::plain(1, 500, 20)]);
@@ -145,9 +145,10 @@ fn each_retention_class_has_its_own_packs() {
         world.store.tidy().unwrap();
         assert_eq!(files(&world), 2);
     }
-    world.store.begin_drop(&classed);
-    world.store.drop_segment(&classed).unwrap();
+    segments.iter().for_each(|segment| world.drop_segment(segment));
     assert_eq!(files(&world), 1);
+    world.drop_segment(&classed);
+    assert_eq!(files(&world), 0);
 }
 
 #[test]
