@@ -1,0 +1,165 @@
+//! Tries bad tokens on every route that the node lists, so a new route cannot be forgotten.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use serde_json::{Value, json};
+
+use super::harness::{Client, Mesh, now_nanos, one_at_a_time};
+use super::{TOKENS, command, create};
+
+#[test]
+fn every_route_answers_bad_tokens_as_documented() {
+    let _turn = one_at_a_time();
+    let mesh = Mesh::start(1, TOKENS);
+    let (node, client) = (&mesh.nodes[0], mesh.client(0));
+    let [expired, revoked, shop, restricted] = [
+        "--right admin --expires 1ms",
+        "--right admin",
+        "--right push,read,delete --tenant shop",
+        "--right read --tenant shop --selector {team=`cart`}",
+    ]
+    .map(|flags| create(node, flags));
+    command(node, &format!("token revoke {revoked}"));
+    let sample = Sample::push(&mesh);
+    let mut table = HEAD.to_owned();
+    for (path, right) in routes(&client) {
+        let others: Vec<_> = ["push", "read", "delete"].into_iter().filter(|other| *other != right).collect();
+        let lacking = create(node, &format!("--tenant shop --right {}", others.join(",")));
+        let url = client.url(&sample.target(&path, "{team=`hidden`}"));
+        let methods = curl("PATCH", &url, ("", "shop"), "%header{allow}").replace("GET,HEAD", "GET");
+        let tries = [
+            ("", "shop"),
+            (&lacking, "shop"),
+            (&shop, "bank"),
+            (&expired, "shop"),
+            (&revoked, "shop"),
+            (&restricted, "shop"),
+        ];
+        let cells = tries.map(|caller| {
+            let statuses: BTreeSet<_> =
+                methods.split(',').map(|method| curl(method, &url, caller, "%{http_code}")).collect();
+            Vec::from_iter(statuses).join(", ")
+        });
+        table += &format!("| `{path}` | {} | {right} | {} |\n", methods.replace(',', ", "), cells.join(" | "));
+    }
+    let found = concat!(env!("CARGO_TARGET_TMPDIR"), "/routes.md");
+    std::fs::write(found, &table).expect("the table can be written");
+    assert!(table == include_str!("../../deploy/routes.md"), "review {found}, and copy it to deploy/routes.md");
+}
+
+/// Compares the answers before and after hidden streams arrive on both nodes.
+#[test]
+fn hidden_streams_change_no_answer() {
+    let _turn = one_at_a_time();
+    let mesh = Mesh::start(2, TOKENS);
+    let sample = Sample::push(&mesh);
+    let clients = ["", " --selector {team=`cart`}"]
+        .map(|flag| mesh.client(0).with_token(&create(&mesh.nodes[0], &format!("--right read --tenant shop{flag}"))));
+    let mut reads = routes(&mesh.client(0));
+    reads.retain(|(path, right)| right == "read" && !WITHOUT_STORED_LOGS.iter().any(|name| path.ends_with(name)));
+    let answers = |client: &Client| -> Vec<_> {
+        reads.iter().map(|(path, _)| QUERIES.map(|query| answer(client, &sample.target(path, query)))).collect()
+    };
+    let [all_before, before] = clients.each_ref().map(answers);
+    for at in 0..2 {
+        push(
+            &mesh.client(at),
+            json!({ "app": "a", "team": "hidden", "secret": at.to_string() }),
+            sample.time,
+            "pin=7 n=9",
+        );
+    }
+    let [all_after, after] = clients.each_ref().map(answers);
+    for (at, (path, _)) in reads.iter().enumerate() {
+        assert_ne!(all_before[at], all_after[at], "{path}: no query of this test finds the hidden streams");
+        assert_eq!(before[at], after[at], "{path}");
+        assert_eq!(all_before[at], after[at], "{path}: the other streams stay visible");
+    }
+}
+
+/// Stored lines that the restricted tokens may read.
+struct Sample {
+    time: u64,
+    address: String,
+}
+
+impl Sample {
+    fn push(mesh: &Mesh) -> Self {
+        let (time, client) = (now_nanos() - 2 * MINUTE, mesh.client(0));
+        push(&client, json!({ "app": "a", "team": "cart" }), time, "n=1");
+        let form = format!("query={{team=`cart`}}&time={time}");
+        let found = client.post("/logmesh/v1/addresses", &[SHOP], form.as_bytes()).expect("an answer").json();
+        Self { time, address: found["lines"][0]["address"].as_str().expect("the line has an address").to_owned() }
+    }
+
+    /// Returns `path` with parameters that suit every route.
+    fn target(&self, path: &str, query: &str) -> String {
+        let path = path.replace("field/{name}", "field/n").replace("{name}", "team").replace("{kind}", "levels");
+        let path = path.replace("{address}", &self.address).replace(['{', '}', '*'], "");
+        let query: String = form_urlencoded::byte_serialize(query.as_bytes()).collect();
+        let (time, start, end) = (self.time, self.time - MINUTE, self.time + MINUTE);
+        let rest = format!("step=60&around=99&circle=1&baseline_start={}", start - MINUTE);
+        format!("{path}?query={query}&match={query}&time={time}&start={start}&end={end}&{rest}")
+    }
+}
+
+fn push(client: &Client, labels: Value, time: u64, line: &str) {
+    let values: Value = (0..40).map(|at| json!([(time + at).to_string(), line])).collect();
+    let body = json!({ "streams": [{ "stream": labels, "values": values }] }).to_string();
+    let reply = client.post("/loki/api/v1/push", &[SHOP, ("content-type", "application/json")], body.as_bytes());
+    assert_eq!(reply.expect("an answer").status, 204);
+}
+
+/// Returns the path and the right of all routes.
+fn routes(admin: &Client) -> Vec<(String, String)> {
+    let text = |value: &Value| value.as_str().expect("a text").to_owned();
+    let routes = admin.json("/logmesh/v1/routes");
+    routes.as_array().expect("a list").iter().map(|route| (text(&route["path"]), text(&route["right"]))).collect()
+}
+
+/// Returns the last line of an answer, without its statistics.
+fn answer(client: &Client, target: &str) -> Value {
+    let text = client.get(target).expect("an answer").text();
+    let mut answer = serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or(json!(text));
+    answer.pointer_mut("/data/stats").map(Value::take);
+    if answer.get("progress").is_some() {
+        answer["bytes"].take();
+    }
+    answer
+}
+
+/// Sends the token as a password, and returns curl's report. Changes the source address, because failures are limited.
+fn curl(method: &str, url: &str, (token, tenant): (&str, &str), report: &str) -> String {
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let source = format!("127.0.0.{}", 2 + CALLS.fetch_add(1, Ordering::Relaxed) / 20);
+    let mut curl = Command::new("curl");
+    curl.args(["-so/dev/null", "--noproxy", "*", "--interface", &source, "-X", method, "-w", report, url]);
+    curl.args(["-H", &format!("x-scope-orgid: {tenant}")]).args((!token.is_empty()).then(|| format!("-uany:{token}")));
+    String::from_utf8_lossy(&curl.output().expect("curl is installed").stdout).into_owned()
+}
+
+const SHOP: (&str, &str) = ("x-scope-orgid", "shop");
+const MINUTE: u64 = 60_000_000_000;
+/// Routes for readers that return no stored logs. Tails have their own test.
+const WITHOUT_STORED_LOGS: &[&str] = &["/format_query", "/check", "/drilldown-limits", "/status", "/members", "/tail"];
+const QUERIES: [&str; 8] = [
+    "",
+    "{team=\"",
+    "{team=`hidden`}",
+    "{team=~`cart|.+`} # }",
+    "{app=`a`} | label_format team=`cart`",
+    "{app=`a`} | logfmt | team=`cart` or pin=7",
+    "count_over_time({team=`cart`}[5m]) or count_over_time({team=`hidden`}[5m])",
+    "absent_over_time({team=`hidden`}[5m])",
+];
+const HEAD: &str = "# Routes and rights
+
+The statuses that a node with [tokens](security.md) returns. `tests/tokens/routes.rs` produces this table from the node's own
+list of routes. Routes that return no tenant's logs ignore the tenant. In the last column, a read token with a selector asks for
+other streams, and a second test shows that these change no answer. A 400 or 404 means that the test's parameters do not suit the route.
+
+| route | methods | right | no token | other rights | other tenant | expired | revoked | other streams |
+|---|---|---|---|---|---|---|---|---|
+";
