@@ -7,7 +7,8 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use logmesh_logql::parse_selector;
+use logmesh_logql::{Selector, StreamMatcher, parse_selector};
+use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use serde_json::Value;
 
@@ -105,6 +106,15 @@ fn read_selector(text: &str, rights: &BTreeSet<Right>) -> Result<String, Refused
         ));
     }
     let selector = parse_selector(text).map_err(|error| Refused::bad_request(format!("selector: {error}")))?;
+    // A limit can turn a label into metadata. `{team!="a"}` would then match the records of that team.
+    let matchers = &selector.selector().matchers;
+    for name in matchers.iter().map(|matcher| &matcher.name) {
+        let of_label = Selector { matchers: matchers.iter().filter(|other| other.name == *name).cloned().collect() };
+        if StreamMatcher::new(&of_label).is_ok_and(|of_label| of_label.matches(&Labels::default())) {
+            let sentence = format!("selector: it also matches streams without the label {name}; add {name}!=\"\"");
+            return Err(Refused::bad_request(sentence));
+        }
+    }
     Ok(selector.to_string())
 }
 
@@ -131,6 +141,7 @@ mod tests {
             "expires": "1970-01-31T00:00:00Z",
         });
         assert_eq!(read("right=push").unwrap().to_json(), expected);
+        assert!(read("right=read&selector={c!=`d`,c!=``}").is_ok());
         for bad in [
             "tenant=a",
             "right=write",
@@ -140,6 +151,7 @@ mod tests {
             "right=read&selectr={a=`b`}",
             "right=read&selector={a=`b`} |= `c`",
             "right=read&right=delete&selector={a=`b`}",
+            "right=read&selector={a=`b`,c!=`d`}",
             "right=read&expires=0",
             "right=read&expires=9999d",
             "right=read&name=a%0Ab",
