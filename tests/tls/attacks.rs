@@ -118,10 +118,13 @@ fn tls_is_neither_downgraded_nor_renegotiated() {
         ("-tls1 -cipher ALL:@SECLEVEL=0", "", "SSL alert number"),
         ("-tls1_1 -cipher ALL:@SECLEVEL=0", "", "SSL alert number"),
         ("-tls1_2 -cipher ALL:eNULL:!AESGCM:!CHACHA20:@SECLEVEL=0", "", "SSL alert number"),
-        ("-tls1_2", "R\n", "no renegotiation"),
+        ("-tls1_2", "R\n", "RENEGOTIATING"),
     ] {
-        let mut openssl = Command::new("openssl");
-        openssl.args(["s_client", "-connect", &mesh.nodes[0].plan.http.to_string()]).args(flags.split(' '));
+        // The alert that refuses a renegotiation can wait for the node's next write, so OpenSSL may get no answer.
+        let mut openssl = Command::new("timeout");
+        openssl
+            .args(["10", "openssl", "s_client", "-state", "-connect", &mesh.nodes[0].plan.http.to_string()])
+            .args(flags.split(' '));
         let mut child = openssl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // The input stays open, because OpenSSL would disconnect at its end.
         let mut stdin = child.stdin.take().unwrap();
@@ -129,6 +132,8 @@ fn tls_is_neither_downgraded_nor_renegotiated() {
         let output = child.wait_with_output().unwrap();
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(said.contains(expected), "{flags}: {said}");
+        let handshakes = said.matches("read finished").count();
+        assert_eq!(handshakes, usize::from(flags == "-tls1_2"), "{flags}: {said}");
     }
 }
 
