@@ -80,6 +80,7 @@ bench-page: setup-tests
 soak: setup-tests
 	cargo test --workspace --test tls -- --ignored --nocapture
 	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
+	cargo test --workspace --test tokens -- --ignored --nocapture
 	cargo test --workspace --test tenants -- --ignored --nocapture
 	cargo test --workspace --test retention -- --ignored
 	LOGMESH_TEST_ROTATION_SECONDS=300 cargo test --workspace --test collect -- --include-ignored --nocapture

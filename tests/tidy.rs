@@ -254,6 +254,8 @@ const DOCUMENTS: &[&str] = &[
     "deploy/limits.md",
     "deploy/operating.md",
     "deploy/performance.md",
+    "deploy/routes.md",
+    "deploy/security.md",
     "deploy/sending.md",
     "deploy/troubleshooting.md",
     "sim/README.md",

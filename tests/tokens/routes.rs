@@ -158,7 +158,7 @@ const HEAD: &str = "# Routes and rights
 
 The statuses that a node with [tokens](security.md) returns. `tests/tokens/routes.rs` produces this table from the node's own
 list of routes. Routes that return no tenant's logs ignore the tenant. In the last column, a read token with a selector asks for
-other streams, and a second test shows that these change no answer. A 400 or 404 means that the test's parameters do not suit the route.
+other streams, and a second test shows that these change no answer. A 400, 404 or 415 means that the test's parameters do not suit the route.
 
 | route | methods | right | no token | other rights | other tenant | expired | revoked | other streams |
 |---|---|---|---|---|---|---|---|---|
