@@ -169,6 +169,7 @@ async function tenant(page) {
   await page.goto(
     `${nodes[0]}/?tenant=blue&query=${encodeURIComponent('{app="own"} | line_format "new {{__line__}}"')}`,
   );
+  await page.getByText("No lines match").waitFor();
   await page.keyboard.press("l");
   await page.locator(".answer.live").waitFor();
   await fetch(`${nodes[2]}/logmesh/v1/lines?app=own`, {
