@@ -36,9 +36,18 @@ await run(async open => {
   // To the last error, into its fields, and a filter from there.
   await settled(page);
   await focused(".row");
-  await press("N", "Enter");
-  await page.locator(".row.open.error").waitFor();
-  await press("ArrowRight", "ArrowDown", "ArrowDown", "ArrowDown");
+  await press("N");
+  await focused(".row.error");
+  // Both keys arrive within one frame, as on a busy computer. The first must not take the focus back later.
+  await page.evaluate(async () => {
+    for (const key of ["Enter", "ArrowRight"]) {
+      document.activeElement.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
+      await Promise.resolve();
+    }
+    for (let n = 0; n < 3; n++) await new Promise(requestAnimationFrame);
+  });
+  await focused(".row.open.error .detail *");
+  await press("ArrowDown", "ArrowDown", "ArrowDown");
   await focused(".detail .pair");
   await look(page, "fields-of-a-line");
   await press("ArrowDown", "i");

@@ -146,7 +146,15 @@ function goTo(at: number, isJump = false): void {
 }
 
 export const focusActive = (): void =>
-  void requestAnimationFrame(() => box?.querySelector<HTMLElement>("[tabindex='0']")?.focus({ preventScroll: true }));
+  afterDrawing(() => box?.querySelector<HTMLElement>("[tabindex='0']")?.focus({ preventScroll: true }));
+
+/** Runs `act` in the next frame, unless a later key has moved the focus to a field or a button by then. */
+function afterDrawing(act: () => void): void {
+  const before = document.activeElement;
+  requestAnimationFrame(() => {
+    if (document.activeElement === before || document.activeElement?.matches("body, #list, .row")) act();
+  });
+}
 
 export const step = (by: number): void => goTo(active.value ? rows.value.indexOf(active.value) + by : 0);
 
@@ -186,7 +194,7 @@ export function toggle(line: Line | null): void {
   active.value = line;
   opened.value = next;
   // The height is known after the line has been drawn.
-  requestAnimationFrame(() => active.value === line && goTo(rows.value.indexOf(line)));
+  afterDrawing(() => active.value === line && goTo(rows.value.indexOf(line)));
 }
 
 /** Ends the pause of live lines. */
