@@ -31,7 +31,7 @@ setup-tests:
 build: setup
 	cargo build -p logmesh
 
-.PHONY: release deb dist image soak-packages
+.PHONY: release deb dist image soak-packages soak-examples
 
 # The binary to pack, and the directory for the packages.
 BINARY :=
@@ -49,6 +49,12 @@ soak: soak-packages
 soak-packages: $(if $(BINARY),,build) previous
 	@bash deploy/setup.sh package-tests
 	for test in files debian compose; do bash tests/packages/$$test.sh "$(or $(BINARY),$(LOGMESH))" || exit; done
+
+# Runs the examples for Docker's log drivers and the OpenTelemetry Collector. Needs root.
+soak: soak-examples
+soak-examples: $(if $(BINARY),,build)
+	@bash deploy/setup.sh example-tests
+	for test in docker collector; do bash tests/packages/$$test.sh "$(or $(BINARY),$(LOGMESH))" || exit; done
 
 demo: build
 	@LOGMESH=$(abspath $(LOGMESH)) bash deploy/demo/run.sh

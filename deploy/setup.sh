@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs missing packages for building Logmesh and running the demo, on Debian, Ubuntu and similar systems. Does not
 # install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, what `make web` needs.
-# `deb`, `image` and `package-tests` add the tools that build and test the packages.
+# `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
 set -euo pipefail
 
 missing=()
@@ -49,6 +49,14 @@ if [[ ${1:-} == package-tests ]]; then
     need podman podman
     need runc runc
     need shellcheck shellcheck
+fi
+if [[ ${1:-} == example-tests ]]; then
+    need busybox busybox-static
+    need containerd containerd
+    need ip iproute2
+    need iptables iptables
+    need pgrep procps
+    need runc runc
 fi
 # The build generates RocksDB's bindings with libclang (not libclang-cpp).
 compgen -G '/usr/lib/llvm-*/lib/libclang.so*' >/dev/null ||

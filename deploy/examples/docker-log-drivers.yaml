@@ -1,16 +1,15 @@
-# Not run: the tests have no Docker engine.
 # One container for each of Docker's own log drivers. Start them with `docker compose -f docker-log-drivers.yaml up`.
-# The node, on the same host:
+# Start the node first, on the same host. A container that logs over TCP does not start without it.
 #   logmesh run --listen forward+tcp://127.0.0.1:24224 --listen gelf+udp://127.0.0.1:12201 --listen syslog+tcp://127.0.0.1:5514
 services:
-  # Only this driver has acknowledgements.
+  # Only this driver has acknowledgements. It waits for one after each line, so the node's fsync limits the rate.
+  # Docker drops the lines that are unsent 10 s after a container exits. With fluentd-async, it drops them at once.
   fluentd:
     image: hello-world
     logging:
       driver: fluentd
       options:
         fluentd-address: 127.0.0.1:24224
-        fluentd-async: "true"
         fluentd-request-ack: "true"
         fluentd-sub-second-precision: "true"
         tag: docker

@@ -1,12 +1,12 @@
-# Not run: the tests cannot install the OpenTelemetry Collector.
 # The Collector sends files with OTLP over gRPC. Start it with `otelcol-contrib --config opentelemetry-collector.yaml`.
+# Tested with version 0.165. Old versions name the components filelog and otlp.
 receivers:
-  filelog:
+  file_log:
     include: [/var/log/*.log]
     resource: { service.name: varlogs }
 
 exporters:
-  otlp:
+  otlp_grpc:
     endpoint: 127.0.0.1:3100
     # For a node with TLS and tokens, replace insecure by ca_file, and add the header.
     tls: { insecure: true }
@@ -16,5 +16,5 @@ exporters:
 service:
   pipelines:
     logs:
-      receivers: [filelog]
-      exporters: [otlp]
+      receivers: [file_log]
+      exporters: [otlp_grpc]
