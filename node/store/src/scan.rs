@@ -112,7 +112,7 @@ pub(crate) fn scan(
     let view = db.view();
     let filter = LineFilter::new(request.tests);
     let (planner, reader) = (Planner { view: &view, request, filter: &filter }, Reader::new(&view, request, &filter));
-    let mut scan = Scan { request, reader, unordered, sink, findings: Findings::default() };
+    let mut scan = Scan { request, planner: &planner, reader, unordered, sink, findings: Findings::default() };
     let segments = ordered(request.segments, &request.range, request.newest_first);
     let mut rest = &segments[..];
     // The first rounds are short, because many queries end after their first rows.
@@ -130,6 +130,7 @@ pub(crate) fn scan(
 /// A running scan.
 struct Scan<'a> {
     request: &'a ScanRequest<'a>,
+    planner: &'a Planner<'a>,
     reader: Reader<'a>,
     unordered: Option<&'a Unordered<'a>>,
     sink: &'a mut dyn FnMut(Scanned) -> ControlFlow<()>,
@@ -140,11 +141,24 @@ impl Scan<'_> {
     /// Reads the units of some windows. `next` is the window after them.
     fn round(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
         order(&mut units, self.request);
-        let rests = rests(&units, next, self.request.newest_first);
-        let mut repeats = Repeats::default();
-        if self.request.counting.is_none() {
-            return self.read(&units, &rests, &mut repeats);
+        if self.request.counting.is_some() {
+            return self.count(units, next);
         }
+        // A busy window has thousands of blocks. The first rows must not wait for the filters of all of them.
+        let mut later = units.into_iter().peekable();
+        while later.peek().is_some() {
+            let mut units = later.by_ref().take(ROUND_UNITS).collect();
+            self.planner.apply_filters(&mut units, &mut self.findings);
+            let rests = rests(units.iter().chain(later.peek()), next, self.request.newest_first);
+            self.read(&units, &rests, &mut Repeats::default())?;
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Reads the sorted units of a scan that counts entries.
+    fn count(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
+        self.planner.apply_filters(&mut units, &mut self.findings);
+        let (rests, mut repeats) = (rests(units.iter(), next, self.request.newest_first), Repeats::default());
         let first_block = units.partition_point(|unit| !unit.has_spans());
         self.read(&units[..first_block], &rests, &mut repeats)?;
         repeats.find_shared(&mut units[first_block..]);
@@ -153,7 +167,7 @@ impl Scan<'_> {
 
     /// Reads units on all cores, and passes on their rows.
     fn read(&mut self, units: &[Unit], rests: &[i64], repeats: &mut Repeats) -> ControlFlow<()> {
-        let Self { request, reader, unordered, sink, findings } = self;
+        let Self { request, reader, unordered, sink, findings, .. } = self;
         let work = |unit: &Unit| match (reader.read(unit), &unordered) {
             ((Some(read), found), Some(sink)) if read.keys.is_empty() => {
                 (sink(read.rows).map_continue(|()| None), found)
@@ -186,15 +200,15 @@ fn order(units: &mut [Unit], request: &ScanRequest<'_>) {
 }
 
 /// Returns [`Scanned::rest`] for each unit. `next` is the window after this one.
-fn rests(units: &[Unit], next: Option<Window>, newest_first: bool) -> Vec<i64> {
+fn rests<'a>(units: impl DoubleEndedIterator<Item = &'a Unit>, next: Option<Window>, newest_first: bool) -> Vec<i64> {
     let mut rest = match (next.map(bounds_of), newest_first) {
         (Some((_, last)), true) => last,
         (Some((first, _)), false) => first,
         (None, true) => i64::MIN,
         (None, false) => i64::MAX,
     };
-    let mut rests: Vec<i64> = Vec::with_capacity(units.len());
-    for unit in units.iter().rev() {
+    let mut rests = Vec::new();
+    for unit in units.rev() {
         rests.push(rest);
         rest = if newest_first { rest.max(unit.last) } else { rest.min(unit.first) };
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::ops::{ControlFlow, RangeInclusive};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::Labels;
@@ -58,6 +58,27 @@ impl Planner<'_> {
             if is_done || (self.request.is_cancelled)() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         units
+    }
+
+    /// Removes the blocks whose filters show that none of their lines passes the line tests.
+    pub(crate) fn apply_filters(&self, units: &mut Vec<Unit>, findings: &mut Findings) {
+        if self.filter.is_empty() {
+            return;
+        }
+        let may_pass = |unit: &Unit| match &unit.source {
+            Source::Block(chosen, at) => {
+                chosen.may_pass.get_or_init(|| candidates(self.view, &chosen.listed, self.filter))[*at]
+            }
+            Source::Tail(..) | Source::Rebuilt(..) => true,
+        };
+        let (groups, mut passing): (Vec<_>, _) = (units.chunks(FILTER_UNITS).collect(), Vec::new());
+        let _ = in_order(&groups, &|group| group.iter().map(may_pass).collect(), &mut |_, more: Vec<bool>| {
+            passing.extend(more);
+            if (self.request.is_cancelled)() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        let (before, mut passing) = (units.len(), passing.into_iter());
+        units.retain(|_| passing.next().unwrap_or(true));
+        findings.outcome.blocks_skipped += (before - units.len()) as u64;
     }
 
     fn plan(&self, segment: &SegmentId) -> Plan {
@@ -118,18 +139,12 @@ impl Planner<'_> {
             matches[stream as usize] = *known.or_insert_with(|| (self.request.matches)(labels));
         }
         plan.headers.push(listed.clone());
-        let chosen = Arc::new(Chosen { listed, matches });
-        let (listed, mut may_pass) = (&chosen.listed, None);
-        for (at, block) in
-            listed.filed.header.blocks.iter().enumerate().filter(|(_, block)| block.tenant as usize == tenant)
-        {
+        let chosen = Arc::new(Chosen { listed, matches, may_pass: OnceLock::new() });
+        let blocks = chosen.listed.filed.header.blocks.iter().enumerate();
+        for (at, block) in blocks.filter(|(_, block)| block.tenant as usize == tenant) {
             match chosen.times(block, &self.request.range) {
-                Some((first, last))
-                    if may_pass.get_or_insert_with(|| candidates(self.view, listed, self.filter))[at] =>
-                {
-                    plan.units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at)));
-                }
-                Some(_) | None => plan.findings.outcome.blocks_skipped += 1,
+                Some((first, last)) => plan.units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at))),
+                None => plan.findings.outcome.blocks_skipped += 1,
             }
         }
     }
@@ -180,6 +195,8 @@ pub(crate) struct Chosen {
     pub(crate) listed: Arc<Listed>,
     /// Whether each stream of the tenant matches.
     matches: Vec<bool>,
+    /// Whether each block may have lines that pass the line tests.
+    may_pass: OnceLock<Vec<bool>>,
 }
 
 impl Chosen {
@@ -234,3 +251,6 @@ pub(crate) fn bounds_of(window: Window) -> (i64, i64) {
     let last = if window.0 == u32::MAX { i64::MAX } else { window.end().as_nanos().saturating_sub(1) };
     (first, if last < first { i64::MAX } else { last })
 }
+
+/// Number of units whose filters one thread checks at a time. Neighbours often share an extent, whose filters are read once.
+const FILTER_UNITS: usize = 16;

@@ -308,6 +308,30 @@ fn the_sink_can_end_a_scan() {
 }
 
 #[test]
+fn the_first_rows_of_a_busy_window_do_not_wait_for_all_filters() {
+    let world = World::searchable();
+    let line = |nth: i64| if nth % 2 == 0 { "quokka " } else { "wombat " }.repeat(80);
+    let rows = (0..1000).map(|nth| (0, at(nth), Vec::new(), line(nth))).collect();
+    world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![rows] }]);
+    world.store.seal(&segment(0), 0..1).unwrap();
+    let literals = vec![Literal { text: b"quokka".to_vec(), ignore_case: false }];
+    let tests =
+        [LineTest { negative: false, patterns: vec![LinePattern { literals, confirm: None, automaton: None }] }];
+    let segments = [segment(0)];
+    for newest_first in [false, true] {
+        let request = ScanRequest { tests: &tests, newest_first, ..ScanRequest::new("default", ALWAYS, &segments) };
+        let (pieces, all) = world.scan(&request);
+        assert_eq!((pieces.len(), all.blocks_skipped), (500, 500));
+        for [piece, next] in pieces.array_windows() {
+            let time = next.rows.timestamps[0];
+            assert!(if newest_first { time <= piece.rest } else { time >= piece.rest });
+        }
+        let first = world.store.scan(&request, &mut |_| ControlFlow::Break(())).unwrap();
+        assert!(first.blocks_skipped < 250, "{first:?}");
+    }
+}
+
+#[test]
 fn streams_are_listed_once() {
     let world = world();
     world.append(&segment(1), 0, &[BatchRows::plain(7, 0, 1), BatchRows::plain(0, 0, 1)]);
