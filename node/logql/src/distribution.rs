@@ -24,10 +24,10 @@ impl Distribution {
 
     /// Combines equal samples and sorts them.
     pub(crate) fn settle(&mut self) {
-        let mut recent = std::mem::take(&mut self.recent);
-        recent.sort_unstable_by_key(|value| rank(*value));
-        let same = recent.chunk_by(|one, other| rank(*one) == rank(*other));
-        self.counted.extend(same.map(|same| (same[0], same.len() as u64)));
+        // Integers sort faster than values that each comparison must convert.
+        let mut ranks: Vec<i64> = std::mem::take(&mut self.recent).into_iter().map(rank).collect();
+        ranks.sort_unstable();
+        self.counted.extend(ranks.chunk_by(i64::eq).map(|same| (value_of(same[0]), same.len() as u64)));
         // A stable sort is fast here, because it finds the parts that are in order and merges them.
         self.counted.sort_by_key(|(value, _)| rank(*value));
         self.counted.dedup_by(|next, kept| {
@@ -104,4 +104,10 @@ pub(crate) fn rank(value: f64) -> i64 {
     let bits = value.to_bits().cast_signed();
     // The order of negative numbers is the reverse of that of their bits.
     if bits < 0 { bits ^ i64::MAX } else { bits }
+}
+
+/// Returns the value with this [`rank`].
+fn value_of(rank: i64) -> f64 {
+    let bits = if rank < 0 { rank ^ i64::MAX } else { rank };
+    if rank == i64::MIN { f64::NAN } else { f64::from_bits(bits.cast_unsigned()) }
 }
