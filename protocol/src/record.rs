@@ -107,6 +107,10 @@ impl ChunkWriter {
     #[inline]
     pub fn push_bytes(&mut self, stream: u32, timestamp: Timestamp, metadata: &[u8], line: &[u8]) {
         debug_assert!((stream as usize) < self.stream_at.len());
+        if self.records.capacity() - self.records.len() < metadata.len() + line.len() + RECORD_HEAD_BYTES_MAX {
+            // Doubling would copy each byte once more on average.
+            self.records.reserve((15 * self.records.len()).min(GROWTH_BYTES_MAX));
+        }
         put_u64(&mut self.records, u64::from(stream));
         put_i64(&mut self.records, timestamp.as_nanos().wrapping_sub(self.last_timestamp));
         put_bytes(&mut self.records, metadata);
@@ -248,7 +252,16 @@ impl<'a> Iterator for Records<'a> {
 #[inline]
 fn take_text<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], VarintError> {
     let text = take_bytes(input)?;
-    if text.is_ascii() || std::str::from_utf8(text).is_ok() { Ok(text) } else { Err(VarintError::NotUtf8) }
+    if is_ascii(text) || std::str::from_utf8(text).is_ok() { Ok(text) } else { Err(VarintError::NotUtf8) }
+}
+
+/// Whether all bytes are ASCII. Faster for short lines than the standard library, which checks the last bytes one by one.
+#[inline]
+fn is_ascii(text: &[u8]) -> bool {
+    let Some(last) = text.last_chunk() else { return text.is_ascii() };
+    let bits =
+        text.as_chunks().0.iter().fold(u128::from_ne_bytes(*last), |bits, more| bits | u128::from_ne_bytes(*more));
+    bits & u128::from_ne_bytes([0x80; 16]) == 0
 }
 
 /// Bytes that are not the canonical encoding of a chunk.
@@ -268,6 +281,11 @@ pub enum ChunkError {
     #[error("the counts contradict the content")]
     Count,
 }
+
+/// Maximum size of a record's stream, time and two lengths.
+const RECORD_HEAD_BYTES_MAX: usize = 25;
+/// Maximum bytes that a [`ChunkWriter`] reserves in advance: the usual size of a chunk.
+const GROWTH_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -307,6 +325,14 @@ mod tests {
 
     fn rows() -> impl Strategy<Value = Vec<Row>> {
         vec((0u8..4, any::<i64>(), vec((".{0,4}", ".{0,4}"), 0..3), ".{0,12}"), 0..12)
+    }
+
+    #[test]
+    fn a_byte_outside_ascii_is_found_at_any_place() {
+        for (len, place) in (0..70).flat_map(|len| (0..=len).map(move |place| (len, place))) {
+            let text: Vec<u8> = (0..len).map(|at| if at == place { 0x80 } else { 0x7f }).collect();
+            assert_eq!(is_ascii(&text), place == len);
+        }
     }
 
     proptest! {

@@ -188,7 +188,11 @@ fn group(split: &Split, grouped: &mut Vec<u32>) {
 
 /// Copies the values into one buffer for each hole, so that encoding a column does not read the lines again.
 fn collect(split: &Split, rows: &[u32], buffer: &[u8], holes: &mut [Hole]) {
-    holes.iter_mut().for_each(Hole::clear);
+    for hole in &mut *holes {
+        hole.bytes.clear();
+        hole.spans.clear();
+        hole.spans.reserve(rows.len());
+    }
     for row in rows {
         for (span, hole) in split.holes(*row as usize).iter().zip(&mut *holes) {
             hole.push(buffer, *span);
@@ -230,11 +234,6 @@ impl Level {
 }
 
 impl Hole {
-    fn clear(&mut self) {
-        self.bytes.clear();
-        self.spans.clear();
-    }
-
     #[inline]
     fn push(&mut self, buffer: &[u8], span: Span) {
         self.spans.push(Span { start: self.bytes.len() as u32, len: span.len });

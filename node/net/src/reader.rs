@@ -70,8 +70,7 @@ impl<S: AsyncRead + Unpin> Reader<S> {
             let missing = wanted - self.message.len();
             let taken = missing.min(self.end - self.start);
             if self.message.capacity() - self.message.len() < taken {
-                // Doubles the buffer, up to the announced length.
-                self.message.reserve(missing.min(self.message.len().max(BUFFER_BYTES)));
+                self.message.reserve(missing.min(BUFFER_BYTES.max(self.message.len() * GROWTH)));
             }
             self.message.extend_from_slice(&self.buffer[self.start..self.start + taken]);
             self.start += taken;
@@ -99,6 +98,8 @@ impl From<io::Error> for ReadError {
 pub(crate) const END: u32 = u32::MAX;
 /// Size of the read buffer in bytes: two yamux frames.
 const BUFFER_BYTES: usize = 32 << 10;
+/// Maximum bytes reserved for each received byte of a message. High, because the buffer is copied whenever it grows.
+const GROWTH: usize = 64;
 
 #[cfg(test)]
 mod tests {
