@@ -75,9 +75,10 @@ NODES := 1
 BENCH := summary
 
 # Uses the profile `dev`, because cargo's profile for benchmarks would compile RocksDB again. For the detailed benchmarks
-# of all crates, run `cargo bench --workspace --benches --profile dev`.
+# of all crates, run `cargo bench --workspace --benches --profile dev`. BINARY selects another build for the nodes.
 bench: setup
-	LOGMESH_BENCH_BYTES=$$(awk 'BEGIN { printf "%.0f", $(GB) * 1e9 }') LOGMESH_BENCH_NODES=$(NODES) \
+	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) \
+		LOGMESH_BENCH_BYTES=$$(awk 'BEGIN { printf "%.0f", $(GB) * 1e9 }') LOGMESH_BENCH_NODES=$(NODES) \
 		cargo bench --workspace --bench node --profile dev -- '$(BENCH)'
 
 bench-page: setup-tests
