@@ -150,6 +150,25 @@ fn the_status_check_succeeds_while_records_arrive() {
 }
 
 #[test]
+fn only_a_node_that_has_always_been_alone_does_not_wait_for_others() {
+    let _turn = one_at_a_time();
+    for nodes in [1, 2] {
+        let mut mesh = Mesh::start(nodes, &[]);
+        let node = &mut mesh.nodes[0];
+        node.plan.seeds.clear();
+        for loses_disk in [false, true] {
+            node.terminate();
+            if loses_disk {
+                std::fs::remove_dir_all(&node.plan.data).expect("the directory exists");
+            }
+            let before = node.log().len();
+            node.restart();
+            assert_eq!(node.log()[before..].contains("has always been alone"), nodes == 1 && !loses_disk);
+        }
+    }
+}
+
+#[test]
 fn a_restarted_node_with_a_wrong_secret_is_not_ready() {
     let _turn = one_at_a_time();
     let mut mesh = Mesh::start(2, &[]);

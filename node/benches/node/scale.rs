@@ -55,6 +55,8 @@ fn start_with_much_data() {
     let mut mesh = Mesh::start(1, SETTINGS);
     store(&mesh, "json", 1_000_000_000, &(now_nanos() / HOUR * HOUR - 1).to_string());
     mesh.nodes[0].terminate();
+    // A single node needs no seeds. With seeds, it would look for other nodes for a second.
+    mesh.nodes[0].plan.seeds.clear();
     let settings = Settings { pack_after: Duration::ZERO, ..Settings::default() };
     let (stored, found) = Store::open(&mesh.nodes[0].plan.data.join("store"), settings).expect("the store opens");
     // The latest segments contain the node's own events.
@@ -77,13 +79,13 @@ fn start_with_much_data() {
             assert!(began.elapsed() < Duration::from_secs(60), "{}", mesh.nodes[0].log());
             std::thread::sleep(Duration::from_millis(2));
         }
-        let took = began.elapsed();
+        let took = began.elapsed().as_millis();
         std::thread::sleep(Duration::from_secs(5));
         let memory = megabytes(mesh.nodes[0].memory("VmRSS"));
         let query = format!("sum by (host) (count_over_time({ALL}[30d]))");
         let count = || timed(&mesh, INSTANT, &[("query", &query)]);
         let counts = format!("first {}, then {}", count().shown(), median(count).shown());
-        println!("  from start to answer: {took:.0?}; memory at rest: {memory}; count by stream label: {counts}");
+        println!("  from start to answer: {took} ms; memory at rest: {memory}; count by stream label: {counts}");
         mesh.nodes[0].terminate();
     }
 }

@@ -22,6 +22,9 @@ pub(super) struct JoinWatcher {
     pub(super) node: NodeId,
     /// The name or id of the lost node that this one should replace. Empty if there is none.
     pub(super) replace: String,
+    /// Whether this node has seeds, has seen other nodes, or has no saved state. A node that has lost its disk learns of
+    /// its mesh only when the other nodes call it.
+    pub(super) expects_others: bool,
     pub(super) gossip: Arc<Gossip>,
     pub(super) mesh: Mesh,
     pub(super) seen: watch::Receiver<Arc<Seen>>,
@@ -84,6 +87,10 @@ impl JoinWatcher {
     /// Waits until a live peer has the same member table as this node, or until the time for the search is over.
     /// Returns `None` if the state machine has stopped.
     async fn search(&self) -> Option<Join> {
+        if !self.expects_others && !self.knows_others().await? {
+            info!("this node has always been alone");
+            return Some(Join::Joined(None));
+        }
         // During this wait, gossip resolves the addresses of the seeds. `other_seeds` can then leave out a seed that is
         // this node itself.
         if timeout(LOOK_AROUND, self.until_met()).await.is_ok() {

@@ -151,14 +151,15 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     let settings = shared_settings::recovered(&config.mesh, &changes);
     let mut machine = config.machine();
     settings.apply(&mut machine);
+    let expects_others = recovered.state.is_empty() || !config.own.seeds.is_empty() || !contacts.names.is_empty();
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let (connections_max, names) = (descriptors.connections, contacts.names);
-    let rooms =
-        Rooms { clock, config, store, net, incoming, gossip, listener, sockets, connections_max, replica, names };
-    join(rooms, node, settings, admin.map(|admin| (admin, oidc)))
+    let components =
+        Components { clock, config, store, net, incoming, gossip, listener, sockets, connections_max, replica, names };
+    join(components, node, settings, admin.map(|admin| (admin, oidc)), expects_others)
 }
 
-struct Rooms {
+struct Components {
     clock: Clock,
     config: Config,
     store: Store,
@@ -175,13 +176,14 @@ struct Rooms {
 
 /// Starts the tasks that connect the crates.
 fn join(
-    rooms: Rooms,
+    components: Components,
     node: NodeId,
     settings: MeshSettings,
     auth: Option<(Token, Option<Oidc>)>,
+    expects_others: bool,
 ) -> Result<Running, RunError> {
-    let Rooms { clock, config, store, net, incoming, gossip, listener, sockets, connections_max, replica, names } =
-        rooms;
+    let Components { clock, config, store, net, incoming, gossip, listener, sockets, connections_max, replica, names } =
+        components;
     let metrics = metrics_of(&store);
     let (mesh, commands) = Mesh::new();
     let (stopped_sender, stopped) = oneshot::channel();
@@ -246,7 +248,7 @@ fn join(
     tokio::spawn(tasks::take_frames(incoming.frames, mesh.clone(), metrics));
     tokio::spawn(tasks::answer_requests(incoming.requests, local));
     let replace = app.config.replace.clone();
-    tokio::spawn(JoinWatcher { node, replace, gossip, mesh: mesh.clone(), seen, join }.run());
+    tokio::spawn(JoinWatcher { node, replace, expects_others, gossip, mesh: mesh.clone(), seen, join }.run());
     let listeners = sockets.serve(&app.intake, &app.metrics, state.subscribe());
     let (http_end, http) = serve(app, listener, connections_max);
     Ok(Running { mesh, stopped, state, end, duplicate, audit, listeners, http_end, http, store, gossip_interval })
