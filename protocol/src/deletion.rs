@@ -152,10 +152,15 @@ impl DeletionTable {
         self.rows.len() != before
     }
 
-    /// Fails if this tenant, or all tenants together, have reached the maximum number of deletions.
+    /// Fails if this tenant, or all tenants together, have reached the maximum number of deletions. Cancelled ones count,
+    /// because they keep their rows.
     pub fn admit(&self, tenant: &str) -> Result<(), TooMany> {
-        if self.of(tenant).count() >= REQUESTS_PER_TENANT_MAX {
+        let own = self.rows().filter(|row| row.tenant == tenant).count();
+        if own >= REQUESTS_PER_TENANT_MAX {
             return Err(TooMany::OfTenant);
+        }
+        if own >= FEW_REQUESTS && self.rows.len() >= REQUESTS_MAX - REQUESTS_RESERVED {
+            return Err(TooMany::Reserved);
         }
         // This limit is lower than `ROWS_MAX`, which leaves space for deletions that other nodes accept during a
         // partition.
@@ -192,9 +197,14 @@ impl DeletionTable {
 pub enum TooMany {
     /// The tenant has reached its limit.
     #[error(
-        "this tenant has {REQUESTS_PER_TENANT_MAX} delete requests already; they expire with the data that they cover"
+        "this tenant has {REQUESTS_PER_TENANT_MAX} delete requests already, including cancelled ones; they expire with the data that they cover"
     )]
     OfTenant,
+    /// The remaining rows are reserved for other tenants.
+    #[error(
+        "the remaining delete requests are reserved for tenants with fewer than {FEW_REQUESTS}; requests expire with the data that they cover"
+    )]
+    Reserved,
     /// All tenants together have reached the limit.
     #[error("there are {REQUESTS_MAX} delete requests already; they expire with the data that they cover")]
     OfAll,
@@ -214,6 +224,9 @@ pub const REQUESTS_MAX: usize = 2_048;
 /// up to [`REQUESTS_MAX`] deletions. Further rows are ignored until others expire.
 pub const ROWS_MAX: usize = 3 * REQUESTS_MAX;
 
+/// The part of [`REQUESTS_MAX`] that only tenants with fewer than [`FEW_REQUESTS`] deletions can use.
+const REQUESTS_RESERVED: usize = 512;
+const FEW_REQUESTS: usize = 16;
 /// Maximum length of a tenant's name.
 const TENANT_BYTES_MAX: usize = 256;
 const VERSION: u8 = 1;
@@ -321,14 +334,20 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_limited_and_cancelled_ones_do_not_count() {
+    fn requests_are_limited_and_cancelled_ones_count() {
         let of = |number: usize| row(2 * number as i64, false);
         let mut full = table((0..REQUESTS_PER_TENANT_MAX).map(of));
         assert_eq!((full.admit("t0"), full.admit("t1")), (Err(TooMany::OfTenant), Ok(())));
         full.merge([row(0, true)]);
-        assert_eq!(full.admit("t0"), Ok(()));
+        assert_eq!(full.admit("t0"), Err(TooMany::OfTenant));
         full.merge((0..ROWS_MAX + 9).map(of));
         assert_eq!((full.rows().count(), full.admit("t1")), (ROWS_MAX, Err(TooMany::OfAll)));
+    }
+
+    #[test]
+    fn the_last_rows_are_reserved_for_tenants_with_few() {
+        let crowded = table((0..(REQUESTS_MAX - REQUESTS_RESERVED) as i64).map(|number| row(number, true)));
+        assert_eq!((crowded.admit("t0"), crowded.admit("other")), (Err(TooMany::Reserved), Ok(())));
     }
 
     #[test]
