@@ -6,6 +6,7 @@
 //! kernel's queue.
 
 mod activity;
+mod arriving;
 mod socket;
 
 use std::io::{self, ErrorKind};
@@ -36,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use self::activity::{Activity, Busy, Idle, Watched};
+use self::arriving::Arriving;
 use self::socket::Client;
 use super::body::discard_stream;
 use super::held::hold;
@@ -224,6 +226,7 @@ impl Connection {
         let is_http2 = request.version() == Version::HTTP_2;
         request.extensions_mut().insert(ConnectInfo(self.peer));
         request.extensions_mut().insert(Arc::downgrade(&busy));
+        let request = request.map(|body| Arriving::new(body, Arc::downgrade(&busy)));
         let Ok(response) = TowerToHyperService::new(self.router).call(request).await;
         let response = hold(response, busy.clone());
         Ok(if is_http2 { response.map(|body| Body::new(Watched::new(body, busy))) } else { response })

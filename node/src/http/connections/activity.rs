@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, Bytes, HttpBody};
@@ -64,6 +65,8 @@ impl Idle {
 /// The activity of one connection.
 pub(super) struct Activity {
     idle: Arc<Idle>,
+    /// The number of the next request.
+    next: AtomicU64,
     requests: Mutex<Requests>,
     /// Cancelled when a new connection replaces this one.
     pub(super) close: CancellationToken,
@@ -71,7 +74,6 @@ pub(super) struct Activity {
 
 #[derive(Default)]
 struct Requests {
-    next: u64,
     /// The requests in progress, each with the time since which its answer waits for the client.
     running: BTreeMap<u64, Option<Instant>>,
     /// The key among the idle connections, and the time at which it was added. `None` while requests are in progress.
@@ -83,20 +85,13 @@ impl Activity {
     pub(super) fn new(idle: Arc<Idle>) -> Arc<Self> {
         let close = CancellationToken::new();
         let requests = Requests { idle: Some((idle.add(close.clone()), Instant::now())), ..Requests::default() };
-        Arc::new(Self { idle, requests: Mutex::new(requests), close })
+        Arc::new(Self { idle, next: AtomicU64::new(0), requests: Mutex::new(requests), close })
     }
 
     /// Begins a request. Returns `None` if the connection is already being closed.
     pub(super) fn begin(self: &Arc<Self>) -> Option<Arc<Busy>> {
-        let mut requests = self.requests.lock();
-        if requests.idle.is_some_and(|(key, _)| !self.idle.remove(key)) {
-            return None;
-        }
-        requests.idle = None;
-        requests.next += 1;
-        let request = requests.next;
-        requests.running.insert(request, None);
-        Some(Arc::new(Busy { activity: self.clone(), request }))
+        let request = self.next.fetch_add(1, Ordering::Relaxed);
+        Some(Arc::new(Busy { activity: self.clone(), request })).filter(|busy| busy.resume())
     }
 
     /// Waits until the connection has been idle for [`IDLE_MAX`], or a [`Watched`] answer has waited for [`STALL_MAX`].
@@ -133,13 +128,26 @@ pub(super) struct Busy {
 }
 
 impl Busy {
-    /// Stops counting the request. Further calls do nothing.
-    pub(super) fn end(&self) {
-        let Activity { idle, requests, close } = &*self.activity;
+    /// Stops counting the request. Returns whether it was counted.
+    pub(super) fn end(&self) -> bool {
+        let Activity { idle, requests, close, .. } = &*self.activity;
         let mut requests = requests.lock();
-        if requests.running.remove(&self.request).is_some() && requests.running.is_empty() {
+        let was_counted = requests.running.remove(&self.request).is_some();
+        if was_counted && requests.running.is_empty() {
             requests.idle = Some((idle.add(close.clone()), Instant::now()));
         }
+        was_counted
+    }
+
+    /// Counts the request. Returns false if the connection is already being closed.
+    pub(super) fn resume(&self) -> bool {
+        let mut requests = self.activity.requests.lock();
+        if requests.idle.is_some_and(|(key, _)| !self.activity.idle.remove(key)) {
+            return false;
+        }
+        requests.idle = None;
+        requests.running.insert(self.request, None);
+        true
     }
 
     fn set_waiting(&self, is_waiting: bool) {
