@@ -71,19 +71,25 @@ impl Delete {
 
     fn delete(&self, node: &Node<'_>, logql: &str) -> Result<Exit, Failure> {
         let range = self.period.range(now());
-        let count = node.count(logql, &range)?;
         let mut out = io::stdout().lock();
-        if count == 0 {
-            warn("nothing was deleted: the query found no entries in this time range");
-            return Ok(Exit::Done);
-        }
         let [start, end] = [range.start, range.end].map(|time| local_time(time.as_nanos()));
-        let entries = if count == 1 { "entry" } else { "entries" };
-        writeln!(out, "{} {entries} from {start} to {end}:", human_count(count))?;
-        let examples = node.examples(logql, &range)?;
-        entries::print(&mut out, &examples, (Direction::Backward, EXAMPLES_MAX), (Output::Default, Paint::stdout()))?;
-        if count > EXAMPLES_MAX {
-            writeln!(out, "…")?;
+        match node.count(logql, &range)? {
+            Some(0) => {
+                warn("nothing was deleted: the query found no entries in this time range");
+                return Ok(Exit::Done);
+            }
+            Some(count) => {
+                let entries = if count == 1 { "entry" } else { "entries" };
+                writeln!(out, "{} {entries} from {start} to {end}:", human_count(count))?;
+                let (examples, style) = (node.examples(logql, &range)?, (Output::Default, Paint::stdout()));
+                entries::print(&mut out, &examples, (Direction::Backward, EXAMPLES_MAX), style)?;
+                if count > EXAMPLES_MAX {
+                    writeln!(out, "…")?;
+                }
+            }
+            None => {
+                writeln!(out, "the entries from {start} to {end} are not shown, because this token cannot read them")?
+            }
         }
         if !self.yes && !confirmed(&mut out)? {
             writeln!(out, "nothing was deleted")?;
@@ -112,8 +118,9 @@ impl Node<'_> {
         self.tenant.map(|tenant| ("X-Scope-OrgID", tenant))
     }
 
-    /// Returns the number of entries that match. The range includes its end, as in a delete request.
-    fn count(&self, logql: &str, range: &TimeRange) -> Result<u64, Failure> {
+    /// Returns the number of entries that match, or `None` if the token cannot read them. The range includes its end,
+    /// as in a delete request.
+    fn count(&self, logql: &str, range: &TimeRange) -> Result<Option<u64>, Failure> {
         #[derive(Deserialize)]
         struct Reply {
             data: Data,
@@ -142,12 +149,15 @@ impl Node<'_> {
         };
         let time = range.end.as_nanos().to_string();
         let answer = self.ask("/loki/api/v1/query", &[("query", &query), ("time", &time)]);
+        if matches!(answer, Err(ClientError::Refused { status: 403, .. })) {
+            return Ok(None);
+        }
         let answer = answer.map_err(|error| located(logql, error))?;
         if answer.complete == Some(false) {
             warn("some nodes are away; a deletion also covers the matching entries that only they have");
         }
         let reply: Reply = answer.json(&self.client)?;
-        Ok(reply.data.result.first().and_then(|sample| sample.value.1.parse().ok()).unwrap_or(0))
+        Ok(Some(reply.data.result.first().and_then(|sample| sample.value.1.parse().ok()).unwrap_or(0)))
     }
 
     /// Returns the newest entries that match, at most [`EXAMPLES_MAX`].

@@ -43,9 +43,12 @@ fn about_certificate(error: &CertificateError) -> String {
             "its certificate has expired or is not valid yet. Check the clock of this host, or replace the certificate"
                 .to_owned()
         }
-        other => format!(
-            "its certificate is invalid ({other}). It must be a server's certificate, not an authority's (CA:TRUE). \
-             `logmesh keygen --tls` makes one"
-        ),
+        // rustls has no variant for this error.
+        CertificateError::Other(cause) if format!("{cause:?}").contains("CaUsedAsEndEntity") => {
+            "its certificate is that of an authority (CA:TRUE), not of a server. Make a new one with `logmesh keygen --tls`, \
+             or with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE -addext subjectAltName=DNS:HOST`"
+                .to_owned()
+        }
+        other => format!("its certificate is invalid ({other}). `logmesh keygen --tls` makes a valid one"),
     }
 }
