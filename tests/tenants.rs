@@ -5,9 +5,11 @@ mod fairness;
 #[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
 mod harness;
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
-use harness::{Client, Mesh, Node, Protocol, Reply, Tail, eventually, now_nanos, records, run_logmesh};
+use harness::{Client, Mesh, Node, NodePlan, Protocol, Reply, Tail, eventually, now_nanos, records, run_logmesh};
 use serde_json::{Value, json};
 
 #[test]
@@ -53,6 +55,25 @@ fn a_tenant_beyond_its_rate_gets_a_429_for_a_large_body_that_is_not_decoded() {
 }
 
 #[test]
+fn bodies_that_store_nothing_count_for_the_rate() {
+    let mesh = Mesh::start(1, &[]);
+    command(&mesh.nodes[0], &["limits", "set", "bytes_per_second", "100"]);
+    let padding = " ".repeat(100_000);
+    let old = json!({"streams": [{"stream": {"a": "b"}, "values": [["1000", padding]]}]}).to_string();
+    let padded = json!({"streams": [stream(json!({"a": "b"}), "x")]}).to_string() + &padding;
+    for (tenant, encoding, body, status) in [
+        ("old", "identity", &old, 400),
+        ("no-json", "identity", &padding, 400),
+        ("no-gzip", "gzip", &padding, 400),
+        ("padded", "identity", &padded, 204),
+    ] {
+        let headers = [("X-Scope-OrgID", tenant), ("Content-Type", "application/json"), ("Content-Encoding", encoding)];
+        let push = || mesh.client(0).post("/loki/api/v1/push", &headers, body.as_bytes()).unwrap().status;
+        assert_eq!([push(), push()], [status, 429], "{tenant}");
+    }
+}
+
+#[test]
 fn each_limit_of_queries_is_named_and_counted() {
     let mesh = Mesh::start(1, &[]);
     let (node, client) = (&mesh.nodes[0], &mesh.client(0));
@@ -63,6 +84,8 @@ fn each_limit_of_queries_is_named_and_counted() {
         ("query.range_max", "1h", "query", r#"query=rate({app="a"}[2h])"#),
         ("query.entries_max", "5", "query_range", r#"query={app="a"}&limit=6"#),
         ("query.series_max", "1", "query", r#"query=rate({app=~"a|b"}[1h])"#),
+        ("query.series_max", "1", "series", r#"match[]={app=~"a|b"}"#),
+        ("query.series_max", "1", "index/volume", r#"query={app=~"a|b"}&limit=9"#),
         ("query.scanned_bytes_max", "5B", "query_range", r#"query={app="a"} |= "absent""#),
     ] {
         push(client, name, &streams);
@@ -173,13 +196,47 @@ fn rules_drop_and_redact_lines_metadata_and_labels() {
 }
 
 #[test]
+fn rules_find_fields_by_name() {
+    let mesh = Mesh::start(1, &[]);
+    command(&mesh.nodes[0], &["rules", "add", "r", "--redact", "--regex", r"password=(?P<secret>\S+)"]);
+    let values = json!([[now_nanos().to_string(), "a line", {"password": "hunter2"}]]);
+    push(&mesh.client(0), "t", &json!([{"stream": {"a": "b", "db_password": "hunter2"}, "values": values}]));
+    let stored = read(&mesh.client(0), "t", "query_range", "query={a=`b`}").text();
+    assert!(stored.contains(r#""password":"[redacted]""#) && !stored.contains("hunter2"), "{stored}");
+}
+
+#[test]
+fn the_log_does_not_quote_rejected_records_that_rules_would_redact() {
+    let (directory, address) = (tempfile::tempdir().unwrap(), harness::free_address());
+    let arguments = vec!["--listen".to_owned(), format!("syslog+tcp://{address}")];
+    let mut node = NodePlan { arguments, ..NodePlan::new(directory.path(), "a") }.start();
+    node.wait_ready();
+    command(&node, &["rules", "add", "mail", "--redact", "--preset", "email"]);
+    // The node cuts the line, and then cannot add the metadata that says so.
+    command(&node, &["limits", "set", "line_bytes_max", "3"]);
+    command(&node, &["limits", "set", "metadata_entries_max", "0"]);
+    TcpStream::connect(address).unwrap().write_all(b"<13>1 - host bob@example.org - - - a line\n").unwrap();
+    let log = eventually(DEADLINE, "a warning", || Some(node.log()).filter(|log| log.contains("was rejected")));
+    assert!(log.contains("limits.metadata_entries_max") && !log.contains("bob@"), "{log}");
+}
+
+#[test]
+fn a_misspelt_parameter_changes_nothing() {
+    let mesh = Mesh::start(1, &[]);
+    for path in ["limits?name=burst&value=1s", "rules?name=r&action=drop&regex=a", "retention?class=c&keep=1h"] {
+        let reply = mesh.client(0).post(&format!("/logmesh/v1/{path}&tennant=web"), &[], b"").unwrap();
+        assert!(reply.status == 400 && reply.text().contains("tennant"), "{path}");
+    }
+}
+
+#[test]
 fn invalid_changes_are_explained() {
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["rules", "add", "r", "--drop", "--regex", "a"]);
     for (arguments, why) in [
         ("limits set bytes_per_secnd 1", "did you mean limits.bytes_per_second"),
         ("limits set bytes_per_second 0", "at least 1"),
-        ("limits set bytes_per_second 1 --tenant=", "a tenant must have"),
+        ("limits set bytes_per_second 1 --tenant=", "unknown or empty"),
         ("limits set line_bytes_max 4MiB", "half a batch"),
         ("rules add r --drop --regex b", "another rule is named r"),
         ("rules add all --drop", "would drop all records"),

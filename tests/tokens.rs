@@ -1,5 +1,7 @@
 //! Access control: safe defaults, tokens and their revocation, tenants, and the audit trail.
 
+#[path = "tokens/abuse.rs"]
+mod abuse;
 #[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
 mod harness;
 #[path = "tokens/routes.rs"]
@@ -146,11 +148,23 @@ fn the_audit_trail_says_who_did_what_and_survives_a_stop() {
         "anna from 127.0.0.1: 403 POST /loki/api/v1/labels",
         r#"admin.token from 127.0.0.1: 404 POST /logmesh/v1/forget node="z""#,
         &format!(r#"admin.token from 127.0.0.1: 204 DELETE /logmesh/v1/tokens id="{id}""#),
-        "unknown client from 127.0.0.1: 401 GET /logmesh/v1/whoami",
+        &format!("token {id} from 127.0.0.1: 401 GET /logmesh/v1/whoami"),
     ] {
         assert!(trail.contains(expected), "{expected} is not in\n{trail}");
     }
     assert!(!trail.contains(&token[20..]));
+}
+
+#[test]
+fn a_token_that_cannot_read_deletes_without_a_preview() {
+    let _turn = one_at_a_time();
+    let mesh = Mesh::start(1, TOKENS);
+    let (token, node) = (create(&mesh.nodes[0], "--right delete"), mesh.client(0).url(""));
+    mesh.client(0).post("/logmesh/v1/lines?a=b", &[], b"line").unwrap();
+    for (flags, left) in [(&[][..], 1), (&["--yes"], 0)] {
+        let (.., log) = run_logmesh(&[&["delete", "{a=`b`}", "--node", &node, "--token", &token], flags].concat());
+        assert_eq!(harness::count(&mesh.client(0), "{a=`b`}"), left, "{log}");
+    }
 }
 
 #[test]

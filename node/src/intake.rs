@@ -13,7 +13,7 @@ use logmesh_protocol::time::Timestamp;
 use logmesh_store::{Commit, CommitError, SettingChanges, Store};
 use tokio::sync::{oneshot, watch};
 
-use self::enforce::{Rules, enforce};
+use self::enforce::{Rules, charge_waste, enforce};
 pub(crate) use self::error::IntakeError;
 use crate::clock::Clock;
 use crate::config::Config;
@@ -49,12 +49,16 @@ pub(crate) struct Delivery {
     pub(crate) tenant: String,
     /// Number of copies to wait for. Values above `mesh.copies` mean all copies.
     pub(crate) copies: u8,
+    /// Whether the reasons for rejections go only to the sender, and not to the log or the status of the node.
+    pub(crate) is_answered: bool,
 }
 
 /// A delivery that may be read and decoded.
 pub(crate) struct Admitted {
     delivery: Delivery,
-    tenant: Tenant,
+    pub(crate) tenant: Tenant,
+    /// The size of the body after decompression, if the caller knows it.
+    pub(crate) body_bytes: usize,
     /// The memory of the delivery. The caller grows it to cover the received bytes and the decoded records.
     pub(crate) share: Share,
     /// The positions of collection. They are stored in the same atomic write as the records.
@@ -78,7 +82,7 @@ pub(crate) struct Stored {
 impl Delivery {
     /// Returns a delivery that waits for the default number of copies.
     pub(crate) fn new(protocol: &'static str, tenant: String) -> Self {
-        Self { protocol, tenant, copies: DEFAULT_COPIES }
+        Self { protocol, tenant, copies: DEFAULT_COPIES, is_answered: false }
     }
 }
 
@@ -124,6 +128,7 @@ impl Intake {
         loop {
             let attempt = async {
                 let (mut admitted, decode) = (self.admit(delivery.clone())?, decode.clone());
+                admitted.body_bytes = bytes;
                 admitted.share.grow(2 * bytes).await?;
                 self.store(admitted, move |limits, now| decode(limits, now)).await
             };
@@ -142,6 +147,7 @@ impl Intake {
         tenant.check_push()?;
         Ok(Admitted {
             delivery,
+            body_bytes: 0,
             positions: SettingChanges::default(),
             share: self.budget.share_of(tenant.memory()),
             tenant,
@@ -161,16 +167,21 @@ impl Intake {
         let decoder = tenant.start_decoding().await?;
         let classifier = self.policies.retention().classifier(&tenant.name, self.settings.current().retention);
         let (limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
-        let past_max = limits.past_max;
+        let (past_max, body_bytes) = (limits.past_max, admitted.body_bytes);
         let decoded = run_blocking(move || {
             let _decoder = decoder;
-            let mut accepted = decode(&limits, now)?;
+            let decoded = decode(&limits, now);
+            charge_waste(&tenant, body_bytes, decoded.as_ref().ok());
+            let mut accepted = decoded?;
             let effects = enforce(&rules, &tenant, &limits, &mut accepted)?;
             let groups = classifier.with_moved(effects.moved_labels()).divide(&mut accepted, now);
             Ok::<_, IntakeError>((accepted, groups, effects, tenant))
         });
         let (mut accepted, groups, effects, tenant) = decoded.await??;
         tenant.on_rejected(&mut accepted.rejected);
+        if !admitted.delivery.is_answered {
+            effects.withhold_quotes(&mut accepted.rejected);
+        }
         let mut postponed = self.postpone_untimely(&accepted.rejected, past_max).await;
         // A position must not pass records that may still be accepted.
         if let Some(error) = postponed.take_if(|_| !admitted.positions.is_empty()) {

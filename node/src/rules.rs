@@ -87,14 +87,17 @@ impl Rule {
     }
 
     /// Redacts `text`, and returns whether it has changed. The text grows by at most `spare_bytes`, which are reduced
-    /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match.
-    fn redact(&self, text: &mut Cow<'_, str>, spare_bytes: &mut usize) -> bool {
+    /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match. `name` is
+    /// the name of the field whose value is `text`.
+    fn redact(&self, name: Option<&str>, text: &mut Cow<'_, str>, spare_bytes: &mut usize) -> bool {
         let Some(pattern) = &self.pattern else { return false };
+        // Presets do not depend on names, so they need no second search.
+        let name = name.filter(|_| self.definition.preset.is_none());
         let replacement = self.definition.replacement.as_deref().unwrap_or(REPLACEMENT);
-        let Some(mut redacted) = pattern.replace(text, replacement) else { return false };
+        let Some(mut redacted) = pattern.replace(name, text, replacement) else { return false };
         let bytes_max = text.len() + *spare_bytes;
         if redacted.len() > bytes_max {
-            redacted = pattern.replace(text, "*").expect("the pattern has just matched");
+            redacted = pattern.replace(name, text, "*").expect("the pattern has just matched");
         }
         *spare_bytes = bytes_max - redacted.len();
         *text = Cow::Owned(redacted);
@@ -133,6 +136,11 @@ impl<'a> Filter<'a> {
         (!rules.is_empty()).then_some(Self { rules, limits })
     }
 
+    /// Returns whether any of the rules redacts.
+    pub(crate) fn redacts(&self) -> bool {
+        self.rules.iter().any(|(rule, _)| rule.definition.action == Action::Redact)
+    }
+
     /// Returns the redacted labels of a stream, and the rules for its records.
     pub(crate) fn stream(&self, labels: &Labels) -> (Labels, StreamRules) {
         let mut pairs: Vec<_> = labels.iter().map(|(name, value)| (name, Cow::from(value))).collect();
@@ -141,9 +149,9 @@ impl<'a> Filter<'a> {
             if rule.selector.as_ref().is_some_and(|selector| !selector.matches(labels)) {
                 continue;
             }
-            let redact = |changed, (_, value): &mut (_, Cow<'_, str>)| {
+            let redact = |changed, (name, value): &mut (&str, Cow<'_, str>)| {
                 let mut spare_bytes = self.limits.label_value_bytes_max.saturating_sub(value.len());
-                rule.redact(value, &mut spare_bytes) || changed
+                rule.redact(Some(name), value, &mut spare_bytes) || changed
             };
             match rule.definition.action {
                 Action::Drop => rules.drops.push(at),
@@ -172,8 +180,10 @@ impl<'a> Filter<'a> {
         let mut metadata_spare_bytes = self.limits.metadata_bytes_max.saturating_sub(metadata.len());
         for &(at, mut changed) in &rules.redactions {
             let (rule, count) = &mut self.rules[at];
-            changed |= rule.redact(&mut line, &mut line_spare_bytes);
-            pairs.iter_mut().for_each(|(_, value)| changed |= rule.redact(value, &mut metadata_spare_bytes));
+            changed |= rule.redact(None, &mut line, &mut line_spare_bytes);
+            pairs
+                .iter_mut()
+                .for_each(|(name, value)| changed |= rule.redact(Some(name), value, &mut metadata_spare_bytes));
             *count += u64::from(changed);
         }
         if pairs.iter().all(|(_, value)| matches!(value, Cow::Borrowed(_))) {

@@ -2,7 +2,7 @@
 //! never blocks the caller, and has a limited rate. Records that cannot be stored go to the node's log instead.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use logmesh_ingest::{Limits, loki_push};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{Budget, Mesh, NodeState, Push};
 use crate::clock::Clock;
@@ -21,18 +21,22 @@ use crate::clock::Clock;
 pub(crate) struct Recorder {
     queue: mpsc::Sender<(Timestamp, OwnRecord)>,
     dropped: Arc<AtomicU64>,
+    /// The size of the details in the queue.
+    details_bytes: Arc<AtomicUsize>,
 }
 
 /// The records that wait to be stored.
 pub(crate) struct RecordQueue {
     queue: mpsc::Receiver<(Timestamp, OwnRecord)>,
     dropped: Arc<AtomicU64>,
+    details_bytes: Arc<AtomicUsize>,
 }
 
 /// A sentence with structured metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OwnRecord {
     pub(crate) line: String,
+    details: Option<String>,
     metadata: Value,
 }
 
@@ -50,7 +54,16 @@ impl OwnRecord {
             Level::Info => "info",
             Level::Warn => "warn",
         };
-        Self { line, metadata: json!({ "detected_level": level, "event": event }) }
+        Self { line, details: None, metadata: json!({ "detected_level": level, "event": event }) }
+    }
+
+    /// Continues the stored line with text from a client. It can contain secrets, so it never reaches the node's log.
+    pub(crate) fn with_details(self, details: String) -> Self {
+        Self { details: Some(details), ..self }
+    }
+
+    fn stored_line(&self) -> String {
+        format!("{}{}", self.line, self.details.as_deref().unwrap_or_default())
     }
 
     /// Adds metadata.
@@ -64,11 +77,18 @@ impl Recorder {
     /// Returns a recorder, and the queue for its writer. Beyond `queued_max`, records are only logged and counted.
     pub(crate) fn new(queued_max: usize) -> (Self, RecordQueue) {
         let ((sender, queue), dropped) = (mpsc::channel(queued_max), Arc::<AtomicU64>::default());
-        (Self { queue: sender, dropped: dropped.clone() }, RecordQueue { queue, dropped })
+        let queue = RecordQueue { queue, dropped, details_bytes: Arc::default() };
+        (Self { queue: sender, dropped: queue.dropped.clone(), details_bytes: queue.details_bytes.clone() }, queue)
     }
 
     /// Queues a record with the current time.
-    pub(crate) fn record(&self, record: OwnRecord) {
+    pub(crate) fn record(&self, mut record: OwnRecord) {
+        if let Some(details) = &mut record.details {
+            let queued_bytes = self.details_bytes.fetch_add(details.len(), Ordering::Relaxed);
+            if queued_bytes >= DETAILS_BYTES_MAX && details.len() > SHORT_DETAILS_BYTES {
+                *details = format!("{}…", &details[..details.floor_char_boundary(SHORT_DETAILS_BYTES)]);
+            }
+        }
         if let Err(refused) = self.queue.try_send((Clock::timestamp(), record)) {
             log_instead(&refused.into_inner());
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -81,6 +101,7 @@ impl RecordQueue {
     async fn take(&mut self) -> Option<Vec<(Timestamp, OwnRecord)>> {
         let mut records = Vec::new();
         self.queue.recv_many(&mut records, self.queue.max_capacity()).await;
+        self.details_bytes.store(0, Ordering::Relaxed);
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
             let line = format!("too many events at once: {dropped} not recorded");
@@ -136,8 +157,9 @@ impl RecordWriter {
     async fn store(&self, records: &[(Timestamp, OwnRecord)]) -> bool {
         let asked = self.mesh.ask(|replica, now| (replica.clock_status(now).ahead_nanos, replica.retention_status()));
         let Some((None, retention)) = asked.await else { return false };
-        let values =
-            records.iter().map(|(at, record)| json!([at.as_nanos().to_string(), record.line, record.metadata]));
+        let values = records
+            .iter()
+            .map(|(at, record)| json!([at.as_nanos().to_string(), record.stored_line(), record.metadata]));
         let labels = json!({ "service_name": "logmesh", "node": self.name });
         let body = json!({ "streams": [{ "stream": labels, "values": values.collect::<Value>() }] }).to_string();
         let classifier = self.policies.retention().classifier(self.tenant, retention.retention);
@@ -152,7 +174,11 @@ impl RecordWriter {
 }
 
 fn log_instead((at, record): &(Timestamp, OwnRecord)) {
-    info!(at = at.as_nanos(), line = record.line, metadata = %record.metadata, "event not stored");
+    let (at, OwnRecord { line, details, metadata }) = (at.as_nanos(), record);
+    match details {
+        Some(_) => warn!(at, line, %metadata, "audit record not stored; its parameters are lost"),
+        None => info!(at, line, %metadata, "event not stored"),
+    }
 }
 
 /// The tenant with the audit trail. Only admins can read it.
@@ -161,12 +187,27 @@ pub(crate) const AUDIT_TENANT: &str = "logmesh:audit";
 pub(crate) const EVENTS_TENANT: &str = "logmesh:events";
 /// The tenants that clients can only read. No other tenant has a colon in its name, so older releases refuse them, too.
 pub(crate) const RESERVED_TENANTS: &[&str] = &[AUDIT_TENANT, EVENTS_TENANT];
+/// Maximum size of all queued details. Further ones are cut to [`SHORT_DETAILS_BYTES`].
+const DETAILS_BYTES_MAX: usize = 16 << 20;
+const SHORT_DETAILS_BYTES: usize = 4 << 10;
 /// Time between two attempts to store the same records.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn details_are_cut_only_while_too_many_wait() {
+        let (recorder, mut queue) = Recorder::new(2);
+        let long = OwnRecord::new(Level::Info, "test", String::new()).with_details("x".repeat(DETAILS_BYTES_MAX));
+        for _ in 0..2 {
+            (0..2).for_each(|_| recorder.record(long.clone()));
+            let lengths =
+                Vec::from_iter(queue.take().await.unwrap().iter().map(|(_, record)| record.stored_line().len()));
+            assert_eq!(lengths, [DETAILS_BYTES_MAX, SHORT_DETAILS_BYTES + "…".len()]);
+        }
+    }
 
     #[tokio::test]
     async fn a_flood_is_cut_and_counted() {

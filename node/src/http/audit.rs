@@ -1,21 +1,23 @@
 //! The audit trail: one record for each query, tail, deletion and change, and for each request that lacked a right.
 
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 
-use super::auth::{Right, Rule};
+use super::auth::{Auth, Right, Rule};
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
-use crate::handles::recorder::{Level, OwnRecord, Recorder};
+use crate::handles::recorder::{Level, OwnRecord};
 
 /// A request in progress. It is recorded when this is dropped, so a client cannot avoid its record by disconnecting.
 pub(super) struct Entry<'a> {
-    recorder: &'a Recorder,
+    auth: &'a Auth,
     caller: &'a Caller,
     address: IpAddr,
     rule: Rule,
@@ -25,14 +27,9 @@ pub(super) struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) fn begin(
-        recorder: &'a Recorder,
-        (caller, address): (&'a Caller, IpAddr),
-        rule: Rule,
-        request: &Parts,
-    ) -> Self {
+    pub(super) fn begin(auth: &'a Auth, (caller, address): (&'a Caller, IpAddr), rule: Rule, request: &Parts) -> Self {
         let (method, uri) = (request.method.clone(), request.uri.clone());
-        Self { recorder, caller, address, rule, method, uri, status: DISCONNECTED }
+        Self { auth, caller, address, rule, method, uri, status: DISCONNECTED }
     }
 
     pub(super) fn finish(mut self, status: StatusCode) {
@@ -51,11 +48,18 @@ impl<'a> Entry<'a> {
         }
     }
 
-    fn to_record(&self, event: &str) -> OwnRecord {
+    /// Returns whether the client's error or limit ended the request before it read or changed anything.
+    fn is_refused(&self) -> bool {
+        let is_accepted = self.caller.is_accepted.load(Ordering::Relaxed);
+        self.status == StatusCode::TOO_MANY_REQUESTS || ((400..DISCONNECTED).contains(&self.status) && !is_accepted)
+    }
+
+    fn to_record(&self, event: &str, queries_bytes_max: usize) -> OwnRecord {
         let Self { caller, address, method, uri, status, .. } = self;
         let (grant, path) = (caller.grant(), shortened(uri.path(), PATH_BYTES_MAX));
+        let show = |params: &Params| show(params, queries_bytes_max);
         let params = caller.audited.get().map_or_else(|| show(&Params::read(uri, &Bytes::new())), show);
-        let line = format!("{} from {address}: {status} {method} {path}{params}", grant.name);
+        let line = format!("{} from {address}: {status} {method} {path}", grant.name);
         let mut record = OwnRecord::new(if *status < 400 { Level::Info } else { Level::Warn }, event, line);
         if let Some(id) = &grant.id {
             record = record.with("token", id);
@@ -63,35 +67,57 @@ impl<'a> Entry<'a> {
         if let Some(tenants) = caller.requested_tenants().ok().filter(|_| self.rule != Rule::Needs(Right::Admin)) {
             record = record.with("tenant", shortened(&tenants.join("|"), VALUE_BYTES_MAX));
         }
-        record.with("user", &grant.name).with("address", address).with("status", status)
+        record.with_details(params).with("user", &grant.name).with("address", address).with("status", status)
     }
 }
 
 impl Drop for Entry<'_> {
     fn drop(&mut self) {
-        if let Some(event) = self.event() {
-            self.recorder.record(self.to_record(event));
+        let Some(event) = self.event() else { return };
+        if !self.is_refused() {
+            return self.auth.audit.record(self.to_record(event, QUERIES_BYTES_MAX));
+        }
+        let grant = self.caller.grant();
+        let count = self.auth.refusals.lock().count(grant.id.as_ref().unwrap_or(&grant.name).clone(), Instant::now());
+        if count <= REFUSALS_MAX || count.is_power_of_two() {
+            self.auth.audit.record(self.to_record(event, VALUE_BYTES_MAX).with("refusals", count));
         }
     }
 }
 
-/// Returns the record for a request with a bad credential.
-pub(super) fn failure(request: &Parts, address: IpAddr, refused: &Refused) -> OwnRecord {
+/// Returns the record for a request with a bad credential. `id` is the public part of the token, or empty.
+pub(super) fn failure(request: &Parts, id: &str, address: IpAddr, refused: &Refused) -> OwnRecord {
     let (status, path) = (refused.status().as_u16(), shortened(request.uri.path(), PATH_BYTES_MAX));
-    let line = format!("unknown client from {address}: {status} {} {path}: {refused}", request.method);
-    OwnRecord::new(Level::Warn, "bad_token", line).with("address", address).with("status", status)
+    let client = if id.is_empty() { "unknown client" } else { &format!("token {id}") };
+    let line = format!("{client} from {address}: {status} {} {path}: {refused}", request.method);
+    let record = OwnRecord::new(Level::Warn, "bad_token", line).with("address", address).with("status", status);
+    if id.is_empty() { record } else { record.with("token", id) }
+}
+
+/// Refuses a request whose queries cannot be recorded in full.
+pub(super) fn check_length(params: &Params) -> Result<(), Refused> {
+    if show_queries(params).len() <= QUERIES_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Refused::bad_request(format!(
+        "the queries of this request exceed the {QUERIES_BYTES_MAX} bytes that the audit trail records; shorten them"
+    )))
 }
 
 /// Returns the parameters as quoted pairs. The important ones come first, so that padding cannot displace them.
-fn show(params: &Params) -> String {
+fn show(params: &Params, queries_bytes_max: usize) -> String {
     let first = FIRST.iter().filter_map(|name| Some((*name, params.first(name)?)));
     let mut shown = String::new();
-    let pairs = first.chain(params.iter().filter(|(name, _)| !FIRST.contains(name)));
+    let pairs = first.chain(params.iter().filter(|(name, _)| !FIRST.contains(name) && !QUERIES.contains(name)));
     for (name, value) in pairs.take(PARAMS_MAX) {
         let name = shortened(name, PATH_BYTES_MAX);
         shown += &format!(" {}={:?}", name.escape_debug(), shortened(value.trim(), VALUE_BYTES_MAX));
     }
-    shortened(&shown, 2 * VALUE_BYTES_MAX)
+    shortened(&show_queries(params), queries_bytes_max) + &shortened(&shown, 2 * VALUE_BYTES_MAX)
+}
+
+fn show_queries(params: &Params) -> String {
+    QUERIES.iter().flat_map(|name| params.all(name).map(move |value| format!(" {name}={:?}", value.trim()))).collect()
 }
 
 fn shortened(text: &str, bytes_max: usize) -> String {
@@ -102,14 +128,20 @@ fn shortened(text: &str, bytes_max: usize) -> String {
     }
 }
 
-const FIRST: [&str; 3] = ["query", "start", "end"];
+/// The parameters that select records.
+const QUERIES: [&str; 4] = ["query", "baseline_query", "match[]", "match"];
+const FIRST: [&str; 2] = ["start", "end"];
+/// Maximum length of the quoted [`QUERIES`] of a request. The record must fit the default of `limits.line_bytes_max`.
+const QUERIES_BYTES_MAX: usize = 240 << 10;
+/// Maximum recorded refusals of a token per minute. Beyond it, a refusal is recorded whenever their number has doubled.
+const REFUSALS_MAX: u32 = 20;
 /// The status of a request whose client did not wait for the answer, as in nginx.
 const DISCONNECTED: u16 = 499;
 /// Maximum recorded parameters of a request.
 const PARAMS_MAX: usize = 100;
 /// Maximum recorded length of a path, or of the name of a parameter.
 const PATH_BYTES_MAX: usize = 256;
-/// Maximum recorded length of a value. All parameters together can have twice as much.
+/// Maximum recorded length of other values. Together, they can have twice as much.
 const VALUE_BYTES_MAX: usize = 2048;
 
 #[cfg(test)]
@@ -119,7 +151,7 @@ mod tests {
     #[test]
     fn parameters_cannot_forge_a_line_or_displace_the_query() {
         let form = format!("a%0A=%22%0A&{}query=+{{}}", format!("b={}&", "é".repeat(5000)).repeat(9));
-        let shown = show(&Params::read(&Uri::from_static("/"), &form.into()));
+        let shown = show(&Params::read(&Uri::from_static("/"), &form.into()), QUERIES_BYTES_MAX);
         assert!(shown.starts_with(r#" query="{}" a\n="\"" b="éé"#) && shown.len() < 4200, "{shown}");
     }
 }

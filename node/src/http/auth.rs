@@ -40,22 +40,25 @@ pub(crate) struct Auth {
     /// The token in the data directory, which is valid on this node only.
     admin: StoredToken,
     pub(super) oidc: Option<Oidc>,
-    failures: Mutex<Failures>,
-    audit: Recorder,
+    failures: Mutex<Failures<IpAddr>>,
+    /// The refused requests of each valid token or person.
+    pub(super) refusals: Mutex<Failures<String>>,
+    pub(super) audit: Recorder,
 }
 
 impl Auth {
     /// Accepts `admin`, the tokens of the mesh, and those of the provider.
     pub(crate) fn new(admin: &Token, oidc: Option<Oidc>, audit: Recorder) -> Self {
         let admin = StoredToken::new(admin, &Grant::admin("admin.token"));
-        Self { admin, oidc, failures: Mutex::new(Failures::new(Instant::now())), audit }
+        let now = Instant::now();
+        Self { admin, oidc, failures: Mutex::new(Failures::new(now)), refusals: Mutex::new(Failures::new(now)), audit }
     }
 
     async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {
         let credential = credential(&request.headers)?;
         let granted =
             self.grant_of(app, &credential, rule).await.and_then(|grant| app.check_validity(&grant).map(|()| grant));
-        granted.map_err(|refused| self.on_failure(app, refused, request, address))
+        granted.map_err(|refused| self.on_failure(app, refused, request, (&credential, address)))
     }
 
     async fn grant_of(&self, app: &App, credential: &str, rule: Rule) -> Result<Grant, Refused> {
@@ -77,7 +80,13 @@ impl Auth {
     }
 
     /// Counts and logs a bad credential. Valid tokens are never limited, because many clients can share an address.
-    fn on_failure(&self, app: &App, refused: Refused, request: &Parts, address: IpAddr) -> Refused {
+    fn on_failure(
+        &self,
+        app: &App,
+        refused: Refused,
+        request: &Parts,
+        (credential, address): (&str, IpAddr),
+    ) -> Refused {
         if refused.status() != StatusCode::UNAUTHORIZED {
             return refused;
         }
@@ -87,7 +96,7 @@ impl Auth {
             return Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(PERIOD);
         }
         warn!(%address, reason = %refused, "authentication failed");
-        self.audit.record(audit::failure(request, address, &refused));
+        self.audit.record(audit::failure(request, Token::from(credential).id(), address, &refused));
         refused
     }
 }
@@ -113,7 +122,7 @@ pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request:
             return challenge(refused, &parts.headers);
         }
     };
-    let entry = audit::Entry::begin(&auth.audit, (&caller, address), rule, &parts);
+    let entry = audit::Entry::begin(auth, (&caller, address), rule, &parts);
     let response = if let Err(refused) = caller.grant().check(rule) {
         body::discard_later(body);
         refused.into_response()

@@ -1,6 +1,7 @@
 //! The sender of a request, and the tenants that the request may use. Handlers must never read `X-Scope-OrgID` themselves.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
@@ -13,7 +14,7 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
 use crate::config::check_tenant;
-use crate::handles::recorder::RESERVED_TENANTS;
+use crate::handles::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
 use crate::query::Scope;
 
 /// A client that has the right to use a route. On a node that requires no tokens, every client is an admin.
@@ -24,6 +25,8 @@ pub(super) struct Caller {
     requested: Vec<String>,
     /// The parameters for the audit trail, if the URL does not contain all of them.
     pub(super) audited: Arc<OnceLock<Params>>,
+    /// Whether the request is a query that has passed the checks of its token and its rate.
+    pub(super) is_accepted: Arc<AtomicBool>,
 }
 
 impl Caller {
@@ -35,7 +38,7 @@ impl Caller {
         if requested.is_empty() && request.uri.path() == tail::PATH {
             requested.extend(Params::read(&request.uri, &Bytes::new()).first("tenant").map(str::to_owned));
         }
-        Self { grant, requested, audited: Arc::default() }
+        Self { grant, requested, audited: Arc::default(), is_accepted: Arc::default() }
     }
 
     /// Returns the caller of a request. Fails on a route that is open to all clients.
@@ -51,6 +54,11 @@ impl Caller {
     /// Records `params` in the audit trail, instead of the parameters in the URL.
     pub(super) fn audit(&self, params: &Params) {
         self.audited.get_or_init(|| params.clone());
+    }
+
+    /// Records the request in full even if it fails, because the error of a query can contain data.
+    pub(super) fn audit_in_full(&self) {
+        self.is_accepted.store(true, Ordering::Relaxed);
     }
 
     /// Like [`Caller::tenant`], for requests that add or delete records. Refuses the tenants that only nodes write to.
@@ -77,7 +85,14 @@ impl Caller {
             let message = format!("X-Scope-OrgID: this token is not valid for the tenant {tenant}");
             return Err(Refused::new(StatusCode::FORBIDDEN, message));
         }
-        Ok(Scope { tenants, selector: self.grant.selector.clone() })
+        let mut scope = Scope::new(tenants, self.grant.selector.clone());
+        // Every token can read the events, which must not be a way around the limits of its own tenants.
+        if let Tenants::Only(own) = &self.grant.tenants
+            && scope.tenants.iter().any(|tenant| tenant == EVENTS_TENANT)
+        {
+            scope.charged = own.iter().cloned().collect();
+        }
+        Ok(scope)
     }
 
     /// Returns the tenants in `X-Scope-OrgID`, separated by `|`, whether or not they are granted. Without that header,

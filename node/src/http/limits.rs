@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use serde_json::{Value, json};
@@ -18,12 +17,12 @@ use crate::limits::{Exceeded, Limit, Values, key, rows};
 
 /// `GET /logmesh/v1/limits?tenant=…`
 pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
-    Ok(show(&app, tenant(&Params::read(&uri, &Bytes::new()))?))
+    Ok(show(&app, tenant(&Params::read_known(&uri, &["tenant"])?)?))
 }
 
 /// `POST /logmesh/v1/limits?tenant=…&name=…&value=…`
 pub(super) async fn set(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
-    let params = Params::read(&uri, &Bytes::new());
+    let params = Params::read_known(&uri, &["tenant", "name", "value"])?;
     let (tenant, value) = (tenant(&params)?, params.required("value")?);
     let changed = key(limit(&params)?, tenant);
     let (config, table) = (Arc::new(app.config.clone()), app.policies.watch().borrow().clone());
@@ -38,7 +37,7 @@ pub(super) async fn set(State(app): State<SharedApp>, uri: Uri) -> Result<Json<V
 
 /// `DELETE /logmesh/v1/limits?tenant=…&name=…`
 pub(super) async fn unset(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
-    let params = Params::read(&uri, &Bytes::new());
+    let params = Params::read_known(&uri, &["tenant", "name"])?;
     let tenant = tenant(&params)?;
     app.policies.remove(&key(limit(&params)?, tenant)).await?;
     Ok(show(&app, tenant))

@@ -22,6 +22,19 @@ impl Params {
         Self(pairs.map(|(name, value)| (name.into_owned(), value.into_owned())).collect())
     }
 
+    /// Parses the parameters of a URL, and refuses unknown and empty ones. If a misspelt `tenant` or `selector` were
+    /// ignored, a change would apply to too much.
+    pub(crate) fn read_known(uri: &Uri, known: &[&str]) -> Result<Self, Refused> {
+        let params = Self::read(uri, &Bytes::new());
+        if let Some((name, _)) = params.iter().find(|(name, value)| !known.contains(name) || value.is_empty()) {
+            return Err(Refused::bad_request(format!(
+                "parameter {name:?} is unknown or empty; use {}",
+                known.join(", ")
+            )));
+        }
+        Ok(params)
+    }
+
     /// Adds a parameter.
     pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
         self.0.push((name.to_owned(), value.to_owned()));

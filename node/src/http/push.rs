@@ -31,6 +31,7 @@ pub(super) async fn loki(State(app): State<SharedApp>, request: Request) -> Resu
             push.unpack().await?;
             let unpacked = loki_push::unpacked_bytes(&push.body).min(app.config.limits.body_bytes_max);
             push.admitted.share.retake(2 * unpacked + push.body.len()).await?;
+            push.admitted.body_bytes = unpacked;
             loki_push::decode_protobuf
         }
     };
@@ -103,7 +104,7 @@ impl<'a> Push<'a> {
             return Err(Refused::bad_request(format!("parameter copies: {copies} is not between 1 and {copies_max}")));
         }
         let strict_copies = params.flag("strict")?.then_some(copies);
-        let mut admitted = match app.intake.admit(Delivery { copies, ..delivery }) {
+        let mut admitted = match app.intake.admit(Delivery { copies, is_answered: true, ..delivery }) {
             Ok(admitted) => admitted,
             Err(error) => {
                 body::discard_later(body);
@@ -126,6 +127,7 @@ impl<'a> Push<'a> {
         decode: impl FnOnce(Arrival<'_>, &[u8]) -> Result<Accepted, BodyError> + Send + 'static,
     ) -> Result<Received, Refused> {
         self.unpack().await?;
+        self.admitted.body_bytes = self.admitted.body_bytes.max(self.body.len());
         let Self { app, admitted, order, strict_copies, body, .. } = self;
         let decode = move |limits: &Limits, now| decode(Arrival { limits, now, order: &order }, &body);
         let stored = app.intake.store(admitted, decode).await?;
@@ -151,7 +153,9 @@ impl<'a> Push<'a> {
             let limits = Limits { body_bytes_max: bytes, ..limits };
             let unpacked = run_blocking(move || decompress(Some(&encoding), body, &limits)).await?;
             if bytes == bytes_max || !matches!(unpacked, Err(BodyError::TooLarge { .. })) {
-                self.body = unpacked?;
+                // A failure does not tell how much was decompressed, so an unusual ratio counts as the maximum.
+                let wasted = if bytes == usual { self.body.len() } else { bytes };
+                self.body = unpacked.inspect_err(|_| self.admitted.tenant.charge_push(wasted as u64, 0))?;
                 break;
             }
         }

@@ -4,7 +4,6 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_logql::parse_selector;
@@ -40,7 +39,7 @@ pub(super) async fn list(State(app): State<SharedApp>) -> Result<Json<Value>, Re
 pub(super) async fn define(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
     // A node that has not met its mesh could take an existing class for a new one.
     app.refuse_while_looking()?;
-    let params = read_params(&uri, &["class", "keep", "budget"])?;
+    let params = Params::read_known(&uri, &["class", "keep", "budget"])?;
     let row = move |replica: &Replica, _| {
         let name = params.required("class")?;
         let known = Definitions::of(replica.policies()).named(name).map(|definition| definition.wanted);
@@ -57,7 +56,7 @@ pub(super) async fn define(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
 
 /// `POST /logmesh/v1/retention/assignments?class=…&tenant=…&selector=…`
 pub(super) async fn assign(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
-    let (params, retention) = (read_params(&uri, &["class", "tenant", "selector"])?, app.policies.retention());
+    let (params, retention) = (Params::read_known(&uri, &["class", "tenant", "selector"])?, app.policies.retention());
     let (name, key) = (params.required("class")?, read_key(&params)?);
     let class = retention.definitions.named(name).map(|definition| definition.class);
     let Some(class) = class.or((name == DEFAULT_NAME).then_some(Class::DEFAULT)) else {
@@ -80,7 +79,7 @@ pub(super) async fn assign(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
 
 /// `DELETE /logmesh/v1/retention/assignments?tenant=…&selector=…`
 pub(super) async fn unassign(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
-    let key = read_key(&read_params(&uri, &["tenant", "selector"])?)?;
+    let key = read_key(&Params::read_known(&uri, &["tenant", "selector"])?)?;
     if !exists(&app, &key) {
         return Err(Refused::bad_request("there is no such assignment; `logmesh retention list` shows all"));
     }
@@ -90,15 +89,6 @@ pub(super) async fn unassign(State(app): State<SharedApp>, uri: Uri) -> Result<J
 
 fn exists(app: &SharedApp, key: &str) -> bool {
     app.policies.watch().borrow().get(key).is_some()
-}
-
-/// Refuses unknown and empty parameters. If `selector` were ignored, a short retention would apply to the whole tenant.
-fn read_params(uri: &Uri, known: &[&str]) -> Result<Params, Refused> {
-    let params = Params::read(uri, &Bytes::new());
-    if let Some((name, _)) = params.iter().find(|(name, value)| !known.contains(name) || value.is_empty()) {
-        return Err(Refused::bad_request(format!("parameter {name:?} is unknown or empty; use {}", known.join(", "))));
-    }
-    Ok(params)
 }
 
 fn read_key(params: &Params) -> Result<String, Refused> {

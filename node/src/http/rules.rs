@@ -48,7 +48,7 @@ pub(super) async fn add(State(app): State<SharedApp>, uri: Uri) -> Result<Status
 
 /// `DELETE /logmesh/v1/rules?name=…`
 pub(super) async fn remove(State(app): State<SharedApp>, uri: Uri) -> Result<StatusCode, Refused> {
-    let key = format!("{PREFIX}{}", Params::read(&uri, &Bytes::new()).required("name")?);
+    let key = format!("{PREFIX}{}", Params::read_known(&uri, &["name"])?.required("name")?);
     if app.policies.watch().borrow().get(&key).is_none() {
         return Err(Refused::new(
             StatusCode::NOT_FOUND,

@@ -48,7 +48,7 @@ pub(super) async fn tail(
         Refused::bad_request("this route needs a WebSocket: connect with ws:// and an Upgrade header, as logcli does")
     })?;
     app.refuse_while_looking()?;
-    let slot = app.limiter.tenant(&request.tenant).start_tail()?;
+    let slots = app.limiter.readers(&request.caller.scope()?.charged).start_tail()?;
     let Ok(permit) = app.tails.clone().try_acquire_owned() else {
         app.metrics.tails_refused.inc();
         let message = format!("this node already serves {} tails (query.tails_max)", app.config.query.tails_max);
@@ -56,7 +56,7 @@ pub(super) async fn tail(
     };
     // A browser that sends its token as a subprotocol needs another one that the node can confirm.
     let upgrade = upgrade.protocols(["logmesh"]);
-    Ok(upgrade.max_message_size(CLIENT_BYTES_MAX).on_upgrade(|socket| run(app, request, socket, (permit, slot))))
+    Ok(upgrade.max_message_size(CLIENT_BYTES_MAX).on_upgrade(|socket| run(app, request, socket, (permit, slots))))
 }
 
 /// The parameters of a tail.
@@ -89,7 +89,7 @@ impl TailRequest {
             return Err(Refused::bad_request(message));
         }
         let (readers, now) = (app.limiter.readers(&[caller.tenant()?]), Clock::timestamp());
-        readers.start_request()?;
+        app.limiter.readers(&caller.scope()?.charged).start_request()?;
         let entries_max = readers.count_max(Limit::Entries);
         let limit = params.number("limit")?.unwrap_or(LIMIT.min(entries_max));
         readers.check_entries("limit", limit)?;
@@ -126,7 +126,7 @@ impl TailRequest {
 }
 
 /// Serves one client until it disconnects or times out, or the node stops.
-async fn run(app: SharedApp, request: TailRequest, socket: WebSocket, _permits: (OwnedSemaphorePermit, Slot)) {
+async fn run(app: SharedApp, request: TailRequest, socket: WebSocket, _permits: (OwnedSemaphorePermit, Vec<Slot>)) {
     let (mut sink, stream) = socket.split();
     app.metrics.tails.inc();
     let (code, reason) = match follow(&app, &request, &mut sink, stream).await {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use logmesh_ingest::{Accepted, Limits};
+use logmesh_ingest::{Accepted, Limits, Rejected};
 use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -27,6 +27,8 @@ struct Compiled {
 /// The changes to a delivery. They are counted only after it is stored, because senders repeat refused deliveries.
 #[derive(Default)]
 pub(super) struct Effects {
+    /// Whether the tenant has rules that redact.
+    redacts: bool,
     rules: Vec<(Arc<Rule>, u64)>,
     /// The cause and the number of records for each label that became metadata.
     moved: BTreeMap<String, (Limit, u64)>,
@@ -42,6 +44,7 @@ pub(super) fn enforce(
     let mut effects = Effects::default();
     if let Some(mut filter) = Filter::new(&rules.current(), &tenant.name, limits) {
         rewrite(accepted, limits, &mut filter)?;
+        effects.redacts = filter.redacts();
         effects.rules = filter.finish();
     }
     let mut moves = Moves(HashMap::new());
@@ -54,12 +57,32 @@ pub(super) fn enforce(
     if !moves.0.is_empty() {
         rewrite(accepted, limits, &mut moves)?;
     }
-    let chunks = accepted.groups.iter().flat_map(|group| &group.chunks);
-    tenant.charge_push(chunks.map(|chunk| chunk.len() as u64).sum(), accepted.record_count);
+    tenant.charge_push(chunks_bytes(accepted) as u64, accepted.record_count);
     Ok(effects)
 }
 
+/// Counts the part of a body that has not become records against the rates, because it took time to decode. `decoded` is
+/// `None` if the body is invalid.
+pub(super) fn charge_waste(tenant: &Tenant, body_bytes: usize, decoded: Option<&Accepted>) {
+    let (bytes, rejected) = decoded.map_or((0, 0), |accepted| (chunks_bytes(accepted), accepted.rejected.count));
+    let used_bytes = if rejected == 0 { bytes.saturating_mul(OVERHEAD_MAX) } else { bytes };
+    tenant.charge_push(body_bytes.saturating_sub(used_bytes) as u64, rejected);
+}
+
+fn chunks_bytes(accepted: &Accepted) -> usize {
+    accepted.groups.iter().flat_map(|group| &group.chunks).map(|chunk| chunk.len()).sum()
+}
+
 impl Effects {
+    /// Removes the messages about rejected records if rules redact. The messages quote labels as they were sent, but
+    /// shortened and escaped, so the rules could miss secrets in them.
+    pub(super) fn withhold_quotes(&self, rejected: &mut Rejected) {
+        if self.redacts && !rejected.is_empty() {
+            rejected.first = rejected.limits.iter().map(|limit| format!("beyond {limit}")).collect();
+            rejected.first.push("details are left out, because rules redact the records of this tenant".to_owned());
+        }
+    }
+
     /// Returns the names of the labels that became metadata.
     pub(super) fn moved_labels(&self) -> Vec<String> {
         self.moved.keys().cloned().collect()
@@ -142,5 +165,7 @@ impl Edit for Moves {
     }
 }
 
+/// Maximum ratio of a valid body to its records. Further bytes are padding, and count against the rate. A guess.
+const OVERHEAD_MAX: usize = 32;
 /// Maximum warnings in a response. Proxies limit the size of headers.
 const WARNINGS_MAX: usize = 3;

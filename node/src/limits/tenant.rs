@@ -149,7 +149,7 @@ impl Tenant {
     }
 
     /// Counts a tail until the slot is dropped.
-    pub(crate) fn start_tail(&self) -> Result<Slot, Exceeded> {
+    pub(super) fn start_tail(&self) -> Result<Slot, Exceeded> {
         let slot = self.usage.tails.try_take(self.values.value(Limit::Tails));
         slot.ok_or_else(|| self.refuse(Limit::Tails, "the tenant has too many tails", Some(BUSY_RETRY)))
     }
@@ -229,8 +229,17 @@ impl Readers {
 
     /// Refuses a query that reads too far before its time range. The node's own setting does not limit this.
     pub(crate) fn check_lookback(&self, nanos: i64, problem: &str) -> Result<(), Exceeded> {
-        let limited = self.0.iter().filter(|tenant| tenant.values.source(Limit::Range) != Source::Node);
-        Self(limited.cloned().collect()).check(Limit::Range, u64::try_from(nanos / 1_000_000).unwrap_or(0), problem)
+        self.with_policy(Limit::Range).check(Limit::Range, u64::try_from(nanos / 1_000_000).unwrap_or(0), problem)
+    }
+
+    /// Refuses a listing of too many streams or volumes. The node's own setting does not limit this, because its default
+    /// suits graphs and is too low for listings.
+    pub(crate) fn check_listed(&self, series: usize) -> Result<(), Exceeded> {
+        self.with_policy(Limit::Series).check(
+            Limit::Series,
+            series as u64,
+            "the answer has too many series; narrow the selector",
+        )
     }
 
     /// Returns `wanted`, or the longest allowed time range if that is shorter.
@@ -266,9 +275,19 @@ impl Readers {
         Ok(slots)
     }
 
+    /// Counts a tail for all tenants until the slots are dropped.
+    pub(crate) fn start_tail(&self) -> Result<Vec<Slot>, Exceeded> {
+        self.0.iter().map(Tenant::start_tail).collect()
+    }
+
     /// Waits for the permit to enter the node's queue of queries. Each tenant has one, so tenants take turns.
     pub(crate) async fn turn(&self) -> Option<OwnedSemaphorePermit> {
         self.0.first()?.usage.turn.clone().acquire_owned().await.ok()
+    }
+
+    /// Returns the tenants for which `logmesh limits` has set `limit`.
+    fn with_policy(&self, limit: Limit) -> Self {
+        Self(self.0.iter().filter(|tenant| tenant.values.source(limit) != Source::Node).cloned().collect())
     }
 
     fn strictest(&self, limit: Limit) -> Option<(u64, &Tenant)> {

@@ -25,7 +25,6 @@ pub(crate) struct Admission {
 #[derive(Debug)]
 pub(crate) struct Admitted {
     _query: OwnedSemaphorePermit,
-    _slots: Vec<Slot>,
     memory: Memory,
 }
 
@@ -35,6 +34,8 @@ pub(crate) struct Memory {
     kibibytes: Arc<Semaphore>,
     kibibytes_max: usize,
     held: Mutex<OwnedSemaphorePermit>,
+    /// The query counts for its tenants while it holds memory. Otherwise, unread answers of one tenant could hold all of it.
+    _slots: Vec<Slot>,
 }
 
 /// Why a query cannot reserve more memory.
@@ -73,8 +74,7 @@ impl Admission {
             let (kibibytes, kibibytes_max) = (self.kibibytes.clone(), self.kibibytes_max);
             Some(Admitted {
                 _query: query,
-                _slots: slots,
-                memory: Memory { kibibytes, kibibytes_max, held: Mutex::new(held) },
+                memory: Memory { kibibytes, kibibytes_max, held: Mutex::new(held), _slots: slots },
             })
         };
         Ok(timeout_at(deadline, admitted).await.ok().flatten())
@@ -154,6 +154,16 @@ mod tests {
         // An answer that is being sent counts against the memory, but not against the number of queries.
         let _memory = first.into_memory(1 << 20);
         assert!(admit(&admission).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unread_answer_counts_for_its_tenant() {
+        let admission = Admission::new(9, 16 << 20);
+        let readers = Limiter::with_rows(&[("query.tenant_concurrency", "1")]).readers(&["a".to_owned()]);
+        let answer = admission.admit(&readers, WAIT).await.unwrap().unwrap().into_memory(1 << 20);
+        assert!(admission.admit(&readers, WAIT).await.is_err());
+        drop(answer);
+        assert!(admission.admit(&readers, WAIT).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]

@@ -113,7 +113,7 @@ impl Local {
         let readers = self.limiter.readers(&tenants);
         counts.running.fetch_add(1, Ordering::Relaxed);
         let run = tokio::task::spawn_blocking(move || {
-            let run = || run(&store, (&Scope { tenants, selector }, work), selection, (&masks, &cancelled), &readers);
+            let run = || run(&store, (&Scope::new(tenants, selector), work), selection, (&masks, &cancelled), &readers);
             let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
             counts.running.fetch_sub(1, Ordering::Relaxed);
             counts.cancelled.fetch_add(u64::from(cancelled.is_raised()), Ordering::Relaxed);

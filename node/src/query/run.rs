@@ -27,7 +27,7 @@ use crate::limits::{Limit, Readers};
 /// `cancelled` is raised, or when it has scanned more than `readers` may.
 pub(super) fn run(
     store: &Store,
-    (Scope { tenants, selector }, work): (&Scope, Work),
+    (Scope { tenants, selector, .. }, work): (&Scope, Work),
     selection: BTreeMap<SegmentId, Selection>,
     (masks, cancelled): (&Masks, &Interrupt),
     readers: &Readers,

@@ -14,6 +14,21 @@ pub(crate) struct Scope {
     pub(crate) tenants: Vec<String>,
     /// A stream selector from the client's token. Scans skip all other streams, whatever the query says.
     pub(crate) selector: Option<String>,
+    /// The tenants for whose rate and concurrency the coordinator counts the query.
+    pub(crate) charged: Vec<String>,
+}
+
+impl Scope {
+    /// Returns a scope whose queries count for the tenants that they read.
+    pub(crate) fn new(tenants: Vec<String>, selector: Option<String>) -> Self {
+        Self { charged: tenants.clone(), tenants, selector }
+    }
+
+    /// Returns whether answers may say how much was scanned. Streams share blocks, so these numbers could show whether
+    /// a hidden stream contains a word.
+    pub(crate) fn shows_cost(&self) -> bool {
+        self.selector.is_none()
+    }
 }
 
 /// The label with the tenant of a stream in queries over several tenants.

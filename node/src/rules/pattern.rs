@@ -52,10 +52,10 @@ impl Pattern {
 
     /// Compiles a preset.
     pub(super) fn of_preset(preset: Preset) -> Self {
-        let compile = |regex| Self::new(regex).expect("the tests compile all presets");
+        let compile = |regex: &str| Self::new(regex).expect("the tests compile all presets");
         match preset {
             Preset::Card => Self { secret: Secret::Card, ..compile(CARD) },
-            Preset::Email => compile(EMAIL),
+            Preset::Email => compile(&EMAIL.replace("ESCAPED_LETTER", ESCAPED_LETTER)),
             Preset::Bearer => compile(BEARER),
         }
     }
@@ -65,19 +65,35 @@ impl Pattern {
         self.find(text, 0).is_some()
     }
 
-    /// Replaces all secrets that are not empty. Returns `None` if there are none.
-    pub(super) fn replace(&self, text: &str, replacement: &str) -> Option<String> {
-        let (mut replaced, mut copied, mut from) = (String::new(), 0, 0);
+    /// Replaces all secrets that are not empty. Returns `None` if there are none. If `text` is the value of the field
+    /// `name`, also replaces its parts that are secrets in `name=text`.
+    pub(super) fn replace(&self, name: Option<&str>, text: &str, replacement: &str) -> Option<String> {
+        let mut secrets = self.secrets(text);
+        if let Some(name) = name {
+            let in_text = |at: usize| at.saturating_sub(name.len() + 1);
+            let named = self.secrets(&[name, "=", text].concat());
+            secrets.extend(named.iter().map(|secret| in_text(secret.start)..in_text(secret.end)));
+            secrets.sort_by_key(|secret| secret.start);
+        }
+        let (mut replaced, mut copied) = (String::new(), 0);
+        for secret in secrets.into_iter().filter(|secret| !secret.is_empty()) {
+            if secret.start >= copied {
+                replaced.extend([&text[copied..secret.start], replacement]);
+            }
+            copied = copied.max(secret.end);
+        }
+        (copied > 0).then(|| replaced + &text[copied..])
+    }
+
+    fn secrets(&self, text: &str) -> Vec<Range<usize>> {
+        let (mut secrets, mut from) = (Vec::new(), 0);
         while from < text.len()
             && let Some(secret) = self.find(text, from)
         {
             from = text.ceil_char_boundary(secret.end.max(from + 1));
-            if !secret.is_empty() {
-                replaced.extend([&text[copied..secret.start], replacement]);
-                copied = secret.end;
-            }
+            secrets.push(secret);
         }
-        (copied > 0).then(|| replaced + &text[copied..])
+        secrets
     }
 
     /// Returns the first secret at or after `from`.
@@ -94,8 +110,10 @@ impl Pattern {
             if secret.is_some() {
                 return secret;
             }
-            // A card number can begin at the next group of digits.
-            from = found.start() + text[found.start()..].bytes().take_while(u8::is_ascii_digit).count();
+            // A card number can begin after the digits of an escape sequence, or at the next group of digits.
+            let next = found.start() + text[found.start()..].bytes().take_while(u8::is_ascii_digit).count();
+            from =
+                (found.start() + 1..next).take(4).find(|at| ends_with_escape(&text.as_bytes()[..*at])).unwrap_or(next);
         }
     }
 }
@@ -103,7 +121,7 @@ impl Pattern {
 /// Returns the card number at the beginning of `found`. Parts of words, such as hashes, and fractions do not count.
 fn card(text: &[u8], found: Range<usize>) -> Option<Range<usize>> {
     match text[..found.start] {
-        [.., b'\\', b'n' | b'r' | b't'] | [.., b'%', b'2' | b'3', _] => {}
+        ref before if ends_with_escape(before) => {}
         [.., b'0'..=b'9', b'.'] | [.., b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z'] => return None,
         _ => {}
     }
@@ -111,6 +129,17 @@ fn card(text: &[u8], found: Range<usize>) -> Option<Range<usize>> {
     let ends = [found.end, found.end.min(found.start + "4111 1111 1111 1111".len())];
     let is_end = |end: &usize| !text.get(*end).is_some_and(u8::is_ascii_alphanumeric);
     ends.into_iter().filter(is_end).map(|end| found.start..end).find(|number| passes_luhn(&text[number.clone()]))
+}
+
+/// Returns whether `text` ends with an escape sequence of JSON or URLs, with a terminal's colour code, or with the `%B`
+/// that begins a magnetic stripe.
+fn ends_with_escape(text: &[u8]) -> bool {
+    match text {
+        [.., b'\\', b'n' | b'r' | b't'] | [.., b'%', b'B'] => true,
+        [code @ .., b'm'] => code.iter().rfind(|byte| !matches!(byte, b'0'..=b'9' | b';')) == Some(&b'['),
+        [.., b'\\', b'u', _, _, _, last] | [.., b'%', _, last] => last.is_ascii_hexdigit(),
+        _ => false,
+    }
 }
 
 /// Checks the last digit of a number (ISO/IEC 7812-1, annex B).
@@ -122,10 +151,21 @@ fn passes_luhn(number: &[u8]) -> bool {
 
 /// 13 to 19 digits, plain or in the usual groups. The large card networks begin with 2 to 6, and Unix times with 1.
 const CARD: &str = r"(?-u)[2-6]\d{3}(?:\d{9,15}|(?:[ -]\d{4}){3}(?:[ -]\d{3})?|[ -]\d{6}[ -]\d{4,5})";
-/// URLs contain `%40` instead of `@`. A preceding escape sequence is kept, so that JSON stays valid.
-const EMAIL: &str = r"(?:\\[nrt]|\\u00[0-7][0-9a-fA-F])?(?P<secret>[\w.%+-]+(?:@|%40)[\w-]+(?:\.[\w-]+)*\.\pL{2,})";
-/// The syntax of RFC 6750, section 2.1. The minimum length spares phrases such as "bearer token".
-const BEARER: &str = r"(?i-u)bearer(?:[ \t]+|%20)(?P<secret>[a-z0-9._~+/-]{8,}=*)";
+/// URLs contain `%40` instead of `@`, and JSON can escape letters. Escaped punctuation before an address is kept, so that
+/// JSON stays valid.
+const EMAIL: &str = r"(?x)
+    (?: \\[nrt] | \\u(?:00[0-9abAB]|20[[:xdigit:]])[[:xdigit:]] )?
+    (?P<secret>
+        (?:[\w.%+-]|ESCAPED_LETTER|\\u002[bB])+ (?:@|%40|\\u0040)
+        (?: (?:[\w-]|ESCAPED_LETTER)+ \. )+ (?:\pL|ESCAPED_LETTER){2,}
+    )";
+/// Characters from U+00C0 on, without the punctuation and symbols from U+2000 to U+2FFF.
+const ESCAPED_LETTER: &str = r"\\u(?i-u:00[c-f][0-9a-f]|0[1-9a-f][0-9a-f]{2}|[13-9a-f][0-9a-f]{3})";
+/// The syntax of RFC 6750, section 2.1, also with the escapes of JSON and URLs, and with the prefix `ID|` of Laravel. The
+/// minimum length spares phrases such as "bearer token".
+const BEARER: &str = r"(?ix-u)
+    bearer (?:[\x20\t]+|%20|\+)
+    (?P<secret> (?:\d+\|)? (?: [a-z0-9._~+/-] | \\+/ | (?:%|\\+u00)(?:2b|2f|7e) ){8,} (?: = | (?:%|\\+u00)3d )* )";
 /// Maximum memory of a compiled expression. It also bounds the time for each byte of a line.
 const REGEX_BYTES_MAX: usize = 4 << 20;
 
@@ -138,7 +178,7 @@ mod tests {
         for case in cases {
             let text = case.replace(['«', '»'], "");
             let expected = case.split(['«', '»']).step_by(2).collect::<Vec<_>>().join("#");
-            assert_eq!(pattern.replace(&text, "#").unwrap_or(text), expected);
+            assert_eq!(pattern.replace(None, &text, "#").unwrap_or(text), expected);
         }
     }
 
@@ -164,6 +204,33 @@ mod tests {
         ];
         check(&Pattern::of_preset(Preset::Email), &addresses);
         check(&Pattern::of_preset(Preset::Bearer), &["\"Bearer «eyJh.b-c_d/e==»\"", "no bearer token"]);
+    }
+
+    #[test]
+    fn escape_sequences_hide_no_secret() {
+        let tokens = [
+            r"Bearer «abc\/defghij»\n",
+            r"Bearer «abcdefgh\u002Bi\u003d»\u0022",
+            "Bearer+«abcdefgh%2Fi%3D»%22",
+            "Bearer «12|abcdefgh»|",
+        ];
+        check(&Pattern::of_preset(Preset::Bearer), &tokens);
+        for before in [r"\u0022", r"\u201c", "%22", "%20", "%5B", "%B", "\x1b[32m", r"\u001b[1;32m"] {
+            check(
+                &Pattern::of_preset(Preset::Card),
+                &[&format!("{before}«4111111111111111»{before}«4111 1111 1111 1111»")],
+            );
+        }
+        let addresses = [r"«bob@m\u00fcller.de»\u0022", r"\u201c«j\u00F6rg\u0040b.\u0440\u0444»\u201d"];
+        check(&Pattern::of_preset(Preset::Email), &addresses);
+    }
+
+    #[test]
+    fn a_field_matches_with_and_without_its_name() {
+        for (regex, expected) in [(r"pw=\S+", "# b"), ("^a", "# b"), (r"\w", "# #"), ("pw=.*|b", "#"), ("pw=", "a b")] {
+            let replaced = Pattern::new(regex).unwrap().replace(Some("pw"), "a b", "#");
+            assert_eq!(replaced.as_deref().unwrap_or("a b"), expected, "{regex}");
+        }
     }
 
     #[test]

@@ -37,7 +37,7 @@ fn pause(records: u32) -> Duration {
     Duration::from_millis(if records < 100 { 1000 } else { 200 })
 }
 
-/// Maximum queued records, each of at most 7 kB.
+/// Maximum queued records. Each has at most 7 kB, apart from long queries, which the recorder limits.
 const QUEUED_MAX: usize = 4096;
 /// Maximum time by which a blocked disk delays the stop of the node.
 const FINISH_MAX: Duration = Duration::from_secs(2);

@@ -17,7 +17,8 @@ impl Token {
     /// Returns the id, which is empty if the text does not have the form of a token.
     pub(crate) fn id(&self) -> &str {
         let parts = self.0.strip_prefix(PREFIX).and_then(|rest| rest.split_once('_'));
-        parts.filter(|(_, secret)| secret.len() == 40).map_or("", |(id, _)| id)
+        let is_id = |id: &str| id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        parts.filter(|(id, secret)| is_id(id) && secret.len() == 40).map_or("", |(id, _)| id)
     }
 
     /// Returns the whole token, including its secret.

@@ -90,7 +90,7 @@ impl Count {
             "data": count.tally.to_json(),
             "progress": 1.0 - count.left_nanos as f64 / nanos(count.range) as f64,
             "counted_from": count.next_slice().end.as_nanos().to_string(),
-            "bytes": count.bytes,
+            "bytes": if count.request.scope.shows_cost() { count.bytes } else { 0 },
             "done": is_done,
             "complete": count.completeness.complete,
         });

@@ -70,6 +70,7 @@ pub(in super::super) async fn series(State(app): State<SharedApp>, request: Http
             streams.extend(found);
         }
     }
+    request.readers.check_listed(streams.len())?;
     let series: Vec<BTreeMap<_, _>> = streams.iter().map(|labels| labels.iter().collect()).collect();
     request.answer(&json!(series).to_string(), &results.completeness)
 }

@@ -61,7 +61,7 @@ async fn run_query(
         Some(part) => app.query_mesh(&request.scope, Work::Part(part.clone())).await?,
         None => ScanResults::default(),
     };
-    stats.scanned(&results);
+    stats.scanned(&request.scope, &results);
     let (completeness, admitted) = (results.completeness, results.admitted);
     let categorize_labels = request.wants_flag("categorize-labels");
     let data = app.run_blocking(move || {
@@ -74,7 +74,7 @@ async fn run_query(
     });
     let data = data.await?.map_err(|error| refusal(request, &error))?;
     let response = request.answer(&data, &completeness)?;
-    // While a slow client reads the answer, its memory stays reserved, but the next query can start.
+    // While a slow client reads the answer, it counts for the memory and for its tenants, but not for the node.
     Ok(hold(response, admitted.map(|admitted| admitted.into_memory(data.len()))))
 }
 

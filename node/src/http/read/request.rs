@@ -15,6 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::super::App;
+use super::super::audit;
 use super::super::body::read_form;
 use super::super::caller::Caller;
 use super::super::missing;
@@ -46,8 +47,12 @@ impl ReadRequest {
         let caller = Caller::of(&parts)?;
         caller.audit(&params);
         let (scope, strict) = (caller.scope()?, params.flag("strict")?);
+        if app.auth.is_some() {
+            audit::check_length(&params)?;
+        }
         let readers = app.limiter.readers(&scope.tenants);
-        readers.start_request()?;
+        app.limiter.readers(&scope.charged).start_request()?;
+        caller.audit_in_full();
         Ok(Self { headers: parts.headers, params, scope, readers, strict })
     }
 
@@ -153,9 +158,9 @@ impl App {
     pub(super) async fn scan_mesh(&self, scope: &Scope, work: Work) -> Result<ScanResults, Refused> {
         self.refuse_while_looking()?;
         let (join, range) = (self.join.borrow().clone(), work.range());
-        let readers = self.limiter.readers(&scope.tenants);
+        let charged = self.limiter.readers(&scope.charged);
         let admitted =
-            self.coordinator.admission.admit(&readers, self.config.query.timeout).await?.ok_or_else(|| {
+            self.coordinator.admission.admit(&charged, self.config.query.timeout).await?.ok_or_else(|| {
                 self.metrics.queries_refused.inc();
                 busy("this node has reached its limit of queries (query.concurrency, query.memory_max)")
             })?;
@@ -171,11 +176,7 @@ impl App {
                 busy(&message)
             }
         })?;
-        if scope.selector.is_some() {
-            // Streams share blocks, so these numbers could show whether a hidden stream contains a word.
-            (results.bytes, results.rows, results.blocks) = (0, results.rows_kept, 0);
-        }
-        readers.check_scanned(results.bytes)?;
+        self.limiter.readers(&scope.tenants).check_scanned(results.bytes)?;
         results.completeness.evicted = self.policies.retention().warnings(&scope.tenants, range);
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());

@@ -6,7 +6,7 @@ use std::time::Instant;
 use logmesh_logql::QueryResult;
 use serde_json::{Value, json};
 
-use crate::query::ScanResults;
+use crate::query::{ScanResults, Scope};
 
 /// The cost of a query.
 pub(super) struct QueryStats {
@@ -26,11 +26,15 @@ impl QueryStats {
     }
 
     /// Adds the cost of the scans.
-    pub(super) fn scanned(&mut self, results: &ScanResults) {
-        self.bytes += results.bytes;
-        self.rows += results.rows;
+    pub(super) fn scanned(&mut self, scope: &Scope, results: &ScanResults) {
+        if scope.shows_cost() {
+            self.bytes += results.bytes;
+            self.rows += results.rows;
+            self.blocks += results.blocks;
+        } else {
+            self.rows += results.rows_kept;
+        }
         self.rows_kept += results.rows_kept;
-        self.blocks += results.blocks;
         self.nodes += results.nodes;
     }
 

@@ -41,6 +41,7 @@ pub(in super::super) async fn volume(State(app): State<SharedApp>, request: Http
     let (series, completeness) = run_volume_query(&app, &request, parse_volume_query(&request, range, None)?).await?;
     let sample = |one: &VolumeSeries| json!({ "metric": metric(one), "value": [seconds(range.end), total(one).bytes.to_string()] });
     let result: Vec<Value> = largest(series, limit).iter().map(sample).collect();
+    request.readers.check_listed(result.len())?;
     request.answer(&json!({ "resultType": "vector", "result": result }).to_string(), &completeness)
 }
 
@@ -70,6 +71,7 @@ pub(in super::super) async fn volume_range(
         json!({ "metric": metric(one), "values": one.cells.iter().map(point).collect::<Vec<_>>() })
     };
     let result: Vec<Value> = largest(series, limit).iter().map(points).collect();
+    request.readers.check_listed(result.len())?;
     request.answer(&json!({ "resultType": "matrix", "result": result }).to_string(), &completeness)
 }
 

@@ -77,7 +77,7 @@ fn a_listing_fails_only_above_its_maximum() {
 
 fn over_store(store: &Store, segment: SegmentId, plan: &Plan) -> Option<Partial> {
     let (work, selection) = (Work::Part(plan.part().unwrap().clone()), [(segment, Selection::All)].into());
-    let scope = super::Scope { tenants: vec!["t".to_owned()], selector: None };
+    let scope = super::Scope::new(vec!["t".to_owned()], None);
     let scanned =
         run(store, (&scope, work), selection, (&Masks::default(), &Interrupt::default()), &super::Readers::default())
             .ok()?;
