@@ -36,7 +36,7 @@ fn hosts_with_logs_of_their_own_become_one_mesh() {
     let metadata = |name| fs::metadata(b.file(name)).expect("the file exists");
     assert_eq!((metadata("secret").mode() & 0o777, metadata("secret").uid()), (0o600, metadata("b").uid()));
     assert_eq!(metadata(CONFIG).mode() & 0o777, 0o640);
-    assert!(b.read(CONFIG).contains("# a comment"));
+    assert!(b.read(CONFIG).contains("# a comment") && !b.read(CONFIG).contains("auth"));
     a.restart();
     b.restart();
     a.wait_lines(20);
@@ -118,6 +118,20 @@ fn a_host_without_a_node_or_a_configuration_can_join() {
     assert!(said.contains("does not use the settings"), "{said}");
 }
 
+#[test]
+fn a_new_host_requires_tokens_if_the_inviting_node_does() {
+    let _turn = one_at_a_time();
+    let (mut a, mut b) = (Host::start("a", "[http]\nauth = \"tokens\""), Host::start("b", ""));
+    let invitation = a.invite("10m");
+    let said = b.join(&invitation.address, &invitation.token, &[]).expect("b joins");
+    assert!(invitation.succeeds() && said.contains("admin.token"), "{said}");
+    a.restart();
+    b.restart();
+    let (status, _, said) = run_logmesh(&["token", "list", "--node", &b.node.client().url("")]);
+    assert!(!status.success() && said.contains("token"), "{said}");
+    b.run(&["token", "list"]).expect("the admin token works");
+}
+
 /// A node on loopback with a configuration file and without a secret, as after installing the package.
 struct Host {
     node: Node,
@@ -159,6 +173,7 @@ impl Host {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
         command.args(arguments).env("LOGMESH_CONFIG", self.file(CONFIG)).env("LOGMESH_URL", self.node.client().url(""));
+        command.env("LOGMESH_TOKEN", fs::read_to_string(self.node.plan.data.join("admin.token")).unwrap_or_default());
         command
     }
 

@@ -32,6 +32,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+pub(crate) use self::exposure::TOKEN_FILE;
 use crate::config::Config;
 use crate::handles::NodeState;
 

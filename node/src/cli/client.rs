@@ -4,6 +4,7 @@ mod advice;
 mod credentials;
 mod websocket;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -54,6 +55,11 @@ impl Target {
     /// Returns the node at `url`.
     pub(super) fn at(url: &str, credentials: &Credentials) -> Self {
         Self { node: url.to_owned(), credentials: credentials.clone() }
+    }
+
+    /// Uses the token in a file from now on.
+    pub(super) fn set_token_file(&mut self, path: PathBuf) {
+        self.credentials = self.credentials.with_token_file(path);
     }
 
     /// Returns a client that waits for a response for at most `timeout`.

@@ -34,6 +34,9 @@ pub(super) struct Offer {
     pub(super) secrets: Vec<String>,
     /// The current values of the mesh-wide settings.
     pub(super) settings: BTreeMap<String, String>,
+    /// Whether the clients of the inviting node need tokens.
+    #[serde(default)]
+    pub(super) requires_tokens: bool,
 }
 
 /// The answer to an [`Offer`].

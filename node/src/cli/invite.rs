@@ -106,6 +106,7 @@ fn offer(host: &mut Host, ip: IpAddr) -> Result<Offer, Failure> {
         other_seeds: running.live_peers().take(OTHER_SEEDS_MAX).collect(),
         secrets: secrets.iter().map(Secret::reveal).collect(),
         settings: running.mesh_settings.into_iter().map(|(key, setting)| (key, setting.value)).collect(),
+        requires_tokens: host.requires_tokens()?,
         node: running.node,
     })
 }

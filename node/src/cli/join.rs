@@ -1,6 +1,6 @@
 //! `logmesh join`: fetches the mesh secret and the mesh-wide settings from `logmesh invite`, and configures this host.
 
-use std::io;
+use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
@@ -9,7 +9,7 @@ use logmesh_gossip::Secret;
 use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, Running};
 use super::output::{printable, warn};
 use super::{Exit, Failure};
-use crate::config::{parse_duration, show_duration};
+use crate::config::{AuthMode, parse_duration, show_duration};
 
 /// Adds this host to a mesh.
 #[derive(Debug, Args)]
@@ -75,8 +75,20 @@ fn accept(host: &mut Host, running: Option<&Running>, offer: &Offer, ip: IpAddr)
     for (key, value) in offer.settings.iter().filter(|(key, _)| key.starts_with("mesh.")) {
         host.set(key, value.clone());
     }
+    // Every node answers for the whole mesh, so one node without tokens would open all logs to the users of its host.
+    let token_file = offer.requires_tokens.then(|| host.require_tokens());
     let address = host.listen_on(ip);
     host.save()?;
+    if let Some(path) = token_file {
+        writeln!(
+            io::stdout(),
+            "The inviting node requires tokens, so this node will, too. Give its clients tokens of the mesh. Commands can \
+             use --token-file {}.",
+            path.display()
+        )?;
+    } else if host.config.own.auth == AuthMode::Tokens {
+        warn("the inviting node requires no tokens, so its clients can read and delete the logs of this host");
+    }
     let retention = offer.settings.get("mesh.retention").and_then(|text| parse_duration(text).ok());
     if let Some(shorter) = retention.filter(|retention| *retention < host.config.mesh.retention) {
         warn(&format!(

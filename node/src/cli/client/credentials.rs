@@ -29,6 +29,12 @@ pub(in crate::cli) struct Credentials {
 }
 
 impl Credentials {
+    /// Returns the same certificates with the token in a file.
+    pub(super) fn with_token_file(&self, path: PathBuf) -> Self {
+        // Any other value of `token` would count as a flag, and win over the file.
+        Self { token: std::env::var(TOKEN).ok(), token_file: Some(path), ..self.clone() }
+    }
+
     /// Returns the scheme for addresses that have none.
     pub(super) fn scheme(&self) -> &'static str {
         if self.ca.is_some() || self.client_cert.is_some() { "https" } else { "http" }

@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use logmesh_gossip::Secret;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::files;
-use crate::cli::client::{Client, ClientError, Target};
+use crate::cli::client::{ClientError, Target};
 use crate::cli::output::printable;
 use crate::cli::{Exit, Failure};
 use crate::config::{Config, Loaded, Typed, edit};
+use crate::shell::TOKEN_FILE;
 
 /// The flags that find the installation.
 #[derive(Debug, Args)]
@@ -32,7 +34,7 @@ pub(in crate::cli) struct Host {
     /// The settings of the file, before any change.
     pub(in crate::cli) config: Config,
     pub(in crate::cli) path: PathBuf,
-    client: Client,
+    target: Target,
     changes: BTreeMap<String, String>,
     /// The new content of the secret file.
     secrets: Option<String>,
@@ -84,8 +86,10 @@ impl Host {
             let what = format!("cannot change {}; use sudo, or name another file with --config", path.display());
             Failure::File { what, source }
         })?;
-        let (config, client) = (read_config(&path)?, flags.target.client(ANSWER_TIMEOUT)?);
-        Ok(Self { config, path, client, changes: BTreeMap::new(), secrets: None })
+        // Report unusable credentials before anything changes.
+        flags.target.client(ANSWER_TIMEOUT)?;
+        let (config, target) = (read_config(&path)?, flags.target.clone());
+        Ok(Self { config, path, target, changes: BTreeMap::new(), secrets: None })
     }
 
     /// Reads the configuration file again.
@@ -98,11 +102,24 @@ impl Host {
     pub(in crate::cli) fn running(&self) -> Result<Running, ClientError> {
         let deadline = Instant::now() + if self.is_service() { START_TIMEOUT } else { Duration::ZERO };
         loop {
-            match self.client.get("/logmesh/v1/status", &[], &[]) {
+            match self.ask("/logmesh/v1/status") {
                 Err(ClientError::Unreachable { .. }) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
-                answer => return answer?.accepted(&self.client)?.json(&self.client),
+                answer => return answer,
             }
         }
+    }
+
+    /// Returns whether the running node requires tokens. The file cannot tell, because flags override it.
+    pub(in crate::cli) fn requires_tokens(&self) -> Result<bool, ClientError> {
+        Ok(self.ask::<serde_json::Value>("/logmesh/v1/whoami")?["authenticated"] != false)
+    }
+
+    /// Makes the node require tokens. Returns the file in which the restarted node has its admin token.
+    pub(in crate::cli) fn require_tokens(&mut self) -> PathBuf {
+        let path = self.config.own.data.join(TOKEN_FILE);
+        self.set("http.auth", "tokens".to_owned());
+        self.target.set_token_file(path.clone());
+        path
     }
 
     /// Changes a setting.
@@ -186,6 +203,12 @@ impl Host {
              behind NAT, set node.advertise. The nodes keep trying, so you need no new token. `logmesh status` and \
              `journalctl -u logmesh` say more"
         )))
+    }
+
+    /// Sends a GET request. Reads the token each time, because a restart of the node can create it.
+    fn ask<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        let client = self.target.client(ANSWER_TIMEOUT)?;
+        client.get(path, &[], &[])?.accepted(&client)?.json(&client)
     }
 
     /// Returns the text of the configuration file with all changes.
