@@ -69,6 +69,19 @@ fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
     assert_eq!(too_old(&node), Some(0.0), "a position is stored even without records");
 }
 
+#[test]
+fn an_import_reads_merges_and_the_expressions_of_go_and_names_each_difference() {
+    let host = Host::new();
+    host.append("promtail.yaml", include_str!("collect/differences.yaml"));
+    let (status, settings, notes) = run_logmesh(&["import", &host.path("promtail.yaml")]);
+    assert!(status.success(), "{notes}");
+    let expected = ["stage 1 (drop)", "max_lines", "the label unit"];
+    assert!(notes.lines().count() == 3 && expected.iter().all(|note| notes.contains(note)), "{notes}");
+    for part in [r#"{ env = "prod", job = "b" }"#, r#"timestamp = "none""#, r"\{(?P<x>.*)}"] {
+        assert!(settings.contains(part), "{part}: {settings}");
+    }
+}
+
 /// Writes lines to a healthy node, and then while the node is killed again and again.
 fn check_exactly_once(host: &Host, mut writers: Vec<Writer<'_>>) -> Node {
     // With a slow fsync, many kills happen after a write and before its confirmation.

@@ -62,6 +62,7 @@ pub use plan::{
     QueryParams, VALUES_MAX, dynamic_step, plan,
 };
 pub use predicate::Predicate;
+pub use regexes::translate_regex;
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
 pub use root::Merge;

@@ -107,12 +107,12 @@ impl<'t> Groups<'_, 't> {
 
 /// Compiles an expression that must match the whole text, as in label matchers.
 pub(crate) fn anchored(pattern: &str) -> Result<TextRegex, PlanError> {
-    TextRegex::new(pattern, &format!("\\A(?:{})\\z", rewritten(pattern)?))
+    TextRegex::new(pattern, &format!("\\A(?:{})\\z", translate_regex(pattern)?))
 }
 
 /// Compiles an expression that may match anywhere in a text.
 pub(crate) fn searching(pattern: &str) -> Result<TextRegex, PlanError> {
-    TextRegex::new(pattern, &rewritten(pattern)?)
+    TextRegex::new(pattern, &translate_regex(pattern)?)
 }
 
 /// A regular expression for line filters. Its dot also matches newlines. Searches can be cancelled like those of
@@ -153,7 +153,7 @@ impl LineRegex {
 
 /// Compiles an expression for line filters.
 pub(crate) fn unanchored(pattern: &str) -> Result<LineRegex, PlanError> {
-    let translated = rewritten(pattern)?;
+    let translated = translate_regex(pattern)?;
     let quick = BytesRegexBuilder::new(&translated)
         .dot_matches_new_line(true)
         .size_limit(REGEX_BYTES_MAX)
@@ -191,7 +191,8 @@ pub(crate) fn grouped(pattern: &str) -> Result<GroupRegex, PlanError> {
     Ok(GroupRegex { regex, groups })
 }
 
-fn rewritten(pattern: &str) -> Result<String, PlanError> {
+/// Translates an expression from Go's dialect to that of the `regex` crate.
+pub fn translate_regex(pattern: &str) -> Result<String, PlanError> {
     dialect::rewrite(pattern).map_err(|reason| PlanError::Regex { pattern: pattern.to_owned(), reason })
 }
 

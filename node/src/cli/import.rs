@@ -44,7 +44,8 @@ impl Import {
 
 impl Translation {
     fn of(text: &str) -> Result<Self, String> {
-        let documents = YamlLoader::load_from_str(text).map_err(|error| format!("is not valid YAML: {error}"))?;
+        let mut documents = YamlLoader::load_from_str(text).map_err(|error| format!("is not valid YAML: {error}"))?;
+        documents.iter_mut().for_each(resolve_merges);
         let config = documents.first().filter(|config| config["scrape_configs"].is_array());
         let config = config.ok_or("has no scrape_configs, so it is not a configuration of Promtail")?;
         let mut translation =
@@ -77,7 +78,9 @@ impl Translation {
     fn add_scrape(&mut self, scrape: &Yaml) {
         let name = scalar(&scrape["job_name"]).unwrap_or("promtail".to_owned());
         let encoding = scalar(&scrape["encoding"]).unwrap_or_default();
-        let mut job = JobSettings { name: name.clone(), encoding, ..JobSettings::default() };
+        // Promtail looks for timestamps only in a stage.
+        let mut job =
+            JobSettings { name: name.clone(), encoding, timestamp: "none".to_owned(), ..JobSettings::default() };
         let has_files = scrape["static_configs"].is_array();
         let mut notes = stages::translate(&scrape["pipeline_stages"], has_files.then_some(&mut job));
         for (key, value) in entries(scrape) {
@@ -166,11 +169,26 @@ impl Translation {
 /// Returns a note, unless a built-in source sets the same label from the same origin.
 fn relabel_note(rule: &Yaml) -> Option<String> {
     let sources = items(&rule["source_labels"]).filter_map(scalar).collect::<Vec<_>>().join(", ");
+    let is_any = |key: &str, values: &[&str]| scalar(&rule[key]).is_none_or(|value| values.contains(&value.as_str()));
+    // The built-in source also removes the slash before the name of a container.
+    let whole = if sources == "__meta_docker_container_name" { "/(.*)" } else { "(.+)" };
+    let copies_value = is_any("regex", &["(.*)", whole]) && is_any("replacement", &["$1", "${1}"]);
     match (rule["action"].as_str().unwrap_or("replace"), rule["target_label"].as_str().unwrap_or_default()) {
-        ("replace", target) if BUILT_IN_LABELS.contains(&(&sources, target)) => None,
+        ("replace", target) if copies_value && BUILT_IN_LABELS.contains(&(&sources, target)) => None,
         ("replace", "__path__" | "__host__") if sources.starts_with("__meta_kubernetes_") => None,
         ("replace", target) => Some(format!("the relabel rule for the label {target}")),
         (action, _) => Some(format!("the relabel rule {action} [{sources}]")),
+    }
+}
+
+/// Replaces each key `<<` with the entries of its maps. Own keys win, and then those of earlier maps.
+fn resolve_merges(value: &mut Yaml) {
+    value.as_mut_vec().into_iter().flatten().for_each(resolve_merges);
+    let Some(map) = value.as_mut_hash() else { return };
+    map.values_mut().for_each(resolve_merges);
+    let Some(merged) = map.remove(&Yaml::String("<<".to_owned())) else { return };
+    for (key, value) in items(&merged).chain([&merged]).filter_map(Yaml::as_hash).flatten() {
+        map.entry(key.clone()).or_insert_with(|| value.clone());
     }
 }
 

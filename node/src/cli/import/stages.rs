@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use logmesh_collect::{Format, JobSettings};
+use logmesh_logql::translate_regex;
 use yaml_rust2::Yaml;
 
 use super::{entries, items, pairs, scalar};
@@ -10,8 +11,12 @@ use super::{entries, items, pairs, scalar};
 /// Applies the stages to `job`, which is `None` for a built-in source. Returns a note for each stage that is left out.
 pub(super) fn translate(stages: &Yaml, mut job: Option<&mut JobSettings>) -> Vec<String> {
     let mut notes = Vec::new();
+    let multiline_at = items(stages).flat_map(entries).position(|(name, _)| name == "multiline");
     for (at, (name, stage)) in items(stages).flat_map(entries).enumerate() {
         let outcome = match (name, job.as_deref_mut()) {
+            ("drop", Some(_)) if Some(at) < multiline_at => {
+                Err("a job joins lines first, so `drop` would discard whole records".to_owned())
+            }
             (_, Some(job)) => apply(job, name, stage),
             ("docker" | "cri", None) => Ok(()),
             ("multiline", None) => Err("collect.multiline joins lines in all files and containers".to_owned()),
@@ -24,6 +29,7 @@ pub(super) fn translate(stages: &Yaml, mut job: Option<&mut JobSettings>) -> Vec
 
 fn apply(job: &mut JobSettings, name: &str, stage: &Yaml) -> Result<(), String> {
     let text = |key: &str| scalar(&stage[key]).unwrap_or_default();
+    let regex = |key: &str| translate_regex(&text(key)).map_err(|error| error.to_string());
     match name {
         "docker" => job.format = Format::Docker,
         "cri" => job.format = Format::Cri,
@@ -33,9 +39,12 @@ fn apply(job: &mut JobSettings, name: &str, stage: &Yaml) -> Result<(), String> 
             return Err("it can read only the original line".to_owned());
         }
         "multiline" => {
-            (job.multiline, job.multiline_timeout) = (format!("(?:{})", text("firstline")), text("max_wait_time"))
+            (job.multiline, job.multiline_timeout) = (format!("(?:{})", regex("firstline")?), text("max_wait_time"));
+            if !text("max_lines").is_empty() {
+                return Err("only max_lines is left out, because records are limited by their size".to_owned());
+            }
         }
-        "regex" if job.regex.is_empty() => job.regex = text("expression"),
+        "regex" if job.regex.is_empty() => job.regex = regex("expression")?,
         "regex" => return Err("a job has only one regular expression".to_owned()),
         "json" => return add_json(job, &stage["expressions"]),
         "labels" => return use_fields(job, stage, |job| &mut job.labels_from),
@@ -48,7 +57,7 @@ fn apply(job: &mut JobSettings, name: &str, stage: &Yaml) -> Result<(), String> 
         "drop" if text("expression").is_empty() || !(text("older_than") + &text("longer_than")).is_empty() => {
             return Err("lines can be dropped only by an expression".to_owned());
         }
-        "drop" => job.drop.push(text("expression")),
+        "drop" => job.drop.push(regex("expression")?),
         "replace" => return Err("if it hides secrets, add a rule with `logmesh rules` before you collect".to_owned()),
         "logfmt" => return Err("use `| logfmt` in queries".to_owned()),
         "limit" => return Err("limit the rate of the tenant instead".to_owned()),
