@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
 
+use crate::access::Access;
 use crate::collected::Collected;
 use crate::files::Files;
 use crate::host::{self, Host};
@@ -25,11 +26,11 @@ impl Collector {
         let mut settings = settings.clone();
         settings.labels.entry("host".to_owned()).or_insert_with(|| host.name.clone());
         let has_journal = settings.sources.contains(&SourceKind::Journal) && host::has_journal(&settings.root);
-        let jobs = host::jobs(&settings, host, has_journal && host::has_journalctl())?;
+        let jobs = host::jobs(&settings, has_journal && host::has_journalctl())?;
         let url = host.kubernetes_url.as_ref().filter(|_| settings.sources.contains(&SourceKind::Kubernetes));
         let pods = url.map(|url| Pods::watch(&settings, url, &host.name));
         let journal = has_journal.then(|| Journal::new(&settings, positions));
-        Ok(Self { files: Files::new(&settings, jobs, pods, positions), journal })
+        Ok(Self { files: Files::new(&settings, Access::new(&host.data), jobs, pods, positions), journal })
     }
 
     /// Returns new records and the positions after them. The result of the previous call must have been stored.

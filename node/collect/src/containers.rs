@@ -1,7 +1,6 @@
 //! The log formats of container runtimes, and the labels that the path of a container's log reveals.
 
 use std::borrow::Cow;
-use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
 
@@ -9,6 +8,7 @@ use logmesh_protocol::time::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::access::Access;
 use crate::collected::{Labels, labels_of};
 use crate::settings::Format;
 
@@ -46,8 +46,8 @@ pub(crate) fn pod_labels(log: &Path) -> Option<Labels> {
 
 /// Returns the labels of a Docker container. They come from the file next to its log, because access to Docker's socket
 /// would give the node the rights of root.
-pub(crate) fn docker_labels(log: &Path) -> Option<Labels> {
-    let file = File::open(log.with_file_name("config.v2.json")).ok()?;
+pub(crate) fn docker_labels(access: &Access, log: &Path) -> Option<Labels> {
+    let file = access.open(&log.with_file_name("config.v2.json")).ok()?;
     let config: Value = serde_json::from_reader(BufReader::new(file.take(CONFIG_BYTES_MAX))).ok()?;
     let label = |name: &str| config["Config"]["Labels"][name].as_str().unwrap_or_default();
     Some(labels_of([

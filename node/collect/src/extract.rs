@@ -56,9 +56,9 @@ impl Extract {
         fields
     }
 
-    /// Returns the text that contains the timestamp.
-    pub(crate) fn timestamp<'a>(&self, fields: &'a Fields<'_>, line: &'a str) -> &'a str {
-        fields.get(self.settings.timestamp_from.as_str()).map_or(line, String::as_str)
+    /// Returns the field that contains the timestamp.
+    pub(crate) fn timestamp<'a>(&self, fields: &'a Fields<'_>) -> Option<&'a str> {
+        fields.get(self.settings.timestamp_from.as_str()).map(String::as_str)
     }
 
     /// Applies the fields to their record.

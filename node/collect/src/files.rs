@@ -1,5 +1,6 @@
 //! Follows the files of all jobs by polling. `scan` decides which files are open, and this module reads them in turn.
 
+mod candidate;
 mod content;
 mod lines;
 mod listing;
@@ -8,7 +9,7 @@ mod reader;
 mod scan;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
@@ -17,6 +18,7 @@ use tracing::warn;
 use self::listing::{Directories, Kind, describe};
 use self::position::{Position, Stamp};
 use self::reader::{Context, Reader, State};
+use crate::access::Access;
 use crate::collected::{Collected, OwnLimit, POLL_BYTES, decode_position};
 use crate::job::Job;
 use crate::pods::Pods;
@@ -26,6 +28,7 @@ use crate::times::between;
 
 /// The files of all jobs.
 pub(crate) struct Files {
+    access: Access,
     jobs: Vec<Job>,
     /// The counters and the problem of each job.
     statuses: Vec<SourceStatus>,
@@ -41,7 +44,13 @@ pub(crate) struct Files {
     changed: BTreeSet<u64>,
     /// Files that are not read because they are copies, each with its original.
     copies: HashMap<Stamp, u64>,
+    /// The inodes of files that are either copies or logs of their own, each with the time at which it was found.
+    undecided: HashMap<(u64, u64), Timestamp>,
     directories: Directories,
+    /// The time of the first scan, or the last known time of the previous run. Files created later have no history.
+    watched_since: Option<Timestamp>,
+    /// The time at which the positions of all open files were last stored.
+    saved_at: Timestamp,
     /// Whether the next check must scan even if no directory has changed.
     must_scan: bool,
     scanned_at: Timestamp,
@@ -58,6 +67,12 @@ struct Known {
     reader: Option<Box<Reader>>,
     /// The result of the last scan. `None` if it has not found the file.
     kind: Option<Kind>,
+    /// The name under which a scan has last found the file.
+    path: PathBuf,
+    /// The reason why the end of a compressed file could not be read.
+    damage: Option<String>,
+    /// Whether the file was current when the node stopped, and has not been found since.
+    is_missed: bool,
     gone_since: Option<Timestamp>,
     behind_since: Option<Timestamp>,
     /// Bytes that the last poll has read, until they are stored.
@@ -67,6 +82,7 @@ struct Known {
 impl Files {
     pub(crate) fn new(
         settings: &Settings,
+        access: Access,
         jobs: Vec<Job>,
         pods: Option<Pods>,
         positions: &BTreeMap<String, Vec<u8>>,
@@ -76,8 +92,13 @@ impl Files {
             let position: Position = decode_position(key, bytes)?;
             Some((id, Known::new(jobs.iter().position(|job| job.name == position.job), position)))
         };
-        let known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
+        let mut known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
+        let mut logs = BTreeSet::new();
+        for file in known.values_mut().rev().filter(|file| !file.position.is_rotated) {
+            file.is_missed = logs.insert(file.position.log.clone()) && file.position.stamp.inode != NO_INODE;
+        }
         Self {
+            access,
             statuses: jobs.iter().map(|job| SourceStatus { name: job.name.clone(), ..Default::default() }).collect(),
             new_jobs: (0..jobs.len()).filter(|at| !positions.contains_key(&job_key(&jobs[*at]))).collect(),
             jobs,
@@ -86,9 +107,12 @@ impl Files {
             own: OwnLimit::new(settings),
             open_max: settings.open_files_max,
             next_id: known.last_key_value().map_or(0, |(id, _)| id + 1),
+            watched_since: known.values().map(|file| file.position.written_after).max(),
+            saved_at: Timestamp::MIN,
             known,
             changed: BTreeSet::new(),
             copies: HashMap::new(),
+            undecided: HashMap::new(),
             directories: Directories::default(),
             must_scan: true,
             scanned_at: Timestamp::MIN,
@@ -110,6 +134,10 @@ impl Files {
             if self.take_over(now, id) {
                 self.read(now, id, collected);
             }
+        }
+        if between(self.saved_at, now) >= SAVE_INTERVAL {
+            self.saved_at = now;
+            self.changed.extend(self.known.iter().filter(|(_, file)| file.reader.is_some()).map(|(id, _)| id));
         }
         for id in std::mem::take(&mut self.changed) {
             let key = format!("{FILE_PREFIX}{id}");
@@ -146,6 +174,11 @@ impl Files {
     pub(crate) fn status(&self, now: Timestamp) -> impl Iterator<Item = SourceStatus> {
         let mut statuses = self.statuses.clone();
         for file in self.known.values() {
+            if let (Some(damage), Some(job), Some(_)) = (&file.damage, file.job, file.kind) {
+                let problem =
+                    || format!("cannot read the end of {}: {damage}; replace or delete it", file.path.display());
+                statuses[job].problem.get_or_insert_with(problem);
+            }
             let (Some(job), Some(since)) = (file.job, file.behind_since) else { continue };
             let status = &mut statuses[job];
             *status.lag_bytes.get_or_insert(0) += file.lag_bytes();
@@ -191,8 +224,8 @@ impl Files {
         let (Some(reader), Some(job)) = (&mut file.reader, file.job) else { return };
         let (position, status) = (&mut file.position, &mut self.statuses[job]);
         let (offsets, unread_bytes) = (position.offsets, position.unread_bytes);
-        let mut context =
-            Context { now, job: &self.jobs[job], pods: self.pods.as_ref(), own: &mut self.own, status, collected };
+        let (job, access, pods) = (&self.jobs[job], &self.access, self.pods.as_ref());
+        let mut context = Context { now, job, access, pods, own: &mut self.own, status, collected };
         let outcome = reader.read(&mut context, position, file.kind);
         file.storing_bytes = unread_bytes.saturating_sub(position.unread_bytes);
         if (offsets, unread_bytes) != (position.offsets, position.unread_bytes) {
@@ -200,16 +233,19 @@ impl Files {
         }
         match (outcome, reader.state) {
             (Ok(()), State::Behind | State::AtEnd) => return,
-            (Ok(()), State::Done) => self.must_scan |= file.kind.is_none(),
+            (Ok(()), State::Done) => {
+                file.damage = reader.damage().filter(|_| position.unread_bytes == 0).map(str::to_owned);
+                self.must_scan |= file.kind.is_none();
+            }
             (Ok(()), State::Truncated) => {
                 count_truncation(status, &position.log);
                 (file.kind, self.must_scan) = (None, true);
             }
-            (Err(error), _) => status.problem = Some(describe(Path::new(&position.log), &error)),
+            (Err(error), _) => status.problem = Some(describe(&file.path, &error)),
         }
         if reader.is_deleted || reader.state == State::Truncated {
             // The inode may now get other lines that look the same.
-            position.stamp.inode = (0, 0);
+            position.stamp.inode = NO_INODE;
             self.changed.insert(id);
         }
         file.reader = None;
@@ -244,7 +280,18 @@ impl Files {
 
 impl Known {
     fn new(job: Option<usize>, position: Position) -> Self {
-        Self { position, job, reader: None, kind: None, gone_since: None, behind_since: None, storing_bytes: 0 }
+        Self {
+            position,
+            job,
+            reader: None,
+            kind: None,
+            path: PathBuf::new(),
+            damage: None,
+            is_missed: false,
+            gone_since: None,
+            behind_since: None,
+            storing_bytes: 0,
+        }
     }
 
     fn state(&self) -> Option<State> {
@@ -278,6 +325,10 @@ fn job_key(job: &Job) -> String {
 }
 
 const FILE_PREFIX: &str = "collect/file/";
+/// The inode in the position of a file that the node saw being deleted or truncated.
+const NO_INODE: (u64, u64) = (0, 0);
+/// The interval at which the positions of quiet files are stored. After a restart, they bound the age of new lines.
+const SAVE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The interval at which directories and quiet files are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a file is checked at every poll after a change.

@@ -12,8 +12,8 @@ use crate::settings::{Format, JobSettings, Settings, SettingsError, SourceKind};
 pub struct Host {
     /// The value of the label `host`.
     pub name: String,
-    /// The data directory of the node. It is never collected, although RocksDB has files that end with `.log`.
-    pub data: PathBuf,
+    /// The data directories of the node. They are never collected, although RocksDB has files that end with `.log`.
+    pub data: Vec<PathBuf>,
     /// The URL of the Kubernetes API server, if the node runs in a pod.
     pub kubernetes_url: Option<String>,
 }
@@ -39,14 +39,13 @@ impl SourceKind {
 }
 
 /// Returns all jobs. A file belongs to the first job that matches it.
-pub(crate) fn jobs(settings: &Settings, host: &Host, reads_journal: bool) -> Result<Vec<Job>, SettingsError> {
+pub(crate) fn jobs(settings: &Settings, reads_journal: bool) -> Result<Vec<Job>, SettingsError> {
     let files = JobSettings { name: FILES.to_owned(), paths: settings.paths.clone(), ..JobSettings::default() };
     let configured = settings.jobs.iter().cloned().chain([files]).map(|job| (job, false));
     // The files of a syslog daemon repeat the journal.
     let kinds = settings.sources.iter().filter(|kind| !(reads_journal && **kind == SourceKind::Syslog));
     let all = configured.chain(kinds.map(|kind| (built_in(&settings.root, *kind), true)));
     let parse = |(mut job, is_built_in): (JobSettings, bool)| {
-        job.exclude.push(below(&host.data, "**"));
         job.exclude.extend(NOT_TEXT.map(str::to_owned));
         let job = Job::new(settings, &job).map_err(|why| SettingsError { key: "collect.jobs", why });
         job.map(|mut job| {

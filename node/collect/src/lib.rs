@@ -4,6 +4,7 @@
 //! write before it polls again. A collector that starts from the stored positions then neither loses nor repeats a line.
 //! This crate never writes to a disk.
 
+mod access;
 mod collected;
 mod collector;
 mod containers;

@@ -38,6 +38,8 @@ pub struct SourceStatus {
     pub truncations: u64,
     /// Bytes that were seen in a file and disappeared before they were read.
     pub lost_bytes: u64,
+    /// Number of files that were replaced while the node was stopped, and not found again. Their last lines may be lost.
+    pub gaps: u64,
     /// The reason why a part of the source cannot be read now.
     pub problem: Option<String>,
 }

@@ -1,7 +1,9 @@
 //! Collects real files, with a simulated clock and a map as the store.
 
+mod access;
 mod formats;
 mod rotation;
+mod times;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -35,6 +37,13 @@ impl World {
         Self { directory, settings, collector: None, now: START, positions: BTreeMap::new(), records: Vec::new() }
     }
 
+    /// Returns an empty host with one job for `glob`.
+    fn with_glob(glob: &str) -> Self {
+        let mut world = Self::new();
+        world.settings.jobs[0].paths = vec![world.path(glob).display().to_string()];
+        world
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
@@ -48,6 +57,7 @@ impl World {
     }
 
     fn rename(&self, from: &str, to: &str) {
+        fs::create_dir_all(self.path(to).parent().unwrap()).unwrap();
         fs::rename(self.path(from), self.path(to)).unwrap();
     }
 
@@ -72,7 +82,7 @@ impl World {
     }
 
     fn collector(&mut self) -> &mut Collector {
-        let host = Host { name: "here".into(), data: self.path("var/log/data"), kubernetes_url: None };
+        let host = Host { name: "here".into(), data: vec![self.path("var/../var/log/data")], kubernetes_url: None };
         self.collector.get_or_insert_with(|| Collector::new(&self.settings, &host, &self.positions).unwrap())
     }
 

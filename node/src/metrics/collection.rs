@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use logmesh_collect::{SourceStatus, Status};
 use parking_lot::Mutex;
@@ -10,9 +11,17 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType::{self, Counter, Gauge};
 use prometheus_client::registry::Registry;
 
-/// The latest state. It is `None` if the node does not collect.
+/// The latest state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Collection(Arc<Mutex<Option<Status>>>);
+pub(crate) struct Collection(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// `None` if the node does not collect.
+    status: Option<Status>,
+    /// The last time at which the collector was active. `None` unless it runs.
+    active_at: Option<Instant>,
+}
 
 impl Collection {
     pub(super) fn register(registry: &mut Registry) -> Self {
@@ -21,14 +30,27 @@ impl Collection {
         collection
     }
 
-    /// Returns the latest state.
+    /// Returns the latest state. A collector that hangs cannot report, so this adds its silence as a problem and as lag.
     pub(crate) fn status(&self) -> Option<Status> {
-        self.0.lock().clone()
+        let state = self.0.lock();
+        let Some(silence) = state.active_at.map(|at| at.elapsed()).filter(|silence| *silence >= SILENCE_MAX) else {
+            return state.status.clone();
+        };
+        let (mut status, seconds) = (state.status.clone().unwrap_or_default(), silence.as_secs());
+        status.sources.iter_mut().for_each(|source| source.lag_seconds += seconds);
+        status.blocked =
+            Some(format!("no progress for {seconds} seconds; check whether a file system with logs hangs"));
+        Some(status)
+    }
+
+    /// Notes when the collector was last active, or with `None` that it has ended.
+    pub(crate) fn set_active(&self, at: Option<Instant>) {
+        self.0.lock().active_at = at;
     }
 
     /// Changes the state.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) {
-        change(self.0.lock().get_or_insert_default());
+        change(self.0.lock().status.get_or_insert_default());
     }
 }
 
@@ -58,7 +80,9 @@ impl Collector for Collection {
 
 type Reading = fn(&SourceStatus) -> Option<u64>;
 
-const BY_SOURCE: [(&str, MetricType, &str, Reading); 8] = [
+/// The time without activity after which the collector counts as stalled. It normally reports at least once per second.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+const BY_SOURCE: [(&str, MetricType, &str, Reading); 9] = [
     ("files", Gauge, "Files of a source, including rotated ones", |source| source.files),
     ("lag_bytes", Gauge, "Bytes that are written but not stored yet", |source| source.lag_bytes),
     ("lag_seconds", Gauge, "Time by which a source is behind", |source| Some(source.lag_seconds)),
@@ -66,5 +90,20 @@ const BY_SOURCE: [(&str, MetricType, &str, Reading); 8] = [
     ("records", Counter, "Records that were read", |source| Some(source.records)),
     ("dropped", Counter, "Records dropped by a job or by the limit of the own log", |source| Some(source.dropped)),
     ("truncations", Counter, "Truncations of files, each of which can lose lines", |source| Some(source.truncations)),
+    ("gaps", Counter, "Files that were replaced during a downtime and not found again", |source| Some(source.gaps)),
     ("lost_bytes", Counter, "Bytes that disappeared before they were read", |source| Some(source.lost_bytes)),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_collector_is_a_problem() {
+        let (collection, now) = (Collection::default(), Instant::now());
+        for (active_at, is_problem) in [(Some(now - SILENCE_MAX), true), (Some(now), false), (None, false)] {
+            collection.set_active(active_at);
+            assert_eq!(collection.status().is_some_and(|status| status.blocked.is_some()), is_problem);
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX};
 use logmesh_ingest::Rejected;
@@ -31,7 +31,9 @@ pub(super) async fn run(app: Arc<App>) {
         return;
     }
     let collection = app.metrics.collection.clone();
+    collection.set_active(Some(Instant::now()));
     let outcome = tokio::task::spawn_blocking(|| Driver::new(app).map(Driver::run)).await;
+    collection.set_active(None);
     if let Err(error) = outcome.unwrap_or_else(|panic| Err(panic.to_string())) {
         error!(%error, "collection has ended");
         collection.update(|status| status.blocked = Some(format!("{error}; restart the node")));
@@ -43,7 +45,9 @@ impl Driver {
         let positions =
             app.store.settings(POSITION_PREFIX).map_err(|error| format!("cannot read the positions: {error}"))?;
         let own = &app.config.own;
-        let host = Host { name: own.name.clone(), data: own.data.clone(), kubernetes_url: kubernetes_url() };
+        // The store can be a link to another disk.
+        let data = vec![own.data.clone(), own.data.join("store")];
+        let host = Host { name: own.name.clone(), data, kubernetes_url: kubernetes_url() };
         let collector = Collector::new(&app.config.collect, &host, &positions).map_err(|error| error.to_string())?;
         Ok(Self { app, runtime: Handle::current(), collector })
     }
@@ -118,6 +122,7 @@ impl Driver {
 
     /// Publishes the state, and logs new sources and new problems.
     fn report(&self, blocked: Option<String>) {
+        self.app.metrics.collection.set_active(Some(Instant::now()));
         let sources = self.collector.status(Clock::timestamp());
         let before = self.app.metrics.collection.status().unwrap_or_default();
         for source in &sources {

@@ -1,7 +1,7 @@
 //! The bytes of an open file, decompressed if necessary.
 
 use std::fs::{File, Metadata};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
 use flate2::read::MultiGzDecoder;
@@ -18,6 +18,8 @@ struct Gzip {
     buffer: Vec<u8>,
     /// The offset of `buffer`.
     start: u64,
+    /// The reason why the bytes after `buffer` cannot be decompressed.
+    damage: Option<String>,
 }
 
 impl Content {
@@ -34,6 +36,16 @@ impl Content {
         self.file.metadata()
     }
 
+    /// Returns why a read of a compressed file has ended early. The file is damaged, or still being written.
+    pub(super) fn damage(&self) -> Option<&str> {
+        self.gzip.as_ref()?.damage.as_deref()
+    }
+
+    /// Notes that the file has changed, so that a read which ended early may now succeed.
+    pub(super) fn handle_changed(&mut self) -> io::Result<()> {
+        self.gzip.iter_mut().filter(|gzip| gzip.damage.is_some()).try_for_each(|gzip| gzip.restart())
+    }
+
     /// Returns how many bytes of the file itself precede `offset`, which must be near the last read.
     pub(super) fn bytes_before(&mut self, offset: u64) -> u64 {
         if self.is_gzip() { self.file.stream_position().unwrap_or(0) } else { offset }
@@ -48,8 +60,7 @@ impl Content {
             return Ok(bytes);
         };
         if offset < gzip.start {
-            self.file.rewind()?;
-            **gzip = Gzip::new(&self.file);
+            gzip.restart()?;
         }
         gzip.read(offset, length)
     }
@@ -57,16 +68,39 @@ impl Content {
 
 impl Gzip {
     fn new(file: &Arc<File>) -> Self {
-        Self { decoder: MultiGzDecoder::new(file.clone()), buffer: Vec::new(), start: 0 }
+        Self { decoder: MultiGzDecoder::new(file.clone()), buffer: Vec::new(), start: 0, damage: None }
+    }
+
+    fn restart(&mut self) -> io::Result<()> {
+        self.decoder.get_mut().rewind()?;
+        *self = Self::new(self.decoder.get_ref());
+        Ok(())
     }
 
     fn read(&mut self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        let passed = (offset - self.start).min(self.buffer.len() as u64);
-        self.buffer.drain(..passed as usize);
-        self.start += passed;
-        self.start += io::copy(&mut self.decoder.by_ref().take(offset - self.start), &mut io::sink())?;
-        let missing = length.saturating_sub(self.buffer.len());
-        self.decoder.by_ref().take(missing as u64).read_to_end(&mut self.buffer)?;
+        loop {
+            let passed = (offset - self.start).min(self.buffer.len() as u64);
+            self.buffer.drain(..passed as usize);
+            self.start += passed;
+            let missing = offset - self.start + length.saturating_sub(self.buffer.len()) as u64;
+            if missing == 0 || self.damage.is_some() {
+                break;
+            }
+            // A failed call keeps the bytes that precede the error.
+            let outcome = self.decoder.by_ref().take(missing.min(STEP_BYTES)).read_to_end(&mut self.buffer);
+            let has_begun = self.start > 0 || !self.buffer.is_empty();
+            match outcome {
+                Ok(0) => break,
+                Ok(_) => {}
+                Err(error) if has_begun && DAMAGED.contains(&error.kind()) => self.damage = Some(error.to_string()),
+                Err(error) => return Err(error),
+            }
+        }
         Ok(self.buffer[..length.min(self.buffer.len())].to_vec())
     }
 }
+
+/// Maximum bytes that are decompressed at once. This bounds the memory for skipping to an offset.
+const STEP_BYTES: u64 = 256 << 10;
+/// The errors of the decoder, as opposed to those of the disk.
+const DAMAGED: [ErrorKind; 2] = [ErrorKind::UnexpectedEof, ErrorKind::InvalidInput];

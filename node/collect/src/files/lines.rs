@@ -39,7 +39,7 @@ pub(super) struct Text {
     pub(super) time: Option<Timestamp>,
     pub(super) is_cut: bool,
     /// The offset of the first line. `None` if that is in the previous file.
-    offset: Option<u64>,
+    pub(super) offset: Option<u64>,
     extended_at: Timestamp,
 }
 

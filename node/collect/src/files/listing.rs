@@ -1,26 +1,27 @@
 //! Lists the files that match the globs of the jobs, together with their rotated files.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
 
 use super::position::Stamp;
+use crate::access::Access;
 use crate::job::Job;
 
 /// The result of one search.
-#[derive(Default)]
-pub(super) struct Listing {
+pub(super) struct Listing<'a> {
     /// Each file once, even if it has several names.
     pub(super) files: Vec<Listed>,
     pub(super) directories: Directories,
     /// The first problem of each job.
     pub(super) problems: BTreeMap<usize, String>,
-    inodes: HashSet<(u64, u64)>,
+    /// The index in `files` of each inode.
+    inodes: HashMap<(u64, u64), usize>,
+    access: &'a Access,
 }
 
 /// The directories that were searched, and their stamps. A missing directory has none.
@@ -53,9 +54,10 @@ impl Directories {
     }
 }
 
-impl Listing {
-    pub(super) fn search(jobs: &[Job]) -> Self {
-        let mut listing = Self::default();
+impl<'a> Listing<'a> {
+    pub(super) fn search(access: &'a Access, jobs: &[Job]) -> Self {
+        let (files, directories, problems, inodes) = Default::default();
+        let mut listing = Self { files, directories, problems, inodes, access };
         for job in jobs.iter().enumerate() {
             job.1.paths.iter().for_each(|parts| listing.walk(job, Path::new("/"), parts));
         }
@@ -95,7 +97,11 @@ impl Listing {
         if self.is_at_limit(job, self.directories.0.len()) {
             return Vec::new();
         }
-        self.directories.0.push((directory.to_owned(), stamp_of(directory)));
+        let stamp = stamp_of(directory);
+        if stamp.is_some_and(|stamp| self.access.is_data(stamp.inode)) {
+            return Vec::new();
+        }
+        self.directories.0.push((directory.to_owned(), stamp));
         let entries = fs::read_dir(directory).map_err(|error| self.note(job, directory, &error));
         let entries = entries.into_iter().flatten().flatten().take(PATHS_MAX);
         let entries: Vec<_> = entries.filter_map(|entry| Some((entry.file_name(), entry.file_type().ok()?))).collect();
@@ -118,10 +124,23 @@ impl Listing {
         if matches_any(job.exclude.iter(), &path) || (original.is_some() && matches_any(job.exclude.iter(), &log)) {
             return;
         }
-        let Ok(metadata) = follow(&path).map_err(|error| self.note(index, &path, &error)) else { return };
+        let Ok(metadata) = fs::metadata(&path).map_err(|error| self.note(index, &path, &error)) else { return };
         let stamp = Stamp::of(&metadata);
-        if metadata.is_file() && !self.is_at_limit(index, self.files.len()) && self.inodes.insert(stamp.inode) {
-            self.files.push(Listed { job: index, log: log.to_string_lossy().into_owned(), path, stamp, kind });
+        if metadata.is_file() && !self.is_at_limit(index, self.files.len()) {
+            self.insert(Listed { job: index, log: log.to_string_lossy().into_owned(), path, stamp, kind });
+        }
+    }
+
+    /// Adds a file. Its first name wins unless it cannot be opened, because a refused link must not hide its target.
+    fn insert(&mut self, file: Listed) {
+        let at = *self.inodes.entry(file.stamp.inode).or_insert(self.files.len());
+        let Some(first) = self.files.get_mut(at) else { return self.files.push(file) };
+        let can_open = |path| {
+            let metadata = self.access.open(path).and_then(|opened| opened.metadata());
+            metadata.is_ok_and(|metadata| Stamp::of(&metadata).inode == file.stamp.inode)
+        };
+        if first.path != file.path && !can_open(&first.path) {
+            *first = file;
         }
     }
 
@@ -143,18 +162,25 @@ impl Listing {
 
 /// Returns a message about a file that cannot be read.
 pub(super) fn describe(path: &Path, error: &io::Error) -> String {
-    let is_denied = error.kind() == ErrorKind::PermissionDenied;
-    let advice = if is_denied { "; let the node's user read it, or add it to collect.exclude" } else { "" };
+    let advice = match error.kind() {
+        ErrorKind::PermissionDenied => "; let the node's user read it, or add it to collect.exclude",
+        ErrorKind::WouldBlock => "; another process holds a lease on it, which `lslocks` shows",
+        _ => "",
+    };
     format!("cannot read {}: {error}{advice}", path.display())
 }
 
 /// Returns the names that a rotation can have turned into `name`, shortest first. A rotation appends a number or a date,
 /// and then possibly `.gz`.
-fn originals(name: &str) -> impl Iterator<Item = &str> {
+pub(super) fn originals(name: &str) -> impl Iterator<Item = &str> {
     let uncompressed = name.strip_suffix(".gz");
     let name = uncompressed.unwrap_or(name);
     let stem = name.trim_end_matches(|c: char| c.is_ascii_digit() || ".-_T".contains(c)).len();
-    let is_suffix = move |at: &usize| matches!(name.as_bytes()[*at..], [b'.' | b'-', b'0'..=b'9', ..]);
+    let is_suffix = move |at: &usize| match name.as_bytes()[*at..] {
+        [b'.' | b'-', b'0'..=b'9', ..] => true,
+        [b'_', b'0'..=b'9', ..] => name.len() - at >= "_YYMMDD".len(),
+        _ => false,
+    };
     (stem.max(1)..name.len()).filter(is_suffix).map(|at| &name[..at]).chain(uncompressed)
 }
 
@@ -164,20 +190,6 @@ fn matches_any<'a>(mut globs: impl Iterator<Item = &'a Pattern>, path: &Path) ->
     // Comparing the literal end first makes a search several times faster.
     let may_match = |glob: &Pattern| path.ends_with(glob.as_str().rsplit(['*', '?', ']']).next().unwrap_or_default());
     globs.any(|glob| may_match(glob) && glob.matches_with(&path, options))
-}
-
-/// Returns the metadata of a file or of a link's target. The node may be able to read every file, so a user who can write
-/// to a log directory must not direct it to the files of others.
-fn follow(path: &Path) -> io::Result<fs::Metadata> {
-    let link = fs::symlink_metadata(path)?;
-    if !link.is_symlink() {
-        return Ok(link);
-    }
-    let target = fs::metadata(path)?;
-    if target.is_file() && ![0, target.uid()].contains(&link.uid()) {
-        return Err(io::Error::other("it is a link to the file of another user; name that file itself"));
-    }
-    Ok(target)
 }
 
 fn stamp_of(path: &Path) -> Option<Stamp> {

@@ -27,6 +27,10 @@ pub(super) struct Position {
     pub(super) offsets: [u64; 2],
     /// Bytes of the file that were not stored when it had this `stamp`.
     pub(super) unread_bytes: u64,
+    /// Bytes at the beginning whose age is unknown, because they were there before the node watched the file.
+    pub(super) history_bytes: u64,
+    /// All other unread bytes were written after this time.
+    pub(super) written_after: Timestamp,
     pub(super) times: Times,
 }
 

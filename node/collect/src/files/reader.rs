@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use encoding_rs::Encoding;
+use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
 use logmesh_protocol::time::Timestamp;
 
 use super::content::Content;
 use super::lines::{LINE_TIMEOUT, Lines, RECORD_BYTES_MAX};
 use super::listing::Kind;
 use super::position::{HEAD_BYTES, Likeness, Position, Stamp};
+use crate::access::Access;
 use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, Record, labels_of};
 use crate::containers::{STREAMS, docker_labels, pod_labels};
 use crate::job::Job;
@@ -36,8 +38,8 @@ pub(super) struct Reader {
     opened_at: Timestamp,
     /// The time at which the last write, rename or deletion was noticed.
     pub(super) changed_at: Timestamp,
-    /// Whether a line had a timestamp since the reader was last at the end. Lines without one then follow that line.
-    is_dated: bool,
+    /// The last timestamp since the reader was at the end. Lines without one follow its line.
+    dated: Option<Timestamp>,
 }
 
 /// The next step of a reader.
@@ -57,6 +59,7 @@ pub(super) enum State {
 pub(super) struct Context<'a> {
     pub(super) now: Timestamp,
     pub(super) job: &'a Job,
+    pub(super) access: &'a Access,
     pub(super) pods: Option<&'a Pods>,
     pub(super) own: &'a mut OwnLimit,
     pub(super) status: &'a mut SourceStatus,
@@ -75,7 +78,7 @@ impl Reader {
             is_deleted: false,
             opened_at: now,
             changed_at: now,
-            is_dated: false,
+            dated: None,
         }
     }
 
@@ -84,12 +87,15 @@ impl Reader {
         let metadata = self.content.metadata()?;
         let stamp = Stamp::of(&metadata);
         self.is_deleted = metadata.nlink() == 0;
+        if stamp == position.stamp && position.unread_bytes == 0 {
+            position.written_after = now;
+        }
         if stamp == position.stamp || !self.verify(position)? {
             return Ok(());
         }
         position.unread_bytes = (position.unread_bytes + stamp.bytes).saturating_sub(position.stamp.bytes);
         (position.stamp, self.changed_at, self.state) = (stamp, now, State::Behind);
-        Ok(())
+        self.content.handle_changed()
     }
 
     /// Returns whether the file still has the content that was read, and extends its fingerprint.
@@ -110,6 +116,11 @@ impl Reader {
     pub(super) fn set_head(&mut self, position: &mut Position, head: &[u8]) {
         position.fingerprint.set_head(head);
         self.lines.encoding = Encoding::for_bom(head).map_or(self.lines.encoding, |(encoding, _)| encoding);
+    }
+
+    /// Returns why the rest of a compressed file cannot be read.
+    pub(super) fn damage(&self) -> Option<&str> {
+        self.content.damage()
     }
 
     pub(super) fn is_at_start(&self) -> bool {
@@ -148,11 +159,15 @@ impl Reader {
             outcome = self.read_lines(context, position, is_final);
         }
         self.lines.finish_inherited();
+        let is_complete = is_over && !self.is_being_compressed(context.now, position);
         if self.state != State::Behind {
-            self.lines.expire(context.job, context.now, is_over || self.state == State::Truncated);
+            self.lines.expire(context.job, context.now, is_complete || self.state == State::Truncated);
         }
         self.emit(context, position);
-        self.is_dated &= self.state == State::Behind;
+        if self.state == State::AtEnd && !self.content.is_gzip() {
+            self.dated = None;
+            position.written_after = position.written_after.max(position.stamp.modified).min(context.now);
+        }
         context.collected.has_more |= outcome.is_ok() && self.state == State::Behind;
         position.offsets = self.lines.offsets();
         let read_bytes = self.content.bytes_before(position.offsets[0].min(position.offsets[1]));
@@ -160,12 +175,17 @@ impl Reader {
         if self.content.is_gzip() {
             // The decoder reads ahead, so it reaches the end of the file before the last line is read.
             position.unread_bytes =
-                if is_over && self.state == State::AtEnd { 0 } else { position.unread_bytes.max(1) };
+                if is_complete && self.state == State::AtEnd { 0 } else { position.unread_bytes.max(1) };
         }
         if is_over && self.state == State::AtEnd {
             self.state = State::Done;
         }
         outcome
+    }
+
+    /// Returns whether a compressed file ends early and may still grow. A later scan opens it again.
+    fn is_being_compressed(&self, now: Timestamp, position: &Position) -> bool {
+        self.damage().is_some() && between(position.stamp.modified, now) < LINE_TIMEOUT
     }
 
     fn read_lines(&mut self, context: &mut Context<'_>, position: &mut Position, is_final: bool) -> io::Result<()> {
@@ -183,7 +203,8 @@ impl Reader {
             return Ok(());
         }
         self.state = if bytes.len() < length { State::AtEnd } else { State::Behind };
-        self.lines.consume(context.job, context.now, &bytes, is_final && self.state == State::AtEnd);
+        let is_final = is_final && self.state == State::AtEnd && !self.is_being_compressed(context.now, position);
+        self.lines.consume(context.job, context.now, &bytes, is_final);
         if self.lines.offset > offset {
             position.fingerprint.set_tail(offset, &bytes[..(self.lines.offset - offset) as usize]);
         }
@@ -195,15 +216,18 @@ impl Reader {
         let Some(labels) = self.labels.as_ref().filter(|_| !self.lines.finished.is_empty()) else { return };
         let (job, modified) = (context.job, position.stamp.modified.min(context.now));
         let (timestamps, latest) = (job.timestamps(modified), context.now.saturating_add(FUTURE_MAX));
+        let undated = if timestamps.is_none() && !position.is_rotated { context.now } else { modified };
+        let appended = position.written_after.min(context.now).saturating_sub(WRITE_DELAY_MAX);
         for text in std::mem::take(&mut self.lines.finished) {
             let (line, fields) = (&text.text, job.extract.fields(&text.text));
-            let find = || timestamps.as_ref()?.find(job.extract.timestamp(&fields, line).as_bytes());
-            let written = text.time.or_else(|| find().map(|found| Timestamp::from_nanos(found.nanos)));
-            let written = written.filter(|written| *written <= latest);
-            self.is_dated |= written.is_some();
+            let earliest = if text.offset >= Some(position.history_bytes) { appended } else { Timestamp::MIN };
+            let find = || find_timestamp(timestamps.as_ref()?, job.extract.timestamp(&fields), line, earliest);
+            let written = text.time.or_else(find).filter(|written| *written <= latest);
+            self.dated = written.or(self.dated);
             let time = match written {
                 Some(written) => position.times.at(written, line.len()),
-                None => position.times.after(if self.is_dated { Timestamp::MIN } else { modified }, line.len()),
+                None if self.dated >= Some(earliest) => position.times.after(Timestamp::MIN, line.len()),
+                None => position.times.after(undated.max(earliest), line.len()),
             };
             context.status.records += 1;
             if (!job.drop.is_empty() && job.drop.is_match(line)) || (self.is_own && !context.own.admits(time)) {
@@ -226,7 +250,7 @@ impl Reader {
         let mut labels = labels_of([("job", &job.name), ("filename", log)]);
         let further = match job.format {
             Format::Plain => Some(Labels::new()),
-            Format::Docker => docker_labels(Path::new(log)),
+            Format::Docker => docker_labels(context.access, Path::new(log)),
             Format::Cri => {
                 labels.extend(pod_labels(Path::new(log)).unwrap_or_default());
                 context.pods.map_or(Some(Labels::new()), |pods| pods.labels(&labels))
@@ -249,6 +273,13 @@ impl Reader {
     }
 }
 
+/// Returns the timestamp of a line. Ignores a guess before `earliest`, because such a date is a part of the message and would
+/// hide or expire the line. A timestamp is not a guess if the job names its format or its `field`.
+fn find_timestamp(reader: &TimestampReader, field: Option<&str>, line: &str, earliest: Timestamp) -> Option<Timestamp> {
+    let time = Timestamp::from_nanos(reader.find(field.unwrap_or(line).as_bytes())?.nanos);
+    (time >= earliest || field.is_some() || reader.format != TimestampFormat::Common).then_some(time)
+}
+
 /// Bytes that are read from one file before it is the turn of the next.
 const READ_BYTES: usize = 256 << 10;
 /// How long a rotated or deleted file stays open after its last change. A rotated file is opened again if it grows.
@@ -259,3 +290,5 @@ const MOVED_WAIT: Duration = Duration::from_secs(300);
 const LABELS_WAIT: Duration = Duration::from_secs(5);
 /// A timestamp that is further in the future is ignored. The usual cause is a wrong time zone.
 const FUTURE_MAX: Duration = Duration::from_secs(60);
+/// Maximum time by which a guessed timestamp may precede the write of its line. A guess: enough for buffered output.
+pub(super) const WRITE_DELAY_MAX: Duration = Duration::from_secs(300);

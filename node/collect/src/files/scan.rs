@@ -4,30 +4,20 @@
 //! fingerprint. A rotated file is one of three things: a known file or its successor, which continues at the position;
 //! a copy of a file that still exists, which is not read; or a new file, which is read from its beginning.
 
-use std::collections::HashMap;
-use std::fs::File;
+use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind};
-use std::path::Path;
 use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
 use tracing::warn;
 
-use super::content::Content;
+use super::candidate::{COPY_WAIT, Candidate};
 use super::listing::{Kind, Listed, Listing, describe};
-use super::position::{Fingerprint, HEAD_BYTES, Likeness, Position, Stamp, TAIL_BYTES};
-use super::reader::{Reader, State};
+use super::position::{Likeness, Position, Stamp};
+use super::reader::{Reader, State, WRITE_DELAY_MAX};
 use super::{Files, Known, count_truncation};
 use crate::settings::Start;
-use crate::times::{Times, between};
-
-/// A file that has just been opened.
-struct Candidate<'a> {
-    listed: &'a Listed,
-    stamp: Stamp,
-    content: Content,
-    head: Vec<u8>,
-}
+use crate::times::between;
 
 enum Identity {
     Continues(u64, Likeness),
@@ -38,15 +28,18 @@ enum Identity {
 impl Files {
     /// Opens the files that have unread lines or may get some.
     pub(super) fn scan(&mut self, now: Timestamp) {
-        let Listing { files, directories, mut problems, .. } = Listing::search(&self.jobs);
+        let Listing { files, directories, mut problems, .. } = Listing::search(&self.access, &self.jobs);
+        self.watched_since.get_or_insert(now);
         self.directories = directories;
         for (job, status) in self.statuses.iter_mut().enumerate() {
             status.files = Some(files.iter().filter(|file| file.job == job).count() as u64);
             (status.lag_bytes, status.problem) = (Some(0), problems.remove(&job));
         }
         let (mut unread, idle) = self.locate(now, &files);
+        let inodes: HashSet<_> = self.known.values().map(|known| known.position.stamp.inode).collect();
+        let has_stayed = |file: &Listed| file.kind == Kind::Current && inodes.contains(&file.stamp.inode);
         // Originals must be known before their copies, and older files have the first claim to a position.
-        unread.sort_by_key(|file| (file.kind, file.stamp.modified));
+        unread.sort_by_key(|file| (file.kind, !has_stayed(file), file.stamp.modified));
         let mut free = self.close_idle(unread.len());
         // Only a scan notices that a closed file grows.
         self.must_scan |= unread.len() + idle.len() > free;
@@ -62,6 +55,7 @@ impl Files {
                 Err(error) => self.statuses[file.job].problem = Some(describe(&file.path, &error)),
             }
         }
+        self.count_gaps(now);
         self.forget_gone(now);
     }
 
@@ -74,6 +68,9 @@ impl Files {
             let Some(reader) = &mut known.reader else { continue };
             let listed = (reader.state != State::Truncated).then(|| unknown.remove(&known.position.stamp.inode));
             let kind = listed.flatten().map(|file| file.kind);
+            if let Some(file) = listed.flatten() {
+                known.path.clone_from(&file.path);
+            }
             if std::mem::replace(&mut known.kind, kind) != kind {
                 reader.changed_at = now;
                 known.position.is_rotated |= kind > Some(Kind::Current);
@@ -84,10 +81,14 @@ impl Files {
             let Position { stamp, unread_bytes, .. } = known.position;
             let listed = unknown.get(&stamp.inode).copied().filter(|file| file.stamp == stamp);
             known.kind = listed.map(|file| file.kind);
-            if listed.is_some() && unread_bytes == 0 && known.gone_since.is_none() {
+            let Some(file) = listed else { continue };
+            known.path.clone_from(&file.path);
+            known.is_missed = false;
+            if unread_bytes == 0 && known.gone_since.is_none() {
                 idle.extend(unknown.remove(&stamp.inode).filter(|file| file.kind == Kind::Current));
             }
         }
+        self.undecided.retain(|inode, _| unknown.contains_key(inode));
         self.copies.retain(|stamp, original| {
             let is_listed = unknown.get(&stamp.inode).is_some_and(|file| file.stamp == *stamp);
             is_listed && self.known.get(original).is_some_and(Known::exists)
@@ -109,16 +110,23 @@ impl Files {
 
     /// Opens a file and gives it a position. Returns whether it stays open.
     fn open(&mut self, now: Timestamp, listed: &Listed) -> io::Result<bool> {
-        let candidate = Candidate::open(now, listed)?;
+        let candidate = Candidate::open(&self.access, &self.known, now, listed)?;
         self.must_scan |= candidate.is_none();
         let Some(mut candidate) = candidate else { return Ok(false) };
-        let (id, mut position) = match self.identify(&mut candidate)? {
+        let (id, mut position) = match self.identify(now, &mut candidate)? {
+            Identity::CopyOf(original) if listed.kind == Kind::Current && self.known[&original].kind.is_some() => {
+                if between(*self.undecided.entry(candidate.stamp.inode).or_insert(now), now) < TRUNCATION_WAIT {
+                    self.must_scan = true;
+                    return Ok(false);
+                }
+                (self.next_id, self.first_position(now, &mut candidate)?)
+            }
             Identity::CopyOf(original) => {
                 self.copies.insert(candidate.stamp, original);
                 return Ok(false);
             }
             Identity::Continues(id, likeness) => (id, candidate.continue_at(&self.known[&id].position, likeness)),
-            Identity::New => (self.next_id, candidate.first_position(self.next_id, self.skips(listed))?),
+            Identity::New => (self.next_id, self.first_position(now, &mut candidate)?),
         };
         self.next_id = self.next_id.max(id + 1);
         let job = &self.jobs[listed.job];
@@ -128,8 +136,8 @@ impl Files {
         reader.is_own = std::fs::metadata("/dev/stderr").is_ok_and(|own| Stamp::of(&own).inode == listed.stamp.inode);
         let reader = (!self.skips(listed)).then(|| Box::new(reader));
         let (is_open, kind, behind_since) = (reader.is_some(), Some(listed.kind), Some(now));
-        let previous =
-            self.known.insert(id, Known { reader, kind, behind_since, ..Known::new(Some(listed.job), position) });
+        let known = Known::new(Some(listed.job), position);
+        let previous = self.known.insert(id, Known { reader, kind, path: listed.path.clone(), behind_since, ..known });
         if previous.is_some_and(|previous| previous.state() == Some(State::Truncated)) {
             count_truncation(&mut self.statuses[listed.job], &listed.log);
         }
@@ -137,13 +145,36 @@ impl Files {
         Ok(is_open)
     }
 
+    /// Returns the position of a new file. The file has no history if it follows a known file, or if it was created while the
+    /// node watched.
+    fn first_position(&self, now: Timestamp, candidate: &mut Candidate<'_>) -> io::Result<Position> {
+        let position = candidate.first_position(now, self.next_id, self.skips(candidate.listed))?;
+        let (modified, is_current) = (candidate.stamp.modified.min(now), candidate.listed.kind == Kind::Current);
+        let precedes = |known: &&Position| {
+            // The node keeps checking a renamed file after its successor has been written.
+            let overlap = if is_current && known.log == position.log { WRITE_DELAY_MAX } else { Duration::ZERO };
+            known.written_after < modified.saturating_add(overlap)
+                && candidate.is_related(known)
+                && candidate.is_near(known)
+        };
+        let earlier = self.known.values().map(|known| &known.position).filter(precedes);
+        let created = || {
+            let since = self.watched_since.filter(|since| is_current && *since < modified)?;
+            Some(candidate.created().unwrap_or(since)).filter(|created| *created >= since)
+        };
+        Ok(match earlier.map(|known| known.written_after).max().or_else(created) {
+            Some(time) => Position { history_bytes: 0, written_after: time.min(modified), ..position },
+            None => position,
+        })
+    }
+
     /// Returns whether the present content of a file is left out, because its job starts at the end.
     fn skips(&self, file: &Listed) -> bool {
         self.start == Start::End && self.new_jobs.contains(&file.job)
     }
 
-    fn identify(&mut self, candidate: &mut Candidate<'_>) -> io::Result<Identity> {
-        let (stamp, is_rotated) = (candidate.stamp, candidate.listed.kind != Kind::Current);
+    fn identify(&mut self, now: Timestamp, candidate: &mut Candidate<'_>) -> io::Result<Identity> {
+        let stamp = candidate.stamp;
         let mut related: Vec<_> =
             self.known.iter_mut().rev().filter(|(_, known)| candidate.is_related(&known.position)).collect();
         related.sort_by_key(|(_, known)| (known.position.stamp != stamp, known.position.stamp.inode != stamp.inode));
@@ -151,19 +182,26 @@ impl Files {
         for (id, known) in related {
             // The original may have grown or been truncated since its last check.
             if let Some(reader) = &mut known.reader {
+                reader.check(now, &mut known.position)?;
                 reader.verify(&mut known.position)?;
             }
-            let position = &known.position;
+            let (position, is_rotated) = (&known.position, candidate.may_be_rotation_of(&known.position));
+            if position.fingerprint.head_bytes() == 0 && (is_rotated || position.stamp.inode.1 == stamp.inode.1) {
+                // A file that was empty cannot be recognised. Its successor is read as a new file.
+                known.is_missed = false;
+            }
             if !candidate.may_continue(known) {
                 continue;
             }
             let is_free = !known.exists() || position.stamp.inode == stamp.inode;
-            let may_be_original = known.kind < Some(candidate.listed.kind);
+            let may_be_original = known.kind < Some(candidate.listed.kind.max(Kind::Rotated));
             // A shorter copy must be older than the lines that it lacks.
             let is_older = stamp.modified <= position.stamp.modified.saturating_add(COPY_WAIT);
             match position.fingerprint.compare(&candidate.head, &mut candidate.content)? {
                 Likeness::Same if is_free => return Ok(Identity::Continues(*id, Likeness::Same)),
+                Likeness::Same if candidate.is_longer_than(known)? => {}
                 Likeness::Same if is_rotated || known.kind.is_none() => identity = Identity::CopyOf(*id),
+                Likeness::Shorter if !candidate.may_be_shorter_copy(position) => {}
                 Likeness::Shorter if is_rotated && !is_free && may_be_original => {
                     identity = Identity::CopyOf(*id);
                 }
@@ -174,6 +212,22 @@ impl Files {
             }
         }
         Ok(identity)
+    }
+
+    /// Counts the files that were replaced while the node was stopped, and that no file continues.
+    fn count_gaps(&mut self, now: Timestamp) {
+        let mut missed = HashMap::new();
+        for known in self.known.values_mut() {
+            if known.is_missed && known.gone_since.is_some_and(|since| between(since, now) >= LOST_AFTER) {
+                known.is_missed = false;
+                missed.extend(known.job.map(|job| (known.position.log.clone(), job)));
+            }
+        }
+        for known in self.known.values().filter(|known| known.kind == Some(Kind::Current)) {
+            let Some((file, job)) = missed.remove_entry(&known.position.log) else { continue };
+            warn!(file, "file replaced while the node was stopped, and no plain or gzip copy found; lines may be lost");
+            self.statuses[job].gaps += 1;
+        }
     }
 
     /// Counts the unread bytes of files that have disappeared, and removes their positions after a while.
@@ -209,77 +263,9 @@ impl Known {
     }
 }
 
-impl<'a> Candidate<'a> {
-    /// Opens a file. Returns `None` if it was replaced since the search, or if it may be an unfinished copy.
-    fn open(now: Timestamp, listed: &'a Listed) -> io::Result<Option<Self>> {
-        let mut content = Content::new(File::open(&listed.path)?, listed.kind == Kind::Compressed);
-        let stamp = Stamp::of(&content.metadata()?);
-        let is_fresh = between(stamp.modified, now) < COPY_WAIT;
-        let is_compressing = is_fresh && content.is_gzip() && listed.path.with_extension("").exists();
-        if stamp.inode != listed.stamp.inode || is_compressing {
-            return Ok(None);
-        }
-        let head = content.read(0, HEAD_BYTES)?;
-        let has_line = head.len() == HEAD_BYTES || head.contains(&b'\n');
-        Ok((listed.kind == Kind::Current || has_line || !is_fresh).then_some(Self { listed, stamp, content, head }))
-    }
-
-    /// Returns whether a position can belong to this file or to its original.
-    fn is_related(&self, position: &Position) -> bool {
-        let Listed { log, path, kind, .. } = self.listed;
-        // Some programs rotate `app.log` to a name such as `app-2026-12-17.log.gz`.
-        let has_own_name = *kind == Kind::Compressed && path.as_os_str().len() <= log.len() + ".gz".len();
-        let may_be_renamed = has_own_name || position.stamp.inode == self.stamp.inode;
-        let is_near = || Path::new(&position.log).parent() == path.parent();
-        position.log == *log || position.stamp == self.stamp || (may_be_renamed && is_near())
-    }
-
-    /// Returns whether a matching fingerprint would be evidence that this file has the lines of `known`.
-    fn may_continue(&self, known: &Known) -> bool {
-        let Position { stamp, fingerprint, is_rotated, .. } = known.position;
-        if stamp == self.stamp || fingerprint.head_bytes() == 0 {
-            return stamp == self.stamp;
-        }
-        // The number of a device can change when the host restarts.
-        let has_same_inode = stamp.inode.1 == self.stamp.inode.1 && known.reader.is_none();
-        // A new file can begin with the same few lines as the old one. A long match means that an editor or rsync has
-        // replaced the file.
-        self.listed.kind != Kind::Current || (!is_rotated && (has_same_inode || fingerprint.head_bytes() == HEAD_BYTES))
-    }
-
-    fn continue_at(&self, known: &Position, likeness: Likeness) -> Position {
-        let offset = known.offsets[0].min(known.offsets[1]);
-        let unread_bytes = self.stamp.bytes.saturating_sub(if self.content.is_gzip() { 0 } else { offset });
-        let fingerprint = if likeness == Likeness::Same { known.fingerprint } else { Fingerprint::default() };
-        Position { stamp: self.stamp, unread_bytes, fingerprint, ..known.clone() }
-    }
-
-    fn first_position(&mut self, id: u64, is_skipped: bool) -> io::Result<Position> {
-        let mut fingerprint = Fingerprint::default();
-        let offset = match (is_skipped, self.content.is_gzip()) {
-            (false, _) => 0,
-            (true, true) => i64::MAX as u64,
-            (true, false) => {
-                let tail = self.stamp.bytes.saturating_sub(TAIL_BYTES as u64);
-                fingerprint.set_tail(tail, &self.content.read(tail, TAIL_BYTES)?);
-                self.stamp.bytes
-            }
-        };
-        Ok(Position {
-            job: String::new(),
-            is_rotated: false,
-            log: self.listed.log.clone(),
-            stamp: self.stamp,
-            fingerprint,
-            offsets: [offset; 2],
-            unread_bytes: self.stamp.bytes.saturating_sub(offset),
-            times: Times::of_file(id),
-        })
-    }
-}
-
-/// How long a copy must be unchanged to count as finished.
-const COPY_WAIT: Duration = Duration::from_secs(2);
+/// How long a file such as `app.1.log` waits if it looks like a copy of `app.log`. Unless `app.log` is truncated by then, the
+/// file is a log of its own.
+const TRUNCATION_WAIT: Duration = Duration::from_secs(10);
 /// How long a file must be gone, without a copy, before its unread bytes count as lost.
 const LOST_AFTER: Duration = Duration::from_secs(20);
 /// How long the position of a missing file is kept. The file may be on a disk that is not mounted yet.

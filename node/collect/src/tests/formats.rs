@@ -131,18 +131,6 @@ fn each_file_of_a_host_has_at_most_one_source() {
 }
 
 #[test]
-fn a_link_to_the_file_of_another_user_is_not_followed() {
-    let mut world = World::new();
-    world.append("secret", "password\n");
-    std::os::unix::fs::symlink(world.path("secret"), world.path("a.log")).unwrap();
-    // Only root can give a link away.
-    if std::os::unix::fs::lchown(world.path("a.log"), Some(54_321), None).is_ok() {
-        world.settle();
-        assert!(world.records.is_empty() && world.status().problem.unwrap().contains("another user"));
-    }
-}
-
-#[test]
 fn fields_become_labels_metadata_time_and_line() {
     let mut world = World::new();
     let job = &mut world.settings.jobs[0];

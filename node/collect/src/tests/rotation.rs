@@ -28,12 +28,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn check(steps: &[Step]) {
-    let mut world = World::new();
+/// The name of a rotated file is `prefix` and a number.
+fn check(prefix: &str, steps: &[Step]) {
+    let mut world = World::with_glob("**/*.log");
     let (mut written, mut rotated, mut compressed, mut is_copied) = (Vec::new(), 0, 0, false);
     world.append("a.log", "");
     for step in steps {
-        let (newest, oldest) = (format!("a.log.{rotated}"), format!("a.log.{compressed}"));
+        let (newest, oldest) = (format!("{prefix}{rotated}"), format!("{prefix}{compressed}"));
         match *step {
             Step::Poll(seconds) => world.poll(seconds),
             Step::Kill => world.kill(),
@@ -67,13 +68,16 @@ fn check(steps: &[Step]) {
     assert!(world.sorted_lines() == written, "{} lines instead of {}", world.records.len(), written.len());
     assert!(world.records.iter().all(|record| record.labels["filename"].ends_with("/a.log")));
     let status = world.status();
-    assert_eq!((status.lost_bytes, status.lag_bytes, status.problem), (0, Some(0), None));
+    assert_eq!((status.lost_bytes, status.gaps, status.lag_bytes, status.problem), (0, 0, Some(0), None));
 }
 
 proptest! {
     #[test]
-    fn rotations_and_kills_in_any_order_neither_lose_nor_repeat_a_line(steps in proptest::collection::vec(step(), 0..40)) {
-        check(&steps);
+    fn rotations_and_kills_in_any_order_neither_lose_nor_repeat_a_line(
+        prefix in proptest::sample::select(&["a.log.", "old/a.log.", "a.log_2027011"][..]),
+        steps in proptest::collection::vec(step(), 0..40),
+    ) {
+        check(prefix, &steps);
     }
 }
 
@@ -197,4 +201,120 @@ fn a_large_compressed_file_continues_after_a_kill_and_a_damaged_one_is_reported(
     }
     assert!(world.lines() == lines);
     assert!(world.status().problem.unwrap().contains("b.log.gz: invalid gzip header"));
+}
+
+#[test]
+fn the_names_that_logrotate_can_give_are_recognised() {
+    for name in ["app/old/a.log.N", "archive/a.log.N", "app/a.N.log", "app/old/a-2027011N.log", "app/a.log_2027011N"] {
+        for (copies, compresses) in [(false, false), (true, false), (false, true), (true, true)] {
+            let mut world = World::with_glob("**/*.log");
+            let width = if name.starts_with("archive") { 1024 } else { 1 };
+            let lines: Vec<_> = (0..8).map(|at| format!("{at:<width$}\n")).collect();
+            for round in 0..4 {
+                let rotated = name.replace('N', &round.to_string());
+                world.append("app/a.log", &lines[2 * round]);
+                (round < 3).then(|| world.settle());
+                world.collector.take_if(|_| round == 2);
+                world.append("app/a.log", &lines[2 * round + 1]);
+                if copies {
+                    world.copy("app/a.log", &rotated)
+                } else {
+                    world.rename("app/a.log", &rotated)
+                }
+                (round == 0).then(|| world.poll(1));
+                world.truncate("app/a.log");
+                if compresses {
+                    world.compress(&rotated);
+                    world.remove(&rotated);
+                }
+            }
+            world.settle();
+            let found = world.sorted_lines().concat().replace(' ', "");
+            assert_eq!((&*found, world.status().gaps), ("01234567", 0), "{name} {copies} {compresses}");
+        }
+    }
+}
+
+#[test]
+fn a_similar_name_and_the_same_header_do_not_make_a_copy() {
+    for (name, text) in [("app/a.1.log", "header\n"), ("other/a.log.1", "header\n"), ("app/a.log.1", "header\nmore\n")]
+    {
+        let mut world = World::with_glob("**/*.log");
+        world.append("app/a.log", "header\n");
+        world.append(name, text);
+        world.settle();
+        assert_eq!(world.records.len(), 1 + text.lines().count(), "{name}");
+    }
+}
+
+#[test]
+fn logs_with_equal_names_and_content_keep_their_own_copies() {
+    let (mut world, logs) = (World::with_glob("**/*.log"), [("a", "old/a.log.1"), ("b", "a.1.log"), ("c", "a.log.1")]);
+    logs.iter().for_each(|(directory, _)| world.append(&format!("{directory}/a.log"), "x".repeat(2000) + "\n"));
+    world.poll(1);
+    world.kill();
+    for (directory, rotated) in logs {
+        let log = format!("{directory}/a.log");
+        world.append(&log, format!("{directory}\n"));
+        world.copy(&log, &format!("{directory}/{rotated}"));
+        world.truncate(&log);
+    }
+    world.settle();
+    assert_eq!(world.records.len(), 6);
+    assert!(world.records[3..].iter().all(|it| it.labels["filename"].ends_with(&format!("/{}/a.log", it.line))));
+}
+
+#[test]
+fn a_new_log_with_a_similar_name_does_not_take_the_position_of_another() {
+    let mut world = World::new();
+    world.append("a.log", "header\n");
+    world.poll(1);
+    world.kill();
+    world.append("a-1.log", "header\nother\n");
+    world.append("a.log", "own\n");
+    world.settle();
+    assert_eq!(world.lines(), ["header", "own", "header", "other"]);
+}
+
+#[test]
+fn a_file_that_is_replaced_during_a_downtime_and_not_found_is_reported_once() {
+    for before in ["", "1\n"] {
+        let mut world = World::new();
+        world.append("a.log", before);
+        world.poll(1);
+        world.append("a.log", "2\n");
+        world.rename("a.log", "a.log.1.xz");
+        world.append("a.log", "3\n");
+        for gaps in [1, 0] {
+            world.kill();
+            world.settle();
+            assert_eq!(world.status().gaps, gaps);
+        }
+    }
+}
+
+#[test]
+fn an_incomplete_compressed_file_is_read_as_far_as_possible() {
+    for is_abandoned in [true, false] {
+        let mut world = World::new();
+        let lines: Vec<_> = (0..1000u32).map(|at| blake3::hash(&at.to_le_bytes()).to_string()).collect();
+        world.append("whole", lines.join("\n"));
+        world.compress("whole");
+        let bytes = std::fs::read(world.path("whole.gz")).unwrap();
+        let (first, second) = bytes.split_at(bytes.len() / 2);
+        world.append("a.log.1.gz", first);
+        world.poll(10);
+        assert!(world.records.len() > 400 && world.status().problem.is_none());
+        if is_abandoned {
+            world.settle();
+            world.rename("a.log.1.gz", "a.log.2.gz");
+            world.settle();
+            assert!(world.status().problem.unwrap().contains("a.log.2.gz"));
+            world.rename("a.log.2.gz", "a.log.1.gz");
+        }
+        world.append("a.log.1.gz", second);
+        world.settle();
+        assert!(world.lines().concat() == lines.concat() && (is_abandoned || world.lines() == lines));
+        assert_eq!(world.status().problem, None);
+    }
 }

@@ -44,6 +44,7 @@ fn row(source: &SourceStatus) -> Vec<String> {
         (source.lost_bytes > 0).then(|| format!("{} lost", human_bytes(source.lost_bytes))),
         (source.truncations > 0)
             .then(|| format!("{} truncations, which can lose lines", human_count(source.truncations))),
+        (source.gaps > 0).then(|| format!("{} replaced during a downtime and not found", human_count(source.gaps))),
     ];
     vec![
         printable(&source.name),
