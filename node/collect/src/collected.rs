@@ -124,8 +124,8 @@ impl OwnLimit {
 }
 
 /// Decodes a stored position. Without it, the source is read again, because repeated lines are better than lost ones.
-pub(crate) fn decode_position<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Option<T> {
-    let decoded = codec::decode(POSITION_VERSION, bytes);
+pub(crate) fn decode_position<T: DeserializeOwned>(key: &str, version: u8, bytes: &[u8]) -> Option<T> {
+    let decoded = codec::decode(version, bytes);
     decoded.inspect_err(|error| warn!(key, %error, "position unreadable; its source is read again")).ok()
 }
 
@@ -157,4 +157,5 @@ pub(crate) const POLL_BYTES: usize = 2 << 20;
 pub(crate) const OWN_NAME: &str = "logmesh";
 /// The metadata of a record that is not whole.
 const CUT: (&str, &str) = ("cut", "true");
-const POSITION_VERSION: u8 = 1;
+/// The version of the positions of jobs and of the journal.
+pub(crate) const POSITION_VERSION: u8 = 1;

@@ -19,7 +19,7 @@ use self::listing::{Directories, Kind, describe};
 use self::position::{Position, Stamp};
 use self::reader::{Context, Reader, State};
 use crate::access::Access;
-use crate::collected::{Collected, OwnLimit, POLL_BYTES, decode_position};
+use crate::collected::{Collected, OwnLimit, POLL_BYTES};
 use crate::job::Job;
 use crate::pods::Pods;
 use crate::settings::{Format, Settings, Start};
@@ -89,7 +89,7 @@ impl Files {
     ) -> Self {
         let restore = |(key, bytes): (&String, &Vec<u8>)| {
             let id: u64 = key.strip_prefix(FILE_PREFIX)?.parse().ok()?;
-            let position: Position = decode_position(key, bytes)?;
+            let position = Position::decode(key, bytes)?;
             Some((id, Known::new(jobs.iter().position(|job| job.name == position.job), position)))
         };
         let mut known: BTreeMap<u64, Known> = positions.iter().filter_map(restore).collect();
@@ -140,11 +140,8 @@ impl Files {
             self.changed.extend(self.known.iter().filter(|(_, file)| file.reader.is_some()).map(|(id, _)| id));
         }
         for id in std::mem::take(&mut self.changed) {
-            let key = format!("{FILE_PREFIX}{id}");
-            match self.known.get(&id) {
-                Some(file) => collected.put_position(key, &file.position),
-                None => collected.positions.push((key, Vec::new())),
-            }
+            let position = self.known.get(&id).map(|file| file.position.encode());
+            collected.positions.push((format!("{FILE_PREFIX}{id}"), position.unwrap_or_default()));
         }
         for job in std::mem::take(&mut self.new_jobs) {
             collected.put_position(job_key(&self.jobs[job]), &());

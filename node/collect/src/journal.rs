@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use self::export::Entry;
 use self::process::Journalctl;
-use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, POLL_BYTES, Record, decode_position, labels_of};
+use crate::collected::{
+    Collected, Labels, OWN_NAME, OwnLimit, POLL_BYTES, POSITION_VERSION, Record, decode_position, labels_of,
+};
 use crate::settings::{Settings, SourceKind, Start};
 use crate::status::SourceStatus;
 use crate::times::{Times, between};
@@ -51,7 +53,10 @@ impl Journal {
             root: settings.root.clone(),
             start: settings.start,
             labels: settings.labels.clone().into_iter().chain(settings.journal_labels.clone()).collect(),
-            position: positions.get(KEY).and_then(|bytes| decode_position(KEY, bytes)).unwrap_or_default(),
+            position: positions
+                .get(KEY)
+                .and_then(|bytes| decode_position(KEY, POSITION_VERSION, bytes))
+                .unwrap_or_default(),
             process: None,
             follows: false,
             failed_at: None,

@@ -5,10 +5,12 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 
+use logmesh_protocol::codec;
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::content::Content;
+use crate::collected::decode_position;
 use crate::times::Times;
 
 /// The stored state of a file.
@@ -32,6 +34,33 @@ pub(super) struct Position {
     /// All other unread bytes were written after this time.
     pub(super) written_after: Timestamp,
     pub(super) times: Times,
+}
+
+impl Position {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        codec::encode(VERSION, self)
+    }
+
+    /// Decodes a position of any version.
+    pub(super) fn decode(key: &str, bytes: &[u8]) -> Option<Self> {
+        if bytes.first() != Some(&1) {
+            return decode_position(key, VERSION, bytes);
+        }
+        let (job, log, is_rotated, stamp, fingerprint, offsets, unread_bytes, times) = decode_position(key, 1, bytes)?;
+        let Stamp { bytes: history_bytes, modified: written_after, .. } = stamp;
+        Some(Self {
+            job,
+            log,
+            is_rotated,
+            stamp,
+            fingerprint,
+            offsets,
+            unread_bytes,
+            history_bytes,
+            written_after,
+            times,
+        })
+    }
 }
 
 /// The identity and the version of a file, as `stat` reports them.
@@ -127,3 +156,19 @@ impl Part {
 pub(super) const HEAD_BYTES: usize = 1024;
 /// Maximum bytes before the position that identify a file.
 pub(super) const TAIL_BYTES: usize = 256;
+/// The version of stored positions. Version 1 lacks `history_bytes` and `written_after`.
+const VERSION: u8 = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_of_version_1_is_kept() {
+        let stamp = Stamp { inode: (1, 2), bytes: 30, modified: Timestamp::from_nanos(4) };
+        let old = ("job", "/a.log", false, stamp, Fingerprint::default(), [20u64; 2], 10u64, Times::default());
+        let position = Position::decode("key", &codec::encode(1, &old)).unwrap();
+        assert_eq!((position.offsets, position.unread_bytes, position.history_bytes), ([20; 2], 10, 30));
+        assert_eq!(Position::decode("key", &position.encode()), Some(position));
+    }
+}
