@@ -59,13 +59,11 @@ export function Mesh(): VNode {
 }
 
 function Figures({ status }: { status: Status }): VNode {
-  const { copies, expiry, segments, repair } = status;
+  const { expiry, repair } = status;
   const members = status.members.filter(({ state }) => state !== "departed");
   const live = members.filter(({ state }) => state === "live");
   const away = members.filter(({ state }) => state === "away");
   const owed = members.filter(member => member.owed_bytes || member.owed_batches);
-  const wanted = Math.min(copies, members.length);
-  const full = segments.count - segments.under_copied;
   const figures: [string, string, string][] = [
     [
       "Nodes",
@@ -76,15 +74,7 @@ function Figures({ status }: { status: Status }): VNode {
           ? "all nodes answer"
           : "one node, so no copies",
     ],
-    [
-      "Copies",
-      segments.under_copied
-        ? `${Math.floor((1000 * full) / segments.count) / 10}% on ${wanted}`
-        : `All on ${plural(wanted, "node")}`,
-      segments.under_copied
-        ? `${count(segments.under_copied)} of ${plural(segments.count, "segment")} on fewer`
-        : `${plural(segments.count, "segment")} known here`,
-    ],
+    ["Copies", ...copiesOf(status, members.length)],
     [
       "To replicate",
       owed.length ? bytes(owed.reduce((sum, member) => sum + member.owed_bytes, 0)) : "Nothing",
@@ -112,6 +102,14 @@ function Figures({ status }: { status: Status }): VNode {
       ))}
     </section>
   );
+}
+
+function copiesOf({ copies, segments }: Status, nodes: number): [string, string] {
+  if (nodes < copies) return [`At most ${nodes}`, `add ${plural(copies - nodes, "node")} for ${copies} copies`];
+  const all = plural(segments.count, "segment");
+  if (!segments.under_copied) return [`All on ${plural(copies, "node")}`, `${all} known here`];
+  const percent = Math.floor((1000 * (segments.count - segments.under_copied)) / segments.count) / 10;
+  return [`${percent}% on ${copies}`, `${count(segments.under_copied)} of ${all} on fewer`];
 }
 
 /** Returns the used part of a node's disk, from 0 to 1. */

@@ -20,6 +20,7 @@ interface Source {
   records: number;
   dropped: number;
   truncations: number;
+  gaps: number;
   lost_bytes: number;
   problem: string | null;
 }
@@ -59,6 +60,7 @@ function Row({ source }: { source: Source }): VNode {
     source.dropped && `${count(source.dropped)} dropped`,
     source.lost_bytes && `${bytes(source.lost_bytes)} lost`,
     source.truncations && `${plural(source.truncations, "truncation")}, which can lose lines`,
+    source.gaps && `${plural(source.gaps, "file")} replaced during a downtime and not found`,
   ];
   return (
     <tbody>
