@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Tail, eventually, one_at_a_time};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, Tail, eventually, one_at_a_time};
 use crate::{TOKENS, command, create};
 
 #[test]
@@ -34,6 +34,24 @@ fn a_selector_does_not_lift_the_limit_of_scanned_bytes() {
         let answer = client.post(path, &[], b"query={a=`b`}|~`x.`").unwrap().text();
         assert!(answer.contains("scans too many bytes"), "{answer:.200}");
     }
+}
+
+#[test]
+fn the_limit_of_scanned_bytes_reveals_no_hidden_word() {
+    let _turn = one_at_a_time();
+    let mesh = Mesh::start(1, &[TOKENS[0], ("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s")]);
+    let (admin, client) = (mesh.client(0), reader(&mesh, "--selector {a=`b`}"));
+    command(&mesh.nodes[0], "limits set scanned_bytes_max 10KiB");
+    admin.post("/logmesh/v1/lines?a=b", &[], &[b'x'; 60_000]).unwrap();
+    admin.post("/logmesh/v1/lines?a=hidden", &[], b"zebra").unwrap();
+    eventually(LONG_TIMEOUT, "the lines are sealed", || {
+        (admin.json("/logmesh/v1/status")["store"]["sealed_raw_bytes"].as_u64() > Some(60_000)).then_some(())
+    });
+    let status = |word| {
+        let query = format!("query={{a=`b`}}|=`{word}`");
+        client.post("/loki/api/v1/query_range", &[], query.as_bytes()).unwrap().status
+    };
+    assert_eq!(status("zebra"), status("otter"));
 }
 
 #[test]

@@ -234,6 +234,7 @@ impl Run<'_> {
         // The store could pick lines that a deletion then hides.
         let needs_lines =
             mask.as_ref().is_some_and(|mask| mask.needs_lines() || matches!(wanted.lines, LineText::Picked(_)));
+        let bytes_max = self.readers.max(Limit::ScannedBytes);
         let request = ScanRequest {
             only: Some(self.only),
             matches: &|labels| self.may_read(labels) && tagger.with(labels, wanted.matches),
@@ -243,7 +244,9 @@ impl Run<'_> {
             lines: if needs_lines { LineText::Lines } else { wanted.lines },
             counting: masked.as_ref().map(|masked| masked as &dyn Counting).or(wanted.counting),
             is_cancelled: &|| self.cancelled.is_raised(),
-            bytes_max: self.readers.max(Limit::ScannedBytes),
+            bytes_max,
+            // With filters, a refusal for too many bytes would show that a hidden stream contains a word.
+            uses_filters: self.selector.is_none() || bytes_max == u64::MAX,
             ..ScanRequest::new(tenant, wanted.range, self.ids)
         };
         let (mask, failed) = (mask.map(Mutex::new), OnceLock::new());

@@ -55,6 +55,9 @@ pub struct ScanRequest<'a> {
     pub required: &'a [(&'a str, &'a str)],
     /// Only lines that pass all these tests are returned.
     pub tests: &'a [LineTest<'a>],
+    /// Whether to skip blocks whose filters exclude the tests. All streams of a block share its filter, so
+    /// [`ScanOutcome::bytes_scanned`] then also depends on the text of streams that do not match.
+    pub uses_filters: bool,
     /// Whether to return the newest blocks first.
     pub newest_first: bool,
     /// Which text of the lines to return. Reading less saves time.
@@ -79,6 +82,7 @@ impl<'a> ScanRequest<'a> {
             matches: &|_| true,
             required: &[],
             tests: &[],
+            uses_filters: true,
             newest_first: false,
             lines: LineText::Lines,
             counting: None,

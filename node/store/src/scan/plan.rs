@@ -62,7 +62,7 @@ impl Planner<'_> {
 
     /// Removes the blocks whose filters show that none of their lines passes the line tests.
     pub(crate) fn apply_filters(&self, units: &mut Vec<Unit>, findings: &mut Findings) {
-        if self.filter.is_empty() {
+        if self.filter.is_empty() || !self.request.uses_filters {
             return;
         }
         let may_pass = |unit: &Unit| match &unit.source {
