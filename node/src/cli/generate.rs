@@ -35,7 +35,7 @@ pub(super) struct Generate {
     #[arg(long, value_parser = parse_size)]
     size: Option<u64>,
     /// A number that selects the hosts and their logs. The same number always gives the same logs, except for the
-    /// timestamps. To repeat these, too, add --until
+    /// timestamps. To repeat these, too, add --until. With --to, the share of each host varies unless --clients is 1
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     seed: u64,
     /// Spread the timestamps evenly over this time, such as 6h or 7d [default: 1h; with --to, all lines get the current
