@@ -27,4 +27,6 @@ await run(async open => {
   paste(curl);
   await page.getByRole("button", { name: "Run" }).click();
   await page.locator(".row").nth(1).waitFor();
+  await page.getByRole("link", { name: "Mesh", exact: true }).click();
+  await page.getByText("add 2 nodes for 3 copies").waitFor();
 });
