@@ -13,7 +13,8 @@ use crate::time::Timestamp;
 /// Rows of one tenant as columns. The rows of a stream are consecutive and in order of time.
 #[derive(Clone, Debug, Default)]
 pub struct Rows {
-    /// The rows of each stream. The ranges are consecutive and cover all rows.
+    /// The rows of each stream. The ranges are consecutive and cover all rows. Only with [`Rows::counts`] can a stream
+    /// have several ranges.
     pub streams: Vec<StreamRows>,
     /// The timestamp of each row.
     pub timestamps: Vec<Timestamp>,

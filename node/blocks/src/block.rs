@@ -18,7 +18,7 @@ pub struct Block<'a> {
     pub(crate) directory: Directory,
     pub(crate) frames: Frames<'a>,
     pub(crate) row_count: usize,
-    stream_starts: Vec<u32>,
+    pub(crate) stream_starts: Vec<u32>,
     places: OnceCell<Places>,
 }
 

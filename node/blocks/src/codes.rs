@@ -2,6 +2,7 @@
 //! which is called its code.
 
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
 
 use hashbrown::HashTable;
 use logmesh_protocol::rows::ValueUse;
@@ -171,6 +172,19 @@ impl Coded {
         });
         let of = of.collect();
         Self { of: Some(of), ..coded }
+    }
+
+    /// Returns the number of codes.
+    pub(crate) fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// Adds these rows to `counts`, which has a counter for each code.
+    pub(crate) fn count(&self, rows: Range<usize>, counts: &mut [u64]) {
+        match &self.of {
+            Some(codes) => codes[rows].iter().for_each(|code| counts[*code as usize] += 1),
+            None => counts[0] += rows.len() as u64,
+        }
     }
 
     /// Returns the value with this code.

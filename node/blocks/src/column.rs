@@ -3,6 +3,7 @@
 //! A shape is the constant text that many lines share, with a hole for each part that varies. Its skeleton is this text
 //! with a NUL for each hole. Column `n` has the values of hole `n` for all rows of the shape, in row order.
 
+use crate::error::BlockError;
 use crate::frames::Piece;
 
 /// How a value was split into constant text and holes (variable parts).
@@ -105,6 +106,14 @@ pub(crate) struct Strings {
     /// and so on. Pieces that even the longest string does not need are empty.
     pub(crate) lengths: [Piece; 4],
     pub(crate) text: Piece,
+}
+
+impl Kind {
+    /// Returns the kind with this stored number.
+    pub(crate) fn decode(byte: u8) -> Result<Self, BlockError> {
+        let all = [Self::Whole, Self::Text, Self::Json, Self::Logfmt, Self::Quoted];
+        all.get(usize::from(byte)).copied().ok_or(BlockError::Damaged)
+    }
 }
 
 impl Numbers {

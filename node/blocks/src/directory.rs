@@ -102,14 +102,7 @@ impl Reader<'_> {
 
     fn shape(&mut self, rows_max: usize, splits: bool) -> Result<Shape, BlockError> {
         let row_count = self.length(rows_max)?;
-        let kind = match self.byte()? {
-            0 => Kind::Whole,
-            1 => Kind::Text,
-            2 => Kind::Json,
-            3 => Kind::Logfmt,
-            4 => Kind::Quoted,
-            _ => return Err(BlockError::Damaged),
-        };
+        let kind = Kind::decode(self.byte()?)?;
         let skeleton = take_bytes(&mut self.input)?.to_vec();
         let holes = memchr::memchr_iter(0, &skeleton).count();
         self.columns_left = self.columns_left.checked_sub(holes + 1).ok_or(BlockError::TooLarge)?;

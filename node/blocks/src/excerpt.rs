@@ -24,7 +24,7 @@ impl Block<'_> {
             if members.rows.is_empty() {
                 continue;
             }
-            match template(shape, shorten) {
+            match template(shape.kind, &shape.skeleton, shorten) {
                 Some(template) => self.add_short(shape, &template, &members, &mut excerpts)?,
                 None => self.add_whole(shape, &members, &mut excerpts)?,
             }
@@ -84,15 +84,15 @@ impl Block<'_> {
 }
 
 /// Returns the form of the excerpts of a shape, or `None` if its lines are needed as they are.
-fn template(shape: &Shape, shorten: &Shorten<'_>) -> Option<Template> {
-    let syntax = match shape.kind {
+pub(crate) fn template(kind: Kind, skeleton: &[u8], shorten: &Shorten<'_>) -> Option<Template> {
+    let syntax = match kind {
         Kind::Json => Syntax::Json,
         Kind::Logfmt => Syntax::Logfmt,
         Kind::Whole | Kind::Text | Kind::Quoted => return None,
     };
-    let mut sample = Vec::with_capacity(shape.skeleton.len() * 2);
-    let mut values: Vec<Range<usize>> = Vec::with_capacity(shape.columns.len());
-    for byte in &shape.skeleton {
+    let mut sample = Vec::with_capacity(skeleton.len() * 2);
+    let mut values: Vec<Range<usize>> = Vec::new();
+    for byte in skeleton {
         if *byte == 0 {
             let start = sample.len();
             sample.extend_from_slice(values.len().to_string().as_bytes());
@@ -104,7 +104,7 @@ fn template(shape: &Shape, shorten: &Shorten<'_>) -> Option<Template> {
     let template = shorten(&Structure { syntax, sample: &sample, values: &values })?;
     let constant: usize = template.values.iter().map(|kept| kept.before.len()).sum::<usize>() + template.end.len();
     // Excerpts must not take much more memory than the lines.
-    (constant <= shape.skeleton.len() + SURPLUS_BYTES_MAX).then_some(template)
+    (constant <= skeleton.len() + SURPLUS_BYTES_MAX).then_some(template)
 }
 
 /// Maximum bytes of constant text that an excerpt may have in addition to that of its line.

@@ -10,6 +10,7 @@ mod block;
 mod bytes;
 mod codes;
 mod column;
+mod counts;
 mod directory;
 mod encode;
 mod error;
@@ -31,6 +32,7 @@ mod tokens;
 mod writer;
 
 pub use block::{Block, Metadata, Text};
+pub use counts::{CountReader, StreamCount};
 pub use encode::{Encoded, Encoder};
 pub use error::{BlockError, Unreadable};
 pub use filter::Filter;

@@ -34,7 +34,9 @@ pub(crate) struct Listed {
     /// The streams of each tenant.
     pub(crate) directories: Vec<Directory>,
     /// The filters of the blocks, if a search has needed them and the cache had space.
-    pub(crate) filters: OnceLock<Vec<u8>>,
+    pub(crate) filters: OnceLock<Bytes>,
+    /// The value counts of the blocks, under the same conditions.
+    pub(crate) value_counts: OnceLock<Bytes>,
 }
 
 /// The streams of one tenant in an extent.
@@ -95,12 +97,12 @@ impl Catalog {
         Ok(Some(listed))
     }
 
-    /// Keeps the filters of an extent, unless the cache is half full. The other half is reserved for headers, which save
-    /// more time for their size.
-    pub(crate) fn keep_filters(&self, listed: &Listed, filters: &[u8]) {
+    /// Keeps the filters or value counts of a [`Listed`], unless the cache is half full. The other half is reserved for
+    /// headers, which save more time for their size.
+    pub(crate) fn keep(&self, field: &OnceLock<Bytes>, bytes: &[u8]) {
         let state = &mut *self.state.lock();
-        if state.bytes() + filters.len() <= self.bytes_max / 2 && listed.filters.set(filters.to_vec()).is_ok() {
-            state.headers_bytes += filters.len();
+        if state.bytes() + bytes.len() <= self.bytes_max / 2 && field.set(Bytes::copy_from_slice(bytes)).is_ok() {
+            state.headers_bytes += bytes.len();
         }
     }
 
@@ -125,7 +127,7 @@ impl State {
             directories.push(Directory { streams, index: OnceLock::new() });
         }
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
-        Ok(Listed { filed, directories, filters: OnceLock::new() })
+        Ok(Listed { filed, directories, filters: OnceLock::new(), value_counts: OnceLock::new() })
     }
 
     /// Returns the only copy of the labels with these canonical bytes.
@@ -172,7 +174,8 @@ impl Listed {
                 + tally
         };
         size_of::<Self>()
-            + self.filters.get().map_or(0, Vec::len)
+            + self.filters.get().map_or(0, Bytes::len)
+            + self.value_counts.get().map_or(0, Bytes::len)
             + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
     }
 }

@@ -21,6 +21,7 @@ use crate::row_order::RowOrder;
 use crate::searchable;
 use crate::settings::Compression;
 use crate::sort_rows::{Row, SortedRows, TenantRows};
+use crate::value_counts::ValueCounts;
 
 /// An extent that the store holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +57,7 @@ impl Sealed {
         let sorted = SortedRows::from_batches(batches).map_err(|_| ColumnError::Index)?;
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
         let mut searchable = logmesh_blocks::Encoder::new()?;
-        let (mut blocks, mut entries, mut filters) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut blocks, mut entries, mut filters, mut counts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
             for cut in cuts(rows, format.block_bytes()) {
                 let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
@@ -65,6 +66,7 @@ impl Sealed {
                     BlockFormat::Columns { .. } => (block::encode(sorted.iter(), encoder)?, Vec::new()),
                     BlockFormat::Searchable { .. } => {
                         let encoded = searchable::encode(&sorted, &mut entry, &mut searchable)?;
+                        counts.push(searchable::value_counts(&encoded.bytes, &entry)?);
                         (encoded.bytes, encoded.filter)
                     }
                 };
@@ -73,6 +75,7 @@ impl Sealed {
                 blocks.push(Bytes::from(block));
             }
         }
+        filters.extend(ValueCounts::encode(&counts, encoder)?);
         let filters = matches!(format, BlockFormat::Searchable { .. }).then_some(Bytes::from(filters));
         let header = Header {
             id,

@@ -23,7 +23,7 @@ pub(crate) struct Header {
     /// The time of the latest record.
     pub(crate) last: i64,
     pub(crate) row_order: Part,
-    /// The filters of all blocks. `None` if the blocks have the format of [`crate::block`], which has no filters.
+    /// The filters of all blocks, then their [`crate::value_counts`]. `None` if the blocks have the format of [`crate::block`].
     pub(crate) filters: Option<Part>,
     /// The hash of the ids of all batches. The node that sealed the extent has rebuilt batches with these ids from it.
     /// `None` in headers before version 4.

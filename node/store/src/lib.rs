@@ -42,6 +42,7 @@ mod store;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod value_counts;
 mod verify;
 mod writer;
 

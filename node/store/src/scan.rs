@@ -15,6 +15,7 @@ mod read;
 mod repeats;
 mod search;
 mod select;
+mod sums;
 mod totals;
 
 use std::cmp::Reverse;
@@ -36,6 +37,7 @@ pub use crate::scan::outcome::ScanOutcome;
 use crate::scan::plan::{Planner, Unit, bounds_of, ordered};
 use crate::scan::read::Reader;
 use crate::scan::repeats::Repeats;
+use crate::scan::sums::{Summed, sum_up};
 
 /// What to scan for.
 #[derive(Clone)]
@@ -89,6 +91,12 @@ impl<'a> ScanRequest<'a> {
             is_cancelled: &|| false,
             bytes_max: u64::MAX,
         }
+    }
+
+    /// Breaks if the scan is cancelled or has exceeded its limit.
+    fn check(&self, findings: &Findings) -> ControlFlow<()> {
+        let ends = (self.is_cancelled)() || findings.outcome.bytes_scanned > self.bytes_max;
+        if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }
 
@@ -162,11 +170,38 @@ impl Scan<'_> {
     /// Reads the sorted units of a scan that counts entries.
     fn count(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
         self.planner.apply_filters(&mut units, &mut self.findings);
-        let (rests, mut repeats) = (rests(units.iter(), next, self.request.newest_first), Repeats::default());
+        let (newest_first, mut repeats) = (self.request.newest_first, Repeats::default());
         let first_block = units.partition_point(|unit| !unit.has_spans());
-        self.read(&units[..first_block], &rests, &mut repeats)?;
-        repeats.find_shared(&mut units[first_block..]);
-        self.read(&units[first_block..], &rests[first_block..], &mut repeats)
+        self.read(&units[..first_block], &rests(units.iter(), next, newest_first), &mut repeats)?;
+        units.drain(..first_block);
+        repeats.find_shared(&mut units);
+        if self.planner.filter.is_empty() {
+            self.sum_up(&mut units)?;
+        }
+        self.read(&units, &rests(units.iter(), next, newest_first), &mut repeats)
+    }
+
+    /// Removes the blocks that need not be read, and passes on their sums.
+    fn sum_up(&mut self, units: &mut Vec<Unit>) -> ControlFlow<()> {
+        let Self { request, planner, unordered, sink, findings, .. } = self;
+        let work = |units: &&[Unit]| match (sum_up(planner, units), &unordered) {
+            (summed, Some(sink)) if !summed.rows.is_empty() => {
+                (sink(summed.rows), Summed { rows: Rows::default(), ..summed })
+            }
+            (summed, _) => (ControlFlow::Continue(()), summed),
+        };
+        // The remaining rows can have any time.
+        let rest = Timestamp::from_nanos(if request.newest_first { i64::MAX } else { i64::MIN });
+        let mut included = Vec::with_capacity(units.len());
+        in_order(&Vec::from_iter(units.chunks(SUM_UNITS)), &work, &mut |_, (flow, summed)| {
+            findings.add(summed.findings);
+            included.extend(summed.includes);
+            request.check(findings)?;
+            if summed.rows.is_empty() { flow } else { sink(Scanned { rows: summed.rows, rest }) }
+        })?;
+        let mut included = included.into_iter();
+        units.retain(|_| included.next() == Some(false));
+        ControlFlow::Continue(())
     }
 
     /// Reads units on all cores, and passes on their rows.
@@ -180,9 +215,7 @@ impl Scan<'_> {
         };
         in_order(units, &work, &mut |at, (read, found)| {
             findings.add(found);
-            if (request.is_cancelled)() || findings.outcome.bytes_scanned > request.bytes_max {
-                return ControlFlow::Break(());
-            }
+            request.check(findings)?;
             let Some(read) = read? else { return ControlFlow::Continue(()) };
             if request.counting.is_some() && !units[at].has_spans() {
                 repeats.add_times(&read.rows);
@@ -222,3 +255,5 @@ fn rests<'a>(units: impl DoubleEndedIterator<Item = &'a Unit>, next: Option<Wind
 
 /// Number of units from which a round takes no further window. Enough to keep all cores busy if windows have little data.
 const ROUND_UNITS: usize = 256;
+/// Number of blocks that one thread adds up at a time. Their rows must fit into a `u32`.
+const SUM_UNITS: usize = 128;

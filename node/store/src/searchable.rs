@@ -63,6 +63,16 @@ fn distinct_metadata<'a>(rows: &[Row<'a>]) -> Result<(Vec<&'a [u8]>, Vec<u32>), 
     Ok((distinct, places))
 }
 
+/// Returns the value counts of an encoded block.
+pub(crate) fn value_counts(bytes: &[u8], entry: &BlockEntry) -> Result<Vec<u8>, BlockError> {
+    open(&bytes, entry)?.value_counts(&distinct_rows(entry))
+}
+
+/// Returns the rows of a block that do not repeat an earlier row.
+pub(crate) fn distinct_rows(entry: &BlockEntry) -> RowSet {
+    RowSet::Some(entry.repeated.clone()).complement(entry.row_count())
+}
+
 /// Opens a block.
 pub(crate) fn open<'a>(storage: &'a dyn Storage, entry: &BlockEntry) -> Result<Block<'a>, BlockError> {
     Block::open(storage, entry.row_count(), &entry.stream_starts())

@@ -41,7 +41,7 @@ pub(crate) fn candidates(view: &View<'_>, listed: &Listed, filter: &LineFilter<'
         return passing_blocks(&header.blocks, bytes, filter);
     }
     let Ok(Some(bytes)) = view.part(&listed.filed, header.blocks.len() + 1) else { return all() };
-    view.db.catalog.keep_filters(listed, &bytes);
+    view.db.catalog.keep(&listed.filters, &bytes);
     passing_blocks(&header.blocks, &bytes, filter)
 }
 
@@ -115,9 +115,8 @@ impl Search<'_> {
             }
             selected = RowSet::Some(rows);
         }
-        if self.request.counting.is_some() && !self.entry.repeated.is_empty() {
-            let repeated = RowSet::Some(self.entry.repeated.clone());
-            selected = selected.intersection(repeated.complement(self.entry.row_count()));
+        if self.request.counting.is_some() {
+            selected = selected.intersection(searchable::distinct_rows(self.entry));
         }
         Ok(selected)
     }

@@ -12,29 +12,29 @@ impl Search<'_> {
         if !self.filter.is_empty() || !matches!(self.request.lines, LineText::Lengths) {
             return None;
         }
+        self.tally_totals(counting, self.entry.tally.as_ref()?, self.needs_levels(counting)?)
+    }
+
+    /// Returns whether the query needs the levels of the entries. Returns `None` if it needs other metadata.
+    pub(super) fn needs_levels(&self, counting: &dyn Counting) -> Option<bool> {
         let tally = self.entry.tally.as_ref();
         let reads_others = tally.is_none_or(|tally| counting.reads_metadata(&tally.other_names));
         let reads_levels = tally.is_none_or(|tally| tally.levels.iter().any(|level| counting.reads_metadata(level)));
         let mut streams = self.matching.iter().flatten();
         if !(reads_levels || reads_others) || streams.all(|labels| counting.is_settled(labels)) {
-            return self.stream_totals(counting).or_else(|| self.tally_totals(counting, tally?, false));
+            return Some(false);
         }
-        if reads_others { None } else { self.tally_totals(counting, tally?, true) }
+        (!reads_others).then_some(true)
     }
 
-    /// Returns one row for each stream.
-    fn stream_totals(&self, counting: &dyn Counting) -> Option<Rows> {
-        if !self.are_streams_alike(counting) {
-            return None;
-        }
-        let mut rows = self.reserved_rows();
+    /// Returns the number of distinct entries of each stream, or 0 if the stream does not match.
+    pub(super) fn stream_sizes(&self) -> Vec<u32> {
+        let mut sizes = vec![0; self.matching.len()];
         let repeated_before = |end: usize| self.entry.repeated.partition_point(|row| (*row as usize) < end);
-        for (stream, range) in self.matching_streams() {
-            rows.counts.push((range.len() + repeated_before(range.start) - repeated_before(range.end)) as u32);
-            rows.timestamps.push(Timestamp::from_nanos(self.entry.span(stream).first));
-            self.end_stream(stream, &mut rows);
+        for (stream, rows) in self.matching_streams() {
+            sizes[stream] = (rows.len() + repeated_before(rows.start) - repeated_before(rows.end)) as u32;
         }
-        Some(rows)
+        sizes
     }
 
     /// Returns one row for each cell of the tally.

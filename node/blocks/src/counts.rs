@@ -1,0 +1,181 @@
+//! Value counts: how often each stream of a block has each value of a field. They exist for fields with few values, such as
+//! status codes. A query that counts lines by one such field does not read the block.
+//!
+//! For each shape, the format has its kind, its skeleton and its columns. A column lists its values, each with pairs of a
+//! stream and a count. It is empty if it was not counted. All lists begin with their length in bytes.
+
+use std::collections::BTreeMap;
+
+use logmesh_protocol::rows::{KeptValue, Shorten, Template, ValueUse};
+use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes, take_u64};
+
+use crate::block::Block;
+use crate::codes::Coded;
+use crate::column::{Column, Kind, Shape};
+use crate::error::BlockError;
+use crate::excerpt::template;
+use crate::members::{Members, members};
+use crate::rows::RowSet;
+
+/// Reads the value counts of blocks for one query.
+pub struct CountReader<'a> {
+    shorten: &'a Shorten<'a>,
+    /// The form of the excerpts by kind and skeleton. Most blocks have the same shapes.
+    templates: BTreeMap<Vec<u8>, Option<Template>>,
+    excerpt: Vec<u8>,
+    counts: Vec<StreamCount>,
+}
+
+/// A number of rows of one stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StreamCount {
+    /// The index of the stream in its block. The reader does not check it.
+    pub stream: usize,
+    /// The number of rows.
+    pub count: u32,
+}
+
+impl<'a> CountReader<'a> {
+    /// Returns a reader for a query that needs the excerpts of `shorten`.
+    pub fn new(shorten: &'a Shorten<'a>) -> Self {
+        Self { shorten, templates: BTreeMap::new(), excerpt: Vec::new(), counts: Vec::new() }
+    }
+
+    /// Passes excerpts and their counts to `visit`. `bytes` is a result of [`Block::value_counts`]. Leaves out the rows whose
+    /// excerpts it cannot determine, so the caller must compare the sums with the sizes of the streams.
+    pub fn read(&mut self, mut bytes: &[u8], mut visit: impl FnMut(&[u8], &[StreamCount])) -> Result<(), BlockError> {
+        while !bytes.is_empty() {
+            let (shape, columns) = (take_bytes(&mut bytes)?, take_bytes(&mut bytes)?);
+            if !self.templates.contains_key(shape) {
+                self.templates.insert(shape.to_vec(), self.template(shape)?);
+            }
+            let Some(template) = &self.templates[shape] else { continue };
+            let mut values = needed_column(columns, template)?;
+            while !values.is_empty() {
+                let value = take_bytes(&mut values)?;
+                self.excerpt.clear();
+                if let Some(kept) = template.values.first() {
+                    self.excerpt.extend_from_slice(&kept.before);
+                    self.excerpt.extend_from_slice(value);
+                }
+                self.excerpt.extend_from_slice(&template.end);
+                decode_counts(take_bytes(&mut values)?, &mut self.counts)?;
+                visit(&self.excerpt, &self.counts);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the form of a shape's excerpts, if the counts of one column determine them.
+    fn template(&self, shape: &[u8]) -> Result<Option<Template>, BlockError> {
+        let (kind, skeleton) = shape.split_first().ok_or(BlockError::Damaged)?;
+        let kind = Kind::decode(*kind)?;
+        if kind == Kind::Whole {
+            let line = KeptValue { before: Vec::new(), value: 0, needed: ValueUse::Text, is_sample: false };
+            return Ok(Some(Template { values: vec![line], end: Vec::new() }));
+        }
+        let is_simple = |template: &Template| matches!(template.values[..], [] | [KeptValue { is_sample: false, .. }]);
+        Ok(template(kind, skeleton, self.shorten).filter(is_simple))
+    }
+}
+
+/// Returns the column of the template's value. Without a value, any counted column has the numbers of rows.
+fn needed_column<'b>(mut columns: &'b [u8], template: &Template) -> Result<&'b [u8], BlockError> {
+    let mut at = 0;
+    while !columns.is_empty() {
+        let column = take_bytes(&mut columns)?;
+        if template.values.first().map_or(!column.is_empty(), |kept| kept.value == at) {
+            return Ok(column);
+        }
+        at += 1;
+    }
+    Ok(&[])
+}
+
+fn decode_counts(mut input: &[u8], counts: &mut Vec<StreamCount>) -> Result<(), BlockError> {
+    let take = |input: &mut &[u8]| u32::try_from(take_u64(input)?).map_err(|_| BlockError::Damaged);
+    counts.clear();
+    while !input.is_empty() {
+        counts.push(StreamCount { stream: take(&mut input)? as usize, count: take(&mut input)? });
+    }
+    Ok(())
+}
+
+impl Block<'_> {
+    /// Returns the value counts of the selected rows. They are empty if they would be too large to save time.
+    pub fn value_counts(&self, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
+        let (shapes, mut out) = (&self.directory.lines.shapes, Vec::new());
+        let has_fields = |shape: &Shape| matches!(shape.kind, Kind::Json | Kind::Logfmt);
+        if !shapes.iter().any(has_fields) {
+            return Ok(out);
+        }
+        let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
+        for (shape, members) in shapes.iter().zip(members(places, shapes.len(), rows)) {
+            // Lines with rare structures are stored whole. Without them, the counts of most real logs would be incomplete.
+            if has_fields(shape) || shape.kind == Kind::Whole {
+                put_bytes(&mut out, &[&[shape.kind as u8], &shape.skeleton[..]].concat());
+                put_bytes(&mut out, &self.count_columns(shape, &members, rows)?);
+            }
+            if out.len() > BYTES_MAX.min(self.directory.text_len / TEXT_PER_BYTE_MIN) {
+                return Ok(Vec::new());
+            }
+        }
+        Ok(out)
+    }
+
+    fn count_columns(&self, shape: &Shape, members: &Members, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
+        let ends = self.stream_starts.iter().skip(1).map(|start| *start as usize).chain([self.row_count]);
+        let ends: Vec<usize> = ends.map(|end| members.count_before(rows.places(&(0..end)).end)).collect();
+        let values_max = VALUES_MAX.min(if shape.kind == Kind::Whole { shape.row_count } else { shape.row_count / 2 });
+        let mut out = Vec::new();
+        for column in &shape.columns {
+            let is_candidate = shape.row_count <= SHORT_ROWS_MAX || column.has_few_values();
+            let code = || column.code(&self.frames, (&members.rows, shape.row_count), &ValueUse::Text);
+            let coded = is_candidate.then(code).transpose()?.filter(|coded| coded.len() <= values_max);
+            put_bytes(&mut out, &coded.and_then(|coded| count_values(&coded, &ends)).unwrap_or_default());
+        }
+        Ok(out)
+    }
+}
+
+impl Column {
+    /// Whether the form of the column suggests few distinct values.
+    fn has_few_values(&self) -> bool {
+        match self {
+            Self::Constant(_) | Self::Dictionary { .. } => true,
+            Self::Number { numbers, .. } => numbers.range < NUMBER_RANGE_END,
+            Self::Hexadecimal { .. } | Self::Strings(_) | Self::Split(_) => false,
+        }
+    }
+}
+
+/// Returns the counts of a column whose streams end at `ends`, or `None` if they are too large.
+fn count_values(coded: &Coded, ends: &[usize]) -> Option<Vec<u8>> {
+    let (mut lists, mut counts, mut start) = (vec![Vec::new(); coded.len()], vec![0; coded.len()], 0);
+    for (stream, end) in (0..).zip(ends) {
+        coded.count(std::mem::replace(&mut start, *end)..*end, &mut counts);
+        for (list, count) in lists.iter_mut().zip(&mut counts).filter(|(_, count)| **count > 0) {
+            put_u64(list, stream);
+            put_u64(list, std::mem::take(count));
+        }
+    }
+    let mut out = Vec::new();
+    for (code, list) in (0..).zip(lists) {
+        put_bytes(&mut out, coded.value(code));
+        put_bytes(&mut out, &list);
+    }
+    (out.len() <= COLUMN_BYTES_MAX).then_some(out)
+}
+
+/// Maximum size of a block's counts. Reading more would take about as long as reading a column.
+const BYTES_MAX: usize = 24 << 10;
+/// Minimum bytes of lines for each byte of counts, so that small blocks grow little. A guess.
+const TEXT_PER_BYTE_MIN: usize = 32;
+/// Maximum size of a column's counts, so that one field does not displace the others.
+const COLUMN_BYTES_MAX: usize = 4 << 10;
+/// Maximum distinct values of a counted column.
+const VALUES_MAX: usize = 128;
+/// Short columns often have no dictionary, although they have few values.
+const SHORT_ROWS_MAX: usize = 320;
+/// Columns of numbers with a smaller range may have few values. Enough for HTTP status codes.
+const NUMBER_RANGE_END: u64 = 600;
