@@ -55,6 +55,15 @@ fn a_tenant_beyond_its_rate_gets_a_429_for_a_large_body_that_is_not_decoded() {
 }
 
 #[test]
+fn limits_are_refused_for_an_invalid_tenant() {
+    let mesh = Mesh::start(1, &[]);
+    let url = mesh.client(0).url("");
+    let (status, _, errors) =
+        harness::run_logmesh(&["limits", "set", "bytes_per_second", "1", "--tenant", "a/b", "--node", &url]);
+    assert!(!status.success() && errors.contains("a tenant must have"), "{errors}");
+}
+
+#[test]
 fn bodies_that_store_nothing_count_for_the_rate() {
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["limits", "set", "bytes_per_second", "100"]);
