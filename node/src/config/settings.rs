@@ -278,7 +278,7 @@ settings! {
     /// Maximum rate at which the node sends missing copies, so that pushes have priority.
     "replication.repair_bytes_per_second": own.repair_bytes_per_second as size in "64KiB"..="1TiB";
     /// Amount of new records that is compressed together, before compression. More compresses better and takes
-    /// more memory.
+    /// more memory. A node compresses at most 16 MiB together, so larger values only delay compression.
     "store.seal_bytes": own.seal_bytes as size in "64KiB"..="128MiB";
     /// New records are also compressed when no others have arrived for this time.
     "store.seal_after_quiet": own.seal_after_quiet as duration in "1s"..="1d";
