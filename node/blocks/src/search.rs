@@ -92,6 +92,10 @@ impl<'b> Searcher<'b, '_> {
                 let numbers = numbers.load(self.frames)?;
                 Ok(within.filter(row_count, |row| numbers[row] == wanted))
             }
+            Column::Number { format, numbers, .. } if let Some(wanted) = last_digits(format, pattern) => {
+                let (numbers, modulus) = (numbers.load(self.frames)?, 10u64.pow(wanted.ilog10() + 1));
+                Ok(within.filter(row_count, |row| numbers[row].unsigned_abs() % modulus == u64::from(wanted)))
+            }
             Column::Hexadecimal { digits, .. } if pattern.bytes.len() > *digits => Ok(RowSet::none()),
             Column::Hexadecimal { .. } if !pattern.bytes.iter().all(u8::is_ascii_hexdigit) => Ok(RowSet::none()),
             Column::Hexadecimal { digits, packed, .. } if pattern.bytes.len() >= PACKED_DIGITS_MIN => {
@@ -150,7 +154,9 @@ impl<'b> Searcher<'b, '_> {
         if shape_of.iter().any(|shape| usize::from(*shape) >= next.len()) || is_found.len() != shapes.row_count {
             return Err(BlockError::Damaged);
         }
-        Ok(RowSet::All.filter(shapes.row_count, |row| {
+        let has_found: Vec<bool> = found.iter().map(|rows| !rows.is_empty()).collect();
+        let candidates = RowSet::All.filter(shapes.row_count, |row| has_found[usize::from(shape_of[row])]);
+        Ok(candidates.filter(shapes.row_count, |row| {
             let next = &mut next[usize::from(shape_of[row])];
             *next += 1;
             is_found.get(*next - 1) == Some(&true)
@@ -206,6 +212,13 @@ fn parse_whole(format: &Format, pattern: &Pattern<'_>) -> Option<i64> {
     let mut printed = Vec::new();
     format.print(number, None, &mut printed);
     pattern.equal(&printed).then_some(number)
+}
+
+/// Returns the last digits that an integer in this format must have, if the pattern requires nothing else.
+fn last_digits(format: &Format, pattern: &Pattern<'_>) -> Option<u32> {
+    let digits = pattern.bytes.strip_suffix(&format.suffix[..])?;
+    let is_remainder = pattern.place == Place::End && format.decimals == 0 && matches!(digits, [b'1'..=b'9', ..]);
+    std::str::from_utf8(digits).ok().filter(|_| is_remainder)?.parse().ok()
 }
 
 /// Returns the rows of `within` whose string matches the pattern.
