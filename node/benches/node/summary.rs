@@ -108,6 +108,7 @@ fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<St
         ("count by level and minute", RANGE, Some(count("detected_level", "").replace("[1h]", "[1m]"))),
         ("count status >= 500", INSTANT, parsed(count("", &format!("| {parser} | status >= 500")))),
         ("count by field", INSTANT, parsed(count(field, &format!("| {parser}")))),
+        ("count by two fields", INSTANT, parsed(count(&format!("{field}, status"), &format!("| {parser}")))),
         ("99 % quantile by field", INSTANT, parsed(quantile)),
     ]
 }

@@ -79,7 +79,7 @@ impl<'a> CountReader<'a> {
     }
 }
 
-/// Returns the column of the template's value. Without a value, any counted column has the numbers of rows.
+/// Returns the column of the template's value. If the template keeps no value, returns the first counted column.
 fn needed_column<'b>(mut columns: &'b [u8], template: &Template) -> Result<&'b [u8], BlockError> {
     let mut at = 0;
     while !columns.is_empty() {
@@ -106,7 +106,7 @@ impl Block<'_> {
     pub fn value_counts(&self, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
         let (shapes, mut out) = (&self.directory.lines.shapes, Vec::new());
         let has_fields = |shape: &Shape| matches!(shape.kind, Kind::Json | Kind::Logfmt);
-        if !shapes.iter().any(has_fields) {
+        if !shapes.iter().any(has_fields) || self.stream_starts.len() > STREAMS_MAX {
             return Ok(out);
         }
         let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
@@ -123,16 +123,21 @@ impl Block<'_> {
         Ok(out)
     }
 
+    /// Returns the counts of a shape's columns. Stops when they exceed [`BYTES_MAX`].
     fn count_columns(&self, shape: &Shape, members: &Members, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
         let ends = self.stream_starts.iter().skip(1).map(|start| *start as usize).chain([self.row_count]);
         let ends: Vec<usize> = ends.map(|end| members.count_before(rows.places(&(0..end)).end)).collect();
-        let values_max = VALUES_MAX.min(if shape.kind == Kind::Whole { shape.row_count } else { shape.row_count / 2 });
+        let values_max =
+            if shape.kind == Kind::Whole { VALUES_MAX } else { (shape.row_count / 2).clamp(FEW_VALUES, VALUES_MAX) };
         let mut out = Vec::new();
         for column in &shape.columns {
             let is_candidate = shape.row_count <= SHORT_ROWS_MAX || column.has_few_values();
             let code = || column.code(&self.frames, (&members.rows, shape.row_count), &ValueUse::Text);
             let coded = is_candidate.then(code).transpose()?.filter(|coded| coded.len() <= values_max);
             put_bytes(&mut out, &coded.and_then(|coded| count_values(&coded, &ends)).unwrap_or_default());
+            if out.len() > BYTES_MAX {
+                break;
+            }
         }
         Ok(out)
     }
@@ -153,7 +158,11 @@ impl Column {
 fn count_values(coded: &Coded, ends: &[usize]) -> Option<Vec<u8>> {
     let (mut lists, mut counts, mut start) = (vec![Vec::new(); coded.len()], vec![0; coded.len()], 0);
     for (stream, end) in (0..).zip(ends) {
-        coded.count(std::mem::replace(&mut start, *end)..*end, &mut counts);
+        let rows = std::mem::replace(&mut start, *end)..*end;
+        if rows.is_empty() {
+            continue;
+        }
+        coded.count(rows, &mut counts);
         for (list, count) in lists.iter_mut().zip(&mut counts).filter(|(_, count)| **count > 0) {
             put_u64(list, stream);
             put_u64(list, std::mem::take(count));
@@ -175,7 +184,11 @@ const TEXT_PER_BYTE_MIN: usize = 32;
 const COLUMN_BYTES_MAX: usize = 4 << 10;
 /// Maximum distinct values of a counted column.
 const VALUES_MAX: usize = 128;
-/// Short columns often have no dictionary, although they have few values.
+/// A column with more distinct values is counted only if they repeat. This leaves out ids and times.
+const FEW_VALUES: usize = 7;
+/// Maximum streams of a counted block. Each stream adds at least two bytes to a column.
+const STREAMS_MAX: usize = COLUMN_BYTES_MAX / 2;
+/// Maximum rows of a column that is examined regardless of its form. Short columns often have no dictionary.
 const SHORT_ROWS_MAX: usize = 320;
-/// Columns of numbers with a smaller range may have few values. Enough for HTTP status codes.
+/// Exclusive limit for the range of a counted column of numbers. Enough for HTTP status codes.
 const NUMBER_RANGE_END: u64 = 600;

@@ -35,7 +35,7 @@ pub(crate) struct Listed {
     pub(crate) directories: Vec<Directory>,
     /// The filters of the blocks, if a search has needed them and the cache had space.
     pub(crate) filters: OnceLock<Bytes>,
-    /// The value counts of the blocks, under the same conditions.
+    /// The value counts of the blocks, if a metric query has needed them and the cache had space.
     pub(crate) value_counts: OnceLock<Bytes>,
 }
 

@@ -21,6 +21,8 @@ pub enum Target {
     RowOrder(ExtentId),
     /// A block of an extent, counted from 0.
     Block(ExtentId, usize),
+    /// The filters and value counts of an extent.
+    Filters(ExtentId),
 }
 
 /// Flips one bit of the byte at `at` (modulo the length) of `target`, directly in the database.
@@ -36,6 +38,7 @@ pub fn flip(store: &Store, target: Target, at: usize) -> Result<(), WriteError> 
         Target::Header(id) => (Family::Extents, extent_key(&id).to_vec()),
         Target::RowOrder(id) => part_key(&id, 0)?,
         Target::Block(id, block) => part_key(&id, block + 1)?,
+        Target::Filters(id) => part_key(&id, db.view().extent(&id)?.header.blocks.len() + 1)?,
     };
     let mut value = db.view().value(family, &key)?.ok_or(ReadError::Unknown)?.to_vec();
     let length = value.len();

@@ -260,6 +260,11 @@ impl Header {
         self.filters.is_some()
     }
 
+    /// Returns the size of all filters. The value counts begin at this offset of their part.
+    pub(crate) fn filter_bytes(&self) -> usize {
+        self.blocks.iter().map(|block| block.filter_bytes as usize).sum()
+    }
+
     /// Returns all parts in the order of their indexes: the row order, the blocks and the filters.
     pub(crate) fn parts(&self) -> impl Iterator<Item = &Part> {
         std::iter::once(&self.row_order).chain(self.blocks.iter().map(|block| &block.part)).chain(&self.filters)

@@ -255,5 +255,5 @@ fn rests<'a>(units: impl DoubleEndedIterator<Item = &'a Unit>, next: Option<Wind
 
 /// Number of units from which a round takes no further window. Enough to keep all cores busy if windows have little data.
 const ROUND_UNITS: usize = 256;
-/// Number of blocks that one thread adds up at a time. Their rows must fit into a `u32`.
+/// Number of blocks that one thread adds up at a time. Their total row count must fit into a `u32`.
 const SUM_UNITS: usize = 128;

@@ -47,9 +47,8 @@ impl ValueCounts {
 }
 
 fn read(view: &View<'_>, filed: &Filed) -> Option<Vec<u8>> {
-    let (blocks, end) = (&filed.header.blocks, filed.header.filters?.stored_bytes as usize);
-    let part = StoredPart::new(view, filed, blocks.len() + 1);
-    let bytes = part.read(blocks.iter().map(|block| block.filter_bytes as usize).sum()..end).ok()?;
+    let part = StoredPart::new(view, filed, filed.header.blocks.len() + 1);
+    let bytes = part.read(filed.header.filter_bytes()..filed.header.filters?.stored_bytes as usize).ok()?;
     let (checksum, stored) = bytes.split_first_chunk()?;
     if XxHash3_64::oneshot(stored) != u64::from_le_bytes(*checksum) {
         return None;

@@ -32,12 +32,38 @@ struct Record {
 /// `make soak` sets `PROPTEST_CASES` to run millions of lines and queries.
 #[test]
 fn queries_over_the_store_equal_queries_over_plain_lines() {
+    compare(records(), query(), 16 << 10);
+}
+
+/// Only blocks with many lines in a short time are counted without reading them.
+#[test]
+fn counts_over_busy_streams_equal_queries_over_plain_lines() {
+    let busy = (records(), 0..70u64).prop_map(|(records, second)| {
+        let time = |nth: u64| segment(0).window.start().saturating_add(Duration::from_millis(1_000 * second + 3 * nth));
+        // The last record occurs once, so its structure can be rare.
+        let (rare, common) = records.split_last().unwrap();
+        let all = common.iter().cycle().take(2_000).chain([rare]);
+        (0..).zip(all).map(|(nth, record)| Record { time: time(nth), ..record.clone() }).collect()
+    });
+    let parts = (
+        select(SELECTORS),
+        select(vec![" | json", " | logfmt"]),
+        vec(select(STAGES), 0..2),
+        select(&AGGREGATIONS[..10]),
+    );
+    let query = parts.prop_map(|(selector, parser, stages, aggregation)| {
+        aggregation.replace("LOG", &format!("{selector}{parser}{}", stages.concat()))
+    });
+    compare(busy, query, 64 << 10);
+}
+
+fn compare(records: impl Strategy<Value = Vec<Record>>, query: impl Strategy<Value = String>, block_bytes: usize) {
     let directory = TempDir::new().unwrap();
-    let settings = Settings { disk_reserve_bytes: 0, block_bytes: 16 << 10, ..Settings::default() };
+    let settings = Settings { disk_reserve_bytes: 0, block_bytes, ..Settings::default() };
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
     store.allow_searchable().unwrap();
     let part = std::cell::Cell::new(0);
-    let case = (records(), any::<[Index; 2]>(), 0..8u8, vec((query(), any::<[Index; 4]>(), params()), 1..100));
+    let case = (records, any::<[Index; 2]>(), 0..8u8, vec((query, any::<[Index; 4]>(), params()), 1..100));
     let run = TestRunner::new(Config::default()).run(&case, |(records, cuts, layout, queries)| {
         let segment = segment(part.replace(part.get() + 1));
         store_all(&store, &segment, &records, cuts, layout);

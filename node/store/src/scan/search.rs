@@ -41,7 +41,7 @@ pub(crate) fn candidates(view: &View<'_>, listed: &Listed, filter: &LineFilter<'
         return passing_blocks(&header.blocks, bytes, filter);
     }
     let Ok(Some(bytes)) = view.part(&listed.filed, header.blocks.len() + 1) else { return all() };
-    view.db.catalog.keep(&listed.filters, &bytes);
+    view.db.catalog.keep(&listed.filters, &bytes[..header.filter_bytes().min(bytes.len())]);
     passing_blocks(&header.blocks, &bytes, filter)
 }
 

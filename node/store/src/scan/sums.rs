@@ -24,7 +24,8 @@ pub(super) struct Summed {
     pub(super) includes: Vec<bool>,
 }
 
-/// Adds up the units whose entries the query only counts, by stream and by at most one field.
+/// Adds up the units whose entries the query only counts, by stream and by at most one field. The query must have no
+/// line tests.
 pub(super) fn sum_up(planner: &Planner<'_>, units: &[Unit]) -> Summed {
     let values = match planner.request.lines {
         LineText::Excerpts(shorten) => Some(Values::new(CountReader::new(shorten))),
@@ -38,14 +39,14 @@ pub(super) fn sum_up(planner: &Planner<'_>, units: &[Unit]) -> Summed {
 #[derive(Default)]
 struct Sums<'a> {
     groups: Vec<Group<'a>>,
-    /// The index of each group, by the address of its labels and the last time that counts like its entries.
+    /// The index of each group, by the address of its labels and by [`Counting::alike_until`] of its time.
     group_at: HashMap<(usize, Option<Timestamp>), u32, RandomState>,
     /// `None` if the query needs no text.
     values: Option<Values<'a>>,
     findings: Findings,
 }
 
-/// Entries of a stream whose times count alike.
+/// Entries of one stream in the same steps of the query.
 struct Group<'a> {
     labels: &'a Arc<Labels>,
     /// The time of one entry.
@@ -95,7 +96,7 @@ impl<'a> Sums<'a> {
         Some(())
     }
 
-    /// Adds entries, and returns the index of their group. `until` is [`Counting::alike_until`] of an earlier time.
+    /// Adds entries, and returns the index of their group. `until` is [`Counting::alike_until`] of the block's first time.
     fn add_group(&mut self, counting: &dyn Counting, group: Group<'a>, until: Option<Timestamp>) -> u32 {
         let until = if Some(group.time) <= until { until } else { counting.alike_until(group.time) };
         let at = *self.group_at.entry((address(group.labels), until)).or_insert(self.groups.len() as u32);
@@ -138,6 +139,9 @@ impl<'a> Values<'a> {
     /// Reads the counts of a block. Returns `None` if they lack entries. `sizes` is [`Search::stream_sizes`].
     fn read_block(&mut self, planner: &Planner<'_>, (listed, at): (&Listed, usize), sizes: &[u32]) -> Option<()> {
         let Self { reader, extents, excerpts, excerpt_at, block, .. } = self;
+        if excerpts.text.len() > EXCERPT_BYTES_MAX {
+            return None;
+        }
         let extent = extents.entry(listed).or_insert_with(|| ValueCounts::of(planner.view, listed));
         block.clear();
         let visit = |excerpt: &[u8], counts: &[StreamCount]| {
@@ -165,3 +169,6 @@ impl<'a> Values<'a> {
         }
     }
 }
+
+/// Size of the distinct excerpts above which the remaining units are read instead.
+const EXCERPT_BYTES_MAX: usize = 1 << 20;

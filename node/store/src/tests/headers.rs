@@ -1,11 +1,12 @@
-//! Tests of scans that use headers: tallies, the directory of streams, and older formats.
+//! Tests of scans that use headers: tallies, value counts, the directory of streams, and older formats.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs};
-use logmesh_protocol::rows::{Counting, LineText};
+use logmesh_protocol::rows::{Counting, KeptValue, LineText, Structure, Template, ValueUse};
+use logmesh_protocol::segment::ExtentId;
 use logmesh_protocol::time::Timestamp;
 
 use super::world::{ALWAYS, BatchRows, World, at, segment};
@@ -56,6 +57,34 @@ fn a_histogram_of_levels_reads_no_blocks() {
 }
 
 #[test]
+fn a_count_by_field_reads_no_blocks() {
+    let (world, extent) = with_statuses();
+    flip(&world.store, Target::Block(extent, 0), 20).unwrap();
+    check_statuses(&world);
+}
+
+#[test]
+fn a_count_by_field_reads_the_blocks_if_the_value_counts_are_damaged() {
+    let (world, extent) = with_statuses();
+    let header = world.store.db().view().extent(&extent).unwrap().header;
+    let counts = header.blocks[0].filter_bytes..header.filters.unwrap().stored_bytes;
+    assert!(!counts.is_empty());
+    for at in counts {
+        flip(&world.store, Target::Filters(extent), at as usize).unwrap();
+        check_statuses(&world);
+        flip(&world.store, Target::Filters(extent), at as usize).unwrap();
+    }
+}
+
+#[test]
+fn a_count_by_field_counts_entries_in_two_extents_once() {
+    let (world, _) = with_statuses();
+    world.append(&segment(0), 2, &[statuses()]);
+    world.store.seal(&segment(0), 2..3).unwrap();
+    check_statuses(&world);
+}
+
+#[test]
 fn repeated_entries_count_once_even_if_no_header_fits_into_the_cache() {
     let world = searchable(Settings { header_cache_bytes: 0, ..Settings::default() });
     for part in 0..2 {
@@ -89,6 +118,47 @@ fn an_extent_of_format_4_is_read_as_it_is() {
     world.store.adopt(&id, &bytes).unwrap();
     assert_eq!(world.store.verify(&id.segment), Ok(Verified::default()));
     assert_eq!(world.rows("default", &[id.segment], ALWAYS).0.len(), 60);
+}
+
+/// Returns 1,000 lines of one second.
+fn statuses() -> BatchRows {
+    let mut batch = BatchRows::plain(0, 1, 1_000);
+    for (row, (_, time, _, line)) in (0..).zip(&mut batch.chunks[0]) {
+        *time = at(1) + row;
+        *line = if row == 1 {
+            "a rare line".into()
+        } else {
+            format!("status={} row={row}", if row % 10 == 0 { 500 } else { 200 })
+        };
+    }
+    batch
+}
+
+/// Returns a store with an extent that contains [`statuses`] twice. Each scan reads the value counts again.
+fn with_statuses() -> (World, ExtentId) {
+    let world = searchable(Settings { header_cache_bytes: 0, ..Settings::default() });
+    world.append(&segment(0), 0, &[statuses(), statuses()]);
+    let extent = world.store.seal(&segment(0), 0..2).unwrap();
+    (world, extent.id)
+}
+
+/// Counts the lines of [`with_statuses`] by their first field.
+fn check_statuses(world: &World) {
+    let status = KeptValue { before: Vec::new(), value: 0, needed: ValueUse::Text, is_sample: false };
+    let shorten = |_: &Structure<'_>| Some(Template { values: vec![status.clone()], end: Vec::new() });
+    let (segments, lines, mut counts) = ([segment(0)], LineText::Excerpts(&shorten), BTreeMap::new());
+    let (pieces, _) = world.scan(&ScanRequest {
+        lines,
+        counting: Some(&Histogram),
+        ..ScanRequest::new("default", ALWAYS, &segments)
+    });
+    for Scanned { rows, .. } in &pieces {
+        let excerpts = rows.excerpts.as_ref().unwrap();
+        for (row, at) in excerpts.at.iter().enumerate() {
+            *counts.entry(str::from_utf8(excerpts.get(*at as usize)).unwrap()).or_insert(0) += rows.count_of(row);
+        }
+    }
+    assert_eq!(counts, [("200", 899), ("500", 100), ("a rare line", 1)].into());
 }
 
 fn searchable(settings: Settings) -> World {
