@@ -4,26 +4,39 @@
 //! Canonical bytes: version, segment (56 bytes), seq, tenant, number of chunks, and each chunk prefixed with its
 //! length. They include the segment and the number, so the id of a batch also proves where the batch belongs.
 
+use std::ops::Deref;
+
 use bytes::Bytes;
 use thiserror::Error;
 
 use crate::id::BatchId;
-use crate::record::{Chunk, ChunkError};
+use crate::record::{Chunk, ChunkError, ChunkWriter};
 use crate::segment::SegmentId;
 use crate::varint::{VarintError, put_bytes, put_u64, take_bytes, take_str, take_u64};
 
-/// Returns the canonical bytes of the batch `seq` of `segment`, made of `chunks` (each from a
-/// [`ChunkWriter`](crate::record::ChunkWriter)).
+/// Returns the canonical bytes of the batch `seq` of `segment`, made of `chunks` (each from a [`ChunkWriter`]).
 pub fn encode(segment: &SegmentId, seq: u32, tenant: &str, chunks: &[Bytes]) -> Vec<u8> {
-    let bytes: usize = chunks.iter().map(|chunk| chunk.len() + 5).sum();
+    join(segment, seq, tenant, &Vec::from_iter(chunks.iter().map(|chunk| [&chunk[..], &[]])))
+}
+
+/// Returns the same bytes as [`encode`] for the finished chunks, but copies the records only once.
+pub fn encode_written(segment: &SegmentId, seq: u32, tenant: &str, chunks: Vec<ChunkWriter>) -> Vec<u8> {
+    join(segment, seq, tenant, &Vec::from_iter(chunks.into_iter().map(ChunkWriter::into_parts)))
+}
+
+/// Returns the canonical bytes of a batch whose chunks have two parts each.
+fn join(segment: &SegmentId, seq: u32, tenant: &str, chunks: &[[impl Deref<Target = [u8]>; 2]]) -> Vec<u8> {
+    let bytes: usize = chunks.iter().map(|[head, rest]| head.len() + rest.len() + 5).sum();
     let mut out = Vec::with_capacity(1 + SegmentId::BYTES + 16 + tenant.len() + bytes);
     out.push(VERSION);
     out.extend_from_slice(&segment.to_bytes());
     put_u64(&mut out, u64::from(seq));
     put_bytes(&mut out, tenant.as_bytes());
     put_u64(&mut out, chunks.len() as u64);
-    for chunk in chunks {
-        put_bytes(&mut out, chunk);
+    for [head, rest] in chunks {
+        put_u64(&mut out, (head.len() + rest.len()) as u64);
+        out.extend_from_slice(head);
+        out.extend_from_slice(rest);
     }
     out
 }

@@ -137,12 +137,16 @@ impl ChunkWriter {
 
     /// Returns the canonical bytes of the chunk.
     pub fn finish(self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.bytes_len());
+        self.into_parts().concat()
+    }
+
+    /// Returns the canonical bytes of the chunk in two parts, without copying the records.
+    pub(crate) fn into_parts(self) -> [Vec<u8>; 2] {
+        let mut out = Vec::with_capacity(self.bytes_len() - self.records.len());
         put_u64(&mut out, self.stream_at.len() as u64);
         out.extend_from_slice(&self.streams);
         put_u64(&mut out, u64::from(self.record_count));
-        out.extend_from_slice(&self.records);
-        out
+        [out, self.records]
     }
 }
 
@@ -192,6 +196,7 @@ impl<'a> Chunk<'a> {
             streams_seen: 0,
             stream_count: u32::try_from(self.streams.len()).unwrap_or(u32::MAX),
             last_timestamp: 0,
+            last_metadata: &[],
         }
     }
 }
@@ -204,6 +209,8 @@ pub struct Records<'a> {
     streams_seen: u32,
     stream_count: u32,
     last_timestamp: i64,
+    /// Metadata that is known to be valid. Consecutive records often have the same.
+    last_metadata: &'a [u8],
 }
 
 impl<'a> Records<'a> {
@@ -216,10 +223,13 @@ impl<'a> Records<'a> {
         self.streams_seen = self.streams_seen.max(stream + 1);
         self.last_timestamp = self.last_timestamp.wrapping_add(take_i64(&mut self.input)?);
         let metadata = take_bytes(&mut self.input)?;
-        let mut rest = metadata;
-        while !rest.is_empty() {
-            take_text(&mut rest)?;
-            take_text(&mut rest)?;
+        if metadata != self.last_metadata {
+            let mut rest = metadata;
+            while !rest.is_empty() {
+                take_text(&mut rest)?;
+                take_text(&mut rest)?;
+            }
+            self.last_metadata = metadata;
         }
         let line = take_text(&mut self.input)?;
         let timestamp = Timestamp::from_nanos(self.last_timestamp);
@@ -249,7 +259,7 @@ impl<'a> Iterator for Records<'a> {
 }
 
 /// Takes length-prefixed UTF-8 text as bytes. Faster than [`take_str`], because most text is ASCII.
-#[inline]
+#[inline(always)]
 fn take_text<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], VarintError> {
     let text = take_bytes(input)?;
     if is_ascii(text) || std::str::from_utf8(text).is_ok() { Ok(text) } else { Err(VarintError::NotUtf8) }

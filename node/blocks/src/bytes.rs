@@ -46,6 +46,17 @@ impl<'a> Values<'a> {
         ends.map_or(&[], |(first, last)| &self.buffer[first.start as usize..(last.start + last.len) as usize])
     }
 
+    /// Whether all strings are equal. There must be at least one, and each must begin where the previous one ends.
+    pub(crate) fn are_equal(&self) -> bool {
+        let (all, len) = (self.joined(), self.get(0).len());
+        all.len() == len * self.len() && all[len..] == all[..all.len() - len] && self.longest() == len
+    }
+
+    /// Returns the length of the longest string.
+    pub(crate) fn longest(&self) -> usize {
+        self.spans.iter().fold(0, |longest, span| span.len.max(longest)) as usize
+    }
+
     /// Returns all strings.
     #[inline]
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + Clone + use<'a> {
@@ -120,6 +131,22 @@ fn mix(hash: u64, word: u64) -> u64 {
     (product as u64) ^ (product >> 64) as u64
 }
 
+/// Converts the ASCII letters among eight bytes to lower case.
+#[inline]
+pub(crate) fn lower_case(word: u64) -> u64 {
+    word | within(word, b'A', b'Z') >> 2
+}
+
+/// Returns the highest bit of each byte of `word` that is between two ASCII characters, both included.
+#[inline]
+pub(crate) fn within(word: u64, first: u8, last: u8) -> u64 {
+    let from = |limit: u8| (word & !HIGH_BITS).wrapping_add(u64::from_le_bytes([0x80 - limit; 8]));
+    from(first) & !from(last + 1) & !word & HIGH_BITS
+}
+
+/// The highest bit of each byte.
+pub(crate) const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
+
 /// Whether the byte belongs to a token. Tokens consist of ASCII letters, digits and non-ASCII characters.
 #[inline]
 pub(crate) fn is_token(byte: u8) -> bool {
@@ -158,3 +185,24 @@ static GROUPS: [u32; 256] = {
     }
     groups
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_byte_of_a_word_is_classified_regardless_of_its_neighbours() {
+        for pair in 0..=u16::MAX {
+            let word = u64::from(pair) * 0x0001_0001_0001_0001;
+            let bytes = word.to_le_bytes();
+            assert_eq!(lower_case(word).to_le_bytes(), bytes.map(|byte| byte.to_ascii_lowercase()));
+            assert_eq!(within(word, 0, b'"').to_le_bytes(), bytes.map(|byte| u8::from(byte <= b'"') << 7));
+        }
+    }
+
+    #[test]
+    fn strings_of_one_letter_differ_if_their_lengths_differ() {
+        let spans = [Span::new(0, 2), Span::new(2, 3), Span::new(3, 6)];
+        assert!(!Values { buffer: b"aaaaaa", spans: &spans }.are_equal());
+    }
+}

@@ -3,7 +3,7 @@
 use logmesh_protocol::varint::{put_bytes, put_u64};
 use twox_hash::XxHash3_64;
 
-use crate::bytes::{Span, Values, append};
+use crate::bytes::{Span, Values, WIDE};
 use crate::column::Kind;
 use crate::error::BlockError;
 use crate::frames::{Class, Compressors};
@@ -42,6 +42,7 @@ struct Level {
 /// The values of a hole, one after the other.
 #[derive(Default)]
 struct Hole {
+    /// The values, followed by unused bytes.
     bytes: Vec<u8>,
     spans: Vec<Span>,
 }
@@ -100,7 +101,7 @@ impl Encoder {
     fn put_metadata(&mut self, rows: &Rows<'_>) -> Result<(), BlockError> {
         let distinct = if rows.metadata_at.is_empty() { &[] } else { rows.metadata };
         let mut hole = Hole::default();
-        distinct.iter().for_each(|value| hole.push(value, Span::new(0, value.len())));
+        distinct.iter().for_each(|value| hole.extend(value, &[Span::new(0, value.len())]));
         self.writer.put_strings(hole.values())?;
         let indexes: Vec<i64> = rows.metadata_at.iter().map(|at| i64::from(*at)).collect();
         if distinct.is_empty() { Ok(()) } else { self.writer.put_numbers(&indexes) }
@@ -189,13 +190,15 @@ fn group(split: &Split, grouped: &mut Vec<u32>) {
 /// Copies the values into one buffer for each hole, so that encoding a column does not read the lines again.
 fn collect(split: &Split, rows: &[u32], buffer: &[u8], holes: &mut [Hole]) {
     for hole in &mut *holes {
-        hole.bytes.clear();
         hole.spans.clear();
         hole.spans.reserve(rows.len());
     }
-    for row in rows {
-        for (span, hole) in split.holes(*row as usize).iter().zip(&mut *holes) {
-            hole.push(buffer, *span);
+    let mut spans = Vec::with_capacity(CACHED_ROWS);
+    for rows in rows.chunks(CACHED_ROWS) {
+        for (at, hole) in holes.iter_mut().enumerate() {
+            spans.clear();
+            spans.extend(split.hole_of(rows, at));
+            hole.extend(buffer, &spans);
         }
     }
 }
@@ -234,10 +237,24 @@ impl Level {
 }
 
 impl Hole {
-    #[inline]
-    fn push(&mut self, buffer: &[u8], span: Span) {
-        self.spans.push(Span { start: self.bytes.len() as u32, len: span.len });
-        append(&mut self.bytes, buffer, span.start as usize, span.len as usize);
+    /// Appends these parts of `buffer`.
+    fn extend(&mut self, buffer: &[u8], spans: &[Span]) {
+        let mut end = self.spans.last().map_or(0, |last| (last.start + last.len) as usize);
+        let needed = end + spans.iter().map(|span| span.len as usize).sum::<usize>() + WIDE;
+        if self.bytes.len() < needed {
+            self.bytes.resize(needed, 0);
+        }
+        let bytes = &mut self.bytes[..];
+        self.spans.extend(spans.iter().map(move |span| {
+            let (from, to, len) = (span.start as usize, end, span.len as usize);
+            match (buffer[from..].first_chunk::<WIDE>(), bytes[to..].first_chunk_mut()) {
+                // Copies of a constant length are faster. The next value overwrites the surplus.
+                (Some(wide), Some(target)) if len <= WIDE => *target = *wide,
+                _ => bytes[to..to + len].copy_from_slice(span.of(buffer)),
+            }
+            end += len;
+            Span::new(to, end)
+        }));
     }
 
     fn values(&self) -> Values<'_> {
@@ -258,6 +275,9 @@ pub(crate) const VERSION: u8 = 2;
 
 /// Size of a block's header: the version, and the compressed length, decompressed length and checksum of the directory.
 pub(crate) const HEADER_BYTES: usize = 1 + 4 + 4 + 8;
+
+/// Number of lines that usually fit into the processor's fastest cache, with their holes.
+const CACHED_ROWS: usize = 64;
 
 /// Minimum values of a column that is split again.
 const SPLIT_ROWS_MIN: usize = 16;

@@ -4,7 +4,7 @@
 //! the block, where all digits are equivalent. The second is for long tokens with a digit, such as trace ids. It
 //! contains their first bytes in a split-block Bloom filter (Apache Parquet, "Bloom Filter").
 
-use crate::bytes::is_token;
+use crate::bytes::{is_token, lower_case};
 use crate::error::BlockError;
 use crate::needle::Needle;
 
@@ -163,10 +163,8 @@ fn place(gram: u16) -> usize {
 /// Returns the key of a token: a hash of its first bytes, regardless of case. The hash function is part of the format.
 #[inline]
 pub(crate) fn key(token: &[u8]) -> u64 {
-    let mut first = [0; TOKEN_BYTES_MIN];
-    first.copy_from_slice(&token[..TOKEN_BYTES_MIN]);
-    first.make_ascii_lowercase();
-    let word = |from: usize| u64::from_le_bytes(std::array::from_fn(|at| first[from + at]));
+    let first = &token[..TOKEN_BYTES_MIN];
+    let word = |from: usize| lower_case(u64::from_le_bytes(std::array::from_fn(|at| first[from + at])));
     let mix = |a: u64, b: u64| {
         let product = u128::from(a).wrapping_mul(u128::from(b));
         (product as u64) ^ (product >> 64) as u64

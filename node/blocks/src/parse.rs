@@ -1,6 +1,6 @@
 //! Recognises columns whose values are numbers in a common format. Printing the numbers must restore the exact values.
 
-use crate::bytes::Values;
+use crate::bytes::{Span, Values, equal};
 
 /// The numbers of a column. The buffers are reused for the next column.
 #[derive(Default)]
@@ -56,9 +56,9 @@ impl Parsed {
     fn parse_plain(&mut self, values: Values<'_>) -> Option<u8> {
         let len = values.get(0).len();
         let (mut any_padded, mut same_len) = (false, true);
-        for value in values.iter() {
-            let number = i64::try_from(parse_digits(value)?).ok()?;
-            any_padded |= value[0] == b'0' && value.len() > 1;
+        for (value, span) in values.iter().zip(values.spans) {
+            let number = i64::try_from(parse_short(values.buffer, *span).or_else(|| parse_digits(value))?).ok()?;
+            any_padded |= (value[0] == b'0') & (value.len() > 1);
             same_len &= value.len() == len;
             if any_padded && !same_len {
                 return None;
@@ -73,8 +73,18 @@ impl Parsed {
         let first = values.get(0);
         let (before, after) = (&first[..prefix], &first[first.len() - suffix..]);
         let (mut any_padded, mut same_len, mut any_point) = (false, true, false);
-        for value in values.iter() {
-            let number = parse_number(value.strip_prefix(before)?.strip_suffix(after)?)?;
+        for (value, span) in values.iter().zip(values.spans) {
+            let text = value.get(prefix..value.len().checked_sub(suffix)?)?;
+            if !equal(&value[..prefix], before) || !equal(&value[prefix + text.len()..], after) {
+                return None;
+            }
+            let number =
+                match parse_short(values.buffer, Span { start: span.start + prefix as u32, len: text.len() as u32 }) {
+                    Some(value) => {
+                        Number { value: value as i64, decimals: 0, padded: (text[0] == b'0') & (text.len() > 1) }
+                    }
+                    None => parse_number(text)?,
+                };
             any_padded |= number.padded;
             same_len &= value.len() == first.len() && number.value >= 0;
             any_point |= number.decimals > 0;
@@ -122,6 +132,13 @@ fn parse_number(text: &[u8]) -> Option<Number> {
     Some(Number { value: if negative { -value } else { value }, decimals, padded })
 }
 
+/// Parses 1 to 8 digits without a loop. Returns `None` for other text, and at the end of the buffer.
+#[inline(always)]
+fn parse_short(buffer: &[u8], span: Span) -> Option<u64> {
+    let word = u64::from_le_bytes(*buffer[span.start as usize..].first_chunk()?);
+    parse_eight((word ^ ZEROS).checked_shl(8 * 8u32.checked_sub(span.len)?)? ^ ZEROS)
+}
+
 /// Parses 1 to 19 digits.
 #[inline]
 fn parse_digits(text: &[u8]) -> Option<u64> {
@@ -146,7 +163,7 @@ fn parse_digits(text: &[u8]) -> Option<u64> {
 /// Parses eight digits at once: pairs of digits, then pairs of these (Daniel Lemire, "Quickly parsing eight digits").
 #[inline]
 fn parse_eight(word: u64) -> Option<u64> {
-    let digits = word ^ 0x3030_3030_3030_3030;
+    let digits = word ^ ZEROS;
     if (digits.wrapping_add(0x7676_7676_7676_7676) | digits) & 0x8080_8080_8080_8080 != 0 {
         return None;
     }
@@ -155,6 +172,8 @@ fn parse_eight(word: u64) -> Option<u64> {
     let low = ((pairs >> 16) & 0x0000_00ff_0000_00ff).wrapping_mul(0x0000_2710_0000_0001);
     Some(high.wrapping_add(low) >> 32)
 }
+
+const ZEROS: u64 = u64::from_le_bytes(*b"00000000");
 
 /// Maximum length of a number, including the decimal point. Numbers of 19 digits fit into a `u64`, so parsing them
 /// cannot overflow.

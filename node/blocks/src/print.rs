@@ -77,11 +77,11 @@ fn print_decimal(number: i64, format: &Format, decimals: Option<u8>, out: &mut V
         out.push(b'-');
     }
     let decimals = decimals.unwrap_or(format.decimals);
-    let number = number.unsigned_abs() / 10u64.pow(u32::from(format.decimals - decimals));
+    let number = number.unsigned_abs() / POWERS_OF_TEN[usize::from(format.decimals - decimals)];
     if decimals == 0 {
         return print_digits(number, format.digits, out);
     }
-    let unit = 10u64.pow(u32::from(decimals));
+    let unit = POWERS_OF_TEN[usize::from(decimals)];
     print_digits(number / unit, 1, out);
     out.push(b'.');
     print_digits(number % unit, decimals, out);
@@ -130,6 +130,16 @@ fn print_hexadecimal(packed: &[u8], digits: usize, upper: bool, out: &mut Vec<u8
     }
     out.truncate(end);
 }
+
+/// 10ⁿ for 0 to 18 decimals.
+const POWERS_OF_TEN: [u64; 19] = {
+    let (mut powers, mut at) = ([1; 19], 1);
+    while at < powers.len() {
+        powers[at] = 10 * powers[at - 1];
+        at += 1;
+    }
+    powers
+};
 
 /// The least number with more than eight digits.
 const EIGHT_DIGITS_END: u64 = 100_000_000;

@@ -22,8 +22,6 @@ pub(crate) struct Split {
     outline: Outline,
     table: HashTable<u32>,
     tokens: Tokens,
-    /// Whether `tokens` has read the current values. JSON and logfmt do not need it.
-    has_tokens: bool,
     /// The last shape of kind JSON or logfmt. It is tried first for the next line, because most logs have few shapes.
     last: Option<u32>,
     seed: u64,
@@ -67,7 +65,6 @@ impl Split {
             outline: Outline::default(),
             table: HashTable::new(),
             tokens: Tokens::default(),
-            has_tokens: false,
             last: None,
             seed: RandomState::new().hash_one(0),
         }
@@ -76,7 +73,7 @@ impl Split {
     /// Splits `values`. If `structured`, recognises JSON and logfmt, and splits only the other values as text.
     pub(crate) fn run(&mut self, values: Values<'_>, structured: bool) {
         self.clear();
-        self.has_tokens = false;
+        self.outline.holes.reserve(values.buffer.len() / BYTES_PER_HOLE);
         let (mut known, mut skipped) = (1, 0);
         for (at, span) in values.spans.iter().enumerate() {
             if at % SAMPLE_ROWS == 0 && skipped == 0 {
@@ -113,6 +110,7 @@ impl Split {
         self.first_hole.clear();
         self.outline.holes.clear();
         self.table.clear();
+        self.tokens.clear();
         self.last = None;
         self.shapes.push(FoundShape::new(Kind::Whole, &[0]));
     }
@@ -146,11 +144,11 @@ impl Split {
         self.shapes.iter().filter(|shape| shape.row_count > 0).map(|shape| shape.holes() + 1).sum()
     }
 
-    /// Returns the holes of the value with the index `at`.
+    /// Returns the hole with the index `at` of each of these values.
     #[inline]
-    pub(crate) fn holes(&self, at: usize) -> &[Span] {
-        let first = self.first_hole[at] as usize;
-        &self.outline.holes[first..first + self.shapes[self.shape_of[at] as usize].holes()]
+    pub(crate) fn hole_of(&self, values: &[u32], at: usize) -> impl Iterator<Item = Span> {
+        let (firsts, holes) = (&self.first_hole[..], &self.outline.holes[at..]);
+        values.iter().map(move |value| holes[firsts[*value as usize] as usize])
     }
 
     /// If a text differs from the previous one only in its digits, as times do, adds its holes and returns its shape.
@@ -179,9 +177,7 @@ impl Split {
             Some((kind, None)) => kind,
             None => {
                 self.outline.holes.truncate(first);
-                if !std::mem::replace(&mut self.has_tokens, true) {
-                    self.tokens.read(buffer);
-                }
+                self.tokens.read(buffer, start..end);
                 self.split_text(buffer, start..end, structured)
             }
         };
@@ -294,8 +290,10 @@ fn fits(shape: &FoundShape, line: &[u8], start: usize, holes: &mut Vec<Span>) ->
 /// Whether two texts of at least 16 bytes have digits at the same places, and are equal otherwise.
 #[inline]
 fn equal_except_digits(one: &[u8], other: &[u8]) -> bool {
-    let masked = |chunk: &[u8; 16]| chunk.map(|byte| if byte.wrapping_sub(b'0') < 10 { b'0' } else { byte });
-    let are_equal = |(one, other)| masked(one) == masked(other);
+    let is_digit = |byte: &u8| byte.wrapping_sub(b'0') < 10;
+    let are_equal = |(one, other): (&[u8; 16], &[u8; 16])| {
+        one.iter().zip(other).fold(true, |all, (one, other)| all & ((one == other) | (is_digit(one) & is_digit(other))))
+    };
     one.len() == other.len()
         && one.last_chunk().zip(other.last_chunk()).is_some_and(are_equal)
         && one.as_chunks().0.iter().zip(other.as_chunks().0).all(are_equal)
@@ -303,6 +301,9 @@ fn equal_except_digits(one: &[u8], other: &[u8]) -> bool {
 
 /// The shape of values that are stored whole.
 pub(crate) const WHOLE: u32 = 0;
+
+/// Estimated bytes of text per hole. Reserving memory for the holes saves copying them.
+const BYTES_PER_HOLE: usize = 12;
 
 /// After this many values, the splitter checks whether most of them needed a new shape.
 const SAMPLE_ROWS: usize = 1024;

@@ -1,6 +1,6 @@
 //! Recognises JSON objects and logfmt lines, and separates their values from the constant text.
 
-use crate::bytes::{Span, append};
+use crate::bytes::{HIGH_BITS, Span, append, within};
 use crate::column::Kind;
 
 /// The constant text and the holes (variable parts) of a line that is being split.
@@ -124,6 +124,10 @@ fn items_end(text: &[u8], at: usize, open: u8, depth: u32) -> Option<usize> {
 fn number_end(text: &[u8], at: usize) -> Option<usize> {
     let digits = |mut at: usize| {
         let from = at;
+        // Tests eight bytes at once, because the processor cannot predict where a number ends.
+        if let Some(word) = text.get(at..).and_then(|rest| rest.first_chunk()) {
+            at += (within(u64::from_le_bytes(*word), b'0', b'9') ^ HIGH_BITS).trailing_zeros() as usize / 8;
+        }
         while text.get(at).is_some_and(u8::is_ascii_digit) {
             at += 1;
         }
@@ -223,7 +227,14 @@ pub(crate) fn split_logfmt(text: &[u8], start: usize, outline: &mut Outline) -> 
 }
 
 /// Returns the end of the unquoted logfmt value that begins at `at`.
-fn bare_end(text: &[u8], at: usize) -> Option<usize> {
+fn bare_end(text: &[u8], mut at: usize) -> Option<usize> {
+    while let Some(word) = text[at..].first_chunk().copied().map(u64::from_le_bytes) {
+        let ends = within(word, 0, b'"') | within(word, b'=', b'=');
+        at += ends.trailing_zeros() as usize / 8;
+        if ends != 0 {
+            break;
+        }
+    }
     let len = text[at..].iter().position(|byte| *byte <= b' ' || *byte == b'"' || *byte == b'=');
     let end = len.map_or(text.len(), |len| at + len);
     (end == text.len() || text[end] == b' ').then_some(end)

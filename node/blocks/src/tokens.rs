@@ -1,5 +1,7 @@
 //! Finds the tokens of a text that contain a digit.
 
+use std::ops::Range;
+
 /// Which bytes of a text belong to tokens, and which are digits: one bit each.
 #[derive(Default)]
 pub(crate) struct Tokens {
@@ -8,18 +10,25 @@ pub(crate) struct Tokens {
 }
 
 impl Tokens {
-    /// Classifies the bytes of `text`.
-    pub(crate) fn read(&mut self, text: &[u8]) {
+    /// Begins a new text.
+    pub(crate) fn clear(&mut self) {
         self.tokens.clear();
         self.digits.clear();
-        let mut chunks = text.as_chunks::<64>().0.iter();
-        for chunk in &mut chunks {
-            self.push(chunk);
+    }
+
+    /// Classifies the bytes of `text` in `range`. The range must not begin before the previous one.
+    #[inline]
+    pub(crate) fn read(&mut self, text: &[u8], range: Range<usize>) {
+        let first = self.tokens.len().max(range.start / 64);
+        self.tokens.resize(first, 0);
+        self.digits.resize(first, 0);
+        let (chunks, rest) = text.as_chunks::<64>();
+        for at in first..=range.end / 64 {
+            match chunks.get(at) {
+                Some(chunk) => self.push(chunk),
+                None => self.push(&std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0))),
+            }
         }
-        let mut last = [0; 64];
-        let rest = text.as_chunks::<64>().1;
-        last[..rest.len()].copy_from_slice(rest);
-        self.push(&last);
     }
 
     #[inline]
@@ -102,7 +111,7 @@ mod tests {
         ) {
             let end = end.min(text.len());
             let mut tokens = Tokens::default();
-            tokens.read(&text);
+            tokens.read(&text, from..end);
             let expected = (from..end).find(|at| text[*at].is_ascii_digit()).map(|digit| {
                 let start = (from..digit).rfind(|at| !is_token(text[*at])).map_or(from, |at| at + 1);
                 (start, (digit..end).find(|at| !is_token(text[*at])).unwrap_or(end))

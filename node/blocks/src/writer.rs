@@ -29,10 +29,11 @@ struct Dictionary {
 }
 
 impl Writer {
-    /// Writes the values as a column, if one of the compact forms fits. Returns whether it did.
+    /// Writes the values as a column, if one of the compact forms fits. Returns whether it did. The values must be
+    /// contiguous.
     pub(crate) fn put_compact(&mut self, values: Values<'_>) -> Result<bool, BlockError> {
         let first = values.get(0);
-        if first.len() <= CONSTANT_BYTES_MAX && values.iter().all(|value| equal(value, first)) {
+        if first.len() <= CONSTANT_BYTES_MAX && values.are_equal() {
             self.directory.push(CONSTANT);
             put_bytes(&mut self.directory, first);
             self.filter.add_grams(first);
@@ -44,7 +45,9 @@ impl Writer {
             self.put_dictionary(values)?;
         } else if let Some(common) = self.parsed.parse(values) {
             self.put_formatted(first, common)?;
-            values.iter().for_each(|value| self.filter.add_tokens(value));
+            if values.longest() >= TOKEN_BYTES_MIN {
+                values.iter().for_each(|value| self.filter.add_tokens(value));
+            }
         } else if let Some(upper) = hexadecimal_case(values) {
             self.put_hexadecimal(values, upper)?;
         } else if self.dictionary.fill(values, 256) {
@@ -137,8 +140,8 @@ impl Writer {
 /// Writes each number's difference from the minimum: first the highest byte of every difference, then the next byte of
 /// every difference, and so on.
 fn put_numbers(directory: &mut Vec<u8>, frames: &mut FrameWriter, numbers: &[i64]) -> Result<(), BlockError> {
-    let minimum = numbers.iter().copied().min().unwrap_or(0);
-    let maximum = numbers.iter().copied().max().unwrap_or(0);
+    let first = numbers.first().copied().unwrap_or(0);
+    let (minimum, maximum) = numbers.iter().fold((first, first), |(low, high), next| (low.min(*next), high.max(*next)));
     let range = maximum.wrapping_sub(minimum) as u64;
     put_i64(directory, minimum);
     put_u64(directory, range);

@@ -126,10 +126,11 @@ impl<'a> RecordCollector<'a> {
         let level = if self.limits.detect_levels { level.of_record(metadata, line) } else { None };
         let metadata = match level {
             None => metadata.bytes(),
+            Some(level) if metadata.bytes().is_empty() => level.metadata(),
             Some(level) => {
                 self.with_level.clear();
                 self.with_level.extend_from_slice(metadata.bytes());
-                level.put(&mut self.with_level);
+                self.with_level.extend_from_slice(level.metadata());
                 &self.with_level
             }
         };

@@ -3,7 +3,7 @@
 //! This code runs for every record. It searches only the beginning of each line, looks for all words in a single pass,
 //! and allocates nothing.
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use aho_corasick::packed::{self, Searcher};
 use aho_corasick::{AhoCorasick, Input, Match, MatchKind, Span};
@@ -79,9 +79,14 @@ impl Level {
         word.unwrap_or(Level::Unknown)
     }
 
-    /// Appends the metadata entry for this level.
-    pub(crate) fn put(self, metadata: &mut Vec<u8>) {
-        put_metadata(metadata, DETECTED_LEVEL, self.name());
+    /// Returns metadata that contains only this level.
+    pub(crate) fn metadata(self) -> &'static [u8] {
+        static ENCODED: [OnceLock<Vec<u8>>; Level::Unknown as usize + 1] = [const { OnceLock::new() }; _];
+        ENCODED[self as usize].get_or_init(|| {
+            let mut metadata = Vec::new();
+            put_metadata(&mut metadata, DETECTED_LEVEL, self.name());
+            metadata
+        })
     }
 }
 
@@ -271,8 +276,7 @@ mod tests {
         }
         assert!(LEVEL_KEYS.iter().all(|key| is_level_key(key)));
         assert!(!is_level_key("levels") && !is_level_key(""));
-        let mut entry = Vec::new();
-        Level::Critical.put(&mut entry);
+        let entry = Level::Critical.metadata();
         assert!(entry.len() <= ENTRY_BYTES_MAX);
     }
 

@@ -51,7 +51,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Consumes an integer. Protobuf allows encodings longer than necessary, unlike Logmesh's own formats.
-    #[inline]
+    #[inline(always)]
     fn take_varint(&mut self) -> Result<u64, WireError> {
         // Fast path: nearly all tags have one byte, and nearly all lengths have one or two bytes.
         match self.rest {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{BATCH_BYTES_MAX, encode as encode_batch};
+use logmesh_protocol::batch::{BATCH_BYTES_MAX, encode_written};
 use logmesh_protocol::record::ChunkWriter;
 use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::varint::{put_i64, put_u64, take_i64};
@@ -143,7 +143,7 @@ impl RowOrder {
             let seq = header.id.from + u32::try_from(place).expect("places are seqs");
             let tenant = &header.tenants[shape.tenant as usize];
             let chunks = thread.take_chunks(&shape.chunks, &tenant.streams)?;
-            sink(place, chunks.map(|chunks| encode_batch(&header.id.segment, seq, &tenant.tenant, &chunks)));
+            sink(place, chunks.map(|chunks| encode_written(&header.id.segment, seq, &tenant.tenant, chunks)));
         }
         Ok(())
     }
@@ -285,7 +285,7 @@ impl<'a> Thread<'a> {
 
     /// Takes the records of a batch and returns its chunks, or `None` if a row is missing. In both cases, the next call
     /// continues with the next batch.
-    fn take_chunks(&mut self, counts: &[u32], streams: &[Bytes]) -> Result<Option<Vec<Bytes>>, ColumnError> {
+    fn take_chunks(&mut self, counts: &[u32], streams: &[Bytes]) -> Result<Option<Vec<ChunkWriter>>, ColumnError> {
         let (mut chunks, mut whole, mut bytes) = (Vec::with_capacity(counts.len()), true, 0);
         for count in counts {
             let mut writer = ChunkWriter::with_capacity((*count as usize * RECORD_BYTES).min(BATCH_BYTES_MAX));
@@ -302,7 +302,7 @@ impl<'a> Thread<'a> {
                 }
             }
             bytes += writer.bytes_len();
-            chunks.push(Bytes::from(writer.finish()));
+            chunks.push(writer);
         }
         Ok(whole.then_some(chunks))
     }

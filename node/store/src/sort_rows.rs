@@ -54,7 +54,10 @@ impl<'a> SortedRows<'a> {
         for batch in batches {
             let known = unsorted.iter().position(|other| other.tenant == batch.tenant);
             let at = known.unwrap_or_else(|| {
-                unsorted.push(UnsortedRows { tenant: batch.tenant, ..UnsortedRows::default() });
+                // Most segments have one tenant. Growing the list would copy it several times.
+                let count: u64 = if unsorted.is_empty() { batches.iter().map(Batch::record_count).sum() } else { 0 };
+                let rows = Vec::with_capacity(count.min(RESERVED_ROWS_MAX) as usize);
+                unsorted.push(UnsortedRows { tenant: batch.tenant, rows, ..UnsortedRows::default() });
                 unsorted.len() - 1
             });
             let chunks = unsorted[at].add(batch)?;
@@ -149,3 +152,6 @@ fn service_of(mut labels: &[u8]) -> Option<&[u8]> {
         }
     }
 }
+
+/// Maximum rows that are reserved before the counts of the batches are checked.
+const RESERVED_ROWS_MAX: u64 = 1 << 18;
