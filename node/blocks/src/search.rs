@@ -186,13 +186,15 @@ fn search_packed(packed: &[u8], width: usize, pattern: &Pattern<'_>) -> RowSet {
     found.into_iter().fold(RowSet::none(), RowSet::union)
 }
 
-/// Whether the pattern is too long for a number in this format, or has a character that such a number cannot have.
+/// Whether the pattern has more characters, consecutive digits or points than a number in this format can have.
 fn excludes(format: &Format, numbers: &Numbers, pattern: &Pattern<'_>) -> bool {
     let points = |text: &[u8]| text.iter().filter(|byte| **byte == b'.').count();
     let digits = numbers.minimum.unsigned_abs().max(numbers.maximum().unsigned_abs()).max(1).ilog10() as usize + 1;
     // A sign, a leading zero and a point can accompany the digits.
     let longest = format.prefix.len() + digits.max(format.digits.max(format.decimals).into()) + 3 + format.suffix.len();
+    let run_max = digits.saturating_sub(format.decimals.into()).max(format.digits.max(format.decimals).into());
     pattern.bytes.len() > longest
+        || pattern.bytes.split(|byte| !byte.is_ascii_digit()).any(|run| run.len() > run_max)
         || points(pattern.bytes) > points(&format.prefix) + usize::from(format.decimals > 0) + points(&format.suffix)
 }
 

@@ -209,6 +209,18 @@ proptest! {
     }
 }
 
+#[test]
+fn numbers_are_not_read_for_more_digits_than_they_have() {
+    let lines: Vec<Vec<u8>> = (10_000..20_000).map(|n| format!("a={}.{:03}", n * 7 % 10_000, n % 997).into()).collect();
+    let mut bytes = encode(&lines).bytes;
+    // The largest frame comes last. It belongs to the numbers.
+    *bytes.last_mut().unwrap() ^= 1;
+    let block = open(&bytes, lines.len()).unwrap();
+    let find = |text: &str| block.find(&Needle::new(text.as_bytes(), false), RowSet::All);
+    assert_eq!([find("12345"), find("1.23456")], [Ok(RowSet::none()), Ok(RowSet::none())]);
+    assert_eq!(find("1234"), Err(BlockError::Damaged));
+}
+
 /// Returns a piece of a line.
 fn piece(lines: &[Vec<u8>], line: usize, start: usize, len: usize) -> Vec<u8> {
     let Some(line) = line.checked_rem(lines.len()).map(|at| &lines[at]) else { return b"x".to_vec() };
