@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,6 +14,7 @@ use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, Direction, ErrorKind, IngestExternalFileOptions, IteratorMode, Options,
     ReadOptions, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
 };
+use rustix::fs::{Advice, fadvise};
 use thiserror::Error;
 
 use crate::catalog::Catalog;
@@ -184,6 +186,8 @@ impl Db {
         fill(&mut writer)?;
         writer.finish().map_err(failed)?;
         Counters::add(&self.counters.file_bytes, writer.file_size());
+        // Only the speed of later reads depends on this.
+        let _ = prefetch(path, writer.file_size());
         let mut options = IngestExternalFileOptions::default();
         // Older snapshots may see the file, because none of their headers refers to it. Hiding it would make RocksDB rewrite
         // the file, and a file cannot be deleted while it is being rewritten.
@@ -270,6 +274,16 @@ impl Db {
         }
         WriteError::Storage(error)
     }
+}
+
+/// Asks the kernel to load a file of `len` bytes into the page cache, without waiting for it. RocksDB's writer evicts the
+/// file, although replication, packing and most searches read the newest files.
+fn prefetch(path: &Path, len: u64) -> std::io::Result<()> {
+    let file = File::open(path)?;
+    for offset in (0..len).step_by(PREFETCH_BYTES.get() as usize) {
+        fadvise(&file, offset, Some(PREFETCH_BYTES), Advice::WillNeed)?;
+    }
+    Ok(())
 }
 
 /// Writes the entries of a new file.
@@ -410,6 +424,9 @@ const NO_FILE: &str = "No such file";
 
 /// Maximum write buffers of a column family. RocksDB stops writes when all of them wait to be flushed.
 pub(crate) const WRITE_BUFFERS: i32 = 3;
+
+/// Linux loads at most the disk's `read_ahead_kb` for one request. This is its default.
+const PREFETCH_BYTES: NonZeroU64 = NonZeroU64::new(128 << 10).expect("not zero");
 
 /// Pause between attempts to write while RocksDB has stopped writes.
 const STOPPED_PAUSE: Duration = Duration::from_millis(2);

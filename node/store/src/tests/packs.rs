@@ -164,3 +164,20 @@ fn a_retention_class_locks_older_releases_out() {
         assert_eq!(crate::format::check(directory.path()).unwrap(), is_raised);
     }
 }
+
+#[test]
+fn a_new_file_is_read_from_memory() {
+    let bytes_from_disk = || {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse::<u64>().unwrap()
+    };
+    let world = World::with(Settings { disk_reserve_bytes: 0, ..Settings::default() });
+    world.store.allow_searchable().unwrap();
+    let row = |nth: u32| (0, at(0), Vec::new(), blake3::hash(&nth.to_le_bytes()).to_string());
+    world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![(0..60_000).map(row).collect()] }]);
+    let extent = world.store.seal(&segment(0), 0..1).unwrap();
+    let before = bytes_from_disk();
+    world.store.extent_bytes(&extent.id).unwrap();
+    let read = bytes_from_disk() - before;
+    assert!(files(&world) == 1 && read < extent.bytes / 2, "{read} of {} bytes came from the disk", extent.bytes);
+}
