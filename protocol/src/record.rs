@@ -107,10 +107,6 @@ impl ChunkWriter {
     #[inline]
     pub fn push_bytes(&mut self, stream: u32, timestamp: Timestamp, metadata: &[u8], line: &[u8]) {
         debug_assert!((stream as usize) < self.stream_at.len());
-        if self.records.capacity() - self.records.len() < metadata.len() + line.len() + RECORD_HEAD_BYTES_MAX {
-            // Doubling would copy each byte once more on average.
-            self.records.reserve((15 * self.records.len()).min(GROWTH_BYTES_MAX));
-        }
         put_u64(&mut self.records, u64::from(stream));
         put_i64(&mut self.records, timestamp.as_nanos().wrapping_sub(self.last_timestamp));
         put_bytes(&mut self.records, metadata);
@@ -291,11 +287,6 @@ pub enum ChunkError {
     #[error("the counts contradict the content")]
     Count,
 }
-
-/// Maximum size of a record's stream, time and two lengths.
-const RECORD_HEAD_BYTES_MAX: usize = 25;
-/// Maximum bytes that a [`ChunkWriter`] reserves in advance: the usual size of a chunk.
-const GROWTH_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {

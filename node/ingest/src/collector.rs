@@ -33,6 +33,8 @@ pub(crate) struct RecordCollector<'a> {
     groups: Vec<OpenGroup>,
     group_at: usize,
     chunks_bytes: usize,
+    /// The memory to reserve for the first window.
+    expected_bytes: usize,
     accepted: Accepted,
     /// Buffer for a record's metadata with the detected level appended.
     with_level: Vec<u8>,
@@ -56,9 +58,16 @@ impl<'a> RecordCollector<'a> {
             groups: Vec::new(),
             group_at: 0,
             chunks_bytes: 0,
+            expected_bytes: 0,
             accepted: Accepted::default(),
             with_level: Vec::new(),
         }
+    }
+
+    /// Prepares for a body of `bytes` that consists mostly of lines. Its records are then not copied while their chunk grows.
+    pub(crate) fn expecting(self, bytes: usize) -> Self {
+        // Each record also gets its level.
+        Self { expected_bytes: bytes + bytes / 4, ..self }
     }
 
     pub(crate) fn limits(&self) -> &'a Limits {
@@ -116,7 +125,8 @@ impl<'a> RecordCollector<'a> {
             self.reject(stream, &error);
             return Ok(());
         }
-        let group = match open_group(&mut self.groups, &mut self.group_at, timestamp, self.limits) {
+        let group = match open_group(&mut self.groups, &mut self.group_at, timestamp, self.limits, self.expected_bytes)
+        {
             Ok(group) => group,
             Err(error) => {
                 self.reject(stream, &error);
@@ -246,13 +256,13 @@ struct OpenGroup {
 }
 
 impl OpenGroup {
-    fn new(window: Window, chunk_bytes_max: usize) -> Self {
+    fn new(window: Window, chunk_bytes_max: usize, reserved_bytes: usize) -> Self {
         Self {
             window,
             start: window.start().as_nanos(),
             end: window.end().as_nanos(),
             chunks: Vec::new(),
-            writer: ChunkWriter::new(),
+            writer: ChunkWriter::with_capacity(reserved_bytes.min(chunk_bytes_max)),
             last_stream: None,
             record_count: 0,
             chunk_bytes_max,
@@ -264,6 +274,7 @@ impl OpenGroup {
         let bytes = self.writer.bytes_len() + labels.len() + metadata.len() + line.len() + RECORD_OVERHEAD_BYTES_MAX;
         if bytes > self.chunk_bytes_max && self.writer.record_count() > 0 {
             self.close_chunk();
+            self.writer = ChunkWriter::with_capacity(self.chunk_bytes_max);
         }
         let before = self.writer.bytes_len();
         let at = match self.last_stream {
@@ -294,6 +305,7 @@ fn open_group<'g>(
     at: &mut usize,
     timestamp: i64,
     limits: &Limits,
+    expected_bytes: usize,
 ) -> Result<&'g mut OpenGroup, RecordError> {
     if !groups.get(*at).is_some_and(|group| group.start <= timestamp && timestamp < group.end) {
         let window = Window::of(Timestamp::from_nanos(timestamp));
@@ -301,7 +313,8 @@ fn open_group<'g>(
             Some(found) => found,
             None if groups.len() >= limits.windows_max => return Err(RecordError::Windows { max: limits.windows_max }),
             None => {
-                groups.push(OpenGroup::new(window, limits.chunk_bytes_max));
+                let reserved_bytes = if groups.is_empty() { expected_bytes } else { 0 };
+                groups.push(OpenGroup::new(window, limits.chunk_bytes_max, reserved_bytes));
                 groups.len() - 1
             }
         };

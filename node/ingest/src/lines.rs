@@ -38,7 +38,7 @@ pub fn decode(
     let labels = labels::check(labels.to_vec(), limits).map_err(|error| {
         BodyError::Malformed(format!("the labels in the query parameters (?app=web&…) are invalid: {error}"))
     })?;
-    let mut collector = RecordCollector::new(limits, now);
+    let mut collector = RecordCollector::new(limits, now).expecting(body.len());
     let stream = collector.stream(b"", || Ok(labels));
     let (metadata, mut start, mut index) = (Metadata::new(limits), 0, 0);
     let order = Order::default();

@@ -8,7 +8,8 @@ use logmesh_protocol::id::BatchId;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::{ChunkError, Labels};
 use logmesh_protocol::segment::SegmentId;
-use lz4::block::CompressionMode;
+use lz4::block::{CompressionMode, compress_bound, compress_to_buffer, decompress_to_buffer};
+use parking_lot::Mutex;
 use thiserror::Error;
 
 use crate::commit::Append;
@@ -46,42 +47,69 @@ impl Packed {
     /// Validates a batch from a peer. Its hash, segment and number must match, and it must be in canonical form,
     /// because only such a batch can be sealed and later rebuilt byte for byte.
     pub(crate) fn from_frame(frame: &BatchFrame) -> Result<Self, InvalidBatch> {
-        let canonical = unpack(&frame.body, &frame.id)?;
-        check(&frame.segment, frame.seq, &canonical)?;
-        let entry = entry_of(frame.id, &frame.body, &canonical);
+        let entry = unpack(&frame.body, &frame.id, |canonical| {
+            check(&frame.segment, frame.seq, canonical).map(|()| entry_of(frame.id, &frame.body, canonical))
+        })??;
         Ok(Self { segment: frame.segment, seq: frame.seq, entry, body: frame.body.clone() })
     }
 }
 
 /// Compresses canonical bytes of at most [`BATCH_BYTES_MAX`] bytes to the body of a [`BatchFrame`].
 pub(crate) fn pack(canonical: &[u8]) -> Bytes {
-    let mut body = lz4::block::compress(canonical, Some(LZ4_MODE), true).expect("lz4 compresses up to 2 GB");
-    // The buffer was allocated for incompressible data, so it is usually much too large.
-    body.shrink_to_fit();
-    Bytes::from(body)
+    let bound = compress_bound(canonical.len()).expect("lz4 compresses up to 2 GB") + LENGTH_BYTES;
+    with_scratch(bound, |body| {
+        let len = compress_to_buffer(canonical, Some(LZ4_MODE), true, body).expect("the buffer is large enough");
+        Bytes::copy_from_slice(&body[..len])
+    })
 }
 
-/// Decompresses `body` and returns the canonical bytes if their hash is `id`.
-pub(crate) fn unpack(body: &[u8], id: &BatchId) -> Result<Vec<u8>, InvalidBatch> {
-    let canonical = unpack_unknown(body)?;
-    if BatchId::of(&canonical) == *id { Ok(canonical) } else { Err(InvalidBatch::WrongId) }
+/// Decompresses `body` and passes the canonical bytes to `read` if their hash is `id`.
+pub(crate) fn unpack<T>(body: &[u8], id: &BatchId, read: impl FnOnce(&[u8]) -> T) -> Result<T, InvalidBatch> {
+    with_scratch(unpacked_len(body)?, |canonical| {
+        decompress(body, canonical)?;
+        if BatchId::of(canonical) == *id { Ok(read(canonical)) } else { Err(InvalidBatch::WrongId) }
+    })
 }
 
 /// Decompresses `body` and returns the canonical bytes of a batch whose id is unknown.
 pub(crate) fn unpack_unknown(body: &[u8]) -> Result<Vec<u8>, InvalidBatch> {
-    let (length, packed) = body.split_first_chunk::<4>().ok_or(InvalidBatch::Malformed)?;
+    let mut canonical = vec![0; unpacked_len(body)?];
+    decompress(body, &mut canonical).map(|()| canonical)
+}
+
+/// Returns the length of the canonical bytes that `body` claims to have.
+fn unpacked_len(body: &[u8]) -> Result<usize, InvalidBatch> {
+    let (length, packed) = body.split_first_chunk::<LENGTH_BYTES>().ok_or(InvalidBatch::Malformed)?;
     let length = u32::from_le_bytes(*length) as usize;
     if length > BATCH_BYTES_MAX {
         return Err(InvalidBatch::TooLarge);
     }
     // Prevents a small body from causing a large allocation. LZ4 expands a byte to at most 255 bytes (specification of
     // the block format), so a larger claimed length is wrong.
-    if length > packed.len().saturating_mul(255) {
-        return Err(InvalidBatch::Malformed);
+    if length > packed.len().saturating_mul(255) { Err(InvalidBatch::Malformed) } else { Ok(length) }
+}
+
+/// Fills `canonical`, which has the length from [`unpacked_len`].
+fn decompress(body: &[u8], canonical: &mut [u8]) -> Result<(), InvalidBatch> {
+    match decompress_to_buffer(body, None, canonical) {
+        Ok(len) if len == canonical.len() => Ok(()),
+        Ok(_) | Err(_) => Err(InvalidBatch::Malformed),
     }
-    let capacity = i32::try_from(length).map_err(|_| InvalidBatch::TooLarge)?;
-    let canonical = lz4::block::decompress(packed, Some(capacity)).map_err(|_| InvalidBatch::Malformed)?;
-    if canonical.len() == length { Ok(canonical) } else { Err(InvalidBatch::Malformed) }
+}
+
+/// Passes `len` bytes of any value to `work`. Reuses buffers, because clearing new memory for each batch takes half as long
+/// as decompressing the batch.
+fn with_scratch<T>(len: usize, work: impl FnOnce(&mut [u8]) -> T) -> T {
+    let mut scratch = SCRATCH.lock().pop().unwrap_or_default();
+    if scratch.len() < len {
+        scratch = vec![0; len.next_multiple_of(SCRATCH_STEP_BYTES)];
+    }
+    let result = work(&mut scratch[..len]);
+    let mut unused = SCRATCH.lock();
+    if scratch.len() <= SCRATCH_BYTES_MAX && unused.len() < SCRATCH_BUFFERS_MAX {
+        unused.push(scratch);
+    }
+    result
 }
 
 /// Checks that `canonical` is batch `seq` of `segment` and that all its records can be decoded.
@@ -146,5 +174,16 @@ impl From<ChunkError> for InvalidBatch {
     }
 }
 
+/// The buffers of [`with_scratch`] that are not in use.
+static SCRATCH: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+
+/// Maximum number of unused buffers. Further ones are freed.
+const SCRATCH_BUFFERS_MAX: usize = 2;
+/// Maximum size of an unused buffer. Larger ones are freed.
+const SCRATCH_BYTES_MAX: usize = 4 << 20;
+/// A buffer grows in these steps, so that batches of similar sizes fit into the same one.
+const SCRATCH_STEP_BYTES: usize = 64 << 10;
+/// Size of the length with which a body begins.
+const LENGTH_BYTES: usize = 4;
 /// Takes up to 15 % less time than the default, for 2 to 4 % more bytes until the batch is sealed (measured).
 const LZ4_MODE: CompressionMode = CompressionMode::FAST(3);

@@ -106,11 +106,16 @@ impl Db {
 
     /// Writes `batch` atomically and durably.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), WriteError> {
+        self.write_built(&|| WriteBatch::from_data(batch.data()))
+    }
+
+    /// Writes the result of `build` atomically and durably. Calls it for each attempt, because RocksDB consumes the batch.
+    pub(crate) fn write_built(&self, build: &dyn Fn() -> WriteBatch) -> Result<(), WriteError> {
         if let Some(error) = self.disk.failure() {
             return Err(WriteError::Failed(error));
         }
         let began = Instant::now();
-        self.write_unless_stuck(batch).map_err(|error| match self.write_failed(error) {
+        self.write_unless_stuck(build).map_err(|error| match self.write_failed(error) {
             // After any write error except a full disk, RocksDB stays read-only until it is reopened.
             WriteError::Storage(error) if is_damage(&error) => WriteError::Failed(self.note_damage(error.as_ref())),
             WriteError::Storage(error) => WriteError::Failed(self.disk.note_failure(error.as_ref())),
@@ -124,15 +129,13 @@ impl Db {
         Ok(())
     }
 
-    /// Writes `batch` durably. If RocksDB has stopped writes because it must flush its buffers first, waits for the
+    /// Writes a batch durably. If RocksDB has stopped writes because it must flush its buffers first, waits for the
     /// flush, but only while the disk has space for it. RocksDB itself would wait for free space without a limit.
-    fn write_unless_stuck(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
+    fn write_unless_stuck(&self, build: &dyn Fn() -> WriteBatch) -> Result<(), rocksdb::Error> {
         let mut options = WriteOptions::default();
         options.set_sync(true);
         options.set_no_slowdown(true);
-        // `write_opt` consumes the batch. Copying it costs much less than the fsync.
-        let copy = batch.data().to_vec();
-        let mut result = self.rocks.write_opt(batch, &options);
+        let mut result = self.rocks.write_opt(build(), &options);
         while let Err(error) = &result
             && error.as_ref().contains(WRITES_STOPPED)
         {
@@ -140,7 +143,7 @@ impl Db {
                 break;
             }
             std::thread::sleep(STOPPED_PAUSE);
-            result = self.rocks.write_opt(WriteBatch::from_data(&copy), &options);
+            result = self.rocks.write_opt(build(), &options);
         }
         result
     }

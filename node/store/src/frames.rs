@@ -55,7 +55,7 @@ impl View<'_> {
 
     fn tail_frame(&self, segment: &SegmentId, seq: u32, entry: LedgerEntry, out: &mut Collected) {
         match self.tail_body(segment, seq) {
-            Ok(Some(body)) if unpack(&body, &entry.id).is_ok() => {
+            Ok(Some(body)) if unpack(&body, &entry.id, |_| ()).is_ok() => {
                 out.add(BatchFrame { segment: *segment, seq, id: entry.id, body });
             }
             Ok(_) => _ = out.out.damaged.insert(seq),

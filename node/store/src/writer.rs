@@ -144,10 +144,12 @@ impl<'a> Group<'a> {
             return Ok(());
         }
         let bytes = self.new.iter().map(|packed| packed.body.len() + 256).sum();
-        let mut batch = WriteBatch::with_capacity_bytes(bytes);
-        self.new.iter().for_each(|packed| put_batch(db, &mut batch, packed));
-        self.settings.iter().for_each(|(key, value)| put_setting(db, &mut batch, key, value));
-        db.write(batch)?;
+        db.write_built(&|| {
+            let mut batch = WriteBatch::with_capacity_bytes(bytes);
+            self.new.iter().for_each(|packed| put_batch(db, &mut batch, packed));
+            self.settings.iter().for_each(|(key, value)| put_setting(db, &mut batch, key, value));
+            batch
+        })?;
         Counters::add(&db.counters.commit_groups, 1);
         for packed in &self.new {
             Counters::add(&db.counters.batches, 1);

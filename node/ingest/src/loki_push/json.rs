@@ -23,7 +23,7 @@ pub fn decode_json(body: &[u8], limits: &Limits, now: Timestamp) -> Result<Accep
     }
     let mut push = Push {
         json: Json::new(body),
-        collector: RecordCollector::new(limits, now),
+        collector: RecordCollector::new(limits, now).expecting(body.len()),
         metadata: Metadata::new(limits),
         line: String::new(),
         value: String::new(),

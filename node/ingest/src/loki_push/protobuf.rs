@@ -17,7 +17,7 @@ use crate::wire::{Fields, WireError, text};
 /// Decodes a snappy-compressed push in protobuf.
 pub fn decode_protobuf(body: &[u8], limits: &Limits, now: Timestamp) -> Result<Accepted, BodyError> {
     let raw = unsnap(body, limits)?;
-    let (mut collector, mut metadata) = (RecordCollector::new(limits, now), Metadata::new(limits));
+    let (mut collector, mut metadata) = (RecordCollector::new(limits, now).expecting(raw.len()), Metadata::new(limits));
     let (mut fields, mut stream_count) = (Fields::new(&raw), 0);
     while let Some((number, value)) = fields.take_field()? {
         if number == 1 {

@@ -211,7 +211,7 @@ proptest! {
     #[test]
     fn random_frames_never_panic(body: Vec<u8>, length in 0u32..10_000) {
         let noise = [&length.to_le_bytes()[..], &body].concat();
-        prop_assert_eq!(crate::batch::unpack(&noise, &BatchId::of(b"never")).is_ok(), false);
+        prop_assert_eq!(crate::batch::unpack(&noise, &BatchId::of(b"never"), |_| ()).is_ok(), false);
     }
 }
 
