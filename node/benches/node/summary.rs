@@ -47,7 +47,7 @@ pub(super) fn print(wanted: &str) {
     println!("\nsize of each kind of log: {} MB, nodes: {nodes}, cores: {cores}\n", bytes / 1_000_000);
     for (row, (name, _)) in columns.iter().take(1).flatten().enumerate() {
         let cells: String = columns.iter().map(|column| format!("{:>11}", column[row].1)).collect();
-        println!("{name:<38}{cells}");
+        println!("{name:<40}{cells}");
     }
     println!("{EXPLANATION}");
 }
@@ -101,6 +101,7 @@ fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<St
         ("find an IP address", RANGE, find(address)),
         ("latest 100 lines of a stream", RANGE, Some(format!("{{host=`host-1`, {stream}}}"))),
         ("latest 100 lines with a common word", RANGE, find(common)),
+        ("latest 100 lines by regular expression", RANGE, Some(format!("{ALL} |~ `{regex}`"))),
         ("latest 100 lines with status >= 500", RANGE, parsed(format!("{ALL} | {parser} | status >= 500"))),
         ("count a common word", INSTANT, Some(count("", &format!("|= `{common}`")))),
         ("count by regular expression", INSTANT, Some(count("", &format!("|~ `{regex}`")))),
