@@ -12,6 +12,8 @@ mod harness;
 
 #[path = "reads/explore.rs"]
 mod explore;
+#[path = "reads/search.rs"]
+mod search;
 
 use serde_json::{Value, json};
 

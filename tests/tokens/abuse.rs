@@ -30,7 +30,7 @@ fn a_selector_does_not_lift_the_limit_of_scanned_bytes() {
         mesh.client(at).post(&format!("/logmesh/v1/lines?a=b&node={at}"), &[], &[b'x'; 60_000]).unwrap();
     }
     command(&mesh.nodes[0], "limits set scanned_bytes_max 100KiB");
-    for path in ["/loki/api/v1/query_range", "/logmesh/v1/counts/levels"] {
+    for path in ["/loki/api/v1/query_range", "/logmesh/v1/counts/levels", "/logmesh/v1/search"] {
         let answer = client.post(path, &[], b"query={a=`b`}|~`x.`").unwrap().text();
         assert!(answer.contains("scans too many bytes"), "{answer:.200}");
     }

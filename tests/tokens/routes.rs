@@ -119,10 +119,14 @@ fn routes(admin: &Client) -> Vec<(String, String)> {
     routes.as_array().expect("a list").iter().map(|route| (text(&route["path"]), text(&route["right"]))).collect()
 }
 
-/// Returns the last line of an answer, without its statistics.
+/// Returns the last line of an answer, without its statistics. Adds the results of the earlier lines of a search.
 fn answer(client: &Client, target: &str) -> Value {
     let text = client.get(target).expect("an answer").text();
-    let mut answer = serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap_or(json!(text));
+    let mut lines: Vec<Value> = text.lines().map_while(|line| serde_json::from_str(line).ok()).collect();
+    let mut answer = lines.pop().unwrap_or(json!(text));
+    if let Some(Value::Array(all)) = answer.pointer_mut("/data/result") {
+        all.splice(..0, lines.iter().filter_map(|line| line["data"]["result"].as_array()).flatten().cloned());
+    }
     answer.pointer_mut("/data/stats").map(Value::take);
     if answer.get("progress").is_some() {
         answer["bytes"].take();

@@ -4,14 +4,16 @@ mod advice;
 mod credentials;
 mod websocket;
 
+use std::io::{BufRead, BufReader, Split};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use ureq::http::{HeaderValue, Response, StatusCode};
-use ureq::{Agent, Body, RequestBuilder};
+use ureq::{Agent, Body, BodyReader, RequestBuilder};
 
 pub(super) use self::credentials::Credentials;
 pub(super) use self::websocket::WebSocket;
@@ -49,6 +51,12 @@ pub(super) struct Answer {
     /// `Retry-After`, in seconds.
     pub(super) retry_after: Option<Duration>,
     pub(super) body: Vec<u8>,
+}
+
+/// The lines of a response, as they arrive.
+pub(super) struct Lines<'a> {
+    client: &'a Client,
+    lines: Split<BufReader<BodyReader<'static>>>,
 }
 
 impl Target {
@@ -94,6 +102,23 @@ impl Client {
     ) -> Result<Answer, ClientError> {
         let request = self.agent.get(format!("{}{path}", self.base));
         self.read(self.complete(request, parameters, headers).call())
+    }
+
+    /// Sends a GET request, and does not wait for the body of a successful response. Returns any other response whole.
+    pub(super) fn get_lines(
+        &self,
+        path: &str,
+        parameters: &[(&str, &str)],
+        headers: &[(&str, &str)],
+    ) -> Result<Result<Lines<'_>, Answer>, ClientError> {
+        let request = self.agent.get(format!("{}{path}", self.base));
+        match self.complete(request, parameters, headers).call() {
+            Ok(response) if response.status().is_success() => {
+                let body = response.into_body().into_with_config().limit(ANSWER_BYTES_MAX).reader();
+                Ok(Ok(Lines { client: self, lines: BufReader::new(body).split(b'\n') }))
+            }
+            outcome => self.read(outcome).map(Err),
+        }
     }
 
     /// Sends a POST request.
@@ -170,6 +195,25 @@ impl Client {
         let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec().map_err(lost)?;
         Ok(Answer { status, copies, complete, retry_after, body })
     }
+}
+
+impl Lines<'_> {
+    /// Waits for the next line, and parses it as JSON. Fails if the response has ended, or if the line reports an error.
+    pub(super) fn next<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
+        let line = self.lines.next().unwrap_or_else(|| Err(std::io::ErrorKind::UnexpectedEof.into()));
+        let line = line.map_err(|error| self.client.failed(error.into()))?;
+        serde_json::from_slice(&line).map_err(|source| match serde_json::from_slice(&line) {
+            Ok(ErrorLine { error, status }) => self.client.refused(status, &error),
+            Err(_) => ClientError::NotJson { node: self.client.base.clone(), source },
+        })
+    }
+}
+
+/// The last line of a response that has failed after its status was sent.
+#[derive(Deserialize)]
+struct ErrorLine {
+    error: String,
+    status: u16,
 }
 
 impl Answer {

@@ -2,25 +2,25 @@
 
 pub(super) mod error;
 mod hints;
+mod replies;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use logmesh_logql::{Expr, dynamic_step, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use serde::Deserialize;
 
 use self::error::located;
 use self::hints::Asked;
-use super::client::{Answer, Client, ClientError, Target};
-use super::entries::{self, Direction, Output, StreamEntries};
+use self::replies::{Found, Replies, Reply, Request, Route, Summary};
+use super::client::{Client, Target};
+use super::entries::{self, Direction, Output};
 use super::output::{Colour, Paint, human_bytes, human_count, human_duration, printable, warn};
 use super::period::{Period, now};
-use super::samples::{self, Point, Sample, Series};
+use super::samples;
 use super::tail::Follow;
 use super::{Exit, Failure};
 use crate::config::{parse_duration, show_duration};
@@ -71,63 +71,6 @@ pub(super) struct Query {
     target: Target,
 }
 
-/// The parts of a response that are shown.
-#[derive(Debug, Deserialize)]
-struct Reply {
-    data: Data,
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Data {
-    #[serde(flatten)]
-    found: Found,
-    #[serde(default)]
-    stats: Stats,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Stats {
-    #[serde(default)]
-    summary: Summary,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Summary {
-    total_bytes_processed: u64,
-    total_lines_processed: u64,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(tag = "resultType", content = "result", rename_all = "lowercase")]
-enum Found {
-    Streams(Vec<StreamEntries>),
-    Matrix(Vec<Series>),
-    Vector(Vec<Sample>),
-    Scalar(Point),
-}
-
-impl Found {
-    fn is_empty(&self) -> bool {
-        match self {
-            Found::Streams(streams) => streams.is_empty(),
-            Found::Matrix(series) => series.is_empty(),
-            Found::Vector(samples) => samples.is_empty(),
-            Found::Scalar(_) => false,
-        }
-    }
-
-    /// Returns the number of log entries.
-    fn entries(&self) -> u64 {
-        match self {
-            Found::Streams(streams) => streams.iter().map(|stream| stream.len() as u64).sum(),
-            Found::Matrix(_) | Found::Vector(_) | Found::Scalar(_) => 0,
-        }
-    }
-}
-
 impl Query {
     /// Runs the query, prints the result, and warns if it may be incomplete.
     pub(super) fn run(self) -> Result<Exit, Failure> {
@@ -142,57 +85,59 @@ impl Query {
         }
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let parameters = self.parameters(now());
+        // One more entry than the limit shows whether there are more.
+        let spare = u64::from(!self.json && self.limit > 0);
+        let (route, tenant) = (self.route(), self.tenant.as_deref());
+        let request = Request { client: &client, route, parameters: &parameters, tenant, limit: self.limit, spare };
         let waiting = Waiting::begin();
-        let answer = self.ask(&client, &parameters);
+        let replies = match request.send()? {
+            Replies::Whole(answer) if self.strict && answer.status == 503 && answer.complete == Some(false) => {
+                waiting.end();
+                warn(&answer.text());
+                return Ok(Exit::Incomplete);
+            }
+            replies => replies,
+        };
+        let (last, count) = self.print_all(&client, replies, &waiting)?;
         let took = waiting.end();
-        let answer = answer?;
-        if self.strict && answer.status == 503 && answer.complete == Some(false) {
-            warn(&answer.text());
-            return Ok(Exit::Incomplete);
-        }
-        let answer = answer.accepted(&client).map_err(|error| located(&self.logql, error))?;
-        let reply: Reply = answer.json(&client)?;
-        let (has_data, has_more) = (!reply.data.found.is_empty(), reply.data.found.entries() > self.limit);
-        let mut out = io::BufWriter::new(io::stdout().lock());
-        if self.json {
-            out.write_all(&answer.body)?;
-            out.write_all(b"\n")?;
-        } else {
-            self.print(&mut out, reply.data.found, Paint::stdout())?;
-        }
-        out.flush()?;
-        if !has_data {
+        if count == 0 {
             warn(&self.explain_no_data(&client, &parameters));
-        } else if has_more {
+        } else if count > self.limit && matches!(last.data.found, Found::Streams(_)) {
             let kept = if self.direction == Direction::Backward { "newest" } else { "oldest" };
             warn(&format!("there are more entries; these are the {kept} {} (--limit)", human_count(self.limit)));
         }
-        tell_work(took, &reply.data.stats.summary);
-        Ok(tell_completeness(&answer, &reply.warnings))
+        tell_work(took, &last.data.stats.summary);
+        Ok(tell_completeness(&last))
     }
 
-    /// Sends the query. Requests one entry more than the limit, to learn whether there are more.
-    fn ask(&self, client: &Client, parameters: &[(&'static str, String)]) -> Result<Answer, ClientError> {
-        let tenant = self.tenant.as_deref().map(|tenant| ("X-Scope-OrgID", tenant));
-        let path = if self.instant { "/loki/api/v1/query" } else { "/loki/api/v1/query_range" };
-        let send = |limit: u64| {
-            let limit = limit.to_string();
-            let mut parameters: Vec<(&str, &str)> =
-                parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
-            parameters.push(("limit", &limit));
-            client.get(path, &parameters, tenant.as_slice())
-        };
-        let extra = u64::from(!self.json && self.limit > 0);
-        let mut answer = send(self.limit.saturating_add(extra))?;
-        // A node that has just started refuses queries until it has found the other nodes.
-        let deadline = Instant::now() + START_MAX;
-        while answer.status == 503 && answer.complete.is_none() && Instant::now() < deadline {
-            let Some(pause) = answer.retry_after else { break };
-            sleep(pause.min(RETRY_PAUSE_MAX));
-            answer = send(self.limit.saturating_add(extra))?;
+    fn route(&self) -> Route {
+        // `--strict` and `--json` print all of an answer or nothing.
+        match parse(&self.logql) {
+            _ if self.instant => Route::Instant,
+            Ok(Expr::Log(_)) if !self.strict && !self.json => Route::Search,
+            Ok(Expr::Log(_) | Expr::Metric(_)) | Err(_) => Route::Range,
         }
-        // The additional entry may exceed the node's maximum, which gives a 400. Ask again without it.
-        if answer.status == 400 && extra > 0 { send(self.limit) } else { Ok(answer) }
+    }
+
+    /// Prints each reply when it arrives. Returns the last one, and the number of entries or series in all of them.
+    fn print_all(&self, client: &Client, mut replies: Replies<'_>, waiting: &Waiting) -> Result<(Reply, u64), Failure> {
+        let (mut out, mut count) = (io::BufWriter::new(io::stdout().lock()), 0);
+        loop {
+            let reply = replies.next(client).map_err(|error| located(&self.logql, error))?;
+            waiting.suspend(|| {
+                match &replies {
+                    Replies::Whole(answer) if self.json => out.write_all(&answer.body).and_then(|()| writeln!(out))?,
+                    Replies::Whole(_) | Replies::Parts(_) => {
+                        self.print(&mut out, &reply.data.found, self.limit.saturating_sub(count), Paint::stdout())?;
+                    }
+                }
+                out.flush()
+            })?;
+            count += reply.data.found.len();
+            if reply.done != Some(false) {
+                return Ok((reply, count));
+            }
+        }
     }
 
     fn explain_no_data(&self, client: &Client, parameters: &[(&'static str, String)]) -> String {
@@ -250,13 +195,13 @@ impl Query {
         Some(parameters)
     }
 
-    fn print(&self, out: &mut impl Write, found: Found, paint: Paint) -> io::Result<()> {
+    fn print(&self, out: &mut impl Write, found: &Found, entries_max: u64, paint: Paint) -> io::Result<()> {
         let how = (self.output, paint);
         match found {
-            Found::Streams(streams) => entries::print(out, &streams, (self.direction, self.limit), how),
-            Found::Matrix(series) => samples::print(out, &samples::of_matrix(&series), how),
-            Found::Vector(vector) => samples::print(out, &samples::of_vector(&vector), how),
-            Found::Scalar(point) => samples::print(out, &samples::of_scalar(&point, &BTreeMap::new()), how),
+            Found::Streams(streams) => entries::print(out, streams, (self.direction, entries_max), how),
+            Found::Matrix(series) => samples::print(out, &samples::of_matrix(series), how),
+            Found::Vector(vector) => samples::print(out, &samples::of_vector(vector), how),
+            Found::Scalar(point) => samples::print(out, &samples::of_scalar(point, &BTreeMap::new()), how),
         }
     }
 }
@@ -270,11 +215,16 @@ pub(super) struct Waiting {
 impl Waiting {
     pub(super) fn begin() -> Self {
         // The spinner hides itself if the standard error is not a terminal.
-        let bar = ProgressBar::new_spinner().with_message("asking the mesh");
+        let bar = ProgressBar::new_spinner().with_message("asking the mesh").with_finish(ProgressFinish::AndClear);
         let style = ProgressStyle::with_template("{spinner} {msg} for {elapsed}").expect("the template is sound");
         bar.set_style(style);
         bar.enable_steady_tick(PROGRESS_AFTER);
         Self { begun: Instant::now(), bar }
+    }
+
+    /// Hides the spinner while `print` runs.
+    fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.bar.suspend(print)
     }
 
     /// Removes the spinner. Returns the elapsed time.
@@ -295,11 +245,11 @@ fn tell_work(took: Duration, summary: &Summary) {
 }
 
 /// Warns if records may be missing. The exit code still reports success, because the user did not ask for `--strict`.
-fn tell_completeness(answer: &Answer, warnings: &[String]) -> Exit {
-    for warning in warnings {
+fn tell_completeness(reply: &Reply) -> Exit {
+    for warning in &reply.warnings {
         warn(&printable(warning));
     }
-    if answer.complete == Some(false) && warnings.is_empty() {
+    if reply.complete == Some(false) && reply.warnings.is_empty() {
         warn("the answer may be incomplete");
     }
     Exit::Done
@@ -317,9 +267,6 @@ Examples:
   logmesh query 'sum by (app) (count_over_time({app=~\".+\"}[5m]))' --step 5m
   # the number of lines in the last day, for each app
   logmesh query 'sum by (app) (count_over_time({app=~\".+\"}[1d]))' --instant";
-/// Maximum time to wait for a node that is still starting.
-const START_MAX: Duration = Duration::from_secs(15);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Duration after which a running query shows a spinner.
 const PROGRESS_AFTER: Duration = Duration::from_millis(300);
 /// Duration above which a query prints how much it has read.
@@ -356,7 +303,7 @@ mod tests {
     fn printed(arguments: &[&str], reply: &str) -> String {
         let reply: Reply = serde_json::from_str(reply).unwrap();
         let mut out = Vec::new();
-        query(arguments).print(&mut out, reply.data.found, Paint::plain()).unwrap();
+        query(arguments).print(&mut out, &reply.data.found, u64::MAX, Paint::plain()).unwrap();
         String::from_utf8(out).unwrap()
     }
 
@@ -430,7 +377,7 @@ mod tests {
 
     #[test]
     fn an_answer_without_data_is_recognised() {
-        let is_empty = |found: &str| serde_json::from_str::<Found>(found).unwrap().is_empty();
+        let is_empty = |found: &str| serde_json::from_str::<Found>(found).unwrap().len() == 0;
         assert!(is_empty(r#"{"resultType":"matrix","result":[]}"#));
         assert!(is_empty(r#"{"resultType":"streams","result":[]}"#));
         assert!(!is_empty(r#"{"resultType":"scalar","result":[1,"7"]}"#));

@@ -13,6 +13,11 @@ pub(super) fn hold<T: Send + Sync + 'static>(response: Response, held: T) -> Res
     response.map(|body| Body::new(Holding { body, held: Arc::new(held) }))
 }
 
+/// Returns `bytes` that keep `held` until the server has written them to the socket.
+pub(super) fn held_bytes<T: Send + 'static>(bytes: Bytes, held: T) -> Bytes {
+    Bytes::from_owner(Piece { bytes, _held: held })
+}
+
 struct Holding<T> {
     body: Body,
     held: Arc<T>,
@@ -22,7 +27,7 @@ struct Holding<T> {
 /// dropped the body.
 struct Piece<T> {
     bytes: Bytes,
-    _held: Arc<T>,
+    _held: T,
 }
 
 impl<T> AsRef<[u8]> for Piece<T> {
@@ -40,7 +45,7 @@ impl<T: Send + Sync + 'static> HttpBody for Holding<T> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
         let held = self.held.clone();
-        let hold = |bytes| Bytes::from_owner(Piece { bytes, _held: held });
+        let hold = |bytes| held_bytes(bytes, held);
         Pin::new(&mut self.body).poll_frame(cx).map_ok(|frame| frame.map_data(hold))
     }
 

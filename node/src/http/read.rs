@@ -11,6 +11,8 @@ mod patterns;
 mod queries;
 mod repeated;
 mod request;
+mod search;
+mod slices;
 mod stats;
 mod volume;
 
@@ -24,4 +26,5 @@ pub(super) use line::{addresses, line, time_of_address};
 pub(super) use patterns::patterns;
 pub(super) use queries::{query, query_range};
 pub(super) use request::COMPLETE;
+pub(super) use search::search;
 pub(super) use volume::{index_stats, volume, volume_range};

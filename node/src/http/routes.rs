@@ -108,6 +108,7 @@ fn reads() -> Routes {
         ("/logmesh/v1/compare", get_or_form(read::compare)),
         ("/logmesh/v1/check", get_or_form(read::check)),
         ("/logmesh/v1/complete", get_or_form(read::complete)),
+        ("/logmesh/v1/search", get_or_form(read::search)),
         ("/logmesh/v1/counts/{kind}", get_or_form(read::counts)),
         ("/logmesh/v1/addresses", get_or_form(read::addresses)),
         ("/logmesh/v1/line/{address}", get_or_form(read::line)),

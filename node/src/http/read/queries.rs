@@ -63,19 +63,23 @@ async fn run_query(
     };
     stats.scanned(&request.scope, &results);
     let (completeness, admitted) = (results.completeness, results.admitted);
-    let categorize_labels = request.wants_flag("categorize-labels");
+    let encoding = request.encoding();
     let data = app.run_blocking(move || {
         let result = merge(&plan, results.outcomes, repeated.as_ref())?;
         stats.returned(&result);
-        let mut data = String::from("{");
-        result.write_fields(&mut data, Encoding { categorize_labels });
-        data.push_str(&format!(",\"stats\":{}}}", stats.to_json()));
-        Ok::<_, logql::EvalError>(data)
+        Ok::<_, logql::EvalError>(data_json(&result, encoding, &stats))
     });
     let data = data.await?.map_err(|error| refusal(request, &error))?;
     let response = request.answer(&data, &completeness)?;
     // While a slow client reads the answer, it counts for the memory and for its tenants, but not for the node.
     Ok(hold(response, admitted.map(|admitted| admitted.into_memory(data.len()))))
+}
+
+/// Returns the field `data` of an answer.
+pub(super) fn data_json(result: &QueryResult, encoding: Encoding, stats: &QueryStats) -> String {
+    let mut data = String::from("{");
+    result.write_fields(&mut data, encoding);
+    data + &format!(",\"stats\":{}}}", stats.to_json())
 }
 
 /// Returns the response for a failed evaluation. Names the limit if the tenant's maximum of series is the cause.
@@ -121,8 +125,8 @@ pub(super) fn merge(
     merge.finish()
 }
 
-/// Adds the parameters that `query` and `query_range` have in common. Refuses a `limit` above `query.entries_max`.
-fn limited(request: &ReadRequest, expr: &Expr, params: QueryParams) -> Result<QueryParams, Refused> {
+/// Adds the parameters that `query`, `query_range` and `search` have in common. Refuses a `limit` above `query.entries_max`.
+pub(super) fn limited(request: &ReadRequest, expr: &Expr, params: QueryParams) -> Result<QueryParams, Refused> {
     let [entries_max, series_max] = [Limit::Entries, Limit::Series].map(|limit| request.readers.count_max(limit));
     let limit = request.limit(params.limit.min(entries_max))?;
     // Clients send `limit` with metric queries, too, where it has no effect.

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use logmesh_logql::{Expr, Interrupt, LogExpr};
+use logmesh_logql::{Encoding, Expr, Interrupt, LogExpr};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::TimeRange;
 use serde_json::{Map, Value};
@@ -93,11 +93,11 @@ impl ReadRequest {
         }
     }
 
-    /// Returns whether the header `X-Loki-Response-Encoding-Flags` contains the flag `wanted`.
-    pub(super) fn wants_flag(&self, wanted: &str) -> bool {
+    /// Returns the encoding that the header `X-Loki-Response-Encoding-Flags` asks for.
+    pub(super) fn encoding(&self) -> Encoding {
         let flags = self.headers.get_all("x-loki-response-encoding-flags").iter();
         let mut flags = flags.filter_map(|value| value.to_str().ok()).flat_map(|flags| flags.split(','));
-        flags.any(|flag| flag.trim() == wanted)
+        Encoding { categorize_labels: flags.any(|flag| flag.trim() == "categorize-labels") }
     }
 
     /// Answers with `data`, which must be JSON. A header and [`missing::fields`] say whether the answer is complete.

@@ -1,7 +1,7 @@
 //! The statistics of a query in Loki's format. Clients expect all fields, so those without an equivalent in Logmesh are
 //! zero.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use logmesh_logql::QueryResult;
 use serde_json::{Value, json};
@@ -35,22 +35,29 @@ impl QueryStats {
             self.rows += results.rows_kept;
         }
         self.rows_kept += results.rows_kept;
-        self.nodes += results.nodes;
+        self.nodes = self.nodes.max(results.nodes);
     }
 
-    /// Sets the number of entries or series in the answer.
-    pub(super) fn returned(&mut self, result: &QueryResult) {
-        self.returned = match result {
+    /// Adds the entries or series of a result, and returns their number.
+    pub(super) fn returned(&mut self, result: &QueryResult) -> u32 {
+        let count = match result {
             QueryResult::Streams(streams) => streams.iter().map(|stream| stream.entries.len()).sum(),
             QueryResult::Matrix(series) => series.len(),
             QueryResult::Vector(samples) => samples.len(),
             QueryResult::Scalar { .. } => 1,
-        } as u64;
+        } as u32;
+        self.returned += u64::from(count);
+        count
+    }
+
+    /// Returns the time since the query began.
+    pub(super) fn elapsed(&self) -> Duration {
+        self.begun.elapsed()
     }
 
     /// Returns the field `stats` of an answer (Loki documentation, "Loki HTTP API", "Statistics").
     pub(super) fn to_json(&self) -> Value {
-        let seconds = self.begun.elapsed().as_secs_f64();
+        let seconds = self.elapsed().as_secs_f64();
         let per_second = |count: u64| (count as f64 / seconds.max(1e-9)) as u64;
         let chunk = json!({
             "headChunkBytes": 0, "headChunkLines": 0, "headChunkStructuredMetadataBytes": 0,

@@ -1,0 +1,150 @@
+//! Sends a query to a node, and decodes its replies.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+
+use super::super::client::{Answer, Client, ClientError, Lines};
+use super::super::entries::StreamEntries;
+use super::super::samples::{Point, Sample, Series};
+
+/// A query to send.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub(super) client: &'a Client,
+    pub(super) route: Route,
+    pub(super) parameters: &'a [(&'static str, String)],
+    pub(super) tenant: Option<&'a str>,
+    pub(super) limit: u64,
+    /// Entries to request in addition to `limit`, if the node allows them.
+    pub(super) spare: u64,
+}
+
+/// The route that answers a query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    Instant,
+    Range,
+    /// Sends the entries of a log query while it runs.
+    Search,
+}
+
+/// The response to a query.
+pub(super) enum Replies<'a> {
+    /// A single reply, or a refusal.
+    Whole(Answer),
+    /// Replies that arrive one after the other.
+    Parts(Lines<'a>),
+}
+
+/// The fields of a reply that are shown. All except the results cover the earlier replies, too.
+#[derive(Debug, Deserialize)]
+pub(super) struct Reply {
+    pub(super) data: Data,
+    #[serde(default)]
+    pub(super) warnings: Vec<String>,
+    pub(super) complete: Option<bool>,
+    /// `Some(false)` if another reply follows.
+    pub(super) done: Option<bool>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Data {
+    #[serde(flatten)]
+    pub(super) found: Found,
+    #[serde(default)]
+    pub(super) stats: Stats,
+}
+
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Stats {
+    #[serde(default)]
+    pub(super) summary: Summary,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Summary {
+    pub(super) total_bytes_processed: u64,
+    pub(super) total_lines_processed: u64,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "resultType", content = "result", rename_all = "lowercase")]
+pub(super) enum Found {
+    Streams(Vec<StreamEntries>),
+    Matrix(Vec<Series>),
+    Vector(Vec<Sample>),
+    Scalar(Point),
+}
+
+impl<'a> Request<'a> {
+    /// Sends the query. Repeats it while the node starts, and without the features that the node refuses.
+    pub(super) fn send(mut self) -> Result<Replies<'a>, ClientError> {
+        let deadline = Instant::now() + START_MAX;
+        loop {
+            let answer = match self.send_once()? {
+                Replies::Whole(answer) => answer,
+                parts @ Replies::Parts(_) => return Ok(parts),
+            };
+            match (answer.status.as_u16(), answer.retry_after) {
+                // The previous release lacks this route.
+                (404, _) if self.route == Route::Search => self.route = Route::Range,
+                // The spare entries may exceed the node's maximum.
+                (400, _) if self.spare > 0 => self.spare = 0,
+                // A node that has just started refuses queries until it has found the other nodes.
+                (503, Some(pause)) if answer.complete.is_none() && Instant::now() < deadline => {
+                    sleep(pause.min(RETRY_PAUSE_MAX));
+                }
+                _ => return Ok(Replies::Whole(answer)),
+            }
+        }
+    }
+
+    fn send_once(self) -> Result<Replies<'a>, ClientError> {
+        let limit = self.limit.saturating_add(self.spare).to_string();
+        let typed = self.parameters.iter().map(|(name, value)| (*name, value.as_str()));
+        let parameters: Vec<_> = typed.chain([("limit", limit.as_str())]).collect();
+        let tenant = self.tenant.map(|tenant| ("X-Scope-OrgID", tenant));
+        let get = |path| self.client.get(path, &parameters, tenant.as_slice()).map(Replies::Whole);
+        match self.route {
+            Route::Instant => get("/loki/api/v1/query"),
+            Route::Range => get("/loki/api/v1/query_range"),
+            Route::Search => {
+                let lines = self.client.get_lines("/logmesh/v1/search", &parameters, tenant.as_slice())?;
+                Ok(lines.map_or_else(Replies::Whole, Replies::Parts))
+            }
+        }
+    }
+}
+
+impl Replies<'_> {
+    /// Waits for the next reply. Call it only until [`Reply::done`] says that none follows.
+    pub(super) fn next(&mut self, client: &Client) -> Result<Reply, ClientError> {
+        match self {
+            Self::Whole(answer) if answer.status.is_success() => {
+                Ok(Reply { complete: answer.complete, done: None, ..answer.json(client)? })
+            }
+            Self::Whole(answer) => Err(client.refused(answer.status.as_u16(), &answer.text())),
+            Self::Parts(lines) => lines.next(),
+        }
+    }
+}
+
+impl Found {
+    /// Returns the number of log entries or series.
+    pub(super) fn len(&self) -> u64 {
+        let len = match self {
+            Self::Streams(streams) => streams.iter().map(StreamEntries::len).sum(),
+            Self::Matrix(series) => series.len(),
+            Self::Vector(samples) => samples.len(),
+            Self::Scalar(_) => 1,
+        };
+        len as u64
+    }
+}
+
+/// Maximum time to wait for a node that is still starting.
+const START_MAX: Duration = Duration::from_secs(15);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
