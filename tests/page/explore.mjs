@@ -103,7 +103,7 @@ async function longList(page) {
   await scroll(1e9, length - 1);
 }
 
-/** Each node has old lines that take minutes to count. The newest lines and their counts arrive at once. */
+/** Each node has old lines that take minutes to count. The newest lines and their counts arrive at once, however few. */
 async function cancel(page) {
   const lines = (length, age, line) =>
     Array.from({ length }, (_, n) => ({ time: Date.now() - age, labels: { app: "slow", host: `${n % 3}` }, line }));
@@ -126,6 +126,16 @@ async function cancel(page) {
   console.log(`all nodes had stopped after ${Date.now() - begun} ms`);
   await page.getByText(/Stopped. The counts cover only the newest \d+%/).waitFor();
   await look(page, "stopped");
+
+  await push(lines(1, 5e3, "found early"));
+  await search(page, `{app="slow"} != "new" | label_format x="${loops}" | x=""`);
+  await page.locator(".row", { hasText: "found early" }).waitFor();
+  await eventually(async () => assert((await scans()).every(Boolean)));
+  await look(page, "first-line");
+  await page.keyboard.press("Escape");
+  await eventually(async () => assert.deepEqual(await scans(), [0, 0, 0]), 1000);
+  await page.getByText("More lines may match").waitFor();
+  await look(page, "first-line-stopped");
 }
 
 /** Other tests bring real nodes into these states. Here, the browser replaces their answers. */
@@ -138,16 +148,11 @@ async function rareStates(page) {
   const missing = [
     { node: "x", reason: "unreadable", message: "no intact copy was found of some batches from node x" },
   ];
-  const json = { data: { resultType: "streams", result: [] }, missing };
+  const part = { data: { resultType: "streams", result: [] }, done: true, complete: false, missing };
   for (const [name, path, answer, text] of [
-    ["too-slow", /query_range/, refuse(504, "the query took longer than 60s"), "a shorter range"],
-    ["starting", /query_range/, refuse(503, "not ready: this node is still looking for the other nodes"), "Not ready"],
-    [
-      "unreadable",
-      /query_range/,
-      route => route.fulfill({ json, headers: { "logmesh-complete": "false" } }),
-      "No intact",
-    ],
+    ["too-slow", /v1\/search/, refuse(504, "the query took longer than 60s"), "a shorter range"],
+    ["starting", /v1\/search/, refuse(503, "not ready: this node is still looking for the other nodes"), "Not ready"],
+    ["unreadable", /v1\/search/, route => route.fulfill({ body: `${JSON.stringify(part)}\n` }), "No intact"],
     ["other-version", /members/, member({ version: "9.9" }), "now runs 9.9"],
     ["disk-full", /members/, member({ disk: "full" }), "is full"],
     ["leaving", /members/, member({ state: "leaving" }), "is leaving"],

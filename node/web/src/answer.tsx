@@ -114,7 +114,10 @@ const Stopped = ({ progress }: { progress: number }): VNode => (
     <p>
       <b>Stopped.</b>{" "}
       {answer.value?.run === stopped.value
-        ? `The counts cover only the newest ${share(progress, 1)} of the range.`
+        ? [
+            progress < 1 && `The counts cover only the newest ${share(progress, 1)} of the range. `,
+            answer.value.lines?.isSearching && "More lines may match than the list shows.",
+          ]
         : answer.value && "The lines below are still those of the last answer."}
     </p>
     <button type="button" class="btn" onClick={() => run()}>

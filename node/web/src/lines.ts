@@ -1,7 +1,7 @@
 // Lines of a query: reads them in pages, in both directions, and keeps them sorted by time.
 
 import { batch, signal } from "@preact/signals";
-import { ask, type Completeness, type QueryData, type Reply, type Stream } from "./node";
+import { ask, askParts, bounds, type Completeness, type Part, type QueryData, type Reply, type Stream } from "./node";
 import { addNanos, nanos, type Range } from "./time";
 
 export type Labels = Record<string, string>;
@@ -85,6 +85,8 @@ export class Lines {
   /** The running request for more lines. */
   loading: Promise<Line[]> | null = null;
   private hasGap = false;
+  /** Whether `search` is running, or was stopped. No further lines are read then. */
+  isSearching = false;
 
   constructor(
     readonly query: string,
@@ -124,10 +126,29 @@ export class Lines {
     return this.read(this.start === "newest" ? "backward" : "forward", from, to, PAGE, signal);
   }
 
+  /** Like `open`, but passes replies to `show` as soon as there are lines, and at the end. */
+  async search(signal: AbortSignal, show: (reply: Reply<QueryData>) => void): Promise<void> {
+    if (typeof this.start === "object") return show(await this.open(signal));
+    const isBackward = this.start === "newest";
+    const direction = isBackward ? "backward" : "forward";
+    const params = { query: this.query, ...bounds(this.range), limit: PAGE, direction };
+    let count = 0;
+    this.isSearching = true;
+    await askParts<Part<QueryData>>("search", params, signal, {
+      take: ({ data, done }) => {
+        const lines = data.resultType === "streams" ? toLines(data.result, isBackward) : [];
+        count += lines.length;
+        this.isSearching = !done;
+        this.extend(lines, isBackward, !done || count >= PAGE);
+      },
+      show: part => (part.done || count > 0) && show(part),
+    });
+  }
+
   /** Reads older (-1) or newer (1) lines, if there are any, and returns them. */
   async more(way: -1 | 1, amount = PAGE): Promise<Line[]> {
     if (this.loading) return this.loading;
-    if (!(way < 0 ? this.hasOlder : this.hasNewer).value) return [];
+    if (this.isSearching || !(way < 0 ? this.hasOlder : this.hasNewer).value) return [];
     const [from, to] = this.range.map(nanos);
     const rows = this.rows.value;
     // Lines at the edge may share their time with others, so they are read again.
@@ -188,13 +209,20 @@ export class Lines {
     if (reply.data.resultType !== "streams") return { ...reply, fresh: [] };
     const isBackward = direction === "backward";
     const lines = toLines(reply.data.result, isBackward);
+    return batch(() => {
+      this.note(reply);
+      return { ...reply, fresh: this.extend(lines, isBackward, lines.length >= limit) };
+    });
+  }
+
+  /** Adds older or newer lines, and returns those that were not here before. */
+  private extend(lines: Line[], areOlder: boolean, hasMore: boolean): Line[] {
     const fresh = this.unknown(lines);
     const rows = this.rows.value;
     batch(() => {
-      this.note(reply);
-      (isBackward ? this.hasOlder : this.hasNewer).value = lines.length >= limit;
-      if (fresh.length) this.keep(isBackward ? fresh.concat(rows) : rows.concat(fresh), isBackward ? -1 : 1);
+      (areOlder ? this.hasOlder : this.hasNewer).value = hasMore;
+      if (fresh.length) this.keep(areOlder ? fresh.concat(rows) : rows.concat(fresh), areOlder ? -1 : 1);
     });
-    return { ...reply, fresh };
+    return fresh;
   }
 }

@@ -84,41 +84,58 @@ async function readReply<T>(response: Response): Promise<Reply<T>> {
   };
 }
 
-/** The result of a count so far. */
-export interface Growing<T> extends Reply<T> {
+/** A part of an answer that arrives while its query runs. */
+export interface Part<T> extends Reply<T> {
   progress: number;
+  done: boolean;
+}
+
+/** The result of a count so far. */
+export interface Growing<T> extends Part<T> {
   counted_from: string;
   bytes: number;
-  done: boolean;
 }
 
 /** Partial results are held back for this many milliseconds, so that a fast answer does not flicker. */
 const QUIET = 80;
 
-/** Lets the nodes count, and shows the result each time it has grown. */
-export async function askCounts<T>(
-  kind: "levels" | "values" | "percentiles",
+/**
+ * Sends a query to a route that answers in parts. Passes every part to `take` at once. Passes the latest part to `show`,
+ * but before the end only if the query is slow.
+ */
+export async function askParts<P extends Part<unknown>>(
+  path: string,
   params: Params,
   signal: AbortSignal,
-  show: (result: Growing<T>) => void,
+  { take, show }: { take?: (part: P) => void; show: (part: P) => void },
 ): Promise<void> {
   const due = performance.now() + QUIET;
-  const response = await request(`logmesh/v1/counts/${kind}`, params, signal);
+  const response = await request(`logmesh/v1/${path}`, params, signal);
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = "", timer = 0; ;) {
     const { value } = await reader.read().catch(() => ({ value: undefined }));
     signal.throwIfAborted();
     if (value === undefined) throw new NodeError("This node has ended the connection", 0);
-    const lines = (rest + value).split("\n");
+    const lines = value.split("\n");
+    lines[0] = rest + lines[0];
     rest = lines.pop()!;
-    for (const result of lines.map(line => JSON.parse(line))) {
+    for (const part of lines.map(line => JSON.parse(line))) {
       clearTimeout(timer);
-      if (result.error) throw new NodeError(result.error, 500);
-      if (result.done) return show(result);
-      timer = window.setTimeout(() => signal.aborted || show(result), due - performance.now());
+      if (part.error) throw new NodeError(part.error, part.status);
+      take?.(part);
+      if (part.done) return show(part);
+      timer = window.setTimeout(() => signal.aborted || show(part), due - performance.now());
     }
   }
 }
+
+/** Lets the nodes count, and shows the result each time it has grown. */
+export const askCounts = <T>(
+  kind: "levels" | "values" | "percentiles",
+  params: Params,
+  signal: AbortSignal,
+  show: (result: Growing<T>) => void,
+): Promise<void> => askParts(`counts/${kind}`, params, signal, { show });
 
 export const bounds = ([from, to]: Range): Params => ({ start: nanos(from), end: nanos(to) });
 

@@ -282,14 +282,22 @@ interface Run {
 
 async function readLines({ begun, asked, query, range, signal, replies }: Run, start: Start): Promise<void> {
   const next = new Lines(query, range, start, note);
-  const [reply] = await Promise.all([next.open(signal), firstBars(begun)]);
-  signal.throwIfAborted();
-  batch(() => {
+  const own: Answer = { run: begun, asked, query, range, lines: next, series: [], bytes: 0 };
+  const show = (reply: Reply<QueryData>) => {
     accept(reply, replies);
-    answer.value = { run: begun, asked, query, range, lines: next, series: [], bytes: bytesOf(reply) };
+    own.bytes = bytesOf(reply);
+    // Patterns and comparisons start again for each new answer, so further lines keep the same one.
+    if (answer.value === own) return;
+    answer.value = own;
     lines.value = next;
     select(place.value.selection, false);
+  };
+  let shown = firstBars(begun);
+  await next.search(signal, reply => {
+    shown = shown.then(() => void (signal.aborted || batch(() => show(reply))));
   });
+  await shown;
+  signal.throwIfAborted();
 }
 
 /** Most milliseconds that the lines of a run wait for its first bars. */
