@@ -1,5 +1,6 @@
 //! Measures queries: pushes generated JSON lines, waits until they are sealed, and queries them. Prints a table.
 
+use std::io::{BufRead, BufReader};
 use std::time::{Duration, Instant};
 
 use super::harness::{self, Client, LONG_TIMEOUT, Mesh, Protocol, Record, eventually};
@@ -103,6 +104,16 @@ pub(super) fn timed(mesh: &Mesh, path: &str, params: &[(&str, &str)]) -> Run {
     Run { wall, cpu: processes(mesh).cpu_seconds - before.cpu_seconds }
 }
 
+/// Sends a search to the first node, and waits only for the first part with a line.
+pub(super) fn timed_first_line(mesh: &Mesh, path: &str, params: &[(&str, &str)]) -> Run {
+    let client = mesh.client(0);
+    let (before, begun) = (processes(mesh), Instant::now());
+    let reply = client.agent().get(client.url(path)).query_pairs(params.iter().copied()).call();
+    let mut parts = BufReader::new(reply.expect("the node answers").into_body().into_reader()).lines();
+    assert!(parts.any(|part| part.is_ok_and(|part| part.contains("\"values\""))), "{params:?}: no line");
+    Run { wall: begun.elapsed(), cpu: processes(mesh).cpu_seconds - before.cpu_seconds }
+}
+
 /// Pushes records for each hour of the last 30 days. Each hour has records of a fifth of the streams.
 fn fill_days(mesh: &Mesh) {
     let now = harness::now_nanos();
@@ -121,6 +132,7 @@ fn fill_days(mesh: &Mesh) {
 
 pub(super) const RANGE: &str = "/loki/api/v1/query_range";
 pub(super) const INSTANT: &str = "/loki/api/v1/query";
+pub(super) const SEARCH: &str = "/logmesh/v1/search";
 const LABELS: &str = "/loki/api/v1/labels";
 const VOLUME: &str = "/loki/api/v1/index/volume";
 const HEADER: &str = "query                  wall ms    cpu ms";

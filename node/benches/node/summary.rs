@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::harness::{Mesh, Protocol, Record, count, now_nanos, run_logmesh, size_from_env};
 use super::process::file_sizes;
-use super::queries::{INSTANT, RANGE, median, timed};
+use super::queries::{INSTANT, RANGE, SEARCH, median, timed, timed_first_line};
 use super::{processes, push, sealed_bytes, wait_sealed};
 
 /// A kind of log, and what to search for in it. Empty texts stand for things that it does not have.
@@ -67,7 +67,8 @@ fn measure(logs: &Logs, bytes: u64, nodes: u64) -> JoinHandle<Column> {
     for (name, path, query) in searches(logs, &trace_id(&mesh)) {
         let time = |query: String| {
             let params = [("query", &*query), ("time", &end), ("start", &start), ("end", &end), ("step", "60")];
-            median(|| timed(&mesh, path, &params)).shown()
+            let run = if path == SEARCH { timed_first_line } else { timed };
+            median(|| run(&mesh, path, &params)).shown()
         };
         column.push((name, query.map(time).unwrap_or_default()));
     }
@@ -98,6 +99,7 @@ fn searches(logs: &Logs, id: &str) -> Vec<(&'static str, &'static str, Option<St
         ("find a word in 1 of 200,000 lines", RANGE, find(rare)),
         ("find a trace id", RANGE, find(id)),
         ("find a part of an id", RANGE, find(id.get(3..14).unwrap_or_default())),
+        ("first line with a part of a recent id", SEARCH, find(id.get(3..14).unwrap_or_default())),
         ("find an IP address", RANGE, find(address)),
         ("latest 100 lines of a stream", RANGE, Some(format!("{{host=`host-1`, {stream}}}"))),
         ("latest 100 lines with a common word", RANGE, find(common)),
