@@ -4,8 +4,10 @@ mod advice;
 mod credentials;
 mod websocket;
 
-use std::io::{BufRead, BufReader, Split};
+use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,7 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 use ureq::http::{HeaderValue, Response, StatusCode};
-use ureq::{Agent, Body, BodyReader, RequestBuilder};
+use ureq::{Agent, Body, RequestBuilder};
 
 pub(super) use self::credentials::Credentials;
 pub(super) use self::websocket::WebSocket;
@@ -56,7 +58,7 @@ pub(super) struct Answer {
 /// The lines of a response, as they arrive.
 pub(super) struct Lines<'a> {
     client: &'a Client,
-    lines: Split<BufReader<BodyReader<'static>>>,
+    lines: Receiver<io::Result<Vec<u8>>>,
 }
 
 impl Target {
@@ -115,7 +117,10 @@ impl Client {
         match self.complete(request, parameters, headers).call() {
             Ok(response) if response.status().is_success() => {
                 let body = response.into_body().into_with_config().limit(ANSWER_BYTES_MAX).reader();
-                Ok(Ok(Lines { client: self, lines: BufReader::new(body).split(b'\n') }))
+                let (sender, lines) = sync_channel(LINES_WAITING_MAX);
+                // The node's timeouts would end the response if reading paused while a pager blocks the output.
+                thread::spawn(move || BufReader::new(body).split(b'\n').try_for_each(|line| sender.send(line)));
+                Ok(Ok(Lines { client: self, lines }))
             }
             outcome => self.read(outcome).map(Err),
         }
@@ -200,7 +205,7 @@ impl Client {
 impl Lines<'_> {
     /// Waits for the next line, and parses it as JSON. Fails if the response has ended, or if the line reports an error.
     pub(super) fn next<T: DeserializeOwned>(&mut self) -> Result<T, ClientError> {
-        let line = self.lines.next().unwrap_or_else(|| Err(std::io::ErrorKind::UnexpectedEof.into()));
+        let line = self.lines.recv().unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()));
         let line = line.map_err(|error| self.client.failed(error.into()))?;
         serde_json::from_slice(&line).map_err(|source| match serde_json::from_slice(&line) {
             Ok(ErrorLine { error, status }) => self.client.refused(status, &error),
@@ -310,5 +315,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum size of a response. Larger answers would be useless in a terminal.
 const ANSWER_BYTES_MAX: u64 = 1 << 30;
+
+/// Maximum lines of a response that wait for the caller. Reading then pauses. A search sends a few lines per second.
+const LINES_WAITING_MAX: usize = 4096;
 
 const SAID_CHARS_MAX: usize = 2000;
