@@ -1,12 +1,12 @@
 //! Log queries that send their lines while they run.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::process::{Command, Stdio};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::harness::{Client, one_at_a_time, run_logmesh};
+use super::harness::{Client, SHORT_TIMEOUT, one_at_a_time, run_logmesh};
 use super::{SECOND, push, shop};
 
 #[test]
@@ -22,9 +22,9 @@ fn a_search_sends_each_line_once_and_in_order() {
         push(&mesh.client(at as usize), "default", &[(&[("app", "api")], &own)], now);
     }
     let (client, url) = (mesh.client(0), mesh.client(0).url(""));
+    let set_limit = |name, value| assert!(run_logmesh(&["limits", "set", name, value, "--node", &url]).0.success());
     // A search must not wait for the part that it has just sent.
-    let (status, _, errors) = run_logmesh(&["limits", "set", "tenant_concurrency", "1", "--node", &url]);
-    assert!(status.success(), "{errors}");
+    set_limit("tenant_concurrency", "1");
     let (start, end) = ((now - 640 * SECOND).to_string(), now.to_string());
     let search = |more: &str| parts(&client, &format!("start={start}&end={end}&{more}"));
     let all = search("limit=1000");
@@ -43,6 +43,10 @@ fn a_search_sends_each_line_once_and_in_order() {
     assert_eq!(printed, lines[1..=12].join("\n") + "\n");
     assert!(warning.contains("these are the newest 12"), "{warning}");
 
+    // The lines have 1.8 kB. They are not sealed, so each slice would scan all of them.
+    set_limit("scanned_bytes_max", "4KiB");
+    assert_eq!(ages(&search("limit=1000")), Vec::from_iter(1..=640));
+
     mesh.nodes[2].kill9();
     mesh.wait_member(0, "c", "away");
     let last = parts(&client, "limit=1000").pop().unwrap();
@@ -52,16 +56,9 @@ fn a_search_sends_each_line_once_and_in_order() {
 
 #[test]
 fn the_command_prints_lines_at_once_and_fails_if_the_search_does_not_finish() {
-    let streams = json!([{ "stream": { "app": "api" }, "values": [["1", "early"]] }]);
-    let part = json!({ "data": { "resultType": "streams", "result": streams }, "done": false, "complete": true });
     for (end, message) in [("{\"error\":\"too slow\",\"status\":504}\n", "too slow (status 504"), ("", "no answer")] {
-        let node = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
-        command.args(["query", API, "--output", "raw", "--node", &node.local_addr().unwrap().to_string()]);
-        let mut command = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let (mut socket, _) = node.accept().unwrap();
-        BufReader::new(&socket).lines().find(|line| line.as_ref().unwrap().is_empty());
-        writeln!(socket, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{part}").unwrap();
+        let (mut command, mut socket) = query_fake_node();
+        socket.write_all(part("early", false).as_bytes()).unwrap();
         let printed = BufReader::new(command.stdout.as_mut().unwrap()).lines().next();
         assert_eq!(printed.unwrap().unwrap(), "early");
         socket.write_all(end.as_bytes()).unwrap();
@@ -70,6 +67,34 @@ fn the_command_prints_lines_at_once_and_fails_if_the_search_does_not_finish() {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && errors.contains(message), "{errors}");
     }
+}
+
+#[test]
+fn the_command_reads_a_search_to_its_end_while_its_output_is_blocked() {
+    let (command, mut socket) = query_fake_node();
+    // Together, the parts exceed the buffers of the pipe and the socket.
+    let line = "x".repeat(4 << 20);
+    (1..=10).for_each(|nth| socket.write_all(part(&line, nth == 10).as_bytes()).expect("the command reads on"));
+    assert_eq!(command.wait_with_output().unwrap().stdout.len(), 10 * (line.len() + 1));
+}
+
+/// Starts `logmesh query`. Returns it and its connection, on which the head of a successful response was sent.
+fn query_fake_node() -> (Child, TcpStream) {
+    let node = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
+    command.args(["query", API, "--output", "raw", "--node", &node.local_addr().unwrap().to_string()]);
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let (mut socket, _) = node.accept().unwrap();
+    socket.set_write_timeout(Some(SHORT_TIMEOUT)).unwrap();
+    BufReader::new(&socket).lines().find(|line| line.as_ref().unwrap().is_empty());
+    socket.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n").unwrap();
+    (command, socket)
+}
+
+/// Returns a part of a search with one line.
+fn part(line: &str, done: bool) -> String {
+    let streams = json!([{ "stream": { "app": "api" }, "values": [["1", line]] }]);
+    format!("{}\n", json!({ "data": { "resultType": "streams", "result": streams }, "done": done, "complete": true }))
 }
 
 /// Returns the parts of a search, after checking that only the last one is `done`.

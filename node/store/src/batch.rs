@@ -97,8 +97,8 @@ fn decompress(body: &[u8], canonical: &mut [u8]) -> Result<(), InvalidBatch> {
     }
 }
 
-/// Passes `len` bytes of any value to `work`. Reuses buffers, because clearing new memory for each batch takes half as long
-/// as decompressing the batch.
+/// Passes a buffer of `len` bytes with arbitrary contents to `work`. Reuses buffers, because clearing new memory for each
+/// batch takes half as long as decompressing the batch.
 fn with_scratch<T>(len: usize, work: impl FnOnce(&mut [u8]) -> T) -> T {
     let mut scratch = SCRATCH.lock().pop().unwrap_or_default();
     if scratch.len() < len {

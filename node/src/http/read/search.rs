@@ -12,8 +12,9 @@ use super::super::refusal::Refused;
 use super::super::{SharedApp, missing};
 use super::queries::{data_json, limited, merge};
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
-use super::slices::{Sliced, Slices, respond};
+use super::slices::{Sliced, Slices, nanos, respond};
 use super::stats::QueryStats;
+use crate::limits::Limit;
 use crate::query::{ScanResults, Work};
 
 /// `/logmesh/v1/search`
@@ -22,11 +23,13 @@ pub(in super::super) async fn search(State(app): State<SharedApp>, request: Http
     let request = ReadRequest::read(&app, request).await?;
     let range = request.range(HOUR)?;
     let expr = Expr::Log(request.log_query()?);
-    if request.params.first("interval").is_some() {
+    if request.params.duration("interval")?.is_some_and(|interval| !interval.is_zero()) {
         return Err(Refused::bad_request("parameter interval: only /loki/api/v1/query_range supports it"));
     }
     let params = limited(&request, &expr, QueryParams::range(range.start, range.end, request.step(&range)?))?;
-    let slices = Slices::new(range, params.direction, 1);
+    // Several slices can scan the same block, and could exceed a limit that `query_range` would stay within.
+    let is_limited = request.readers.max(Limit::ScannedBytes) < u64::MAX;
+    let slices = Slices::new(range, params.direction, if is_limited { nanos(range).max(1) } else { 1 });
     respond(app.clone(), Search { app, request, expr, params, slices, stats }).await
 }
 
@@ -35,7 +38,7 @@ struct Search {
     app: SharedApp,
     request: ReadRequest,
     expr: Expr,
-    /// Its limit is the number of entries that may still be sent.
+    /// The parameters of the request, with `limit` reduced by the entries sent so far.
     params: QueryParams,
     slices: Slices,
     stats: QueryStats,
@@ -70,7 +73,7 @@ impl Search {
             self.app.metrics.latencies.on_query(self.stats.elapsed());
             self.app.metrics.queries_incomplete.inc_by(u64::from(!complete));
         }
-        // The next slice can wait for this memory, so a slow client slows only its own search.
+        // The line counts towards the memory of queries until the client has read it.
         let memory = results.admitted.map(|admitted| admitted.into_memory(line.len()));
         Ok((held_bytes(line.into(), memory), (!is_done).then_some(self)))
     }
