@@ -130,6 +130,7 @@ async function cancel(page) {
   await push(lines(1, 5e3, "found early"));
   await search(page, `{app="slow"} != "new" | label_format x="${loops}" | x=""`);
   await page.locator(".row", { hasText: "found early" }).waitFor();
+  await page.getByText("more may follow").waitFor();
   await eventually(async () => assert((await scans()).every(Boolean)));
   await look(page, "first-line");
   await page.keyboard.press("Escape");

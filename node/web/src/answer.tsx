@@ -35,7 +35,11 @@ export function Answer(): VNode {
     return (
       <Bar kind="busy">
         <p>
-          {answer.value?.run === busy.value ? (
+          {answer.value?.run === busy.value && answer.value.lines?.isSearching.value ? (
+            <>
+              <b>Searching.</b> The first lines are here, and more may follow.
+            </>
+          ) : answer.value?.run === busy.value ? (
             <>
               <b>Counting.</b> The first lines are here, and {share(progress, 1)} of the range is counted.
             </>
@@ -116,7 +120,7 @@ const Stopped = ({ progress }: { progress: number }): VNode => (
       {answer.value?.run === stopped.value
         ? [
             progress < 1 && `The counts cover only the newest ${share(progress, 1)} of the range. `,
-            answer.value.lines?.isSearching && "More lines may match than the list shows.",
+            answer.value.lines?.isSearching.value && "More lines may match than the list shows.",
           ]
         : answer.value && "The lines below are still those of the last answer."}
     </p>

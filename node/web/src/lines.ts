@@ -86,7 +86,7 @@ export class Lines {
   loading: Promise<Line[]> | null = null;
   private hasGap = false;
   /** Whether `search` is running, or was stopped. No further lines are read then. */
-  isSearching = false;
+  readonly isSearching = signal(false);
 
   constructor(
     readonly query: string,
@@ -133,13 +133,13 @@ export class Lines {
     const direction = isBackward ? "backward" : "forward";
     const params = { query: this.query, ...bounds(this.range), limit: PAGE, direction };
     let count = 0;
-    this.isSearching = true;
+    this.isSearching.value = true;
     await askParts<Part<QueryData>>("search", params, signal, {
       take: ({ data, done }) => {
         const lines = data.resultType === "streams" ? toLines(data.result, isBackward) : [];
         count += lines.length;
-        this.isSearching = !done;
         this.extend(lines, isBackward, !done || count >= PAGE);
+        this.isSearching.value = !done;
       },
       show: part => (part.done || count > 0) && show(part),
     });
@@ -148,7 +148,7 @@ export class Lines {
   /** Reads older (-1) or newer (1) lines, if there are any, and returns them. */
   async more(way: -1 | 1, amount = PAGE): Promise<Line[]> {
     if (this.loading) return this.loading;
-    if (this.isSearching || !(way < 0 ? this.hasOlder : this.hasNewer).value) return [];
+    if (this.isSearching.value || !(way < 0 ? this.hasOlder : this.hasNewer).value) return [];
     const [from, to] = this.range.map(nanos);
     const rows = this.rows.value;
     // Lines at the edge may share their time with others, so they are read again.

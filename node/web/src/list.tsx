@@ -181,8 +181,9 @@ export async function nextError(way: 1 | -1): Promise<void> {
     known = all.length;
     if (known < SEARCHED_MAX) await shown?.more(newestFirst.value ? (-way as 1 | -1) : way).catch(report);
   }
-  if (shown === lines.value)
-    say(shown?.isWhole ? "No further error" : `No error in the nearest ${count(SEARCHED_MAX)} lines`);
+  if (shown !== lines.value) return;
+  if (shown?.isSearching.value) say("No further error in the lines found so far");
+  else say(shown?.isWhole ? "No further error" : `No error in the nearest ${count(SEARCHED_MAX)} lines`);
 }
 
 export function toggle(line: Line | null): void {
