@@ -306,8 +306,13 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("query", &["handles", "limits"]),
     ("intake", &["clock", "config", "handles", "limits", "metrics", "rules"]),
     ("listen", &["config", "handles", "intake", "metrics", "tls"]),
-    ("http", &["clock", "config", "handles", "intake", "limits", "metrics", "query", "rules", "tls"]),
-    ("shell", &["clock", "config", "handles", "http", "intake", "limits", "listen", "metrics", "query", "tls"]),
+    ("auth", &["clock", "config", "handles", "tls"]),
+    ("app", &["auth", "config", "handles", "intake", "limits", "metrics", "query"]),
+    ("http", &["app", "auth", "clock", "config", "handles", "intake", "limits", "metrics", "query", "rules", "tls"]),
+    (
+        "shell",
+        &["app", "auth", "clock", "config", "handles", "http", "intake", "limits", "listen", "metrics", "query", "tls"],
+    ),
     ("cli", &["config", "rules", "shell", "tls"]),
 ];
 

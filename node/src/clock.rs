@@ -37,3 +37,8 @@ impl Clock {
         Timestamp::from_nanos(i64::try_from(nanos).unwrap_or(i64::MAX))
     }
 }
+
+/// Formats a time as answers and messages show it.
+pub(crate) fn rfc3339(timestamp: Timestamp) -> String {
+    jiff::Timestamp::from_nanosecond(timestamp.as_nanos().into()).map(|time| time.to_string()).unwrap_or_default()
+}

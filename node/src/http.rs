@@ -1,5 +1,5 @@
-//! The HTTP API of a node, and the state that the handlers share. Handlers translate requests and
-//! errors; all decisions about the mesh are in the state machine.
+//! The HTTP API of a node. Handlers translate requests and errors; all decisions about the mesh are in the state
+//! machine.
 
 mod access;
 mod admin;
@@ -28,55 +28,5 @@ mod status;
 mod tail;
 mod tokens;
 
-use std::sync::Arc;
-
-use logmesh_protocol::id::NodeId;
-use logmesh_store::Store;
-use tokio::sync::{Semaphore, watch};
-
-pub(crate) use auth::{Auth, Oidc, OidcError, Token};
 pub(crate) use connections::{Listener, PROTOCOLS, serve};
 pub(crate) use routes::router;
-
-use crate::config::Config;
-use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usage};
-use crate::intake::Intake;
-use crate::limits::Limiter;
-use crate::metrics::Metrics;
-use crate::query::{Coordinator, Deleted, Feed};
-
-/// The state that all handlers share.
-pub(crate) struct App {
-    pub(crate) node: NodeId,
-    pub(crate) config: Config,
-    /// `None` if clients need no tokens.
-    pub(crate) auth: Option<Auth>,
-    pub(crate) mesh: Mesh,
-    pub(crate) store: Store,
-    pub(crate) coordinator: Coordinator,
-    pub(crate) seen: watch::Receiver<Arc<Seen>>,
-    pub(crate) metrics: Arc<Metrics>,
-    /// The mesh-wide settings, which can change.
-    pub(crate) settings: Arc<SharedSettings>,
-    /// The rows that all nodes share, such as tokens and limits.
-    pub(crate) policies: Policies,
-    /// The limits of tenants.
-    pub(crate) limiter: Arc<Limiter>,
-    /// Limits and stores records from outside.
-    pub(crate) intake: Arc<Intake>,
-    /// Whether the node has reached its mesh.
-    pub(crate) join: watch::Receiver<Join>,
-    pub(crate) state: Arc<watch::Sender<NodeState>>,
-    pub(crate) net: Arc<logmesh_net::Net>,
-    pub(crate) gossip: Arc<logmesh_gossip::Gossip>,
-    /// Limits the number of tails.
-    pub(crate) tails: Arc<Semaphore>,
-    /// The deletions that this node applies.
-    pub(crate) deleted: watch::Receiver<Deleted>,
-    /// Passes newly stored batches to tails.
-    pub(crate) feed: Arc<Feed>,
-    /// The usage that this node last sent by gossip.
-    pub(crate) usage: watch::Sender<Option<Usage>>,
-}
-
-pub(crate) type SharedApp = Arc<App>;

@@ -9,6 +9,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use tikv_jemallocator::Jemalloc;
 
+mod app;
+mod auth;
 mod cli;
 mod clock;
 mod config;

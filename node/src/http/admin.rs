@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::params::Params;
 use super::refusal::Refused;
 use super::status::{self, MEMBER_STATES, Member, Overview};
-use super::{App, NodeState, SharedApp};
-use crate::handles::{Members, NotFound, PeerRefusal};
+use crate::app::{App, SharedApp};
+use crate::handles::{Members, NodeState, NotFound, PeerRefusal};
 use crate::metrics::set_counter;
 
 /// `/ready`

@@ -8,11 +8,11 @@ use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 
-use super::auth::{Auth, Right, Rule};
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
+use crate::auth::{Auth, Right, Rule};
 use crate::handles::recorder::{Level, OwnRecord};
 
 /// A request in progress. It is recorded when this is dropped, so a client cannot avoid its record by disconnecting.

@@ -1,14 +1,9 @@
 //! Finds out who sent a request, and refuses it unless the route's [`Rule`] allows it. Handlers get the result as a
 //! [`Caller`]. Credentials must never appear in logs or answers.
 
-mod failures;
-mod grant;
-mod oidc;
-mod token;
-
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, WWW_AUTHENTICATE};
@@ -17,43 +12,18 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use data_encoding::BASE64;
-use parking_lot::Mutex;
 use tracing::warn;
 
-pub(super) use self::grant::{Grant, Right, Rule, Tenants};
-pub(crate) use self::oidc::{Oidc, OidcError};
-pub(crate) use self::token::Token;
-pub(super) use self::token::{StoredToken, TOKEN_ROWS};
-
-use self::failures::{FAILURES_MAX, Failures, PERIOD};
 use super::caller::Caller;
 use super::connections::count_as_idle;
 use super::refusal::Refused;
-use super::status::rfc3339;
-use super::{App, SharedApp, audit, body};
-use crate::clock::Clock;
+use super::{audit, body};
+use crate::app::{App, SharedApp};
+use crate::auth::{Auth, Denied, FAILURES_MAX, Grant, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token};
+use crate::clock::{Clock, rfc3339};
 use crate::handles::Join;
-use crate::handles::recorder::Recorder;
-
-/// The state of a node that requires tokens.
-pub(crate) struct Auth {
-    /// The token in the data directory, which is valid on this node only.
-    admin: StoredToken,
-    pub(super) oidc: Option<Oidc>,
-    failures: Mutex<Failures<IpAddr>>,
-    /// The refused requests of each valid token or person.
-    pub(super) refusals: Mutex<Failures<String>>,
-    pub(super) audit: Recorder,
-}
 
 impl Auth {
-    /// Accepts `admin`, the tokens of the mesh, and those of the provider.
-    pub(crate) fn new(admin: &Token, oidc: Option<Oidc>, audit: Recorder) -> Self {
-        let admin = StoredToken::new(admin, &Grant::admin("admin.token"));
-        let now = Instant::now();
-        Self { admin, oidc, failures: Mutex::new(Failures::new(now)), refusals: Mutex::new(Failures::new(now)), audit }
-    }
-
     async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {
         let credential = credential(&request.headers)?;
         let granted =
@@ -64,7 +34,7 @@ impl Auth {
     async fn grant_of(&self, app: &App, credential: &str, rule: Rule) -> Result<Grant, Refused> {
         // Only the tokens of a provider contain dots.
         if let Some(oidc) = self.oidc.as_ref().filter(|_| credential.contains('.')) {
-            return oidc.grant(credential, rule).await;
+            return Ok(oidc.grant(credential, rule).await?);
         }
         let token = Token::from(credential);
         let row = app.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{}", token.id())).map(StoredToken::from);
@@ -123,9 +93,9 @@ pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request:
         }
     };
     let entry = audit::Entry::begin(auth, (&caller, address), rule, &parts);
-    let response = if let Err(refused) = caller.grant().check(rule) {
+    let response = if let Err(denied) = caller.grant().check(rule) {
         body::discard_later(body);
-        refused.into_response()
+        Refused::from(denied).into_response()
     } else {
         parts.extensions.insert(caller.clone());
         next.run(Request::from_parts(parts, body)).await
@@ -190,6 +160,20 @@ fn challenge(refused: Refused, request: &HeaderMap) -> Response {
 fn unauthorized(sentence: impl Into<String>) -> Refused {
     Refused::new(StatusCode::UNAUTHORIZED, sentence)
 }
+
+impl From<Denied> for Refused {
+    fn from(denied: Denied) -> Self {
+        let sentence = denied.to_string();
+        match denied {
+            Denied::Invalid(_) => unauthorized(sentence),
+            Denied::Forbidden(_) => Self::new(StatusCode::FORBIDDEN, sentence),
+            // After a 401, clients would drop their records or their session.
+            Denied::Unavailable(_) => Self::new(StatusCode::SERVICE_UNAVAILABLE, sentence).retry_after(RETRY_AFTER),
+        }
+    }
+}
+
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

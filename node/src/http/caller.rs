@@ -9,10 +9,10 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 
-use super::auth::{Grant, Tenants};
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
+use crate::auth::{Grant, Tenants};
 use crate::config::check_tenant;
 use crate::handles::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
 use crate::query::Scope;
@@ -128,8 +128,8 @@ pub(super) const TENANTS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
-    use super::super::auth::Right;
     use super::*;
+    use crate::auth::Right;
 
     fn check(grant: &Grant, values: &[&str], expected: Result<&str, u16>) {
         let (mut request, ()) = axum::http::Request::new(()).into_parts();

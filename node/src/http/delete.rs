@@ -22,7 +22,7 @@ use super::body::read_form;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use super::{App, SharedApp};
+use crate::app::{App, SharedApp};
 use crate::clock::Clock;
 use crate::query::read_query;
 

@@ -6,9 +6,9 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 
-use super::SharedApp;
 use super::push::COPIES;
 use super::read::COMPLETE;
+use crate::app::SharedApp;
 
 /// Records the duration of a push whose records were acknowledged.
 pub(super) async fn time_push(State(app): State<SharedApp>, request: Request, next: Next) -> Response {

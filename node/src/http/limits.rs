@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::params::Params;
 use super::refusal::Refused;
-use super::{App, SharedApp};
+use crate::app::{App, SharedApp};
 use crate::config::check_tenant;
 use crate::handles::recorder::RESERVED_TENANTS;
 use crate::limits::{Exceeded, Limit, Values, key, rows};

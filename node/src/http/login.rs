@@ -9,10 +9,11 @@ use axum::http::header::CACHE_CONTROL;
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 
-use super::auth::Oidc;
+use super::body;
 use super::params::Params;
 use super::refusal::Refused;
-use super::{App, SharedApp, body};
+use crate::app::{App, SharedApp};
+use crate::auth::Oidc;
 
 /// `GET /logmesh/v1/login`
 pub(super) async fn describe(State(app): State<SharedApp>) -> Result<Json<Value>, Refused> {

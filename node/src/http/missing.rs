@@ -3,7 +3,7 @@
 use logmesh_protocol::query::{Completeness, MissingFrom, Reason};
 use serde_json::{Map, Value, json};
 
-use super::status::rfc3339;
+use crate::clock::rfc3339;
 
 /// Returns the fields `warnings` and `missing`, unless they are empty.
 pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {

@@ -8,7 +8,7 @@ use logmesh_logql::{parse_duration, parse_timestamp};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::refusal::Refused;
-use super::status::rfc3339;
+use crate::clock::rfc3339;
 
 /// All parameters in order, those of the URL first.
 #[derive(Clone, Debug, Default)]

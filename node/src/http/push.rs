@@ -19,7 +19,7 @@ use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use super::{App, SharedApp};
+use crate::app::{App, SharedApp};
 use crate::intake::{Admitted, Delivery, IntakeError, run_blocking};
 
 /// `POST /loki/api/v1/push`

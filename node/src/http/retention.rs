@@ -12,10 +12,10 @@ use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, Terms};
 use logmesh_protocol::segment::Class;
 use serde_json::{Value, json};
 
-use super::SharedApp;
 use super::params::Params;
 use super::refusal::Refused;
-use super::status::rfc3339;
+use crate::app::SharedApp;
+use crate::clock::rfc3339;
 use crate::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
 use crate::handles::policies::PolicyError;
 use crate::handles::recorder::RESERVED_TENANTS;

@@ -10,11 +10,10 @@ use axum::{Json, Router};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
-use super::auth::{self, Right, Rule};
 use super::push::{elasticsearch, grpc};
-use super::{
-    App, SharedApp, admin, delete, latency, limits, login, page, push, read, retention, rules, settings, tail, tokens,
-};
+use super::{admin, auth, delete, latency, limits, login, page, push, read, retention, rules, settings, tail, tokens};
+use crate::app::{App, SharedApp};
+use crate::auth::{Right, Rule};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 

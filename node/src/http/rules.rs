@@ -6,9 +6,10 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use serde_json::{Value, json};
 
+use super::limits;
 use super::params::Params;
 use super::refusal::Refused;
-use super::{SharedApp, limits};
+use crate::app::SharedApp;
 use crate::intake::run_blocking;
 use crate::rules::{Definition, PREFIX, Rule};
 

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::params::Params;
 use super::refusal::Refused;
-use super::{App, SharedApp};
+use crate::app::{App, SharedApp};
 use crate::config::{read_mesh_setting, show_mesh_setting};
 use crate::handles::knows_mesh_settings;
 

@@ -11,8 +11,10 @@ use logmesh_store::{DiskState, Stats};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{App, NodeState, settings};
-use crate::handles::{PeerRefusal, Usage};
+use super::settings;
+use crate::app::App;
+use crate::clock::rfc3339;
+use crate::handles::{NodeState, PeerRefusal, Usage};
 
 /// Returns the whole state, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App) -> Option<Value> {
@@ -274,8 +276,4 @@ fn disk_state(state: &DiskState) -> &'static str {
         DiskState::Full => "full",
         DiskState::Failed(_) => "failed",
     }
-}
-
-pub(super) fn rfc3339(timestamp: logmesh_protocol::time::Timestamp) -> String {
-    jiff::Timestamp::from_nanosecond(timestamp.as_nanos().into()).map(|time| time.to_string()).unwrap_or_default()
 }

@@ -30,8 +30,9 @@ use self::buffer::{Buffer, Entry};
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use super::{App, NodeState, SharedApp};
+use crate::app::{App, SharedApp};
 use crate::clock::Clock;
+use crate::handles::NodeState;
 use crate::limits::{Limit, Slot};
 use crate::query::{Follow, MeshTail, Outcome, TailEvent, Work};
 

@@ -12,11 +12,11 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use serde_json::Value;
 
-use super::SharedApp;
-use super::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
 use super::caller::{Caller, TENANTS_MAX};
 use super::params::Params;
 use super::refusal::Refused;
+use crate::app::SharedApp;
+use crate::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
 use crate::clock::Clock;
 use crate::config::check_tenant;
 use crate::config::show_duration;

@@ -10,9 +10,9 @@ use logmesh_ingest::Rejected;
 use tokio::runtime::Handle;
 use tracing::{error, info, warn};
 
+use crate::app::App;
 use crate::clock::Clock;
 use crate::handles::NodeState;
-use crate::http::App;
 use crate::intake::{Delivery, IntakeError, Stored};
 
 struct Driver {

@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 
 use self::members::MemberEvents;
 use self::totals::{Total, Totals};
+use crate::app::SharedApp;
 use crate::handles::recorder::{EVENTS_TENANT, Level, OwnRecord, RecordWriter, Recorder};
 use crate::handles::{Join, PeerRefusal, Seen, Usage};
-use crate::http::SharedApp;
 
 /// Records events from when the node has reached its mesh until the state machine stops.
 pub(super) async fn record(app: SharedApp) {

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use tracing::{info, warn};
 
+use crate::auth::Token;
 use crate::config::{AuthMode, Own};
-use crate::http::Token;
 
 /// The protection of the HTTP API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 
+use crate::app::SharedApp;
 use crate::config::{show_duration, show_size};
-use crate::http::SharedApp;
 
 /// Runs until the state machine stops. Measures even without classes, because operators choose a budget by the size.
 pub(super) async fn watch(app: SharedApp) -> Option<()> {

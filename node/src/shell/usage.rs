@@ -7,8 +7,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 
+use crate::app::{App, SharedApp};
 use crate::handles::Usage;
-use crate::http::{App, SharedApp};
 
 /// Runs as long as the node.
 pub(super) async fn announce(app: SharedApp) {

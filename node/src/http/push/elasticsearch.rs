@@ -7,7 +7,8 @@ use logmesh_ingest::elasticsearch;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use super::{Push, Refused, SharedApp};
+use super::{Push, Refused};
+use crate::app::SharedApp;
 
 /// `POST /elasticsearch/_bulk` and `POST /elasticsearch/{name}/_bulk`
 pub(in crate::http) async fn bulk(

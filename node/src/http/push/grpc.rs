@@ -16,7 +16,8 @@ use logmesh_ingest::otlp;
 use logmesh_protocol::varint::{put_bytes, put_u64};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::{Push, Refused, SharedApp, header};
+use super::{Push, Refused, header};
+use crate::app::SharedApp;
 
 /// `POST /opentelemetry.proto.collector.logs.v1.LogsService/Export`
 pub(in crate::http) async fn export(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {

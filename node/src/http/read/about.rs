@@ -7,10 +7,10 @@ use axum::response::{IntoResponse, Response};
 use logmesh_logql as logql;
 use serde_json::{Value, json};
 
-use super::super::SharedApp;
 use super::super::caller::Caller;
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, bad_request};
+use crate::app::SharedApp;
 use crate::config::Config;
 use crate::limits::Limit;
 

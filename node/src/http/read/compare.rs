@@ -7,10 +7,10 @@ use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher,
 use logmesh_protocol::time::TimeRange;
 use serde_json::json;
 
-use super::super::SharedApp;
 use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::app::SharedApp;
 use crate::query::{Outcome, Work};
 
 /// `/logmesh/v1/compare`

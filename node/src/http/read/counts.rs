@@ -13,11 +13,12 @@ use logmesh_logql::{self as logql, Direction, EvalError, LogExpr};
 use serde_json::json;
 
 use self::tally::{Tally, in_terms_of_counts};
+use super::super::missing;
 use super::super::refusal::Refused;
-use super::super::{SharedApp, missing};
 use super::repeated::repeated;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::slices::{Sliced, Slices, nanos, respond};
+use crate::app::SharedApp;
 use crate::query::Work;
 
 /// `/logmesh/v1/counts/{kind}`

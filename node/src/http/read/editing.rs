@@ -10,10 +10,10 @@ use logmesh_protocol::query::Completeness;
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
-use super::super::{App, SharedApp};
 use super::labels::texts_of;
 use super::queries::read_streams;
 use super::request::{HOUR, HttpRequest, ReadRequest};
+use crate::app::{App, SharedApp};
 use crate::query::Listing;
 
 /// `/logmesh/v1/check`

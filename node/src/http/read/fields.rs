@@ -7,8 +7,8 @@ use logmesh_protocol::query::Completeness;
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
-use super::super::{App, SharedApp};
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::app::{App, SharedApp};
 use crate::limits::Limit;
 use crate::query::{Field, FieldTable, Outcome, Work};
 

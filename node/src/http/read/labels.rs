@@ -10,8 +10,8 @@ use logmesh_protocol::record::Labels;
 use serde_json::json;
 
 use super::super::refusal::Refused;
-use super::super::{App, SharedApp};
 use super::request::{HttpRequest, ReadRequest, SIX_HOURS, bad_request};
+use crate::app::{App, SharedApp};
 use crate::query::{Listing, Outcome, ScanResults, Work};
 
 /// `/loki/api/v1/labels`

@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 
 use super::super::missing::combine;
 use super::super::refusal::Refused;
-use super::super::{App, SharedApp};
 use super::queries::read_streams;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::app::{App, SharedApp};
 use crate::limits::Limit;
 use crate::query::{Listing, Outcome, Work};
 

@@ -5,9 +5,9 @@ use axum::response::Response;
 use logmesh_logql::{self as logql, Expr};
 use serde_json::{Value, json};
 
-use super::super::SharedApp;
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::app::SharedApp;
 use crate::query::{Outcome, PatternsQuery, Work};
 
 /// `/loki/api/v1/patterns`

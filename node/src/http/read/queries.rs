@@ -8,10 +8,10 @@ use logmesh_protocol::rows::Rows;
 
 use super::super::held::hold;
 use super::super::refusal::Refused;
-use super::super::{App, SharedApp};
 use super::repeated::repeated;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::stats::QueryStats;
+use crate::app::{App, SharedApp};
 use crate::clock::Clock;
 use crate::limits::Limit;
 use crate::query::{Outcome, ScanResults, Scope, Work};

@@ -4,9 +4,9 @@ use logmesh_logql::{Part, Partial, Repeated, Source};
 use logmesh_protocol::rows::Rows;
 use tracing::debug;
 
-use super::super::App;
 use super::super::refusal::Refused;
 use super::request::bad_request;
+use crate::app::App;
 use crate::query::{Listing, Outcome, ScanResults, Scope, Work};
 
 /// Returns the entries that the result of `part` counts too often, because several nodes have received them. Each node

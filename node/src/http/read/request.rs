@@ -14,13 +14,13 @@ use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::super::App;
 use super::super::audit;
 use super::super::body::read_form;
 use super::super::caller::Caller;
 use super::super::missing;
 use super::super::params::Params;
 use super::super::refusal::Refused;
+use crate::app::App;
 use crate::clock::Clock;
 use crate::handles::Join;
 use crate::limits::{Limit, Readers};

@@ -8,12 +8,13 @@ use axum::response::Response;
 use logmesh_logql::{self as logql, Expr, QueryParams};
 
 use super::super::held::held_bytes;
+use super::super::missing;
 use super::super::refusal::Refused;
-use super::super::{SharedApp, missing};
 use super::queries::{data_json, limited, merge};
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::slices::{Sliced, Slices, nanos, respond};
 use super::stats::QueryStats;
+use crate::app::SharedApp;
 use crate::limits::Limit;
 use crate::query::{ScanResults, Work};
 

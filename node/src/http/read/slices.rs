@@ -14,9 +14,10 @@ use logmesh_protocol::time::TimeRange;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
+use super::super::missing;
 use super::super::refusal::Refused;
-use super::super::{SharedApp, missing};
 use super::request::ReadRequest;
+use crate::app::SharedApp;
 use crate::query::ScanResults;
 
 /// The progress of a query through its time range.

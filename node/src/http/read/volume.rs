@@ -10,8 +10,8 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde_json::{Map, Value, json};
 
 use super::super::refusal::Refused;
-use super::super::{App, SharedApp};
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use crate::app::{App, SharedApp};
 use crate::query::{Grouping, Outcome, VolumeCell, VolumeMerge, VolumeQuery, VolumeSeries, Work};
 
 /// `/loki/api/v1/index/stats`

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::auth::{Right, Rule, Tenants};
 use crate::config::check_tenant;
-use crate::http::auth::{Right, Rule, Tenants};
 
 /// The entries of `oidc.grants`.
 pub(super) struct Roles(Vec<Role>);

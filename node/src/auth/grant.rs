@@ -3,34 +3,33 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use axum::http::StatusCode;
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::super::refusal::Refused;
-use super::super::status::rfc3339;
+use super::Denied;
+use crate::clock::rfc3339;
 use crate::handles::recorder::{AUDIT_TENANT, EVENTS_TENANT};
 
 /// The rights of a client. Unknown fields are refused, because a later release may use them to restrict a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::http) struct Grant {
+pub(crate) struct Grant {
     /// The name of the token or the person, for the audit trail.
-    pub(in crate::http) name: String,
+    pub(crate) name: String,
     /// The id of the token, if it is one that can be revoked.
-    pub(in crate::http) id: Option<String>,
-    pub(in crate::http) tenants: Tenants,
-    pub(in crate::http) rights: BTreeSet<Right>,
+    pub(crate) id: Option<String>,
+    pub(crate) tenants: Tenants,
+    pub(crate) rights: BTreeSet<Right>,
     /// A stream selector. The client can read only the streams that match it.
-    pub(in crate::http) selector: Option<String>,
-    pub(in crate::http) expires: Option<Timestamp>,
+    pub(crate) selector: Option<String>,
+    pub(crate) expires: Option<Timestamp>,
 }
 
 /// The tenants to which rights apply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(in crate::http) enum Tenants {
+pub(crate) enum Tenants {
     All,
     Only(BTreeSet<String>),
 }
@@ -38,7 +37,7 @@ pub(in crate::http) enum Tenants {
 /// A kind of request that a client may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(in crate::http) enum Right {
+pub(crate) enum Right {
     Push,
     Read,
     Delete,
@@ -48,7 +47,7 @@ pub(in crate::http) enum Right {
 
 /// The clients that may use a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Rule {
+pub(crate) enum Rule {
     /// All clients. The handler cannot extract a caller.
     Open,
     /// Clients with any valid token.
@@ -59,18 +58,18 @@ pub(in crate::http) enum Rule {
 
 impl Grant {
     /// Returns a grant without any restriction.
-    pub(in crate::http) fn admin(name: &str) -> Self {
+    pub(crate) fn admin(name: &str) -> Self {
         let rights = [Right::Admin].into();
         Self { name: name.to_owned(), id: None, tenants: Tenants::All, rights, selector: None, expires: None }
     }
 
     /// Returns whether the client has `right`, or is an admin.
-    pub(in crate::http) fn has(&self, right: Right) -> bool {
+    pub(crate) fn has(&self, right: Right) -> bool {
         self.rights.contains(&right) || self.rights.contains(&Right::Admin)
     }
 
     /// Returns whether the rights apply to `tenant`. All readers see the events of the mesh, which explain gaps in answers.
-    pub(in crate::http) fn covers(&self, tenant: &str) -> bool {
+    pub(crate) fn covers(&self, tenant: &str) -> bool {
         let is_granted = match &self.tenants {
             Tenants::All => true,
             Tenants::Only(tenants) => tenants.contains(tenant),
@@ -79,18 +78,18 @@ impl Grant {
     }
 
     /// Refuses a client that does not meet `rule`.
-    pub(super) fn check(&self, rule: Rule) -> Result<(), Refused> {
+    pub(crate) fn check(&self, rule: Rule) -> Result<(), Denied> {
         match rule {
             Rule::Needs(right) if !self.has(right) => {
                 let sentence = format!("this request needs the right `{}`, which this token lacks", right.name());
-                Err(Refused::new(StatusCode::FORBIDDEN, sentence))
+                Err(Denied::Forbidden(sentence))
             }
             Rule::Open | Rule::AnyToken | Rule::Needs(_) => Ok(()),
         }
     }
 
     /// Returns the grant as the API shows it. `tenants` is null if the rights apply to all tenants.
-    pub(in crate::http) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let tenants = match &self.tenants {
             Tenants::All => None,
             Tenants::Only(tenants) => Some(tenants),
@@ -124,7 +123,7 @@ impl FromStr for Right {
 
 impl Rule {
     /// Returns the name in the list of routes and in the audit trail.
-    pub(in crate::http) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Open => "open",
             Self::AnyToken => "any",

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::jwt::Key;
 use super::provider::{Provider, Published};
-use super::{Refused, unavailable};
+use super::{Denied, unavailable};
 
 /// The cache of the provider's keys and endpoints.
 pub(super) struct Keys {
@@ -38,7 +38,7 @@ impl Keys {
     }
 
     /// Returns the cached documents if their keys are `enough`. Otherwise returns the result of a new fetch.
-    pub(super) async fn published(&self, enough: impl Fn(&[Key]) -> bool) -> Result<Arc<Published>, Refused> {
+    pub(super) async fn published(&self, enough: impl Fn(&[Key]) -> bool) -> Result<Arc<Published>, Denied> {
         let usable = |cache: &Cache| cache.published.clone().filter(|published| enough(&published.keys));
         if let Some(published) = usable(&self.cache.borrow()) {
             return Ok(published);

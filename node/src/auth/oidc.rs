@@ -8,9 +8,7 @@ mod provider;
 mod roles;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::http::StatusCode;
 use serde_json::{Value, json};
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -21,8 +19,7 @@ use self::jwt::Jwt;
 use self::keys::Keys;
 use self::provider::{Provider, ProviderError, Tokens};
 use self::roles::Roles;
-use super::super::refusal::Refused;
-use super::{Grant, Rule, unauthorized};
+use super::{Denied, Grant, Rule};
 use crate::clock::Clock;
 use crate::config::OidcSettings;
 
@@ -56,18 +53,18 @@ impl Oidc {
     }
 
     /// Returns the rights of `token` on a route with `rule`. The caller must check the grant's expiry.
-    pub(super) async fn grant(&self, token: &str, rule: Rule) -> Result<Grant, Refused> {
+    pub(crate) async fn grant(&self, token: &str, rule: Rule) -> Result<Grant, Denied> {
         let claims = self.verify(token).await?;
         let (name, claim) = (claims.name(), &self.settings.claim);
         let Some((rights, tenants)) = self.roles.select(&claims.values(claim), rule) else {
             let sentence = format!("{name} has no rights here: no value of the claim {claim:?} is in oidc.grants");
-            return Err(Refused::new(StatusCode::FORBIDDEN, sentence));
+            return Err(Denied::Forbidden(sentence));
         };
         Ok(Grant { name, id: None, tenants, rights, selector: None, expires: Some(claims.expires()) })
     }
 
     /// Returns the values that a browser needs for an authorization request.
-    pub(in crate::http) async fn describe(&self) -> Result<Value, Refused> {
+    pub(crate) async fn describe(&self) -> Result<Value, Denied> {
         let published = self.keys.published(|_| true).await?;
         let scopes = self.settings.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
         let scope = Vec::from_iter(["openid"].into_iter().chain(scopes)).join(" ");
@@ -77,11 +74,11 @@ impl Oidc {
     }
 
     /// Exchanges a code or a refresh token for an ID token. `form` has the parameters for the provider's token endpoint.
-    pub(in crate::http) async fn exchange(
+    pub(crate) async fn exchange(
         &self,
         form: Vec<(&'static str, String)>,
         nonce: Option<&str>,
-    ) -> Result<Value, Refused> {
+    ) -> Result<Value, Denied> {
         let (published, provider) = (self.keys.published(|_| true).await?, self.provider.clone());
         let permit =
             self.exchanges.clone().try_acquire_owned().map_err(|_| unavailable("too many people are signing in"))?;
@@ -91,35 +88,36 @@ impl Oidc {
         });
         let Tokens { id_token, refresh_token } =
             exchanged.await.map_err(unavailable)?.map_err(|error| match error {
-                ProviderError::Refused(_) => unauthorized(error.to_string()),
+                ProviderError::Refused(_) => invalid(error.to_string()),
                 ProviderError::Failed { .. } => unavailable(error),
             })?;
         let claims = self.verify(&id_token).await?;
         if nonce.is_some_and(|nonce| claims.text("nonce") != Some(nonce)) {
-            return Err(unauthorized("the provider's answer belongs to another attempt; sign in again"));
+            return Err(invalid("the provider's answer belongs to another attempt; sign in again"));
         }
         let expires_in = claims.expires().as_nanos().saturating_sub(Clock::timestamp().as_nanos()) / 1_000_000_000;
         Ok(json!({ "token": id_token, "refresh_token": refresh_token, "expires_in": expires_in }))
     }
 
-    async fn verify(&self, token: &str) -> Result<Claims, Refused> {
-        let jwt = Jwt::parse(token).map_err(unauthorized)?;
+    async fn verify(&self, token: &str) -> Result<Claims, Denied> {
+        let jwt = Jwt::parse(token).map_err(invalid)?;
         // Check the claims first, so that the tokens of other services cause no requests to the provider.
-        let claims = Claims::check(&jwt.payload, &self.settings, Clock::timestamp()).map_err(unauthorized)?;
+        let claims = Claims::check(&jwt.payload, &self.settings, Clock::timestamp()).map_err(invalid)?;
         let published = self.keys.published(|keys| keys.iter().any(|key| jwt.names(key))).await?;
         if !published.keys.iter().any(|key| jwt.is_signed_by(key)) {
-            return Err(unauthorized("this token is not signed with a current key of the provider"));
+            return Err(invalid("this token is not signed with a current key of the provider"));
         }
         Ok(claims)
     }
 }
 
-/// Returns a 503, because the token may be valid. After a 401, clients would drop their records or their session.
-fn unavailable(why: impl std::fmt::Display) -> Refused {
-    Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("OpenID Connect is unavailable: {why}"))
-        .retry_after(RETRY_AFTER)
+fn invalid(sentence: impl Into<String>) -> Denied {
+    Denied::Invalid(sentence.into())
+}
+
+fn unavailable(why: impl std::fmt::Display) -> Denied {
+    Denied::Unavailable(why.to_string())
 }
 
 /// Maximum concurrent requests to the provider's token endpoint, each of which takes a thread. Further ones get a 503.
 const EXCHANGES_MAX: usize = 16;
-const RETRY_AFTER: Duration = Duration::from_secs(5);

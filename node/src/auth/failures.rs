@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 /// The failures of each client in the current period.
-pub(in crate::http) struct Failures<Client> {
+pub(crate) struct Failures<Client> {
     since: Instant,
     counts: HashMap<Option<Client>, u32>,
 }
@@ -17,7 +17,7 @@ impl<Client: Eq + Hash> Failures<Client> {
     }
 
     /// Counts a failure, and returns the number of the client's failures in this period.
-    pub(in crate::http) fn count(&mut self, client: Client, now: Instant) -> u32 {
+    pub(crate) fn count(&mut self, client: Client, now: Instant) -> u32 {
         if now.duration_since(self.since) >= PERIOD {
             *self = Self::new(now);
         }
@@ -31,7 +31,7 @@ impl<Client: Eq + Hash> Failures<Client> {
 
 impl Failures<IpAddr> {
     /// Counts a failure. Returns false if the address has exceeded its limit.
-    pub(super) fn admit(&mut self, address: IpAddr, now: Instant) -> bool {
+    pub(crate) fn admit(&mut self, address: IpAddr, now: Instant) -> bool {
         let network = match address {
             IpAddr::V4(_) => address,
             // A single host usually controls a whole /64.
@@ -42,8 +42,8 @@ impl Failures<IpAddr> {
 }
 
 /// Maximum failures of an address per period. Further ones get a 429 and are only counted.
-pub(super) const FAILURES_MAX: u32 = 20;
-pub(super) const PERIOD: Duration = Duration::from_secs(60);
+pub(crate) const FAILURES_MAX: u32 = 20;
+pub(crate) const PERIOD: Duration = Duration::from_secs(60);
 /// Maximum clients with a count of their own. Further ones share one count.
 const CLIENTS_MAX: usize = 256;
 

@@ -38,24 +38,24 @@ impl From<&str> for Token {
 }
 
 /// A token as nodes store it: the version `1`, the salt, the hash and the grant as JSON, separated by spaces.
-pub(in crate::http) struct StoredToken(pub(in crate::http) String);
+pub(crate) struct StoredToken(pub(crate) String);
 
 impl StoredToken {
     /// Hashes `token` with a new salt.
-    pub(in crate::http) fn new(token: &Token, grant: &Grant) -> Self {
+    pub(crate) fn new(token: &Token, grant: &Grant) -> Self {
         let salt = HEXLOWER.encode(&rand::random::<[u8; 16]>());
         let grant = serde_json::to_string(grant).expect("plain fields can be written as JSON");
         Self(format!("1 {salt} {} {grant}", token.hash(&salt)))
     }
 
     /// Returns the grant if `token` is the stored one. `blake3::Hash` compares in constant time.
-    pub(super) fn verify(&self, token: &Token) -> Option<Grant> {
+    pub(crate) fn verify(&self, token: &Token) -> Option<Grant> {
         let [salt, hash, _] = self.fields()?;
         if token.hash(salt) == blake3::Hash::from_hex(hash).ok()? { self.grant() } else { None }
     }
 
     /// Returns the grant, unless a later release has written it in a form that this one does not know.
-    pub(in crate::http) fn grant(&self) -> Option<Grant> {
+    pub(crate) fn grant(&self) -> Option<Grant> {
         serde_json::from_str(self.fields()?[2]).ok()
     }
 
@@ -72,7 +72,7 @@ impl From<&str> for StoredToken {
 }
 
 /// The prefix of the keys of tokens among the policies. The id follows it.
-pub(in crate::http) const TOKEN_ROWS: &str = "token/";
+pub(crate) const TOKEN_ROWS: &str = "token/";
 /// Lets people and secret scanners recognise a token.
 const PREFIX: &str = "lm_";
 

@@ -1,0 +1,55 @@
+//! Tokens, their rights and OpenID Connect. `http::auth` applies them to requests. Credentials must never appear in logs
+//! or answers.
+
+mod failures;
+mod grant;
+mod oidc;
+mod token;
+
+use std::net::IpAddr;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use thiserror::Error;
+
+pub(crate) use self::failures::{FAILURES_MAX, PERIOD};
+pub(crate) use self::grant::{Grant, Right, Rule, Tenants};
+pub(crate) use self::oidc::{Oidc, OidcError};
+pub(crate) use self::token::{StoredToken, TOKEN_ROWS, Token};
+
+use self::failures::Failures;
+use crate::handles::recorder::Recorder;
+
+/// The state of a node that requires tokens.
+pub(crate) struct Auth {
+    /// The token in the data directory, which is valid on this node only.
+    pub(crate) admin: StoredToken,
+    pub(crate) oidc: Option<Oidc>,
+    pub(crate) failures: Mutex<Failures<IpAddr>>,
+    /// The refused requests of each valid token or person.
+    pub(crate) refusals: Mutex<Failures<String>>,
+    pub(crate) audit: Recorder,
+}
+
+impl Auth {
+    /// Accepts `admin`, the tokens of the mesh, and those of the provider.
+    pub(crate) fn new(admin: &Token, oidc: Option<Oidc>, audit: Recorder) -> Self {
+        let admin = StoredToken::new(admin, &Grant::admin("admin.token"));
+        let now = Instant::now();
+        Self { admin, oidc, failures: Mutex::new(Failures::new(now)), refusals: Mutex::new(Failures::new(now)), audit }
+    }
+}
+
+/// Why a client is not let in.
+#[derive(Debug, Error)]
+pub(crate) enum Denied {
+    /// The credential is not valid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The credential is valid, but lacks a right.
+    #[error("{0}")]
+    Forbidden(String),
+    /// The credential cannot be checked now. It may be valid.
+    #[error("OpenID Connect is unavailable: {0}")]
+    Unavailable(String),
+}
