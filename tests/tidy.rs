@@ -108,7 +108,7 @@ fn all_tests_named_in_faults_md_exist() {
         .flat_map(|part| sources(&root().join(part)))
         .map(|file| read_path(&file))
         .collect();
-    let table = read("deploy/faults.md");
+    let table = read("deploy/manual/faults.md");
     let rows = table.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| Fault |"));
     for row in rows {
         let last = row.trim_end_matches('|').rsplit('|').next().unwrap_or_default();
@@ -116,7 +116,10 @@ fn all_tests_named_in_faults_md_exist() {
         assert!(!named.is_empty(), "this row names no test: {row}");
         for name in named {
             let name = name.rsplit("::").next().unwrap_or(name);
-            assert!(tests.contains(&format!("fn {name}(")), "there is no test {name}, which deploy/faults.md names");
+            assert!(
+                tests.contains(&format!("fn {name}(")),
+                "there is no test {name}, which deploy/manual/faults.md names"
+            );
         }
     }
 }
@@ -246,18 +249,18 @@ const DOCUMENTS: &[&str] = &[
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
-    "deploy/api.md",
-    "deploy/collecting.md",
-    "deploy/faults.md",
-    "deploy/guarantees.md",
-    "deploy/installing.md",
-    "deploy/limits.md",
-    "deploy/operating.md",
-    "deploy/performance.md",
-    "deploy/routes.md",
-    "deploy/security.md",
-    "deploy/sending.md",
-    "deploy/troubleshooting.md",
+    "deploy/manual/api.md",
+    "deploy/manual/collecting.md",
+    "deploy/manual/faults.md",
+    "deploy/manual/guarantees.md",
+    "deploy/manual/installing.md",
+    "deploy/manual/limits.md",
+    "deploy/manual/operating.md",
+    "deploy/manual/performance.md",
+    "deploy/manual/routes.md",
+    "deploy/manual/security.md",
+    "deploy/manual/sending.md",
+    "deploy/manual/troubleshooting.md",
     "sim/README.md",
 ];
 

@@ -58,7 +58,8 @@ install_all() {
     "$binary" manual "$share/man/man1"
     install -D -m 644 -t "$share/logmesh" deploy/package/logmesh.toml
     install -m 644 -t "$share/doc/logmesh" README.md CHANGELOG.md
-    install -D -m 644 -t "$share/doc/logmesh/deploy" deploy/*.md deploy/logmesh.toml
+    install -D -m 644 -t "$share/doc/logmesh/deploy" deploy/logmesh.toml
+    install -D -m 644 -t "$share/doc/logmesh/deploy/manual" deploy/manual/*.md
 }
 
 # Installs the binary and the licences that must accompany it below the prefix $1.

@@ -46,7 +46,10 @@ fn every_route_answers_bad_tokens_as_documented() {
     }
     let found = concat!(env!("CARGO_TARGET_TMPDIR"), "/routes.md");
     std::fs::write(found, &table).expect("the table can be written");
-    assert!(table == include_str!("../../deploy/routes.md"), "review {found}, and copy it to deploy/routes.md");
+    assert!(
+        table == include_str!("../../deploy/manual/routes.md"),
+        "review {found}, and copy it to deploy/manual/routes.md"
+    );
 }
 
 /// Compares the answers before and after hidden streams arrive on both nodes.

@@ -1,5 +1,5 @@
-//! The lines behind the figures in `deploy/performance.md`. They must never change, because figures of different
-//! releases could not be compared otherwise. For anything else, use [`Generator`](super::Generator).
+//! The lines behind the figures in `deploy/manual/performance.md`. They must never change, because figures of
+//! different releases could not be compared otherwise. For anything else, use [`Generator`](super::Generator).
 
 use std::fmt::Write;
 

@@ -55,7 +55,7 @@ const SECTIONS: &[(&str, &str)] = &[
         "Settings that must be equal on all nodes. The others refuse a node whose values differ,
 so change them with `logmesh set`. Such a change applies to all nodes and wins over this file.",
     ),
-    ("collect", "The logs that this node collects on its host. See deploy/collecting.md."),
+    ("collect", "The logs that this node collects on its host. See deploy/manual/collecting.md."),
     ("replication", "Copies on other nodes."),
     ("store", "Data on the disk of this node."),
     ("limits", "Limits for incoming logs. Records beyond a limit are refused; the others of the same push are stored."),

@@ -16,7 +16,7 @@ export interface Completeness {
   warnings?: string[];
 }
 
-/** A reason why lines may be missing, as `deploy/api.md` describes it. */
+/** A reason why lines may be missing, as `deploy/manual/api.md` describes it. */
 export interface Cause {
   node?: string;
   reason: string;
