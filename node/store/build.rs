@@ -1,0 +1,119 @@
+//! Compiles RocksDB as a unity build: many source files in each run of the compiler, so that the headers are parsed
+//! only a few times. All profiles share the library.
+//!
+//! `.cargo/config.toml` selects this with `ROCKSDB_LIB_DIR=unity`, which also keeps the crate `librocksdb-sys` from
+//! compiling the files one by one. With any other value, or with `ROCKSDB_COMPILE=1`, this script does nothing.
+
+use std::env;
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::path::{Path, PathBuf};
+
+fn main() -> io::Result<()> {
+    println!("cargo::rerun-if-changed=build.rs");
+    if !is_selected() {
+        return Ok(());
+    }
+    assert!(
+        variable("CARGO_CFG_TARGET_OS") == "linux",
+        "the unity build of RocksDB supports only Linux; set ROCKSDB_COMPILE=1"
+    );
+    let sources = PathBuf::from(variable("DEP_ROCKSDB_CARGO_MANIFEST_DIR"));
+    let flags = flags();
+    let directory = library_directory(&sources, &flags);
+    fs::create_dir_all(&directory)?;
+    // Builds of two profiles can run at the same time.
+    let lock = File::create(directory.join("lock"))?;
+    lock.lock()?;
+    let library = directory.join(LIBRARY);
+    if !library.exists() {
+        let objects = directory.join("objects");
+        fs::create_dir_all(&objects)?;
+        compile(&sources, &flags, &objects)?;
+        fs::rename(objects.join(LIBRARY), &library)?;
+        fs::remove_dir_all(objects)?;
+    }
+    println!("cargo::rustc-link-search=native={}", directory.display());
+    // GNU ld reads each library once, so RocksDB must come before lz4 and zstd, which it calls.
+    println!("cargo::rustc-link-lib=static:-bundle,+whole-archive=rocksdb");
+    Ok(())
+}
+
+fn is_selected() -> bool {
+    let setting = |name: &str| {
+        println!("cargo::rerun-if-env-changed={name}");
+        env::var(name).unwrap_or_default().to_lowercase()
+    };
+    let (directory, compile) = (setting("ROCKSDB_LIB_DIR"), setting("ROCKSDB_COMPILE"));
+    directory == "unity" && compile != "1" && compile != "true"
+}
+
+/// Returns the flags for the compiler, with those for the CPU features that Rust may use.
+fn flags() -> Vec<&'static str> {
+    let features = env::var("CARGO_CFG_TARGET_FEATURE").unwrap_or_default();
+    let enabled = CPU_FLAGS.iter().filter(|(feature, _)| features.split(',').any(|name| name == *feature));
+    FLAGS.iter().copied().chain(enabled.map(|(_, flag)| *flag)).collect()
+}
+
+/// Returns a directory next to those of the profiles. Its name depends on the version of RocksDB and on the flags.
+fn library_directory(sources: &Path, flags: &[&str]) -> PathBuf {
+    let mut hasher = DefaultHasher::new();
+    (sources.file_name(), flags, variable("TARGET"), env::var_os("CXX"), env::var_os("CXXFLAGS")).hash(&mut hasher);
+    let out = PathBuf::from(variable("OUT_DIR"));
+    let profile = out.ancestors().find(|path| path.ends_with("build")).and_then(Path::parent);
+    profile.and_then(Path::parent).unwrap_or(&out).join(format!("rocksdb/{:016x}", hasher.finish()))
+}
+
+fn compile(sources: &Path, flags: &[&str], objects: &Path) -> io::Result<()> {
+    let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
+    // The crate has a generated version of this file.
+    let files: Vec<&str> = list.split_whitespace().filter(|file| *file != "util/build_version.cc").collect();
+    let mut build = cc::Build::new();
+    build.file(sources.join("build_version.cc"));
+    for (number, files) in files.chunks(FILES_PER_UNIT).enumerate() {
+        let unit = objects.join(format!("unit-{number}.cc"));
+        fs::write(&unit, files.iter().map(|file| format!("#include \"{file}\"\n")).collect::<String>())?;
+        build.file(unit);
+    }
+    for include in ["rocksdb/include", "rocksdb", "rocksdb/third-party/gtest-1.8.1/fused-src"] {
+        build.include(sources.join(include));
+    }
+    build.include(variable("DEP_LZ4_INCLUDE")).includes(variable("DEP_ZSTD_INCLUDE").split(';'));
+    build.cpp(true).opt_level(2).debug(false).flags(flags).warnings(false);
+    build.cargo_metadata(false).out_dir(objects).compile("rocksdb");
+    Ok(())
+}
+
+fn variable(name: &str) -> String {
+    env::var(name).unwrap_or_else(|_| panic!("cargo did not set {name}"))
+}
+
+const LIBRARY: &str = "librocksdb.a";
+
+/// Larger units save more time, but the compiler needs more memory.
+const FILES_PER_UNIT: usize = 29;
+
+/// The flags that `librocksdb-sys` uses on Linux, with the features `lz4` and `zstd`.
+const FLAGS: &[&str] = &[
+    "-std=c++20",
+    "-w",
+    "-includecstdint",
+    "-D_FILE_OFFSET_BITS=64",
+    "-DHAVE_ALIGNED_NEW",
+    "-DHAVE_UINT128_EXTENSION",
+    "-DLZ4=1",
+    "-DNDEBUG=1",
+    "-DOS_LINUX",
+    "-DROCKSDB_AUXV_GETAUXVAL_PRESENT",
+    "-DROCKSDB_FALLOCATE_PRESENT",
+    "-DROCKSDB_LIB_IO_POSIX",
+    "-DROCKSDB_PLATFORM_POSIX",
+    "-DROCKSDB_RANGESYNC_PRESENT",
+    "-DROCKSDB_SCHED_GETCPU_PRESENT",
+    "-DZSTD=1",
+];
+
+/// Features of the CPU, as Rust names them, and the flags that let RocksDB use them for its checksums.
+const CPU_FLAGS: &[(&str, &str)] =
+    &[("sse4.2", "-msse4.2"), ("pclmulqdq", "-mpclmul"), ("crc", "-march=armv8-a+crc+crypto")];
