@@ -1,4 +1,4 @@
-# Run `make` to list the commands. All but the packages use the same build profile, so that RocksDB is compiled only once.
+# Run `make` to list the commands. The demo and the tests share one build. Packages and measurements use the release profile.
 
 # Use ccache if it is installed, and find cargo even if it is not on the PATH.
 export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
@@ -6,7 +6,7 @@ export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 LOGMESH := $(TARGET)/debug/logmesh
 
-.PHONY: help setup setup-tests previous build demo test bench bench-page soak lint sim web web-check
+.PHONY: help setup setup-tests previous build demo test bench bench-page soak lint lint-scripts sim web web-check
 
 help:
 	@echo "make demo    start three nodes, send logs, kill one, query, repair (DEMO_ONCE=1: stop at the end)"
@@ -17,7 +17,7 @@ help:
 	@echo "make test    run all tests, including the end-to-end tests with real processes"
 	@echo "make bench   measure speed and disk usage in a few minutes (GB=10 NODES=3: more logs, more nodes)"
 	@echo "make soak    run millions of random queries, and measure the page for 10 minutes (make bench-page: briefly)"
-	@echo "make lint    check formatting, clippy and documentation"
+	@echo "make lint    check formatting, clippy and documentation (make lint-scripts: the other languages)"
 	@echo "make sim     run the simulator (ARGS='--help' lists its commands)"
 	@echo "make web     rebuild the page after a change in node/web/src (needs Node.js)"
 	@echo "make setup   install missing build tools (Debian and Ubuntu)"
@@ -28,8 +28,9 @@ setup:
 setup-tests:
 	@bash deploy/setup.sh tests
 
+# Selecting a test gives the dependencies the same features as in `make test`, so that they are compiled only once.
 build: setup
-	cargo build -p logmesh
+	cargo build --workspace --bin logmesh --test tidy
 
 .PHONY: release deb dist image soak-packages soak-examples
 
@@ -74,31 +75,40 @@ NODES := 1
 # Selects the measurements, see node/benches/node.rs.
 BENCH := summary
 
-# Uses the profile `dev`, because cargo's profile for benchmarks would compile RocksDB again. For the detailed benchmarks
-# of all crates, run `cargo bench --workspace --benches --profile dev`. BINARY selects another build for the nodes.
+# BINARY selects another build for the nodes. For the detailed benchmarks of all crates, run
+# `cargo bench --workspace --benches`.
 bench: setup
 	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) \
 		LOGMESH_BENCH_BYTES=$$(awk 'BEGIN { printf "%.0f", $(GB) * 1e9 }') LOGMESH_BENCH_NODES=$(NODES) \
-		cargo bench --workspace --bench node --profile dev -- '$(BENCH)'
+		cargo bench --workspace --bench node -- '$(BENCH)'
+
+# The long end-to-end tests measure, so they use the release profile.
+E2E := cargo test --release --workspace --test e2e
 
 bench-page: setup-tests
-	cargo test --workspace --test page -- --ignored --nocapture
+	$(E2E) page:: -- --ignored --nocapture
 
 soak: setup-tests
-	cargo test --workspace --test tls -- --ignored --nocapture
+	$(E2E) tls:: -- --ignored --nocapture
 	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
-	cargo test --workspace --test tokens -- --ignored --nocapture
-	cargo test --workspace --test tenants -- --ignored --nocapture
-	cargo test --workspace --test retention -- --ignored
-	LOGMESH_TEST_ROTATION_SECONDS=300 cargo test --workspace --test collect -- --include-ignored --nocapture
+	$(E2E) tokens:: -- --ignored --nocapture
+	$(E2E) tenants:: -- --ignored --nocapture
+	$(E2E) retention:: -- --ignored
+	LOGMESH_TEST_ROTATION_SECONDS=300 $(E2E) collect:: -- --include-ignored --nocapture
 	PROPTEST_CASES=20000 cargo test --workspace --lib rotations_and_kills
-	cargo test --workspace --test senders -- --ignored --nocapture
+	$(E2E) senders:: -- --ignored --nocapture
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
 lint: setup
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
+
+# ShellCheck, Ruff, mypy, ESLint and tsc, for all files that .ci/lint/exempt.txt does not list.
+lint-scripts:
+	@bash deploy/setup.sh lint
+	bash .ci/lint/run.sh
+	bash tests/lint.sh
 
 sim: setup
 	cargo run -p logmesh-sim -- $(ARGS)

@@ -3,14 +3,13 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-use harness::{Mesh, Protocol, Record, Reply, SHORT_TIMEOUT, Tail, count, eventually, one_at_a_time, records};
+use crate::harness::{
+    Mesh, Protocol, Record, Reply, SHORT_TIMEOUT, Tail, count, eventually, one_at_a_time, raise_file_limit, records,
+};
 
 #[test]
 fn a_web_page_of_another_site_cannot_delete_logs() {
@@ -76,7 +75,7 @@ fn a_web_page_of_another_site_cannot_follow_logs() {
 #[test]
 fn idle_connections_block_neither_clients_nor_the_store() {
     let _turn = one_at_a_time();
-    harness::raise_file_limit();
+    raise_file_limit();
     let mesh = Mesh::start(0, &[]);
     let mut plan = mesh.plan("a").set("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s");
     plan.open_files = Some(1024);

@@ -4,9 +4,6 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -15,7 +12,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Protocol, Record, SHORT_TIMEOUT, count, eventually, find_all, is_root, one_at_a_time,
     records, size_from_env, skip,
 };

@@ -2,14 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use harness::{Mesh, Protocol, Record, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time};
+use crate::harness::{Client, Mesh, Protocol, Record, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time, records};
 
 /// Returns a query that is slow on the records of [`fill`], because it parses each line many times.
 fn slow_query() -> String {
@@ -72,14 +69,14 @@ fn hostile_queries_time_out_without_blocking_others() {
     });
     let queries = hostile_queries();
     let hostile = &|query: &str| {
-        let client = harness::Client::with_timeout(mesh.nodes[0].plan.http, SHORT_TIMEOUT);
+        let client = Client::with_timeout(mesh.nodes[0].plan.http, SHORT_TIMEOUT);
         client.get_with("/loki/api/v1/query_range", &[("query", query)]).unwrap()
     };
     std::thread::scope(|scope| {
         let asked: Vec<_> = queries.iter().map(|query| scope.spawn(move || (query, hostile(query)))).collect();
         eventually(SHORT_TIMEOUT, "scans run", || (running(&mesh)[0] > 0.0).then_some(()));
         // Pushes and label queries must still work meanwhile.
-        Protocol::LokiProtobuf.push_well(&mesh.client(0), "meanwhile", &harness::records(10));
+        Protocol::LokiProtobuf.push_well(&mesh.client(0), "meanwhile", &records(10));
         assert_eq!(mesh.client(0).get("/loki/api/v1/labels").unwrap().status, 200);
         for (query, reply) in asked.into_iter().map(|asked| asked.join().unwrap()) {
             assert_eq!(reply.status, 504, "{query}: {}", reply.text());
@@ -122,7 +119,7 @@ fn a_regular_expression_on_a_long_line_times_out() {
         .collect();
     Protocol::LokiProtobuf.push_well(&mesh.client(0), "long", &[Record { at: now_nanos() - 1_000_000_000, line }]);
     for query in hostile_expressions() {
-        let client = harness::Client::with_timeout(mesh.nodes[0].plan.http, SHORT_TIMEOUT);
+        let client = Client::with_timeout(mesh.nodes[0].plan.http, SHORT_TIMEOUT);
         let reply = client.get_with("/loki/api/v1/query_range", &[("query", &query)]).unwrap();
         assert_eq!(reply.status, 504, "{query}: {}", reply.text());
         let begun = Instant::now();
@@ -137,7 +134,7 @@ fn a_query_waits_for_slow_scans_on_other_nodes() {
     // The scan takes several times as long as `LOGMESH_QUERY_SILENT_AFTER`.
     let mesh = Mesh::start(2, &[("LOGMESH_QUERY_TIMEOUT", "10m"), ("LOGMESH_QUERY_SILENT_AFTER", "1s")]);
     fill(&mesh);
-    let client = harness::Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(600));
+    let client = Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(600));
     let parsers = "| json last=\"field_99\" ".repeat(150);
     let query = format!("sum(count_over_time({{app=\"slow\"}} {parsers} | last=\"value 99\" [1h]))");
     let begun = Instant::now();
@@ -189,6 +186,6 @@ fn a_query_that_takes_too_long_gets_a_504() {
     assert_eq!(mesh.client(0).metric("logmesh_scans_cancelled_total"), Some(1.0), "the scan was cancelled");
     let quick = mesh.client(0).get_with("/loki/api/v1/query", &[("query", "vector(1) + vector(1)")]).unwrap();
     assert_ne!(quick.status, 504, "other queries are answered: {}", quick.text());
-    let labels = harness::Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(10));
+    let labels = Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(10));
     assert_eq!(labels.get("/loki/api/v1/labels").unwrap().status, 200);
 }

@@ -1,12 +1,6 @@
 //! Real clients and a real node: Logmesh's own commands, curl, loggers for Python and Node.js, syslog-ng, and a
-//! WebSocket client. All but the first two use TLS and tokens. `clients/installed.rs` installs the packages
+//! WebSocket client. All but the first two use TLS and tokens. `installed.rs` installs the packages
 //! for Python and Node.js.
-
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-#[allow(dead_code, reason = "other tests use the browser")]
-#[path = "clients/installed.rs"]
-mod installed;
 
 use std::ffi::OsStr;
 use std::fs;
@@ -16,9 +10,10 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
-use harness::{
+use crate::harness::{
     LONG_TIMEOUT, Mesh, Protocol, SHORT_TIMEOUT, count, eventually, find_all, one_at_a_time, records, run_logmesh, skip,
 };
+use crate::installed;
 
 #[test]
 fn commands_push_query_and_show_the_status() {

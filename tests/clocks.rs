@@ -3,12 +3,9 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::path::PathBuf;
 
-use harness::{
+use crate::harness::{
     Client, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, eventually, find_all, now_nanos, one_at_a_time, records,
 };
 

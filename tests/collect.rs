@@ -1,20 +1,14 @@
 //! `logmesh run --collect` with real writers. The tests print their tables with `--nocapture`.
 
-#[allow(dead_code, unused_imports, reason = "each test binary uses a part of the harness")]
-mod harness;
-#[path = "collect/host.rs"]
 mod host;
-#[path = "collect/kubernetes.rs"]
 mod kubernetes;
-#[path = "collect/load.rs"]
 mod load;
-#[path = "collect/writers.rs"]
 mod writers;
 
 use std::thread;
 use std::time::Duration;
 
-use harness::{FaultyDisk, LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time, run_logmesh};
+use crate::harness::{FaultyDisk, LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time, run_logmesh};
 use host::{Host, sources, wait_count};
 use writers::Writer;
 

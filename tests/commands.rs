@@ -1,15 +1,12 @@
 //! Runs the commands against a real node, as a new user would type them, including mistakes.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use harness::{Mesh, one_at_a_time, run_logmesh};
+use crate::harness::{LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, binary, count, eventually, one_at_a_time, run_logmesh};
 
 /// A node and a directory for files.
 struct User {
@@ -167,12 +164,12 @@ fn generating_ends_with_a_table_after_ctrl_c_and_quietly_if_the_pipe_is_closed()
     let user = User::new();
     let url = user.mesh.client(0).url("");
     let start = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
+        let mut command = Command::new(binary());
         command.arg("generate").args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     };
     let endless = start(&["--to", &url, "--rate", "100lines", "--duration", "1h"]);
-    harness::eventually(harness::SHORT_TIMEOUT, "lines arrive", || {
-        (harness::count(&user.mesh.client(0), r#"{job="generate"}"#) > 0).then_some(())
+    eventually(SHORT_TIMEOUT, "lines arrive", || {
+        (count(&user.mesh.client(0), r#"{job="generate"}"#) > 0).then_some(())
     });
     let process = rustix::process::Pid::from_child(&endless);
     rustix::process::kill_process(process, rustix::process::Signal::INT).unwrap();
@@ -228,12 +225,12 @@ fn status_lists_problems_if_and_only_if_the_check_fails() {
     let mut mesh = Mesh::start(2, &[("LOGMESH_COPIES", "2")]);
     let url = mesh.client(0).url("");
     let check = || run_logmesh(&["status", "--check", "--node", &url]);
-    harness::eventually(harness::LONG_TIMEOUT, "no problems", || check().0.success().then_some(()));
+    eventually(LONG_TIMEOUT, "no problems", || check().0.success().then_some(()));
     let (_, output, _) = check();
     assert!(output.ends_with("\nno problems\n"), "{output}");
     let lost = mesh.nodes[1].id();
     mesh.nodes[1].kill9();
-    let output = harness::eventually(harness::SHORT_TIMEOUT, "the dead node is a problem", || {
+    let output = eventually(SHORT_TIMEOUT, "the dead node is a problem", || {
         let (status, output, _) = check();
         (status.code() == Some(1) && output.contains("has been away")).then_some(output)
     });
@@ -241,7 +238,7 @@ fn status_lists_problems_if_and_only_if_the_check_fails() {
     // A node knows the names of the others even if it restarts while they are away.
     mesh.nodes[0].terminate();
     mesh.nodes[0].start();
-    harness::eventually(harness::LONG_TIMEOUT, "the status names the dead node", || {
+    eventually(LONG_TIMEOUT, "the status names the dead node", || {
         let members = mesh.client(0).try_json("/logmesh/v1/members")?;
         let dead = members.as_array()?.iter().find(|member| member["node"] == lost.as_str())?.clone();
         (dead["name"] == mesh.nodes[1].plan.name.as_str()).then_some(())

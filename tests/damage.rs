@@ -3,17 +3,14 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::fmt::Write;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, count, eventually, find_all, one_at_a_time,
-    records,
+    records, wait_event,
 };
 
 #[test]
@@ -100,8 +97,8 @@ fn flipped_bytes_in_sealed_blocks_are_repaired() {
     assert_whole(&mesh.client(2), &all);
     let found = mesh.client(2).metric("logmesh_damaged_batches_total").unwrap_or(0.0);
     assert!(found > 0.0, "no flipped byte was found");
-    harness::wait_event(&mesh.client(0), "damaged", "on its disk");
-    harness::wait_event(&mesh.client(0), "repaired", "damaged batch");
+    wait_event(&mesh.client(0), "damaged", "on its disk");
+    wait_event(&mesh.client(0), "repaired", "damaged batch");
     // In the next step, only node c is up, so it reads its copies of the other nodes' records. Its answers may be
     // incomplete, but must say so, and must not contain damaged lines.
     mend_until_whole_alone(&mut mesh, &all);

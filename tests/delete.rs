@@ -2,12 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use serde_json::Value;
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Protocol, Received, Record, Reply, SHORT_TIMEOUT, Tail, count, eventually, find_all,
     now_nanos, one_at_a_time, records,
 };

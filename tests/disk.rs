@@ -3,14 +3,11 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use harness::{
+use crate::harness::{
     Client, FaultyDisk, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, SHORT_TIMEOUT, count, eventually,
     find_all, one_at_a_time, records,
 };

@@ -3,13 +3,10 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::{
+use crate::harness::{
     Client, FaultyDisk, Mesh, Node, NodePlan, Protocol, SHORT_TIMEOUT, count, eventually, find_all, free_address,
     one_at_a_time, records, run_logmesh, write_secret,
 };

@@ -24,7 +24,7 @@ pub(crate) use faulty_disk::FaultyDisk;
 pub(crate) use http::{Client, Reply};
 pub(crate) use mesh::Mesh;
 pub(crate) use netns::{Namespaces, is_root};
-pub(crate) use node::{Node, NodePlan, free_address, run_logmesh, write_secret};
+pub(crate) use node::{Node, NodePlan, binary, free_address, run_logmesh, write_secret};
 pub(crate) use push::{Protocol, Record, now_nanos, records};
 pub(crate) use query::{Found, count, find_all, wait_event};
 pub(crate) use tail::{Received, Tail};
@@ -47,7 +47,7 @@ pub(crate) fn eventually<T>(deadline: Duration, what: &str, mut ask: impl FnMut(
     }
 }
 
-/// Makes the tests of a binary run one at a time, because each starts several nodes.
+/// Makes tests run one at a time, because each starts several nodes.
 pub(crate) fn one_at_a_time() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)

@@ -1,8 +1,5 @@
 //! `logmesh invite` and `logmesh join` with real nodes, without systemd. `packages/debian.sh` tests them with it.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -13,8 +10,9 @@ use std::thread::{self, JoinHandle};
 
 use tempfile::TempDir;
 
-use harness::{
-    LONG_TIMEOUT, Node, NodePlan, Protocol, eventually, free_address, is_root, one_at_a_time, records, run_logmesh,
+use crate::harness::{
+    LONG_TIMEOUT, Node, NodePlan, Protocol, binary, eventually, free_address, is_root, one_at_a_time, records,
+    run_logmesh,
 };
 
 #[test]
@@ -171,7 +169,7 @@ impl Host {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
+        let mut command = Command::new(binary());
         command.args(arguments).env("LOGMESH_CONFIG", self.file(CONFIG)).env("LOGMESH_URL", self.node.client().url(""));
         command.env("LOGMESH_TOKEN", fs::read_to_string(self.node.plan.data.join("admin.token")).unwrap_or_default());
         command

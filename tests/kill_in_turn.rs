@@ -3,15 +3,12 @@
 //!
 //! `LOGMESH_RECORDS=200000 LOGMESH_KILLS=20` makes the test longer.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Protocol, count, eventually, find_all, one_at_a_time, records, size_from_env,
 };
 

@@ -2,10 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
-use harness::{Client, Mesh, one_at_a_time};
+use crate::harness::{Client, Mesh, Reply, one_at_a_time};
 
 const RANGE: &str = "/loki/api/v1/query_range";
 const INSTANT: &str = "/loki/api/v1/query";
@@ -130,7 +127,7 @@ fn malformed_requests_get_a_helpful_message() {
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let mut failures = String::new();
-    let mut check = |what: String, reply: harness::Reply, status: u16, piece: &str| {
+    let mut check = |what: String, reply: Reply, status: u16, piece: &str| {
         let text = reply.text();
         if reply.status != status || !text.contains(piece) {
             failures += &format!("\n{what}: wanted {status} {piece:?}, found {} {text:?}", reply.status);
@@ -154,7 +151,7 @@ fn malformed_requests_get_a_helpful_message() {
     assert_eq!(client.get("/ready").unwrap().status, 200);
 }
 
-fn check_headers(client: &Client, check: &mut dyn FnMut(String, harness::Reply, u16, &str)) {
+fn check_headers(client: &Client, check: &mut dyn FnMut(String, Reply, u16, &str)) {
     let long = "x".repeat(151);
     let many = (0..65).map(|number| number.to_string()).collect::<Vec<_>>().join("|");
     for tenant in ["a b", "a/b", "..", "a||b", "a|", &long, &many] {
@@ -166,7 +163,7 @@ fn check_headers(client: &Client, check: &mut dyn FnMut(String, harness::Reply, 
     }
 }
 
-fn check_methods_and_bodies(client: &Client, check: &mut dyn FnMut(String, harness::Reply, u16, &str)) {
+fn check_methods_and_bodies(client: &Client, check: &mut dyn FnMut(String, Reply, u16, &str)) {
     let form = [("content-type", "application/x-www-form-urlencoded")];
     // This form is only slightly too large. With a much larger form, the client may see a closed connection instead of
     // the response.

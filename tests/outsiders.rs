@@ -3,16 +3,13 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, NodePlan, Protocol, SHORT_TIMEOUT, count, eventually, find_all, one_at_a_time, records,
 };
 

@@ -2,18 +2,13 @@
 //! errors, violations of the page's security policy, requests to other hosts, and findings of an accessibility checker.
 //! The screenshots are in the target directory, under `tmp/page`.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-#[allow(dead_code, reason = "other tests use the other clients")]
-#[path = "clients/installed.rs"]
-mod installed;
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use harness::{Mesh, NodePlan, free_address, one_at_a_time, skip};
+use crate::harness::{Mesh, NodePlan, binary, free_address, one_at_a_time, skip};
+use crate::installed;
 
 #[test]
 fn a_cause_is_found_with_the_mouse() {
@@ -103,7 +98,7 @@ fn run_script(name: &str, mesh: &mut Mesh) {
     let mut command = Command::new("node");
     command.arg(copy_scripts().join(format!("{name}.mjs")));
     command.args((0..mesh.nodes.len()).map(|at| mesh.client(at).url("")));
-    command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", env!("CARGO_BIN_EXE_logmesh"));
+    command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", binary());
     command.env("REPOSITORY", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     if let Some(tls) = &mesh.nodes[0].plan.tls {
         command.envs([("TLS_CERT", &tls.cert), ("TLS_KEY", &tls.key), ("NODE_EXTRA_CA_CERTS", &tls.cert)]);

@@ -3,13 +3,10 @@
 //!
 //! `LOGMESH_CUT_SECONDS=60` makes the test longer. Needs root, `ip` and `nft`.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Namespaces, Protocol, Record, SHORT_TIMEOUT, count, eventually, find_all,
     one_at_a_time, records, size_from_env, skip,
 };

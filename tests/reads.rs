@@ -3,21 +3,15 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-#[path = "reads/compare.rs"]
 mod compare;
-#[path = "reads/events.rs"]
 mod events;
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
 
-#[path = "reads/explore.rs"]
 mod explore;
-#[path = "reads/search.rs"]
 mod search;
 
 use serde_json::{Value, json};
 
-use harness::{Client, Mesh, Reply, now_nanos, one_at_a_time};
+use crate::harness::{Client, Mesh, Reply, now_nanos, one_at_a_time};
 
 /// Streams with their records: the labels, then for each record its age in seconds and its line.
 type Streams<'a> = &'a [(&'a [(&'a str, &'a str)], &'a [(u64, &'a str)])];

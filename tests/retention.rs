@@ -2,12 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use serde_json::{Value, json};
 
-use harness::{Client, LONG_TIMEOUT, Mesh, Reply, eventually, now_nanos, one_at_a_time, run_logmesh};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, eventually, now_nanos, one_at_a_time, run_logmesh};
 
 #[test]
 fn a_budget_deletes_only_the_oldest_hours_of_its_class() {

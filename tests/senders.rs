@@ -1,20 +1,13 @@
 //! Real senders for each protocol, against healthy nodes and against nodes that are killed. The tests print the table
 //! in `deploy/sending.md`.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-#[allow(dead_code, reason = "other tests use the other clients")]
-#[path = "clients/installed.rs"]
-mod installed;
-#[path = "senders/programs.rs"]
 mod programs;
-#[path = "senders/refusals.rs"]
 mod refusals;
 
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use harness::{LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time};
+use crate::harness::{LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time};
 use programs::{Delivery, SENDERS, Sender, Site};
 
 #[test]

@@ -1,12 +1,9 @@
 //! Live tails: a client connects to any node, and receives the new entries of all nodes that match its query, each
 //! once. Slow clients do not block others.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::time::{Duration, Instant};
 
-use harness::{
+use crate::harness::{
     LONG_TIMEOUT, Mesh, Protocol, Received, Record, SHORT_TIMEOUT, Tail, eventually, now_nanos, one_at_a_time, records,
     run_logmesh,
 };

@@ -1,15 +1,15 @@
 //! Limits of tenants and rules, on real nodes. Rates are far below the pushed amounts, so no test depends on speed.
 
-#[path = "tenants/fairness.rs"]
 mod fairness;
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
 
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use harness::{Client, Mesh, Node, NodePlan, Protocol, Reply, Tail, eventually, now_nanos, records, run_logmesh};
+use crate::harness::{
+    Client, Mesh, Node, NodePlan, Protocol, Reply, Tail, count, eventually, find_all, free_address, now_nanos, records,
+    run_logmesh,
+};
 use serde_json::{Value, json};
 
 #[test]
@@ -59,7 +59,7 @@ fn limits_are_refused_for_an_invalid_tenant() {
     let mesh = Mesh::start(1, &[]);
     let url = mesh.client(0).url("");
     let (status, _, errors) =
-        harness::run_logmesh(&["limits", "set", "bytes_per_second", "1", "--tenant", "a/b", "--node", &url]);
+        run_logmesh(&["limits", "set", "bytes_per_second", "1", "--tenant", "a/b", "--node", &url]);
     assert!(!status.success() && errors.contains("a tenant must have"), "{errors}");
 }
 
@@ -134,8 +134,8 @@ fn a_label_with_too_many_values_becomes_metadata() {
     assert_eq!(reply.status, 204);
     assert!(reply.header("logmesh-warning").unwrap().starts_with("label trace_id has too many values"));
     assert_eq!(read(client, "default", "series", r#"match[]={app="a"}"#).json()["data"].as_array().unwrap().len(), 11);
-    assert_eq!(harness::count(client, r#"{app="a"}"#), 500);
-    assert_eq!(harness::count(client, r#"{app="a"} | trace_id=~"t1|t499""#), 2);
+    assert_eq!(count(client, r#"{app="a"}"#), 500);
+    assert_eq!(count(client, r#"{app="a"} | trace_id=~"t1|t499""#), 2);
     assert_eq!(counter(client, r#"label_moved_records_total{tenant="default",label="trace_id"}"#), 490);
 }
 
@@ -167,7 +167,7 @@ fn a_new_node_applies_rules_to_its_first_push() {
     let reply = eventually(DEADLINE, "an open port", || client.post("/logmesh/v1/lines?app=a", &[], b"a@b.org").ok());
     assert_eq!(reply.status, 204);
     new.wait_ready();
-    harness::find_all(&client, r#"{app="a"}"#).assert_has(["[redacted]"]);
+    find_all(&client, r#"{app="a"}"#).assert_has(["[redacted]"]);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn rules_drop_and_redact_lines_metadata_and_labels() {
         let (app, mut records) = (format!("app{at}"), records(3));
         records.iter_mut().zip(lines).for_each(|(record, line)| record.line = line.to_owned());
         protocol.push_well(client, &app, &records);
-        let found = harness::find_all(client, &protocol.selector(&app));
+        let found = find_all(client, &protocol.selector(&app));
         found.assert_has(kept);
         found.assert_nothing_else(kept);
     }
@@ -216,7 +216,7 @@ fn rules_find_fields_by_name() {
 
 #[test]
 fn the_log_does_not_quote_rejected_records_that_rules_would_redact() {
-    let (directory, address) = (tempfile::tempdir().unwrap(), harness::free_address());
+    let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
     let arguments = vec!["--listen".to_owned(), format!("syslog+tcp://{address}")];
     let mut node = NodePlan { arguments, ..NodePlan::new(directory.path(), "a") }.start();
     node.wait_ready();

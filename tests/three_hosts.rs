@@ -3,12 +3,9 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use serde_json::Value;
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Protocol, Record, SHORT_TIMEOUT, count, eventually, find_all, one_at_a_time, records,
 };
 

@@ -1,18 +1,14 @@
 //! TLS and HTTP/2 with real clients, attacks on both, and their cost. `clients.rs` has the log shippers, and `page.rs` has
 //! the browser and OpenID Connect.
 
-#[path = "tls/attacks.rs"]
 mod attacks;
-#[path = "tls/cost.rs"]
 mod cost;
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use harness::{Certificate, Mesh, SHORT_TIMEOUT, eventually, one_at_a_time, run_logmesh};
+use crate::harness::{Certificate, Mesh, SHORT_TIMEOUT, binary, eventually, one_at_a_time, run_logmesh};
 
 #[test]
 fn commands_use_tls_and_tokens() {
@@ -27,7 +23,7 @@ fn commands_use_tls_and_tokens() {
     check(&["delete", "--list"], &flags, (0, ""));
     check(&["status", "--token", "wrong"], &flags, (1, "401"));
 
-    let mut tail = Command::new(env!("CARGO_BIN_EXE_logmesh"));
+    let mut tail = Command::new(binary());
     tail.args(["tail", r#"{job="push"} |= "BEGIN""#]).stdout(Stdio::piped());
     tail.env("LOGMESH_URL", &node).env("LOGMESH_CA", ca).env("LOGMESH_TOKEN", mesh.token("read"));
     let mut tail = tail.spawn().unwrap();

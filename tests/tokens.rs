@@ -1,10 +1,6 @@
 //! Access control: safe defaults, tokens and their revocation, tenants, and the audit trail.
 
-#[path = "tokens/abuse.rs"]
 mod abuse;
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-#[path = "tokens/routes.rs"]
 mod routes;
 
 use std::io::{Read, Write};
@@ -13,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Instant;
 
-use harness::{
-    Client, Mesh, Node, NodePlan, Protocol, Received, SHORT_TIMEOUT, Tail, eventually, one_at_a_time, records,
+use crate::harness::{
+    Client, Mesh, Node, NodePlan, Protocol, Received, SHORT_TIMEOUT, Tail, count, eventually, one_at_a_time, records,
     run_logmesh,
 };
 
@@ -163,7 +159,7 @@ fn a_token_that_cannot_read_deletes_without_a_preview() {
     mesh.client(0).post("/logmesh/v1/lines?a=b", &[], b"line").unwrap();
     for (flags, left) in [(&[][..], 1), (&["--yes"], 0)] {
         let (.., log) = run_logmesh(&[&["delete", "{a=`b`}", "--node", &node, "--token", &token], flags].concat());
-        assert_eq!(harness::count(&mesh.client(0), "{a=`b`}"), left, "{log}");
+        assert_eq!(count(&mesh.client(0), "{a=`b`}"), left, "{log}");
     }
 }
 

@@ -1,16 +1,14 @@
 //! Upgrades a mesh from the previous release to this one, one node at a time, and then downgrades one node. Clients
 //! push and query all the time.
 
-#[allow(dead_code, unused_imports, reason = "each test uses its part of the harness")]
-mod harness;
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 
-use harness::{
+use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Protocol, Record, count, eventually, find_all, now_nanos, one_at_a_time, records,
+    wait_event,
 };
 
 #[test]
@@ -60,7 +58,7 @@ fn check_new_features(mesh: &Mesh, records: usize) {
     eventually(LONG_TIMEOUT, "the policy reaches b", || {
         mesh.client(1).json("/logmesh/v1/retention")["assignments"].get(0).cloned()
     });
-    harness::wait_event(&mesh.client(0), "started", "a started");
+    wait_event(&mesh.client(0), "started", "a started");
     let forged = mesh.client(2).post("/logmesh/v1/lines?a=b", &[("x-scope-orgid", "logmesh:events")], b"forged");
     assert_eq!(forged.expect("the node answers").status, 400);
     let reply = mesh.client(0).get_with("/logmesh/v1/compare", &[("query", KEPT), ("by", "app"), ("of", "kept")]);

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use super::host::{Host, wait_count};
 use crate::harness::{Certificate, Client, LONG_TIMEOUT, eventually, free_address, one_at_a_time};
-use crate::host::{Host, wait_count};
 
 #[test]
 #[ignore = "needs kube-apiserver and etcd, for example from conda-forge; run it with make soak"]

@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::host::{Host, sources, wait_count};
 use crate::harness::{LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time, size_from_env};
-use crate::host::{Host, sources, wait_count};
 
 /// Even files are rotated by renaming, and odd ones by copying and truncating, while another thread writes to them. A line
 /// that is written between a copy and its truncation is in no file afterwards. All others must arrive.

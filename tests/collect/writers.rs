@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::host::{Host, Process};
+use super::host::{Host, Process};
 
 /// A program, and the streams in which its lines arrive.
 pub(crate) struct Writer<'a> {

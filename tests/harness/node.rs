@@ -291,7 +291,7 @@ fn without_settings(command: &mut Command) {
 }
 
 /// Returns the binary under test. `LOGMESH_TEST_BINARY` selects another one, such as an older release.
-fn binary() -> PathBuf {
+pub(crate) fn binary() -> PathBuf {
     std::env::var_os("LOGMESH_TEST_BINARY").map_or_else(|| PathBuf::from(env!("CARGO_BIN_EXE_logmesh")), PathBuf::from)
 }
 

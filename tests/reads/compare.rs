@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::harness::{Client, Mesh, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time, run_logmesh};
 use super::{SECOND, data, push};
+use crate::harness::{Client, Mesh, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time, run_logmesh};
 
 const PATH: &str = "/logmesh/v1/compare";
 const QUERY: &str = r#"{app="scorer"}"#;

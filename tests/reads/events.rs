@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use super::harness::{Mesh, one_at_a_time, wait_event};
+use crate::harness::{Mesh, one_at_a_time, wait_event};
 
 #[test]
 fn the_mesh_records_what_happens_to_its_members() {

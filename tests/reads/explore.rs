@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::harness::{Mesh, Reply, SHORT_TIMEOUT, eventually, one_at_a_time};
 use super::{SECOND, ask, push, shop};
+use crate::harness::{Mesh, Reply, SHORT_TIMEOUT, eventually, one_at_a_time};
 
 #[test]
 fn growing_counts_include_each_line_once() {

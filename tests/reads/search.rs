@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::harness::{Client, SHORT_TIMEOUT, one_at_a_time, run_logmesh};
 use super::{SECOND, push, shop};
+use crate::harness::{Client, SHORT_TIMEOUT, binary, one_at_a_time, run_logmesh};
 
 #[test]
 fn a_search_sends_each_line_once_and_in_order() {
@@ -81,7 +81,7 @@ fn the_command_reads_a_search_to_its_end_while_its_output_is_blocked() {
 /// Starts `logmesh query`. Returns it and its connection, on which the head of a successful response was sent.
 fn query_fake_node() -> (Child, TcpStream) {
     let node = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_logmesh"));
+    let mut command = Command::new(binary());
     command.args(["query", API, "--output", "raw", "--node", &node.local_addr().unwrap().to_string()]);
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let (mut socket, _) = node.accept().unwrap();

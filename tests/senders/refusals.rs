@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use super::programs::python;
 use crate::harness::{Client, LONG_TIMEOUT, Node, NodePlan, count, eventually, find_all, free_address, one_at_a_time};
-use crate::programs::python;
 
 #[test]
 fn equal_lines_of_one_second_survive_a_stop_and_stay_apart() {

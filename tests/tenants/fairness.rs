@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::harness::{Client, Mesh, Node, now_nanos, one_at_a_time};
 use super::{command, read};
+use crate::harness::{Client, Mesh, Node, now_nanos, one_at_a_time};
 
 #[test]
 #[ignore = "needs a quiet machine for 20 seconds; run it with make soak"]

@@ -190,7 +190,7 @@ fn statuses(answers: &[u8]) -> String {
 
 fn socket(mesh: &Mesh) -> TcpStream {
     let socket = TcpStream::connect(mesh.nodes[0].plan.http).expect("the node listens");
-    socket.set_read_timeout(Some(crate::SHORT_TIMEOUT)).expect("a time-out can be set");
+    socket.set_read_timeout(Some(super::SHORT_TIMEOUT)).expect("a time-out can be set");
     socket
 }
 

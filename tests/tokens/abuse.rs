@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::time::Duration;
 
+use super::{TOKENS, command, create};
 use crate::harness::{Client, LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, Tail, eventually, one_at_a_time};
-use crate::{TOKENS, command, create};
 
 #[test]
 fn reading_events_counts_for_the_tenants_of_the_token() {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::{Value, json};
 
-use super::harness::{Client, Mesh, now_nanos, one_at_a_time};
 use super::{TOKENS, command, create};
+use crate::harness::{Client, Mesh, now_nanos, one_at_a_time};
 
 #[test]
 fn every_route_answers_bad_tokens_as_documented() {

@@ -1,5 +1,5 @@
 //! Measures how fast queries process lines on one thread, in MB per second of CPU time. Prints a table. Run it with
-//! `cargo bench -p logmesh-logql --profile dev`. `LOGQL_BENCH_MB` sets the amount of data (64 by default).
+//! `cargo bench -p logmesh-logql`. `LOGQL_BENCH_MB` sets the amount of data (64 by default).
 
 use std::hint::black_box;
 use std::sync::Arc;

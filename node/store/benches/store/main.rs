@@ -1,6 +1,6 @@
 //! Measures the store: speed of commits, seals and scans, bytes written, and compression.
 //!
-//! `cargo bench --profile dev -p logmesh-store -- [MiB] [MiB per seal] [scans]`, by default 256, 16 and 4. CPU time is
+//! `cargo bench -p logmesh-store -- [MiB] [MiB per seal] [scans]`, by default 256, 16 and 4. CPU time is
 //! that of the whole process.
 
 mod logs;

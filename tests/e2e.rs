@@ -1,0 +1,33 @@
+//! The end-to-end tests, with one module for each topic. They share one binary, because each further binary would
+//! compile the harness and link the libraries again. `cargo test --workspace --test e2e reads::` runs one module.
+
+#[allow(dead_code, unused_imports, reason = "the benchmark uses the rest")]
+mod harness;
+mod installed;
+
+mod bad_clients;
+mod bounds;
+mod cancel;
+mod clients;
+mod clocks;
+mod collect;
+mod commands;
+mod damage;
+mod delete;
+mod disk;
+mod first_hour;
+mod joining;
+mod kill_in_turn;
+mod malformed;
+mod outsiders;
+mod page;
+mod partition;
+mod reads;
+mod retention;
+mod senders;
+mod tail;
+mod tenants;
+mod three_hosts;
+mod tls;
+mod tokens;
+mod upgrade;
