@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing packages for building Logmesh and running the demo, on Debian, Ubuntu and similar systems. Does not
-# install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, what `make web` needs.
+# install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web` or `lint`, what `make web` or `make lint-scripts` needs.
 # `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
 set -euo pipefail
 
@@ -13,7 +13,7 @@ need c++ build-essential
 need clang clang
 need ccache ccache
 need curl curl
-if [[ ${1:-} == tests || ${1:-} == web ]]; then
+if [[ ${1:-} == tests || ${1:-} == web || ${1:-} == lint ]]; then
     need node nodejs
     need npm npm
 fi
@@ -31,6 +31,11 @@ if [[ ${1:-} == tests ]]; then
     need chromium chromium
     need syslog-ng syslog-ng-core
     compgen -G '/usr/lib/syslog-ng/*/libhttp.so' >/dev/null || missing+=(syslog-ng-mod-http)
+fi
+if [[ ${1:-} == lint ]]; then
+    need git git
+    need shellcheck shellcheck
+    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
 fi
 if [[ ${1:-} == deb ]]; then
     need dpkg-shlibdeps dpkg-dev
