@@ -1,5 +1,5 @@
 # A tag such as v0.1.0 builds the Debian package, the archive and the image for x86-64 and arm64. It pushes the image and
-# drafts a release. A manual run only builds.
+# drafts a release, if the checks of ci.yaml pass. A manual run only checks and builds.
 name: release
 
 on:
@@ -15,6 +15,9 @@ defaults:
     shell: bash
 
 jobs:
+  checks:
+    uses: ./.github/workflows/ci.yaml
+
   build:
     strategy:
       matrix:
@@ -57,7 +60,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: build
+    needs: [checks, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
