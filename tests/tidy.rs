@@ -306,7 +306,7 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("handles", &["clock", "config"]),
     ("limits", &["config", "handles", "metrics"]),
     ("rules", &[]),
-    ("query", &["handles", "limits"]),
+    ("query", &["handles", "limits", "metrics"]),
     ("intake", &["clock", "config", "handles", "limits", "metrics", "rules"]),
     ("listen", &["config", "handles", "intake", "metrics", "tls"]),
     ("auth", &["clock", "config", "handles", "tls"]),

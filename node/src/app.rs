@@ -12,7 +12,7 @@ use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usag
 use crate::intake::Intake;
 use crate::limits::Limiter;
 use crate::metrics::Metrics;
-use crate::query::{Coordinator, Deleted, Feed};
+use crate::query::{Deleted, Feed, QueryService};
 
 /// The state of a running node.
 pub(crate) struct App {
@@ -22,7 +22,8 @@ pub(crate) struct App {
     pub(crate) auth: Option<Auth>,
     pub(crate) mesh: Mesh,
     pub(crate) store: Store,
-    pub(crate) coordinator: Coordinator,
+    /// Answers queries for the whole mesh.
+    pub(crate) queries: Arc<QueryService>,
     pub(crate) seen: watch::Receiver<Arc<Seen>>,
     pub(crate) metrics: Arc<Metrics>,
     /// The mesh-wide settings, which can change.

@@ -1,22 +1,40 @@
 //! Queries over the whole mesh: the node that receives a query coordinates it, and all nodes scan their own data.
+//! Callers use [`QueryService`]. This module must not know HTTP.
 
 mod admit;
+mod completeness;
 mod coordinate;
+mod counts;
+mod error;
+mod evaluate;
 mod fields;
+mod line;
 mod local;
 mod mask;
+mod overview;
+mod repeated;
 mod run;
+mod service;
+mod slices;
 mod tail;
 mod tenants;
 mod volume;
 mod wire;
 
 pub(crate) use admit::Admission;
-pub(crate) use coordinate::{Coordinator, QueryError, ScanResults};
+pub(crate) use completeness::require_complete;
+pub(crate) use coordinate::Coordinator;
+pub(crate) use counts::{Count, Histogram, Tally};
+pub(crate) use error::QueryError;
+pub(crate) use evaluate::{Evaluation, result_len};
 pub(crate) use fields::{Field, FieldTable};
-pub(crate) use local::{CancelOnDrop, Local};
+pub(crate) use line::{Around, Line, time_of_address};
+pub(crate) use local::Local;
 pub(crate) use mask::{Deleted, Masks, read_query};
+pub(crate) use overview::StreamSet;
+pub(crate) use service::{Cost, Evaluated, QueryService};
+pub(crate) use slices::{Progress, Slice, Sliced, Slices, nanos};
 pub(crate) use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent};
 pub(crate) use tenants::Scope;
-pub(crate) use volume::{Grouping, VolumeCell, VolumeMerge, VolumeQuery, VolumeSeries};
-pub(crate) use wire::{Ask, Listing, Outcome, PatternsQuery, Work, decode_ask, encode_answer, progress};
+pub(crate) use volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
+pub(crate) use wire::{Ask, PatternsQuery, decode_ask, encode_answer, progress};

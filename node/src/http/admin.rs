@@ -153,7 +153,7 @@ impl App {
         set_counter(&self.metrics.net_refused, net.connections_refused + net.handshakes_failed);
         set_counter(&self.metrics.frames_bytes_out, net.peers.values().map(|peer| peer.bytes_out).sum());
         set_counter(&self.metrics.frames_bytes_in, net.peers.values().map(|peer| peer.bytes_in).sum());
-        let local = &self.coordinator.local;
+        let local = &self.queries.coordinator.local;
         self.metrics.scans_running.set(number(local.running()));
         set_counter(&self.metrics.scans_cancelled, local.cancelled());
         let disk = self.store.disk();

@@ -42,7 +42,7 @@ impl Auth {
         let grant = row.as_ref().unwrap_or(&self.admin).verify(&token);
         if grant.is_none() && *app.join.borrow() == Join::Looking {
             // The token may be newer than this node's table. After a 401, shippers would drop their records.
-            app.refuse_while_looking()?;
+            app.queries.refuse_while_looking()?;
         }
         grant.ok_or_else(|| {
             unauthorized("this token is unknown, revoked or expired; ask an administrator for a new one")

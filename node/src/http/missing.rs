@@ -18,23 +18,6 @@ pub(super) fn fields_text(completeness: &Completeness) -> String {
     fields(completeness).iter().map(|(name, value)| format!(",\"{name}\":{value}")).collect()
 }
 
-/// Adds the completeness of one scan to that of an answer that needs several. Each node stays listed once.
-pub(super) fn combine(all: &mut Completeness, part: Completeness) {
-    all.complete &= part.complete;
-    all.evicted.extend(part.evicted);
-    all.unjoined = all.unjoined.take().or(part.unjoined);
-    for missing in part.missing {
-        match all.missing.iter_mut().find(|known| known.node == missing.node) {
-            Some(known) => {
-                known.included_until = known.included_until.min(missing.included_until);
-                // The scans may have missed the same batches.
-                known.at_least_batches = known.at_least_batches.max(missing.at_least_batches);
-            }
-            None => all.missing.push(missing),
-        }
-    }
-}
-
 fn to_json(missing: &MissingFrom) -> Value {
     let (reason, since) = match missing.reason {
         Reason::Away { since } => ("away", since),

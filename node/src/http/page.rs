@@ -16,8 +16,8 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::read::time_of_address;
 use super::refusal::Refused;
+use crate::query::time_of_address;
 
 /// `/` and `/mesh`
 pub(super) async fn index(headers: HeaderMap) -> Response {

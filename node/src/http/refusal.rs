@@ -8,6 +8,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 
 use crate::handles::policies::PolicyError;
+use crate::query::QueryError;
 
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +51,22 @@ impl From<PolicyError> for Refused {
     }
 }
 
+impl From<QueryError> for Refused {
+    fn from(error: QueryError) -> Self {
+        let (status, retry_after) = match error {
+            QueryError::Exceeded(exceeded) => return exceeded.into(),
+            QueryError::Invalid(_) => (StatusCode::BAD_REQUEST, None),
+            QueryError::Busy(_) => (StatusCode::TOO_MANY_REQUESTS, Some(QUERY_RETRY)),
+            QueryError::Looking => (StatusCode::SERVICE_UNAVAILABLE, Some(LOOKING_RETRY)),
+            QueryError::Stopping => (StatusCode::SERVICE_UNAVAILABLE, None),
+            QueryError::Incomplete(_) => (StatusCode::SERVICE_UNAVAILABLE, Some(QUERY_RETRY)),
+            QueryError::TimedOut(_) => (StatusCode::GATEWAY_TIMEOUT, None),
+            QueryError::Panicked => (StatusCode::INTERNAL_SERVER_ERROR, None),
+        };
+        Self { status, sentence: error.to_string(), retry_after }
+    }
+}
+
 impl fmt::Display for Refused {
     /// Prints the sentence.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -66,5 +83,32 @@ impl IntoResponse for Refused {
             headers.insert(RETRY_AFTER, HeaderValue::from(after.as_secs().max(1)));
         }
         response
+    }
+}
+
+/// Suggested delay before a client repeats a query that was refused because of a limit or missing records. A guess.
+const QUERY_RETRY: Duration = Duration::from_secs(5);
+/// Suggested delay while the node looks for the other nodes.
+const LOOKING_RETRY: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wrong_query_is_a_bad_request() {
+        for (error, status, retry_seconds) in [
+            (QueryError::Invalid(String::new()), 400, None),
+            (QueryError::Busy(String::new()), 429, Some(5)),
+            (QueryError::Panicked, 500, None),
+            (QueryError::Looking, 503, Some(1)),
+            (QueryError::Stopping, 503, None),
+            (QueryError::Incomplete(Vec::new()), 503, Some(5)),
+            (QueryError::TimedOut(Duration::ZERO), 504, None),
+        ] {
+            let refused = Refused::from(error.clone());
+            let found = (refused.status.as_u16(), refused.retry_after.map(|after| after.as_secs()));
+            assert_eq!(found, (status, retry_seconds), "{error:?}");
+        }
     }
 }

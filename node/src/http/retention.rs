@@ -38,7 +38,7 @@ pub(super) async fn list(State(app): State<SharedApp>) -> Result<Json<Value>, Re
 /// `POST /logmesh/v1/retention?class=…&keep=…&budget=…`
 pub(super) async fn define(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
     // A node that has not met its mesh could take an existing class for a new one.
-    app.refuse_while_looking()?;
+    app.queries.refuse_while_looking()?;
     let params = Params::read_known(&uri, &["class", "keep", "budget"])?;
     let row = move |replica: &Replica, _| {
         let name = params.required("class")?;

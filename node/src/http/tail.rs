@@ -34,7 +34,7 @@ use crate::app::{App, SharedApp};
 use crate::clock::Clock;
 use crate::handles::NodeState;
 use crate::limits::{Limit, Slot};
-use crate::query::{Follow, MeshTail, Outcome, TailEvent, Work};
+use crate::query::{Follow, MeshTail, TailEvent};
 
 /// `/loki/api/v1/tail`
 pub(super) async fn tail(
@@ -48,7 +48,7 @@ pub(super) async fn tail(
     let upgrade = upgrade.map_err(|_| {
         Refused::bad_request("this route needs a WebSocket: connect with ws:// and an Upgrade header, as logcli does")
     })?;
-    app.refuse_while_looking()?;
+    app.queries.refuse_while_looking()?;
     let slots = app.limiter.readers(&request.caller.scope()?.charged).start_tail()?;
     let Ok(permit) = app.tails.clone().try_acquire_owned() else {
         app.metrics.tails_refused.inc();
@@ -120,10 +120,14 @@ impl TailRequest {
     }
 
     fn plan(&self, start: Timestamp, direction: Direction, limit: u32) -> Result<Plan, Refused> {
-        let params = QueryParams::range(start, Timestamp::MAX, Duration::from_secs(1));
-        let params = QueryParams { direction, limit, ..params };
+        let params = open_ended(start, direction, limit);
         logql::plan(&self.expr, &params).map_err(|error| Refused::bad_request(error.to_string()))
     }
+}
+
+/// Returns the parameters of a log query from `start` on.
+fn open_ended(start: Timestamp, direction: Direction, limit: u32) -> QueryParams {
+    QueryParams { direction, limit, ..QueryParams::range(start, Timestamp::MAX, Duration::from_secs(1)) }
 }
 
 /// Serves one client until it disconnects or times out, or the node stops.
@@ -164,7 +168,7 @@ async fn follow(
     let part = plan.part().expect("a log query reads records").clone();
     // Start the tail before querying stored entries, so that no entry is missed in between. The buffer removes entries
     // that arrive twice.
-    let mut tail = app.coordinator.follow(Follow { tenant: request.tenant.clone(), part }).await;
+    let mut tail = app.queries.coordinator.follow(Follow { tenant: request.tenant.clone(), part }).await;
     let (buffer, last_query) = (Buffer::new(request.delay), (Completeness::default(), Instant::now()));
     let since = request.start;
     let mut session = Session { app, request, plan, since, buffer, last_query, last_message: Instant::now() };
@@ -254,23 +258,12 @@ impl Session<'_> {
 
     /// Queries the latest stored entries and adds them to the buffer, which ignores those that the client already has.
     async fn query_stored(&mut self, limit: u32) -> Result<(), String> {
-        let plan = self.request.plan(self.since, Direction::Backward, limit).map_err(|refused| refused.to_string())?;
-        let part = plan.part().expect("a log query reads records").clone();
         let scope = self.request.caller.scope().map_err(|refused| refused.to_string())?;
-        let results = self.app.query_mesh(&scope, Work::Part(part)).await;
-        let results = results.map_err(|refused| refused.to_string())?;
-        self.last_query = (results.completeness, Instant::now());
-        let merged = tokio::task::spawn_blocking(move || {
-            let mut merge = Merge::new(&plan);
-            for outcome in results.outcomes {
-                if let Outcome::Partial(partial) = outcome {
-                    merge.add(partial)?;
-                }
-            }
-            merge.finish()
-        });
-        let merged = merged.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-        if let QueryResult::Streams(streams) = merged {
+        let params = open_ended(self.since, Direction::Backward, limit);
+        let stored = self.app.queries.evaluate(&scope, &self.request.expr, &params).await;
+        let (result, completeness) = stored.map_err(|error| error.to_string())?;
+        self.last_query = (completeness, Instant::now());
+        if let QueryResult::Streams(streams) = result {
             let times = || streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp);
             if times().count() >= limit as usize {
                 // Later queries must not return the older entries that this limit has excluded.
@@ -284,7 +277,7 @@ impl Session<'_> {
     /// Updates the reasons why entries may be missing: the last query was incomplete, or the tail does not follow all
     /// nodes. Repeats an incomplete query once the tail follows all nodes.
     async fn update_warnings(&mut self, tail: &MeshTail) {
-        let not_followed = self.app.coordinator.not_followed(tail).await;
+        let not_followed = self.app.queries.coordinator.not_followed(tail).await;
         let (stored, at) = &self.last_query;
         if not_followed.complete && !stored.complete && at.elapsed() > QUERY_PAUSE {
             self.on_event(TailEvent::NodeAdded).await;

@@ -12,12 +12,12 @@ use logmesh_protocol::query::{Completeness, Peers, Query, ScanOrder, Step};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
-use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::admit::{Admission, Admitted, NoMemory};
+use super::error::QueryError;
 use super::local::Local;
 use super::tenants::Scope;
 use super::wire::{Answer, AnswerDecoder, AnswerError, Ask, Outcome, Scan, Scanned, Work, encode_ask};
@@ -44,42 +44,28 @@ pub(crate) struct Coordinator {
 
 /// The results of all scans of a query.
 #[derive(Default)]
-pub(crate) struct ScanResults {
+pub(super) struct ScanResults {
     /// The partial results of the nodes, not merged yet.
-    pub(crate) outcomes: Vec<Outcome>,
+    pub(super) outcomes: Vec<Outcome>,
     /// Whether data may be missing, and why.
-    pub(crate) completeness: Completeness,
+    pub(super) completeness: Completeness,
     /// Bytes of lines and columns that were read.
-    pub(crate) bytes: u64,
+    pub(super) bytes: u64,
     /// Rows that were read.
-    pub(crate) rows: u64,
+    pub(super) rows: u64,
     /// Rows that passed all filters.
-    pub(crate) rows_kept: u64,
+    pub(super) rows_kept: u64,
     /// Sealed blocks that were decompressed.
-    pub(crate) blocks: u64,
+    pub(super) blocks: u64,
     /// Number of nodes that took part.
-    pub(crate) nodes: u64,
+    pub(super) nodes: u64,
     /// The memory reserved for the results. `None` if the query needed no scan.
-    pub(crate) admitted: Option<Admitted>,
-}
-
-/// Why a query failed.
-#[derive(Debug, Error)]
-pub(crate) enum QueryError {
-    /// This node is stopping.
-    #[error("the node is stopping")]
-    Stopping,
-    /// The query failed for a reason that applies to every node, such as a limit.
-    #[error("{0}")]
-    Failed(String),
-    /// Other queries use the memory that this one needs.
-    #[error("{0}")]
-    Busy(String),
+    pub(super) admitted: Option<Admitted>,
 }
 
 impl Coordinator {
     /// Runs `work` for `scope` on all nodes that have its data.
-    pub(crate) async fn run(&self, scope: &Scope, work: Work, admitted: Admitted) -> Result<ScanResults, QueryError> {
+    pub(super) async fn run(&self, scope: &Scope, work: Work, admitted: Admitted) -> Result<ScanResults, QueryError> {
         let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
         let mut results = ScanResults::default();
         loop {
@@ -242,7 +228,7 @@ impl ScanResults {
         for (node, scanned) in scans {
             match scanned {
                 Ok(parts) => query.on_scan(node, self.add(parts)),
-                Err(Failure::Work(message)) => return Err(QueryError::Failed(message)),
+                Err(Failure::Work(message)) => return Err(QueryError::Invalid(message)),
                 Err(Failure::Busy(message)) => return Err(QueryError::Busy(message)),
                 Err(Failure::Unvouched) => query.on_unvouched(node),
                 Err(Failure::Silent(reason)) => debug!(%node, reason, "node did not answer a scan"),

@@ -28,7 +28,8 @@ pub(crate) struct Local {
     store: Store,
     scans: Arc<Semaphore>,
     counts: Arc<Counts>,
-    limiter: Arc<Limiter>,
+    /// The limits of tenants.
+    pub(super) limiter: Arc<Limiter>,
     /// The batches that this node accepts, for tails.
     pub(super) feed: Arc<Feed>,
     /// The current deletions.
@@ -43,11 +44,11 @@ struct Counts {
 }
 
 /// Cancels a computation when dropped, for example because the client has disconnected.
-pub(crate) struct CancelOnDrop(Interrupt);
+pub(super) struct CancelOnDrop(Interrupt);
 
 impl CancelOnDrop {
     /// Returns a guard that raises `interrupt`.
-    pub(crate) fn new(interrupt: Interrupt) -> Self {
+    pub(super) fn new(interrupt: Interrupt) -> Self {
         Self(interrupt)
     }
 }

@@ -45,7 +45,7 @@ use crate::intake::Intake;
 use crate::limits::Limiter;
 use crate::listen::{self, ListenError, Sockets};
 use crate::metrics::Metrics;
-use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks};
+use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks, QueryService};
 use crate::tls::{Acceptor, TlsError};
 
 /// A running node.
@@ -226,10 +226,10 @@ fn join(
         intake: Arc::new(intake),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
+        queries: Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, config.query.timeout)),
         config,
         mesh: mesh.clone(),
         store: store.clone(),
-        coordinator,
         seen: seen.clone(),
         metrics: metrics.clone(),
         join: joined,

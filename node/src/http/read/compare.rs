@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_logql::compare::{Comparison, LineSet, Report, SampleLimit, Samples, THRESHOLD};
+use logmesh_logql::compare::{LineSet, THRESHOLD};
 use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
 use serde_json::json;
@@ -11,7 +11,6 @@ use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
-use crate::query::{Outcome, Work};
 
 /// `/logmesh/v1/compare`
 pub(in super::super) async fn compare(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
@@ -19,25 +18,8 @@ pub(in super::super) async fn compare(State(app): State<SharedApp>, request: Htt
     let (sets, threshold) = (sets(&request)?, threshold(&request.params)?);
     let ignored = request.params.all("ignore").flat_map(|names| names.split(','));
     let ignored: Vec<String> = ignored.chain(request.params.first("by")).map(str::to_owned).collect();
-    let work = |limit| Work::Compare(Comparison { sets: sets.clone(), limit });
-    let nodes = 1 + app.seen.borrow().view.peers.values().filter(|peer| peer.live).count();
-    let mut results = app.query_mesh(&request.scope, work(SampleLimit::first(nodes))).await?;
-    let mut scans = 1;
-    let samples = loop {
-        let parts = std::mem::take(&mut results.outcomes).into_iter().filter_map(samples_of);
-        let samples = app.run_blocking(move || Samples::merge(parts)).await?;
-        let Some(limit) = samples.next_limit().filter(|_| scans < SCANS_MAX) else { break samples };
-        // The results hold a permit to run a query, which the next scan may need.
-        drop((results, samples));
-        results = app.scan_mesh(&request.scope, work(limit)).await?;
-        scans += 1;
-    };
-    let report = app.run_blocking(move || Report::new(&samples, threshold, &ignored)).await?;
-    request.answer(&json!(report).to_string(), &results.completeness)
-}
-
-fn samples_of(outcome: Outcome) -> Option<Samples> {
-    if let Outcome::Samples(samples) = outcome { Some(samples) } else { None }
+    let report = app.queries.compare(&request.scope, sets, threshold, ignored).await?;
+    request.answer(&json!(report.result).to_string(), &report.completeness)
 }
 
 /// Returns the selection and the baseline.
@@ -94,6 +76,3 @@ fn threshold(params: &Params) -> Result<f64, Refused> {
     let threshold = text.parse().ok().filter(|number| (0.0..f64::INFINITY).contains(number));
     threshold.ok_or_else(|| Refused::bad_request("parameter threshold: must be a number from 0 up, such as 0.1"))
 }
-
-/// Maximum scans for one comparison. After these, it uses the samples as they are, even if they could be larger.
-const SCANS_MAX: usize = 4;

@@ -1,25 +1,21 @@
-//! `counts/{kind}`: counts of levels, field values and percentiles, as a result that grows while the query runs.
-//!
-//! Each slice of the time range is an ordinary metric query, newest first. Its line of JSON has the whole result so far.
+//! `counts/{kind}`: counts of levels, field values and percentiles. Each line of JSON has the whole result so far.
 
-mod tally;
-
-use std::time::Instant;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use axum::body::Bytes;
 use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::response::Response;
-use logmesh_logql::{self as logql, Direction, EvalError, LogExpr};
-use serde_json::json;
+use logmesh_logql as logql;
+use logmesh_protocol::time::TimeRange;
+use serde_json::{Value, json};
 
-use self::tally::{Tally, in_terms_of_counts};
-use super::super::missing;
 use super::super::refusal::Refused;
-use super::repeated::repeated;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
-use super::slices::{Sliced, Slices, nanos, respond};
+use super::slices::{line, respond};
 use crate::app::SharedApp;
-use crate::query::Work;
+use crate::query::{Count, Histogram, Slice, Tally, nanos};
 
 /// `/logmesh/v1/counts/{kind}`
 pub(in super::super) async fn counts(
@@ -32,55 +28,69 @@ pub(in super::super) async fn counts(
     if range.start == range.end {
         return Err(Refused::bad_request("the time range is empty"));
     }
-    let (tally, log) = (Tally::read(&kind, &request, range)?, request.log_query()?);
-    let slices = Slices::new(range, Direction::Backward, tally.step_nanos());
-    respond(app.clone(), Count { app, request, log, tally, slices }).await
+    let (tally, log) = (empty_tally(&kind, &request, range)?, request.log_query()?);
+    respond(&request, app.queries.count(request.scope.clone(), log, range, tally), print).await
 }
 
-/// A running count.
-struct Count {
-    app: SharedApp,
-    request: ReadRequest,
-    log: LogExpr,
-    tally: Tally,
-    slices: Slices,
-}
-
-impl Sliced for Count {
-    async fn next_line(self) -> Result<(Bytes, Option<Self>), Refused> {
-        let count = self.add_slice().await?;
-        let (slices, is_done) = (&count.slices, count.slices.is_done());
-        if is_done && !slices.completeness.complete {
-            count.app.metrics.queries_incomplete.inc();
+/// Returns the empty result that a request asks for.
+fn empty_tally(kind: &str, request: &ReadRequest, range: TimeRange) -> Result<Tally, Refused> {
+    Ok(match kind {
+        "levels" => Tally::Levels { step_nanos: step_nanos(request, range)?, lines: BTreeMap::new() },
+        "values" => {
+            let (field, limit) = (field(request)?.to_owned(), request.limit(VALUES_LIMIT)? as usize);
+            Tally::Values { field, limit, lines: BTreeMap::new() }
         }
-        let mut line = json!({
-            "data": count.tally.to_json(),
-            "progress": slices.progress(),
-            "counted_from": slices.next().end.as_nanos().to_string(),
-            "bytes": if count.request.scope.shows_cost() { slices.bytes } else { 0 },
-            "done": is_done,
-            "complete": slices.completeness.complete,
-        });
-        missing::fields(&slices.completeness).into_iter().for_each(|(name, value)| line[name] = value);
-        Ok((format!("{line}\n").into(), (!is_done).then_some(count)))
+        "percentiles" => Tally::Percentiles { stages: unwrap_stages(request)?, numbers: Histogram::default() },
+        _ => return Err(Refused::new(StatusCode::NOT_FOUND, "there are counts of levels, values and percentiles")),
+    })
+}
+
+fn step_nanos(request: &ReadRequest, range: TimeRange) -> Result<u64, Refused> {
+    let step = u64::try_from(request.step(&range)?.as_nanos()).unwrap_or(u64::MAX);
+    let (points, max) = (nanos(range).div_ceil(step), logql::POINTS_MAX);
+    if points > max { Err(bad_request(logql::PlanError::PointsMax { points, max })) } else { Ok(step) }
+}
+
+fn field(request: &ReadRequest) -> Result<&str, Refused> {
+    let name = request.params.required("field")?;
+    if name.starts_with(|c: char| c.is_ascii_digit()) || name.contains(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+    {
+        return Err(Refused::bad_request("parameter field: must be a name of letters, digits and _, such as status"));
+    }
+    Ok(name)
+}
+
+fn unwrap_stages(request: &ReadRequest) -> Result<String, Refused> {
+    let field = field(request)?;
+    match request.params.first("unit") {
+        None | Some("number") => Ok(format!("| unwrap {field} | __error__=\"\"")),
+        Some(unit @ ("duration" | "bytes")) => Ok(format!("| unwrap {unit}({field}) | __error__=\"\"")),
+        Some(_) => Err(Refused::bad_request("parameter unit: must be number, duration or bytes")),
     }
 }
 
-impl Count {
-    async fn add_slice(mut self) -> Result<Self, Refused> {
-        let (app, slice, begun) = (self.app.clone(), self.slices.next(), Instant::now());
-        let plan = self.tally.plan(&self.log, slice)?;
-        let part = plan.part().expect("a range aggregation reads records");
-        let scope = &self.request.scope;
-        let repeated = if self.tally.counts_lines() { repeated(&app, scope, part).await } else { None };
-        let results = match app.scan_mesh(scope, Work::Part(part.clone())).await {
-            Err(error) if error == bad_request(EvalError::ValuesMax(logql::VALUES_MAX)) && nanos(slice) > 1 => {
-                self.slices.shorten();
-                return Ok(self);
-            }
-            results => results.map_err(in_terms_of_counts)?,
-        };
-        self.slices.advance(&self.request, &results, begun.elapsed())?;
-        app.run_blocking(move || self.tally.add(&plan, results.outcomes, repeated.as_ref()).map(|()| self)).await?
+fn print(Slice { query, progress, .. }: Slice<'_, Count>) -> Bytes {
+    let others = format!(",\"counted_from\":\"{}\",\"bytes\":{}", progress.next.end.as_nanos(), progress.cost.bytes);
+    line(&to_json(query.tally()).to_string(), &others, progress).into()
+}
+
+/// Returns the field `data` of a line.
+fn to_json(tally: &Tally) -> Value {
+    match tally {
+        Tally::Levels { step_nanos, lines } => json!({ "step": *step_nanos as f64 / 1e9, "levels": lines }),
+        Tally::Values { limit, lines, .. } => most_frequent(lines, *limit),
+        Tally::Percentiles { numbers, .. } => {
+            let [p50, p95, p99, max] = [50, 95, 99, 100].map(|percent| numbers.percentile(percent));
+            json!({ "lines": numbers.count(), "p50": p50, "p95": p95, "p99": p99, "max": max })
+        }
     }
 }
+
+fn most_frequent(lines: &BTreeMap<String, u64>, limit: usize) -> Value {
+    let mut values: Vec<(&String, &u64)> = lines.iter().filter(|(value, _)| !value.is_empty()).collect();
+    values.sort_by_key(|(_, count)| Reverse(**count));
+    json!({ "lines": lines.values().sum::<u64>(), "distinct": values.len(), "values": values[..limit.min(values.len())] })
+}
+
+/// Default number of values in an answer.
+const VALUES_LIMIT: u32 = 10;

@@ -11,16 +11,14 @@ use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
 use super::labels::texts_of;
-use super::queries::read_streams;
 use super::request::{HOUR, HttpRequest, ReadRequest};
 use crate::app::{App, SharedApp};
-use crate::query::Listing;
 
 /// `/logmesh/v1/check`
 pub(in super::super) async fn check(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
     let query = query_of(&request)?.to_owned();
-    let answer = app.run_blocking(move || {
+    let answer = app.queries.run_blocking(move || {
         let Some(logql::Diagnosis { message, span, suggestion }) = logql::diagnose(&query) else {
             return json!({ "valid": true });
         };
@@ -92,10 +90,8 @@ async fn candidates(
     let (kind, (texts, completeness)) = match cursor.expected {
         Expected::Other => return Ok(Default::default()),
         Expected::Function => return Ok((Kind::Function.items(logql::function_names()), Completeness::default())),
-        Expected::Label => (Kind::Label, texts_of(app, request, selectors, Listing::Names).await?),
-        Expected::LabelValue(name) => {
-            (Kind::Value, texts_of(app, request, selectors, Listing::Values(name.to_owned())).await?)
-        }
+        Expected::Label => (Kind::Label, texts_of(app, request, selectors, None).await?),
+        Expected::LabelValue(name) => (Kind::Value, texts_of(app, request, selectors, Some(name.to_owned())).await?),
         Expected::Stage | Expected::Field => (Kind::Field, sample(app, request, &cursor.scope, None).await?),
         Expected::FieldValue(name) => (Kind::Value, sample(app, request, &cursor.scope, Some(name)).await?),
     };
@@ -111,10 +107,10 @@ async fn sample(
     query: &str,
     field: Option<&str>,
 ) -> Result<(BTreeSet<String>, Completeness), Refused> {
-    let Ok(expr @ Expr::Log(_)) = logql::parse(query) else { return Ok(Default::default()) };
+    let Ok(Expr::Log(log)) = logql::parse(query) else { return Ok(Default::default()) };
     let range = request.range(HOUR)?;
     let params = QueryParams { limit: SAMPLE_LINES, ..QueryParams::range(range.start, range.end, HOUR) };
-    let (streams, completeness) = read_streams(app, &request.scope, &expr, &params).await?;
+    let (streams, completeness) = app.queries.read_streams(&request.scope, log, &params).await?;
     let texts = streams.iter().flat_map(pairs).filter_map(|(name, value)| match field {
         Some(field) => (name == field).then_some(value),
         None => Some(name),

@@ -2,15 +2,15 @@
 
 use axum::extract::{Path, State};
 use axum::response::Response;
-use logmesh_logql::{self as logql, Expr, Merge, QueryParams, QueryResult, Stage};
+use logmesh_logql::QueryParams;
 use logmesh_protocol::query::Completeness;
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
-use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
+use super::request::{HOUR, HttpRequest, ReadRequest};
 use crate::app::{App, SharedApp};
 use crate::limits::Limit;
-use crate::query::{Field, FieldTable, Outcome, Work};
+use crate::query::{Field, FieldTable};
 
 /// `/loki/api/v1/detected_fields`
 pub(in super::super) async fn detected_fields(
@@ -58,34 +58,8 @@ async fn table(app: &App, request: &ReadRequest) -> Result<(FieldTable, Complete
         lines => lines.unwrap_or(LINE_LIMIT.min(entries_max)),
     };
     request.readers.check_entries("line_limit", line_limit)?;
-    let parsers = parsers(&log.stages);
     let params = QueryParams { limit: line_limit, ..QueryParams::range(range.start, range.end, step) };
-    let plan = logql::plan(&Expr::Log(log), &params).map_err(bad_request)?;
-    let Some(part) = plan.part() else { return Ok((FieldTable::default(), Completeness::default())) };
-    let results = app.query_mesh(&request.scope, Work::Part(part.clone())).await?;
-    let completeness = results.completeness;
-    let table = app.run_blocking(move || {
-        let mut merge = Merge::new(&plan);
-        for outcome in results.outcomes {
-            if let Outcome::Partial(partial) = outcome {
-                merge.add(partial).map_err(|error| error.to_string())?;
-            }
-        }
-        match merge.finish().map_err(|error| error.to_string())? {
-            QueryResult::Streams(streams) => FieldTable::of(&streams, &parsers),
-            QueryResult::Matrix(_) | QueryResult::Vector(_) | QueryResult::Scalar { .. } => Ok(FieldTable::default()),
-        }
-    });
-    Ok((table.await?.map_err(bad_request)?, completeness))
-}
-
-/// Returns the parsers among `json` and `logfmt` that a query uses, or both if it uses no parser at all.
-fn parsers(stages: &[Stage]) -> Vec<&'static str> {
-    let json = stages.iter().any(|stage| matches!(stage, Stage::Json(_)));
-    let logfmt = stages.iter().any(|stage| matches!(stage, Stage::Logfmt { .. }));
-    let others = stages.iter().any(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Unpack));
-    let named = [("json", json), ("logfmt", logfmt)].into_iter();
-    named.filter(|(_, is_named)| *is_named || !(json || logfmt || others)).map(|(name, _)| name).collect()
+    Ok(app.queries.fields(&request.scope, log, &params).await?.into_parts())
 }
 
 /// Default maximum number of fields in an answer, or of values if the request is for a single field.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
-use crate::query::{Outcome, PatternsQuery, Work};
+use crate::query::PatternsQuery;
 
 /// `/loki/api/v1/patterns`
 pub(in super::super) async fn patterns(
@@ -22,25 +22,14 @@ pub(in super::super) async fn patterns(
     }
     let range = request.range(HOUR)?;
     let step = request.step(&range)?;
-    let results = app.query_mesh(&request.scope, Work::Patterns(PatternsQuery { range, step, query })).await?;
-    let merged = app.run_blocking(move || {
-        let parts = results.outcomes.into_iter().filter_map(|outcome| match outcome {
-            Outcome::Patterns(part) => Some(part),
-            Outcome::Partial(_)
-            | Outcome::Streams(_)
-            | Outcome::Texts(_)
-            | Outcome::Volume(_)
-            | Outcome::Samples(_) => None,
-        });
-        logql::merge_patterns(parts.collect())
-    });
-    let patterns: Vec<Value> = merged
-        .await?
+    let found = app.queries.patterns(&request.scope, PatternsQuery { range, step, query }).await?;
+    let patterns: Vec<Value> = found
+        .result
         .into_iter()
         .take(PATTERNS_LIMIT)
         .map(|one| json!({ "pattern": one.pattern, "samples": one.samples }))
         .collect();
-    request.answer(&json!(patterns).to_string(), &results.completeness)
+    request.answer(&json!(patterns).to_string(), &found.completeness)
 }
 
 /// Maximum patterns in an answer. Less frequent patterns are left out. A guess; no user interface shows this many.

@@ -5,14 +5,13 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_logql as logql;
-use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde_json::{Map, Value, json};
 
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
-use crate::app::{App, SharedApp};
-use crate::query::{Grouping, Outcome, VolumeCell, VolumeMerge, VolumeQuery, VolumeSeries, Work};
+use crate::app::SharedApp;
+use crate::query::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
 
 /// `/loki/api/v1/index/stats`
 pub(in super::super) async fn index_stats(
@@ -27,7 +26,7 @@ pub(in super::super) async fn index_stats(
         step: None,
         grouping: Grouping::Streams,
     };
-    let (series, completeness) = run_volume_query(&app, &request, query).await?;
+    let (series, completeness) = app.queries.volume(&request.scope, query).await?.into_parts();
     let whole = series.iter().map(total).fold(VolumeCell::default(), VolumeCell::plus);
     let fields =
         json!({ "streams": series.len(), "chunks": whole.chunks, "entries": whole.entries, "bytes": whole.bytes });
@@ -38,7 +37,8 @@ pub(in super::super) async fn index_stats(
 pub(in super::super) async fn volume(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
     let (range, limit) = (request.range(HOUR)?, request.limit(VOLUME_LIMIT)?);
-    let (series, completeness) = run_volume_query(&app, &request, parse_volume_query(&request, range, None)?).await?;
+    let (series, completeness) =
+        app.queries.volume(&request.scope, parse_volume_query(&request, range, None)?).await?.into_parts();
     let sample = |one: &VolumeSeries| json!({ "metric": metric(one), "value": [seconds(range.end), total(one).bytes.to_string()] });
     let result: Vec<Value> = largest(series, limit).iter().map(sample).collect();
     request.readers.check_listed(result.len())?;
@@ -63,7 +63,7 @@ pub(in super::super) async fn volume_range(
         return Err(Refused::bad_request(message));
     }
     let (series, completeness) =
-        run_volume_query(&app, &request, parse_volume_query(&request, range, Some(step))?).await?;
+        app.queries.volume(&request.scope, parse_volume_query(&request, range, Some(step))?).await?.into_parts();
     let points = |one: &VolumeSeries| {
         let point = |(at, cell): &(u32, VolumeCell)| {
             json!([seconds(range.start.saturating_add(step.saturating_mul(*at))), cell.bytes.to_string()])
@@ -108,24 +108,6 @@ fn selector(request: &ReadRequest) -> Result<Option<(String, Vec<String>)>, Refu
     names.sort_unstable();
     names.dedup();
     Ok(Some((text.to_owned(), names)).filter(|(_, names)| !names.is_empty()))
-}
-
-async fn run_volume_query(
-    app: &App,
-    request: &ReadRequest,
-    query: VolumeQuery,
-) -> Result<(Vec<VolumeSeries>, Completeness), Refused> {
-    let results = app.query_mesh(&request.scope, Work::Volume(query.clone())).await?;
-    let merged = app.run_blocking(move || {
-        let mut merge = VolumeMerge::new(&query);
-        for outcome in results.outcomes {
-            if let Outcome::Volume(series) = outcome {
-                merge.add_series(series)?;
-            }
-        }
-        Ok::<_, String>(merge.finish())
-    });
-    Ok((merged.await?.map_err(bad_request)?, results.completeness))
 }
 
 /// Returns the `limit` largest series, largest first.

@@ -4,10 +4,11 @@ use logmesh_logql::{Part, Partial, Repeated, Source};
 use logmesh_protocol::rows::Rows;
 use tracing::debug;
 
-use super::super::refusal::Refused;
-use super::request::bad_request;
-use crate::app::App;
-use crate::query::{Listing, Outcome, ScanResults, Scope, Work};
+use super::coordinate::ScanResults;
+use super::error::QueryError;
+use super::service::QueryService;
+use super::tenants::Scope;
+use super::wire::{Listing, Outcome, Work};
 
 /// Returns the entries that the result of `part` counts too often, because several nodes have received them. Each node
 /// already ignores duplicates among its own entries.
@@ -15,28 +16,36 @@ use crate::query::{Listing, Outcome, ScanResults, Scope, Work};
 /// Searches for these entries separately for each range aggregation of the query. Gives up on an aggregation if a scan
 /// fails, or if more than [`ENTRIES_MAX`] entries or [`RANGES_MAX`] time ranges would have to be compared. The query may
 /// then count some entries twice.
-pub(super) async fn repeated(app: &App, scope: &Scope, part: &Part) -> Option<Rows> {
-    if !app.seen.borrow().view.peers.values().any(|peer| peer.live) {
+///
+/// Call this before the scan of `part`. In the opposite order, the search could find entries that arrived after the scan,
+/// and their number would be subtracted from a result that does not include them.
+pub(super) async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Option<Rows> {
+    if service.live_nodes() == 1 {
         return None;
     }
     let mut repeated = Repeated::default();
     for source in part.sources() {
-        if let Err(reason) = add(app, scope, &source, &mut repeated).await {
+        if let Err(reason) = add(service, scope, &source, &mut repeated).await {
             debug!(%reason, "search for duplicates failed; the query may count entries twice");
         }
     }
     repeated.into_rows()
 }
 
-async fn add(app: &App, scope: &Scope, source: &Source, repeated: &mut Repeated) -> Result<(), Refused> {
+async fn add(
+    service: &QueryService,
+    scope: &Scope,
+    source: &Source,
+    repeated: &mut Repeated,
+) -> Result<(), QueryError> {
     let (range, selectors) = (source.range(), vec![source.selector()]);
-    let streams = app.scan_mesh(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?;
+    let streams = service.scan(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?;
     if !has_shared_streams(&streams) {
         return Ok(());
     }
     // Drop the results before the next scan. They hold a permit to run a query, and the next scan needs a permit, too.
     drop(streams);
-    let activity = app.scan_mesh(scope, Work::Part(source.activity().map_err(bad_request)?)).await?;
+    let activity = service.scan(scope, Work::Part(source.activity().map_err(QueryError::invalid)?)).await?;
     let (ranges, entries) = source.shared(&partials(activity));
     if entries > u64::from(ENTRIES_MAX) || ranges.len() > RANGES_MAX {
         debug!(entries, ranges = ranges.len(), "too many entries to compare; the query may count entries twice");
@@ -44,7 +53,7 @@ async fn add(app: &App, scope: &Scope, source: &Source, repeated: &mut Repeated)
     }
     for range in ranges {
         let entries =
-            app.scan_mesh(scope, Work::Part(source.entries(range, ENTRIES_MAX).map_err(bad_request)?)).await?;
+            service.scan(scope, Work::Part(source.entries(range, ENTRIES_MAX).map_err(QueryError::invalid)?)).await?;
         repeated.add(partials(entries));
     }
     Ok(())

@@ -1,0 +1,183 @@
+//! Counts of levels, field values and percentiles, as a result that grows while the query runs.
+//!
+//! Each slice of the time range is an ordinary metric query, newest first. The sum does not depend on the slicing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use logmesh_logql::{
+    self as logql, Direction, EvalError, LogExpr, Partial, Plan, QueryParams, QueryResult, SeriesPoints, Summary,
+};
+use logmesh_protocol::rows::Rows;
+use logmesh_protocol::time::TimeRange;
+
+use super::error::QueryError;
+use super::evaluate::merge;
+use super::service::QueryService;
+use super::slices::{Cursor, Sliced, Slices, nanos};
+use super::tenants::Scope;
+use super::wire::Outcome;
+
+/// A running count.
+pub(crate) struct Count {
+    log: LogExpr,
+    range: TimeRange,
+    tally: Tally,
+}
+
+/// The result so far.
+pub(crate) enum Tally {
+    /// Lines by level and step.
+    Levels { step_nanos: u64, lines: BTreeMap<String, Vec<u64>> },
+    /// Lines by the value of a field. Lines without the field have the empty value. The caller shows `limit` values.
+    Values { field: String, limit: usize, lines: BTreeMap<String, u64> },
+    /// The numbers that `stages` unwrap.
+    Percentiles { stages: String, numbers: Histogram },
+}
+
+impl QueryService {
+    /// Adds the lines of `log` in `range` to `tally`, slice by slice. The range must not be empty.
+    pub(crate) fn count(self: &Arc<Self>, scope: Scope, log: LogExpr, range: TimeRange, tally: Tally) -> Slices<Count> {
+        let step_nanos = if let Tally::Levels { step_nanos, .. } = tally { step_nanos } else { 1 };
+        Slices::new(
+            self.clone(),
+            scope,
+            Cursor::new(range, Direction::Backward, step_nanos),
+            Count { log, range, tally },
+        )
+    }
+}
+
+impl Count {
+    /// Returns the sum of all slices so far.
+    pub(crate) fn tally(&self) -> &Tally {
+        &self.tally
+    }
+}
+
+impl Sliced for Count {
+    type Output = ();
+
+    fn plan(&self, slice: TimeRange) -> Result<Plan, QueryError> {
+        let Self { log, tally, .. } = self;
+        // A log query returns lines with errors, so they count, too.
+        let log = format!("{log}{}", if log.stages.is_empty() { "" } else { " | drop __error__, __error_details__" });
+        let by = |label: &str, step: u64| (format!("sum by ({label}) (count_over_time({log} [{step}ns]))"), step);
+        let whole = nanos(slice);
+        let (text, step) = match tally {
+            Tally::Levels { step_nanos, .. } => by(LEVEL, whole.min(*step_nanos)),
+            Tally::Values { field, .. } => by(field, whole),
+            Tally::Percentiles { stages, .. } => {
+                (format!("quantile_over_time(0.5, {log} {stages} [{whole}ns]) by ()"), whole)
+            }
+        };
+        // A point includes its own nanosecond, but a slice excludes its end.
+        let point = |nanos: u64| slice.start.saturating_add(Duration::from_nanos(nanos - 1));
+        let params = QueryParams::range(point(step), point(whole), Duration::from_nanos(step));
+        let params = QueryParams { series_max: DISTINCT_MAX, ..params };
+        logql::plan(&logql::parse(&text).map_err(QueryError::invalid)?, &params).map_err(QueryError::invalid)
+    }
+
+    fn add(&mut self, plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>) -> Result<(), QueryError> {
+        let series = |outcomes| match merge(plan, outcomes, repeated) {
+            Ok(QueryResult::Matrix(series)) => Ok(series),
+            Ok(QueryResult::Streams(_) | QueryResult::Vector(_) | QueryResult::Scalar { .. }) => Ok(Vec::new()),
+            Err(error) => Err(in_terms_of_counts(QueryError::invalid(error))),
+        };
+        match &mut self.tally {
+            Tally::Levels { step_nanos, lines } => add_levels(lines, self.range, *step_nanos, series(outcomes)?),
+            Tally::Values { field, lines, .. } => add_values(lines, field, series(outcomes)?)?,
+            Tally::Percentiles { numbers, .. } => outcomes.iter().for_each(|outcome| numbers.add_outcome(outcome)),
+        }
+        Ok(())
+    }
+
+    fn subtracts_repeated(&self) -> bool {
+        !matches!(self.tally, Tally::Percentiles { .. })
+    }
+
+    fn on_failed_scan(&self, slice: TimeRange, error: QueryError) -> Result<(), QueryError> {
+        let is_too_long = error.is(&EvalError::ValuesMax(logql::VALUES_MAX)) && nanos(slice) > 1;
+        if is_too_long { Ok(()) } else { Err(in_terms_of_counts(error)) }
+    }
+}
+
+/// Replaces the error about too many series, because the client did not write the metric query.
+fn in_terms_of_counts(error: QueryError) -> QueryError {
+    if error.is(&EvalError::SeriesMax(DISTINCT_MAX)) { QueryError::invalid(TOO_MANY) } else { error }
+}
+
+fn add_levels(lines: &mut BTreeMap<String, Vec<u64>>, range: TimeRange, step_nanos: u64, series: Vec<SeriesPoints>) {
+    for SeriesPoints { labels, points } in series {
+        let level = labels.value(LEVEL).filter(|level| lines.len() < LEVELS_MAX || lines.contains_key(*level));
+        let steps = lines.entry(level.unwrap_or("unknown").to_owned()).or_default();
+        steps.resize(nanos(range).div_ceil(step_nanos) as usize, 0);
+        for (end, count) in points {
+            steps[(nanos(TimeRange { end, ..range }) / step_nanos) as usize] += count as u64;
+        }
+    }
+}
+
+fn add_values(lines: &mut BTreeMap<String, u64>, field: &str, series: Vec<SeriesPoints>) -> Result<(), QueryError> {
+    for SeriesPoints { labels, points } in series {
+        let count: u64 = points.iter().map(|(_, count)| *count as u64).sum();
+        *lines.entry(labels.value(field).unwrap_or_default().to_owned()).or_default() += count;
+    }
+    if lines.len() > DISTINCT_MAX as usize || lines.keys().map(String::len).sum::<usize>() > DISTINCT_BYTES_MAX {
+        return Err(QueryError::invalid(TOO_MANY));
+    }
+    Ok(())
+}
+
+/// Numbers in buckets that are less than 1 % wide. Each bucket has its count and its greatest number.
+#[derive(Default)]
+pub(crate) struct Histogram(BTreeMap<i64, (u64, f64)>);
+
+impl Histogram {
+    fn add_outcome(&mut self, outcome: &Outcome) {
+        let Outcome::Partial(Partial::Metric { leaves }) = outcome else { return };
+        for pane in leaves.iter().flatten().flat_map(|series| &series.panes) {
+            if let Summary::Values(numbers) = &pane.summary {
+                numbers.iter().for_each(|number| self.add(*number, 1));
+            } else if let Summary::Distribution(numbers) = &pane.summary {
+                numbers.weighted().for_each(|(number, times)| self.add(number, times));
+            }
+        }
+    }
+
+    fn add(&mut self, number: f64, times: u64) {
+        if !number.is_finite() {
+            return;
+        }
+        let size = (number.abs().to_bits() >> DROPPED_BITS) as i64;
+        let (count, greatest) = self.0.entry(if number < 0.0 { -size } else { size }).or_insert((0, number));
+        *count += times;
+        *greatest = greatest.max(number);
+    }
+
+    /// Returns how many numbers there are.
+    pub(crate) fn count(&self) -> u64 {
+        self.0.values().map(|(count, _)| count).sum()
+    }
+
+    /// Returns the number that `percent` of all numbers do not exceed, or `None` if there are no numbers.
+    pub(crate) fn percentile(&self, percent: u64) -> Option<f64> {
+        let (all, mut below) = (self.count(), 0);
+        self.0.values().find_map(|(count, greatest)| {
+            below += count;
+            (below * 100 >= all * percent).then_some(*greatest)
+        })
+    }
+}
+
+const TOO_MANY: &str = "the field has too many different values; select fewer lines";
+const LEVEL: &str = "detected_level";
+/// Maximum different levels, because clients can invent their own. Further ones count as unknown.
+const LEVELS_MAX: usize = 32;
+/// Maximum different values of a field. A count that finds more fails.
+const DISTINCT_MAX: u32 = logql::INNER_SERIES_MAX;
+/// Maximum total size of these values.
+const DISTINCT_BYTES_MAX: usize = 4 << 20;
+/// The bits of a number that do not select its bucket. Seven bits of the mantissa remain.
+const DROPPED_BITS: u32 = 45;
