@@ -20,7 +20,7 @@ use super::admit::{Admission, Admitted, NoMemory};
 use super::error::QueryError;
 use super::local::Local;
 use super::tenants::Scope;
-use super::wire::{Answer, AnswerDecoder, AnswerError, Ask, Outcome, Scan, Scanned, Work, encode_ask};
+use super::wire::{Answer, AnswerDecoder, AnswerError, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_unreadable};
 use crate::handles::{Mesh, Seen, SharedSettings};
 
 /// Runs queries over the whole mesh.
@@ -186,7 +186,7 @@ impl Coordinator {
 enum Failure {
     /// The node did not answer. Other nodes may have the same data.
     Silent(String),
-    /// The query failed for a reason that applies to every node, such as a limit.
+    /// The query failed, for example because of a limit. Other nodes are not asked instead.
     Work(String),
     /// Other queries use the memory that the result needs.
     Busy(String),
@@ -228,6 +228,7 @@ impl ScanResults {
         for (node, scanned) in scans {
             match scanned {
                 Ok(parts) => query.on_scan(node, self.add(parts)),
+                Err(Failure::Work(message)) if is_unreadable(&message) => return Err(QueryError::Unreadable(message)),
                 Err(Failure::Work(message)) => return Err(QueryError::Invalid(message)),
                 Err(Failure::Busy(message)) => return Err(QueryError::Busy(message)),
                 Err(Failure::Unvouched) => query.on_unvouched(node),

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::mask::{Masks, visible};
 use super::tenants::{Scope, Tagger};
 use super::volume::{VolumeMerge, VolumeQuery};
-use super::wire::{Listing, Outcome, PatternsQuery, Scanned, Work};
+use super::wire::{Listing, Outcome, PatternsQuery, Scanned, Work, unreadable};
 use crate::limits::{Limit, Readers};
 
 /// Runs `work` for `scope` over the selected batches, without the records that `masks` hide. Fails soon after
@@ -379,10 +379,6 @@ impl Run<'_> {
 
 fn interrupted() -> String {
     EvalError::Interrupted.to_string()
-}
-
-fn unreadable(error: logmesh_store::ReadError) -> String {
-    format!("a node could not read its store: {error}")
 }
 
 /// The distinct streams, label names or label values of a listing. Keeps at most one more than [`STREAMS_MAX`], which

@@ -14,6 +14,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
 use logmesh_protocol::version::Versions;
+use logmesh_store::ReadError;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -122,7 +123,8 @@ pub(crate) enum Answer {
     },
     /// The result of a scan.
     Scanned(Box<Scanned>),
-    /// The query failed for a reason that applies to every node, such as a limit.
+    /// The query failed for a reason that applies to every node, such as a limit, or because the node could not read its
+    /// store (see [`is_unreadable`]).
     Failed(String),
     /// The node may no longer have all segments that it wrote. After it answered the survey, it lost its disk, left the
     /// mesh or began to stop. The coordinator must start the query again. An old coordinator that cannot decode this
@@ -228,6 +230,16 @@ fn downgraded(answer: Answer) -> Answer {
         }
     }
     Answer::Scanned(scanned)
+}
+
+/// Returns the message of [`Answer::Failed`] for a store that cannot be read.
+pub(super) fn unreadable(error: ReadError) -> String {
+    format!("{UNREADABLE}{error}")
+}
+
+/// Returns whether the message of [`Answer::Failed`] says that a store cannot be read.
+pub(super) fn is_unreadable(message: &str) -> bool {
+    [UNREADABLE, UNREADABLE_OF_FIRST_RELEASE].iter().any(|start| message.starts_with(start))
 }
 
 /// Returns the frame that a scanning node sends to show that it is still working.
@@ -339,6 +351,10 @@ pub(crate) enum AnswerError {
     Malformed(#[from] DecodeError),
 }
 
+/// The start of the message for a store that cannot be read. Coordinators recognise this text, so it must not change.
+const UNREADABLE: &str = "a node could not read its store: ";
+/// Like [`UNREADABLE`], from a node of release d39dcb6.
+const UNREADABLE_OF_FIRST_RELEASE: &str = "the store could not be read: ";
 /// Approximate size of the parts of a large answer.
 const PART_BYTES: usize = 8 << 20;
 /// Maximum total size of a node's answers to one request. Larger results fail the query. The limits on results in

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 
 use logmesh_gossip::{Gossip, Secret};
 use logmesh_logql::{Direction, QueryParams, QueryResult, parse};
-use logmesh_net::{Identity, Net};
+use logmesh_net::{Identity, Incoming, Net};
 use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::query::Reason;
@@ -19,6 +19,7 @@ use logmesh_store::damage::{Target, flip};
 use logmesh_store::{Append, Commit, Store};
 use tempfile::TempDir;
 
+use super::super::wire::{Answer, Ask, decode_ask, encode_answer};
 use super::super::{Admission, Deleted, Local, Sliced, Slices, Tally};
 use super::*;
 use crate::handles::{Command, Mesh, Seen, SharedSettings};
@@ -96,6 +97,27 @@ async fn errors_tell_their_cause() {
     assert_eq!(error(ERRORS).await, QueryError::Looking);
 }
 
+/// The messages are those of the releases.
+#[tokio::test]
+async fn a_peer_that_cannot_read_its_store_is_not_the_fault_of_the_query() {
+    for (message, expected) in [
+        ("a node could not read its store: hash mismatch", QueryError::Unreadable as fn(String) -> QueryError),
+        ("the store could not be read: hash mismatch", QueryError::Unreadable),
+        ("the entries exceed 9 bytes; use a lower limit", QueryError::Invalid),
+    ] {
+        let (node, mut peer) = (Node::start(&[]).await, Node::start(&[]).await);
+        for (from, to) in [(&node, &peer), (&peer, &node)] {
+            let Coordinator { node, net, .. } = &to.service.coordinator;
+            from.service.coordinator.net.set_members([(*node, net.local_addr())].into());
+            from.see(*node, true);
+        }
+        tokio::select! {
+            error = node.error(ERRORS) => assert_eq!(error, expected(message.to_owned())),
+            () = peer.fail_scans(message) => panic!("the peer has stopped"),
+        }
+    }
+}
+
 /// A node with [`LINES`] lines in two batches, one line each second. Every tenth is an error.
 struct Node {
     service: Arc<QueryService>,
@@ -103,6 +125,7 @@ struct Node {
     segment: SegmentId,
     seen: watch::Sender<Arc<Seen>>,
     join: watch::Sender<Join>,
+    incoming: Incoming,
     _directory: TempDir,
 }
 
@@ -115,7 +138,7 @@ impl Node {
         let store = filled_store(&directory, segment);
         let (mesh, policies) = start_mesh(&store, segment);
         let bind = SocketAddr::from(([127, 0, 0, 1], 0));
-        let (net, _) = Net::start(identity, logmesh_net::Settings::new(bind)).await.unwrap();
+        let (net, incoming) = Net::start(identity, logmesh_net::Settings::new(bind)).await.unwrap();
         let gossip = logmesh_gossip::Settings::new(node, boot, Secret::development());
         let gossip = Gossip::start(logmesh_gossip::Settings { bind, advertise: bind, ..gossip }).await.unwrap();
         let settings = SharedSettings::new(MeshSettings::default(), (store.clone(), Arc::new(gossip), mesh.clone()));
@@ -134,7 +157,7 @@ impl Node {
             silent_after: TIMEOUT,
         };
         let service = QueryService::new(coordinator, &policies, &join.subscribe(), &Arc::new(Metrics::new()), TIMEOUT);
-        Self { service: Arc::new(service), store, segment, seen, join, _directory: directory }
+        Self { service: Arc::new(service), store, segment, seen, join, incoming, _directory: directory }
     }
 
     /// Tells this node about a peer, as gossip would.
@@ -143,6 +166,23 @@ impl Node {
         let mut seen = Seen::default();
         seen.view.peers.insert(node, peer);
         self.seen.send_replace(Arc::new(seen));
+    }
+
+    /// Answers the surveys of peers, and fails their scans with `message`.
+    async fn fail_scans(&mut self, message: &str) {
+        while let Some(request) = self.incoming.requests.recv().await {
+            let (version, ask) = decode_ask(&request.body).unwrap();
+            let is_survey = matches!(ask, Ask::Survey { .. });
+            let answer = if is_survey {
+                self.service.coordinator.local.answer(ask).await
+            } else {
+                Answer::Failed(message.to_owned())
+            };
+            for frame in encode_answer(version, answer) {
+                request.reply.send(frame).await.unwrap();
+            }
+            request.reply.finish().await.unwrap();
+        }
     }
 
     /// Returns the lines or numbers of a query, and the node whose records may be missing.
