@@ -158,6 +158,13 @@ impl<Q: Sliced> Slices<Q> {
 
     /// Adds the cost and the completeness of a scan. Fails if the query cannot be answered any more.
     fn add_scan(&mut self, results: &ScanResults) -> Result<(), QueryError> {
+        // Like a query in one piece, this one counts as soon as a scan has succeeded, even if it fails afterwards.
+        if !std::mem::replace(&mut self.is_counted, true) {
+            self.service.metrics.queries.inc();
+        }
+        if self.progress.completeness.complete && !results.completeness.complete {
+            self.service.metrics.queries_incomplete.inc();
+        }
         self.scanned_bytes += results.bytes;
         self.progress.cost.add(&self.scope, results);
         combine(&mut self.progress.completeness, results.completeness.clone());
@@ -175,8 +182,6 @@ impl<Q: Sliced> Slices<Q> {
         self.progress.is_done = is_done;
         self.progress.share = if is_done { 1.0 } else { self.cursor.share() };
         self.progress.next = self.cursor.next();
-        self.service.metrics.queries.inc_by(u64::from(!std::mem::replace(&mut self.is_counted, true)));
-        self.service.metrics.queries_incomplete.inc_by(u64::from(is_done && !self.progress.completeness.complete));
         let converted = convert(Slice { result, query: &self.query, progress: &self.progress, admitted });
         (converted, (!is_done).then_some(self))
     }

@@ -97,6 +97,14 @@ async fn errors_tell_their_cause() {
     assert_eq!(error(ERRORS).await, QueryError::Looking);
 }
 
+#[tokio::test]
+async fn a_count_whose_first_slice_is_refused_is_counted() {
+    let node = Node::start(&[]).await;
+    node.see(NodeId::from_bytes([9; 32]), false);
+    assert!(matches!(finish(node.count().strict(true)).await, Err(QueryError::Incomplete(_))));
+    assert_eq!(node.counted(), (1, 1));
+}
+
 /// The messages are those of the releases.
 #[tokio::test]
 async fn a_peer_that_cannot_read_its_store_is_not_the_fault_of_the_query() {
