@@ -90,7 +90,7 @@ bench-page: setup-tests
 
 soak: setup-tests
 	$(E2E) tls:: -- --ignored --nocapture
-	PROPTEST_CASES=50000 cargo test --workspace --bin logmesh queries_over_plain_lines
+	PROPTEST_CASES=50000 cargo test --workspace --lib queries_over_plain_lines
 	$(E2E) tokens:: -- --ignored --nocapture
 	$(E2E) tenants:: -- --ignored --nocapture
 	$(E2E) retention:: -- --ignored

@@ -316,7 +316,6 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
         "shell",
         &["app", "auth", "clock", "config", "handles", "http", "intake", "limits", "listen", "metrics", "query", "tls"],
     ),
-    ("cli", &["config", "rules", "shell", "tls"]),
 ];
 
 /// Names that the code of `protocol` must not contain. Clippy also rejects clocks, randomness and hash maps there.

@@ -27,24 +27,25 @@ mod unit;
 mod yaml;
 
 pub(crate) use check::check_tenant;
-pub(crate) use collect::job_table;
-pub(crate) use edit::edit;
-pub(crate) use layers::{ConfigError, Loaded, Typed};
+pub use collect::job_table;
+pub use edit::edit;
+pub use layers::{ConfigError, Loaded, Typed};
 pub(crate) use mesh::{read_mesh_setting, show_mesh_setting};
-pub(crate) use nearest::nearest;
+pub use nearest::nearest;
 pub(crate) use oidc::OidcSettings;
-pub(crate) use reference::reference;
-pub(crate) use settings::{Flag, flags};
+pub use reference::reference;
+pub use settings::{Flag, flags};
 pub(crate) use tls::TlsFiles;
-pub(crate) use unit::{parse_duration, parse_size, show_duration, show_size};
+pub(crate) use unit::show_size;
+pub use unit::{parse_duration, parse_size, show_duration};
 
 /// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Config {
+pub struct Config {
     /// Settings that can differ between nodes.
-    pub(crate) own: Own,
+    pub own: Own,
     /// Settings that must be equal on all nodes.
-    pub(crate) mesh: MeshWide,
+    pub mesh: MeshWide,
     /// Limits of incoming records. Records beyond a limit are rejected; the other records in the push are stored.
     pub(crate) limits: Limits,
     /// Limits of queries.
@@ -57,14 +58,14 @@ pub(crate) struct Config {
     pub(crate) replace: String,
     /// The mesh secrets. The node encrypts with the first one, and can decrypt with any of them. Empty until
     /// [`Loaded::admit`] has read them.
-    pub(crate) secrets: Vec<Secret>,
+    pub secrets: Vec<Secret>,
 }
 
 /// Settings that can differ between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Own {
+pub struct Own {
     /// The data directory.
-    pub(crate) data: PathBuf,
+    pub data: PathBuf,
     /// The address of the HTTP API.
     pub(crate) http: SocketAddr,
     /// The certificates of the HTTP API.
@@ -72,7 +73,7 @@ pub(crate) struct Own {
     /// The provider with which people sign in.
     pub(crate) oidc: OidcSettings,
     /// Whether HTTP clients need tokens.
-    pub(crate) auth: AuthMode,
+    pub auth: AuthMode,
     /// Whether the API may be open to a network without TLS or tokens.
     pub(crate) insecure: bool,
     /// Whether `/metrics` needs no token.
@@ -82,23 +83,23 @@ pub(crate) struct Own {
     /// Maximum number of HTTP connections.
     pub(crate) connections_max: usize,
     /// The address for peers: TCP for streams and UDP for gossip, on the same port number.
-    pub(crate) mesh: SocketAddr,
+    pub mesh: SocketAddr,
     /// The address that peers connect to, if it is not `mesh`.
-    pub(crate) advertise: Option<SocketAddr>,
+    pub advertise: Option<SocketAddr>,
     /// Mesh addresses (`host:port`) of nodes to contact at the start.
     pub(crate) seeds: Vec<String>,
     /// The file with the mesh secrets, one per line.
-    pub(crate) secret_file: Option<PathBuf>,
+    pub secret_file: Option<PathBuf>,
     /// The name of this node.
-    pub(crate) name: String,
+    pub name: String,
     /// The failure domain. Empty if there is only one.
     pub(crate) zone: String,
     /// This node's share of the data, relative to the others.
     pub(crate) weight: u8,
     /// Which events are logged, as a `tracing` filter.
-    pub(crate) log: String,
+    pub log: String,
     /// The format of the log.
-    pub(crate) log_format: LogFormat,
+    pub log_format: LogFormat,
     /// How long a push waits for its copies.
     pub(crate) ack_timeout: Duration,
     /// The interval of repair rounds, before jitter.
@@ -123,11 +124,11 @@ pub(crate) struct Own {
 
 /// Settings that must be equal on all nodes. A node refuses peers whose values differ from its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct MeshWide {
+pub struct MeshWide {
     /// Number of nodes that should hold each segment, including its origin.
     pub(crate) copies: u8,
     /// How long a segment is kept after the end of its window.
-    pub(crate) retention: Duration,
+    pub retention: Duration,
     /// How long a holder must be away before a stand-in stores new batches in its place.
     pub(crate) standin_after: Duration,
     /// How long a member must be away before the others can consider it departed.
@@ -158,7 +159,7 @@ pub(crate) struct QueryLimits {
 
 /// When HTTP clients need tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AuthMode {
+pub enum AuthMode {
     /// If the node serves a network with TLS.
     Auto,
     /// Always.
@@ -169,7 +170,7 @@ pub(crate) enum AuthMode {
 
 /// The format of the log on the standard error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogFormat {
+pub enum LogFormat {
     /// Plain text.
     Text,
     /// One JSON object per line.

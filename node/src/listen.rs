@@ -36,7 +36,7 @@ enum Socket {
 
 /// Why an endpoint cannot be opened.
 #[derive(Debug, Error)]
-pub(crate) enum ListenError {
+pub enum ListenError {
     #[error("cannot listen on {endpoint}: {source}; {}", advice(source))]
     Bind { endpoint: String, source: io::Error },
     #[error(transparent)]

@@ -12,27 +12,31 @@ use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
 use serde::{Deserialize, Serialize};
 
 use self::pattern::Pattern;
-pub(crate) use self::pattern::Preset;
+pub use self::pattern::Preset;
 
 /// A rule as an operator writes it. Its JSON is the value of a policy. Unknown fields are errors, because a node that
 /// ignores a condition would drop too much.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Definition {
-    pub(crate) action: Action,
+pub struct Definition {
+    /// What happens to a match.
+    pub action: Action,
     /// `None` for all tenants.
-    pub(crate) tenant: Option<String>,
+    pub tenant: Option<String>,
     /// `None` for all streams.
-    pub(crate) selector: Option<String>,
-    pub(crate) regex: Option<String>,
-    pub(crate) preset: Option<Preset>,
-    pub(crate) replacement: Option<String>,
+    pub selector: Option<String>,
+    /// The text to look for.
+    pub regex: Option<String>,
+    /// A built-in pattern to look for, instead of `regex`.
+    pub preset: Option<Preset>,
+    /// The text that replaces a match. `None` for `[redacted]`.
+    pub replacement: Option<String>,
 }
 
 /// The effect of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Action {
+pub enum Action {
     /// Discards records whose line matches.
     Drop,
     /// Replaces matches in lines, metadata values and label values.
@@ -41,16 +45,18 @@ pub(crate) enum Action {
 
 /// A compiled rule.
 #[derive(Debug)]
-pub(crate) struct Rule {
-    pub(crate) name: String,
-    pub(crate) definition: Definition,
+pub struct Rule {
+    /// The name, which is unique in the mesh.
+    pub name: String,
+    /// The rule as the operator wrote it.
+    pub definition: Definition,
     selector: Option<StreamMatcher>,
     pattern: Option<Pattern>,
 }
 
 impl Action {
     /// Returns the word for metrics and the API.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Drop => "drop",
             Self::Redact => "redact",
@@ -60,7 +66,7 @@ impl Action {
 
 impl Rule {
     /// Checks and compiles a rule.
-    pub(crate) fn new(name: &str, definition: Definition) -> Result<Self, String> {
+    pub fn new(name: &str, definition: Definition) -> Result<Self, String> {
         let in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if !(1..=TEXT_BYTES_MAX).contains(&name.len()) || !name.bytes().all(in_name) {
             return Err(format!("the name of a rule must have 1 to {TEXT_BYTES_MAX} letters, digits or -_."));
@@ -107,7 +113,7 @@ impl Rule {
 
 /// Applies the rules of a tenant to records, and counts their effects. Selectors and drop rules see a record as it was
 /// sent. Then the other rules redact it, in order.
-pub(crate) struct Filter<'a> {
+pub struct Filter<'a> {
     /// The rules, each with the number of records that it has dropped or changed.
     rules: Vec<(Arc<Rule>, u64)>,
     limits: &'a Limits,
@@ -115,22 +121,23 @@ pub(crate) struct Filter<'a> {
 
 /// The rules of one stream, as indexes in its [`Filter`].
 #[derive(Default)]
-pub(crate) struct StreamRules {
+pub struct StreamRules {
     drops: Vec<usize>,
     /// Each index comes with whether the rule has changed the labels.
     redactions: Vec<(usize, bool)>,
 }
 
 /// The content of a record.
-pub(crate) struct Content<'a> {
+pub struct Content<'a> {
     /// Canonical metadata bytes.
-    pub(crate) metadata: Cow<'a, [u8]>,
-    pub(crate) line: Cow<'a, str>,
+    pub metadata: Cow<'a, [u8]>,
+    /// The log line.
+    pub line: Cow<'a, str>,
 }
 
 impl<'a> Filter<'a> {
     /// Returns `None` if no rule applies to `tenant`. Redacted records stay within `limits`.
-    pub(crate) fn new(rules: &[Arc<Rule>], tenant: &str, limits: &'a Limits) -> Option<Self> {
+    pub fn new(rules: &[Arc<Rule>], tenant: &str, limits: &'a Limits) -> Option<Self> {
         let own = rules.iter().filter(|rule| rule.definition.tenant.as_ref().is_none_or(|name| name == tenant));
         let rules: Vec<_> = own.map(|rule| (rule.clone(), 0)).collect();
         (!rules.is_empty()).then_some(Self { rules, limits })
@@ -142,7 +149,7 @@ impl<'a> Filter<'a> {
     }
 
     /// Returns the redacted labels of a stream, and the rules for its records.
-    pub(crate) fn stream(&self, labels: &Labels) -> (Labels, StreamRules) {
+    pub fn stream(&self, labels: &Labels) -> (Labels, StreamRules) {
         let mut pairs: Vec<_> = labels.iter().map(|(name, value)| (name, Cow::from(value))).collect();
         let mut rules = StreamRules::default();
         for (at, (rule, _)) in self.rules.iter().enumerate() {
@@ -162,7 +169,7 @@ impl<'a> Filter<'a> {
     }
 
     /// Returns the content to store, or `None` if a rule drops the record.
-    pub(crate) fn record<'r>(&mut self, rules: &StreamRules, content: Content<'r>) -> Option<Content<'r>> {
+    pub fn record<'r>(&mut self, rules: &StreamRules, content: Content<'r>) -> Option<Content<'r>> {
         for at in &rules.drops {
             let (rule, count) = &mut self.rules[*at];
             if rule.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&content.line)) {
@@ -195,7 +202,7 @@ impl<'a> Filter<'a> {
     }
 
     /// Returns each rule with the number of records that it has dropped or changed.
-    pub(crate) fn finish(self) -> Vec<(Arc<Rule>, u64)> {
+    pub fn finish(self) -> Vec<(Arc<Rule>, u64)> {
         self.rules
     }
 }

@@ -22,7 +22,7 @@ mod tasks;
 mod usage;
 
 use start::End;
-pub(crate) use start::RunError;
+pub use start::RunError;
 
 use std::time::Duration;
 
@@ -32,13 +32,13 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-pub(crate) use self::exposure::TOKEN_FILE;
+pub use self::exposure::TOKEN_FILE;
 use crate::config::Config;
 use crate::handles::NodeState;
 
 /// How a node ended without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ended {
+pub enum Ended {
     /// The node was told to stop.
     Stopped,
     /// The node's store must be reopened, which needs a new process.
@@ -47,7 +47,7 @@ pub(crate) enum Ended {
 
 /// Runs a node until it is told to stop, or until a failure ends it. A node that has left the mesh starts only with
 /// `rejoin`.
-pub(crate) async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
+pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
     let stop_timeout = config.own.stop_timeout;
     let key = config.own.data.join(start::KEY_FILE);
     let mut node = start::start(config, rejoin).await?;
@@ -94,7 +94,7 @@ async fn wait_for_end(mut end: watch::Receiver<Option<End>>) -> End {
 }
 
 /// Waits for SIGTERM or SIGINT (Ctrl-C).
-pub(crate) async fn wait_for_signal() {
+pub async fn wait_for_signal() {
     let (Ok(mut terminate), Ok(mut interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()))
     else {
         warn!("signals cannot be received; end the process with kill -9");

@@ -17,23 +17,41 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use thiserror::Error;
 
 pub(crate) use acceptor::{Acceptor, Handshake};
-pub(crate) use connector::Connector;
+pub use connector::Connector;
 
 /// Why a certificate or a key cannot be used.
 #[derive(Debug, Error)]
-pub(crate) enum TlsError {
+pub enum TlsError {
     /// A file cannot be read.
     #[error("cannot read {path}: {source}")]
-    Read { path: PathBuf, source: io::Error },
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
     /// A file has no certificate, or a damaged one.
     #[error("{path} has no valid certificate; it must be a PEM file with the line BEGIN CERTIFICATE")]
-    Certificate { path: PathBuf },
+    Certificate {
+        /// The file.
+        path: PathBuf,
+    },
     /// A file has no private key.
     #[error("{path} has no private key; it must be a PEM file without a passphrase")]
-    Key { path: PathBuf },
+    Key {
+        /// The file.
+        path: PathBuf,
+    },
     /// The key belongs to another certificate, or one of them has an unsupported type.
     #[error("the key in {key} cannot be used with the first certificate in {cert}: {source}")]
-    Pair { cert: PathBuf, key: PathBuf, source: rustls::Error },
+    Pair {
+        /// The file with the certificate.
+        cert: PathBuf,
+        /// The file with the key.
+        key: PathBuf,
+        /// The cause.
+        source: rustls::Error,
+    },
 }
 
 /// The content of a PEM file.

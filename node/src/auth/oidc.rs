@@ -35,7 +35,7 @@ pub(crate) struct Oidc {
 /// A setting that cannot be used.
 #[derive(Debug, Error)]
 #[error("{key}: {why}")]
-pub(crate) struct OidcError {
+pub struct OidcError {
     key: &'static str,
     why: String,
 }

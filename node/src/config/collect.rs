@@ -68,7 +68,7 @@ pub(super) mod jobs {
 }
 
 /// Returns the settings of a job that differ from the defaults.
-pub(crate) fn job_table(job: &logmesh_collect::JobSettings) -> toml::Table {
+pub fn job_table(job: &logmesh_collect::JobSettings) -> toml::Table {
     let [mut table, defaults] =
         [job, &Default::default()].map(|job| toml::Table::try_from(job).expect("a job is a table"));
     table.retain(|key, value| defaults.get(key) != Some(value));

@@ -7,7 +7,7 @@ use super::Config;
 use super::settings::find;
 
 /// Returns `text` with the setting `key` changed to `value`, which is written as for a flag.
-pub(crate) fn edit(text: &str, key: &str, value: &str) -> Result<String, String> {
+pub fn edit(text: &str, key: &str, value: &str) -> Result<String, String> {
     let setting = find(key).ok_or_else(|| format!("this release has no setting {key:?}"))?;
     let mut config = Config::default();
     (setting.set)(&mut config, value).map_err(|why| format!("{key}: {why}"))?;

@@ -14,18 +14,18 @@ use super::settings::{SETTINGS, Setting, find};
 
 /// What the user typed, not parsed yet.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Typed {
+pub struct Typed {
     /// The value of each flag, with the key of its setting.
-    pub(crate) flags: Vec<(&'static str, String)>,
+    pub flags: Vec<(&'static str, String)>,
     /// All environment variables.
-    pub(crate) environment: BTreeMap<String, String>,
+    pub environment: BTreeMap<String, String>,
     /// The file of `--config`. Without it, `LOGMESH_CONFIG` names the file.
-    pub(crate) file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
 }
 
 /// Parsed settings and the source of each.
 #[derive(Clone, Debug)]
-pub(crate) struct Loaded {
+pub struct Loaded {
     config: Config,
     sources: BTreeMap<&'static str, Source>,
 }
@@ -41,7 +41,7 @@ pub(super) enum Source {
 
 impl Loaded {
     /// Parses the settings.
-    pub(crate) fn load(typed: &Typed) -> Result<Self, ConfigError> {
+    pub fn load(typed: &Typed) -> Result<Self, ConfigError> {
         let mut loaded = Self { config: Config::default(), sources: BTreeMap::new() };
         let named = typed.environment.get("LOGMESH_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
         if let Some(path) = typed.file.clone().or(named) {
@@ -69,7 +69,7 @@ impl Loaded {
     }
 
     /// Returns a warning for each environment variable that looks like a setting but is not one.
-    pub(crate) fn warnings(typed: &Typed) -> Vec<String> {
+    pub fn warnings(typed: &Typed) -> Vec<String> {
         let names: Vec<String> = SETTINGS.iter().map(Setting::variable).collect();
         let is_unknown = |name: &str| !names.iter().any(|known| known == name) && !is_other_variable(name);
         let unknown = typed.environment.keys().filter(|name| name.starts_with(PREFIX) && is_unknown(name));
@@ -83,7 +83,7 @@ impl Loaded {
     }
 
     /// Checks the settings, reads the secrets and returns the configuration.
-    pub(crate) fn admit(mut self) -> Result<Config, ConfigError> {
+    pub fn admit(mut self) -> Result<Config, ConfigError> {
         self.check()?;
         if let Some(path) = &self.config.own.secret_file {
             self.config.secrets = read_secrets(path)?;
@@ -94,7 +94,7 @@ impl Loaded {
     }
 
     /// Like [`Self::admit`], but accepts a host that has no mesh secret yet.
-    pub(crate) fn admit_before_join(self) -> Result<Config, ConfigError> {
+    pub fn admit_before_join(self) -> Result<Config, ConfigError> {
         match &self.config.own.secret_file {
             Some(path) if !matches!(path.try_exists(), Ok(false)) => self.admit(),
             _ => self.check().map(|()| self.config),
@@ -110,7 +110,7 @@ impl Loaded {
     }
 
     /// Returns all settings as TOML, each with its source.
-    pub(crate) fn to_toml(&self) -> String {
+    pub fn to_toml(&self) -> String {
         let mut lines = Vec::new();
         let mut section = "";
         for setting in SETTINGS {
@@ -127,7 +127,7 @@ impl Loaded {
     }
 
     /// Returns all settings as a JSON object: for each key, the value and its source.
-    pub(crate) fn to_json(&self) -> serde_json::Value {
+    pub fn to_json(&self) -> serde_json::Value {
         let entry = |setting: &Setting| {
             let value = (setting.show)(&self.config).to_json();
             serde_json::json!({ "value": value, "source": self.source(setting.key).to_string() })
@@ -241,7 +241,7 @@ fn host_name() -> String {
 
 /// Settings that cannot be used.
 #[derive(Debug, Error)]
-pub(crate) enum ConfigError {
+pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read the configuration file {path}", path = path.display())]
     Unreadable {

@@ -4,7 +4,7 @@ use strsim::levenshtein;
 
 /// Returns the known name that is most similar to `typed`, if any is similar enough. A setting's name in the wrong
 /// section, such as `node.copies` for `mesh.copies`, is similar enough.
-pub(crate) fn nearest<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub fn nearest<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let length = typed.chars().count();
     // Allow one typing mistake, and one more for every three letters, but always fewer mistakes than letters.
     let far = (length.max(3) / 3 + 1).min(length.saturating_sub(1));

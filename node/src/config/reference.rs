@@ -4,7 +4,7 @@ use super::Config;
 use super::settings::{SETTINGS, Setting};
 
 /// Returns a configuration file with the purpose and the default of each setting. All settings are commented out.
-pub(crate) fn reference() -> String {
+pub fn reference() -> String {
     let defaults = Config::default();
     let mut lines: Vec<String> = HEAD.lines().map(str::to_owned).collect();
     let mut section = "";

@@ -28,17 +28,17 @@ pub(super) struct Setting {
 }
 
 /// A flag of `logmesh run` that sets a setting.
-pub(crate) struct Flag {
+pub struct Flag {
     /// The key of the setting.
-    pub(crate) key: &'static str,
+    pub key: &'static str,
     /// The name, without its dashes.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The name of the value in the help text, such as `HOST:PORT`. Empty for a switch.
-    pub(crate) value: &'static str,
+    pub value: &'static str,
     /// The help text: the purpose of the setting, its default and its environment variable.
-    pub(crate) help: String,
+    pub help: String,
     /// Whether the flag can be repeated.
-    pub(crate) is_list: bool,
+    pub is_list: bool,
 }
 
 /// A value as it is written in the configuration file.
@@ -86,7 +86,7 @@ impl Setting {
 }
 
 /// Returns the flags of `logmesh run`.
-pub(crate) fn flags() -> impl Iterator<Item = Flag> {
+pub fn flags() -> impl Iterator<Item = Flag> {
     SETTINGS.iter().filter_map(Setting::to_flag)
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Parses a duration. A number without a unit is an error, because its unit would be a guess.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let refuse = || format!("{text:?} is not a duration; write it like 250ms, 30s, 5m, 24h or 14d");
     let mut rest = text.trim();
     let mut millis: u64 = 0;
@@ -21,13 +21,13 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Formats a duration in the largest unit that is exact. Fractions of a millisecond are dropped.
-pub(crate) fn show_duration(duration: Duration) -> String {
+pub fn show_duration(duration: Duration) -> String {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     show_in(millis, DURATION_UNITS).unwrap_or_else(|| format!("{millis}ms"))
 }
 
 /// Parses a size. A number without a unit is in bytes.
-pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
+pub fn parse_size(text: &str) -> Result<u64, String> {
     let refuse = || format!("{text:?} is not a size; write it like 4096, 256KiB, 8MiB or 1GiB");
     let (number, unit, after) = number_and_unit(text.trim()).ok_or_else(refuse)?;
     let unit = if unit.is_empty() { "B" } else { unit };

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// A built-in pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Preset {
+pub enum Preset {
     /// Payment card numbers with a valid check digit
     Card,
     /// E-mail addresses

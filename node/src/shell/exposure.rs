@@ -67,7 +67,7 @@ pub(super) const ADVICE: &str = "These two commands turn on TLS and tokens:
   logmesh run … --tls-cert tls.crt --tls-key tls.key
 If every host on that network may read and delete all logs, add --insecure instead";
 /// The file in the data directory that contains the admin token.
-pub(crate) const TOKEN_FILE: &str = "admin.token";
+pub const TOKEN_FILE: &str = "admin.token";
 /// An empty file. It shows that the exception for data directories of earlier releases no longer applies.
 const MARKER_FILE: &str = "safe-defaults";
 

@@ -402,7 +402,7 @@ fn state_facts(gossip: &Gossip, config: &Config, http: SocketAddr) {
 
 /// Why a node did not start.
 #[derive(Debug, Error)]
-pub(crate) enum RunError {
+pub enum RunError {
     /// The data directory cannot be created.
     #[error(
         "cannot create the data directory {path}: {source}; name another with --data, or give this user the right to write there"

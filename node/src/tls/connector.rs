@@ -13,7 +13,7 @@ use super::{Pem, TlsError, provider, trust};
 
 /// The certificates that a client trusts, and the one that it presents.
 #[derive(Clone, Debug)]
-pub(crate) struct Connector {
+pub struct Connector {
     sockets: Arc<ClientConfig>,
     requests: TlsConfig,
 }
@@ -21,7 +21,7 @@ pub(crate) struct Connector {
 impl Connector {
     /// Trusts only the certificates in the file `ca`, or those of the system without it. `identity` has the files of
     /// the client's certificate and key.
-    pub(crate) fn new(ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
+    pub fn new(ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
         let roots = match ca {
             Some(path) => Pem::read(path)?.certificates()?,
             None => rustls_native_certs::load_native_certs().certs,
@@ -44,16 +44,12 @@ impl Connector {
     }
 
     /// Returns the configuration for an HTTP client.
-    pub(crate) fn for_requests(&self) -> TlsConfig {
+    pub fn for_requests(&self) -> TlsConfig {
         self.requests.clone()
     }
 
     /// Performs a handshake with the server `host`, which is a name or an IP address.
-    pub(crate) fn connect(
-        &self,
-        host: &str,
-        mut socket: TcpStream,
-    ) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
+    pub fn connect(&self, host: &str, mut socket: TcpStream) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let mut connection = ClientConnection::new(self.sockets.clone(), name).map_err(io::Error::other)?;
         connection.complete_io(&mut socket)?;

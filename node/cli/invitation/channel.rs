@@ -16,14 +16,14 @@ use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::JoinToken;
-use crate::cli::output::warn;
+use crate::output::warn;
 
 /// A connection on which both sides are authenticated.
-pub(in crate::cli) struct Channel(TlsStream<TcpStream>);
+pub(crate) struct Channel(TlsStream<TcpStream>);
 
 impl Channel {
     /// Waits for the first host that has the token, and closes the listener. Other connections do not use up the token.
-    pub(in crate::cli) async fn accept(listener: TcpListener, token: &JoinToken) -> io::Result<Self> {
+    pub(crate) async fn accept(listener: TcpListener, token: &JoinToken) -> io::Result<Self> {
         let acceptor = TlsAcceptor::from(Arc::new(token.server().map_err(io::Error::other)?));
         let (mut handshakes, mut by_age) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
         let mut warnings = 0;
@@ -51,7 +51,7 @@ impl Channel {
 
     /// Connects to `logmesh invite` at `host:port`. The error is of the kind `InvalidData` if the other side does not have
     /// the token.
-    pub(in crate::cli) async fn connect(address: &str, token: &JoinToken) -> io::Result<Self> {
+    pub(crate) async fn connect(address: &str, token: &JoinToken) -> io::Result<Self> {
         let (config, name) = token.client().map_err(io::Error::other)?;
         let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
         let stream = timeout(MESSAGE_TIMEOUT, TlsConnector::from(Arc::new(config)).connect(name, stream)).await??;
@@ -59,12 +59,12 @@ impl Channel {
     }
 
     /// Returns the address of this host on the network that connects the two hosts.
-    pub(in crate::cli) fn local_ip(&self) -> io::Result<IpAddr> {
+    pub(crate) fn local_ip(&self) -> io::Result<IpAddr> {
         Ok(self.0.get_ref().0.local_addr()?.ip().to_canonical())
     }
 
     /// Sends a message.
-    pub(in crate::cli) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         let json = serde_json::to_vec(message)?;
         let length = u16::try_from(json.len()).map_err(io::Error::other)?;
         let write = async {
@@ -75,7 +75,7 @@ impl Channel {
     }
 
     /// Receives a message.
-    pub(in crate::cli) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+    pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         let read = async {
             if self.0.read_u8().await? != VERSION {
                 return Err(io::Error::other("the other host has an incompatible release; install the same on both"));

@@ -17,18 +17,18 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 /// 128 random bits, too many to guess from a certificate. Has no `Debug`, because it is secret.
-pub(in crate::cli) struct JoinToken([u8; 16]);
+pub(crate) struct JoinToken([u8; 16]);
 
 type TlsResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 impl JoinToken {
     /// Returns a new token.
-    pub(in crate::cli) fn generate() -> Self {
+    pub(crate) fn generate() -> Self {
         Self(rand::random())
     }
 
     /// Returns the token as users type it.
-    pub(in crate::cli) fn reveal(&self) -> String {
+    pub(crate) fn reveal(&self) -> String {
         HEXLOWER.encode(&self.0)
     }
 

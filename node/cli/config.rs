@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 
 use clap::Args;
+use logmesh::config::{Loaded, reference};
 
 use super::output::warn;
 use super::run::Flags;
 use super::{Exit, Failure};
-use crate::config::{Loaded, reference};
 
 /// Prints the settings that `logmesh run` would use with the same flags.
 #[derive(Debug, Args)]

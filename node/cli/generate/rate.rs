@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use logmesh::config::parse_size;
+
 use super::batches::{Batch, BatchLimit};
-use crate::config::parse_size;
 
 /// A maximum per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

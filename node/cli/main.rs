@@ -1,13 +1,14 @@
-//! The command line, with one file for each command. `run` is the node itself; the other commands are HTTP clients of a
-//! running node. All commands use the same exit codes.
+//! The program `logmesh`, with one file for each command. `run` starts a node of the library; the other commands are
+//! HTTP clients of a running node. All commands use the same exit codes.
 
 use std::io;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use logmesh::config::ConfigError;
 use thiserror::Error;
+use tikv_jemallocator::Jemalloc;
 
-use crate::config::ConfigError;
 use client::ClientError;
 
 mod client;
@@ -43,10 +44,19 @@ mod status;
 mod tail;
 mod token;
 
+/// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the
+/// memory of a busy node.
+#[global_allocator]
+static ALLOCATOR: Jemalloc = Jemalloc;
+
+fn main() -> ExitCode {
+    Cli::parse().run()
+}
+
 /// Stores logs on the hosts that write them, and searches the logs of all hosts from any of them.
 #[derive(Debug, Parser)]
 #[command(name = "logmesh", version, after_help = AFTER_HELP, max_term_width = 110)]
-pub(crate) struct Cli {
+struct Cli {
     #[command(subcommand)]
     command: Command,
 }
@@ -123,7 +133,7 @@ enum Command {
 
 impl Cli {
     /// Runs the command. Prints errors to the standard error.
-    pub(crate) fn run(self) -> ExitCode {
+    fn run(self) -> ExitCode {
         let outcome = match self.command {
             Command::Run(run) => run.run(),
             Command::Push(push) => push.run(),
@@ -196,7 +206,7 @@ enum Failure {
     Client(#[from] ClientError),
     /// The node did not start, or failed.
     #[error(transparent)]
-    Run(#[from] crate::shell::RunError),
+    Run(#[from] logmesh::RunError),
     /// A file or stream could not be read or written.
     #[error("{what}")]
     File {
@@ -260,6 +270,6 @@ mod tests {
 
     #[test]
     fn a_node_that_stops_because_of_a_bug_exits_with_1() {
-        assert_eq!(Failure::from(crate::shell::RunError::Died).code(), Exit::Failed);
+        assert_eq!(Failure::from(logmesh::RunError::Died).code(), Exit::Failed);
     }
 }

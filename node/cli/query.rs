@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use logmesh::config::{parse_duration, show_duration};
 use logmesh_logql::{Expr, dynamic_step, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
@@ -23,7 +24,6 @@ use super::period::{Period, now};
 use super::samples;
 use super::tail::Follow;
 use super::{Exit, Failure};
-use crate::config::{parse_duration, show_duration};
 
 /// Searches the logs of all nodes.
 #[derive(Debug, Args)]

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use jiff::tz::TimeZone;
+use logmesh::config::parse_duration;
 use logmesh_ingest::timestamps::TimestampFormat;
 
 use self::sending::{Sending, Tally, sentence};
@@ -20,7 +21,6 @@ use super::client::{Credentials, DEFAULT_URL, Target};
 use super::entries::local_time;
 use super::output::{human_bytes, human_count, human_duration, printable, progress_bar, warn};
 use super::{Exit, Failure};
-use crate::config::parse_duration;
 
 /// Sends the lines of files to a node.
 #[derive(Debug, Args)]

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use logmesh::Connector;
 use ureq::http::HeaderValue;
 
 use super::ClientError;
-use crate::tls::Connector;
 
 /// The token and the certificates of a command.
 #[derive(Clone, Debug, Default, Args)]
-pub(in crate::cli) struct Credentials {
+pub(crate) struct Credentials {
     /// The token for a node that requires one. Other users of this host can see flags, so prefer the variable or a file
     #[arg(id = "bearer", long = "token", env = TOKEN, hide_env_values = true, value_name = "TOKEN", help_heading = HEADING)]
     token: Option<String>,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use logmesh::config::{nearest, parse_duration, show_duration};
 use logmesh_logql::{Expr, MatchOp, Matcher, MetricExpr, Nanoseconds, Selector, StreamMatcher, parse};
 use logmesh_protocol::record::Labels;
 use serde::Deserialize;
@@ -9,7 +10,6 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::super::client::{Client, ClientError};
 use super::super::output::printable;
-use crate::config::{nearest, parse_duration, show_duration};
 
 /// The parts of a request that are needed to explain its empty answer.
 pub(super) struct Asked<'a> {

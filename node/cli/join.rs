@@ -4,12 +4,12 @@ use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
+use logmesh::config::{AuthMode, parse_duration, show_duration};
 use logmesh_gossip::Secret;
 
 use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, Running};
 use super::output::{printable, warn};
 use super::{Exit, Failure};
-use crate::config::{AuthMode, parse_duration, show_duration};
 
 /// Adds this host to a mesh.
 #[derive(Debug, Args)]

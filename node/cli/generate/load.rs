@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use indicatif::ProgressBar;
+use logmesh::wait_for_signal;
 use tokio::task::spawn_blocking;
 
 use super::super::client::{Answer, Client, ClientError, Target};
@@ -16,7 +17,6 @@ use super::batches::{Batch, Batches};
 use super::rate::Rate;
 use super::report::Report;
 use super::stop::Stop;
-use crate::shell::wait_for_signal;
 
 /// The state that all clients share.
 pub(super) struct Load {

@@ -7,7 +7,7 @@ use super::super::client::ClientError;
 use super::super::output::printable;
 
 /// Converts the error of a query to a message for the user. For a syntax error, the message shows its position.
-pub(in crate::cli) fn located(logql: &str, error: ClientError) -> Failure {
+pub(crate) fn located(logql: &str, error: ClientError) -> Failure {
     let shown = match &error {
         ClientError::Refused { status: 400, why, .. } => show(logql, why),
         _ => None,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use logmesh::config::{parse_duration, parse_size};
 use logmesh_generate::{Generator, Kind};
 
 use self::batches::Batches;
@@ -22,7 +23,6 @@ use super::client::{ClientError, Credentials};
 use super::output::warn;
 use super::period::{now, parse_time};
 use super::{Exit, Failure};
-use crate::config::{parse_duration, parse_size};
 
 /// Generates realistic logs.
 #[derive(Clone, Debug, Args)]

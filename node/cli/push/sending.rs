@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
+use logmesh::config::show_duration;
 use logmesh_ingest::timestamps::TimestampReader;
 
 use super::super::client::{Answer, Client, ClientError};
@@ -18,7 +19,6 @@ use super::Push;
 use super::request::{Request, requests};
 use super::source::Source;
 use super::times::{LineTimes, SeenTimes};
-use crate::config::show_duration;
 
 /// What the sending threads share.
 pub(super) struct Sending<'a> {

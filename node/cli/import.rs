@@ -7,12 +7,12 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
+use logmesh::config::job_table;
 use logmesh_collect::{JobSettings, Settings, SourceKind};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::output::{printable, warn};
 use super::{Exit, Failure};
-use crate::config::job_table;
 
 /// Prints the settings that correspond to a configuration of Promtail.
 #[derive(Debug, Args)]

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::tz::TimeZone;
+use logmesh::config::parse_duration;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-
-use crate::config::parse_duration;
 
 /// The time range that a command searches.
 #[derive(Clone, Debug, Args)]

@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::Connector;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -20,7 +21,6 @@ use ureq::{Agent, Body, RequestBuilder};
 pub(super) use self::credentials::Credentials;
 pub(super) use self::websocket::WebSocket;
 use super::Exit;
-use crate::tls::Connector;
 
 /// The node that a command connects to.
 #[derive(Clone, Debug, Args)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use logmesh::rules::{Action, Content, Definition, Filter, Preset, Rule};
 use logmesh_ingest::{Limits, with_service_name};
 use logmesh_protocol::record::Labels;
 use serde::Deserialize;
@@ -15,7 +16,6 @@ use super::client::Target;
 use super::output::{printable, table, warn};
 use super::push::parse_label;
 use super::{Exit, Failure};
-use crate::rules::{Action, Content, Definition, Filter, Preset, Rule};
 
 /// Manages the rules that drop and redact records.
 #[derive(Debug, Args)]

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, value_parser};
+use logmesh::Ended;
+use logmesh::config::{Config, ConfigError, Loaded, LogFormat, Typed, flags};
 use tracing_subscriber::EnvFilter;
 
 use super::{Exit, Failure};
-use crate::config::{Config, ConfigError, Loaded, LogFormat, Typed, flags};
-use crate::shell::Ended;
 
 /// Runs a node.
 #[derive(Debug, Args)]
@@ -43,7 +43,7 @@ impl Run {
             .enable_all()
             .build()
             .map_err(|source| Failure::File { what: "cannot start the threads of the node".to_owned(), source })?;
-        match runtime.block_on(crate::shell::run(config, self.rejoin)) {
+        match runtime.block_on(logmesh::run(config, self.rejoin)) {
             Ok(Ended::Stopped) => Ok(Exit::Done),
             // Restart without dropping the runtime. Dropping it would wait for its threads, which may be blocked by the
             // disk.
@@ -74,7 +74,7 @@ impl Args for Flags {
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
             .help("Configuration file with any of the settings [env: LOGMESH_CONFIG]");
-        let flag = |flag: crate::config::Flag| {
+        let flag = |flag: logmesh::config::Flag| {
             let action = if flag.is_list { ArgAction::Append } else { ArgAction::Set };
             let arg = Arg::new(flag.key).long(flag.name).action(action).help(flag.help);
             if flag.value.is_empty() {

@@ -6,13 +6,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::config::{Own, parse_duration, show_duration};
 use logmesh_gossip::Secret;
 use tokio::net::TcpListener;
 
 use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, Running};
 use super::output::printable;
 use super::{Exit, Failure};
-use crate::config::{Own, parse_duration, show_duration};
 
 /// Lets one host join the mesh of this host.
 #[derive(Debug, Args)]

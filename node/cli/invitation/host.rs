@@ -8,20 +8,20 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use logmesh::TOKEN_FILE;
+use logmesh::config::{Config, Loaded, Typed, edit};
 use logmesh_gossip::Secret;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::files;
-use crate::cli::client::{ClientError, Target};
-use crate::cli::output::printable;
-use crate::cli::{Exit, Failure};
-use crate::config::{Config, Loaded, Typed, edit};
-use crate::shell::TOKEN_FILE;
+use crate::client::{ClientError, Target};
+use crate::output::printable;
+use crate::{Exit, Failure};
 
 /// The flags that find the installation.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct HostFlags {
+pub(crate) struct HostFlags {
     /// The configuration file of the node on this host
     #[arg(long, env = "LOGMESH_CONFIG", default_value = SERVICE_CONFIG, value_name = "FILE")]
     config: PathBuf,
@@ -30,10 +30,10 @@ pub(in crate::cli) struct HostFlags {
 }
 
 /// The installation, with changes that are not saved yet.
-pub(in crate::cli) struct Host {
+pub(crate) struct Host {
     /// The settings of the file, before any change.
-    pub(in crate::cli) config: Config,
-    pub(in crate::cli) path: PathBuf,
+    pub(crate) config: Config,
+    pub(crate) path: PathBuf,
     target: Target,
     changes: BTreeMap<String, String>,
     /// The new content of the secret file.
@@ -42,37 +42,37 @@ pub(in crate::cli) struct Host {
 
 /// The parts of `GET /logmesh/v1/status` that an invitation needs.
 #[derive(Debug, Deserialize)]
-pub(in crate::cli) struct Running {
-    pub(in crate::cli) node: String,
+pub(crate) struct Running {
+    pub(crate) node: String,
     /// All members, beginning with this node.
-    pub(in crate::cli) members: Vec<Member>,
-    pub(in crate::cli) mesh_settings: BTreeMap<String, MeshValue>,
+    pub(crate) members: Vec<Member>,
+    pub(crate) mesh_settings: BTreeMap<String, MeshValue>,
     /// Number of delete requests in force.
     #[serde(default)]
-    pub(in crate::cli) deletion_count: usize,
+    pub(crate) deletion_count: usize,
     /// Number of tokens, limits, rules and retention classes.
     #[serde(default)]
-    pub(in crate::cli) policy_count: usize,
+    pub(crate) policy_count: usize,
     copies: usize,
 }
 
 #[derive(Debug, Deserialize)]
-pub(in crate::cli) struct Member {
-    pub(in crate::cli) node: String,
-    pub(in crate::cli) address: String,
-    pub(in crate::cli) state: String,
+pub(crate) struct Member {
+    pub(crate) node: String,
+    pub(crate) address: String,
+    pub(crate) state: String,
 }
 
 #[derive(Debug, Deserialize)]
-pub(in crate::cli) struct MeshValue {
-    pub(in crate::cli) value: String,
+pub(crate) struct MeshValue {
+    pub(crate) value: String,
     /// Whether the value comes from `logmesh set`.
-    pub(in crate::cli) changed: bool,
+    pub(crate) changed: bool,
 }
 
 impl Running {
     /// Returns the mesh addresses of the other nodes that are live.
-    pub(in crate::cli) fn live_peers(&self) -> impl Iterator<Item = SocketAddr> {
+    pub(crate) fn live_peers(&self) -> impl Iterator<Item = SocketAddr> {
         let live = self.members.iter().skip(1).filter(|member| member.state == "live");
         live.filter_map(|member| member.address.parse().ok())
     }
@@ -80,7 +80,7 @@ impl Running {
 
 impl Host {
     /// Reads the configuration file. A missing file counts as empty. Fails if this user cannot change it.
-    pub(in crate::cli) fn open(flags: &HostFlags) -> Result<Self, Failure> {
+    pub(crate) fn open(flags: &HostFlags) -> Result<Self, Failure> {
         let path = flags.config.canonicalize().or_else(|_| std::path::absolute(&flags.config))?;
         files::check_writable(&path).map_err(|source| {
             let what = format!("cannot change {}; use sudo, or name another file with --config", path.display());
@@ -93,13 +93,13 @@ impl Host {
     }
 
     /// Reads the configuration file again.
-    pub(in crate::cli) fn reload(&mut self) -> Result<(), Failure> {
+    pub(crate) fn reload(&mut self) -> Result<(), Failure> {
         self.config = read_config(&self.path)?;
         Ok(())
     }
 
     /// Returns the state of the node. Waits for the service, because it may just have been installed.
-    pub(in crate::cli) fn running(&self) -> Result<Running, ClientError> {
+    pub(crate) fn running(&self) -> Result<Running, ClientError> {
         let deadline = Instant::now() + if self.is_service() { START_TIMEOUT } else { Duration::ZERO };
         loop {
             match self.ask("/logmesh/v1/status") {
@@ -110,12 +110,12 @@ impl Host {
     }
 
     /// Returns whether the running node requires tokens. The file cannot tell, because flags override it.
-    pub(in crate::cli) fn requires_tokens(&self) -> Result<bool, ClientError> {
+    pub(crate) fn requires_tokens(&self) -> Result<bool, ClientError> {
         Ok(self.ask::<serde_json::Value>("/logmesh/v1/whoami")?["authenticated"] != false)
     }
 
     /// Makes the node require tokens. Returns the file in which the restarted node has its admin token.
-    pub(in crate::cli) fn require_tokens(&mut self) -> PathBuf {
+    pub(crate) fn require_tokens(&mut self) -> PathBuf {
         let path = self.config.own.data.join(TOKEN_FILE);
         self.set("http.auth", "tokens".to_owned());
         self.target.set_token_file(path.clone());
@@ -123,12 +123,12 @@ impl Host {
     }
 
     /// Changes a setting.
-    pub(in crate::cli) fn set(&mut self, key: &str, value: String) {
+    pub(crate) fn set(&mut self, key: &str, value: String) {
         self.changes.insert(key.to_owned(), value);
     }
 
     /// Moves the mesh port to `ip` if it is on loopback. Returns the address at which other nodes will reach it.
-    pub(in crate::cli) fn listen_on(&mut self, ip: IpAddr) -> SocketAddr {
+    pub(crate) fn listen_on(&mut self, ip: IpAddr) -> SocketAddr {
         let mut mesh = self.config.own.mesh;
         if mesh.ip().is_loopback() && !ip.is_loopback() {
             mesh.set_ip(ip);
@@ -138,13 +138,13 @@ impl Host {
     }
 
     /// Changes the mesh secrets.
-    pub(in crate::cli) fn set_secrets(&mut self, secrets: &[Secret]) {
+    pub(crate) fn set_secrets(&mut self, secrets: &[Secret]) {
         self.secrets = Some(secrets.iter().map(|secret| secret.reveal() + "\n").collect());
         self.set("node.secret_file", self.secret_file().display().to_string());
     }
 
     /// Writes the changes.
-    pub(in crate::cli) fn save(&self) -> Result<(), Failure> {
+    pub(crate) fn save(&self) -> Result<(), Failure> {
         if self.changes.is_empty() {
             return Ok(());
         }
@@ -162,7 +162,7 @@ impl Host {
 
     /// Restarts the service if its configuration has changed, and waits until its node sees the other one. Without a
     /// service, tells the user what to do.
-    pub(in crate::cli) fn meet(&self, name: &str, address: SocketAddr) -> Result<Exit, Failure> {
+    pub(crate) fn meet(&self, name: &str, address: SocketAddr) -> Result<Exit, Failure> {
         let (mut out, name) = (io::stdout().lock(), printable(name));
         if !self.is_service() {
             if !self.changes.is_empty() {

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::config::parse_duration;
 use logmesh_logql::compare::{Finding, LINES_MIN, Measure, Report, SetSize, THRESHOLD, Unit, Verdict};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
@@ -14,7 +15,6 @@ use super::period::{Period, now};
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, Waiting};
 use super::{Exit, Failure};
-use crate::config::parse_duration;
 
 /// Compares two sets of log entries.
 #[derive(Debug, Args)]

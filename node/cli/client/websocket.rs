@@ -12,16 +12,16 @@ use tungstenite::{Error, HandshakeError};
 use super::{CONNECT_TIMEOUT, Client, ClientError};
 
 /// An open WebSocket.
-pub(in crate::cli) type WebSocket = tungstenite::WebSocket<Box<dyn Stream>>;
+pub(crate) type WebSocket = tungstenite::WebSocket<Box<dyn Stream>>;
 
 /// A connection with or without TLS.
-pub(in crate::cli) trait Stream: Read + Write {}
+pub(crate) trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
 impl Client {
     /// Opens a WebSocket. `path` can have a query string.
-    pub(in crate::cli) fn websocket(&self, path: &str, tenant: Option<&str>) -> Result<WebSocket, ClientError> {
+    pub(crate) fn websocket(&self, path: &str, tenant: Option<&str>) -> Result<WebSocket, ClientError> {
         let bad = |why: String| ClientError::Address { node: self.base.clone(), why };
         let rest = self.base.strip_prefix("http").ok_or_else(|| bad("the scheme is not http or https".to_owned()))?;
         let mut request = format!("ws{rest}{path}").into_client_request().map_err(|error| bad(error.to_string()))?;

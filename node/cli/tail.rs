@@ -5,6 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use logmesh::config::parse_duration;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tungstenite::Message;
@@ -14,7 +15,6 @@ use super::entries::{self, Direction, Output, StreamEntries};
 use super::output::{Paint, human_count, warn};
 use super::query::error::located;
 use super::{Exit, Failure};
-use crate::config::parse_duration;
 
 /// Prints new log entries of all nodes as they arrive.
 #[derive(Debug, Args)]

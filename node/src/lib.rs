@@ -1,0 +1,23 @@
+//! The server: one node of a mesh. The public API has only what the commands in `node/cli` need.
+//!
+//! `config` parses the settings. `shell` connects the state machine to the store, the network and gossip. `http` serves
+//! the API, and `query` runs queries over the whole mesh. `handles` contains what `shell`, `http` and `query` share.
+//! Everything that nodes must agree on is in the crate `protocol`.
+
+mod app;
+mod auth;
+mod clock;
+pub mod config;
+mod handles;
+mod http;
+mod intake;
+mod limits;
+mod listen;
+mod metrics;
+mod query;
+pub mod rules;
+mod shell;
+mod tls;
+
+pub use shell::{Ended, RunError, TOKEN_FILE, run, wait_for_signal};
+pub use tls::{Connector, TlsError};
