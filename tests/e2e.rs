@@ -5,6 +5,7 @@
 mod harness;
 mod installed;
 
+mod allocator;
 mod bad_clients;
 mod bounds;
 mod cancel;

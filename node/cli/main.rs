@@ -45,7 +45,7 @@ mod tail;
 mod token;
 
 /// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the
-/// memory of a busy node.
+/// memory of a busy node. `allocator.c` has the settings.
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 

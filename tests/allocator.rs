@@ -1,0 +1,24 @@
+//! Checks that the program runs with the allocator's settings of `node/cli/allocator.c`.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::harness::binary;
+
+#[test]
+fn the_allocator_has_its_settings() {
+    let mut command = Command::new(binary());
+    // jemalloc then prints its state as JSON when the program exits.
+    command.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true,stats_print_opts:J");
+    let output = command.output().expect("the node's binary starts");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    let state: Value = serde_json::from_str(&printed).unwrap_or_else(|error| panic!("{error}: {printed}"));
+    let (options, bins) = (&state["jemalloc"]["opt"], &state["jemalloc"]["arenas"]["bin"]);
+    assert_eq!(options["narenas"], 1);
+    assert_eq!(options["oversize_threshold"], 0);
+    assert_eq!(options["background_thread"], true);
+    let bins = bins.as_array().expect("jemalloc lists its size classes");
+    let shards = |size: u64| bins.iter().find(|bin| bin["size"] == size).and_then(|bin| bin["nshards"].as_u64());
+    assert_eq!([8, 4096, 5120].map(shards), [Some(4), Some(4), Some(1)]);
+}
