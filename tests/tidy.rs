@@ -299,11 +299,12 @@ const CRATE_USES: &[(&str, &str)] = &[("node/store", "logmesh-blocks"), ("node/c
 
 /// The modules of `node`, each with the modules that it may import. These must be further up in the list.
 const NODE_IMPORTS: &[(&str, &[&str])] = &[
+    ("api", &[]),
     ("clock", &[]),
     ("config", &[]),
     ("tls", &["config"]),
     ("metrics", &[]),
-    ("handles", &["clock", "config"]),
+    ("handles", &["api", "clock", "config"]),
     ("limits", &["config", "handles", "metrics"]),
     ("rules", &[]),
     ("query", &["handles", "limits", "metrics"]),
@@ -311,7 +312,10 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("listen", &["config", "handles", "intake", "metrics", "tls"]),
     ("auth", &["clock", "config", "handles", "tls"]),
     ("app", &["auth", "config", "handles", "intake", "limits", "metrics", "query"]),
-    ("http", &["app", "auth", "clock", "config", "handles", "intake", "limits", "metrics", "query", "rules", "tls"]),
+    (
+        "http",
+        &["api", "app", "auth", "clock", "config", "handles", "intake", "limits", "metrics", "query", "rules", "tls"],
+    ),
     (
         "shell",
         &["app", "auth", "clock", "config", "handles", "http", "intake", "limits", "listen", "metrics", "query", "tls"],

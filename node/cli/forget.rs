@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::api::members::FORGET_PATH;
 
 use super::client::Target;
 use super::output::printable;
@@ -31,7 +32,7 @@ impl Forget {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let mut parameters = vec![("node", self.lost.as_str())];
         parameters.extend(self.force.then_some(("force", "true")));
-        let answer = client.post("/logmesh/v1/forget", &parameters, &[], b"")?.accepted(&client)?;
+        let answer = client.post(FORGET_PATH, &parameters, &[], b"")?.accepted(&client)?;
         let mut out = io::stdout().lock();
         if self.json {
             out.write_all(&answer.body)?;

@@ -17,7 +17,7 @@ mod host;
 mod token;
 
 pub(super) use channel::Channel;
-pub(super) use host::{Host, HostFlags, Running};
+pub(super) use host::{Host, HostFlags, live_peers};
 pub(super) use token::JoinToken;
 
 /// Everything that a host needs to join a mesh. Has no `Debug`, because it contains the secrets.

@@ -6,11 +6,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::api::status::Status;
 use logmesh::config::{Own, parse_duration, show_duration};
 use logmesh_gossip::Secret;
 use tokio::net::TcpListener;
 
-use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, Running};
+use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, live_peers};
 use super::output::printable;
 use super::{Exit, Failure};
 
@@ -76,7 +77,7 @@ impl Invite {
 
 /// Returns the state of the node. Fails if it does not use the configuration file, because the file's secret would then
 /// not be that of its mesh.
-fn running_node(host: &Host) -> Result<Running, Failure> {
+fn running_node(host: &Host) -> Result<Status, Failure> {
     let running = host.running()?;
     let has_address = running.members.first().is_some_and(|own| own.address == host.config.own.mesh.to_string());
     let lacks_secret = host.config.secrets.is_empty() && !host.config.own.mesh.ip().is_loopback();
@@ -103,7 +104,7 @@ fn offer(host: &mut Host, ip: IpAddr) -> Result<Offer, Failure> {
     Ok(Offer {
         name: host.config.own.name.clone(),
         address: host.listen_on(ip),
-        other_seeds: running.live_peers().take(OTHER_SEEDS_MAX).collect(),
+        other_seeds: live_peers(&running).take(OTHER_SEEDS_MAX).collect(),
         secrets: secrets.iter().map(Secret::reveal).collect(),
         settings: running.mesh_settings.into_iter().map(|(key, setting)| (key, setting.value)).collect(),
         requires_tokens: host.requires_tokens()?,

@@ -4,10 +4,11 @@ use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
+use logmesh::api::status::Status;
 use logmesh::config::{AuthMode, parse_duration, show_duration};
 use logmesh_gossip::Secret;
 
-use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, Running};
+use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply};
 use super::output::{printable, warn};
 use super::{Exit, Failure};
 
@@ -60,7 +61,7 @@ impl Join {
 }
 
 /// Saves the offer, and returns the mesh address of this node. `ip` is the address of this host.
-fn accept(host: &mut Host, running: Option<&Running>, offer: &Offer, ip: IpAddr) -> Result<SocketAddr, Failure> {
+fn accept(host: &mut Host, running: Option<&Status>, offer: &Offer, ip: IpAddr) -> Result<SocketAddr, Failure> {
     if let Some(conflict) = running.and_then(|running| conflict(running, offer)) {
         return Err(Failure::NotDone(format!(
             "{}. Nothing has changed, but you need a new token",
@@ -100,7 +101,7 @@ fn accept(host: &mut Host, running: Option<&Running>, offer: &Offer, ip: IpAddr)
 }
 
 /// Returns how this node would harm the mesh. Nodes merge their members, settings, policies and delete requests.
-fn conflict(running: &Running, offer: &Offer) -> Option<String> {
+fn conflict(running: &Status, offer: &Offer) -> Option<String> {
     if running.node == offer.node {
         return Some(
             "this is the inviting node; run `logmesh join` on the new host. If this host is a clone of the other, delete \

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::ProgressBar;
+use logmesh::api::members::LEAVE_PATH;
+use logmesh::api::status::NodeState;
 
 use super::client::{Client, Target};
-use super::status::Mesh;
-use super::{Exit, Failure};
+use super::output::printable;
+use super::{Exit, Failure, status};
 
 /// Removes a running node from the mesh after copying its data to the others.
 #[derive(Debug, Args)]
@@ -25,7 +27,7 @@ impl Leave {
     /// Tells the node to leave. With `--wait`, returns only when it has left.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
-        client.post("/logmesh/v1/leave", &[], &[], b"")?.accepted(&client)?;
+        client.post(LEAVE_PATH, &[], &[], b"")?.accepted(&client)?;
         let said = if self.wait {
             wait_until_left(&client)?;
             "the node has left; it can be stopped and its data deleted"
@@ -43,20 +45,21 @@ fn wait_until_left(client: &Client) -> Result<(), Failure> {
     let bar = if is_terminal { ProgressBar::new_spinner() } else { ProgressBar::hidden() };
     let mut told = String::new();
     loop {
-        let (mesh, _) = Mesh::ask(client)?;
-        match mesh.state.as_str() {
-            "left" => break,
-            "leaving" => {
-                let progress = mesh.leaving_progress();
+        let (mesh, _) = status::ask(client)?;
+        match &mesh.state {
+            NodeState::Left => break,
+            NodeState::Leaving => {
+                let progress = status::leaving_progress(&mesh);
                 if !is_terminal && progress != told {
                     writeln!(io::stderr().lock(), "{progress}")?;
                 }
                 bar.set_message(progress.clone());
                 told = progress;
             }
-            other => {
+            NodeState::Running | NodeState::Stopping | NodeState::Other(_) => {
+                let state = printable(mesh.state.word());
                 let why =
-                    format!("the node is {other}; if it was stopped, it continues to leave when it is started again");
+                    format!("the node is {state}; if it was stopped, it continues to leave when it is started again");
                 return Err(Failure::NotDone(why));
             }
         }

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::api::settings;
 
 use super::client::Target;
 use super::output::printable;
@@ -26,7 +27,7 @@ impl Set {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let parameters = [("name", self.name.as_str()), ("value", self.value.as_str())];
-        let answer = client.post("/logmesh/v1/settings", &parameters, &[], b"")?;
+        let answer = client.post(settings::PATH, &parameters, &[], b"")?;
         answer.accepted(&client).map_err(Failure::of_arguments)?;
         let (name, value) = (printable(&self.name), printable(&self.value));
         writeln!(

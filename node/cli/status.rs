@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
+use logmesh::api::status::{self, Member, MemberState, Repair, SegmentTotals, Status as Mesh};
 
 use super::client::{Answer, Client, ClientError, Target};
 use super::output::{Colour, Paint, human_bytes, human_count, human_duration, printable, table, warn};
@@ -27,96 +27,18 @@ pub(super) struct Status {
     check: bool,
 }
 
-/// The response of `GET /logmesh/v1/status`. Fields that a node of another version does not send are empty.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Mesh {
-    node: String,
-    name: String,
-    version: String,
-    ready: bool,
-    unready_reason: Option<String>,
-    /// Why no other node answers. `None` if another node answers, or if this node has no seeds.
-    no_peer_answers: Option<String>,
-    /// Addresses that send gossip with another mesh secret.
-    undecryptable_sources: Vec<String>,
-    copies: u64,
-    /// `running`, `leaving`, `left` or `stopping`.
-    pub(super) state: String,
-    collect: Option<logmesh_collect::Status>,
-    disk: Disk,
-    members: Vec<Member>,
-    refused: Vec<Refused>,
-    segments: Segments,
-    repair: Repair,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Disk {
-    free_bytes: u64,
-    reserve_bytes: u64,
-    state: String,
-    error: Option<String>,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Member {
-    node: String,
-    name: String,
-    state: String,
-    #[serde(rename = "self")]
-    own: bool,
-    address: String,
-    zone: String,
-    weight: u64,
-    version: String,
-    since_seconds: Option<f64>,
-    owed_batches: u64,
-    owed_bytes: u64,
-    disk: String,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Refused {
-    node: String,
-    reason: String,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Segments {
-    count: u64,
-    batches: u64,
-    under_copied: u64,
-}
-
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-struct Repair {
-    rounds: u64,
-    in_sync: u64,
-    last_round_seconds_ago: Option<f64>,
-    batches_received: u64,
-    bytes_received: u64,
-    damaged_batches: u64,
-    unrestored_batches: u64,
-}
-
 impl Status {
     /// Prints the state of the mesh.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
-        let (mut mesh, mut answer) = Mesh::ask(&client)?;
+        let (mut mesh, mut answer) = ask(&client)?;
         // While records arrive, copies of the latest are always on their way. That is a problem only if it lasts.
         for _ in 1..CHECKS {
             if !self.check || !problems::is_only_copying(&mesh) {
                 break;
             }
             thread::sleep(CHECK_PAUSE);
-            (mesh, answer) = Mesh::ask(&client)?;
+            (mesh, answer) = ask(&client)?;
         }
         let mut out = io::stdout().lock();
         let problems = problems::problems(&mesh);
@@ -126,81 +48,71 @@ impl Status {
             // The standard output contains only the JSON response, so print the problems to the standard error.
             problems.iter().filter(|_| self.check).for_each(|problem| warn(problem));
         } else {
-            out.write_all(mesh.show(Paint::stdout()).as_bytes())?;
+            out.write_all(show(&mesh, Paint::stdout()).as_bytes())?;
             out.write_all(show_problems(&problems, Paint::stdout()).as_bytes())?;
         }
         Ok(if self.check && !problems.is_empty() { Exit::Failed } else { Exit::Done })
     }
 }
 
-impl Mesh {
-    /// Requests the state of the mesh. Also returns the answer as the node sent it.
-    pub(super) fn ask(client: &Client) -> Result<(Self, Answer), ClientError> {
-        let answer = client.get("/logmesh/v1/status", &[], &[])?.accepted(client)?;
-        Ok((answer.json(client)?, answer))
-    }
+/// Requests the state of the mesh. Also returns the answer as the node sent it.
+pub(super) fn ask(client: &Client) -> Result<(Mesh, Answer), ClientError> {
+    let answer = client.get(status::PATH, &[], &[])?.accepted(client)?;
+    Ok((answer.json(client)?, answer))
+}
 
-    /// Says what this node waits for while it leaves the mesh.
-    pub(super) fn leaving_progress(&self) -> String {
-        let away: Vec<String> = self.remaining().filter(|member| member.state == "away").map(Member::called).collect();
-        if away.is_empty() {
-            return format!("copying data to the other nodes; {} batches remain", human_count(self.owed_batches()));
+/// Says what this node waits for while it leaves the mesh.
+pub(super) fn leaving_progress(mesh: &Mesh) -> String {
+    let away: Vec<String> = mesh.remaining().filter(|member| member.state == MemberState::Away).map(called).collect();
+    if away.is_empty() {
+        let owed = mesh.remaining().map(|member| member.owed_batches).sum();
+        return format!("copying data to the other nodes; {} batches remain", human_count(owed));
+    }
+    format!(
+        "waiting for {}, which should have copies but is away: start it again, or run `logmesh forget` if its disk is lost",
+        away.join(", ")
+    )
+}
+
+fn show(mesh: &Mesh, paint: Paint) -> String {
+    let state = printable(mesh.state.word()) + if mesh.ready { "" } else { ", not ready" };
+    let mut text = format!(
+        "{} {} (version {}): {state}, {} free\n\n",
+        printable(&mesh.name),
+        paint.paint(Colour::Dim, &printable(&mesh.node)),
+        printable(&mesh.version),
+        human_bytes(mesh.disk.free_bytes),
+    );
+    text.push_str(&show_members(mesh, paint));
+    let under = show_copies(mesh, paint);
+    let SegmentTotals { count, batches, .. } = mesh.segments;
+    text.push_str(&format!("\nsegments  {} with {} batches, {under}\n", human_count(count), human_count(batches)));
+    text.push_str(&format!("repair    {}\n", show_repair(&mesh.repair, paint)));
+    text.extend(mesh.collect.iter().map(collect::show));
+    text
+}
+
+/// Describes whether all segments have enough copies. Also reports a mesh with fewer members than `copies`, even if
+/// it has no segments yet.
+fn show_copies(mesh: &Mesh, paint: Paint) -> String {
+    let (copies, members) = (mesh.copies, mesh.remaining().count());
+    let too_small = usize::try_from(copies).is_ok_and(|copies| members < copies);
+    let said = match mesh.segments.under_copied {
+        0 if !too_small => return format!("all in full copies ({copies} wanted)"),
+        0 => format!("{copies} copies wanted, but the mesh has fewer nodes"),
+        count if too_small => {
+            format!("{} in fewer than {copies} copies, because the mesh has fewer nodes", human_count(count))
         }
-        format!(
-            "waiting for {}, which should have copies but is away: start it again, or run `logmesh forget` if its disk is lost",
-            away.join(", ")
-        )
-    }
+        count => format!("{} in fewer than {copies} copies", human_count(count)),
+    };
+    paint.paint(Colour::Yellow, &said)
+}
 
-    /// Returns the number of batches that other members still have to receive, as far as this node knows.
-    pub(super) fn owed_batches(&self) -> u64 {
-        self.remaining().map(|member| member.owed_batches).sum()
-    }
-
-    fn remaining(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(|member| member.state != "departed")
-    }
-
-    fn show(&self, paint: Paint) -> String {
-        let state = if self.ready { self.state.clone() } else { format!("{}, not ready", self.state) };
-        let mut text = format!(
-            "{} {} (version {}): {state}, {} free\n\n",
-            printable(&self.name),
-            paint.paint(Colour::Dim, &printable(&self.node)),
-            printable(&self.version),
-            human_bytes(self.disk.free_bytes),
-        );
-        text.push_str(&self.show_members(paint));
-        let under = self.show_copies(paint);
-        let Segments { count, batches, .. } = self.segments;
-        text.push_str(&format!("\nsegments  {} with {} batches, {under}\n", human_count(count), human_count(batches)));
-        text.push_str(&format!("repair    {}\n", self.repair.show(paint)));
-        text.extend(self.collect.iter().map(collect::show));
-        text
-    }
-
-    /// Describes whether all segments have enough copies. Also reports a mesh with fewer members than `copies`, even if
-    /// it has no segments yet.
-    fn show_copies(&self, paint: Paint) -> String {
-        let (copies, members) = (self.copies, self.remaining().count());
-        let too_small = usize::try_from(copies).is_ok_and(|copies| members < copies);
-        let said = match self.segments.under_copied {
-            0 if !too_small => return format!("all in full copies ({copies} wanted)"),
-            0 => format!("{copies} copies wanted, but the mesh has fewer nodes"),
-            count if too_small => {
-                format!("{} in fewer than {copies} copies, because the mesh has fewer nodes", human_count(count))
-            }
-            count => format!("{} in fewer than {copies} copies", human_count(count)),
-        };
-        paint.paint(Colour::Yellow, &said)
-    }
-
-    fn show_members(&self, paint: Paint) -> String {
-        let head = ["NAME", "NODE", "STATE", "SINCE", "ZONE", "WEIGHT", "ADDRESS", "VERSION", "DISK", "OWED"];
-        let mut rows = vec![head.map(str::to_owned).to_vec()];
-        rows.extend(self.members.iter().map(|member| member.row(paint)));
-        table(&rows)
-    }
+fn show_members(mesh: &Mesh, paint: Paint) -> String {
+    let head = ["NAME", "NODE", "STATE", "SINCE", "ZONE", "WEIGHT", "ADDRESS", "VERSION", "DISK", "OWED"];
+    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    rows.extend(mesh.members.iter().map(|member| row(member, paint)));
+    table(&rows)
 }
 
 fn show_problems(problems: &[String], paint: Paint) -> String {
@@ -211,40 +123,38 @@ fn show_problems(problems: &[String], paint: Paint) -> String {
     format!("\n{}\n{}", paint.paint(Colour::Red, "problems"), lines.concat())
 }
 
-impl Member {
-    /// Returns the node's name and short id, for use in a sentence.
-    fn called(&self) -> String {
-        let short = printable(short(&self.node));
-        if self.name.is_empty() { short } else { format!("{} ({short})", printable(&self.name)) }
-    }
+/// Returns the node's name and short id, for use in a sentence.
+fn called(member: &Member) -> String {
+    let short = printable(short(&member.node));
+    if member.name.is_empty() { short } else { format!("{} ({short})", printable(&member.name)) }
+}
 
-    fn row(&self, paint: Paint) -> Vec<String> {
-        let colour = match self.state.as_str() {
-            "live" => Colour::Green,
-            "away" => Colour::Red,
-            _ => Colour::Yellow,
-        };
-        // `since_seconds` is the time since a node became live or away, so hide it for departed nodes.
-        let since_seconds = self.since_seconds.filter(|_| self.state != "departed");
-        let since = since_seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-        let owed = match self.owed_batches {
-            0 => "nothing".to_owned(),
-            batches => format!("{} batches, {}", human_count(batches), human_bytes(self.owed_bytes)),
-        };
-        let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { printable(text) };
-        vec![
-            format!("{}{}", or_dash(&self.name), if self.own { "*" } else { "" }),
-            or_dash(short(&self.node)),
-            paint.paint(colour, &printable(&self.state)),
-            since.map_or_else(|| "-".to_owned(), human_duration),
-            or_dash(&self.zone),
-            self.weight.to_string(),
-            or_dash(&self.address),
-            or_dash(&self.version),
-            or_dash(&self.disk),
-            owed,
-        ]
-    }
+fn row(member: &Member, paint: Paint) -> Vec<String> {
+    let colour = match member.state {
+        MemberState::Live => Colour::Green,
+        MemberState::Away => Colour::Red,
+        MemberState::Leaving | MemberState::Departed | MemberState::Refused | MemberState::Other(_) => Colour::Yellow,
+    };
+    // `since_seconds` is the time since a node became live or away, so hide it for departed nodes.
+    let since_seconds = member.since_seconds.filter(|_| member.state != MemberState::Departed);
+    let since = since_seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let owed = match member.owed_batches {
+        0 => "nothing".to_owned(),
+        batches => format!("{} batches, {}", human_count(batches), human_bytes(member.owed_bytes)),
+    };
+    let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { printable(text) };
+    vec![
+        format!("{}{}", or_dash(&member.name), if member.own { "*" } else { "" }),
+        or_dash(short(&member.node)),
+        paint.paint(colour, &printable(member.state.word())),
+        since.map_or_else(|| "-".to_owned(), human_duration),
+        or_dash(&member.zone),
+        member.weight.to_string(),
+        or_dash(&member.address),
+        or_dash(&member.version),
+        or_dash(member.disk.word()),
+        owed,
+    ]
 }
 
 /// Returns the short form of a node's id: its last eight characters.
@@ -252,26 +162,24 @@ fn short(node: &str) -> &str {
     node.get(node.len().saturating_sub(8)..).unwrap_or(node)
 }
 
-impl Repair {
-    fn show(&self, paint: Paint) -> String {
-        let ago = self.last_round_seconds_ago.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-        let last = ago.map_or_else(|| "none yet".to_owned(), |ago| format!("last {} ago", human_duration(ago)));
-        let damaged = match (self.damaged_batches, self.unrestored_batches) {
-            (0, _) => "nothing damaged".to_owned(),
-            (count, 0) => {
-                let found = format!("{} damaged batches were found and restored; check the disk", human_count(count));
-                paint.paint(Colour::Yellow, &found)
-            }
-            (_, count) => paint.paint(Colour::Red, &format!("{} damaged batches", human_count(count))),
-        };
-        format!(
-            "{} rounds, {} in sync, {last}; {} batches received ({}); {damaged}",
-            human_count(self.rounds),
-            human_count(self.in_sync),
-            human_count(self.batches_received),
-            human_bytes(self.bytes_received),
-        )
-    }
+fn show_repair(repair: &Repair, paint: Paint) -> String {
+    let ago = repair.last_round_seconds_ago.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let last = ago.map_or_else(|| "none yet".to_owned(), |ago| format!("last {} ago", human_duration(ago)));
+    let damaged = match (repair.damaged_batches, repair.unrestored_batches) {
+        (0, _) => "nothing damaged".to_owned(),
+        (count, 0) => {
+            let found = format!("{} damaged batches were found and restored; check the disk", human_count(count));
+            paint.paint(Colour::Yellow, &found)
+        }
+        (_, count) => paint.paint(Colour::Red, &format!("{} damaged batches", human_count(count))),
+    };
+    format!(
+        "{} rounds, {} in sync, {last}; {} batches received ({}); {damaged}",
+        human_count(repair.rounds),
+        human_count(repair.in_sync),
+        human_count(repair.batches_received),
+        human_bytes(repair.bytes_received),
+    )
 }
 
 /// Maximum time to wait for the state of a node.
@@ -299,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_person_can_read_it() {
-        let shown = mesh().show(Paint::plain());
+        let shown = show(&mesh(), Paint::plain());
         let expected = "\
 a 12D3KooWabcdefgh (version 0.1.0): running, 1.0 GiB free
 
@@ -323,12 +231,19 @@ repair    1 rounds, 1 in sync, last 2.0s ago; 1 batches received (1 B); nothing 
     #[test]
     fn too_few_members_for_all_copies_are_told() {
         let lonely = Mesh { copies: 3, ..mesh() };
-        assert!(lonely.show(Paint::plain()).contains("3 copies wanted, but the mesh has fewer nodes"));
+        assert!(show(&lonely, Paint::plain()).contains("3 copies wanted, but the mesh has fewer nodes"));
     }
 
     #[test]
     fn an_answer_of_another_version_is_shown_as_far_as_it_goes() {
         let mesh: Mesh = serde_json::from_str(r#"{"node":"é","members":[{"node":"ééééééééé"}],"new":1}"#).unwrap();
-        assert!(mesh.show(Paint::plain()).contains("not ready"));
+        assert!(show(&mesh, Paint::plain()).contains("not ready"));
+    }
+
+    #[test]
+    fn states_of_a_later_release_are_shown() {
+        let json = r#"{"state":"resting","members":[{"state":"draining","disk":"slow","new":1}]}"#;
+        let shown = show(&serde_json::from_str(json).unwrap(), Paint::plain());
+        assert!(["resting", "draining", "slow"].iter().all(|word| shown.contains(word)), "{shown}");
     }
 }

@@ -24,6 +24,7 @@ mod retention;
 mod routes;
 mod rules;
 mod settings;
+mod sorted_json;
 mod status;
 mod tail;
 mod tokens;

@@ -1,9 +1,10 @@
 //! The server: one node of a mesh. The public API has only what the commands in `node/cli` need.
 //!
 //! `config` parses the settings. `shell` connects the state machine to the store, the network and gossip. `http` serves
-//! the API, and `query` runs queries over the whole mesh. `handles` contains what `shell`, `http` and `query` share.
-//! Everything that nodes must agree on is in the crate `protocol`.
+//! the API, and `api` has the types of its answers. `query` runs queries over the whole mesh. `handles` contains what
+//! `shell`, `http` and `query` share. Everything that nodes must agree on is in the crate `protocol`.
 
+pub mod api;
 mod app;
 mod auth;
 mod clock;

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use logmesh::TOKEN_FILE;
+use logmesh::api::status::{self, MemberState, Status};
 use logmesh::config::{Config, Loaded, Typed, edit};
 use logmesh_gossip::Secret;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::files;
@@ -40,44 +40,6 @@ pub(crate) struct Host {
     secrets: Option<String>,
 }
 
-/// The parts of `GET /logmesh/v1/status` that an invitation needs.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Running {
-    pub(crate) node: String,
-    /// All members, beginning with this node.
-    pub(crate) members: Vec<Member>,
-    pub(crate) mesh_settings: BTreeMap<String, MeshValue>,
-    /// Number of delete requests in force.
-    #[serde(default)]
-    pub(crate) deletion_count: usize,
-    /// Number of tokens, limits, rules and retention classes.
-    #[serde(default)]
-    pub(crate) policy_count: usize,
-    copies: usize,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct Member {
-    pub(crate) node: String,
-    pub(crate) address: String,
-    pub(crate) state: String,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct MeshValue {
-    pub(crate) value: String,
-    /// Whether the value comes from `logmesh set`.
-    pub(crate) changed: bool,
-}
-
-impl Running {
-    /// Returns the mesh addresses of the other nodes that are live.
-    pub(crate) fn live_peers(&self) -> impl Iterator<Item = SocketAddr> {
-        let live = self.members.iter().skip(1).filter(|member| member.state == "live");
-        live.filter_map(|member| member.address.parse().ok())
-    }
-}
-
 impl Host {
     /// Reads the configuration file. A missing file counts as empty. Fails if this user cannot change it.
     pub(crate) fn open(flags: &HostFlags) -> Result<Self, Failure> {
@@ -99,14 +61,20 @@ impl Host {
     }
 
     /// Returns the state of the node. Waits for the service, because it may just have been installed.
-    pub(crate) fn running(&self) -> Result<Running, ClientError> {
+    pub(crate) fn running(&self) -> Result<Status, Failure> {
         let deadline = Instant::now() + if self.is_service() { START_TIMEOUT } else { Duration::ZERO };
-        loop {
-            match self.ask("/logmesh/v1/status") {
+        let running: Status = loop {
+            match self.ask(status::PATH) {
                 Err(ClientError::Unreachable { .. }) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
-                answer => return answer,
+                answer => break answer?,
             }
+        };
+        // Without the settings, the two hosts could neither agree on them nor notice a conflict.
+        if running.mesh_settings.is_empty() {
+            let why = "the running node does not report its mesh-wide settings; restart it with this release";
+            return Err(Failure::NotDone(why.to_owned()));
         }
+        Ok(running)
     }
 
     /// Returns whether the running node requires tokens. The file cannot tell, because flags override it.
@@ -179,7 +147,7 @@ impl Host {
         }
         let running = self.wait_for(&name, address)?;
         writeln!(out, "Connected to {name}. Queries on any host now search the logs of all.")?;
-        let (nodes, copies) = (running.members.len(), running.copies);
+        let (nodes, copies) = (running.members.len() as u64, running.copies);
         if nodes < copies {
             writeln!(
                 out,
@@ -190,11 +158,11 @@ impl Host {
         Ok(Exit::Done)
     }
 
-    fn wait_for(&self, name: &str, address: SocketAddr) -> Result<Running, Failure> {
+    fn wait_for(&self, name: &str, address: SocketAddr) -> Result<Status, Failure> {
         let deadline = Instant::now() + MEET_TIMEOUT;
         while Instant::now() < deadline {
             match self.running() {
-                Ok(running) if running.live_peers().any(|peer| peer == address) => return Ok(running),
+                Ok(running) if live_peers(&running).any(|peer| peer == address) => return Ok(running),
                 _ => std::thread::sleep(POLL_INTERVAL),
             }
         }
@@ -228,6 +196,12 @@ impl Host {
             && Path::new("/run/systemd/system").exists()
             && systemctl("cat").is_some_and(|unit| unit.contains(SERVICE_CONFIG))
     }
+}
+
+/// Returns the mesh addresses of the other nodes that are live.
+pub(crate) fn live_peers(running: &Status) -> impl Iterator<Item = SocketAddr> {
+    let live = running.members.iter().skip(1).filter(|member| member.state == MemberState::Live);
+    live.filter_map(|member| member.address.parse().ok())
 }
 
 /// Ignores the environment, because the service has another one than this command.

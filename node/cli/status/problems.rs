@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use logmesh::api::status::{DiskState, Member, MemberState, NodeState};
+
 use super::super::output::{human_bytes, human_count, human_duration, printable};
-use super::{Member, Mesh, short};
+use super::{Mesh, called, short};
 
 /// Returns one sentence for each problem.
 pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
@@ -19,7 +21,7 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
             .members
             .iter()
             .find(|member| member.node == refused.node)
-            .map_or(short(&refused.node).to_owned(), Member::called);
+            .map_or(short(&refused.node).to_owned(), called);
         format!("{node} is refused: {}", printable(&refused.reason))
     }));
     problems.extend(mesh.remaining().filter(|member| !member.own).flat_map(member_problems));
@@ -55,13 +57,15 @@ pub(super) fn is_only_copying(mesh: &Mesh) -> bool {
 
 fn own_problems(mesh: &Mesh) -> Vec<String> {
     let mut problems = Vec::new();
-    match mesh.state.as_str() {
-        "left" => problems.push("this node has left the mesh; stop it".to_owned()),
-        "leaving" => problems.push("this node is leaving the mesh; stop it when its state is `left`".to_owned()),
-        "stopping" => problems.push("this node is stopping".to_owned()),
+    match mesh.state {
+        NodeState::Left => problems.push("this node has left the mesh; stop it".to_owned()),
+        NodeState::Leaving => {
+            problems.push("this node is leaving the mesh; stop it when its state is `left`".to_owned())
+        }
+        NodeState::Stopping => problems.push("this node is stopping".to_owned()),
         // A failed disk is reported separately below.
-        _ if mesh.disk.state == "failed" => {}
-        _ => {
+        NodeState::Running | NodeState::Other(_) if mesh.disk.state == DiskState::Failed => {}
+        NodeState::Running | NodeState::Other(_) => {
             let unready = || if mesh.ready { None } else { Some("its log says why".to_owned()) };
             let reason = mesh.unready_reason.clone().or(mesh.no_peer_answers.clone()).or_else(unready);
             let state = if mesh.ready { "has not reached its mesh" } else { "is not ready" };
@@ -74,29 +78,37 @@ fn own_problems(mesh: &Mesh) -> Vec<String> {
             printable(source)
         )
     }));
-    match mesh.disk.state.as_str() {
-        "writable" => {}
-        "full" => problems.push(format!(
+    match mesh.disk.state {
+        DiskState::Writable => {}
+        DiskState::Full => problems.push(format!(
             "this node's disk is full, so it refuses pushes: {} are free, less than store.disk_reserve{}. Free some space",
             human_bytes(mesh.disk.free_bytes),
             if mesh.disk.reserve_bytes > 0 { format!(" ({})", human_bytes(mesh.disk.reserve_bytes)) } else { String::new() },
         )),
-        _ => problems.push(format!("this node cannot write to its disk: {}", printable(mesh.disk.error.as_deref().unwrap_or("its log says why")))),
+        DiskState::Failed | DiskState::Other(_) => {
+            let why = printable(mesh.disk.error.as_deref().unwrap_or("its log says why"));
+            problems.push(format!("this node cannot write to its disk: {why}"));
+        }
     }
     problems
 }
 
 fn member_problems(member: &Member) -> Vec<String> {
     let mut problems = Vec::new();
-    let name = member.called();
+    let name = called(member);
     let since = member.since_seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    match member.state.as_str() {
-        "live" => match member.disk.as_str() {
-            "writable" => {}
-            "full" => problems.push(format!("the disk of {name} is full, so it refuses pushes; free some space there")),
-            state => problems.push(format!("{name} cannot write to its disk ({}); look at its log", printable(state))),
+    match member.state {
+        MemberState::Live => match member.disk {
+            DiskState::Writable => {}
+            DiskState::Full => {
+                problems.push(format!("the disk of {name} is full, so it refuses pushes; free some space there"))
+            }
+            DiskState::Failed | DiskState::Other(_) => {
+                let state = printable(member.disk.word());
+                problems.push(format!("{name} cannot write to its disk ({state}); look at its log"));
+            }
         },
-        "away" => {
+        MemberState::Away => {
             let since = since.map_or_else(String::new, |since| format!(" for {}", human_duration(since)));
             problems.push(format!(
                 "{name} has been away{since}; start it again. If its disk is lost, run `logmesh forget {}`, or start a new \
@@ -104,9 +116,9 @@ fn member_problems(member: &Member) -> Vec<String> {
                 short(&member.node),
             ));
         }
-        "leaving" => problems.push(format!("{name} is leaving the mesh")),
+        MemberState::Leaving => problems.push(format!("{name} is leaving the mesh")),
         // Refused members are reported separately.
-        _ => {}
+        MemberState::Refused | MemberState::Departed | MemberState::Other(_) => {}
     }
     if member.owed_batches > 0 {
         let (batches, bytes) = (human_count(member.owed_batches), human_bytes(member.owed_bytes));
@@ -117,8 +129,9 @@ fn member_problems(member: &Member) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use logmesh::api::status::RefusedPeer;
+
     use super::super::tests::mesh;
-    use super::super::{Mesh, Refused};
     use super::*;
 
     #[test]
@@ -129,21 +142,21 @@ mod tests {
                 (mesh.ready, mesh.unready_reason) = (false, Some("no seed answered".to_owned()));
             }),
             ("gossip from 10.0.0.9:7946", |mesh| mesh.undecryptable_sources.push("10.0.0.9:7946".to_owned())),
-            ("has left the mesh; stop it", |mesh| mesh.state = "left".to_owned()),
+            ("has left the mesh; stop it", |mesh| mesh.state = NodeState::Left),
             ("store.disk_reserve (2.0 GiB)", |mesh| {
-                (mesh.disk.state, mesh.disk.reserve_bytes) = ("full".to_owned(), 2 << 30);
+                (mesh.disk.state, mesh.disk.reserve_bytes) = (DiskState::Full, 2 << 30);
             }),
             ("cannot write to its disk: I/O error", |mesh| {
-                (mesh.disk.state, mesh.disk.error) = ("failed".to_owned(), Some("I/O error".to_owned()));
+                (mesh.disk.state, mesh.disk.error) = (DiskState::Failed, Some("I/O error".to_owned()));
             }),
-            ("logmesh forget zzzzzzzz", |mesh| mesh.members[1].state = "away".to_owned()),
-            ("the disk of b (zzzzzzzz) is full", |mesh| mesh.members[1].disk = "full".to_owned()),
+            ("logmesh forget zzzzzzzz", |mesh| mesh.members[1].state = MemberState::Away),
+            ("the disk of b (zzzzzzzz) is full", |mesh| mesh.members[1].disk = DiskState::Full),
             ("1 batches (0 B) are still to be copied to b", |mesh| mesh.members[1].owed_batches = 1),
             ("1 of 1 segments (hours of logs from one node) have fewer than 2", |mesh| mesh.segments.under_copied = 1),
             ("should have 3 copies, but there are only 2 nodes", |mesh| mesh.copies = 3),
             ("b (zzzzzzzz) is refused: old", |mesh| {
                 let reason = "old".to_owned();
-                mesh.refused.push(Refused { node: mesh.members[1].node.clone(), reason });
+                mesh.refused.push(RefusedPeer { node: mesh.members[1].node.clone(), reason });
             }),
         ];
         assert_eq!(problems(&mesh()), [""; 0]);
@@ -156,7 +169,7 @@ mod tests {
         }
         let mut departed = mesh();
         departed.copies = 1;
-        departed.members[1].state = "departed".to_owned();
+        departed.members[1].state = MemberState::Departed;
         assert_eq!(problems(&departed), [""; 0]);
     }
 }

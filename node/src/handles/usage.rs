@@ -2,21 +2,7 @@
 
 use std::fmt;
 
-use serde::Serialize;
-
-/// The disk and the ingest rate of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Usage {
-    /// The size of the file system with the data directory.
-    pub(crate) disk_bytes: u64,
-    pub(crate) free_bytes: u64,
-    /// The size of the records on the disk, including copies for other nodes.
-    pub(crate) stored_bytes: u64,
-    /// Records that clients have sent recently.
-    pub(crate) lines_per_second: f64,
-    /// The size of their lines.
-    pub(crate) bytes_per_second: f64,
-}
+pub(crate) use crate::api::status::Usage;
 
 impl Usage {
     /// The name of the gossip fact.

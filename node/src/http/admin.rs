@@ -8,11 +8,13 @@ use axum::response::{IntoResponse, Response};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Input;
 use logmesh_store::DiskState;
-use serde_json::{Value, json};
 
 use super::params::Params;
 use super::refusal::Refused;
-use super::status::{self, MEMBER_STATES, Member, Overview};
+use super::sorted_json::SortedJson;
+use super::status::{self, Overview};
+use crate::api::members::{Forgotten, Leaving};
+use crate::api::status::{self as shown, Member, MemberState, Segment, Status};
 use crate::app::{App, SharedApp};
 use crate::handles::{Members, NodeState, NotFound, PeerRefusal};
 use crate::metrics::set_counter;
@@ -48,8 +50,8 @@ pub(super) async fn metrics(State(app): State<SharedApp>) -> Response {
 }
 
 /// `/logmesh/v1/status`
-pub(super) async fn status(State(app): State<SharedApp>) -> Result<Json<Value>, Refused> {
-    Ok(Json(status::whole(&app).await.ok_or_else(stopping)?))
+pub(super) async fn status(State(app): State<SharedApp>) -> Result<SortedJson<Status>, Refused> {
+    Ok(SortedJson(status::whole(&app).await.ok_or_else(stopping)?))
 }
 
 /// `/logmesh/v1/members`
@@ -58,12 +60,12 @@ pub(super) async fn members(State(app): State<SharedApp>) -> Result<Json<Vec<Mem
 }
 
 /// `/logmesh/v1/segments`
-pub(super) async fn segments(State(app): State<SharedApp>) -> Result<Json<Value>, Refused> {
-    Ok(Json(status::segments(&app).await.ok_or_else(stopping)?))
+pub(super) async fn segments(State(app): State<SharedApp>) -> Result<SortedJson<Vec<Segment>>, Refused> {
+    Ok(SortedJson(status::segments(&app).await.ok_or_else(stopping)?))
 }
 
 /// `POST /logmesh/v1/forget?node=…`, by id or by name.
-pub(super) async fn forget(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn forget(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Forgotten>, Refused> {
     let params = Params::read(&uri, &axum::body::Bytes::new());
     let wanted = params.required("node")?;
     let node = app.find_member(wanted).await?;
@@ -76,13 +78,14 @@ pub(super) async fn forget(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
         return Err(Refused::new(StatusCode::CONFLICT, sentence));
     }
     app.mesh.tell(Input::Forget(node)).await;
-    Ok(Json(json!({ "forgotten": node.to_string() })))
+    Ok(Json(Forgotten { forgotten: node.to_string() }))
 }
 
 /// `POST /logmesh/v1/leave`
-pub(super) async fn leave(State(app): State<SharedApp>) -> Result<Json<Value>, Refused> {
+pub(super) async fn leave(State(app): State<SharedApp>) -> Result<Json<Leaving>, Refused> {
     let members = status::members(&app).await.ok_or_else(stopping)?;
-    if !members.iter().any(Member::can_take_data) {
+    let stays = |member: &Member| !matches!(member.state, MemberState::Departed | MemberState::Leaving);
+    if !members.iter().any(|member| !member.own && stays(member)) {
         let message = "no other node can take the logs of this one; add a node first, or only stop this one";
         return Err(Refused::new(StatusCode::CONFLICT, message));
     }
@@ -94,7 +97,7 @@ pub(super) async fn leave(State(app): State<SharedApp>) -> Result<Json<Value>, R
         running
     });
     app.mesh.tell(Input::Leave).await;
-    Ok(Json(json!({ "state": "leaving" })))
+    Ok(Json(Leaving { state: shown::NodeState::Leaving }))
 }
 
 impl App {
@@ -130,9 +133,10 @@ impl App {
         health.copies.set(i64::from(self.settings.current().copies));
         health.undecryptable_sources.set(number(self.gossip.undecryptable_sources().len() as u64));
         let Some(Overview { members, segments, repair }) = status::overview(self).await else { return };
-        health.set_members(MEMBER_STATES, members.iter().map(|member| member.state));
-        let remaining = || members.iter().filter(|member| member.state != "departed");
-        let unwritable = remaining().filter(|member| member.disk != "writable").count();
+        let word = |member: &Member| MemberState::WORDS.iter().copied().find(|word| *word == member.state.word());
+        health.set_members(MemberState::WORDS, members.iter().filter_map(word));
+        let remaining = || members.iter().filter(|member| member.state != MemberState::Departed);
+        let unwritable = remaining().filter(|member| member.disk != shown::DiskState::Writable).count();
         health.unwritable_members.set(number(unwritable as u64));
         health.owed_batches.set(number(remaining().map(|member| member.owed_batches).sum()));
         health.owed_bytes.set(number(remaining().map(|member| member.owed_bytes).sum()));

@@ -1,24 +1,24 @@
 //! `/logmesh/v1/settings`: shows the mesh-wide settings, and changes them on all nodes.
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_protocol::mesh_settings::MeshSetting;
-use serde_json::{Map, Value, json};
 
 use super::params::Params;
 use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use crate::api::settings::{Setting, Settings};
 use crate::app::{App, SharedApp};
 use crate::config::{read_mesh_setting, show_mesh_setting};
 use crate::handles::knows_mesh_settings;
 
 /// `GET /logmesh/v1/settings`
-pub(super) async fn list(State(app): State<SharedApp>) -> Json<Value> {
-    Json(values(&app))
+pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Settings> {
+    SortedJson(values(&app))
 }
 
 /// `POST /logmesh/v1/settings?name=…&value=…`
-pub(super) async fn change(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn change(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Settings>, Refused> {
     let params = Params::read(&uri, &axum::body::Bytes::new());
     let (name, value) = (params.required("name")?, params.required("value")?);
     let (setting, value) =
@@ -30,18 +30,18 @@ pub(super) async fn change(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
     app.settings.change(setting, value).await.map_err(|error| {
         Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("the change could not be stored: {error}"))
     })?;
-    Ok(Json(values(&app)))
+    Ok(SortedJson(values(&app)))
 }
 
 /// Returns all mesh-wide settings by name.
-pub(super) fn values(app: &App) -> Value {
+pub(super) fn values(app: &App) -> Settings {
     let settings = app.settings.watch().borrow().0.clone();
     let shown = |setting: MeshSetting| {
         let value = settings.value(setting)?;
         let changed = settings.is_changed(setting);
-        Some((setting.name().to_owned(), json!({ "value": show_mesh_setting(setting, value), "changed": changed })))
+        Some((setting.name().to_owned(), Setting { value: show_mesh_setting(setting, value), changed }))
     };
-    Value::Object(MeshSetting::ALL.into_iter().filter_map(shown).collect::<Map<_, _>>())
+    MeshSetting::ALL.into_iter().filter_map(shown).collect()
 }
 
 impl App {

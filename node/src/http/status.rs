@@ -1,116 +1,75 @@
-//! The state of a node and its mesh as JSON, for `logmesh status`.
+//! Collects the state of a node and its mesh, for `logmesh status`.
 
 use std::collections::BTreeMap;
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{
-    ClockStatus, MemberState, MemberStatus, RepairStatus, Replica, RetentionStatus, SegmentStatus,
+    self, ClockStatus, MemberStatus, RepairStatus, Replica, RetentionStatus, SegmentStatus,
 };
 use logmesh_protocol::version::Versions;
-use logmesh_store::{DiskState, Stats};
-use serde::Serialize;
-use serde_json::{Value, json};
+use logmesh_store::Stats;
 
 use super::settings;
+use crate::api::status::{
+    Disk, DiskState, Expiry, Member, MemberState, NodeState, RefusedPeer, Repair, Segment, SegmentTotals,
+    ShorterRetention, Status, Store, Usage,
+};
 use crate::app::App;
 use crate::clock::rfc3339;
-use crate::handles::{NodeState, PeerRefusal, Usage};
+use crate::handles::{self, PeerRefusal};
 
 /// Returns the whole state, or `None` if the state machine has stopped.
-pub(super) async fn whole(app: &App) -> Option<Value> {
-    let Overview { members, segments, repair } = overview(app).await?;
-    let expiry = |replica: &Replica, now| expiry_json(&replica.clock_status(now), &replica.retention_status());
-    let expiry = app.mesh.ask(expiry).await?;
-    let deletions =
+pub(super) async fn whole(app: &App) -> Option<Status> {
+    let Overview { members, segments, repair: repair_status } = overview(app).await?;
+    let expiry = app.mesh.ask(|replica, now| expiry(&replica.clock_status(now), &replica.retention_status())).await?;
+    let deletion_count =
         app.mesh.ask(|replica, _| replica.deletions().rows().filter(|row| !row.is_cancelled).count()).await?;
-    let disk = app.store.disk();
-    let stats = app.store.stats();
     let state = match *app.state.borrow() {
-        NodeState::Running => "running",
-        NodeState::Leaving => "leaving",
-        NodeState::Left => "left",
-        NodeState::Stopping => "stopping",
+        handles::NodeState::Running => NodeState::Running,
+        handles::NodeState::Leaving => NodeState::Leaving,
+        handles::NodeState::Left => NodeState::Left,
+        handles::NodeState::Stopping => NodeState::Stopping,
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
-    Some(json!({
-        "node": app.node.to_string(),
-        "name": app.config.own.name,
-        "version": env!("CARGO_PKG_VERSION"),
-        "ready": unready_reason.is_none(),
-        "unready_reason": unready_reason,
-        "no_peer_answers": join.cause(),
-        "undecryptable_sources": undecryptable_sources(app),
-        "copies": app.settings.current().copies,
-        "mesh_settings": settings::values(app),
-        "state": state,
-        "disk": {
-            "free_bytes": disk.free_bytes,
-            "reserve_bytes": app.config.own.disk_reserve,
-            "state": disk_state(&disk.state),
-            "error": disk_error(&disk.state),
-        },
-        "deletion_count": deletions,
-        "policy_count": app.policies.watch().borrow().with_prefix("").count(),
-        "collect": app.metrics.collection.status(),
-        "expiry": expiry,
-        "members": members,
-        "message_versions": Versions::PRESENT.to_string(),
-        "refused": refused(app),
-        "segments": segments.to_json(),
-        "store": stats_json(&stats),
-        "repair": {
-            "rounds": repair.rounds,
-            "in_sync": repair.in_sync,
-            "last_round_seconds_ago": repair.last_round.map(|ago| ago.as_secs_f64()),
-            "batches_received": repair.batches_received,
-            "bytes_received": repair.bytes_received,
-            "damaged_batches": repair.damaged_batches,
-            "unrestored_batches": repair.unrestored_batches,
-        },
-    }))
+    let policy_count = app.policies.watch().borrow().with_prefix("").count();
+    Some(Status {
+        node: app.node.to_string(),
+        name: app.config.own.name.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        ready: unready_reason.is_none(),
+        unready_reason,
+        no_peer_answers: join.cause().map(str::to_owned),
+        undecryptable_sources: undecryptable_sources(app),
+        copies: app.settings.current().copies.into(),
+        mesh_settings: settings::values(app),
+        state,
+        disk: disk(app),
+        deletion_count,
+        policy_count,
+        collect: app.metrics.collection.status(),
+        expiry,
+        members,
+        message_versions: Versions::PRESENT.to_string(),
+        refused: refused(app),
+        segments,
+        store: store(&app.store.stats()),
+        repair: repair(&repair_status),
+    })
 }
 
 /// What both `logmesh status` and `/metrics` show.
 pub(super) struct Overview {
     pub(super) members: Vec<Member>,
-    pub(super) segments: Counts,
+    pub(super) segments: SegmentTotals,
     pub(super) repair: RepairStatus,
 }
 
 /// Returns the overview, or `None` if the state machine has stopped.
 pub(super) async fn overview(app: &App) -> Option<Overview> {
     let members = members(app).await?;
-    let counts = |replica: &Replica, now| (Counts::of(&replica.segments()), replica.repair_status(now));
+    let counts = |replica: &Replica, now| (totals(&replica.segments()), replica.repair_status(now));
     let (segments, repair) = app.mesh.ask(counts).await?;
     Some(Overview { members, segments, repair })
-}
-
-/// A member as this node sees it.
-#[derive(Serialize)]
-pub(super) struct Member {
-    node: String,
-    name: String,
-    pub(super) state: &'static str,
-    #[serde(rename = "self")]
-    own: bool,
-    address: String,
-    zone: String,
-    weight: u8,
-    version: String,
-    since_seconds: Option<f64>,
-    clean: bool,
-    pub(super) owed_batches: u64,
-    pub(super) owed_bytes: u64,
-    pub(super) disk: String,
-    /// `None` if the member has not announced it.
-    usage: Option<Usage>,
-}
-
-impl Member {
-    /// Whether this is another node that stays in the mesh.
-    pub(super) fn can_take_data(&self) -> bool {
-        !self.own && !["departed", "leaving"].contains(&self.state)
-    }
 }
 
 /// Returns the members, this node first.
@@ -127,19 +86,19 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
         Member {
             node: member.node.to_string(),
             name: if own { &app.config.own.name } else { seen.names.get(&member.node).unwrap_or(&unnamed) }.clone(),
-            state: if seen.refused.contains_key(&member.node) { "refused" } else { member_state(member) },
+            state: if seen.refused.contains_key(&member.node) { MemberState::Refused } else { member_state(member) },
             own,
             address: if own { app.gossip.local_addr().to_string() } else { address },
             zone: member.zone.clone(),
-            weight: member.weight,
+            weight: member.weight.into(),
             version: if own { env!("CARGO_PKG_VERSION").to_owned() } else { fact("version") },
             since_seconds: member.since.map(|since| now.instant.since(since).as_secs_f64()),
             clean: member.clean,
             owed_batches: member.owed_batches,
             owed_bytes: member.owed_bytes,
             disk: match own {
-                true => disk_state(&app.store.disk().state).to_owned(),
-                false => peer_disk(&fact("disk"), &fact("full")),
+                true => disk(app).state,
+                false => peer_disk(fact("disk"), &fact("full")),
             },
             usage: if own { *app.usage.borrow() } else { Usage::parse(&fact(Usage::FACT)) },
         }
@@ -148,10 +107,10 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
 }
 
 /// Returns the peers that this node refuses, each with the reason.
-fn refused(app: &App) -> Value {
+fn refused(app: &App) -> Vec<RefusedPeer> {
     let seen = app.seen.borrow();
-    let row = |(node, why): (&NodeId, &PeerRefusal)| json!({ "node": node.to_string(), "reason": why.to_string() });
-    Value::Array(seen.refused.iter().map(row).collect())
+    let row = |(node, why): (&NodeId, &PeerRefusal)| RefusedPeer { node: node.to_string(), reason: why.to_string() };
+    seen.refused.iter().map(row).collect()
 }
 
 /// Returns the addresses that recently sent gossip that this node cannot decrypt.
@@ -160,120 +119,100 @@ fn undecryptable_sources(app: &App) -> Vec<String> {
 }
 
 /// Returns the segments that this node holds or knows of.
-pub(super) async fn segments(app: &App) -> Option<Value> {
+pub(super) async fn segments(app: &App) -> Option<Vec<Segment>> {
     let segments = app.mesh.ask(|replica, _| replica.segments()).await?;
-    let rows = segments.iter().map(|status| {
-        json!({
-            "segment": status.segment.to_string(),
-            "window_start": rfc3339(status.segment.window.start()),
-            "origin": status.segment.origin().to_string(),
-            "part": status.segment.part,
-            "held_batches": status.held.len(),
-            "head_batches": status.head,
-            "root": status.root.map(|root| root.to_string()),
-            "holders": status.holders.iter().map(NodeId::to_string).collect::<Vec<_>>(),
-            "sealed_batches": status.sealed_batches,
-            "bytes": status.bytes,
-            "under_copied": status.under_copied,
-        })
+    let rows = segments.iter().map(|status| Segment {
+        segment: status.segment.to_string(),
+        window_start: rfc3339(status.segment.window.start()),
+        origin: status.segment.origin().to_string(),
+        part: status.segment.part,
+        held_batches: status.held.len(),
+        head_batches: status.head,
+        root: status.root.map(|root| root.to_string()),
+        holders: status.holders.iter().map(NodeId::to_string).collect(),
+        sealed_batches: status.sealed_batches,
+        bytes: status.bytes,
+        under_copied: status.under_copied,
     });
-    Some(Value::Array(rows.collect()))
+    Some(rows.collect())
 }
 
-/// Sums over all segments.
-#[derive(Default)]
-pub(super) struct Counts {
-    pub(super) count: u64,
-    batches: u64,
-    sealed_batches: u64,
-    bytes: u64,
-    pub(super) under_copied: u64,
-}
-
-impl Counts {
-    fn of(segments: &[SegmentStatus]) -> Self {
-        let mut counts = Self::default();
-        for status in segments {
-            counts.count += 1;
-            counts.batches += status.held.len();
-            counts.sealed_batches += status.sealed_batches;
-            counts.bytes += status.bytes;
-            counts.under_copied += u64::from(status.under_copied);
-        }
-        counts
+fn totals(segments: &[SegmentStatus]) -> SegmentTotals {
+    let mut totals = SegmentTotals::default();
+    for status in segments {
+        totals.count += 1;
+        totals.batches += status.held.len();
+        totals.sealed_batches += status.sealed_batches;
+        totals.bytes += status.bytes;
+        totals.under_copied += u64::from(status.under_copied);
     }
+    totals
+}
 
-    fn to_json(&self) -> Value {
-        json!({
-            "count": self.count,
-            "batches": self.batches,
-            "sealed_batches": self.sealed_batches,
-            "bytes": self.bytes,
-            "under_copied": self.under_copied,
-        })
+fn expiry(clock: &ClockStatus, retention: &RetentionStatus) -> Expiry {
+    Expiry {
+        clock_in_doubt: clock.ahead_nanos.is_some(),
+        clock_ahead_seconds: clock.ahead_nanos.map(|nanos| nanos / 1_000_000_000),
+        retention_seconds: retention.retention.as_secs(),
+        shorter_retention: retention.shorter.map(|shorter| ShorterRetention {
+            retention_seconds: shorter.retention.as_secs(),
+            takes_effect_after_seconds: shorter.after.as_secs(),
+            deletes_segments: shorter.segments,
+            deletes_batches: shorter.batches,
+        }),
     }
 }
 
-fn expiry_json(clock: &ClockStatus, retention: &RetentionStatus) -> Value {
-    json!({
-        "clock_in_doubt": clock.ahead_nanos.is_some(),
-        "clock_ahead_seconds": clock.ahead_nanos.map(|nanos| nanos / 1_000_000_000),
-        "retention_seconds": retention.retention.as_secs(),
-        "shorter_retention": retention.shorter.map(|shorter| json!({
-            "retention_seconds": shorter.retention.as_secs(),
-            "takes_effect_after_seconds": shorter.after.as_secs(),
-            "deletes_segments": shorter.segments,
-            "deletes_batches": shorter.batches,
-        })),
-    })
+fn store(stats: &Stats) -> Store {
+    Store {
+        batches: stats.batches,
+        raw_bytes: stats.raw_bytes,
+        tail_bytes: stats.tail_bytes,
+        sealed_raw_bytes: stats.sealed_raw_bytes,
+        sealed_stored_bytes: stats.sealed_stored_bytes,
+        wal_bytes: stats.wal_bytes,
+        table_bytes: stats.table_bytes,
+        fsyncs: stats.fsyncs,
+    }
 }
 
-fn stats_json(stats: &Stats) -> Value {
-    json!({
-        "batches": stats.batches,
-        "raw_bytes": stats.raw_bytes,
-        "tail_bytes": stats.tail_bytes,
-        "sealed_raw_bytes": stats.sealed_raw_bytes,
-        "sealed_stored_bytes": stats.sealed_stored_bytes,
-        "wal_bytes": stats.wal_bytes,
-        "table_bytes": stats.table_bytes,
-        "fsyncs": stats.fsyncs,
-    })
+fn repair(repair: &RepairStatus) -> Repair {
+    Repair {
+        rounds: repair.rounds,
+        in_sync: repair.in_sync,
+        last_round_seconds_ago: repair.last_round.map(|ago| ago.as_secs_f64()),
+        batches_received: repair.batches_received,
+        bytes_received: repair.bytes_received,
+        damaged_batches: repair.damaged_batches,
+        unrestored_batches: repair.unrestored_batches,
+    }
 }
 
-/// All results of [`member_state`], and `refused`.
-pub(super) const MEMBER_STATES: &[&str] = &["live", "away", "leaving", "departed", "refused"];
-
-fn member_state(member: &MemberStatus) -> &'static str {
+fn member_state(member: &MemberStatus) -> MemberState {
     match (member.state, member.live) {
-        (MemberState::Departed | MemberState::Left, _) => "departed",
-        (MemberState::Leaving, _) => "leaving",
-        (MemberState::Joined, true) => "live",
-        (MemberState::Joined, false) => "away",
+        (replica::MemberState::Departed | replica::MemberState::Left, _) => MemberState::Departed,
+        (replica::MemberState::Leaving, _) => MemberState::Leaving,
+        (replica::MemberState::Joined, true) => MemberState::Live,
+        (replica::MemberState::Joined, false) => MemberState::Away,
     }
 }
 
 /// Returns the state of a peer's disk from its gossip facts `disk` and `full`. A node whose disk is writable sets
 /// neither of them.
-fn peer_disk(state: &str, full: &str) -> String {
-    match (state, full) {
-        ("", "") => "writable".to_owned(),
-        ("", _) => "full".to_owned(),
-        (state, _) => state.to_owned(),
+fn peer_disk(state: String, full: &str) -> DiskState {
+    match (state.as_str(), full) {
+        ("", "") => DiskState::Writable,
+        ("", _) => DiskState::Full,
+        _ => state.into(),
     }
 }
 
-fn disk_error(state: &DiskState) -> Option<&str> {
-    match state {
-        DiskState::Writable | DiskState::Full => None,
-        DiskState::Failed(error) => Some(error),
-    }
-}
-
-fn disk_state(state: &DiskState) -> &'static str {
-    match state {
-        DiskState::Writable => "writable",
-        DiskState::Full => "full",
-        DiskState::Failed(_) => "failed",
-    }
+fn disk(app: &App) -> Disk {
+    let disk = app.store.disk();
+    let (state, error) = match &disk.state {
+        logmesh_store::DiskState::Writable => (DiskState::Writable, None),
+        logmesh_store::DiskState::Full => (DiskState::Full, None),
+        logmesh_store::DiskState::Failed(error) => (DiskState::Failed, Some(error.to_string())),
+    };
+    Disk { free_bytes: disk.free_bytes, reserve_bytes: app.config.own.disk_reserve, state, error }
 }

@@ -1,0 +1,9 @@
+//! The answers of a node's own HTTP API. Handlers write these types, and commands read them.
+//!
+//! Commands also talk to nodes of other releases. Therefore, missing fields have defaults, unknown fields are ignored,
+//! and enums keep unknown values. Fields and values can be added, but never removed or renamed.
+
+pub mod members;
+mod open_enum;
+pub mod settings;
+pub mod status;
