@@ -4,6 +4,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::api::deletions::{DeleteRequest, DeleteStatus, PATH};
 use logmesh_logql::{Expr, LabelPick, LogExpr, Stage, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
@@ -38,17 +39,6 @@ pub(super) struct Delete {
     tenant: Option<String>,
     #[command(flatten)]
     target: Target,
-}
-
-/// A delete request, as the node lists it.
-#[derive(Debug, Deserialize)]
-struct Deletion {
-    request_id: String,
-    start_time: f64,
-    end_time: f64,
-    created_at: f64,
-    query: String,
-    status: String,
 }
 
 impl Delete {
@@ -181,7 +171,7 @@ impl Node<'_> {
     }
 
     /// Returns the delete requests, oldest first.
-    fn deletions(&self) -> Result<Vec<Deletion>, ClientError> {
+    fn deletions(&self) -> Result<Vec<DeleteRequest>, ClientError> {
         self.ask(PATH, &[])?.json(&self.client)
     }
 }
@@ -205,14 +195,14 @@ fn confirmed(out: &mut impl Write) -> Result<bool, Failure> {
     Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
 }
 
-fn listed(deletions: &[Deletion]) -> String {
+fn listed(deletions: &[DeleteRequest]) -> String {
     if deletions.is_empty() {
         return "no deletions\n".to_owned();
     }
     let time = |seconds: f64| local_time((seconds * 1e9) as i64);
     let mut rows = vec![["id", "created", "from", "to", "can be undone", "query"].map(str::to_owned).to_vec()];
     rows.extend(deletions.iter().map(|deletion| {
-        let undo = if deletion.status == "received" { "yes" } else { "no" };
+        let undo = if deletion.status == DeleteStatus::Received { "yes" } else { "no" };
         vec![
             printable(&deletion.request_id),
             time(deletion.created_at),
@@ -237,7 +227,6 @@ Examples:
   logmesh delete '{app=\"web\"} |= \"password=\"'
   # all entries of an app from two hours
   logmesh delete '{app=\"web\"}' --from '2026-11-23 14:00' --to '2026-11-23 16:00'";
-const PATH: &str = "/loki/api/v1/delete";
 /// Number of entries to show before the question.
 const EXAMPLES_MAX: u64 = 5;
 /// Maximum time to wait for an answer. Longer than any sensible `query.timeout`.

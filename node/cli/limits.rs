@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde_json::Value;
+use logmesh::api::limits::{self, LimitValue, Override, PATH};
 
 use super::client::Target;
 use super::output::{printable, table, warn};
@@ -66,8 +66,8 @@ impl Limits {
             }
             Command::Unset { name, .. } => client.delete(PATH, &[tenant, &[("name", name)]].concat(), &[]),
         };
-        let answer: Value = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
-        items(&answer["ignored"]).for_each(|why| warn(&format!("this node ignores {}", cell(why))));
+        let answer: limits::Limits = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
+        answer.ignored.iter().for_each(|why| warn(&format!("this node ignores {}", printable(why))));
         match &command {
             Command::Show(_) => print_all(&answer, scope)?,
             Command::Set { name, .. } | Command::Unset { name, .. } => print_changed(&answer, scope, name)?,
@@ -76,41 +76,33 @@ impl Limits {
     }
 }
 
-fn print_all(answer: &Value, scope: &Scope) -> io::Result<()> {
+fn print_all(answer: &limits::Limits, scope: &Scope) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    write!(out, "{}", columns(&answer["limits"], &["name", "value", "source", "meaning"]))?;
-    if scope.tenant.is_none() && items(&answer["overrides"]).next().is_some() {
-        write!(out, "\n{}", columns(&answer["overrides"], &["tenant", "name", "value"]))?;
+    let limits = answer.limits.iter().map(|LimitValue { name, value, source, meaning }| [name, value, source, meaning]);
+    write!(out, "{}", columns(["NAME", "VALUE", "SOURCE", "MEANING"], limits))?;
+    if scope.tenant.is_none() && !answer.overrides.is_empty() {
+        let overrides = answer.overrides.iter().map(|Override { tenant, name, value }| [tenant, name, value]);
+        write!(out, "\n{}", columns(["TENANT", "NAME", "VALUE"], overrides))?;
     }
     Ok(())
 }
 
-fn print_changed(answer: &Value, scope: &Scope, typed: &str) -> io::Result<()> {
+fn print_changed(answer: &limits::Limits, scope: &Scope, typed: &str) -> io::Result<()> {
     let subject = match &scope.tenant {
         Some(tenant) => format!("tenant {tenant}"),
         None => "each tenant without a value of its own".to_owned(),
     };
-    let mut limits = items(&answer["limits"]).map(|limit| (cell(&limit["name"]), cell(&limit["value"])));
+    let mut limits = answer.limits.iter().map(|limit| (printable(&limit.name), printable(&limit.value)));
     let changed = limits.find(|(name, _)| name == typed || name.ends_with(&format!(".{typed}")));
     changed.map_or(Ok(()), |(name, value)| writeln!(io::stdout().lock(), "{name} is now {value} for {subject}"))
 }
 
-/// Returns a table with these fields of the objects in `list`.
-fn columns(list: &Value, fields: &[&str]) -> String {
-    let mut rows = vec![fields.iter().map(|field| field.to_uppercase()).collect()];
-    rows.extend(items(list).map(|item| fields.iter().map(|field| cell(&item[field])).collect()));
+fn columns<'a, const N: usize>(head: [&str; N], items: impl Iterator<Item = [&'a String; N]>) -> String {
+    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    rows.extend(items.map(|cells| cells.map(|cell| printable(cell)).to_vec()));
     table(&rows)
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-fn cell(text: &Value) -> String {
-    printable(text.as_str().unwrap_or_default())
-}
-
-const PATH: &str = "/logmesh/v1/limits";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 const EXAMPLES: &str = "\
 Examples:

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
+use logmesh::api::retention::{self, ASSIGNMENTS_PATH, Assignment, CLASSES_PATH, Pending, RetentionClass};
 
 use super::client::Target;
 use super::output::{human_bytes, human_duration, printable, table};
@@ -58,50 +58,18 @@ struct Streams {
     target: Target,
 }
 
-/// The answer of a node.
-#[derive(Deserialize)]
-struct Listed {
-    classes: Vec<Class>,
-    assignments: Vec<Assignment>,
-}
-
-#[derive(Deserialize)]
-struct Class {
-    name: String,
-    keep: String,
-    budget: Option<String>,
-    used_bytes: u64,
-    evicted_before: Option<String>,
-    pending: Option<Pending>,
-}
-
-#[derive(Deserialize)]
-struct Pending {
-    keep: String,
-    budget: Option<String>,
-    after_seconds: u64,
-    deleted_bytes: u64,
-}
-
-#[derive(Deserialize)]
-struct Assignment {
-    tenant: String,
-    selector: Option<String>,
-    class: String,
-}
-
 impl Retention {
     /// Sends the request, and prints the resulting classes.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let (client, parameters) = (self.action.target().client(ANSWER_TIMEOUT)?, self.action.parameters());
         let answer = match self.action {
-            Action::List(_) => client.get(CLASSES, &parameters, &[]),
-            Action::Set { .. } => client.post(CLASSES, &parameters, &[], b""),
-            Action::Assign { .. } => client.post(ASSIGNMENTS, &parameters, &[], b""),
-            Action::Unassign(_) => client.delete(ASSIGNMENTS, &parameters, &[]),
+            Action::List(_) => client.get(CLASSES_PATH, &parameters, &[]),
+            Action::Set { .. } => client.post(CLASSES_PATH, &parameters, &[], b""),
+            Action::Assign { .. } => client.post(ASSIGNMENTS_PATH, &parameters, &[], b""),
+            Action::Unassign(_) => client.delete(ASSIGNMENTS_PATH, &parameters, &[]),
         };
-        let listed: Listed = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
-        listed.print(&mut io::stdout().lock())?;
+        let listed = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
+        print(&listed, &mut io::stdout().lock())?;
         Ok(Exit::Done)
     }
 }
@@ -137,41 +105,35 @@ impl Streams {
     }
 }
 
-impl Listed {
-    fn print(&self, out: &mut impl Write) -> io::Result<()> {
-        let row = |cells: &[&str]| cells.iter().map(|cell| printable(cell)).collect::<Vec<_>>();
-        let mut rows = vec![row(&["CLASS", "KEEP", "BUDGET", "USED HERE", "EVICTED BEFORE"])];
-        for class in &self.classes {
-            let (budget, evicted) =
-                (class.budget.as_deref().unwrap_or("none"), class.evicted_before.as_deref().unwrap_or("-"));
-            rows.push(row(&[&class.name, &class.keep, budget, &human_bytes(class.used_bytes), evicted]));
-        }
-        write!(out, "{}", table(&rows))?;
-        if !self.assignments.is_empty() {
-            let mut rows = vec![row(&["TENANT", "STREAMS", "CLASS OF NEW RECORDS"])];
-            for Assignment { tenant, selector, class } in &self.assignments {
-                rows.push(row(&[tenant, selector.as_deref().unwrap_or("all"), class]));
-            }
-            write!(out, "\n{}", table(&rows))?;
-        }
-        self.classes.iter().filter_map(Class::notice).try_for_each(|notice| writeln!(out, "\n{}", printable(&notice)))
+fn print(listed: &retention::Retention, out: &mut impl Write) -> io::Result<()> {
+    let row = |cells: &[&str]| cells.iter().map(|cell| printable(cell)).collect::<Vec<_>>();
+    let mut rows = vec![row(&["CLASS", "KEEP", "BUDGET", "USED HERE", "EVICTED BEFORE"])];
+    for class in &listed.classes {
+        let (budget, evicted) =
+            (class.budget.as_deref().unwrap_or("none"), class.evicted_before.as_deref().unwrap_or("-"));
+        rows.push(row(&[&class.name, &class.keep, budget, &human_bytes(class.used_bytes), evicted]));
     }
+    write!(out, "{}", table(&rows))?;
+    if !listed.assignments.is_empty() {
+        let mut rows = vec![row(&["TENANT", "STREAMS", "CLASS OF NEW RECORDS"])];
+        for Assignment { tenant, selector, class } in &listed.assignments {
+            rows.push(row(&[tenant, selector.as_deref().unwrap_or("all"), class]));
+        }
+        write!(out, "\n{}", table(&rows))?;
+    }
+    listed.classes.iter().filter_map(notice).try_for_each(|notice| writeln!(out, "\n{}", printable(&notice)))
 }
 
-impl Class {
-    fn notice(&self) -> Option<String> {
-        let Pending { keep, budget, after_seconds, deleted_bytes } = self.pending.as_ref()?;
-        let (name, budget) = (&self.name, budget.as_deref().unwrap_or("none"));
-        let (after, deleted) = (human_duration(Duration::from_secs(*after_seconds)), human_bytes(*deleted_bytes));
-        Some(format!(
-            "In {after}, {name} changes to keep {keep}, budget {budget}. Today this would delete {deleted} on this node. \
+fn notice(class: &RetentionClass) -> Option<String> {
+    let Pending { keep, budget, after_seconds, deleted_bytes } = class.pending.as_ref()?;
+    let (name, budget) = (&class.name, budget.as_deref().unwrap_or("none"));
+    let (after, deleted) = (human_duration(Duration::from_secs(*after_seconds)), human_bytes(*deleted_bytes));
+    Some(format!(
+        "In {after}, {name} changes to keep {keep}, budget {budget}. Today this would delete {deleted} on this node. \
              Until then, you can set it back."
-        ))
-    }
+    ))
 }
 
-const CLASSES: &str = "/logmesh/v1/retention";
-const ASSIGNMENTS: &str = "/logmesh/v1/retention/assignments";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const EXAMPLES: &str = "Examples:
   logmesh retention set debug --keep 3d --budget 20GiB

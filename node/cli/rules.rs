@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use logmesh::api::rules::{ListedRule, PATH};
 use logmesh::rules::{Action, Content, Definition, Filter, Preset, Rule};
 use logmesh_ingest::{Limits, with_service_name};
 use logmesh_protocol::record::Labels;
-use serde::Deserialize;
 use serde_json::json;
 
 use super::client::Target;
@@ -93,14 +93,6 @@ struct Test {
     target: Target,
 }
 
-/// A rule in the answer of a node.
-#[derive(Deserialize)]
-struct Listed {
-    name: String,
-    rule: Definition,
-    records: u64,
-}
-
 impl Rules {
     /// Runs the subcommand.
     pub(super) fn run(self) -> Result<Exit, Failure> {
@@ -132,8 +124,7 @@ fn add(target: &Target, name: &str, definition: &Definition) -> Result<(), Failu
 
 fn list(target: &Target) -> Result<(), Failure> {
     let mut rows = vec![["name", "records"].iter().chain(&FIELDS).map(|field| field.to_uppercase()).collect()];
-    for Listed { name, rule, records } in fetch(target)? {
-        let rule = json!(rule);
+    for ListedRule { name, rule, records } in fetch(target)? {
         let cells = FIELDS.map(|field| printable(rule[field].as_str().unwrap_or("-")));
         rows.push([printable(&name), records.to_string()].into_iter().chain(cells).collect());
     }
@@ -146,16 +137,23 @@ fn remove(target: &Target, name: &str) -> Result<(), Failure> {
     Ok(writeln!(io::stdout().lock(), "rule {name} is removed; the other nodes follow within seconds")?)
 }
 
-fn fetch(target: &Target) -> Result<Vec<Listed>, Failure> {
+fn fetch(target: &Target) -> Result<Vec<ListedRule>, Failure> {
     let client = target.client(ANSWER_TIMEOUT)?;
     Ok(client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?)
+}
+
+/// Returns the name and the definition of a rule. Warns instead if a later release has written it.
+fn known(ListedRule { name, rule, .. }: ListedRule) -> Option<(String, Definition)> {
+    let skipped = |error: &_| warn(&printable(&format!("rule {name} is not tested; upgrade this program ({error})")));
+    let definition = serde_json::from_value(rule).inspect_err(skipped).ok()?;
+    Some((name, definition))
 }
 
 impl Test {
     fn run(self) -> Result<(), Failure> {
         let definitions = match self.rule.drop || self.rule.redact {
             true => vec![("new".to_owned(), self.rule.definition(None))],
-            false => fetch(&self.target)?.into_iter().map(|listed| (listed.name, listed.rule)).collect(),
+            false => fetch(&self.target)?.into_iter().filter_map(known).collect(),
         };
         let rules = definitions.into_iter().map(|(name, definition)| Rule::new(&name, definition).map(Arc::new));
         let (rules, limits) = (rules.collect::<Result<Vec<_>, _>>().map_err(Failure::Usage)?, Limits::default());
@@ -200,10 +198,25 @@ fn try_lines(
 
 /// The fields of a [`Definition`].
 const FIELDS: [&str; 6] = ["action", "tenant", "selector", "preset", "regex", "replacement"];
-const PATH: &str = "/logmesh/v1/rules";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 const EXAMPLES: &str = r#"Examples:
   logmesh rules test --redact --preset card < app.log
   logmesh rules add cards --redact --preset card
   logmesh rules add passwords --redact --regex 'password=(?P<secret>\S+)'
   logmesh rules add probes --drop --selector '{app="web"}' --regex 'GET /healthz'"#;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_rules_that_this_release_understands_are_tested() {
+        let answer = json!([
+            { "name": "a", "rule": { "action": "drop", "regex": "x" }, "records": 1 },
+            { "name": "b", "rule": { "action": "sample", "regex": "x" }, "new": true },
+            { "name": "c", "rule": { "action": "drop", "regex": "x", "unless": "y" } },
+        ]);
+        let listed: Vec<ListedRule> = serde_json::from_value(answer).unwrap();
+        assert_eq!(listed.into_iter().filter_map(known).map(|(name, _)| name).collect::<Vec<_>>(), ["a"]);
+    }
+}

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use serde::Deserialize;
+use logmesh::api::tokens::{Grant, NewToken, PATH};
 
-use super::client::{ClientError, Target};
+use super::client::Target;
 use super::output::{printable, table};
 use super::{Exit, Failure};
 
@@ -62,20 +62,6 @@ struct Revoke {
     target: Target,
 }
 
-/// A token as a node describes it.
-#[derive(Deserialize)]
-struct Listed {
-    id: String,
-    name: String,
-    tenants: Option<Vec<String>>,
-    rights: Vec<String>,
-    selector: Option<String>,
-    expires: String,
-    /// Empty unless the token is new.
-    #[serde(default)]
-    token: String,
-}
-
 impl Token {
     /// Sends the request to one node, which informs the others.
     pub(super) fn run(self) -> Result<Exit, Failure> {
@@ -101,13 +87,10 @@ impl Create {
             parameters.extend(values.iter().map(|value| (name, value.as_str())));
         }
         let client = self.target.client(ANSWER_TIMEOUT)?;
-        let answer = client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(|error| match error {
-            ClientError::Refused { status: 400, why, .. } => Failure::Usage(why),
-            other => other.into(),
-        })?;
-        let created: Listed = answer.json(&client)?;
+        let answer = client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(Failure::of_arguments)?;
+        let created: NewToken = answer.json(&client)?;
         writeln!(io::stdout().lock(), "{}", printable(&created.token))?;
-        let expires = printable(&created.expiry());
+        let expires = printable(&expiry(&created.grant));
         writeln!(io::stderr().lock(), "Save this token now; it cannot be shown again. It expires on {expires}.")?;
         Ok(Exit::Done)
     }
@@ -127,28 +110,26 @@ impl Revoke {
 
 fn list(target: &Target) -> Result<Exit, Failure> {
     let client = target.client(ANSWER_TIMEOUT)?;
-    let tokens: Vec<Listed> = client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?;
+    let tokens: Vec<Grant> = client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?;
     let mut rows = vec![["ID", "NAME", "RIGHTS", "TENANTS", "EXPIRES", "SELECTOR"].map(str::to_owned).to_vec()];
-    rows.extend(tokens.into_iter().map(Listed::into_row));
+    rows.extend(tokens.into_iter().map(row));
     write!(io::stdout().lock(), "{}", table(&rows))?;
     Ok(Exit::Done)
 }
 
-impl Listed {
-    fn into_row(self) -> Vec<String> {
-        let expiry = self.expiry();
-        let tenants = self.tenants.map_or("(all)".to_owned(), |tenants| tenants.join(","));
-        let cells = [self.id, self.name, self.rights.join(","), tenants, expiry, self.selector.unwrap_or_default()];
-        cells.iter().map(|cell| printable(cell)).collect()
-    }
-
-    fn expiry(&self) -> String {
-        let Ok(time) = self.expires.parse::<Timestamp>() else { return self.expires.clone() };
-        format!("{}{}", time.strftime("%F %R UTC"), if time < Timestamp::now() { " (expired)" } else { "" })
-    }
+fn row(grant: Grant) -> Vec<String> {
+    let (expiry, rights) = (expiry(&grant), grant.rights.join(","));
+    let tenants = grant.tenants.map_or("(all)".to_owned(), |tenants| tenants.join(","));
+    let cells = [grant.id.unwrap_or_default(), grant.name, rights, tenants, expiry, grant.selector.unwrap_or_default()];
+    cells.iter().map(|cell| printable(cell)).collect()
 }
 
-const PATH: &str = "/logmesh/v1/tokens";
+fn expiry(grant: &Grant) -> String {
+    let expires = grant.expires.as_deref().unwrap_or("-");
+    let Ok(time) = expires.parse::<Timestamp>() else { return expires.to_owned() };
+    format!("{}{}", time.strftime("%F %R UTC"), if time < Timestamp::now() { " (expired)" } else { "" })
+}
+
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const EXAMPLES: &str = "\
 Examples:

@@ -3,7 +3,12 @@
 //! Commands also talk to nodes of other releases. Therefore, missing fields have defaults, unknown fields are ignored,
 //! and enums keep unknown values. Fields and values can be added, but never removed or renamed.
 
+pub mod deletions;
+pub mod limits;
 pub mod members;
 mod open_enum;
+pub mod retention;
+pub mod rules;
 pub mod settings;
 pub mod status;
+pub mod tokens;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use logmesh::TOKEN_FILE;
 use logmesh::api::status::{self, MemberState, Status};
+use logmesh::api::tokens::{Identity, WHOAMI_PATH};
 use logmesh::config::{Config, Loaded, Typed, edit};
 use logmesh_gossip::Secret;
 use serde::de::DeserializeOwned;
@@ -79,7 +80,7 @@ impl Host {
 
     /// Returns whether the running node requires tokens. The file cannot tell, because flags override it.
     pub(crate) fn requires_tokens(&self) -> Result<bool, ClientError> {
-        Ok(self.ask::<serde_json::Value>("/logmesh/v1/whoami")?["authenticated"] != false)
+        Ok(self.ask::<Identity>(WHOAMI_PATH)?.authenticated)
     }
 
     /// Makes the node require tokens. Returns the file in which the restarted node has its admin token.

@@ -5,10 +5,8 @@ use std::str::FromStr;
 
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::Denied;
-use crate::clock::rfc3339;
 use crate::handles::recorder::{AUDIT_TENANT, EVENTS_TENANT};
 
 /// The rights of a client. Unknown fields are refused, because a later release may use them to restrict a token.
@@ -87,22 +85,11 @@ impl Grant {
             Rule::Open | Rule::AnyToken | Rule::Needs(_) => Ok(()),
         }
     }
-
-    /// Returns the grant as the API shows it. `tenants` is null if the rights apply to all tenants.
-    pub(crate) fn to_json(&self) -> Value {
-        let tenants = match &self.tenants {
-            Tenants::All => None,
-            Tenants::Only(tenants) => Some(tenants),
-        };
-        json!({
-            "id": self.id, "name": self.name, "tenants": tenants, "rights": self.rights, "selector": self.selector,
-            "expires": self.expires.map(rfc3339),
-        })
-    }
 }
 
 impl Right {
-    fn name(self) -> &'static str {
+    /// Returns the name in the API.
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Push => "push",
             Self::Read => "read",

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
@@ -15,13 +14,14 @@ use logmesh_logql::parse_timestamp;
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::time::Timestamp;
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::body::read_form;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use crate::api::deletions::{DeleteRequest, DeleteStatus};
 use crate::app::{App, SharedApp};
 use crate::clock::Clock;
 use crate::query::read_query;
@@ -55,14 +55,17 @@ pub(super) async fn create(State(app): State<SharedApp>, request: Request) -> Re
 }
 
 /// `GET /loki/api/v1/delete`
-pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<Json<Value>, Refused> {
+pub(super) async fn list(
+    State(app): State<SharedApp>,
+    caller: Caller,
+) -> Result<SortedJson<Vec<DeleteRequest>>, Refused> {
     let tenant = caller.tenant()?;
     let known = move |replica: &logmesh_protocol::replica::Replica, _| {
         replica.deletions().of(&tenant).cloned().collect::<Vec<Deletion>>()
     };
     let mut deletions = app.mesh.ask(known).await.ok_or_else(stopping)?;
     deletions.sort_by_key(|deletion| (deletion.created, deletion.id()));
-    Ok(Json(deletions.iter().map(|deletion| to_json(deletion, Clock::timestamp())).collect()))
+    Ok(SortedJson(deletions.iter().map(|deletion| show(deletion, Clock::timestamp())).collect()))
 }
 
 /// `DELETE /loki/api/v1/delete`
@@ -74,7 +77,7 @@ pub(super) async fn cancel(State(app): State<SharedApp>, request: Request) -> Re
     let id: DeletionId = wanted.parse().map_err(|_| unknown())?;
     let row = app.mesh.ask(move |replica, _| replica.deletions().row(id).cloned()).await.ok_or_else(stopping)?;
     let deletion = row.filter(|row| row.tenant == tenant && !row.is_cancelled).ok_or_else(unknown)?;
-    if status(&deletion, Clock::timestamp()) != RECEIVED {
+    if status(&deletion, Clock::timestamp()) != DeleteStatus::Received {
         let message = "this delete request is already processed and cannot be cancelled";
         return Err(Refused::bad_request(message));
     }
@@ -154,32 +157,30 @@ fn seconds(text: &str) -> Option<Timestamp> {
     Some(Timestamp::from_nanos(whole.checked_mul(1_000_000_000)?.checked_add(nanos)?))
 }
 
-fn to_json(deletion: &Deletion, now: Timestamp) -> Value {
-    json!({
-        "request_id": deletion.id().to_string(),
-        "start_time": to_seconds(deletion.start),
-        "end_time": to_seconds(deletion.end),
-        "query": deletion.query,
-        "status": status(deletion, now),
-        "created_at": to_seconds(deletion.created),
-    })
+fn show(deletion: &Deletion, now: Timestamp) -> DeleteRequest {
+    DeleteRequest {
+        request_id: deletion.id().to_string(),
+        start_time: to_seconds(deletion.start),
+        end_time: to_seconds(deletion.end),
+        created_at: to_seconds(deletion.created),
+        query: deletion.query.clone(),
+        status: status(deletion, now),
+    }
 }
 
-/// Returns a timestamp in seconds with a precision of milliseconds, as an integer if possible.
-fn to_seconds(timestamp: Timestamp) -> Value {
-    let millis = timestamp.as_nanos().div_euclid(1_000_000);
-    if millis % 1000 == 0 { json!(millis / 1000) } else { json!(millis as f64 / 1000.0) }
+/// Returns a timestamp in seconds with a precision of milliseconds.
+fn to_seconds(timestamp: Timestamp) -> f64 {
+    timestamp.as_nanos().div_euclid(1_000_000) as f64 / 1000.0
 }
 
-fn status(deletion: &Deletion, now: Timestamp) -> &'static str {
-    if now < deletion.created.saturating_add(CANCEL_PERIOD) { RECEIVED } else { "processed" }
+fn status(deletion: &Deletion, now: Timestamp) -> DeleteStatus {
+    if now < deletion.created.saturating_add(CANCEL_PERIOD) { DeleteStatus::Received } else { DeleteStatus::Processed }
 }
 
 fn stopping() -> Refused {
     Refused::new(StatusCode::SERVICE_UNAVAILABLE, "this node is stopping; use another node")
 }
 
-const RECEIVED: &str = "received";
 /// Time during which a delete request can be cancelled, equal to Loki's default.
 const CANCEL_PERIOD: Duration = Duration::from_secs(86_400);
 /// Interval between two checks whether a deletion is durable on this node.
@@ -196,6 +197,7 @@ const FORM_BYTES_MAX: usize = 64 << 10;
 mod tests {
     use axum::body::Bytes;
     use logmesh_protocol::id::NodeId;
+    use serde_json::json;
 
     use super::*;
 
@@ -226,11 +228,11 @@ mod tests {
             node: NodeId::from_bytes([1; 32]),
             is_cancelled: false,
         };
-        let listed = to_json(&deletion, deletion.created);
+        let listed = json!(show(&deletion, deletion.created));
         assert_eq!((&listed["start_time"], &listed["end_time"]), (&json!(1.5), &json!(7)));
         assert_eq!((&listed["status"], &listed["query"]), (&json!("received"), &json!("{app=\"web\"}")));
         assert_eq!(listed["request_id"], deletion.id().to_string());
         let later = deletion.created.saturating_add(CANCEL_PERIOD);
-        assert_eq!(to_json(&deletion, later)["status"], "processed");
+        assert_eq!(json!(show(&deletion, later))["status"], "processed");
     }
 }

@@ -3,25 +3,25 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use serde_json::{Value, json};
 
 use super::params::Params;
 use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use crate::api::limits::{LimitValue, Limits, Override};
 use crate::app::{App, SharedApp};
 use crate::config::check_tenant;
 use crate::handles::recorder::RESERVED_TENANTS;
 use crate::limits::{Exceeded, Limit, Values, key, rows};
 
 /// `GET /logmesh/v1/limits?tenant=…`
-pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
     Ok(show(&app, tenant(&Params::read_known(&uri, &["tenant"])?)?))
 }
 
 /// `POST /logmesh/v1/limits?tenant=…&name=…&value=…`
-pub(super) async fn set(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn set(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
     let params = Params::read_known(&uri, &["tenant", "name", "value"])?;
     let (tenant, value) = (tenant(&params)?, params.required("value")?);
     let changed = key(limit(&params)?, tenant);
@@ -36,7 +36,7 @@ pub(super) async fn set(State(app): State<SharedApp>, uri: Uri) -> Result<Json<V
 }
 
 /// `DELETE /logmesh/v1/limits?tenant=…&name=…`
-pub(super) async fn unset(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn unset(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
     let params = Params::read_known(&uri, &["tenant", "name"])?;
     let tenant = tenant(&params)?;
     app.policies.remove(&key(limit(&params)?, tenant)).await?;
@@ -55,17 +55,22 @@ fn limit(params: &Params) -> Result<Limit, Refused> {
     Limit::named(params.required("name")?).map_err(Refused::bad_request)
 }
 
-fn show(app: &App, tenant: Option<&str>) -> Json<Value> {
+fn show(app: &App, tenant: Option<&str>) -> SortedJson<Limits> {
     let table = app.policies.watch().borrow().clone();
     let values = Values::read(&Arc::new(app.config.clone()), tenant, |key| table.get(key));
-    let limits = Limit::ALL.iter().map(|&limit| {
-        let (value, source) = (limit.show(values.value(limit)), values.source(limit).name());
-        json!({ "name": limit.name(), "value": value, "source": source, "meaning": limit.meaning() })
+    let limits = Limit::ALL.iter().map(|&limit| LimitValue {
+        name: limit.name().to_owned(),
+        value: limit.show(values.value(limit)),
+        source: values.source(limit).name().to_owned(),
+        meaning: limit.meaning().to_owned(),
     });
     let overrides = rows(&table).filter(|(other, ..)| tenant.is_none_or(|tenant| tenant == *other));
-    let overrides = overrides.map(|(tenant, name, value)| json!({ "tenant": tenant, "name": name, "value": value }));
-    let (limits, overrides): (Value, Value) = (limits.collect(), overrides.collect());
-    Json(json!({ "limits": limits, "overrides": overrides, "ignored": values.ignored }))
+    let overrides = overrides.map(|(tenant, name, value)| Override {
+        tenant: tenant.into(),
+        name: name.into(),
+        value: value.into(),
+    });
+    SortedJson(Limits { limits: limits.collect(), overrides: overrides.collect(), ignored: values.ignored })
 }
 
 impl From<Exceeded> for Refused {

@@ -3,17 +3,17 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_logql::parse_selector;
 use logmesh_protocol::replica::{ClassError, ClassStatus, Replica};
 use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, Terms};
 use logmesh_protocol::segment::Class;
-use serde_json::{Value, json};
 
 use super::params::Params;
 use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use crate::api::retention::{Assignment, Pending, Retention, RetentionClass};
 use crate::app::SharedApp;
 use crate::clock::rfc3339;
 use crate::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
@@ -22,21 +22,21 @@ use crate::handles::recorder::RESERVED_TENANTS;
 use crate::handles::retention::{assignment_key, used_key};
 
 /// `GET /logmesh/v1/retention`
-pub(super) async fn list(State(app): State<SharedApp>) -> Result<Json<Value>, Refused> {
+pub(super) async fn list(State(app): State<SharedApp>) -> Result<SortedJson<Retention>, Refused> {
     let classes = app.mesh.ask(|replica, _| replica.classes()).await.ok_or(PolicyError::Stopping)?;
     let (retention, mut assignments) = (app.policies.retention(), Vec::new());
     for (tenant, all) in &retention.assignments {
         for assignment in all {
             let selector = assignment.selector.as_ref().map(ToString::to_string);
-            assignments
-                .push(json!({ "tenant": tenant, "selector": selector, "class": retention.name(assignment.class) }));
+            let class = retention.name(assignment.class).to_string();
+            assignments.push(Assignment { tenant: tenant.clone(), selector, class });
         }
     }
-    Ok(Json(json!({ "classes": classes.iter().map(to_json).collect::<Value>(), "assignments": assignments })))
+    Ok(SortedJson(Retention { classes: classes.iter().map(show).collect(), assignments }))
 }
 
 /// `POST /logmesh/v1/retention?class=…&keep=…&budget=…`
-pub(super) async fn define(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn define(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Retention>, Refused> {
     // A node that has not met its mesh could take an existing class for a new one.
     app.queries.refuse_while_looking()?;
     let params = Params::read_known(&uri, &["class", "keep", "budget"])?;
@@ -55,7 +55,7 @@ pub(super) async fn define(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
 }
 
 /// `POST /logmesh/v1/retention/assignments?class=…&tenant=…&selector=…`
-pub(super) async fn assign(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn assign(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Retention>, Refused> {
     let (params, retention) = (Params::read_known(&uri, &["class", "tenant", "selector"])?, app.policies.retention());
     let (name, key) = (params.required("class")?, read_key(&params)?);
     let class = retention.definitions.named(name).map(|definition| definition.class);
@@ -78,7 +78,7 @@ pub(super) async fn assign(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
 }
 
 /// `DELETE /logmesh/v1/retention/assignments?tenant=…&selector=…`
-pub(super) async fn unassign(State(app): State<SharedApp>, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn unassign(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Retention>, Refused> {
     let key = read_key(&Params::read_known(&uri, &["tenant", "selector"])?)?;
     if !exists(&app, &key) {
         return Err(Refused::bad_request("there is no such assignment; `logmesh retention list` shows all"));
@@ -123,23 +123,21 @@ fn read_terms(name: &str, known: Option<Terms>, keep: Option<&str>, budget: Opti
     }
 }
 
-fn to_json(class: &ClassStatus) -> Value {
-    let pending = class.pending.map(|pending| {
-        json!({
-            "keep": show_duration(pending.terms.retention),
-            "budget": pending.terms.budget_bytes.map(show_size),
-            "after_seconds": pending.after.as_secs(),
-            "deleted_bytes": pending.deleted_bytes,
-        })
-    });
-    json!({
-        "name": class.name,
-        "keep": if class.terms.retention == Terms::UNLIMITED.retention { "forever".into() } else { show_duration(class.terms.retention) },
-        "budget": class.terms.budget_bytes.map(show_size),
-        "used_bytes": class.bytes,
-        "evicted_before": class.evicted_before.map(|window| rfc3339(window.start())),
-        "pending": pending,
-    })
+fn show(class: &ClassStatus) -> RetentionClass {
+    let is_forever = class.terms.retention == Terms::UNLIMITED.retention;
+    RetentionClass {
+        name: class.name.clone(),
+        keep: if is_forever { "forever".to_owned() } else { show_duration(class.terms.retention) },
+        budget: class.terms.budget_bytes.map(show_size),
+        used_bytes: class.bytes,
+        evicted_before: class.evicted_before.map(|window| rfc3339(window.start())),
+        pending: class.pending.map(|pending| Pending {
+            keep: show_duration(pending.terms.retention),
+            budget: pending.terms.budget_bytes.map(show_size),
+            after_seconds: pending.after.as_secs(),
+            deleted_bytes: pending.deleted_bytes,
+        }),
+    }
 }
 
 /// The same range as for `mesh.retention`.

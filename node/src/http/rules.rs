@@ -1,27 +1,28 @@
 //! `/logmesh/v1/rules`: lists, adds and removes the rules that drop and redact records on all nodes.
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::limits;
 use super::params::Params;
 use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use crate::api::rules::ListedRule;
 use crate::app::SharedApp;
 use crate::intake::run_blocking;
 use crate::rules::{Definition, PREFIX, Rule};
 
 /// `GET /logmesh/v1/rules`
-pub(super) async fn list(State(app): State<SharedApp>) -> Json<Value> {
+pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedRule>> {
     let table = app.policies.watch().borrow().clone();
     let rules = table.with_prefix(PREFIX).map(|(key, text)| {
         let (name, rule) = (&key[PREFIX.len()..], serde_json::from_str::<Value>(text).unwrap_or_default());
         let records = app.metrics.limits.rule_records(name, rule["action"].as_str().unwrap_or_default());
-        json!({ "name": name, "rule": rule, "records": records })
+        ListedRule { name: name.to_owned(), rule, records }
     });
-    Json(rules.collect())
+    SortedJson(rules.collect())
 }
 
 /// `POST /logmesh/v1/rules?name=…&action=…`, with the other fields of a [`Definition`] as parameters.

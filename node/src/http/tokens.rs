@@ -3,50 +3,50 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_logql::{Selector, StreamMatcher, parse_selector};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
-use serde_json::Value;
 
 use super::caller::{Caller, TENANTS_MAX};
 use super::params::Params;
 use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use crate::api::tokens::{self, Identity, NewToken};
 use crate::app::SharedApp;
 use crate::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
-use crate::clock::Clock;
+use crate::clock::{Clock, rfc3339};
 use crate::config::check_tenant;
 use crate::config::show_duration;
 
 /// `GET /logmesh/v1/whoami`
-pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> Json<Value> {
-    let mut shown = caller.grant().to_json();
-    shown["authenticated"] = app.auth.is_some().into();
-    Json(shown)
+pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> SortedJson<Identity> {
+    SortedJson(Identity { authenticated: app.auth.is_some(), grant: show(caller.grant()) })
 }
 
 /// `GET /logmesh/v1/tokens`
-pub(super) async fn list(State(app): State<SharedApp>) -> Json<Value> {
+pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<tokens::Grant>> {
     let table = app.policies.watch().borrow().clone();
     let mut grants: Vec<_> =
         table.with_prefix(TOKEN_ROWS).filter_map(|(_, row)| StoredToken::from(row).grant()).collect();
     grants.sort_by_key(|grant| grant.expires);
-    Json(grants.iter().map(Grant::to_json).collect())
+    SortedJson(grants.iter().map(show).collect())
 }
 
 /// `POST /logmesh/v1/tokens`. The answer is the only place where the token appears.
-pub(super) async fn create(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Value>, Refused> {
+pub(super) async fn create(
+    State(app): State<SharedApp>,
+    caller: Caller,
+    uri: Uri,
+) -> Result<SortedJson<NewToken>, Refused> {
     let (params, token) = (Params::read(&uri, &Bytes::new()), Token::generate());
     let grant = read_grant(&params, token.id(), Clock::timestamp())?;
     caller.audit(&params.with("id", token.id()));
     let forgotten = grant.expires.map(|expires| expires.saturating_add(LISTED_AFTER_EXPIRY));
     app.policies.put(&format!("{TOKEN_ROWS}{}", token.id()), StoredToken::new(&token, &grant).0, forgotten).await?;
-    let mut shown = grant.to_json();
-    shown["token"] = token.reveal().into();
-    Ok(Json(shown))
+    Ok(SortedJson(NewToken { token: token.reveal().to_owned(), grant: show(&grant) }))
 }
 
 /// `DELETE /logmesh/v1/tokens?id=…`
@@ -58,6 +58,20 @@ pub(super) async fn revoke(State(app): State<SharedApp>, uri: Uri) -> Result<Sta
     }
     app.policies.remove(&key).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+fn show(grant: &Grant) -> tokens::Grant {
+    tokens::Grant {
+        id: grant.id.clone(),
+        name: grant.name.clone(),
+        tenants: match &grant.tenants {
+            Tenants::All => None,
+            Tenants::Only(tenants) => Some(tenants.iter().cloned().collect()),
+        },
+        rights: grant.rights.iter().map(|right| right.name().to_owned()).collect(),
+        selector: grant.selector.clone(),
+        expires: grant.expires.map(rfc3339),
+    }
 }
 
 fn read_grant(params: &Params, id: &str, now: Timestamp) -> Result<Grant, Refused> {
@@ -140,7 +154,7 @@ mod tests {
             "id": "1", "name": "1", "tenants": ["default"], "rights": ["push"], "selector": null,
             "expires": "1970-01-31T00:00:00Z",
         });
-        assert_eq!(read("right=push").unwrap().to_json(), expected);
+        assert_eq!(serde_json::json!(show(&read("right=push").unwrap())), expected);
         assert!(read("right=read&selector={c!=`d`,c!=``}").is_ok());
         for bad in [
             "tenant=a",

@@ -1,0 +1,62 @@
+//! Retention classes, and the tenants and streams that are assigned to them.
+
+use serde::{Deserialize, Serialize};
+
+/// The answer of [`CLASSES_PATH`] and [`ASSIGNMENTS_PATH`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Retention {
+    /// All classes.
+    pub classes: Vec<RetentionClass>,
+    /// All assignments.
+    pub assignments: Vec<Assignment>,
+}
+
+/// A retention class.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RetentionClass {
+    /// The name.
+    pub name: String,
+    /// How long the class keeps records: a duration, or `forever`.
+    pub keep: String,
+    /// Maximum disk space on each node.
+    pub budget: Option<String>,
+    /// The disk space that the class uses on this node.
+    pub used_bytes: u64,
+    /// The time before which the budget has deleted all records, in RFC 3339.
+    pub evicted_before: Option<String>,
+    /// A change that is not in force yet.
+    pub pending: Option<Pending>,
+}
+
+/// A change of a class that waits, because it deletes more.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pending {
+    /// The new retention.
+    pub keep: String,
+    /// The new budget.
+    pub budget: Option<String>,
+    /// Time until the change applies.
+    pub after_seconds: u64,
+    /// The size of the records that it would delete on this node today.
+    pub deleted_bytes: u64,
+}
+
+/// The class of the new records of a tenant, or of some of its streams.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Assignment {
+    /// The tenant.
+    pub tenant: String,
+    /// `None` for all streams.
+    pub selector: Option<String>,
+    /// The name of the class.
+    pub class: String,
+}
+
+/// The route that lists and changes classes.
+pub const CLASSES_PATH: &str = "/logmesh/v1/retention";
+/// The route that adds and removes assignments.
+pub const ASSIGNMENTS_PATH: &str = "/logmesh/v1/retention/assignments";

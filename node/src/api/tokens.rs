@@ -1,0 +1,46 @@
+//! Tokens, and the rights that they give.
+
+use serde::{Deserialize, Serialize};
+
+/// The rights of a client. `GET` on [`PATH`] answers with a list of these.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Grant {
+    /// The id of the token, if it is one that can be revoked.
+    pub id: Option<String>,
+    /// The name of the token or the person.
+    pub name: String,
+    /// `None` if the rights apply to all tenants.
+    pub tenants: Option<Vec<String>>,
+    /// The rights, such as `push`.
+    pub rights: Vec<String>,
+    /// A stream selector. The client can read only the streams that match it.
+    pub selector: Option<String>,
+    /// The end of the grant, in RFC 3339.
+    pub expires: Option<String>,
+}
+
+/// The answer of `POST` on [`PATH`]. Has no `Debug`, so that it cannot be logged.
+#[derive(Serialize, Deserialize)]
+pub struct NewToken {
+    /// The whole token, including its secret.
+    pub token: String,
+    /// Its rights.
+    #[serde(flatten)]
+    pub grant: Grant,
+}
+
+/// The answer of [`WHOAMI_PATH`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Identity {
+    /// Whether the node requires tokens. Has no default, because a wrong guess could open a mesh.
+    pub authenticated: bool,
+    /// The rights of the client that asks.
+    #[serde(flatten)]
+    pub grant: Grant,
+}
+
+/// The route that lists, creates and revokes tokens.
+pub const PATH: &str = "/logmesh/v1/tokens";
+/// The route that shows a client its own rights.
+pub const WHOAMI_PATH: &str = "/logmesh/v1/whoami";
