@@ -62,6 +62,28 @@ fn lines_keep_their_own_time_and_sending_them_again_adds_nothing() {
     assert_eq!(code, Some(1));
     assert!(errors.contains("2 lines were not stored") && errors.contains("limits.past_max)"), "{errors}");
     assert_eq!(errors.matches("too old").count(), 1, "{errors}");
+    assert!(errors.contains("--time-format none") && !errors.contains("were kept"), "{errors}");
+}
+
+#[test]
+fn a_header_counts_the_stored_and_the_rejected_records() {
+    let _turn = one_at_a_time();
+    let user = User::new();
+    let push = |times: &[i128]| {
+        let values: Vec<_> = times.iter().map(|time| [time.to_string(), "a line".to_owned()]).collect();
+        let body = serde_json::json!({ "streams": [{ "stream": { "app": "a" }, "values": values }] }).to_string();
+        let headers = [("Content-Type", "application/json")];
+        user.mesh.client(0).post("/loki/api/v1/push", &headers, body.as_bytes()).unwrap()
+    };
+    let now = jiff::Timestamp::now().as_nanosecond();
+    let whole = push(&[now]);
+    assert_eq!((whole.status, whole.header("logmesh-records")), (204, Some("stored=1, rejected=0")));
+    let part = push(&[now, now + 1, 1_000_000_000_000_000_000]);
+    assert_eq!(
+        (part.status, part.header("logmesh-records")),
+        (400, Some("stored=2, rejected=1, too-old, reasons-at=45"))
+    );
+    assert_eq!(&part.text()[..45], "1 record was rejected, all others were kept: ");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 use logmesh::Connector;
+use logmesh::api::push::{RECORDS, RecordCounts};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -48,6 +49,8 @@ pub(super) struct Answer {
     pub(super) status: StatusCode,
     /// `Logmesh-Copies`.
     pub(super) copies: Option<u64>,
+    /// `Logmesh-Records`.
+    pub(super) records: Option<RecordCounts>,
     /// `Logmesh-Complete`.
     pub(super) complete: Option<bool>,
     /// `Retry-After`, in seconds.
@@ -196,9 +199,10 @@ impl Client {
         let (copies, complete) = (header("logmesh-copies"), header("logmesh-complete"));
         let (copies, complete) = (copies.and_then(|n| n.parse().ok()), complete.map(|word| word == "true"));
         let retry_after = header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
+        let records = header(RECORDS).and_then(RecordCounts::parse);
         let status = response.status();
         let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec().map_err(lost)?;
-        Ok(Answer { status, copies, complete, retry_after, body })
+        Ok(Answer { status, copies, records, complete, retry_after, body })
     }
 }
 
@@ -241,9 +245,17 @@ impl Answer {
         let json: Option<serde_json::Value> = serde_json::from_slice(&self.body).ok();
         let said =
             json.as_ref().and_then(|json| json.get("error").or(json.get("message"))).and_then(|said| said.as_str());
-        let text = said.map_or_else(|| String::from_utf8_lossy(&self.body).into_owned(), str::to_owned);
-        super::output::printable(text.trim()).chars().take(SAID_CHARS_MAX).collect()
+        said.map_or_else(|| self.text_from(0), for_terminal)
     }
+
+    /// Returns the body from the byte `start` as text, shortened for a terminal. Returns all of a shorter body.
+    pub(super) fn text_from(&self, start: usize) -> String {
+        for_terminal(&String::from_utf8_lossy(self.body.get(start..).unwrap_or(&self.body)))
+    }
+}
+
+fn for_terminal(said: &str) -> String {
+    super::output::printable(said.trim()).chars().take(SAID_CHARS_MAX).collect()
 }
 
 /// A failed request.

@@ -3,6 +3,10 @@
 //! The fields and their numbers: `PushRequest { streams = 1 }`, `Stream { labels = 1, entries = 2 }`,
 //! `Entry { timestamp = 1 { seconds = 1, nanos = 2 }, line = 2 }`.
 
+use ureq::http::StatusCode;
+
+use super::client::Answer;
+
 /// The entries of one stream.
 #[derive(Clone, Debug)]
 pub(super) struct StreamBody(Vec<u8>);
@@ -36,12 +40,37 @@ pub(super) fn body<'a>(streams: impl IntoIterator<Item = &'a StreamBody>) -> Vec
     snap::raw::Encoder::new().compress_vec(&message).expect("a request is far below 4 GiB")
 }
 
-/// Parses the number of rejected records from a node's response: `3 records were rejected, all others were kept: …`.
-pub(super) fn rejected_count(said: &str) -> Option<u64> {
-    let (count, rest) = said.split_once(' ')?;
-    let is_partial = rest.starts_with("records were rejected, all others were kept")
-        || rest.starts_with("record was rejected, all others were kept");
-    is_partial.then(|| count.parse().ok())?
+/// The records of a push that a node has rejected, while it has kept the others.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Rejections {
+    pub(super) count: u64,
+    /// The node's explanation, for the user.
+    pub(super) reasons: String,
+    /// Whether some records are known to be too old.
+    pub(super) too_old: bool,
+}
+
+impl Rejections {
+    /// Reads the answer to a push. Returns `None` if the push was refused, or if the answer does not say what was kept.
+    pub(super) fn of(answer: &Answer) -> Option<Self> {
+        match (answer.status, answer.records) {
+            (status, _) if status.is_success() => Some(Self::default()),
+            (StatusCode::BAD_REQUEST, Some(counts)) => Some(Self {
+                count: counts.rejected,
+                reasons: answer.text_from(counts.reasons_at.unwrap_or(0)),
+                too_old: counts.too_old,
+            }),
+            (StatusCode::BAD_REQUEST, None) => Self::of_older_node(answer),
+            _ => None,
+        }
+    }
+
+    /// Reads the 400 of a release without `Logmesh-Records`. Such a node sends `Logmesh-Copies` only if it has kept the
+    /// other records, and its body then begins with the count. Loki sends neither header.
+    fn of_older_node(answer: &Answer) -> Option<Self> {
+        let reasons = answer.copies.map(|_| answer.text())?;
+        Some(Self { count: reasons.split(' ').next()?.parse().ok()?, reasons, too_old: false })
+    }
 }
 
 /// Returns `value` as a LogQL string in quotes.

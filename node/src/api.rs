@@ -7,6 +7,7 @@ pub mod deletions;
 pub mod limits;
 pub mod members;
 mod open_enum;
+pub mod push;
 pub mod retention;
 pub mod rules;
 pub mod settings;

@@ -9,7 +9,7 @@ use logmesh::wait_for_signal;
 use tokio::task::spawn_blocking;
 
 use super::super::client::{Answer, Client, ClientError, Target};
-use super::super::loki_push::rejected_count;
+use super::super::loki_push::Rejections;
 use super::super::output::{progress_bar, warn};
 use super::super::retry::{self, Retry};
 use super::Generate;
@@ -135,11 +135,7 @@ impl Load {
         outcome: Result<Answer, ClientError>,
         latency: Duration,
     ) -> Result<(), ClientError> {
-        let rejected = match &outcome {
-            Ok(answer) if answer.status.is_success() => Some(0),
-            Ok(answer) => rejected_count(&answer.text()),
-            Err(_) => None,
-        };
+        let rejected = outcome.as_ref().ok().and_then(Rejections::of).map(|rejections| rejections.count);
         let error = outcome.and_then(|answer| answer.accepted(&self.client)).err();
         let mut report = self.report();
         if let Some(rejected) = rejected {

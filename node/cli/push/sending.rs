@@ -10,7 +10,7 @@ use logmesh::config::show_duration;
 use logmesh_ingest::timestamps::TimestampReader;
 
 use super::super::client::{Answer, Client, ClientError};
-use super::super::loki_push::rejected_count;
+use super::super::loki_push::Rejections;
 use super::super::output::{human_count, warn};
 use super::super::pieces::Pieces;
 use super::super::retry::{self, Retry};
@@ -43,13 +43,6 @@ pub(super) struct Tally {
     pub(super) timeless: Vec<String>,
     /// Whether the user was told that requests are being sent again.
     pub(super) told_of_retries: bool,
-}
-
-/// The lines of one source that the node rejected.
-#[derive(Default)]
-struct Rejections {
-    count: u64,
-    first_reason: String,
 }
 
 impl Sending<'_> {
@@ -113,7 +106,7 @@ impl Sending<'_> {
             tally.add_rejections(&name, &rejections);
             let too_long =
                 format!("longer than {} MiB, more than any node takes", super::super::pieces::LINE_BYTES_MAX >> 20);
-            tally.add_rejections(&name, &Rejections { count: left_out, first_reason: too_long });
+            tally.add_rejections(&name, &Rejections { count: left_out, reasons: too_long, too_old: false });
         });
         outcome
     }
@@ -156,17 +149,13 @@ impl Sending<'_> {
         rejections: &mut Rejections,
     ) -> Result<(), Failure> {
         let answer = outcome?;
-        let text = answer.text();
-        let rejected = match (answer.status.as_u16(), rejected_count(&text)) {
-            (200..300, _) => 0,
-            (400, Some(rejected)) => rejected,
-            _ => return Ok(answer.accepted(&self.client).map(drop)?),
-        };
-        self.tally(|tally| tally.accept(request.lines.saturating_sub(rejected), request.bytes, answer.copies));
-        if rejections.count == 0 && rejected > 0 {
-            text.split_once(": ").map_or(text.as_str(), |(_, reason)| reason).clone_into(&mut rejections.first_reason);
+        let Some(rejected) = Rejections::of(&answer) else { return Ok(answer.accepted(&self.client).map(drop)?) };
+        self.tally(|tally| tally.accept(request.lines.saturating_sub(rejected.count), request.bytes, answer.copies));
+        // Show only the reasons of the first request with rejections.
+        match rejections.count {
+            0 => *rejections = rejected,
+            _ => rejections.count += rejected.count,
         }
-        rejections.count += rejected;
         Ok(())
     }
 
@@ -193,18 +182,14 @@ impl Tally {
     }
 
     fn add_rejections(&mut self, name: &str, rejections: &Rejections) {
-        let Rejections { count, first_reason } = rejections;
+        let Rejections { count, reasons, too_old } = rejections;
         if *count == 0 {
             return;
         }
         self.rejected += count;
         let lines = if *count == 1 { "1 line was".to_owned() } else { format!("{} lines were", human_count(*count)) };
-        let hint = if first_reason.contains("too old") {
-            "; --time-format none stores old lines with the current time"
-        } else {
-            ""
-        };
-        self.complaints.push(format!("{name}: {lines} not stored: {first_reason}{hint}"));
+        let hint = if *too_old { "; --time-format none stores old lines with the current time" } else { "" };
+        self.complaints.push(format!("{name}: {lines} not stored: {reasons}{hint}"));
     }
 }
 

@@ -4,9 +4,11 @@ use std::net::TcpListener;
 use std::thread;
 
 use clap::Parser;
+use logmesh::api::push::RecordCounts;
 
+use super::super::client::Answer;
 use super::super::fake_node::{Seen, serve};
-use super::super::loki_push::rejected_count;
+use super::super::loki_push::Rejections;
 use super::*;
 
 #[derive(Debug, Parser)]
@@ -130,14 +132,24 @@ fn labels_are_checked_before_anything_is_sent() {
 
 #[test]
 fn a_node_says_how_many_it_rejected() {
-    for (said, expected) in [
-        ("3 records were rejected, all others were kept: line 4: too long", Some(3)),
-        ("1 record was rejected, all others were kept: line 4: too long", Some(1)),
-        ("3 lambs were rejected", None),
-        ("the body is no UTF-8", None),
-        ("", None),
+    let older = "3 records were rejected, all others were kept: line 4: too long";
+    let older_one = "1 record was rejected, all others were kept: line 4: too long";
+    for (status, records, copies, body, expected) in [
+        (204_u16, "stored=5, rejected=0", Some(1), "", Some((0, "", false))),
+        (400, "stored=2, rejected=3, too-old, reasons-at=7", Some(1), "any 9: line 4\n", Some((3, "line 4", true))),
+        (400, "stored=2, rejected=3, reasons-at=99", Some(1), "too old", Some((3, "too old", false))),
+        (503, "stored=2, rejected=3", Some(1), "send it again", None),
+        (400, "", Some(1), older, Some((3, older, false))),
+        (400, "", Some(1), older_one, Some((1, older_one, false))),
+        (204, "", None, "", Some((0, "", false))),
+        (400, "", None, "3 lambs were rejected", None),
+        (400, "", None, "the body is no UTF-8", None),
+        (400, "", Some(1), "", None),
     ] {
-        assert_eq!(rejected_count(said), expected, "{said}");
+        let (status, records) = (status.try_into().unwrap(), RecordCounts::parse(records));
+        let answer = Answer { status, copies, records, complete: None, retry_after: None, body: body.into() };
+        let expected = expected.map(|(count, reasons, too_old)| Rejections { count, reasons: reasons.into(), too_old });
+        assert_eq!(Rejections::of(&answer), expected, "{body}");
     }
 }
 

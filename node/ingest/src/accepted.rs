@@ -77,6 +77,12 @@ impl Rejected {
         self.count == 0
     }
 
+    /// Returns the text before the reasons in the message, which states the number of rejected records.
+    pub fn heading(&self) -> String {
+        let records = if self.count == 1 { "record was" } else { "records were" };
+        format!("{} {records} rejected, all others were kept: ", self.count)
+    }
+
     /// Counts a decoded record that is too old to be stored.
     pub fn add_old(&mut self, timestamp: Timestamp, sentence: &str) {
         self.untimely.latest_old = self.untimely.latest_old.max(Some(timestamp));
@@ -97,8 +103,7 @@ impl Rejected {
 impl fmt::Display for Rejected {
     /// Writes the number of rejected records and the reasons for the first ones.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let records = if self.count == 1 { "record was" } else { "records were" };
-        write!(f, "{} {records} rejected, all others were kept: {}", self.count, self.first.join("; "))?;
+        write!(f, "{}{}", self.heading(), self.first.join("; "))?;
         self.notes.iter().try_for_each(|note| write!(f, " {note}"))?;
         if self.first.len() == Self::SENTENCES_MAX { f.write_str("; there may be further reasons") } else { Ok(()) }
     }

@@ -19,6 +19,7 @@ use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
+use crate::api::push::{RECORDS, RecordCounts};
 use crate::app::{App, SharedApp};
 use crate::intake::{Admitted, Delivery, IntakeError, run_blocking};
 
@@ -174,7 +175,17 @@ struct Received {
 }
 
 impl Received {
-    fn with_copies(&self, mut response: Response) -> Response {
+    /// Adds the headers that say what was stored.
+    fn with_headers(&self, mut response: Response) -> Response {
+        let rejected = &self.accepted.rejected;
+        let counts = RecordCounts {
+            stored: self.accepted.record_count,
+            rejected: rejected.count,
+            too_old: rejected.untimely.latest_old.is_some(),
+            reasons_at: (response.status() == StatusCode::BAD_REQUEST).then(|| rejected.heading().len()),
+        };
+        let counts = HeaderValue::try_from(counts.to_string()).expect("keys and numbers are ASCII");
+        response.headers_mut().insert(RECORDS, counts);
         response.headers_mut().insert(COPIES, HeaderValue::from(u16::from(self.copies)));
         for warning in self.warnings.iter().filter_map(|warning| HeaderValue::from_str(warning).ok()) {
             response.headers_mut().append(WARNING, warning);
@@ -184,7 +195,7 @@ impl Received {
 
     /// Returns a 503 if the client should send the push again.
     fn retry_response(&self) -> Option<Response> {
-        let postponed = self.postponed.clone().map(|refused| self.with_copies(refused.into_response()));
+        let postponed = self.postponed.clone().map(|refused| self.with_headers(refused.into_response()));
         postponed.or_else(|| self.too_few_copies())
     }
 
@@ -196,7 +207,7 @@ impl Received {
             self.copies
         );
         let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, sentence).retry_after(Duration::from_secs(5));
-        Some(self.with_copies(refused.into_response()))
+        Some(self.with_headers(refused.into_response()))
     }
 
     /// Returns `good` if all records were stored, and a 400 if some were rejected. If the client should send the push
@@ -210,7 +221,7 @@ impl Received {
     /// Returns `response`, which already reports the rejected records, or a 503 if the client should send the push
     /// again.
     fn answer_partial(&self, response: Response) -> Response {
-        self.retry_response().unwrap_or_else(|| self.with_copies(response))
+        self.retry_response().unwrap_or_else(|| self.with_headers(response))
     }
 }
 
