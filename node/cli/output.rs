@@ -68,7 +68,7 @@ pub(super) fn complain(error: &dyn Error) {
         cause = inner.source();
     }
     let label = Paint::stderr().paint(Colour::Red, "error:");
-    if text.contains("No space left on device") && !text.contains("ree some space") {
+    if text.contains("No space left on device") {
         text.push_str(". The disk is full: free some space");
     }
     let _ = writeln!(io::stderr(), "{label} {text}");

@@ -1,6 +1,6 @@
 //! Shows where a query is wrong.
 
-use logmesh_logql::{in_plain_words, parse_selector};
+use logmesh_logql::{ParseError, in_plain_words, parse, parse_selector};
 
 use super::super::Failure;
 use super::super::client::ClientError;
@@ -15,12 +15,11 @@ pub(crate) fn located(logql: &str, error: ClientError) -> Failure {
     shown.map_or_else(|| error.into(), Failure::NotDone)
 }
 
-/// Converts `parse error at line 1, col 6: syntax error: …` to a sentence, the line of the query, and a mark at the
-/// position of the error. Returns `None` for other errors.
+/// Returns a sentence, the line of the query, and a mark at the position of its syntax error. Returns `None` if the node
+/// has refused the query for another reason than this program's parser, which may be of another release.
 fn show(logql: &str, why: &str) -> Option<String> {
-    let (place, message) = why.strip_prefix("parse error at line ")?.split_once(": ")?;
-    let (line, column) = place.split_once(", col ")?;
-    let (line, column): (usize, usize) = (line.parse().ok()?, column.parse().ok()?);
+    let ParseError { line, column, message } =
+        parse(logql).err().filter(|error| printable(error.to_string().trim()) == why)?;
     let text = logql.split('\n').nth(line.checked_sub(1)?)?;
     let before: String = text.chars().take(column.checked_sub(1)?).map(|c| if c == '\t' { c } else { ' ' }).collect();
     let rest: String = text.chars().skip(column - 1).collect();
@@ -82,5 +81,7 @@ mod tests {
             assert!(shown.contains(wanted), "{shown}");
         }
         assert_eq!(show("{}", "the query needs more memory"), None);
+        assert_eq!(show("{app=\"web\"} | new_stage(1)", "the query needs more memory"), None);
+        assert_eq!(show("{app=\"web\"}", "parse error at line 1, col 2: in another parameter"), None);
     }
 }
