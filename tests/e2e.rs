@@ -24,6 +24,7 @@ mod outsiders;
 mod page;
 mod partition;
 mod reads;
+mod references;
 mod retention;
 mod senders;
 mod tail;

@@ -60,6 +60,8 @@ install_all() {
     install -m 644 -t "$share/doc/logmesh" README.md CHANGELOG.md
     install -D -m 644 -t "$share/doc/logmesh/deploy" deploy/logmesh.toml
     install -D -m 644 -t "$share/doc/logmesh/deploy/manual" deploy/manual/*.md
+    install -D -m 644 -t "$share/doc/logmesh/deploy/examples" deploy/examples/*
+    install -D -m 644 -t "$share/doc/logmesh/deploy/pictures" deploy/pictures/*
 }
 
 # Installs the binary and the licences that must accompany it below the prefix $1.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{TOKENS, command, create};
 use crate::harness::{Client, Mesh, now_nanos, one_at_a_time};
+use crate::references::assert_current;
 
 #[test]
 fn every_route_answers_bad_tokens_as_documented() {
@@ -44,12 +45,7 @@ fn every_route_answers_bad_tokens_as_documented() {
         });
         table += &format!("| `{path}` | {} | {right} | {} |\n", methods.replace(',', ", "), cells.join(" | "));
     }
-    let found = concat!(env!("CARGO_TARGET_TMPDIR"), "/routes.md");
-    std::fs::write(found, &table).expect("the table can be written");
-    assert!(
-        table == include_str!("../../deploy/manual/routes.md"),
-        "review {found}, and copy it to deploy/manual/routes.md"
-    );
+    assert_current("routes.md", &table);
 }
 
 /// Compares the answers before and after hidden streams arrive on both nodes.

@@ -1,0 +1,24 @@
+# Not run: the tests cannot install Grafana.
+# Grafana reads a mesh as a Loki data source. Copy this file to /etc/grafana/provisioning/datasources/, and set
+# LOGMESH_TOKEN in Grafana's environment. deploy/manual/grafana.md has all steps.
+apiVersion: 1
+
+datasources:
+  - name: Logmesh
+    uid: logmesh
+    type: loki
+    access: proxy
+    # The name must be in the node's certificate, and in its setting http.allowed_hosts.
+    url: https://logs.example.com:3100
+    jsonData:
+      httpHeaderName1: Authorization
+      # Nodes have no ruler.
+      manageAlerts: false
+      # Remove this and tlsCACert if Grafana's host already trusts the certificate.
+      tlsAuthWithCACert: true
+    secureJsonData:
+      httpHeaderValue1: Bearer $LOGMESH_TOKEN
+      tlsCACert: |
+        -----BEGIN CERTIFICATE-----
+        Replace these three lines with the node's tls.crt.
+        -----END CERTIFICATE-----
