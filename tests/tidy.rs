@@ -1,6 +1,9 @@
 //! Checks rules that the compiler cannot: dependencies between crates and modules, length of files, references in
 //! documents.
 
+#[path = "tidy/documents.rs"]
+mod documents;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -102,48 +105,6 @@ fn files_are_short_and_state_their_purpose() {
 }
 
 #[test]
-fn all_tests_named_in_faults_md_exist() {
-    let tests: String = ["protocol", "node", "sim", "tests"]
-        .iter()
-        .flat_map(|part| sources(&root().join(part)))
-        .map(|file| read_path(&file))
-        .collect();
-    let table = read("deploy/manual/faults.md");
-    let rows = table.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| Fault |"));
-    for row in rows {
-        let last = row.trim_end_matches('|').rsplit('|').next().unwrap_or_default();
-        let named: Vec<&str> = last.split('`').skip(1).step_by(2).collect();
-        assert!(!named.is_empty(), "this row names no test: {row}");
-        for name in named {
-            let name = name.rsplit("::").next().unwrap_or(name);
-            assert!(
-                tests.contains(&format!("fn {name}(")),
-                "there is no test {name}, which deploy/manual/faults.md names"
-            );
-        }
-    }
-}
-
-#[test]
-fn links_between_documents_work() {
-    let mut checked = 0;
-    for document in DOCUMENTS {
-        let directory = root().join(document).parent().expect("a file has a directory").to_owned();
-        for link in links(&read(document)).into_iter().filter(|link| !link.contains("://")) {
-            let (path, heading) = link.split_once('#').unwrap_or((&link, ""));
-            let target = if path.is_empty() { root().join(document) } else { directory.join(path) };
-            assert!(target.exists(), "{document} links to {link}, which does not exist");
-            assert!(
-                heading.is_empty() || headings(&read_path(&target)).contains(heading),
-                "{document}: no heading {link}"
-            );
-            checked += 1;
-        }
-    }
-    assert!(checked > 10, "only {checked} links were found");
-}
-
-#[test]
 fn the_parsers_of_this_test_work() {
     let manifest = "[package]\nname = \"x\"\n[dependencies]\na.workspace = true\nb = \"1\" # c\n# d = \"1\"\n[dependencies.e]\nversion = \"1\"\n[lints]\nf = 1\n";
     assert_eq!(dependencies(manifest, "dependencies"), set(&["a", "b", "e"]));
@@ -156,22 +117,6 @@ fn the_parsers_of_this_test_work() {
     ] {
         assert_eq!(uses(text, "crate::shell"), expected, "{text}");
     }
-}
-
-/// Returns the targets of all links in a Markdown document.
-fn links(markdown: &str) -> Vec<String> {
-    let targets = markdown.split("](").skip(1);
-    targets.filter_map(|rest| rest.split_once(')')).map(|(target, _)| target.to_owned()).collect()
-}
-
-/// Returns the anchors of all headings in a Markdown document.
-fn headings(markdown: &str) -> BTreeSet<String> {
-    let anchor = |heading: &str| {
-        let kept = heading.to_lowercase().replace(' ', "-");
-        kept.chars().filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter)).collect()
-    };
-    let headings = markdown.lines().filter(|line| line.starts_with('#'));
-    headings.map(|line| anchor(line.trim_start_matches('#').trim())).collect()
 }
 
 /// Returns the names in a section of a manifest.
@@ -243,26 +188,6 @@ const LINES_MAX: usize = 600;
 /// Files other than `on_*.rs` that may use [`Replica`](logmesh_protocol::replica::Replica), because they report its
 /// whole state.
 const REPLICA_VIEWS: &[&str] = &["status", "footprint"];
-
-/// The documents whose links are checked.
-const DOCUMENTS: &[&str] = &[
-    "README.md",
-    "ARCHITECTURE.md",
-    "CHANGELOG.md",
-    "deploy/manual/api.md",
-    "deploy/manual/collecting.md",
-    "deploy/manual/faults.md",
-    "deploy/manual/guarantees.md",
-    "deploy/manual/installing.md",
-    "deploy/manual/limits.md",
-    "deploy/manual/operating.md",
-    "deploy/manual/performance.md",
-    "deploy/manual/routes.md",
-    "deploy/manual/security.md",
-    "deploy/manual/sending.md",
-    "deploy/manual/troubleshooting.md",
-    "sim/README.md",
-];
 
 /// The dependencies that `protocol` may have. None of them may read a clock or do I/O, because `protocol` also runs in
 /// the simulator.
