@@ -103,6 +103,7 @@ lint: setup
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --bin logmesh
 
 # ShellCheck, Ruff, mypy, ESLint and tsc, for all files that .ci/lint/exempt.txt does not list.
 lint-scripts:
