@@ -5,11 +5,13 @@ mod audit;
 mod collect;
 mod contacts;
 mod descriptors;
+mod error;
 mod events;
 mod exposure;
 mod group_commit;
 mod join;
 mod mesh;
+mod open;
 mod perform;
 mod probe;
 mod recent;
@@ -21,8 +23,8 @@ mod start;
 mod tasks;
 mod usage;
 
+pub use error::RunError;
 use start::End;
-pub use start::RunError;
 
 use std::time::Duration;
 
@@ -49,7 +51,7 @@ pub enum Ended {
 /// `rejoin`.
 pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
     let stop_timeout = config.own.stop_timeout;
-    let key = config.own.data.join(start::KEY_FILE);
+    let key = config.own.data.join(open::KEY_FILE);
     let mut node = start::start(config, rejoin).await?;
     let end = tokio::select! {
         () = wait_for_signal() => None,

@@ -11,7 +11,7 @@ use logmesh_protocol::replica::Persistent;
 use logmesh_store::{ReadError, Store};
 use tracing::{error, warn};
 
-use super::start::RunError;
+use super::RunError;
 
 /// The persisted state with which the state machine starts.
 pub(super) struct Remembered {

@@ -1,52 +1,45 @@
-//! Starts the parts of a node in order, and stops them in the opposite order. Errors say what an operator can do.
+//! Starts the parts of a node in order, and stops them in the opposite order.
 
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, Permissions};
 use std::net::SocketAddr;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::FutureExt;
 use logmesh_gossip::{Duplicate, Gossip, Secret, Settings as GossipSettings};
-use logmesh_net::{Identity, IdentityError, Incoming, Net, Settings as NetSettings};
+use logmesh_net::{Incoming, Net, Settings as NetSettings};
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::mesh_settings::MeshSettings;
-use logmesh_protocol::replica::{MemberState, Recovered, RecoveredSegment, Replica};
-use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_protocol::replica::{MemberState, Replica};
 use logmesh_protocol::version::Versions;
-use logmesh_store::{OpenError, Settings as StoreSettings, Store};
-use thiserror::Error;
+use logmesh_store::{Settings as StoreSettings, Store};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use tracing::info;
 
 use super::audit::AuditTrail;
-use super::contacts::{self, Contacts};
-use super::descriptors::{self, DESCRIPTORS_MIN, Descriptors};
-use super::exposure::{ADVICE, Exposure};
+use super::descriptors::{self, Descriptors};
+use super::exposure::Exposure;
 use super::group_commit::GroupCommit;
 use super::join::JoinWatcher;
 use super::mesh::MeshTask;
+use super::open::open;
 use super::perform::{Performer, Told};
-use super::remembered::{self, STATE_KEY};
 use super::replication::Replication;
 use super::sender::Sender;
-use super::{collect, events, tasks, usage};
+use super::{RunError, collect, contacts, events, tasks, usage};
 use crate::app::App;
-use crate::auth::{Auth, Oidc, OidcError, Token};
+use crate::auth::{Auth, Oidc, Token};
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::handles::shared_settings::{self, SETTINGS_KEY};
-use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce};
+use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, announce, shared_settings};
 use crate::http::{self, Listener};
 use crate::intake::Intake;
 use crate::limits::Limiter;
-use crate::listen::{self, ListenError, Sockets};
+use crate::listen::{self, Sockets};
 use crate::metrics::Metrics;
 use crate::query::{Admission, Coordinator, Deleted, FOLLOWERS_MAX, Feed, Local, Masks, QueryService};
-use crate::tls::{Acceptor, TlsError};
+use crate::tls::Acceptor;
 
 /// A running node.
 pub(super) struct Running {
@@ -327,65 +320,6 @@ pub(super) async fn watch_mesh(task: JoinHandle<()>, end: Arc<watch::Sender<Opti
     end.send_replace(Some(End::Died));
 }
 
-/// The store, the identity, and what the last run saved: its state, its contacts and changed mesh-wide settings.
-type Opened = (Store, Identity, Recovered, Contacts, Vec<u8>);
-
-fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunError> {
-    let logs = data.join("store");
-    own_directory(data, &logs).map_err(|source| RunError::Data { path: data.to_owned(), source })?;
-    let (store, found) = Store::open(&logs, settings)?;
-    let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
-    if found.has_lost_data {
-        // The saved state claims that the node has everything that it wrote earlier. This may no longer be true, so
-        // delete the state. Other members tell the node what is missing.
-        store.put_setting(STATE_KEY, &[]).map_err(|error| RunError::Read(error.to_string()))?;
-        store.forget_loss().map_err(|error| RunError::Read(error.to_string()))?;
-    }
-    let remembered = remembered::read(&store, data)?;
-    let contacts = Contacts::read(&store).map_err(|error| RunError::Read(error.to_string()))?;
-    let segments = found.segments.into_iter().map(|segment| RecoveredSegment {
-        segment: segment.segment,
-        held: segment.held,
-        extents: segment.extents.into_iter().map(|extent| extent_of(segment.segment, extent)).collect(),
-        tail_raw_bytes: segment.tail_raw_bytes,
-    });
-    let recovered = Recovered {
-        state: remembered.state.into(),
-        expiry: remembered.expiry.into(),
-        deletions: remembered.deletions.into(),
-        has_lost_deletions: remembered.has_lost_deletions,
-        policies: remembered.policies,
-        classes: remembered.classes.into(),
-        segments: segments.collect(),
-    };
-    let settings = store.setting(SETTINGS_KEY).map_err(|error| RunError::Read(error.to_string()))?;
-    Ok((store, identity, recovered, contacts, settings.unwrap_or_default()))
-}
-
-/// Creates the data directory and its subdirectory `logs` if they do not exist, inaccessible to other users of this
-/// host. Keeps the mode of an existing data directory, because it may have other uses, but protects the logs in it.
-fn own_directory(data: &Path, logs: &Path) -> std::io::Result<()> {
-    if !data.exists() {
-        std::fs::create_dir_all(data.parent().unwrap_or(data))?;
-        DirBuilder::new().mode(0o700).create(data)?;
-    }
-    if !logs.exists() {
-        return DirBuilder::new().mode(0o700).create(logs);
-    }
-    if std::fs::metadata(logs)?.permissions().mode() & 0o077 == 0 {
-        return Ok(());
-    }
-    match std::fs::set_permissions(logs, Permissions::from_mode(0o700)) {
-        Ok(()) => info!(path = %logs.display(), "other users could read the stored logs; now only this user can"),
-        Err(error) => tracing::warn!(path = %logs.display(), %error, "other users can read the stored logs"),
-    }
-    Ok(())
-}
-
-fn extent_of(segment: SegmentId, seqs: std::ops::Range<u32>) -> ExtentId {
-    ExtentId { segment, from: seqs.start, to: seqs.end }
-}
-
 fn state_facts(gossip: &Gossip, config: &Config, http: SocketAddr) {
     let facts = [
         (announce::VERSIONS, Versions::PRESENT.to_string()),
@@ -400,95 +334,6 @@ fn state_facts(gossip: &Gossip, config: &Config, http: SocketAddr) {
     }
 }
 
-/// Why a node did not start.
-#[derive(Debug, Error)]
-pub enum RunError {
-    /// The data directory cannot be created.
-    #[error(
-        "cannot create the data directory {path}: {source}; name another with --data, or give this user the right to write there"
-    )]
-    Data {
-        /// The directory.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// The HTTP API would be open to a network without protection.
-    #[error("other hosts can reach {address}, so the HTTP API needs TLS and tokens. {ADVICE}")]
-    Exposed {
-        /// The address.
-        address: SocketAddr,
-    },
-    /// The admin token cannot be read or created.
-    #[error("cannot use the file admin.token in the data directory: {0}")]
-    AdminToken(std::io::Error),
-    /// A socket for syslog, GELF or Forward cannot be opened.
-    #[error(transparent)]
-    Listen(#[from] ListenError),
-    /// The limit of open files is too low.
-    #[error(
-        "this process may open only {limit} files and connections, and a node needs {DESCRIPTORS_MIN}: raise the limit (ulimit -n, or LimitNOFILE= in its systemd unit)"
-    )]
-    Descriptors {
-        /// The limit.
-        limit: u64,
-    },
-    /// The store cannot be opened.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// The store cannot be read.
-    #[error("the store cannot be read: {0}")]
-    Read(String),
-    /// The identity cannot be read or created.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// Another process runs with the same identity.
-    #[error(
-        "the node at {address} has the same identity: one of the two data directories is a copy of the other. To make this one a \
-         node of its own, which keeps its logs, delete {key} and start it again", key = key.display()
-    )]
-    Copied {
-        /// Where it runs.
-        address: SocketAddr,
-        /// The file that holds the identity.
-        key: PathBuf,
-    },
-    /// The node left the mesh before it was stopped.
-    #[error(
-        "this node has left the mesh. To let it join again, start it with --rejoin; to start an empty node, delete {data}",
-        data = data.display()
-    )]
-    HasLeft {
-        /// The data directory.
-        data: PathBuf,
-    },
-    /// The node cannot listen on its HTTP address.
-    #[error("cannot listen for HTTP on {address}: {source}; name another address with --http, or stop what uses it")]
-    Http {
-        /// The address.
-        address: SocketAddr,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// A certificate or a key cannot be used.
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    /// A setting for OpenID Connect cannot be used.
-    #[error(transparent)]
-    Oidc(#[from] OidcError),
-    /// The node cannot listen on its mesh address (TCP).
-    #[error(transparent)]
-    Net(#[from] logmesh_net::StartError),
-    /// The node cannot listen on its mesh address (UDP).
-    #[error(transparent)]
-    Gossip(#[from] logmesh_gossip::StartError),
-    /// The task of the state machine ended while the node was running.
-    #[error("the node stopped because of a bug; the log says more. Start it again: stored records are safe")]
-    Died,
-}
-
-/// The name of the file in the data directory that holds the node's identity.
-pub(super) const KEY_FILE: &str = "node.key";
 /// Maximum time for a node to list its batches at the start of a query. After that, it counts as silent. The limit is
 /// generous, because the answer comes from memory.
 const SURVEY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
@@ -500,24 +345,3 @@ const REQUESTS_PER_PEER_MAX: usize = 64 + TAILS_OF_ONE_MAX;
 const TAILS_OF_ONE_MAX: usize = 128;
 const LAST_WORD_ROUNDS: u32 = 4;
 const HTTP_END_MAX: std::time::Duration = std::time::Duration::from_secs(5);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn other_users_cannot_read_the_logs() {
-        let directory = tempfile::tempdir().expect("a directory for the test");
-        let mode = |path: &Path| std::fs::metadata(path).expect("it exists").permissions().mode() & 0o777;
-        let (fresh, open) = (directory.path().join("new/data"), directory.path().join("open"));
-        own_directory(&fresh, &fresh.join("store")).expect("it can be created");
-        assert_eq!((mode(&fresh), mode(&fresh.join("store"))), (0o700, 0o700));
-        std::fs::create_dir(&open).expect("it can be created");
-        std::fs::set_permissions(&open, Permissions::from_mode(0o755)).expect("it is ours");
-        own_directory(&open, &open.join("store")).expect("it can be kept");
-        assert_eq!((mode(&open), mode(&open.join("store"))), (0o755, 0o700), "others may use an existing directory");
-        std::fs::set_permissions(open.join("store"), Permissions::from_mode(0o750)).expect("it is ours");
-        own_directory(&open, &open.join("store")).expect("it can be kept");
-        assert_eq!(mode(&open.join("store")), 0o700);
-    }
-}

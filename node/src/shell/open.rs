@@ -1,0 +1,99 @@
+//! Opens the data directory, and reads what the last run saved.
+
+use std::fs::{DirBuilder, Permissions};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::Path;
+
+use logmesh_net::Identity;
+use logmesh_protocol::replica::{Recovered, RecoveredSegment};
+use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_store::{Settings as StoreSettings, Store};
+use tracing::info;
+
+use super::RunError;
+use super::contacts::Contacts;
+use super::remembered::{self, STATE_KEY};
+use crate::handles::shared_settings::SETTINGS_KEY;
+
+/// The store, the identity, and what the last run saved: its state, its contacts and changed mesh-wide settings.
+pub(super) type Opened = (Store, Identity, Recovered, Contacts, Vec<u8>);
+
+pub(super) fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunError> {
+    let logs = data.join("store");
+    own_directory(data, &logs).map_err(|source| RunError::Data { path: data.to_owned(), source })?;
+    let (store, found) = Store::open(&logs, settings)?;
+    let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
+    if found.has_lost_data {
+        // The saved state claims that the node has everything that it wrote earlier. This may no longer be true, so
+        // delete the state. Other members tell the node what is missing.
+        store.put_setting(STATE_KEY, &[]).map_err(|error| RunError::Read(error.to_string()))?;
+        store.forget_loss().map_err(|error| RunError::Read(error.to_string()))?;
+    }
+    let remembered = remembered::read(&store, data)?;
+    let contacts = Contacts::read(&store).map_err(|error| RunError::Read(error.to_string()))?;
+    let segments = found.segments.into_iter().map(|segment| RecoveredSegment {
+        segment: segment.segment,
+        held: segment.held,
+        extents: segment.extents.into_iter().map(|extent| extent_of(segment.segment, extent)).collect(),
+        tail_raw_bytes: segment.tail_raw_bytes,
+    });
+    let recovered = Recovered {
+        state: remembered.state.into(),
+        expiry: remembered.expiry.into(),
+        deletions: remembered.deletions.into(),
+        has_lost_deletions: remembered.has_lost_deletions,
+        policies: remembered.policies,
+        classes: remembered.classes.into(),
+        segments: segments.collect(),
+    };
+    let settings = store.setting(SETTINGS_KEY).map_err(|error| RunError::Read(error.to_string()))?;
+    Ok((store, identity, recovered, contacts, settings.unwrap_or_default()))
+}
+
+/// Creates the data directory and its subdirectory `logs` if they do not exist, inaccessible to other users of this
+/// host. Keeps the mode of an existing data directory, because it may have other uses, but protects the logs in it.
+fn own_directory(data: &Path, logs: &Path) -> std::io::Result<()> {
+    if !data.exists() {
+        std::fs::create_dir_all(data.parent().unwrap_or(data))?;
+        DirBuilder::new().mode(0o700).create(data)?;
+    }
+    if !logs.exists() {
+        return DirBuilder::new().mode(0o700).create(logs);
+    }
+    if std::fs::metadata(logs)?.permissions().mode() & 0o077 == 0 {
+        return Ok(());
+    }
+    match std::fs::set_permissions(logs, Permissions::from_mode(0o700)) {
+        Ok(()) => info!(path = %logs.display(), "other users could read the stored logs; now only this user can"),
+        Err(error) => tracing::warn!(path = %logs.display(), %error, "other users can read the stored logs"),
+    }
+    Ok(())
+}
+
+fn extent_of(segment: SegmentId, seqs: std::ops::Range<u32>) -> ExtentId {
+    ExtentId { segment, from: seqs.start, to: seqs.end }
+}
+
+/// The name of the file in the data directory that holds the node's identity.
+pub(super) const KEY_FILE: &str = "node.key";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_users_cannot_read_the_logs() {
+        let directory = tempfile::tempdir().expect("a directory for the test");
+        let mode = |path: &Path| std::fs::metadata(path).expect("it exists").permissions().mode() & 0o777;
+        let (fresh, open) = (directory.path().join("new/data"), directory.path().join("open"));
+        own_directory(&fresh, &fresh.join("store")).expect("it can be created");
+        assert_eq!((mode(&fresh), mode(&fresh.join("store"))), (0o700, 0o700));
+        std::fs::create_dir(&open).expect("it can be created");
+        std::fs::set_permissions(&open, Permissions::from_mode(0o755)).expect("it is ours");
+        own_directory(&open, &open.join("store")).expect("it can be kept");
+        assert_eq!((mode(&open), mode(&open.join("store"))), (0o755, 0o700), "others may use an existing directory");
+        std::fs::set_permissions(open.join("store"), Permissions::from_mode(0o750)).expect("it is ours");
+        own_directory(&open, &open.join("store")).expect("it can be kept");
+        assert_eq!(mode(&open.join("store")), 0o700);
+    }
+}
