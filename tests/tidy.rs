@@ -3,6 +3,8 @@
 
 #[path = "tidy/documents.rs"]
 mod documents;
+#[path = "tidy/imports.rs"]
+mod imports;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -53,16 +55,43 @@ fn node_modules_import_only_listed_modules() {
             "{module} may use only modules above it in the list, so there is no cycle"
         );
         for file in module_files("node/src", module) {
-            let text = read_path(&file);
-            let modules: Vec<&str> = NODE_IMPORTS.iter().map(|(name, _)| *name).collect();
-            for used in modules.iter().filter(|name| uses(&text, &format!("crate::{name}"))) {
-                let fine = used == module || allowed.contains(used);
+            let name = in_node(&file);
+            for used in imports::used_modules(&read_path(&file), name.iter().count()) {
+                let fine = used == *module || allowed.contains(&&*used) || (used == "http" && name == STARTS_HTTP);
                 assert!(fine, "{} uses crate::{used}; {module} may use {allowed:?} only", file.display());
             }
             checked += 1;
         }
     }
     assert!(checked >= NODE_IMPORTS.len(), "only {checked} files were found");
+}
+
+#[test]
+fn all_modules_of_the_node_are_checked() {
+    let files = sources(&root().join("node/src"));
+    let first_name = |file: &PathBuf| Some(in_node(file).iter().next()?.to_str()?.trim_end_matches(".rs").to_owned());
+    let mut found: BTreeSet<String> = files.iter().filter_map(first_name).collect();
+    for name in ["lib", "main"] {
+        if found.remove(name) {
+            let text = read(&format!("node/src/{name}.rs"));
+            let declared =
+                text.lines().filter(|line| !line.starts_with("//")).filter_map(|line| line.split_once("mod "));
+            found.extend(declared.map(|(_, rest)| rest.trim_end_matches([';', '{', ' ']).to_owned()));
+        }
+    }
+    let known = NODE_IMPORTS.iter().map(|(name, _)| (*name).to_owned()).collect();
+    assert_eq!(found, known, "each module needs a row in NODE_IMPORTS");
+}
+
+#[test]
+fn background_jobs_are_supervised() {
+    for file in sources(&root().join("node/src")) {
+        let (text, name) = (read_path(&file), in_node(&file));
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let spawns = ["tokio::spawn", "task::spawn", "thread::spawn"].iter().any(|spawn| uses(code, spawn));
+        let may_spawn = name.ends_with("tests.rs") || SPAWNS_TASKS.iter().any(|path| name.starts_with(path));
+        assert!(may_spawn || !spawns, "{} starts a task that nothing watches; use Jobs::spawn", name.display());
+    }
 }
 
 #[test]
@@ -143,6 +172,11 @@ fn uses(text: &str, path: &str) -> bool {
         line.match_indices(path)
             .any(|(at, _)| !line[..at].ends_with(word) && !line[at + path.len()..].starts_with(word))
     })
+}
+
+/// Returns the path of a file within `node/src`.
+fn in_node(file: &Path) -> &Path {
+    file.strip_prefix(root().join("node/src")).expect("the file belongs to the node")
 }
 
 /// Returns `MODULE.rs` and all files in `MODULE/`.
@@ -227,25 +261,35 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("api", &[]),
     ("clock", &[]),
     ("config", &[]),
-    ("tls", &["config"]),
-    ("metrics", &[]),
+    ("jobs", &[]),
+    ("tls", &["config", "jobs"]),
+    ("metrics", &["jobs"]),
     ("handles", &["api", "clock", "config"]),
     ("limits", &["config", "handles", "metrics"]),
     ("rules", &[]),
     ("query", &["handles", "limits", "metrics"]),
     ("intake", &["clock", "config", "handles", "limits", "metrics", "rules"]),
-    ("listen", &["config", "handles", "intake", "metrics", "tls"]),
-    ("auth", &["clock", "config", "handles", "tls"]),
-    ("app", &["auth", "config", "handles", "intake", "limits", "metrics", "query"]),
+    ("listen", &["config", "handles", "intake", "jobs", "metrics", "tls"]),
+    ("auth", &["clock", "config", "handles", "jobs", "tls"]),
+    ("app", &["auth", "config", "handles", "intake", "jobs", "limits", "metrics", "query"]),
     (
         "http",
-        &["api", "app", "auth", "clock", "config", "handles", "intake", "limits", "metrics", "query", "rules", "tls"],
+        &[
+            "api", "app", "auth", "clock", "config", "handles", "intake", "jobs", "limits", "metrics", "query",
+            "rules", "tls",
+        ],
     ),
     (
         "shell",
-        &["app", "auth", "clock", "config", "handles", "http", "intake", "limits", "listen", "metrics", "query", "tls"],
+        &["app", "auth", "clock", "config", "handles", "intake", "jobs", "limits", "listen", "metrics", "query", "tls"],
     ),
 ];
+
+/// The only file that may import `http`. Everything else, and so every background job, works without it.
+const STARTS_HTTP: &str = "shell/server.rs";
+
+/// The files and directories that may start tasks: the supervisor, and those whose tasks serve one request or output.
+const SPAWNS_TASKS: &[&str] = &["jobs.rs", "http", "query", "shell/perform.rs", "shell/tasks.rs"];
 
 /// Names that the code of `protocol` must not contain. Clippy also rejects clocks, randomness and hash maps there.
 const FORBIDDEN_IN_PROTOCOL: &[&str] =

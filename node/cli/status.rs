@@ -1,6 +1,7 @@
 //! `logmesh status`: the members of the mesh, its copies and its problems, as one node sees them.
 
 mod collect;
+mod jobs;
 mod problems;
 
 use std::io::{self, Write};

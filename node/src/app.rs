@@ -10,6 +10,7 @@ use crate::auth::Auth;
 use crate::config::Config;
 use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usage};
 use crate::intake::Intake;
+use crate::jobs::Jobs;
 use crate::limits::Limiter;
 use crate::metrics::Metrics;
 use crate::query::{Deleted, Feed, QueryService};
@@ -20,6 +21,8 @@ pub(crate) struct App {
     pub(crate) config: Config,
     /// `None` if clients need no tokens.
     pub(crate) auth: Option<Auth>,
+    /// The background jobs.
+    pub(crate) jobs: Jobs,
     pub(crate) mesh: Mesh,
     pub(crate) store: Store,
     /// Answers queries for the whole mesh.

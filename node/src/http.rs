@@ -29,5 +29,5 @@ mod status;
 mod tail;
 mod tokens;
 
-pub(crate) use connections::{Listener, PROTOCOLS, serve};
+pub(crate) use connections::{Listener, PROTOCOLS, Server};
 pub(crate) use routes::router;

@@ -2,7 +2,8 @@
 //!
 //! `config` parses the settings. `shell` connects the state machine to the store, the network and gossip. `http` serves
 //! the API, and `api` has the types of its answers. `query` runs queries over the whole mesh. `handles` contains what
-//! `shell`, `http` and `query` share. Everything that nodes must agree on is in the crate `protocol`.
+//! `shell`, `http` and `query` share, `app` is the state of a running node, and `jobs` supervises its background work.
+//! Everything that nodes must agree on is in the crate `protocol`.
 
 pub mod api;
 mod app;
@@ -12,6 +13,7 @@ pub mod config;
 mod handles;
 mod http;
 mod intake;
+mod jobs;
 mod limits;
 mod listen;
 mod metrics;

@@ -9,6 +9,7 @@ mod udp;
 use std::io;
 use std::sync::Arc;
 
+use futures::FutureExt;
 use thiserror::Error;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
@@ -20,6 +21,7 @@ use crate::config::Config;
 use crate::config::listen::{Endpoint, Listen, Transport};
 use crate::handles::NodeState;
 use crate::intake::Intake;
+use crate::jobs::{Jobs, Outcome};
 use crate::metrics::Metrics;
 use crate::tls::{Acceptor, TlsError};
 
@@ -45,7 +47,7 @@ pub enum ListenError {
 
 impl Sockets {
     /// Binds all endpoints. Together, they may have `connections_max` connections.
-    pub(crate) async fn bind(config: &Config, connections_max: usize) -> Result<Self, ListenError> {
+    pub(crate) async fn bind(config: &Config, connections_max: usize, jobs: &Jobs) -> Result<Self, ListenError> {
         let (mut settings, mut sockets) = (config.listen.clone(), Vec::new());
         settings.connections_max = settings.connections_max * connections_max / settings.all_connections_max().max(1);
         for endpoint in &settings.endpoints {
@@ -54,7 +56,10 @@ impl Sockets {
             let socket = match endpoint.transport {
                 Transport::Udp => Socket::Udp(udp::bind(endpoint.address).await.map_err(failed)?),
                 Transport::Tcp => Socket::Tcp(tcp.await?, None),
-                Transport::Tls => Socket::Tcp(tcp.await?, Acceptor::start(&settings.tls(&config.own.tls), &[])?),
+                Transport::Tls => {
+                    let files = settings.tls(&config.own.tls);
+                    Socket::Tcp(tcp.await?, Acceptor::start(&files, &[], jobs, &name(endpoint))?)
+                }
             };
             sockets.push((endpoint.clone(), socket));
         }
@@ -66,11 +71,13 @@ impl Sockets {
         self,
         intake: &Arc<Intake>,
         metrics: &Arc<Metrics>,
-        mut state: watch::Receiver<NodeState>,
+        state: watch::Receiver<NodeState>,
+        jobs: &Jobs,
     ) -> Stop {
         let stop = Stop::default();
         for (endpoint, socket) in self.sockets {
             info!(%endpoint, "receiving logs");
+            let name = format!("listen {}", name(&endpoint));
             let sink = Sink {
                 endpoint,
                 timezone: self.settings.timezone(),
@@ -80,18 +87,31 @@ impl Sockets {
                 stop: stop.clone(),
                 warned: Default::default(),
             };
-            match socket {
-                Socket::Udp(socket) => stop.spawn(udp::serve(sink, socket)),
-                Socket::Tcp(socket, tls) => stop.spawn(tcp::serve(sink, socket, tls)),
-            }
+            let job = match socket {
+                Socket::Udp(socket) => jobs.spawn(&name, (sink, socket, 0), |(sink, socket, drops)| {
+                    udp::serve(sink, socket, drops).map(Ok).boxed()
+                }),
+                Socket::Tcp(socket, tls) => {
+                    let kept = (tcp::Listener::new(sink, tls), socket);
+                    jobs.spawn(&name, kept, |(listener, socket)| tcp::serve(listener, socket).map(Ok).boxed())
+                }
+            };
+            stop.spawn(job.map(drop));
         }
-        let after_leaving = stop.clone();
-        tokio::spawn(async move {
-            _ = state.wait_for(|state| *state == NodeState::Left).await;
-            after_leaving.drain().await;
-        });
+        jobs.spawn("close-listeners", (stop.clone(), state), |(stop, state)| close_after_leaving(stop, state).boxed());
         stop
     }
+}
+
+async fn close_after_leaving(stop: &Stop, state: &mut watch::Receiver<NodeState>) -> Outcome {
+    state.wait_for(|state| *state == NodeState::Left).await?;
+    stop.drain().await;
+    Ok(())
+}
+
+/// Returns the endpoint as it appears in the names of jobs. It omits the tenant, because `/metrics` may be open.
+fn name(endpoint: &Endpoint) -> String {
+    format!("{}://{}", endpoint.scheme, endpoint.address)
 }
 
 fn advice(error: &io::Error) -> &'static str {

@@ -3,6 +3,7 @@
 mod auth;
 mod collection;
 mod health;
+mod jobs;
 mod latencies;
 mod limits;
 mod listeners;

@@ -1,7 +1,9 @@
 //! Runs a node: connects the store, gossip, the network, the state machine and the HTTP server, and stops them in
 //! order. No other module depends on all of them.
 
+mod assemble;
 mod audit;
+mod background;
 mod collect;
 mod contacts;
 mod descriptors;
@@ -10,7 +12,9 @@ mod events;
 mod exposure;
 mod group_commit;
 mod join;
+mod machine;
 mod mesh;
+mod network;
 mod open;
 mod perform;
 mod probe;
@@ -19,22 +23,24 @@ mod remembered;
 mod replication;
 mod retention;
 mod sender;
+mod server;
 mod start;
 mod tasks;
+#[cfg(test)]
+mod tests;
 mod usage;
 
 pub use error::RunError;
-use start::End;
 
 use std::time::Duration;
 
 use logmesh_protocol::replica::Input;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 pub use self::exposure::TOKEN_FILE;
+use self::start::Running;
 use crate::config::Config;
 use crate::handles::NodeState;
 
@@ -50,26 +56,32 @@ pub enum Ended {
 /// Runs a node until it is told to stop, or until a failure ends it. A node that has left the mesh starts only with
 /// `rejoin`.
 pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
-    let stop_timeout = config.own.stop_timeout;
-    let key = config.own.data.join(open::KEY_FILE);
-    let mut node = start::start(config, rejoin).await?;
-    let end = tokio::select! {
-        () = wait_for_signal() => None,
-        end = wait_for_end(node.end.clone()) => Some(end),
+    supervise(start::start(config, rejoin).await?, wait_for_signal()).await
+}
+
+/// Waits for `stop` and then stops the node. A node that ends for another reason skips the handover and does not close
+/// the database, because both could block. The store recovers at the next start, as after a kill.
+async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<Ended, RunError> {
+    let app = node.app.clone();
+    tokio::select! {
+        () = stop => {}
+        () = app.jobs.essential_ended() => return Err(RunError::Died),
+        () = node.reopen.cancelled() => return Ok(Ended::Reopen),
         // Another process has the same identity. Exit without announcing a clean stop. Otherwise, peers would believe
         // that the other process has stopped.
-        address = tasks::older_duplicate(node.duplicate.clone()) => return Err(RunError::Copied { address, key }),
-    };
-    if let Some(end) = end {
-        return ended_by_itself(end);
+        address = tasks::older_duplicate(app.gossip.watch_duplicate()) => {
+            return Err(RunError::Copied { address, key: app.config.own.data.join(open::KEY_FILE) });
+        }
     }
     info!("stopping; sending the other nodes what they lack");
+    // The handover needs the jobs.
+    app.jobs.restart_now();
     node.listeners.drain().await;
     node.audit.finish().await;
-    node.state.send_replace(NodeState::Stopping);
-    node.mesh.tell(Input::Stop).await;
+    app.state.send_replace(NodeState::Stopping);
+    app.mesh.tell(Input::Stop).await;
     // The state machine has its own timeout. This one applies if the state machine is blocked.
-    let bound = stop_timeout + Duration::from_secs(5);
+    let bound = app.config.own.stop_timeout + Duration::from_secs(5);
     match timeout(bound, &mut node.stopped).await {
         Ok(Ok(true)) => info!("stopped; answers stay complete without this node"),
         Ok(Ok(false)) => info!("stopped; answers of other nodes may lack some records until this node is back"),
@@ -77,22 +89,6 @@ pub async fn run(config: Config, rejoin: bool) -> Result<Ended, RunError> {
     }
     node.end().await;
     Ok(Ended::Stopped)
-}
-
-/// Returns the result of a node that was not told to stop. Skips the handover and does not close the database, because
-/// both could block. The store recovers at the next start, as after a kill.
-fn ended_by_itself(end: End) -> Result<Ended, RunError> {
-    match end {
-        End::Died => Err(RunError::Died),
-        End::Reopen => Ok(Ended::Reopen),
-    }
-}
-
-/// Waits until the node must end.
-async fn wait_for_end(mut end: watch::Receiver<Option<End>>) -> End {
-    let end = end.wait_for(Option::is_some).await.map(|end| *end);
-    // If the sender is gone, the tasks that monitor the node have ended unexpectedly.
-    end.ok().flatten().unwrap_or(End::Died)
 }
 
 /// Waits for SIGTERM or SIGINT (Ctrl-C).
@@ -105,20 +101,5 @@ pub async fn wait_for_signal() {
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_dead_state_machine_ends_the_node_with_an_error() {
-        let (sender, end) = watch::channel(None);
-        let task = tokio::spawn(async { panic!("a bug in the state machine") });
-        start::watch_mesh(task, Arc::new(sender)).await;
-        assert!(matches!(ended_by_itself(wait_for_end(end).await), Err(RunError::Died)));
     }
 }

@@ -11,6 +11,7 @@ use super::{Mesh, called, short};
 /// Returns one sentence for each problem.
 pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     let mut problems = own_problems(mesh);
+    problems.extend(mesh.jobs.iter().filter_map(super::jobs::problem));
     problems.extend(mesh.collect.iter().flat_map(super::collect::problems));
     if mesh.no_peer_answers.is_some() {
         // The other nodes probably work, and this one has the problem.
@@ -142,6 +143,9 @@ mod tests {
                 (mesh.ready, mesh.unready_reason) = (false, Some("no seed answered".to_owned()));
             }),
             ("gossip from 10.0.0.9:7946", |mesh| mesh.undecryptable_sources.push("10.0.0.9:7946".to_owned())),
+            ("the job tidy is down", |mesh| {
+                mesh.jobs = serde_json::from_str(r#"[{"name":"tidy","state":"down","last_failure":{}}]"#).unwrap();
+            }),
             ("has left the mesh; stop it", |mesh| mesh.state = NodeState::Left),
             ("store.disk_reserve (2.0 GiB)", |mesh| {
                 (mesh.disk.state, mesh.disk.reserve_bytes) = (DiskState::Full, 2 << 30);

@@ -51,6 +51,8 @@ pub struct Status {
     pub store: Store,
     /// The results of repair since the start of the node.
     pub repair: Repair,
+    /// The background jobs of the node, by name.
+    pub jobs: Vec<Job>,
 }
 
 open_enum! {
@@ -91,6 +93,42 @@ open_enum! {
         /// A write has failed.
         Failed = "failed",
     }
+}
+
+/// A background job of the node that answers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Job {
+    /// The name, which is unique on the node.
+    pub name: String,
+    /// Whether the job runs.
+    pub state: JobState,
+    /// Number of restarts since the start of the node.
+    pub restarts: u64,
+    /// `None` if the job has never failed.
+    pub last_failure: Option<JobFailure>,
+}
+
+open_enum! {
+    /// Whether a background job runs.
+    JobState {
+        /// The job runs.
+        Running = "running",
+        /// The job has failed, and is not restarted yet.
+        Down = "down",
+        /// The work of the job is complete.
+        Finished = "finished",
+    }
+}
+
+/// A failure of a background job.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JobFailure {
+    /// The cause. The message of a panic is only in the node's log.
+    pub reason: String,
+    /// The time since the failure.
+    pub seconds_ago: f64,
 }
 
 /// The clock and the retention of a node.

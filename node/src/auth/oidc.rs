@@ -22,6 +22,7 @@ use self::roles::Roles;
 use super::{Denied, Grant, Rule};
 use crate::clock::Clock;
 use crate::config::OidcSettings;
+use crate::jobs::Jobs;
 
 /// Verifies the tokens of one provider.
 pub(crate) struct Oidc {
@@ -42,13 +43,13 @@ pub struct OidcError {
 
 impl Oidc {
     /// Begins to fetch the provider's keys, but does not wait for them. Returns `None` if no provider is configured.
-    pub(crate) fn start(settings: &OidcSettings) -> Result<Option<Self>, OidcError> {
+    pub(crate) fn start(settings: &OidcSettings, jobs: &Jobs) -> Result<Option<Self>, OidcError> {
         if !settings.is_on() {
             return Ok(None);
         }
         let roles = Roles::parse(&settings.grants).map_err(|why| OidcError { key: "oidc.grants", why })?;
         let provider = Arc::new(Provider::new(settings)?);
-        let (keys, exchanges) = (Keys::start(provider.clone()), Arc::new(Semaphore::new(EXCHANGES_MAX)));
+        let (keys, exchanges) = (Keys::start(provider.clone(), jobs), Arc::new(Semaphore::new(EXCHANGES_MAX)));
         Ok(Some(Self { settings: settings.clone(), roles, provider, keys, exchanges }))
     }
 

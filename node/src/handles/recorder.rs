@@ -128,7 +128,7 @@ pub(crate) struct RecordWriter {
 
 impl RecordWriter {
     /// Runs until it is told to end, or the last recorder is gone.
-    pub(crate) async fn run(self, mut queue: RecordQueue) {
+    pub(crate) async fn run(&self, queue: &mut RecordQueue) {
         while let Some(Some(records)) = self.end.run_until_cancelled(queue.take()).await {
             self.write(&records).await;
             self.end.run_until_cancelled(sleep((self.pause)(records.len() as u32))).await;

@@ -52,35 +52,36 @@ pub(crate) struct Listener {
     pub(crate) tls: Option<Acceptor>,
 }
 
-/// Serves `router` on at most `connections_max` connections until `end`, then completes the requests in progress.
-/// `closed` counts the idle connections that are closed to make room for new ones.
-pub(crate) async fn serve(
-    listener: Listener,
-    router: Router,
-    (connections_max, closed): (usize, Counter),
-    end: impl Future<Output = ()>,
-) {
-    let places = Arc::new(Semaphore::new(connections_max));
-    let idle = Arc::new(Idle::new(closed));
-    let ending = CancellationToken::new();
-    let mut tasks = JoinSet::new();
-    let mut end = pin!(end);
-    loop {
-        let (client, peer) = tokio::select! {
-            client = accept(&listener.socket, &places, &idle) => client,
-            () = &mut end => break,
-        };
-        let (router, ending) = (router.clone(), ending.clone());
-        let (idle, tls) = (idle.clone(), listener.tls.clone());
-        // The connection counts as idle only once its task runs. Otherwise the next one could replace it unread.
-        tasks.spawn(async move {
-            Connection { router, peer, activity: Activity::new(idle), ending, defect: None }.run(client, tls).await;
-        });
-        while tasks.try_join_next().is_some() {}
+/// The HTTP server.
+pub(crate) struct Server {
+    /// `None` once the port is closed.
+    pub(crate) listener: Option<Listener>,
+    pub(crate) router: Router,
+    pub(crate) connections_max: usize,
+    /// Counts the idle connections that are closed to make room for new ones.
+    pub(crate) closed: Counter,
+    pub(crate) end: CancellationToken,
+}
+
+impl Server {
+    /// Serves until `end`, then completes the requests in progress. A panic closes all connections, but not the port.
+    pub(crate) async fn run(&mut self) {
+        let Some(listener) = &self.listener else { return };
+        let places = Arc::new(Semaphore::new(self.connections_max));
+        let idle = Arc::new(Idle::new(self.closed.clone()));
+        let mut tasks = JoinSet::new();
+        while let Some((client, peer)) = self.end.run_until_cancelled(accept(&listener.socket, &places, &idle)).await {
+            let (router, ending) = (self.router.clone(), self.end.clone());
+            let (idle, tls) = (idle.clone(), listener.tls.clone());
+            // The connection counts as idle only once its task runs. Otherwise the next one could replace it unread.
+            tasks.spawn(async move {
+                Connection { router, peer, activity: Activity::new(idle), ending, defect: None }.run(client, tls).await;
+            });
+            while tasks.try_join_next().is_some() {}
+        }
+        self.listener = None;
+        while tasks.join_next().await.is_some() {}
     }
-    drop(listener);
-    ending.cancel();
-    while tasks.join_next().await.is_some() {}
 }
 
 /// Lets a new connection replace that of `request` although the request is in progress. Clients without a token can

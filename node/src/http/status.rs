@@ -11,12 +11,13 @@ use logmesh_store::Stats;
 
 use super::settings;
 use crate::api::status::{
-    Disk, DiskState, Expiry, Member, MemberState, NodeState, RefusedPeer, Repair, Segment, SegmentTotals,
-    ShorterRetention, Status, Store, Usage,
+    Disk, DiskState, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer, Repair, Segment,
+    SegmentTotals, ShorterRetention, Status, Store, Usage,
 };
 use crate::app::App;
 use crate::clock::rfc3339;
 use crate::handles::{self, PeerRefusal};
+use crate::jobs::Phase;
 
 /// Returns the whole state, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App) -> Option<Status> {
@@ -54,6 +55,7 @@ pub(super) async fn whole(app: &App) -> Option<Status> {
         segments,
         store: store(&app.store.stats()),
         repair: repair(&repair_status),
+        jobs: jobs(app),
     })
 }
 
@@ -107,6 +109,22 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
 }
 
 /// Returns the peers that this node refuses, each with the reason.
+fn jobs(app: &App) -> Vec<Job> {
+    let jobs = app.jobs.states().into_iter().map(|(name, job)| Job {
+        name,
+        state: match job.phase {
+            Phase::Running => JobState::Running,
+            Phase::Down => JobState::Down,
+            Phase::Finished => JobState::Finished,
+        },
+        restarts: job.restarts,
+        last_failure: job
+            .last_failure
+            .map(|(at, failure)| JobFailure { reason: failure.to_string(), seconds_ago: at.elapsed().as_secs_f64() }),
+    });
+    jobs.collect()
+}
+
 fn refused(app: &App) -> Vec<RefusedPeer> {
     let seen = app.seen.borrow();
     let row = |(node, why): (&NodeId, &PeerRefusal)| RefusedPeer { node: node.to_string(), reason: why.to_string() };

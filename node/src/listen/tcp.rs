@@ -19,11 +19,8 @@ use crate::config::listen::Protocol;
 use crate::tls::{Acceptor, Handshake};
 
 /// Accepts connections until the node stops.
-pub(super) async fn serve(sink: Sink, socket: TcpListener, tls: Option<Acceptor>) {
-    let connections_max = sink.settings.connections_max.max(1);
-    let places = Arc::new(Semaphore::new(connections_max));
-    let listener = Arc::new(Listener { sink, tls, large_messages: Semaphore::new(LARGE_MESSAGES_MAX) });
-    let sink = &listener.sink;
+pub(super) async fn serve(listener: &Arc<Listener>, socket: &TcpListener) {
+    let Listener { sink, places, connections_max, .. } = &**listener;
     while let Some(accepted) = sink.stop.accepting.run_until_cancelled(socket.accept()).await {
         let Ok((stream, sender)) = accepted.inspect_err(|error| sink.on_loss(Loss::Connections, 1, error)) else {
             sleep(ACCEPT_PAUSE).await;
@@ -50,13 +47,22 @@ pub(super) async fn serve(sink: Sink, socket: TcpListener, tls: Option<Acceptor>
     }
 }
 
-struct Listener {
+/// The state that the connections of an endpoint share. They go on if the job that accepts them is restarted.
+pub(super) struct Listener {
     sink: Sink,
+    connections_max: usize,
+    places: Arc<Semaphore>,
     tls: Option<Acceptor>,
     large_messages: Semaphore,
 }
 
 impl Listener {
+    pub(super) fn new(sink: Sink, tls: Option<Acceptor>) -> Arc<Self> {
+        let connections_max = sink.settings.connections_max.max(1);
+        let places = Arc::new(Semaphore::new(connections_max));
+        Arc::new(Self { sink, connections_max, places, tls, large_messages: Semaphore::new(LARGE_MESSAGES_MAX) })
+    }
+
     async fn receive(&self, stream: TcpStream, sender: IpAddr) -> Result<(), ConnectionError> {
         // Senders may be silent for days, so only probes can tell that one has disappeared.
         _ = SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER));

@@ -21,14 +21,14 @@ pub(super) async fn bind(address: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// Receives and stores datagrams until the node stops.
-pub(super) async fn serve(sink: Sink, socket: UdpSocket) {
+/// Receives and stores datagrams until the node stops. `kernel_drops` is the kernel's count at the last look.
+pub(super) async fn serve(sink: &Sink, socket: &UdpSocket, kernel_drops: &mut u32) {
     let memory = Semaphore::new(QUEUE_BYTES_MAX);
     let (queue, queued) = mpsc::channel(QUEUE_BYTES_MAX / MESSAGE_OVERHEAD_BYTES);
     let gelf = (sink.endpoint.protocol == Protocol::Gelf).then(Datagrams::default);
-    let receiver = Receiver { sink: &sink, memory: &memory, queue, gelf };
-    let kernel = sink.stop.accepting.run_until_cancelled(count_kernel_drops(&sink, &socket));
-    tokio::join!(receiver.run(&socket), store(&sink, queued), kernel);
+    let receiver = Receiver { sink, memory: &memory, queue, gelf };
+    let kernel = sink.stop.accepting.run_until_cancelled(count_kernel_drops(sink, socket, kernel_drops));
+    tokio::join!(receiver.run(socket), store(sink, queued), kernel);
 }
 
 struct Receiver<'a> {
@@ -79,18 +79,17 @@ async fn store(sink: &Sink, mut queued: mpsc::Receiver<(Message, SemaphorePermit
 }
 
 /// Counts the datagrams that Linux dropped because the socket's buffer was full.
-async fn count_kernel_drops(sink: &Sink, socket: &UdpSocket) {
+async fn count_kernel_drops(sink: &Sink, socket: &UdpSocket, counted: &mut u32) {
     let Ok(inode) = rustix::fs::fstat(socket).map(|status| status.st_ino.to_string()) else { return };
     let path = if sink.endpoint.address.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
-    let mut counted = 0;
     loop {
         sleep(COUNT_INTERVAL).await;
         let table = tokio::fs::read_to_string(path).await.unwrap_or_default();
         let row = table.lines().find(|row| row.split_whitespace().nth(INODE_COLUMN) == Some(&inode));
-        let drops: u32 = row.and_then(|row| row.split_whitespace().last()?.parse().ok()).unwrap_or(counted);
+        let drops: u32 = row.and_then(|row| row.split_whitespace().last()?.parse().ok()).unwrap_or(*counted);
         let cause = "the kernel's buffer was full; raise net.core.rmem_max to 8388608, or send over TCP";
-        sink.on_loss(Loss::Overflow, drops.wrapping_sub(counted).into(), cause);
-        counted = drops;
+        sink.on_loss(Loss::Overflow, drops.wrapping_sub(*counted).into(), cause);
+        *counted = drops;
     }
 }
 

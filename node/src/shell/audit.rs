@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -9,8 +10,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::handles::recorder::{AUDIT_TENANT, RecordWriter, Recorder};
 use crate::handles::{Mesh, NodeState, Policies};
+use crate::jobs::Jobs;
 
-/// The task that stores the audit trail.
+/// The job that stores the audit trail.
 pub(super) struct AuditTrail {
     pub(super) recorder: Recorder,
     end: CancellationToken,
@@ -18,11 +20,18 @@ pub(super) struct AuditTrail {
 }
 
 impl AuditTrail {
-    /// Starts the task for the node called `name`.
-    pub(super) fn start(name: String, mesh: Mesh, policies: Policies, state: watch::Receiver<NodeState>) -> Self {
+    /// Starts the job for the node called `name`.
+    pub(super) fn start(
+        jobs: &Jobs,
+        name: String,
+        mesh: Mesh,
+        policies: Policies,
+        state: watch::Receiver<NodeState>,
+    ) -> Self {
         let ((recorder, queue), end) = (Recorder::new(QUEUED_MAX), CancellationToken::new());
         let writer = RecordWriter { tenant: AUDIT_TENANT, name, pause, end: end.clone(), mesh, policies, state };
-        Self { recorder, end, writer: tokio::spawn(writer.run(queue)) }
+        let writer = jobs.spawn("audit", (writer, queue), |(writer, queue)| writer.run(queue).map(Ok).boxed());
+        Self { recorder, end, writer }
     }
 
     /// Stores the queued records. Later ones go to the node's log.

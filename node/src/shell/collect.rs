@@ -5,43 +5,56 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX};
 use logmesh_ingest::Rejected;
 use tokio::runtime::Handle;
-use tracing::{error, info, warn};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{info, warn};
 
 use crate::app::App;
 use crate::clock::Clock;
 use crate::handles::NodeState;
 use crate::intake::{Delivery, IntakeError, Stored};
+use crate::jobs::{Failure, Outcome};
 
 struct Driver {
     app: Arc<App>,
     runtime: Handle,
+    tasks: TaskTracker,
+    /// Cancelled when the run of the job has ended.
+    ended: CancellationToken,
     collector: Collector,
 }
 
-/// Collects until the node stops or leaves, if collection is enabled.
-pub(super) async fn run(app: Arc<App>) {
+/// Starts the job, if collection is enabled.
+pub(super) fn start(app: &Arc<App>) {
     let settings = &app.config.collect;
-    if !settings.enabled {
-        if !settings.paths.is_empty() || !settings.jobs.is_empty() {
-            warn!("collect.paths and collect.jobs have no effect without --collect");
-        }
-        return;
-    }
-    let collection = app.metrics.collection.clone();
-    collection.set_active(Some(Instant::now()));
-    let outcome = tokio::task::spawn_blocking(|| Driver::new(app).map(Driver::run)).await;
-    collection.set_active(None);
-    if let Err(error) = outcome.unwrap_or_else(|panic| Err(panic.to_string())) {
-        error!(%error, "collection has ended");
-        collection.update(|status| status.blocked = Some(format!("{error}; restart the node")));
+    if settings.enabled {
+        app.jobs.spawn("collect", (app.clone(), TaskTracker::new()), |(app, tasks)| run(app, tasks).boxed());
+    } else if !settings.paths.is_empty() || !settings.jobs.is_empty() {
+        warn!("collect.paths and collect.jobs have no effect without --collect");
     }
 }
 
+/// Collects until the node stops or leaves. Each run continues at the stored positions.
+async fn run(app: &Arc<App>, tasks: &TaskTracker) -> Outcome {
+    // The last run may still be storing records. Its positions must be read after that, or the records are repeated.
+    tasks.close();
+    tasks.wait().await;
+    let (collection, ended) = (&app.metrics.collection, CancellationToken::new());
+    let _end_with_this_run = ended.clone().drop_guard();
+    collection.set_active(Some(Instant::now()));
+    let (app, tracker) = (app.clone(), tasks.clone());
+    let driven = tasks.spawn_blocking(|| Driver::new(app, tracker, ended).map(Driver::run).map_err(Failure::new)).await;
+    collection.set_active(None);
+    let outcome = driven.unwrap_or_else(|panic| Err(panic.into()));
+    outcome.inspect_err(|failure| collection.update(|status| status.blocked = Some(failure.to_string())))
+}
+
 impl Driver {
-    fn new(app: Arc<App>) -> Result<Self, String> {
+    fn new(app: Arc<App>, tasks: TaskTracker, ended: CancellationToken) -> Result<Self, String> {
         let positions =
             app.store.settings(POSITION_PREFIX).map_err(|error| format!("cannot read the positions: {error}"))?;
         let own = &app.config.own;
@@ -49,7 +62,7 @@ impl Driver {
         let data = vec![own.data.clone(), own.data.join("store")];
         let host = Host { name: own.name.clone(), data, kubernetes_url: kubernetes_url() };
         let collector = Collector::new(&app.config.collect, &host, &positions).map_err(|error| error.to_string())?;
-        Ok(Self { app, runtime: Handle::current(), collector })
+        Ok(Self { app, runtime: Handle::current(), tasks, ended, collector })
     }
 
     fn run(mut self) {
@@ -67,7 +80,7 @@ impl Driver {
     }
 
     fn is_running(&self) -> bool {
-        *self.app.state.borrow() == NodeState::Running
+        *self.app.state.borrow() == NodeState::Running && !self.ended.is_cancelled()
     }
 
     /// Returns when the records are stored, or when the node stops.
@@ -94,7 +107,7 @@ impl Driver {
     fn attempt(&mut self, collected: &Arc<Collected>) -> Result<Stored, IntakeError> {
         let (app, collected) = (self.app.clone(), collected.clone());
         let (sender, outcome) = mpsc::sync_channel(1);
-        self.runtime.spawn(async move { sender.send(deliver(&app, collected).await).is_ok() });
+        self.tasks.spawn_on(async move { sender.send(deliver(&app, collected).await).is_ok() }, &self.runtime);
         loop {
             match outcome.recv_timeout(RETRY_PAUSE_MAX) {
                 Ok(outcome) => return outcome,

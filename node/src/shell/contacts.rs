@@ -3,15 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
-use logmesh_gossip::Gossip;
 use logmesh_protocol::id::NodeId;
 use logmesh_store::{ReadError, Store};
-use tokio::sync::watch;
 use tracing::debug;
 
-use crate::handles::Seen;
+use crate::app::App;
+use crate::jobs::Outcome;
 
 /// The saved addresses and names.
 #[derive(Debug, Default)]
@@ -35,34 +33,34 @@ impl Contacts {
 }
 
 /// Saves the addresses and names of known nodes whenever they change.
-pub(super) async fn keep(mut seen: watch::Receiver<Arc<Seen>>, gossip: Arc<Gossip>, store: Store) {
+pub(super) async fn keep(app: &App) -> Outcome {
+    let mut seen = app.seen.clone();
     let (mut addresses, mut names) = (Vec::new(), BTreeMap::new());
     loop {
         let now = seen.borrow_and_update().clone();
         let found: Vec<SocketAddr> = now.addresses.values().copied().collect();
         if !found.is_empty() && found != addresses {
-            gossip.set_contacts(found.clone());
+            app.gossip.set_contacts(found.clone());
             let text: Vec<String> = found.iter().map(ToString::to_string).collect();
-            put(&store, ADDRESSES_KEY, text.join("\n")).await;
+            put(&app.store, ADDRESSES_KEY, text.join("\n")).await?;
             addresses = found;
         }
         if now.names != names {
             let by_id: BTreeMap<String, &String> =
                 now.names.iter().map(|(node, name)| (node.to_string(), name)).collect();
-            put(&store, NAMES_KEY, serde_json::json!(by_id).to_string()).await;
+            put(&app.store, NAMES_KEY, serde_json::json!(by_id).to_string()).await?;
             names.clone_from(&now.names);
         }
-        if seen.changed().await.is_err() {
-            return;
-        }
+        seen.changed().await?;
     }
 }
 
-async fn put(store: &Store, key: &'static str, text: String) {
+async fn put(store: &Store, key: &'static str, text: String) -> Outcome {
     let store = store.clone();
-    if let Ok(Err(failed)) = tokio::task::spawn_blocking(move || store.put_setting(key, text.as_bytes())).await {
+    if let Err(failed) = tokio::task::spawn_blocking(move || store.put_setting(key, text.as_bytes())).await? {
         debug!(error = %failed, key, "contacts not saved");
     }
+    Ok(())
 }
 
 /// The key of the addresses in the store.

@@ -6,6 +6,7 @@ mod totals;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{self, MemberState, MemberStatus, RepairStatus};
 use logmesh_store::DiskState;
@@ -17,26 +18,40 @@ use self::totals::{Total, Totals};
 use crate::app::SharedApp;
 use crate::handles::recorder::{EVENTS_TENANT, Level, OwnRecord, RecordWriter, Recorder};
 use crate::handles::{Join, PeerRefusal, Seen, Usage};
+use crate::jobs::{Failure, Outcome};
 
-/// Records events from when the node has reached its mesh until the state machine stops.
-pub(super) async fn record(app: SharedApp) {
-    if app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await.is_err() {
-        return;
-    }
-    let Some(is_new) = app.mesh.ask(|replica, _| replica.is_new()).await else { return };
+/// Starts the job that finds events, and the job that stores them.
+pub(super) fn start(app: &SharedApp) {
     let (recorder, queue) = Recorder::new(QUEUED_MAX);
-    let (name, mesh, state) = (app.config.own.name.clone(), app.mesh.clone(), app.state.subscribe());
-    let (event, did) = if is_new { ("joined", "joined the mesh") } else { ("started", "started") };
-    let line = format!("{name} {did} with version {}", env!("CARGO_PKG_VERSION"));
-    recorder.record(OwnRecord::new(Level::Info, event, line).with("member", &name));
-    let (pause, end) = (|records| PAUSE_PER_RECORD * records, CancellationToken::new());
-    let policies = app.policies.clone();
-    tokio::spawn(RecordWriter { tenant: EVENTS_TENANT, name, pause, end, mesh, policies, state }.run(queue));
-    let mut observer = Observer::default();
-    while let Some((members, repair)) =
-        app.mesh.ask(|replica, now| (replica.members(), replica.repair_status(now))).await
-    {
-        let events = [observer.of_others(&app, &members), observer.of_this_node(&app, &repair)];
+    let writer = RecordWriter {
+        tenant: EVENTS_TENANT,
+        name: app.config.own.name.clone(),
+        pause: |records| PAUSE_PER_RECORD * records,
+        end: CancellationToken::new(),
+        mesh: app.mesh.clone(),
+        policies: app.policies.clone(),
+        state: app.state.subscribe(),
+    };
+    app.jobs.spawn("event-writer", (writer, queue), |(writer, queue)| writer.run(queue).map(Ok).boxed());
+    let kept = (app.clone(), recorder, Observer::default());
+    app.jobs.spawn("events", kept, |(app, recorder, observer)| record(app, recorder, observer).boxed());
+}
+
+/// Records events from when the node has reached its mesh. `observer` outlives a restart, so no event is repeated.
+async fn record(app: &SharedApp, recorder: &Recorder, observer: &mut Observer) -> Outcome {
+    if !observer.has_recorded_start {
+        app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
+        let is_new = app.mesh.ask(|replica, _| replica.is_new()).await.ok_or_else(Failure::no_state_machine)?;
+        let name = &app.config.own.name;
+        let (event, did) = if is_new { ("joined", "joined the mesh") } else { ("started", "started") };
+        let line = format!("{name} {did} with version {}", env!("CARGO_PKG_VERSION"));
+        recorder.record(OwnRecord::new(Level::Info, event, line).with("member", name));
+        observer.has_recorded_start = true;
+    }
+    loop {
+        let asked = app.mesh.ask(|replica, now| (replica.members(), replica.repair_status(now))).await;
+        let (members, repair) = asked.ok_or_else(Failure::no_state_machine)?;
+        let events = [observer.of_others(app, &members), observer.of_this_node(app, &repair)];
         events.into_iter().flatten().for_each(|event| recorder.record(event));
         sleep(LOOK_EVERY).await;
     }
@@ -45,6 +60,7 @@ pub(super) async fn record(app: SharedApp) {
 /// Derives events from changes of the node's state.
 #[derive(Default)]
 struct Observer {
+    has_recorded_start: bool,
     members: MemberEvents,
     refused: BTreeMap<NodeId, PeerRefusal>,
     totals: Totals,

@@ -16,8 +16,9 @@ use tracing::{error, info, warn};
 
 use super::probe::{PROBE_TIMEOUT, Probe, probe};
 use crate::handles::{Join, Members, Mesh, Seen};
+use crate::jobs::{Failure, Outcome};
 
-/// The task that keeps a [`Join`] up to date.
+/// The job that keeps a [`Join`] up to date.
 pub(super) struct JoinWatcher {
     pub(super) node: NodeId,
     /// The name or id of the lost node that this one should replace. Empty if there is none.
@@ -32,9 +33,10 @@ pub(super) struct JoinWatcher {
 }
 
 impl JoinWatcher {
-    /// Runs until the state machine has stopped.
-    pub(super) async fn run(self) {
-        if let Some(join) = self.search().await {
+    /// Runs as long as the node. A restart does not repeat a search that has ended.
+    pub(super) async fn run(&self) -> Outcome {
+        if *self.join.borrow() == Join::Looking {
+            let join = self.search().await.ok_or_else(Failure::no_state_machine)?;
             if timeout(POLICY_WAIT, self.until_policies_known()).await.is_err() {
                 warn!("the tokens, limits and rules of other nodes have not arrived yet; starting with the known ones");
             }
@@ -42,7 +44,7 @@ impl JoinWatcher {
         }
         let mut silent_since = None;
         let mut must_replace = !self.replace.is_empty();
-        while !self.join.is_closed() {
+        loop {
             if must_replace && self.has_met().await {
                 must_replace = false;
                 self.replace_lost().await;

@@ -11,23 +11,24 @@ use tracing::warn;
 
 use crate::app::SharedApp;
 use crate::config::{show_duration, show_size};
+use crate::jobs::{Failure, Outcome};
 
-/// Runs until the state machine stops. Measures even without classes, because operators choose a budget by the size.
-pub(super) async fn watch(app: SharedApp) -> Option<()> {
+/// Runs as long as the node. Measures even without classes, because operators choose a budget by the size.
+pub(super) async fn watch(app: &SharedApp) -> Outcome {
     let mut before = Vec::new();
     loop {
         sleep(MEASURE_EVERY).await;
-        let segments = app.mesh.ask(|replica, _| replica.unmeasured().collect::<Vec<_>>()).await?;
-        for (segment, batches) in segments {
+        let segments = app.mesh.ask(|replica, _| replica.unmeasured().collect::<Vec<_>>()).await;
+        for (segment, batches) in segments.ok_or_else(Failure::no_state_machine)? {
             let store = app.store.clone();
-            if let Some(bytes) = spawn_blocking(move || measure(&store, &segment)).await.ok()? {
+            if let Some(bytes) = spawn_blocking(move || measure(&store, &segment)).await? {
                 app.mesh.tell(Input::Measured { segment, batches, bytes }).await;
             }
         }
         if app.policies.retention().definitions.iter().next().is_none() {
             continue;
         }
-        let classes = app.mesh.ask(|replica, _| replica.classes()).await?;
+        let classes = app.mesh.ask(|replica, _| replica.classes()).await.ok_or_else(Failure::no_state_machine)?;
         classes.iter().for_each(|class| log_changes(class, &before));
         before = classes;
     }

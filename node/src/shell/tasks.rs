@@ -1,12 +1,12 @@
-//! Small tasks that connect gossip, the network, the store and the state machine. Each ends when its channel closes.
+//! Small jobs that connect gossip, the network, the store and the state machine.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_gossip::{Duplicate, Snapshot};
-use logmesh_net::{Frame, Frames, IncomingRequest, Net};
+use logmesh_gossip::Duplicate;
+use logmesh_net::{Frame, Frames, IncomingRequest};
 use logmesh_protocol::envelope::{Envelope, EnvelopeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MEMBERS_MAX;
@@ -15,47 +15,47 @@ use logmesh_protocol::replica::{Input, Peer};
 use logmesh_store::{Disk, DiskState, Store};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
-use super::start::End;
+use crate::app::App;
 use crate::handles::shared_settings::merge_all;
-use crate::handles::{Join, Mesh, PeerRefusal, Seen, SharedSettings, announce};
-use crate::metrics::Metrics;
+use crate::handles::{Join, PeerRefusal, Seen, announce};
+use crate::jobs::{Failure, Outcome};
 use crate::query::{Ask, Local, decode_ask, encode_answer, progress};
 
 /// Lets the store seal searchable blocks once all members can read them. If the store has older data, waits
 /// [`DOWNGRADE_TIME`] longer, because the previous release cannot open the directory afterwards.
-pub(super) async fn allow_searchable(store: Store, mesh: Mesh, mut joined: watch::Receiver<Join>) {
+pub(super) async fn allow_searchable(app: &App) -> Outcome {
+    let App { store, mesh, .. } = app;
     if store.is_searchable() {
-        return;
+        return Ok(());
     }
-    let Some(has_data) = mesh.ask(|replica, _| !replica.segments().is_empty()).await else { return };
-    if joined.wait_for(|join| matches!(join, Join::Joined(_))).await.is_err() {
-        return;
-    }
+    let has_data = mesh.ask(|replica, _| !replica.segments().is_empty()).await.ok_or_else(Failure::no_state_machine)?;
+    app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
     let wait = if has_data { DOWNGRADE_TIME } else { Duration::ZERO };
     let mut since = Instant::now();
     loop {
-        let Some(can_all_read) = mesh.ask(|replica, _| replica.can_all_read_extents()).await else { return };
-        if !can_all_read {
+        let can_all_read = mesh.ask(|replica, _| replica.can_all_read_extents()).await;
+        if !can_all_read.ok_or_else(Failure::no_state_machine)? {
             since = Instant::now();
         } else if since.elapsed() >= wait {
             break;
         }
         sleep(FORMAT_CHECK_INTERVAL).await;
     }
-    match tokio::task::spawn_blocking(move || store.allow_searchable()).await {
-        Ok(Ok(())) => debug!("new records are sealed in the searchable format"),
-        Ok(Err(error)) => warn!(%error, "cannot change the format of the store; the next start tries again"),
-        Err(_) => {}
+    match run_on(store, Store::allow_searchable).await? {
+        Ok(()) => debug!("new records are sealed in the searchable format"),
+        Err(error) => warn!(%error, "cannot change the format of the store; the next start tries again"),
     }
+    Ok(())
 }
 
 /// Lets the store merge files and free disk space.
-pub(super) async fn tidy_store(store: Store) {
+pub(super) async fn tidy_store(store: &Store) -> Outcome {
     loop {
         sleep(TIDY_EVERY).await;
-        if let Some(Err(error)) = run_on(&store, Store::tidy).await {
+        if let Err(error) = run_on(store, Store::tidy).await? {
             warn!(%error, "cannot merge the files of the store; trying again soon");
         }
     }
@@ -63,18 +63,15 @@ pub(super) async fn tidy_store(store: Store) {
 
 /// Passes the peers that gossip has found to the state machine and to the network. Does so at the start and after each
 /// change.
-pub(super) async fn watch_gossip(
-    mut snapshots: watch::Receiver<Arc<Snapshot>>,
-    settings: Arc<SharedSettings>,
-    (net, mesh): (Arc<Net>, Mesh),
-    seen: watch::Sender<Arc<Seen>>,
-) {
+pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> Outcome {
+    let App { settings, net, mesh, .. } = app;
+    let mut snapshots = app.gossip.watch();
     let mut refused: BTreeMap<NodeId, PeerRefusal> = BTreeMap::new();
     let mut was_full = false;
     let mut changes = settings.watch();
     loop {
         let snapshot = snapshots.borrow_and_update().clone();
-        merge_all(&settings, snapshot.peers.iter().map(|peer| &*peer.facts)).await;
+        merge_all(settings, snapshot.peers.iter().map(|peer| &*peer.facts)).await;
         let before = seen.borrow().clone();
         let now = announce::read(&snapshot, &changes.borrow_and_update().0.clone()).remembering(&before);
         for (node, why) in now.refused.iter().filter(|(node, why)| refused.get(node) != Some(*why)) {
@@ -99,12 +96,9 @@ pub(super) async fn watch_gossip(
         }
         mesh.tell(Input::Peers(now.view.following(&before.view))).await;
         seen.send_replace(Arc::new(now));
-        let changed = tokio::select! {
-            changed = snapshots.changed() => changed,
-            changed = changes.changed() => changed,
-        };
-        if changed.is_err() {
-            return;
+        tokio::select! {
+            changed = snapshots.changed() => changed?,
+            changed = changes.changed() => changed?,
         }
     }
 }
@@ -127,18 +121,19 @@ pub(super) async fn older_duplicate(mut duplicates: watch::Receiver<Option<Dupli
 }
 
 /// Passes frames from peers to the state machine. Counts and drops malformed ones.
-pub(super) async fn take_frames(mut frames: Frames, mesh: Mesh, metrics: Arc<Metrics>) {
+pub(super) async fn take_frames(app: &App, frames: &mut Frames) -> Outcome {
     while let Some((from, frame)) = frames.recv().await {
         let input = match input_of(from, frame) {
             Ok(input) => input,
             Err(malformed) => {
-                metrics.malformed_frames.inc();
+                app.metrics.malformed_frames.inc();
                 debug!(%from, error = %malformed, "frame dropped");
                 continue;
             }
         };
-        mesh.tell(input).await;
+        app.mesh.tell(input).await;
     }
+    Err(Failure::new(NO_NETWORK))
 }
 
 fn input_of(from: NodeId, frame: Frame) -> Result<Input, EnvelopeError> {
@@ -152,19 +147,31 @@ fn input_of(from: NodeId, frame: Frame) -> Result<Input, EnvelopeError> {
 /// Answers requests from nodes that coordinate a query. Runs at most [`ANSWERS_MAX`] scans at a time; further ones
 /// wait. Surveys, which ask for the list of batches, do not wait for scans, because a node that answers them too late
 /// counts as away.
-pub(super) async fn answer_requests(mut requests: mpsc::Receiver<IncomingRequest>, local: Local) {
-    let answers = Arc::new(Semaphore::new(ANSWERS_MAX));
-    while let Some(request) = requests.recv().await {
-        let (answers, local) = (answers.clone(), local.clone());
-        // The number of tasks needs no limit here, because the network limits the number of requests.
-        tokio::spawn(async move {
-            match decode_ask(&request.body) {
-                // Live tails run until their clients end them. They have a limit of their own, so they need no permit.
-                Ok((_, Ask::Follow(follow))) => local.serve_tail(&follow, request.reply).await,
-                Ok((version, ask)) => answer((version, ask), request, (&answers, &local)).await,
-                Err(malformed) => debug!(from = %request.from, error = %malformed, "request dropped"),
-            }
-        });
+pub(super) struct Requests {
+    requests: mpsc::Receiver<IncomingRequest>,
+    local: Local,
+    answers: Arc<Semaphore>,
+}
+
+impl Requests {
+    pub(super) fn new(requests: mpsc::Receiver<IncomingRequest>, local: Local) -> Self {
+        Self { requests, local, answers: Arc::new(Semaphore::new(ANSWERS_MAX)) }
+    }
+
+    pub(super) async fn answer(&mut self) -> Outcome {
+        while let Some(request) = self.requests.recv().await {
+            let (answers, local) = (self.answers.clone(), self.local.clone());
+            // The number of tasks needs no limit here, because the network limits the number of requests.
+            tokio::spawn(async move {
+                match decode_ask(&request.body) {
+                    // Live tails run until their clients end them. They have a limit of their own, so they need no permit.
+                    Ok((_, Ask::Follow(follow))) => local.serve_tail(&follow, request.reply).await,
+                    Ok((version, ask)) => answer((version, ask), request, (&answers, &local)).await,
+                    Err(malformed) => debug!(from = %request.from, error = %malformed, "request dropped"),
+                }
+            });
+        }
+        Err(Failure::new(NO_NETWORK))
     }
 }
 
@@ -201,31 +208,35 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
 /// Watches whether the store has failed. If so, tells the state machine, so that other nodes store new data in place of
 /// this one. Ends the node when the disk works again, because only a restart begins a new journal and reads what the
 /// disk really contains.
-pub(super) async fn watch_disk(store: Store, mesh: Mesh, end: Arc<watch::Sender<Option<End>>>) {
+pub(super) async fn watch_disk(app: &App, reopen: &CancellationToken) -> Outcome {
+    let App { store, mesh, .. } = app;
     let started = Instant::now();
     loop {
         sleep(DISK_CHECK_EVERY).await;
-        let looked = run_on(&store, Store::check_disk).await;
-        let Some(Disk { state: DiskState::Failed(_), .. }) = looked else { continue };
+        let Disk { state: DiskState::Failed(_), .. } = run_on(store, Store::check_disk).await? else { continue };
         mesh.tell(Input::Disk(logmesh_protocol::replica::DiskState::Failed)).await;
-        match run_on(&store, Store::probe_disk).await {
-            Some(Ok(())) if started.elapsed() >= RESTART_PAUSE => {
+        match run_on(store, Store::probe_disk).await? {
+            Ok(()) if started.elapsed() >= RESTART_PAUSE => {
                 info!("the disk works again: restarting to open the store anew");
-                end.send_replace(Some(End::Reopen));
-                return;
+                reopen.cancel();
+                return Ok(());
             }
-            Some(Err(error)) => warn!(%error, "the disk still fails"),
-            Some(Ok(())) | None => {}
+            Err(error) => warn!(%error, "the disk still fails"),
+            Ok(()) => {}
         }
     }
 }
 
-/// Runs `work` on a thread that may wait for the disk. Returns `None` if it panicked.
-async fn run_on<T: Send + 'static>(store: &Store, work: impl FnOnce(&Store) -> T + Send + 'static) -> Option<T> {
+/// Runs `work` on a thread that may wait for the disk. Fails if it panicked.
+async fn run_on<T: Send + 'static>(
+    store: &Store,
+    work: impl FnOnce(&Store) -> T + Send + 'static,
+) -> Result<T, Failure> {
     let store = store.clone();
-    tokio::task::spawn_blocking(move || work(&store)).await.ok()
+    Ok(tokio::task::spawn_blocking(move || work(&store)).await?)
 }
 
+const NO_NETWORK: &str = "the network has stopped";
 /// How often the store is checked for failed writes.
 const DISK_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Minimum age of a process before it restarts itself. Prevents a restart loop if the disk fails again immediately. A

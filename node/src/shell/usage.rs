@@ -9,9 +9,10 @@ use tracing::warn;
 
 use crate::app::{App, SharedApp};
 use crate::handles::Usage;
+use crate::jobs::Outcome;
 
 /// Runs as long as the node.
-pub(super) async fn announce(app: SharedApp) {
+pub(super) async fn announce(app: &SharedApp) -> Outcome {
     let mut history = VecDeque::new();
     loop {
         let totals = [app.metrics.all_records.get(), app.metrics.all_lines_bytes.get()];
@@ -20,7 +21,7 @@ pub(super) async fn announce(app: SharedApp) {
         let (since, before) = history[history.len() - 1];
         let rates = [0, 1].map(|at| (totals[at] - before[at]) as f64 / since.elapsed().max(PAUSE_MIN).as_secs_f64());
         let measured = app.clone();
-        let Ok(fact) = spawn_blocking(move || measure(&measured, rates).to_string()).await else { return };
+        let fact = spawn_blocking(move || measure(&measured, rates).to_string()).await?;
         let rounded = Usage::parse(&fact);
         if app.usage.send_replace(rounded) != rounded
             && let Err(error) = app.gossip.set_fact(Usage::FACT, fact)

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,6 +18,7 @@ use tracing::{info, warn};
 
 use super::{Pem, TlsError, provider, trust};
 use crate::config::TlsFiles;
+use crate::jobs::{Jobs, Outcome};
 
 /// Performs the handshakes of a listener.
 #[derive(Clone)]
@@ -35,13 +37,20 @@ pub(crate) enum Handshake<T> {
 
 impl Acceptor {
     /// Reads the files, and watches them until the last clone of the acceptor is dropped. `protocols` are the names for
-    /// ALPN, the preferred one first. Returns `None` if TLS is not configured.
-    pub(crate) fn start(files: &TlsFiles, protocols: &'static [&'static [u8]]) -> Result<Option<Self>, TlsError> {
+    /// ALPN, the preferred one first. `listener` is part of the job's name. Returns `None` if TLS is not configured.
+    pub(crate) fn start(
+        files: &TlsFiles,
+        protocols: &'static [&'static [u8]],
+        jobs: &Jobs,
+        listener: &str,
+    ) -> Result<Option<Self>, TlsError> {
         let (Some(cert), Some(key)) = (&files.cert, &files.key) else { return Ok(None) };
         let client_ca = files.client_ca.as_deref().map(Pem::read).transpose()?;
         let loaded = Loaded { cert: Pem::read(cert)?, key: Pem::read(key)?, client_ca, protocols };
         let (sender, config) = watch::channel(loaded.config()?);
-        tokio::spawn(reload(Arc::new(loaded), sender));
+        jobs.spawn(&format!("tls {listener}"), (Arc::new(loaded), sender), |(loaded, sender)| {
+            reload(loaded, sender).boxed()
+        });
         Ok(Some(Self { config, needs_certificate: files.client_ca.is_some() }))
     }
 
@@ -56,11 +65,11 @@ impl Acceptor {
 
 /// Replaces the configuration whenever the files change. Compares contents, because Kubernetes and certbot replace
 /// symbolic links instead of writing to the files.
-async fn reload(mut loaded: Arc<Loaded>, config: watch::Sender<Arc<ServerConfig>>) {
+async fn reload(loaded: &mut Arc<Loaded>, config: &watch::Sender<Arc<ServerConfig>>) -> Outcome {
     let mut reported = None;
     while timeout(RELOAD_INTERVAL, config.closed()).await.is_err() {
         let current = loaded.clone();
-        let Ok(outcome) = spawn_blocking(move || current.changed()).await else { return };
+        let outcome = spawn_blocking(move || current.changed()).await?;
         let problem = outcome.as_ref().err().map(ToString::to_string);
         if let Some(error) = problem.as_ref().filter(|_| problem != reported) {
             warn!(%error, "cannot reload the files for TLS; the previous ones stay in use");
@@ -69,9 +78,10 @@ async fn reload(mut loaded: Arc<Loaded>, config: watch::Sender<Arc<ServerConfig>
         if let Ok(Some((files, changed))) = outcome {
             config.send_replace(changed);
             info!(path = %files.cert.path.display(), "reloaded the files for TLS");
-            loaded = Arc::new(files);
+            *loaded = Arc::new(files);
         }
     }
+    Ok(())
 }
 
 /// The inputs of a server's configuration.
@@ -113,3 +123,26 @@ impl Loaded {
 /// Maximum duration of a handshake, which needs two round trips. The connection is closed after it.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn files_are_reloaded_after_the_job_has_panicked() {
+        let (directory, jobs) = (tempfile::tempdir().unwrap(), Jobs::default());
+        let path = directory.path().join("both.pem");
+        let renew = || {
+            let key = rcgen::KeyPair::generate().unwrap();
+            let cert = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+            std::fs::write(&path, cert.pem() + &key.serialize_pem()).unwrap();
+        };
+        renew();
+        let files = TlsFiles { cert: Some(path.clone()), key: Some(path.clone()), client_ca: None };
+        let mut acceptor = Acceptor::start(&files, &[], &jobs, "test").unwrap().unwrap();
+        jobs.cause_panic("tls test");
+        renew();
+        timeout(60 * RELOAD_INTERVAL, acceptor.config.changed()).await.unwrap().unwrap();
+        assert_eq!(jobs.states()["tls test"].restarts, 1);
+    }
+}

@@ -1,9 +1,10 @@
-//! Keeps the provider's keys up to date. One task fetches them regularly, and when a token names an unknown key. While the
+//! Keeps the provider's keys up to date. One job fetches them regularly, and when a token names an unknown key. While the
 //! provider is down, the last keys stay in use.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -12,6 +13,7 @@ use tracing::{info, warn};
 use super::jwt::Key;
 use super::provider::{Provider, Published};
 use super::{Denied, unavailable};
+use crate::jobs::{Jobs, Outcome};
 
 /// The cache of the provider's keys and endpoints.
 pub(super) struct Keys {
@@ -30,10 +32,12 @@ struct Cache {
 }
 
 impl Keys {
-    /// Starts the task, which ends when the result is dropped.
-    pub(super) fn start(provider: Arc<Provider>) -> Self {
+    /// Starts the job, which ends when the result is dropped.
+    pub(super) fn start(provider: Arc<Provider>, jobs: &Jobs) -> Self {
         let ((sender, cache), (wanted, requests)) = (watch::channel(Cache::default()), mpsc::channel(1));
-        tokio::spawn(refresh(provider, sender, requests));
+        jobs.spawn("oidc-keys", (provider, sender, requests), |(provider, cache, wanted)| {
+            refresh(provider, cache, wanted).boxed()
+        });
         Self { cache, wanted, waiting: Semaphore::new(WAITING_MAX) }
     }
 
@@ -56,12 +60,10 @@ impl Keys {
     }
 }
 
-async fn refresh(provider: Arc<Provider>, cache: watch::Sender<Cache>, mut wanted: mpsc::Receiver<()>) {
+async fn refresh(provider: &Arc<Provider>, cache: &watch::Sender<Cache>, wanted: &mut mpsc::Receiver<()>) -> Outcome {
     loop {
         let (attempted, provider) = (Some(Instant::now()), provider.clone());
-        let Ok(outcome) = spawn_blocking(move || provider.fetch().map_err(|error| error.to_string())).await else {
-            return;
-        };
+        let outcome = spawn_blocking(move || provider.fetch().map_err(|error| error.to_string())).await?;
         let before = cache.borrow().clone();
         match &outcome {
             Err(error) if before.error.as_ref() != Some(error) => {
@@ -76,7 +78,7 @@ async fn refresh(provider: Arc<Provider>, cache: watch::Sender<Cache>, mut wante
         cache.send_replace(Cache { published: outcome.ok().map(Arc::new).or(before.published), attempted, error });
         sleep(PAUSE_MIN).await;
         if timeout(PAUSE_MAX - PAUSE_MIN, wanted.recv()).await == Ok(None) {
-            return;
+            return Ok(());
         }
     }
 }

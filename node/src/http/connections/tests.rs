@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use axum::routing::get;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -15,7 +14,7 @@ use super::*;
 struct Served {
     address: SocketAddr,
     answers: Arc<Semaphore>,
-    end: oneshot::Sender<()>,
+    end: CancellationToken,
     server: JoinHandle<()>,
 }
 
@@ -29,16 +28,9 @@ async fn start(connections_max: usize) -> Served {
     let router = Router::new().route("/quick", get("quick")).route("/slow", get(slow));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (end, ended) = oneshot::channel();
-    let ended = async {
-        let _ = ended.await;
-    };
-    let server = tokio::spawn(serve(
-        Listener { socket: listener, tls: None },
-        router,
-        (connections_max, Counter::default()),
-        ended,
-    ));
+    let (listener, end) = (Some(Listener { socket: listener, tls: None }), CancellationToken::new());
+    let mut server = Server { listener, router, connections_max, closed: Counter::default(), end: end.clone() };
+    let server = tokio::spawn(async move { server.run().await });
     Served { address, answers, end, server }
 }
 
@@ -90,7 +82,7 @@ async fn a_server_that_ends_completes_requests_and_closes_idle_connections() {
     let served = start(9).await;
     let (mut slow, mut idle) = (served.send("/slow").await, served.send("/quick").await);
     assert!(read(&mut idle).await.ends_with("quick"));
-    served.end.send(()).unwrap();
+    served.end.cancel();
     assert_eq!(read(&mut idle).await, "");
     assert!(!served.server.is_finished());
     served.answers.add_permits(1);

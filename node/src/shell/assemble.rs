@@ -1,0 +1,129 @@
+//! Connects the opened parts of a node to its state machine, and builds the state that handlers and jobs share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::mesh_settings::MeshSettings;
+use logmesh_protocol::replica::Replica;
+use logmesh_store::Store;
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::audit::AuditTrail;
+use super::background::Inputs;
+use super::join::JoinWatcher;
+use super::machine::{Machine, Outside};
+use super::network::Network;
+use crate::app::{App, SharedApp};
+use crate::auth::{Auth, Oidc, Token};
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::handles::{Join, Seen, SharedSettings};
+use crate::intake::Intake;
+use crate::jobs::Jobs;
+use crate::limits::Limiter;
+use crate::metrics::Metrics;
+use crate::query::{Admission, Coordinator, Local, QueryService};
+
+/// The opened parts of a node.
+pub(super) struct Components {
+    pub(super) node: NodeId,
+    pub(super) clock: Clock,
+    pub(super) config: Config,
+    pub(super) jobs: Jobs,
+    pub(super) store: Store,
+    pub(super) network: Network,
+    pub(super) replica: Replica,
+    pub(super) settings: MeshSettings,
+    /// The names of other nodes that the last run knew.
+    pub(super) names: BTreeMap<NodeId, String>,
+    /// The admin token and the provider. `None` if clients need no tokens.
+    pub(super) auth: Option<(Token, Option<Oidc>)>,
+    /// See [`JoinWatcher::expects_others`].
+    pub(super) expects_others: bool,
+}
+
+/// A node whose state machine runs, but which does not hear peers or clients yet.
+pub(super) struct Assembled {
+    pub(super) app: SharedApp,
+    pub(super) stopped: oneshot::Receiver<bool>,
+    pub(super) audit: AuditTrail,
+    pub(super) inputs: Inputs,
+}
+
+pub(super) fn assemble(components: Components) -> Assembled {
+    let Components { node, clock, config, jobs, store, network, replica, settings, names, auth, expects_others } =
+        components;
+    let metrics = metrics_of(&store, &jobs);
+    let Machine { mesh, stopped, state, deleted, feed, policies } =
+        Machine::start(&jobs, replica, clock, Outside { store: &store, network: &network, metrics: &metrics });
+    let Network { net, incoming, gossip, .. } = network;
+    let (seen_sender, seen) = watch::channel(Arc::new(Seen { names, ..Seen::default() }));
+    let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
+    let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
+    let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
+    let coordinator = Coordinator {
+        node,
+        mesh: mesh.clone(),
+        net: net.clone(),
+        local: local.clone(),
+        admission: Admission::new(config.query.concurrency as usize, config.query.memory_max),
+        seen: seen.clone(),
+        settings: settings.clone(),
+        survey_timeout: SURVEY_TIMEOUT,
+        silent_after: config.query.silent_after,
+    };
+    let (join, joined) = watch::channel(Join::Looking);
+    let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
+    let intake =
+        Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, first_join), &metrics);
+    let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), state.subscribe());
+    let replace = config.replace.clone();
+    let join = JoinWatcher {
+        node,
+        replace,
+        expects_others,
+        gossip: gossip.clone(),
+        mesh: mesh.clone(),
+        seen: seen.clone(),
+        join,
+    };
+    let app = Arc::new(App {
+        auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
+        node,
+        intake: Arc::new(intake),
+        limiter,
+        tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
+        queries: Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, config.query.timeout)),
+        config,
+        jobs,
+        mesh,
+        store,
+        seen,
+        metrics,
+        join: joined,
+        policies,
+        settings,
+        state,
+        net,
+        gossip,
+        deleted,
+        feed,
+        usage: watch::Sender::default(),
+    });
+    let inputs = Inputs { incoming, local, seen: seen_sender, join, reopen: CancellationToken::new() };
+    Assembled { app, stopped, audit, inputs }
+}
+
+/// Returns new metrics, which also measure the fsyncs of the store.
+fn metrics_of(store: &Store, jobs: &Jobs) -> Arc<Metrics> {
+    let metrics = Arc::new(Metrics::new().with_jobs(jobs));
+    let observer = metrics.clone();
+    store.observe_fsyncs(Box::new(move |duration| observer.latencies.on_fsync(duration)));
+    metrics
+}
+
+/// Maximum time for a node to list its batches at the start of a query. After that, it counts as silent. The limit is
+/// generous, because the answer comes from memory.
+const SURVEY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);

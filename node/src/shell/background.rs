@@ -1,0 +1,41 @@
+//! Starts the background jobs that work on the whole node. The owners of sockets, keys and queues start their own.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use logmesh_net::Incoming;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::join::JoinWatcher;
+use super::{collect, contacts, events, retention, tasks, usage};
+use crate::app::SharedApp;
+use crate::handles::Seen;
+use crate::query::Local;
+
+/// What only one job may own, or only jobs need.
+pub(super) struct Inputs {
+    pub(super) incoming: Incoming,
+    pub(super) local: Local,
+    pub(super) seen: watch::Sender<Arc<Seen>>,
+    pub(super) join: JoinWatcher,
+    /// Ends the node when its store must be reopened.
+    pub(super) reopen: CancellationToken,
+}
+
+pub(super) fn start(app: &SharedApp, inputs: Inputs) {
+    let Inputs { incoming: Incoming { frames, requests }, local, seen, join, reopen } = inputs;
+    let jobs = &app.jobs;
+    jobs.spawn("disk", (app.clone(), reopen), |(app, reopen)| tasks::watch_disk(app, reopen).boxed());
+    jobs.spawn("peers", (app.clone(), seen), |(app, seen)| tasks::watch_gossip(app, seen).boxed());
+    jobs.spawn("frames", (app.clone(), frames), |(app, frames)| tasks::take_frames(app, frames).boxed());
+    jobs.spawn("requests", tasks::Requests::new(requests, local), |requests| requests.answer().boxed());
+    jobs.spawn("join", join, |join| join.run().boxed());
+    jobs.spawn("tidy", app.clone(), |app| tasks::tidy_store(&app.store).boxed());
+    jobs.spawn("format", app.clone(), |app| tasks::allow_searchable(app).boxed());
+    jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
+    jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());
+    jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
+    collect::start(app);
+    events::start(app);
+}

@@ -1,0 +1,72 @@
+//! Starts the state machine as an essential job. It cannot be restarted, because a panic can leave its state half changed.
+
+use std::sync::Arc;
+
+use logmesh_protocol::replica::{MemberState, Replica};
+use logmesh_store::Store;
+use tokio::sync::{oneshot, watch};
+
+use super::group_commit::GroupCommit;
+use super::mesh::MeshTask;
+use super::network::Network;
+use super::perform::{Performer, Told};
+use super::replication::Replication;
+use super::sender::Sender;
+use crate::clock::Clock;
+use crate::handles::{Mesh, NodeState, Policies};
+use crate::jobs::Jobs;
+use crate::metrics::Metrics;
+use crate::query::{Deleted, Feed, Masks};
+
+/// The handle to the running state machine, and what it publishes.
+pub(super) struct Machine {
+    pub(super) mesh: Mesh,
+    pub(super) stopped: oneshot::Receiver<bool>,
+    pub(super) state: Arc<watch::Sender<NodeState>>,
+    pub(super) deleted: watch::Receiver<Deleted>,
+    pub(super) feed: Arc<Feed>,
+    pub(super) policies: Policies,
+}
+
+/// The parts of the node on which the state machine acts.
+pub(super) struct Outside<'a> {
+    pub(super) store: &'a Store,
+    pub(super) network: &'a Network,
+    pub(super) metrics: &'a Arc<Metrics>,
+}
+
+impl Machine {
+    pub(super) fn start(jobs: &Jobs, replica: Replica, clock: Clock, outside: Outside<'_>) -> Self {
+        let Outside { store, network, metrics } = outside;
+        let (mesh, commands) = Mesh::new();
+        let (stopped_sender, stopped) = oneshot::channel();
+        let state = Arc::new(watch::Sender::new(first_state(&replica)));
+        // Saved deletions apply from the first query on.
+        let (deleted_sender, deleted) = watch::channel(Deleted { masks: Arc::new(Masks::new(replica.deletions())) });
+        let feed = Arc::new(Feed::default());
+        let policies = Policies::new(replica.policies(), &mesh);
+        let told = Told { feed: feed.clone(), deleted: deleted_sender, policies: policies.clone() };
+        let sender = Sender::new(network.net.clone(), metrics.clone());
+        let task = MeshTask {
+            replica,
+            clock,
+            group_commit: GroupCommit::default(),
+            performer: Performer::new(store.clone(), sender, network.gossip.clone(), mesh.clone(), told),
+            metrics: metrics.clone(),
+            storing: false,
+            replication: Replication::default(),
+            stopped: Some(stopped_sender),
+            state: state.clone(),
+        };
+        jobs.spawn_essential("state-machine", task.run(commands));
+        Self { mesh, stopped, state, deleted, feed, policies }
+    }
+}
+
+/// Returns the state of a node that has just started. A node that was stopped while it left the mesh continues to leave.
+fn first_state(replica: &Replica) -> NodeState {
+    match replica.row().state {
+        MemberState::Leaving => NodeState::Leaving,
+        MemberState::Joined | MemberState::Left | MemberState::Departed => NodeState::Running,
+    }
+}

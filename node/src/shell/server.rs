@@ -1,0 +1,81 @@
+//! Starts and stops the HTTP server. No other file outside of `http` may import `http`.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::RunError;
+use crate::app::SharedApp;
+use crate::config::Own;
+use crate::http::{self, Listener, Server};
+use crate::jobs::Jobs;
+use crate::tls::{Acceptor, TlsError};
+
+/// The port of the HTTP API, which is bound but not yet served.
+pub(super) struct Port {
+    pub(super) address: SocketAddr,
+    listener: Listener,
+    connections_max: usize,
+}
+
+/// The running HTTP server.
+pub(super) struct Serving {
+    end: CancellationToken,
+    job: JoinHandle<()>,
+}
+
+/// Reads the files for TLS. Returns `None` if the API has no TLS.
+pub(super) fn start_tls(own: &Own, jobs: &Jobs) -> Result<Option<Acceptor>, TlsError> {
+    Acceptor::start(&own.tls, http::PROTOCOLS, jobs, "http")
+}
+
+impl Port {
+    pub(super) async fn bind(own: &Own, tls: Option<Acceptor>, connections_max: usize) -> Result<Self, RunError> {
+        let socket =
+            TcpListener::bind(own.http).await.map_err(|source| RunError::Http { address: own.http, source })?;
+        let address = socket.local_addr().unwrap_or(own.http);
+        Ok(Self { address, listener: Listener { socket, tls }, connections_max })
+    }
+
+    /// Returns the address of the page for a browser on this host.
+    pub(super) fn page_address(&self) -> String {
+        let scheme = if self.listener.tls.is_some() { "https" } else { "http" };
+        if self.address.ip().is_unspecified() {
+            format!("{scheme}://localhost:{}/", self.address.port())
+        } else {
+            format!("{scheme}://{}/", self.address)
+        }
+    }
+
+    pub(super) fn serve(self, app: &SharedApp) -> Serving {
+        let end = CancellationToken::new();
+        let server = Server {
+            listener: Some(self.listener),
+            router: http::router(app.clone()),
+            connections_max: self.connections_max,
+            closed: app.metrics.connections_closed.clone(),
+            end: end.clone(),
+        };
+        Serving { end, job: app.jobs.spawn("http", server, |server| server.run().map(Ok).boxed()) }
+    }
+}
+
+impl Serving {
+    /// Closes the port. Requests in progress go on.
+    pub(super) fn close(&self) {
+        self.end.cancel();
+    }
+
+    /// Waits for the requests in progress after [`Serving::close`].
+    pub(super) async fn finish(self) {
+        let _ = timeout(FINISH_MAX, self.job).await;
+    }
+}
+
+/// Maximum time by which requests delay the end of the node.
+const FINISH_MAX: Duration = Duration::from_secs(5);
