@@ -134,7 +134,7 @@ impl Query {
                 out.flush()
             })?;
             count += reply.data.found.len();
-            if reply.done != Some(false) {
+            if reply.state.done {
                 return Ok((reply, count));
             }
         }
@@ -249,7 +249,7 @@ fn tell_completeness(reply: &Reply) -> Exit {
     for warning in &reply.warnings {
         warn(&printable(warning));
     }
-    if reply.complete == Some(false) && reply.warnings.is_empty() {
+    if !reply.state.complete && reply.warnings.is_empty() {
         warn("the answer may be incomplete");
     }
     Exit::Done

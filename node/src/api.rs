@@ -11,5 +11,6 @@ pub mod push;
 pub mod retention;
 pub mod rules;
 pub mod settings;
+pub mod slices;
 pub mod status;
 pub mod tokens;

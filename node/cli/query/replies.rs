@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use logmesh::api::slices::{SEARCH_PATH, SliceState};
 use serde::Deserialize;
 
 use super::super::client::{Answer, Client, ClientError, Lines};
@@ -44,9 +45,8 @@ pub(super) struct Reply {
     pub(super) data: Data,
     #[serde(default)]
     pub(super) warnings: Vec<String>,
-    pub(super) complete: Option<bool>,
-    /// `Some(false)` if another reply follows.
-    pub(super) done: Option<bool>,
+    #[serde(flatten)]
+    pub(super) state: SliceState,
 }
 
 #[derive(Debug, Deserialize)]
@@ -112,7 +112,7 @@ impl<'a> Request<'a> {
             Route::Instant => get("/loki/api/v1/query"),
             Route::Range => get("/loki/api/v1/query_range"),
             Route::Search => {
-                let lines = self.client.get_lines("/logmesh/v1/search", &parameters, tenant.as_slice())?;
+                let lines = self.client.get_lines(SEARCH_PATH, &parameters, tenant.as_slice())?;
                 Ok(lines.map_or_else(Replies::Whole, Replies::Parts))
             }
         }
@@ -120,11 +120,12 @@ impl<'a> Request<'a> {
 }
 
 impl Replies<'_> {
-    /// Waits for the next reply. Call it only until [`Reply::done`] says that none follows.
+    /// Waits for the next reply. Call it only until [`SliceState::done`] says that none follows.
     pub(super) fn next(&mut self, client: &Client) -> Result<Reply, ClientError> {
         match self {
             Self::Whole(answer) if answer.status.is_success() => {
-                Ok(Reply { complete: answer.complete, done: None, ..answer.json(client)? })
+                let state = SliceState { complete: answer.complete != Some(false), ..SliceState::default() };
+                Ok(Reply { state, ..answer.json(client)? })
             }
             Self::Whole(answer) => Err(client.refused(answer.status.as_u16(), &answer.text())),
             Self::Parts(lines) => lines.next(),

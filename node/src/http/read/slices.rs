@@ -12,6 +12,7 @@ use serde_json::json;
 use super::super::missing;
 use super::super::refusal::Refused;
 use super::request::ReadRequest;
+use crate::api::slices::SliceState;
 use crate::query::{Progress, Slice, Sliced, Slices};
 
 /// Answers with the line that `print` returns for each slice. An error in the first slice gets an HTTP status. A later
@@ -35,8 +36,10 @@ pub(super) async fn respond<Q: Sliced>(
 /// Returns the line of a slice, with its line break. `data` is JSON, and `others` continues a JSON object.
 pub(super) fn line(data: &str, others: &str, progress: &Progress) -> String {
     let Progress { share, is_done, completeness, .. } = progress;
-    let (complete, missing) = (completeness.complete, missing::fields_text(completeness));
-    format!("{{\"data\":{data}{others},\"progress\":{share},\"done\":{is_done},\"complete\":{complete}{missing}}}\n")
+    let state = SliceState { progress: *share, done: *is_done, complete: completeness.complete };
+    let state = serde_json::to_string(&state).expect("a number and two flags are valid JSON");
+    let (state, missing) = (state.trim_matches(['{', '}']), missing::fields_text(completeness));
+    format!("{{\"data\":{data}{others},{state}{missing}}}\n")
 }
 
 fn error_line(error: &Refused) -> Bytes {
