@@ -33,7 +33,7 @@ pub(crate) use local::Local;
 pub(crate) use mask::{Deleted, Masks, read_query};
 pub(crate) use overview::StreamSet;
 pub(crate) use service::{Cost, Evaluated, QueryService};
-pub(crate) use slices::{Progress, Slice, Sliced, Slices, nanos};
+pub(crate) use slices::{Progress, Slice, Sliced, Slices};
 pub(crate) use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent};
 pub(crate) use tenants::Scope;
 pub(crate) use volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};

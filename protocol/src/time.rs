@@ -103,6 +103,11 @@ pub struct TimeRange {
 }
 
 impl TimeRange {
+    /// Returns the length in nanoseconds, or 0 if the range ends before it starts.
+    pub fn nanos(&self) -> u64 {
+        self.end.max(self.start).as_nanos().abs_diff(self.start.as_nanos())
+    }
+
     /// Tells whether the range contains `timestamp`.
     #[inline]
     pub fn contains(&self, timestamp: Timestamp) -> bool {

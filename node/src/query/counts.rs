@@ -15,7 +15,7 @@ use logmesh_protocol::time::TimeRange;
 use super::error::QueryError;
 use super::evaluate::merge;
 use super::service::QueryService;
-use super::slices::{Cursor, Sliced, Slices, nanos};
+use super::slices::{Cursor, Sliced, Slices};
 use super::tenants::Scope;
 use super::wire::Outcome;
 
@@ -64,7 +64,7 @@ impl Sliced for Count {
         // A log query returns lines with errors, so they count, too.
         let log = format!("{log}{}", if log.stages.is_empty() { "" } else { " | drop __error__, __error_details__" });
         let by = |label: &str, step: u64| (format!("sum by ({label}) (count_over_time({log} [{step}ns]))"), step);
-        let whole = nanos(slice);
+        let whole = slice.nanos();
         let (text, step) = match tally {
             Tally::Levels { step_nanos, .. } => by(LEVEL, whole.min(*step_nanos)),
             Tally::Values { field, .. } => by(field, whole),
@@ -98,7 +98,7 @@ impl Sliced for Count {
     }
 
     fn on_failed_scan(&self, slice: TimeRange, error: QueryError) -> Result<(), QueryError> {
-        let is_too_long = error.is(&EvalError::ValuesMax(logql::VALUES_MAX)) && nanos(slice) > 1;
+        let is_too_long = error.is(&EvalError::ValuesMax(logql::VALUES_MAX)) && slice.nanos() > 1;
         if is_too_long { Ok(()) } else { Err(in_terms_of_counts(error)) }
     }
 }
@@ -112,9 +112,9 @@ fn add_levels(lines: &mut BTreeMap<String, Vec<u64>>, range: TimeRange, step_nan
     for SeriesPoints { labels, points } in series {
         let level = labels.value(LEVEL).filter(|level| lines.len() < LEVELS_MAX || lines.contains_key(*level));
         let steps = lines.entry(level.unwrap_or("unknown").to_owned()).or_default();
-        steps.resize(nanos(range).div_ceil(step_nanos) as usize, 0);
+        steps.resize(range.nanos().div_ceil(step_nanos) as usize, 0);
         for (end, count) in points {
-            steps[(nanos(TimeRange { end, ..range }) / step_nanos) as usize] += count as u64;
+            steps[(TimeRange { end, ..range }.nanos() / step_nanos) as usize] += count as u64;
         }
     }
 }

@@ -12,7 +12,7 @@ use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::repeated::repeated;
 use super::service::{Cost, Evaluated, QueryService};
-use super::slices::{Cursor, Sliced, Slices, nanos};
+use super::slices::{Cursor, Sliced, Slices};
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
 use crate::limits::{Limit, Readers};
@@ -84,7 +84,7 @@ impl QueryService {
         // interval between entries must also hold across borders.
         let is_whole = readers.max(Limit::ScannedBytes) < u64::MAX || params.interval.is_some();
         let step_nanos = if is_whole { u64::MAX } else { u64::try_from(step.as_nanos()).unwrap_or(u64::MAX) };
-        let cursor = Cursor::new(range, params.direction, step_nanos.min(nanos(range)).max(1));
+        let cursor = Cursor::new(range, params.direction, step_nanos.min(range.nanos()).max(1));
         Slices::new(self.clone(), scope, cursor, Evaluation { readers, expr, params, returned: 0 })
     }
 }
@@ -162,7 +162,7 @@ fn limited_plan(readers: &Readers, expr: &Expr, params: &QueryParams) -> Result<
     let params = QueryParams { series_max: readers.count_max(Limit::Series), ..*params };
     let plan = logql::plan(expr, &params).map_err(QueryError::invalid)?;
     if let Some(part) = plan.part() {
-        let lookback = nanos(part.range()).saturating_sub(nanos(TimeRange { start: params.start, end: params.end }));
+        let lookback = part.range().nanos().saturating_sub(TimeRange { start: params.start, end: params.end }.nanos());
         let lookback = i64::try_from(lookback).unwrap_or(i64::MAX);
         readers.check_lookback(lookback, "a window of the query is longer than the maximum")?;
     }

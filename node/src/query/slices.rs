@@ -201,7 +201,7 @@ pub(super) struct Cursor {
 
 impl Cursor {
     pub(super) fn new(range: TimeRange, direction: Direction, step_nanos: u64) -> Self {
-        let (left_nanos, slice_nanos) = (nanos(range), nanos(range).div_ceil(FIRST_SLICE_DIVISOR));
+        let (left_nanos, slice_nanos) = (range.nanos(), range.nanos().div_ceil(FIRST_SLICE_DIVISOR));
         Self { range, direction, step_nanos, left_nanos, slice_nanos }
     }
 
@@ -209,7 +209,7 @@ impl Cursor {
     fn next(&self) -> TimeRange {
         let steps = self.slice_nanos.min(self.left_nanos).next_multiple_of(self.step_nanos);
         let (from, length) = match (self.direction, self.left_nanos % self.step_nanos) {
-            (Direction::Forward, _) => (nanos(self.range) - self.left_nanos, steps.min(self.left_nanos)),
+            (Direction::Forward, _) => (self.range.nanos() - self.left_nanos, steps.min(self.left_nanos)),
             (Direction::Backward, 0) => (self.left_nanos - steps, steps),
             (Direction::Backward, rest) => (self.left_nanos - rest, rest),
         };
@@ -219,12 +219,12 @@ impl Cursor {
 
     /// Makes the next slice shorter, because it has too much data.
     fn shorten(&mut self) {
-        self.slice_nanos = nanos(self.next()).div_ceil(8);
+        self.slice_nanos = self.next().nanos().div_ceil(8);
     }
 
     /// Moves past the next slice, whose scan has taken the time `took`.
     fn advance(&mut self, took: Duration) {
-        let length = nanos(self.next());
+        let length = self.next().nanos();
         self.left_nanos -= length;
         self.slice_nanos = self.slice_nanos.max(length.saturating_mul(growth(took)));
     }
@@ -235,7 +235,7 @@ impl Cursor {
 
     /// Returns the share of the range that is read, from 0 to 1.
     fn share(&self) -> f64 {
-        1.0 - self.left_nanos as f64 / nanos(self.range).max(1) as f64
+        1.0 - self.left_nanos as f64 / self.range.nanos().max(1) as f64
     }
 }
 
@@ -246,11 +246,6 @@ fn growth(took: Duration) -> u64 {
         100..500 => 2,
         500.. => 1,
     }
-}
-
-/// Returns the length of a range in nanoseconds.
-pub(crate) fn nanos(range: TimeRange) -> u64 {
-    range.end.as_nanos().abs_diff(range.start.as_nanos())
 }
 
 /// The range is this many times longer than its first slice. A fast query then needs four slices.

@@ -15,7 +15,7 @@ use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::slices::{line, respond};
 use crate::app::SharedApp;
-use crate::query::{Count, Histogram, Slice, Tally, nanos};
+use crate::query::{Count, Histogram, Slice, Tally};
 
 /// `/logmesh/v1/counts/{kind}`
 pub(in super::super) async fn counts(
@@ -47,7 +47,7 @@ fn empty_tally(kind: &str, request: &ReadRequest, range: TimeRange) -> Result<Ta
 
 fn step_nanos(request: &ReadRequest, range: TimeRange) -> Result<u64, Refused> {
     let step = u64::try_from(request.step(&range)?.as_nanos()).unwrap_or(u64::MAX);
-    let (points, max) = (nanos(range).div_ceil(step), logql::POINTS_MAX);
+    let (points, max) = (range.nanos().div_ceil(step), logql::POINTS_MAX);
     if points > max { Err(bad_request(logql::PlanError::PointsMax { points, max })) } else { Ok(step) }
 }
 

@@ -20,7 +20,7 @@ use super::super::refusal::Refused;
 use crate::app::App;
 use crate::clock::Clock;
 use crate::limits::{Limit, Readers};
-use crate::query::{Scope, nanos, require_complete};
+use crate::query::{Scope, require_complete};
 
 pub(super) type HttpRequest = axum::http::Request<Body>;
 
@@ -60,7 +60,7 @@ impl ReadRequest {
 
     /// Returns `range` unless it is too long for a query.
     pub(super) fn allowed_range(&self, range: TimeRange) -> Result<TimeRange, Refused> {
-        self.readers.check(Limit::Range, nanos(range) / 1_000_000, "the time range is longer than the maximum")?;
+        self.readers.check(Limit::Range, range.nanos() / 1_000_000, "the time range is longer than the maximum")?;
         Ok(range)
     }
 
