@@ -21,6 +21,7 @@ use crate::catalog::Catalog;
 use crate::disk::DiskGauge;
 use crate::extent::BlockFormat;
 use crate::keys::{Family, Home, Pack, Place};
+use crate::old;
 use crate::pack::{Contents, NewestFiles};
 use crate::readers::Readers;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
@@ -92,8 +93,7 @@ impl Db {
         if self.is_searchable.load(Ordering::Relaxed) {
             return BlockFormat::Searchable { block_bytes };
         }
-        // Blocks of 1 to 2 MiB have the best ratio of compression to cost in this format (measured).
-        BlockFormat::Columns { block_bytes: block_bytes.min(3 << 19), compression: self.settings.compression }
+        old::block_format(&self.settings)
     }
 
     /// Returns a snapshot.

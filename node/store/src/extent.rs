@@ -1,7 +1,6 @@
 //! Extents: a header, the row order and the blocks. Encodes and decodes extents for peers and for the database.
 
 use std::cell::{Cell, RefCell};
-use std::ops::Deref;
 
 use bytes::{BufMut, Bytes};
 use logmesh_protocol::batch::Batch;
@@ -9,13 +8,13 @@ use logmesh_protocol::id::BatchId;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
-use rocksdb::DBPinnableSlice;
 
-use crate::block::{self, BlockRows};
+use crate::block::BlockRows;
 use crate::columns::{ColumnError, Decoder, Encoder};
 use crate::db::{ReadError, View};
 use crate::header::{BlockEntry, Header, Outline, Part, TenantStreams};
 use crate::keys::{Family, Home, LedgerKey, Place, extent_key, segment_bounds};
+use crate::old;
 use crate::pieces::{StoredPart, pieces};
 use crate::row_order::RowOrder;
 use crate::searchable;
@@ -53,7 +52,7 @@ impl Sealed {
         ledger: &[LedgerEntry],
         format: BlockFormat,
     ) -> Result<Self, ColumnError> {
-        let encoder = &mut Encoder::new(format.compression())?;
+        let encoder = &mut Encoder::new()?;
         let sorted = SortedRows::from_batches(batches).map_err(|_| ColumnError::Index)?;
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
         let mut searchable = logmesh_blocks::Encoder::new()?;
@@ -63,7 +62,9 @@ impl Sealed {
                 let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
                 let mut entry = entry_of(tenant, &sorted);
                 let (block, filter) = match format {
-                    BlockFormat::Columns { .. } => (block::encode(sorted.iter(), encoder)?, Vec::new()),
+                    BlockFormat::Columns { compression, .. } => {
+                        (old::block::encode(sorted.iter(), compression, encoder)?, Vec::new())
+                    }
                     BlockFormat::Searchable { .. } => {
                         let encoded = searchable::encode(&sorted, &mut entry, &mut searchable)?;
                         counts.push(searchable::value_counts(&encoded.bytes, &entry)?);
@@ -96,7 +97,7 @@ impl Sealed {
     #[cfg(any(test, feature = "damage"))]
     pub(crate) fn changed(mut self, change: impl FnOnce(&mut Header)) -> Self {
         change(&mut self.header);
-        let stored = Encoder::new(Compression::Zstd).and_then(|mut encoder| self.header.encode(&mut encoder));
+        let stored = Encoder::new().and_then(|mut encoder| self.header.encode(&mut encoder));
         self.stored_header = stored.expect("the header was encoded before").into();
         self
     }
@@ -167,9 +168,7 @@ impl Sealed {
     pub(crate) fn open(self) -> Result<Opened, ColumnError> {
         let decoder = &mut Decoder::new()?;
         let row_order = RowOrder::decode(&self.row_order, &self.header, decoder)?;
-        let is_searchable = self.header.is_searchable();
-        let expand =
-            |(entry, block): (&BlockEntry, &Bytes)| decode_block(block, entry, is_searchable, decoder).map(Some);
+        let expand = |(entry, block): (&BlockEntry, &Bytes)| decode_block(block, entry, &self.header).map(Some);
         let blocks = self.header.blocks.iter().zip(&self.blocks).map(expand).collect::<Result<_, _>>()?;
         Ok(Opened { header: self.header, row_order: Some(row_order), blocks })
     }
@@ -279,19 +278,15 @@ impl View<'_> {
     }
 
     /// Returns the part of an extent with this index (see [`Header::parts`]), or `None` if it is missing or damaged.
-    pub(crate) fn part(&self, filed: &Filed, part: usize) -> Result<Option<PartBytes<'_>>, ReadError> {
+    pub(crate) fn part(&self, filed: &Filed, part: usize) -> Result<Option<Vec<u8>>, ReadError> {
         let bytes = self.unverified_part(filed, part)?;
         Ok(bytes.filter(|bytes| filed.header.part(part).verify(bytes).is_ok()))
     }
 
     /// Returns a part of an extent without verifying it, or `None` if the database lacks some of its bytes.
-    pub(crate) fn unverified_part(&self, filed: &Filed, part: usize) -> Result<Option<PartBytes<'_>>, ReadError> {
-        if !filed.header.is_searchable() {
-            let bytes = self.value_if_sound(filed.place.family(), &filed.place.key(part))?;
-            return Ok(bytes.map(PartBytes::Pinned));
-        }
+    pub(crate) fn unverified_part(&self, filed: &Filed, part: usize) -> Result<Option<Vec<u8>>, ReadError> {
         match StoredPart::new(self, filed, part).whole() {
-            Ok(bytes) => Ok(Some(PartBytes::Joined(bytes))),
+            Ok(bytes) => Ok(Some(bytes)),
             Err(ReadError::Damaged) => Ok(None),
             Err(error) => Err(error),
         }
@@ -300,13 +295,7 @@ impl View<'_> {
     /// Reads a whole extent and verifies its parts.
     pub(crate) fn sealed(&self, id: &ExtentId) -> Result<Sealed, ReadError> {
         let filed = self.extent(id)?;
-        let part = |at| {
-            let bytes = self.part(&filed, at)?.ok_or(ReadError::Damaged)?;
-            Ok::<_, ReadError>(match bytes {
-                PartBytes::Pinned(bytes) => Bytes::copy_from_slice(&bytes),
-                PartBytes::Joined(bytes) => Bytes::from(bytes),
-            })
-        };
+        let part = |at| self.part(&filed, at)?.map(Bytes::from).ok_or(ReadError::Damaged);
         let row_order = part(0)?;
         let blocks = (1..=filed.header.blocks.len()).map(part).collect::<Result<_, _>>()?;
         let filters = filed.header.filters.map(|_| part(1 + filed.header.blocks.len())).transpose()?;
@@ -354,36 +343,16 @@ impl View<'_> {
         let mut blocks = Vec::with_capacity(filed.header.blocks.len());
         for (at, entry) in (1..).zip(&filed.header.blocks) {
             let bytes = self.part(&filed, at)?;
-            let is_searchable = filed.header.is_searchable();
-            blocks.push(bytes.and_then(|bytes| decode_block(&bytes, entry, is_searchable, decoder).ok()));
+            blocks.push(bytes.and_then(|bytes| decode_block(&bytes, entry, &filed.header).ok()));
         }
         Ok(Opened { header: filed.header, row_order, blocks })
-    }
-}
-
-/// The bytes of a part.
-pub(crate) enum PartBytes<'a> {
-    /// A single value of the database.
-    Pinned(DBPinnableSlice<'a>),
-    /// Several values.
-    Joined(Vec<u8>),
-}
-
-impl Deref for PartBytes<'_> {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        match self {
-            Self::Pinned(bytes) => bytes,
-            Self::Joined(bytes) => bytes,
-        }
     }
 }
 
 /// The format of new blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockFormat {
-    /// The format of [`crate::block`], which all releases read.
+    /// The format of [`old::block`], which all releases read.
     Columns { block_bytes: usize, compression: Compression },
     /// The format of `logmesh-blocks`.
     Searchable { block_bytes: usize },
@@ -395,22 +364,10 @@ impl BlockFormat {
             Self::Columns { block_bytes, .. } | Self::Searchable { block_bytes } => block_bytes,
         }
     }
-
-    fn compression(self) -> Compression {
-        match self {
-            Self::Columns { compression, .. } => compression,
-            Self::Searchable { .. } => Compression::Zstd,
-        }
-    }
 }
 
-fn decode_block(
-    bytes: &[u8],
-    entry: &BlockEntry,
-    is_searchable: bool,
-    decoder: &mut Decoder,
-) -> Result<BlockRows, ColumnError> {
-    if is_searchable { searchable::decode(bytes, entry) } else { BlockRows::decode(bytes, entry.row_count(), decoder) }
+fn decode_block(bytes: &[u8], entry: &BlockEntry, header: &Header) -> Result<BlockRows, ColumnError> {
+    if header.is_searchable() { searchable::decode(bytes, entry) } else { old::block::decode(bytes, entry.row_count()) }
 }
 
 /// Returns a decoder for columns.

@@ -5,13 +5,14 @@ use std::io::Write;
 use std::path::Path;
 
 use crate::db::DATABASE;
+use crate::old::{self, COLUMNS};
 use crate::open::{LOCK, OpenError};
 
 /// Checks that the directory is empty or contains a store of a known format. Returns whether its extents may have
 /// searchable blocks.
 pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
-    let write = |version| write(path, version).map_err(failed).map(|()| version == TALLIED);
+    let write = |version| write(path, version).map_err(failed).map(|()| version == CURRENT);
     let file = path.join(FILE);
     // The store must open even if its format file is damaged or missing. This is safe, because all stored values
     // contain their own versions.
@@ -21,15 +22,14 @@ pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
         let text = String::from_utf8_lossy(&bytes);
         let found = text.strip_prefix(NAME).and_then(|version| version.trim().parse::<u32>().ok());
         return match found {
-            Some(found @ (COLUMNS | TALLIED)) => Ok(found == TALLIED),
-            // This release reads these formats but writes newer ones, so the version in the file is raised. Older
-            // releases then refuse the store.
-            Some(FIRST) => write(COLUMNS),
-            Some(SEARCHABLE | PACKED) => write(TALLIED),
-            Some(found) => Err(OpenError::Format { path: path.to_owned(), found, known: TALLIED }),
+            Some(found @ (COLUMNS | CURRENT)) => Ok(found == CURRENT),
+            Some(found) => match old::successor(found) {
+                Some(successor) => write(successor),
+                None => Err(OpenError::Format { path: path.to_owned(), found, known: CURRENT }),
+            },
             None if has_database => {
                 tracing::warn!(file = %file.display(), "rewriting the damaged or missing file");
-                write(TALLIED)
+                write(CURRENT)
             }
             None => Err(OpenError::NotAStore { path: path.to_owned() }),
         };
@@ -45,7 +45,7 @@ pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
 
 /// Lets the store contain searchable blocks and packs from now on. Older releases then refuse to open it.
 pub(crate) fn allow_searchable(path: &Path) -> std::io::Result<()> {
-    write(path, TALLIED)
+    write(path, CURRENT)
 }
 
 fn write(path: &Path, version: u32) -> std::io::Result<()> {
@@ -60,13 +60,5 @@ fn write(path: &Path, version: u32) -> std::io::Result<()> {
 const FILE: &str = "FORMAT";
 const NEW: &str = "FORMAT.new";
 const NAME: &str = "logmesh store ";
-/// Blocks do not name their compression.
-const FIRST: u32 = 1;
-/// Blocks have the format of [`crate::block`].
-const COLUMNS: u32 = 2;
-/// Blocks can also have the format of `logmesh-blocks`.
-const SEARCHABLE: u32 = 3;
-/// Several extents can share a file, see [`crate::pack`].
-const PACKED: u32 = 4;
 /// Headers can count entries by time and level, see [`crate::tally`]. Segments can have retention classes.
-const TALLIED: u32 = 5;
+pub(crate) const CURRENT: u32 = 5;

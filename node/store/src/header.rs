@@ -11,6 +11,7 @@ use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_str};
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
+use crate::old;
 use crate::spans::Span;
 use crate::tally::Tally;
 
@@ -23,7 +24,7 @@ pub(crate) struct Header {
     /// The time of the latest record.
     pub(crate) last: i64,
     pub(crate) row_order: Part,
-    /// The filters of all blocks, then their [`crate::value_counts`]. `None` if the blocks have the format of [`crate::block`].
+    /// The filters of all blocks, then their [`crate::value_counts`]. `None` if the blocks have an [`old`] format.
     pub(crate) filters: Option<Part>,
     /// The hash of the ids of all batches. The node that sealed the extent has rebuilt batches with these ids from it.
     /// `None` in headers before version 4.
@@ -69,6 +70,39 @@ pub(crate) struct BlockEntry {
     /// The rows that repeat an earlier row of the block, if `spans` is known.
     pub(crate) repeated: Vec<u32>,
     pub(crate) tally: Option<Tally>,
+}
+
+/// What a version of the header contains, and how the parts of its extent are stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Layout {
+    pub(crate) version: u8,
+    pub(crate) has_filters: bool,
+    pub(crate) has_spans: bool,
+    /// Whether the header has [`Header::batch_ids`], and its blocks can have a [`BlockEntry::tally`].
+    pub(crate) has_tallies: bool,
+    /// The size of a piece, see [`crate::pieces`].
+    pub(crate) piece_bytes: usize,
+    /// Maximum pieces of a part. At least what the maximum size of a part needs.
+    pub(crate) pieces_max: usize,
+}
+
+impl Layout {
+    /// The layout of the current format. Its pieces are small enough to skip most of a block, and large enough that
+    /// their keys cost little.
+    pub(crate) const CURRENT: Self = Self {
+        version: 4,
+        has_filters: true,
+        has_spans: true,
+        has_tallies: true,
+        piece_bytes: 24 << 10,
+        pieces_max: 1 << 12,
+    };
+
+    /// Returns the layout of a stored header.
+    fn of(stored: &[u8]) -> Result<Self, ColumnError> {
+        let mut known = old::HEADERS.into_iter().chain([Self::CURRENT]);
+        known.find(|layout| stored.first() == Some(&layout.version)).ok_or(ColumnError::Version)
+    }
 }
 
 impl Part {
@@ -128,9 +162,9 @@ impl BlockEntry {
         self.spans.as_ref().map_or(Span::unknown(self.first, self.last), |spans| spans[stream])
     }
 
-    fn put(&self, out: &mut Vec<u8>, version: u8) {
+    fn put(&self, out: &mut Vec<u8>, layout: Layout) {
         self.part.put(out);
-        if version > VERSION_WITHOUT_FILTERS {
+        if layout.has_filters {
             put_u64(out, u64::from(self.filter_bytes));
         }
         put_u64(out, u64::from(self.lines_bytes));
@@ -145,14 +179,14 @@ impl BlockEntry {
             put_u64(out, self.repeated.len() as u64);
             self.repeated.iter().for_each(|row| put_u64(out, u64::from(*row)));
         }
-        if version > VERSION_WITHOUT_TALLIES {
+        if layout.has_tallies {
             Tally::put(self.tally.as_ref(), out);
         }
     }
 
-    fn take(input: &mut &[u8], version: u8) -> Result<Self, ColumnError> {
+    fn take(input: &mut &[u8], layout: Layout) -> Result<Self, ColumnError> {
         let part = Part::take(input)?;
-        let filter_bytes = if version == VERSION_WITHOUT_FILTERS { 0 } else { take_u32(input)? };
+        let filter_bytes = if layout.has_filters { take_u32(input)? } else { 0 };
         let (lines_bytes, tenant) = (take_u32(input)?, take_u32(input)?);
         let first = take_i64(input)?;
         let last = first.wrapping_add(take_i64(input)?);
@@ -169,14 +203,14 @@ impl BlockEntry {
             stream_rows.push(more);
         }
         let (mut spans, mut repeated) = (None, Vec::new());
-        if version > VERSION_WITHOUT_SPANS {
+        if layout.has_spans {
             spans = Some((0..count).map(|_| Span::take(input, first)).collect::<Result<_, _>>()?);
             repeated = (0..take_count(input)?).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
         }
         if rows == 0 || !repeated.is_sorted() || repeated.last().is_some_and(|last| *last >= rows) {
             return Err(ColumnError::Index);
         }
-        let tally = if version > VERSION_WITHOUT_TALLIES { Tally::take(input, count)? } else { None };
+        let tally = if layout.has_tallies { Tally::take(input, count)? } else { None };
         Ok(Self {
             part,
             lines_bytes,
@@ -210,14 +244,9 @@ impl Header {
             tenant.streams.iter().for_each(|labels| put_bytes(&mut raw, labels));
         }
         put_u64(&mut raw, self.blocks.len() as u64);
-        let version = match self.is_searchable() {
-            true if self.batch_ids.is_some() => VERSION,
-            true if self.blocks.iter().all(|block| block.spans.is_some()) => VERSION_WITHOUT_TALLIES,
-            true => VERSION_WITHOUT_SPANS,
-            false => VERSION_WITHOUT_FILTERS,
-        };
-        self.blocks.iter().for_each(|block| block.put(&mut raw, version));
-        let mut out = vec![version];
+        let layout = self.layout();
+        self.blocks.iter().for_each(|block| block.put(&mut raw, layout));
+        let mut out = vec![layout.version];
         out.extend_from_slice(&[0; 32]);
         out.extend_from_slice(&self.first.to_be_bytes());
         out.extend_from_slice(&self.last.to_be_bytes());
@@ -236,16 +265,16 @@ impl Header {
         let segment = SegmentId::from_bytes(take_array(input)?);
         let id = ExtentId { segment, from: take_u32(input)?, to: take_u32(input)? };
         let row_order = Part::take(input)?;
-        let version = stored[0];
-        let filters = if version == VERSION_WITHOUT_FILTERS { None } else { Some(Part::take(input)?) };
-        let batch_ids = if version > VERSION_WITHOUT_TALLIES { Some(*take_array(input)?) } else { None };
+        let layout = Layout::of(stored)?;
+        let filters = if layout.has_filters { Some(Part::take(input)?) } else { None };
+        let batch_ids = if layout.has_tallies { Some(*take_array(input)?) } else { None };
         let batch_count = id.to.checked_sub(id.from).ok_or(ColumnError::Index)? as usize;
         if batch_count == 0 || batch_count > input.len() {
             return Err(ColumnError::Length);
         }
         let sizes = (0..batch_count).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
         let tenants = (0..take_count(input)?).map(|_| take_tenant(&raw, input)).collect::<Result<_, _>>()?;
-        let blocks = (0..take_count(input)?).map(|_| BlockEntry::take(input, version)).collect::<Result<_, _>>()?;
+        let blocks = (0..take_count(input)?).map(|_| BlockEntry::take(input, layout)).collect::<Result<_, _>>()?;
         if !input.is_empty() || !column.is_empty() {
             return Err(ColumnError::Length);
         }
@@ -253,6 +282,11 @@ impl Header {
         let header = Self { id, first, last, row_order, filters, batch_ids, sizes, tenants, blocks };
         header.check()?;
         Ok(header)
+    }
+
+    /// Returns the layout in which this header is stored.
+    pub(crate) fn layout(&self) -> Layout {
+        old::layout_of(self).unwrap_or(Layout::CURRENT)
     }
 
     /// Whether the blocks have the format of `logmesh-blocks`.
@@ -325,9 +359,7 @@ pub(crate) struct Outline {
 impl Outline {
     /// Decodes the outline and verifies the digest.
     pub(crate) fn read(stored: &[u8]) -> Result<Self, ColumnError> {
-        if !matches!(stored.first(), Some(VERSION_WITHOUT_FILTERS..=VERSION)) {
-            return Err(ColumnError::Version);
-        }
+        Layout::of(stored)?;
         let mut input = &stored[1..];
         let digest = *take_array(&mut input)?;
         if blake3::hash(input) != digest {
@@ -351,14 +383,6 @@ fn take_array<'a, const N: usize>(input: &mut &'a [u8]) -> Result<&'a [u8; N], C
     Ok(array)
 }
 
-const VERSION: u8 = 4;
-/// The version of extents without [`Header::batch_ids`], whose blocks have no [`BlockEntry::tally`].
-const VERSION_WITHOUT_TALLIES: u8 = 3;
-/// The version of extents whose blocks have no [`BlockEntry::spans`].
-const VERSION_WITHOUT_SPANS: u8 = 2;
-/// The version of extents without filters, whose blocks have the format of [`crate::block`].
-const VERSION_WITHOUT_FILTERS: u8 = 1;
-
 /// Size of the outline: version, digest, two timestamps.
 const OUTLINE_BYTES: usize = 1 + 32 + 8 + 8;
 
@@ -368,7 +392,7 @@ const HEADER_RAW_BYTES_MAX: usize = 80 << 20;
 
 /// Maximum size of the row order and of each block. Both are always smaller, because the columns of a block and the
 /// number of rows in an extent are limited.
-const PART_BYTES_MAX: u32 = 64 << 20;
+pub(crate) const PART_BYTES_MAX: u32 = 64 << 20;
 
 /// Maximum rows in a block. A block has at most 12 MiB, and each row counts as at least 16 bytes (`ROW_BYTES` in
 /// `extent.rs`), so the actual number is always lower.

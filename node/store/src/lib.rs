@@ -22,6 +22,7 @@ mod header;
 mod idle;
 mod keys;
 mod ledger;
+mod old;
 mod open;
 mod pack;
 mod pieces;

@@ -10,27 +10,26 @@ use rocksdb::DBPinnableSlice;
 
 use crate::db::{ReadError, View};
 use crate::extent::Filed;
-use crate::header::Header;
+use crate::header::{Header, Layout};
 
-/// Returns the number of each piece of the part with the index `part`, and its bytes. Extents with blocks of columns have
-/// a single piece per part, whose number is that of the part.
+/// Returns the number of each piece of the part with the index `part`, and its bytes.
 pub(crate) fn pieces<'a>(
     part: usize,
     bytes: &'a [u8],
     header: &Header,
 ) -> impl Iterator<Item = (usize, &'a [u8])> + use<'a> {
-    let (first, size) =
-        if header.is_searchable() { (part * PIECES_MAX, piece_bytes(header)) } else { (part, bytes.len().max(1)) };
+    let layout = header.layout();
     // An empty part has one empty piece.
     let empty = bytes.is_empty().then_some(&[][..]);
-    (first..).zip(empty.into_iter().chain(bytes.chunks(size)))
+    (part * layout.pieces_max..).zip(empty.into_iter().chain(bytes.chunks(layout.piece_bytes)))
 }
 
 /// A part of an extent in the database. Reads each piece at most once.
 pub(crate) struct StoredPart<'a> {
     view: &'a View<'a>,
     filed: &'a Filed,
-    part: usize,
+    /// The number of the first piece.
+    first: usize,
     len: usize,
     piece_bytes: usize,
     pieces: Vec<OnceCell<DBPinnableSlice<'a>>>,
@@ -39,12 +38,12 @@ pub(crate) struct StoredPart<'a> {
 }
 
 impl<'a> StoredPart<'a> {
-    /// Returns the part with the index `part` of a searchable extent.
+    /// Returns the part with the index `part`.
     pub(crate) fn new(view: &'a View<'a>, filed: &'a Filed, part: usize) -> Self {
         let len = filed.header.part(part).stored_bytes as usize;
-        let piece_bytes = piece_bytes(&filed.header);
+        let Layout { piece_bytes, pieces_max, .. } = filed.header.layout();
         let pieces = std::iter::repeat_with(OnceCell::new).take(len.div_ceil(piece_bytes)).collect();
-        Self { view, filed, part, len, piece_bytes, pieces, error: RefCell::new(None) }
+        Self { view, filed, first: part * pieces_max, len, piece_bytes, pieces, error: RefCell::new(None) }
     }
 
     /// Returns all bytes of the part.
@@ -62,7 +61,7 @@ impl<'a> StoredPart<'a> {
             return Ok(piece);
         }
         let place = &self.filed.place;
-        let key = place.key(self.part * PIECES_MAX + at);
+        let key = place.key(self.first + at);
         let stored = self.view.value(place.family(), &key)?.ok_or(ReadError::Damaged)?;
         let expected = (self.len - at * self.piece_bytes).min(self.piece_bytes);
         if stored.len() != expected {
@@ -102,12 +101,3 @@ impl Storage for StoredPart<'_> {
         })
     }
 }
-
-/// Returns the size of a piece. Small enough to skip most of a block, large enough that the keys cost little. Headers
-/// before version 4 have larger pieces.
-fn piece_bytes(header: &Header) -> usize {
-    if header.batch_ids.is_some() { 24 << 10 } else { 64 << 10 }
-}
-
-/// Maximum pieces of a part. More than the maximum size of a part needs.
-pub(crate) const PIECES_MAX: usize = 1 << 12;

@@ -5,7 +5,7 @@
 //! never returns rows with unverified bytes.
 
 mod combine;
-mod filter;
+pub(crate) mod filter;
 mod in_order;
 mod list;
 mod outcome;
@@ -13,8 +13,8 @@ mod pick;
 mod plan;
 mod read;
 mod repeats;
-mod search;
-mod select;
+pub(crate) mod search;
+pub(crate) mod select;
 mod sums;
 mod totals;
 

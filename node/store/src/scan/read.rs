@@ -13,10 +13,10 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
 use parking_lot::Mutex;
 
-use crate::block::{BlockRows, Lazy};
+use crate::block::BlockRows;
 use crate::db::{ReadError, View};
-use crate::extent::decoder;
 use crate::ledger::Held;
+use crate::old;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
@@ -24,7 +24,7 @@ use crate::scan::outcome::{Findings, ScanOutcome};
 use crate::scan::plan::{Chosen, Shared, Source, Unit};
 use crate::scan::repeats::{Keys, Read};
 use crate::scan::search::Search;
-use crate::scan::select::{Stretch, select, stretches, within};
+use crate::scan::select::{Stretch, select, within};
 use crate::sort_rows::{SortedRows, TenantRows};
 
 /// Reads the units of a scan. Threads can share it.
@@ -87,37 +87,20 @@ impl<'a> Reader<'a> {
         let header = &chosen.listed.filed.header;
         let entry = &header.blocks[at];
         let matching = &chosen.matching(entry).collect::<Vec<_>>();
-        if header.is_searchable() {
-            let part = StoredPart::new(self.view, &chosen.listed.filed, at + 1);
-            // Without spans, other blocks may contain any row, so the keys of all rows are needed.
-            let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
-            let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };
-            let request = if needs_keys { &with_text } else { self.request };
-            let search = Search { request, filter: self.filter, entry, matching, shared };
-            let read = search.read(&part, &self.keys, &mut outcome.rows_scanned)?;
-            outcome.blocks_read += 1;
-            outcome.bytes_scanned += u64::from(entry.lines_bytes);
-            return Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read });
+        let search = Search { request: self.request, filter: self.filter, entry, matching, shared };
+        if !header.is_searchable() {
+            let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
+            return Ok(old::scan::read(&search, &bytes, outcome)?.map(|rows| self.with_keys(rows)));
         }
-        let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
-        let (lazy, mut decoder) = (Lazy::open(&bytes, entry.row_count())?, decoder()?);
-        let timestamps = lazy.timestamps(&mut decoder)?;
-        let stretches = stretches(matching, entry, &timestamps, &self.request.range);
-        if stretches.is_empty() {
-            outcome.blocks_skipped += 1;
-            return Ok(None);
-        }
-        let block = match self.request.lines {
-            LineText::Lengths if self.filter.is_empty() && self.request.counting.is_none() => {
-                lazy.without_lines(timestamps, &mut decoder)?
-            }
-            _ => lazy.with_timestamps(timestamps, &mut decoder)?,
-        };
+        let part = StoredPart::new(self.view, &chosen.listed.filed, at + 1);
+        // Without spans, other blocks may contain any row, so the keys of all rows are needed.
+        let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
+        let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };
+        let request = if needs_keys { &with_text } else { self.request };
+        let read = Search { request, ..search }.read(&part, &self.keys, &mut outcome.rows_scanned)?;
         outcome.blocks_read += 1;
         outcome.bytes_scanned += u64::from(entry.lines_bytes);
-        outcome.rows_scanned += stretches.iter().map(|stretch| stretch.rows.len() as u64).sum::<u64>();
-        let stretches = if self.filter.is_empty() { stretches } else { passing(&block, stretches, self.filter) };
-        Ok((!stretches.is_empty()).then(|| self.with_keys(select(block, stretches))))
+        Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read })
     }
 
     fn read_tail(&self, segment: &SegmentId, batches: &[(u32, LedgerEntry)], findings: &mut Findings) -> Option<Read> {
@@ -265,21 +248,6 @@ impl Streams<'_> {
         }
         ((!wanted.is_empty()).then(|| select(copy(tenant, &wanted), stretches)), tested)
     }
-}
-
-/// Returns the rows of `stretches` whose lines pass the filter.
-fn passing(block: &BlockRows, stretches: Vec<Stretch>, filter: &LineFilter<'_>) -> Vec<Stretch> {
-    let mut passing = Vec::new();
-    for Stretch { labels, rows } in stretches {
-        let found = rows.filter(|row| filter.passes(block.row(*row, 0).line));
-        for row in found {
-            match passing.last_mut() {
-                Some(Stretch { labels: last, rows }) if rows.end == row && Arc::ptr_eq(last, &labels) => rows.end += 1,
-                _ => passing.push(Stretch { labels: labels.clone(), rows: row..row + 1 }),
-            }
-        }
-    }
-    passing
 }
 
 /// Copies the rows at `places` into columns.

@@ -9,7 +9,6 @@ use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use crate::block::BlockRows;
-use crate::header::BlockEntry;
 
 /// A range of selected rows of one stream.
 pub(crate) struct Stretch {
@@ -23,26 +22,6 @@ pub(crate) fn within(times: &[i64], start: usize, range: &TimeRange) -> Range<us
     let before = |limit: Timestamp| times.partition_point(|time| Timestamp::from_nanos(*time) < limit);
     let (from, to) = (before(range.start), before(range.end));
     start + from..start + to.max(from)
-}
-
-/// Returns the rows of a block within `range` whose streams match. `matching` has the labels of each stream of the block,
-/// or `None` if it does not match.
-pub(crate) fn stretches(
-    matching: &[Option<&Arc<Labels>>],
-    entry: &BlockEntry,
-    timestamps: &[i64],
-    range: &TimeRange,
-) -> Vec<Stretch> {
-    let (mut stretches, mut start) = (Vec::new(), 0);
-    for (labels, count) in matching.iter().zip(&entry.stream_rows) {
-        let end = start + *count as usize;
-        if let Some(labels) = labels {
-            let rows = within(&timestamps[start..end], start, range);
-            stretches.extend((!rows.is_empty()).then(|| Stretch { labels: Arc::clone(labels), rows }));
-        }
-        start = end;
-    }
-    stretches
 }
 
 /// Returns the rows in `stretches`, which must be sorted. Each stretch must contain at least one row.

@@ -61,7 +61,7 @@ proptest! {
     #[test]
     fn headers_round_trip(batches in batches(), format in select(&FORMATS[..])) {
         let sealed = sealed(&batches, format);
-        let stored = sealed.header.encode(&mut crate::columns::Encoder::new(Compression::Zstd).unwrap()).unwrap();
+        let stored = sealed.header.encode(&mut crate::columns::Encoder::new().unwrap()).unwrap();
         prop_assert_eq!(Header::decode(&stored, &mut Decoder::new().unwrap()), Ok(sealed.header));
     }
 
@@ -92,7 +92,7 @@ proptest! {
     #[test]
     fn random_bytes_are_not_a_header(raw in vec(any::<u8>(), 0..300)) {
         let mut stored = vec![0; 32 + 16];
-        crate::columns::Encoder::new(Compression::Zstd).unwrap().put_column(&mut stored, &raw).unwrap();
+        crate::columns::Encoder::new().unwrap().put_column(&mut stored, &raw).unwrap();
         let digest = *blake3::hash(&stored[32..]).as_bytes();
         stored[..32].copy_from_slice(&digest);
         stored.insert(0, 1);
