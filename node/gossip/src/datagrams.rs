@@ -15,7 +15,7 @@ use chitchat::ChitchatId;
 use crate::encryption::Cipher;
 use crate::fragment::{Reassembly, split};
 use crate::message::{self, Kind};
-use crate::previous_release::{Judgement, PreviousRelease};
+use crate::old::{Judgement, OldRelease};
 use crate::secret::Secret;
 use crate::session::{DatagramId, Freshness, Session};
 
@@ -24,8 +24,7 @@ pub(crate) struct Datagrams {
     cipher: Cipher,
     session: Session,
     reassembly: Reassembly,
-    previous_release: PreviousRelease,
-    previous_release_reassembly: Reassembly,
+    old: OldRelease,
     /// The most recent SYNs of this node, which are the first messages of a gossip exchange. If a peer drops a SYN and
     /// answers with a greeting, this node sends the SYN again.
     syns: VecDeque<Sent>,
@@ -66,8 +65,7 @@ impl Datagrams {
             cipher: Cipher::new(secrets)?,
             session: Session::new(),
             reassembly: Reassembly::default(),
-            previous_release: PreviousRelease::new(own),
-            previous_release_reassembly: Reassembly::default(),
+            old: OldRelease::new(own),
             syns: VecDeque::new(),
             own_syn_bytes: 0,
             plain: Vec::new(),
@@ -80,7 +78,7 @@ impl Datagrams {
         let datagrams = self.wrap(to, message, now)?;
         if message::kind(message) == Some(Kind::Syn) {
             self.own_syn_bytes = message.len();
-            self.previous_release.note_own_syn(message, now);
+            self.old.note_own_syn(message, now);
             self.syns.truncate(SYNS_MAX - 1);
             let counters = first..self.session.next_counter();
             self.syns.push_front(Sent { to, counters, message: message.to_vec() });
@@ -101,7 +99,7 @@ impl Datagrams {
             }
             Freshness::Repeated => Received::Repeated,
             Freshness::Unproven(refused) => Received::Unproven(vec![self.greeting(refused, secret)]),
-            Freshness::PreviousRelease => self.on_previous_release(from, secret, now),
+            Freshness::OldRelease => self.on_old_fragment(from, secret, now),
         }
     }
 
@@ -142,19 +140,16 @@ impl Datagrams {
         }
     }
 
-    fn on_previous_release(&mut self, from: SocketAddr, secret: usize, now: Instant) -> Received {
-        let message = match self.previous_release_reassembly.handle_fragment(from, &self.plain) {
-            Ok(Some(message)) => message,
-            Ok(None) => return Received::Part,
-            Err(_) => return Received::Malformed,
-        };
-        match self.previous_release.judge(&message) {
-            Judgement::Accept => {
+    fn on_old_fragment(&mut self, from: SocketAddr, secret: usize, now: Instant) -> Received {
+        match self.old.handle_fragment(from, &self.plain) {
+            Ok(Some((Judgement::Accept, message))) => {
                 self.session.learn(from, 0, secret, now);
                 Received::Message(self.answerable(message))
             }
-            Judgement::Refuse => Received::Unproven(Vec::new()),
-            Judgement::Ask(syn) => Received::Unproven(self.wrap(from, &syn, now).unwrap_or_default()),
+            Ok(Some((Judgement::Refuse, _))) => Received::Unproven(Vec::new()),
+            Ok(Some((Judgement::Ask(syn), _))) => Received::Unproven(self.wrap(from, &syn, now).unwrap_or_default()),
+            Ok(None) => Received::Part,
+            Err(_) => Received::Malformed,
         }
     }
 

@@ -94,7 +94,7 @@ impl Partial {
 /// headers.
 pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_232;
 /// Maximum fragments of one message, which can then have 290 KiB. The longest messages are SYNs, which contain about
-/// 100 bytes for each node and for each recent restart. Nodes of the previous release drop messages of more than 64
+/// 100 bytes for each node and for each recent restart. Nodes of release d39dcb6 drop messages of more than 64
 /// fragments.
 pub(crate) const FRAGMENTS_MAX: u8 = 250;
 /// Maximum incomplete messages of all senders together: 18 MiB.

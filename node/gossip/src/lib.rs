@@ -18,7 +18,7 @@ mod facts;
 mod fragment;
 mod gossip;
 mod message;
-mod previous_release;
+mod old;
 mod secret;
 mod session;
 mod settings;

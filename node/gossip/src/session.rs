@@ -38,8 +38,8 @@ pub(crate) enum Freshness {
     Repeated,
     /// The datagram does not contain this node's current session. It is a first contact or a replay.
     Unproven(DatagramId),
-    /// The sender runs the previous release, whose datagrams contain no proof.
-    PreviousRelease,
+    /// The sender runs release d39dcb6, whose datagrams contain no proof.
+    OldRelease,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl Session {
         let number = |at: usize| u64::from_le_bytes(nonce[at..at + 8].try_into().expect("a slice of eight bytes"));
         let (sender, recipient, counter) = (number(0), number(8), number(16));
         if counter >= COUNTERS_END {
-            return Freshness::PreviousRelease;
+            return Freshness::OldRelease;
         }
         if sender == self.own {
             return Freshness::Repeated;
@@ -155,7 +155,7 @@ impl Window {
     }
 }
 
-/// Upper bound of counters, enough for a million datagrams per second during 12 days. Nodes of the previous release use
+/// Upper bound of counters, enough for a million datagrams per second during 12 days. Nodes of release d39dcb6 use
 /// random nonces, which are recognised because they almost always exceed this bound.
 const COUNTERS_END: u64 = 1 << 40;
 /// Maximum number of peers' sessions to remember. At the limit, this node forgets them all and starts a new session. A

@@ -1,24 +1,28 @@
-//! Accepts messages from nodes of the previous release (0.1 before December 2026). Their datagrams contain no proof
-//! that they are not replays. Remove this module when no supported release sends such datagrams.
+//! Accepts messages from nodes of release d39dcb6. Their datagrams contain no proof that they are not replays.
+//! Remove this module when no supported release sends such datagrams.
 //!
 //! The digest in a message serves as proof instead. It contains the generation and heartbeat of every node that the
 //! sender knows. A message is new if it contains this node's current generation and one of this node's heartbeats of
 //! the last minute. Messages without a digest need no proof, because chitchat ignores outdated facts.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use chitchat::{ChitchatId, Serializable};
 
+use crate::fragment::{Malformed, Reassembly};
 use crate::message::{self, Kind};
 
 /// The data that proves a message to be new: this node's generation, and its heartbeats of the last minute.
-pub(crate) struct PreviousRelease {
+pub(crate) struct OldRelease {
     own: Vec<u8>,
     heartbeats: VecDeque<(Instant, u64)>,
+    /// Separate from that of other nodes, so that replayed fragments cannot displace theirs.
+    reassembly: Reassembly,
 }
 
-/// What to do with a message of the previous release.
+/// What to do with a message of an old node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Judgement {
     /// The message is new, or would be harmless as a replay.
@@ -30,9 +34,18 @@ pub(crate) enum Judgement {
     Ask(Vec<u8>),
 }
 
-impl PreviousRelease {
+impl OldRelease {
     pub(crate) fn new(own: &ChitchatId) -> Self {
-        Self { own: own.serialize_to_vec(), heartbeats: VecDeque::new() }
+        Self { own: own.serialize_to_vec(), heartbeats: VecDeque::new(), reassembly: Reassembly::default() }
+    }
+
+    /// Returns the message that this fragment completes, if any, and what to do with it.
+    pub(crate) fn handle_fragment(
+        &mut self,
+        from: SocketAddr,
+        plain: &[u8],
+    ) -> Result<Option<(Judgement, Vec<u8>)>, Malformed> {
+        Ok(self.reassembly.handle_fragment(from, plain)?.map(|message| (self.judge(&message), message)))
     }
 
     /// Records this node's heartbeat from its outgoing SYN `message`.
@@ -47,7 +60,7 @@ impl PreviousRelease {
         }
     }
 
-    pub(crate) fn judge(&self, message: &[u8]) -> Judgement {
+    fn judge(&self, message: &[u8]) -> Judgement {
         let oldest = self.heartbeats.front().map_or(0, |(_, heartbeat)| *heartbeat);
         let is_proven = || message::heartbeat(message, &self.own).is_some_and(|heartbeat| heartbeat >= oldest);
         match message::kind(message) {
@@ -67,7 +80,6 @@ const NOTED_EVERY: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
-    use std::net::SocketAddr;
     use std::sync::Arc;
 
     use async_trait::async_trait;
@@ -80,7 +92,7 @@ mod tests {
     use super::*;
     use crate::chitchat_task::chitchat_config;
     use crate::encryption::Cipher;
-    use crate::fragment::{Reassembly, split};
+    use crate::fragment::split;
     use crate::gossip::Gossip;
     use crate::secret::Secret;
     use crate::settings::Settings;
@@ -89,7 +101,7 @@ mod tests {
     fn a_digest_is_accepted_for_a_minute_and_only_by_the_same_generation() {
         let id = |generation| ChitchatId::new("node", generation, ([127, 0, 0, 1], 1).into());
         let (now, second) = (Instant::now(), Duration::from_secs(1));
-        let mut present = PreviousRelease::new(&id(2));
+        let mut present = OldRelease::new(&id(2));
         let syn = |generation, heartbeat| message::short_syn(&id(generation).serialize_to_vec(), heartbeat);
         for beat in 0..100 {
             present.note_own_syn(&syn(2, u64::from(beat) * 10 + 1), now + beat * second);
@@ -101,7 +113,7 @@ mod tests {
         assert!(present.heartbeats.len() < 70);
     }
 
-    /// The transport of the previous release (commit d39dcb6): random nonces, and no protection against replays.
+    /// The transport of release d39dcb6: random nonces, and no protection against replays.
     struct OldTransport(Arc<UdpSocket>);
 
     struct OldSocket {
