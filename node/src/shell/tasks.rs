@@ -25,14 +25,19 @@ use crate::jobs::{Failure, Outcome};
 use crate::query::{Ask, Local, decode_ask, encode_answer, progress};
 
 /// Lets the store seal searchable blocks once all members can read them. If the store has older data, waits
-/// [`DOWNGRADE_TIME`] longer, because the previous release cannot open the directory afterwards.
+/// [`DOWNGRADE_TIME`] longer, because release d39dcb6 cannot open the directory afterwards. A new store, which starts
+/// with searchable blocks, gives them up until then if the mesh has a member of that release.
 pub(super) async fn allow_searchable(app: &App) -> Outcome {
     let App { store, mesh, .. } = app;
+    let has_data = mesh.ask(|replica, _| !replica.segments().is_empty()).await.ok_or_else(Failure::no_state_machine)?;
+    app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
+    let has_old_peer = app.seen.borrow().view.peers.values().any(|peer| !peer.said.versions.read_all_extents());
+    if has_old_peer && let Err(error) = run_on(store, Store::prefer_old_format).await? {
+        warn!(%error, "cannot change the format of the store; older releases may refuse to open it");
+    }
     if store.is_searchable() {
         return Ok(());
     }
-    let has_data = mesh.ask(|replica, _| !replica.segments().is_empty()).await.ok_or_else(Failure::no_state_machine)?;
-    app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
     let wait = if has_data { DOWNGRADE_TIME } else { Duration::ZERO };
     let mut since = Instant::now();
     loop {

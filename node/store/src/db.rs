@@ -5,7 +5,7 @@ use std::fs::File;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use logmesh_protocol::segment::{Class, SegmentId};
@@ -20,6 +20,7 @@ use thiserror::Error;
 use crate::catalog::Catalog;
 use crate::disk::DiskGauge;
 use crate::extent::BlockFormat;
+use crate::format::Format;
 use crate::keys::{Family, Home, Pack, Place};
 use crate::old;
 use crate::pack::{Contents, NewestFiles};
@@ -54,8 +55,7 @@ pub(crate) struct Db {
     pub(crate) sealed_at_last_compaction: AtomicU64,
     /// Number of failed flushes and compactions at the last call of [`Db::check_background`].
     pub(crate) background_errors: AtomicU64,
-    /// Whether new extents get searchable blocks, which older releases cannot read.
-    pub(crate) is_searchable: AtomicBool,
+    pub(crate) format: Format,
 }
 
 impl Db {
@@ -64,34 +64,24 @@ impl Db {
         self.rocks.cf_handle(family.name()).expect("open() creates all families")
     }
 
-    /// Sets whether new extents get searchable blocks.
-    pub(crate) fn with_searchable(self, is_searchable: bool) -> Self {
-        Self { is_searchable: AtomicBool::new(is_searchable), ..self }
-    }
-
-    /// Raises the format of the store. The caller must hold [`Db::changing`].
-    pub(crate) fn allow_searchable(&self) -> std::io::Result<()> {
-        if !self.is_searchable.load(Ordering::Relaxed) {
-            crate::format::allow_searchable(&self.path)?;
-            self.is_searchable.store(true, Ordering::Relaxed);
-        }
-        Ok(())
+    /// Prepares a write of something that only the current format has.
+    pub(crate) fn raise_format(&self) -> Result<(), WriteError> {
+        self.format.raise().map_err(|error| WriteError::Format(error.kind()))
     }
 
     /// Prepares a write of batches to `segment`. The caller must hold [`Db::changing`].
     pub(crate) fn prepare_write(&self, segment: &SegmentId) -> Result<(), WriteError> {
         // Older releases would delete the segment after `mesh.retention`, so they must refuse to open the store.
         if segment.class() != Class::DEFAULT {
-            self.allow_searchable().map_err(|error| WriteError::Format(error.kind()))?;
+            self.raise_format()?;
         }
         self.finish_drop(segment)
     }
 
     /// Returns the format of the blocks in new extents.
     pub(crate) fn block_format(&self) -> BlockFormat {
-        let block_bytes = self.settings.block_bytes.min(BLOCK_BYTES_MAX);
-        if self.is_searchable.load(Ordering::Relaxed) {
-            return BlockFormat::Searchable { block_bytes };
+        if self.format.is_current() {
+            return BlockFormat::Searchable { block_bytes: self.settings.block_bytes.min(BLOCK_BYTES_MAX) };
         }
         old::block_format(&self.settings)
     }

@@ -2,14 +2,76 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use logmesh_protocol::segment::Class;
+use parking_lot::Mutex;
 
 use crate::db::DATABASE;
 use crate::old::{self, COLUMNS};
 use crate::open::{LOCK, OpenError};
+use crate::recover::RecoveredSegment;
 
-/// Checks that the directory is empty or contains a store of a known format. Returns whether its extents may have
-/// searchable blocks.
+/// The format in which a store writes. The file says so before the store contains anything of this format.
+pub(crate) struct Format {
+    path: PathBuf,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// The store writes format 2.
+    Old,
+    /// The store writes the current format, but contains nothing yet that format 2 lacks.
+    Unused,
+    /// The store may contain anything of the current format.
+    Used,
+}
+
+impl Format {
+    /// Returns the format of the store at `path`. `is_current` is the result of [`check`].
+    pub(crate) fn new(path: &Path, is_current: bool) -> Self {
+        Self { path: path.to_owned(), state: Mutex::new(if is_current { State::Used } else { State::Old }) }
+    }
+
+    /// Notes what the store contains when it is opened.
+    pub(crate) fn on_recovered(&self, segments: &[RecoveredSegment]) {
+        let is_plain = |found: &RecoveredSegment| found.extents.is_empty() && found.segment.class() == Class::DEFAULT;
+        let mut state = self.state.lock();
+        if *state == State::Used && segments.iter().all(is_plain) {
+            *state = State::Unused;
+        }
+    }
+
+    /// Returns whether new extents get the current format.
+    pub(crate) fn is_current(&self) -> bool {
+        *self.state.lock() != State::Old
+    }
+
+    /// Takes the current format for good. Must be called before a write of anything that format 2 lacks.
+    pub(crate) fn raise(&self) -> std::io::Result<()> {
+        let mut state = self.state.lock();
+        if *state == State::Old {
+            write(&self.path, CURRENT)?;
+        }
+        *state = State::Used;
+        Ok(())
+    }
+
+    /// Takes format 2, unless the store may contain something that this format lacks.
+    pub(crate) fn lower(&self) -> std::io::Result<()> {
+        let mut state = self.state.lock();
+        if *state == State::Unused {
+            // A write that fails may have changed the file, so the next `raise` must write it in any case.
+            *state = State::Old;
+            write(&self.path, COLUMNS)?;
+        }
+        Ok(())
+    }
+}
+
+/// Checks that the directory is empty or contains a store of a known format. Returns whether this is the current
+/// format, which a new store gets.
 pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
     let write = |version| write(path, version).map_err(failed).map(|()| version == CURRENT);
@@ -40,12 +102,7 @@ pub(crate) fn check(path: &Path) -> Result<bool, OpenError> {
             return Err(OpenError::NotAStore { path: path.to_owned() });
         }
     }
-    write(COLUMNS)
-}
-
-/// Lets the store contain searchable blocks and packs from now on. Older releases then refuse to open it.
-pub(crate) fn allow_searchable(path: &Path) -> std::io::Result<()> {
-    write(path, CURRENT)
+    write(CURRENT)
 }
 
 fn write(path: &Path, version: u32) -> std::io::Result<()> {

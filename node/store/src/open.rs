@@ -2,7 +2,7 @@
 
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::catalog::Catalog;
 use crate::db::{CURRENT, DAMAGED, DATABASE, Db, ReadError, WRITE_BUFFERS, WriteError, is_damage, mark, staging};
 use crate::disk::DiskGauge;
-use crate::format;
+use crate::format::{self, Format};
 use crate::keys::Family;
 use crate::readers::Readers;
 use crate::rebuild_ledger::rebuild_ledger;
@@ -31,13 +31,13 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
     std::fs::create_dir_all(path).map_err(failed)?;
     let lock = lock(path)?;
-    let is_searchable = format::check(path)?;
+    let is_current = format::check(path)?;
     salvage::finish(path).map_err(failed)?;
     let cache = Cache::new_lru_cache(settings.block_cache_bytes);
     if !is_damaged(path) {
-        match open_database(path, &settings, &cache) {
+        match open_database(path, &settings, &cache, is_current) {
             Err(error) if is_damaged(path) => tracing::error!(%error, "the database is damaged"),
-            opened => return opened.map(|(db, recovered)| (db.with_searchable(is_searchable), lock, recovered)),
+            opened => return opened.map(|(db, recovered)| (db, lock, recovered)),
         }
     }
     tracing::warn!(path = %path.display(), "salvaging the damaged database; this reads most of its files");
@@ -45,12 +45,17 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     mark(path, LOSS).map_err(failed)?;
     Salvage { path, settings: &settings, cache: &cache }.run()?;
     remove_mark(path, DAMAGED).map_err(failed)?;
-    let (db, recovered) = open_database(path, &settings, &cache)?;
-    Ok((db.with_searchable(is_searchable), lock, recovered))
+    let (db, recovered) = open_database(path, &settings, &cache, is_current)?;
+    Ok((db, lock, recovered))
 }
 
 /// Opens the database and reads the ledger. Marks the database if it is damaged.
-fn open_database(path: &Path, settings: &Settings, cache: &Cache) -> Result<(Db, Recovered), OpenError> {
+fn open_database(
+    path: &Path,
+    settings: &Settings,
+    cache: &Cache,
+    is_current: bool,
+) -> Result<(Db, Recovered), OpenError> {
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
     let staging = staging(path);
     if staging.exists() {
@@ -85,7 +90,7 @@ fn open_database(path: &Path, settings: &Settings, cache: &Cache) -> Result<(Db,
         bytes_at_last_shrink: AtomicU64::new(0),
         sealed_at_last_compaction: AtomicU64::new(0),
         background_errors: AtomicU64::new(0),
-        is_searchable: AtomicBool::new(false),
+        format: Format::new(path, is_current),
     };
     let unread = |source| OpenError::Ledger { path: path.to_owned(), source };
     check_files(&db).map_err(unread)?;
@@ -95,6 +100,7 @@ fn open_database(path: &Path, settings: &Settings, cache: &Cache) -> Result<(Db,
     }
     let swept = sweep(&db).map_err(unread)?;
     let segments = recover(&db).map_err(unread)?;
+    db.format.on_recovered(&segments);
     tracing::info!(path = %path.display(), segments = segments.len(), swept, "store opened");
     Ok((db, Recovered { segments, has_lost_data }))
 }

@@ -116,6 +116,7 @@ impl Db {
         if !self.disk.may_use_reserve(files.iter().map(|(_, bytes)| bytes).sum()) {
             return Err(WriteError::DiskFull);
         }
+        self.raise_format()?;
         let pack = Pack { window, number: self.next_generation() };
         let copied = self.copy(files, pack)?;
         let moved = self.redirect(&copied, pack);

@@ -133,6 +133,10 @@ impl Change {
     /// Writes the extent. Its last step is an atomic write, which makes the extent visible to readers and removes the
     /// data that it replaces. Fails if the range has changed in the meantime.
     pub(crate) fn write(&self, db: &Db, sealed: &Sealed) -> Result<(), SealError> {
+        // An adopted extent can have a newer format than those that this store seals.
+        if sealed.header.is_searchable() {
+            db.raise_format()?;
+        }
         let place = self.place(db, sealed);
         let parts = sealed.entries(&place);
         let mut batch = WriteBatch::default();

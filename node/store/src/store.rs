@@ -5,7 +5,6 @@ use std::fs::File;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
@@ -226,15 +225,19 @@ impl Store {
 
     /// Returns whether new extents get searchable blocks.
     pub fn is_searchable(&self) -> bool {
-        self.db().is_searchable.load(Ordering::Relaxed)
+        self.db().format.is_current()
     }
 
     /// Seals new extents with searchable blocks from now on, also after a restart. Older releases cannot read these
     /// extents, and refuse to open the store.
     pub fn allow_searchable(&self) -> std::io::Result<()> {
-        let db = self.db();
-        let _changing = db.changing.lock();
-        db.allow_searchable()
+        self.db().format.raise()
+    }
+
+    /// Makes a new store write format 2, which release d39dcb6 reads, until [`Store::allow_searchable`]. Does nothing if
+    /// the store may contain something that this format lacks.
+    pub fn prefer_old_format(&self) -> std::io::Result<()> {
+        self.db().format.lower()
     }
 
     /// Saves disk space and files: merges the files of small extents, and shrinks the write-ahead log of an idle store.
@@ -242,7 +245,7 @@ impl Store {
     pub fn tidy(&self) -> Result<(), WriteError> {
         self.db().catalog.tidy();
         self.db().shrink_if_idle()?;
-        // The previous release cannot read packs. Its format is in use until searchable blocks are allowed.
+        // Format 2 has no packs.
         if self.is_searchable() {
             self.db().pack()?;
         }

@@ -4,6 +4,7 @@ mod commits;
 mod conformance;
 mod damage;
 mod extents;
+mod formats;
 mod headers;
 mod packs;
 mod salvage;

@@ -124,6 +124,7 @@ fn seal_extents(directory: &Path) {
     // Small blocks, so that the first block has only rows of the first batch.
     let settings = Settings { block_bytes: 500, ..settings(1) };
     let (peer, _) = Store::open(&directory.join("peer"), settings).unwrap();
+    peer.prefer_old_format().unwrap();
     let parts = 0..parts(CHANGE_ROUNDS.len() as u32).start;
     append(&peer, parts.clone(), &[0, 1, 2, 3]);
     for part in parts {
@@ -237,6 +238,7 @@ fn child_process() {
     };
     let (directory, round) = (PathBuf::from(directory), round.parse().unwrap());
     let (store, _) = Store::open(&directory.join("store"), settings(round)).unwrap();
+    store.prefer_old_format().unwrap();
     // Begins a new line, because the test harness has already written to the current one.
     say("");
     match &work[..] {

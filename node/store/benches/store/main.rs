@@ -62,7 +62,7 @@ fn main() {
 enum Format {
     /// In searchable blocks.
     Searchable,
-    /// As in the previous release.
+    /// As in release d39dcb6.
     Previous(Compression),
 }
 
@@ -78,8 +78,8 @@ fn run(name: &str, (bytes, seal_bytes): (u64, u64), format: Format, kind: Kind) 
     let compression = if let Format::Previous(compression) = format { compression } else { Compression::Zstd };
     let settings = Settings { disk_reserve_bytes: 0, compression, ..Settings::default() };
     let (store, _) = Store::open(&directory.path().join("store"), settings).expect("a store opens");
-    if let Format::Searchable = format {
-        store.allow_searchable().expect("the format changes");
+    if let Format::Previous(_) = format {
+        store.prefer_old_format().expect("the format changes");
     }
     let (cpu, wall, written) = (cpu_seconds(), Instant::now(), written_bytes());
     ingest(&store, chunks, seal_bytes);

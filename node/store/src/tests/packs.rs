@@ -156,6 +156,7 @@ fn a_retention_class_locks_older_releases_out() {
     let directory = tempfile::tempdir().unwrap();
     let (store, _) =
         crate::Store::open(directory.path(), Settings { disk_reserve_bytes: 0, ..Settings::default() }).unwrap();
+    store.prefer_old_format().unwrap();
     for (class, is_raised) in [(0, false), (7, true)] {
         let append = BatchRows::plain(1, 0, 1).append(&segment(Class(class).part(0).unwrap()), 0);
         let (done, outcome) = std::sync::mpsc::channel();

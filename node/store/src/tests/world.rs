@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::batch::pack;
 use crate::{Append, Commit, CommitError, Committed, ScanOutcome, ScanRequest, Scanned, Settings, Store};
 
-/// A store in a temporary directory.
+/// A store in a temporary directory. It writes format 2 until searchable blocks are allowed.
 pub(super) struct World {
     pub(super) store: Store,
     pub(super) settings: Settings,
@@ -39,6 +39,7 @@ impl World {
         let directory = TempDir::new().unwrap();
         let (store, recovered) = Store::open(&directory.path().join("store"), settings.clone()).unwrap();
         assert!(recovered.segments.is_empty());
+        store.prefer_old_format().unwrap();
         Self { store, settings, directory }
     }
 
