@@ -7,6 +7,7 @@ mod jobs;
 mod latencies;
 mod limits;
 mod listeners;
+mod old_names;
 mod retention;
 
 use std::sync::atomic::Ordering;
@@ -26,6 +27,7 @@ use self::health::Health;
 use self::latencies::Latencies;
 use self::limits::LimitCounters;
 use self::listeners::Listeners;
+use self::old_names::OldNames;
 use self::retention::RetentionMetrics;
 
 /// All counters, and the registry that names them.
@@ -38,6 +40,7 @@ pub(crate) struct Metrics {
     pub(crate) listeners: Listeners,
     pub(crate) latencies: Latencies,
     pub(crate) limits: LimitCounters,
+    pub(crate) old_names: OldNames,
     bodies_bytes: Family<ByProtocol, Counter>,
     records: Family<ByProtocol, Counter>,
     lines_bytes: Family<ByProtocol, Counter>,
@@ -68,17 +71,12 @@ pub(crate) struct Metrics {
     pub(crate) queries_refused: Counter,
     pub(crate) connections_closed: Counter,
     pub(crate) scans_running: Gauge,
-    pub(crate) scans_cancelled: Counter,
     pub(crate) malformed_frames: Counter,
     pub(crate) tails: Gauge,
     pub(crate) tail_followers: Gauge,
     pub(crate) tails_refused: Counter,
     pub(crate) tail_dropped: Counter,
     pub(crate) tail_losses: Counter,
-    pub(crate) gossip_refused: Counter,
-    pub(crate) net_refused: Counter,
-    pub(crate) frames_bytes_out: Counter,
-    pub(crate) frames_bytes_in: Counter,
     pub(crate) disk_free_bytes: Gauge,
     pub(crate) disk_writable: Gauge,
     pub(crate) refused_settings: Gauge,
@@ -118,6 +116,7 @@ impl Metrics {
             listeners: Listeners::register(&mut registry),
             latencies: Latencies::register(&mut registry),
             limits: LimitCounters::register(&mut registry),
+            old_names: OldNames::register(&mut registry),
             registry,
             bodies_bytes: Family::default(),
             records: Family::default(),
@@ -145,17 +144,12 @@ impl Metrics {
             queries_refused: Counter::default(),
             connections_closed: Counter::default(),
             scans_running: Gauge::default(),
-            scans_cancelled: Counter::default(),
             malformed_frames: Counter::default(),
             tails: Gauge::default(),
             tail_followers: Gauge::default(),
             tails_refused: Counter::default(),
             tail_dropped: Counter::default(),
             tail_losses: Counter::default(),
-            gossip_refused: Counter::default(),
-            net_refused: Counter::default(),
-            frames_bytes_out: Counter::default(),
-            frames_bytes_in: Counter::default(),
             disk_free_bytes: Gauge::default(),
             disk_writable: Gauge::default(),
             refused_settings: Gauge::default(),
@@ -191,19 +185,7 @@ impl Metrics {
         registry.register("mended_batches", "Damaged batches that were repaired", self.mended_batches.clone());
         registry.register("dropped_segments", "Segments dropped", self.dropped_segments.clone());
         registry.register("departures", "Members that departed", self.departures.clone());
-        registry.register(
-            "gossip_refused",
-            "Gossip datagrams that could not be decrypted",
-            self.gossip_refused.clone(),
-        );
-        registry.register(
-            "net_refused",
-            "Connections on the mesh port that were refused or closed because of what they sent",
-            self.net_refused.clone(),
-        );
         registry.register("frames_bytes", "Bytes queued for members, by kind", self.frames_bytes.clone());
-        registry.register("frames_bytes_out", "Bytes of frames sent to members", self.frames_bytes_out.clone());
-        registry.register("frames_bytes_in", "Bytes of frames received from members", self.frames_bytes_in.clone());
         registry.register("malformed_frames", "Malformed frames from members", self.malformed_frames.clone());
         registry.register(
             "peers_refused_settings",
@@ -230,11 +212,6 @@ impl Metrics {
         let closed = "Idle client connections closed in favour of new ones";
         registry.register("http_connections_closed", closed, self.connections_closed.clone());
         registry.register("scans_running", "Scans of this node's data in progress", self.scans_running.clone());
-        registry.register(
-            "scans_cancelled",
-            "Scans that were cancelled because the client had disconnected",
-            self.scans_cancelled.clone(),
-        );
         registry.register("disk_free_bytes", "Free bytes of the data directory's disk", self.disk_free_bytes.clone());
         let writable = "1 if the node can store records, 0 if its disk is full or fails";
         registry.register("disk_writable", writable, self.disk_writable.clone());
