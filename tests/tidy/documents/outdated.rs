@@ -188,7 +188,8 @@ const FOREIGN: &[&str] = &[
     "/loki/api/v1/rules",
     "/ring",
     "/flush",
-    // A file in the data directory, a label, and a setting of Fluent Bit.
+    // Files in the data directory, a label, and a setting of Fluent Bit.
+    "node.id",
     "node.key",
     "logmesh_overflow",
     "shared_key",
