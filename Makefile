@@ -6,7 +6,7 @@ export PATH := /usr/lib/ccache:$(PATH):$(HOME)/.cargo/bin
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 LOGMESH := $(TARGET)/debug/logmesh
 
-.PHONY: help setup setup-tests previous build demo test bench bench-page soak lint lint-scripts sim web web-check
+.PHONY: help setup setup-tests build demo test bench bench-page soak lint lint-scripts sim web web-check
 
 help:
 	@echo "make demo    start three nodes, send logs, kill one, query, repair (DEMO_ONCE=1: stop at the end)"
@@ -47,7 +47,7 @@ deb dist image: $(if $(BINARY),,release)
 
 # Installs and runs the packages. Needs root.
 soak: soak-packages
-soak-packages: $(if $(BINARY),,build) previous
+soak-packages: $(if $(BINARY),,build)
 	@bash deploy/setup.sh package-tests
 	for test in files debian compose; do bash tests/packages/$$test.sh "$(or $(BINARY),$(LOGMESH))" || exit; done
 
@@ -60,12 +60,27 @@ soak-examples: $(if $(BINARY),,build)
 demo: build
 	@LOGMESH=$(abspath $(LOGMESH)) bash deploy/demo/run.sh
 
-# Builds the previous release for the upgrade tests. Takes minutes, but only once.
+.PHONY: previous soak-upgrade record-release
+
+# The commits of all releases.
+RELEASES := d39dcb6 d5ca4a2
+
+# Builds the old releases. Takes minutes, but only once.
 previous: setup
-	@bash tests/previous.sh
+	@for release in $(RELEASES); do bash tests/previous.sh $$release || exit; done
+
+# Upgrades a running mesh from each release, and tests the recorder of releases.
+soak: soak-upgrade
+soak-upgrade: setup-tests previous
+	cargo test --workspace --test e2e -- --ignored upgrade:: releases::
+
+# Stores the data, the answers and the interface of a release in tests/releases/, where `make test` checks them.
+record-release: setup-tests
+	LOGMESH_TEST_RELEASE=$(or $(RELEASE),$(error name the commit, as in RELEASE=d5ca4a2)) \
+		cargo test --workspace --test e2e record_a_release -- --ignored --nocapture
 
 # Runs all tests. The simulator's planted bugs are tested in a separate build, so that no node binary contains them.
-test: setup-tests previous
+test: setup-tests
 	cargo test --workspace
 	cargo test -p logmesh-sim --features planted --test planted
 

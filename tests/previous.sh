@@ -1,29 +1,42 @@
 #!/usr/bin/env bash
-# Builds the previous release for tests/upgrade.rs, and prints the path of its binary. Later calls only print the path.
-# `make test` calls this first, so that the test does not have to wait for the build.
+# Usage: previous.sh COMMIT
+# Builds an old release for the tests, and prints the path of its binary. Later calls only print the path.
+#
+# The release keeps its sources and the versions of its dependencies. It gets today's profile, today's RocksDB library
+# and today's target directory, so that little but its own crates is compiled, and these without optimisation.
 set -euo pipefail
 
-# The commit of the last release. Update it after each release. Also raise `least` of Versions::PRESENT
-# (protocol/src/version.rs) to the lowest message version that the last release speaks.
-release=d39dcb6f387ed1d0b5d535b97bda776d9f9c4de6
+release=${1:?name the commit of a release, such as d5ca4a2}
 
 cd "$(dirname "$0")/.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 binary=$target/previous/$release/logmesh
 if [[ ! -x $binary ]]; then
     if ! git cat-file -e "$release^{commit}" 2>/dev/null; then
-        echo "This clone does not contain the previous release, $release. Run: git fetch --unshallow" >&2
+        echo "This clone does not contain the release $release. Run: git fetch --unshallow" >&2
         exit 1
     fi
     source=$target/previous/$release/source
     rm -rf "$source"
     mkdir -p "$source"
     git archive "$release" | tar -x -C "$source"
-    # The target directory is shared, so that RocksDB is not compiled again. The changed version and binary name keep
-    # cargo from mixing the two releases.
-    sed -i '/^\[workspace.package\]/,/^$/ s/^version = "\(.*\)"/version = "\1-previous"/' "$source/Cargo.toml"
+    # The changed version and binary name keep cargo from mixing the releases.
+    sed -i "/^\[workspace.package\]/,/^\$/ s/^version = \"\(.*\)\"/version = \"\1-previous-$release\"/" "$source/Cargo.toml"
     sed -i '/^\[\[bin\]\]/,/^$/ s/^name = .*/name = "logmesh-previous"/' "$source/node/Cargo.toml"
-    cargo build --manifest-path "$source/Cargo.toml" --target-dir "$target" -p logmesh --bin logmesh-previous >&2
+    sed -i '/^\[profile\./,$d' "$source/Cargo.toml"
+    sed -n '/^\[profile\./,$p' Cargo.toml | grep -v '^logmesh' >>"$source/Cargo.toml"
+    # Cargo runs in this checkout, whose .cargo/config.toml leaves RocksDB to this build script.
+    if [[ ! -e $source/node/store/build.rs ]]; then
+        cp node/store/build.rs "$source/node/store"
+        printf '[%s]\nversion = "*"\ndefault-features = false\n' build-dependencies.cc \
+            dependencies.{librocksdb,lz4,zstd}-sys >>"$source/node/store/Cargo.toml"
+    fi
+    # With these features and a test, the dependencies are the same as in today's tests.
+    if [[ $release == d39dcb6* ]]; then
+        printf '[dev-dependencies.%s]\nversion = "*"\nfeatures = ["%s"]\n' hyper http2 rustix process >>"$source/node/Cargo.toml"
+    fi
+    CARGO_INCREMENTAL=0 cargo build --manifest-path "$source/Cargo.toml" --target-dir "$target" \
+        --workspace --bin logmesh-previous --test tidy >&2
     cp "$target/debug/logmesh-previous" "$binary.new"
     mv "$binary.new" "$binary"
     rm -rf "$source"

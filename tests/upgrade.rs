@@ -1,5 +1,5 @@
-//! Upgrades a mesh from the previous release to this one, one node at a time, and then downgrades one node. Clients
-//! push and query all the time.
+//! Upgrades a mesh from each release to this one, one node at a time, and then downgrades one node. Clients push and
+//! query all the time. Also checks which disk format a new node writes.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,16 +7,59 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Protocol, Record, count, eventually, find_all, now_nanos, one_at_a_time, records,
-    wait_event,
+    Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, count, eventually, find_all, free_address, now_nanos,
+    one_at_a_time, records, wait_event,
 };
 
 #[test]
+#[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
     let _turn = one_at_a_time();
-    let previous = previous_release();
+    let (mesh, records) = upgrade(&release_binary("d5ca4a2"));
+    check_shared_features(&mesh, records);
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_release() {
+    let _turn = one_at_a_time();
+    let (mesh, records) = upgrade(&release_binary("d39dcb6"));
+    check_new_features(&mesh, records);
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn a_new_node_writes_the_format_that_old_members_read() {
+    let _turn = one_at_a_time();
+    let first = release_binary("d39dcb6");
+    let mut mesh = Mesh::start_release(1, &first, &[]);
+    mesh.nodes.push(mesh.plan("b").set("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s").start());
+    mesh.wait_met();
+    let pushed = records(PUSH_RECORDS);
+    Protocol::LokiJson.push_well(&mesh.client(1), "kept", &pushed);
+    eventually(LONG_TIMEOUT, "the new node seals everything", || {
+        let segments = &mesh.client(1).json("/logmesh/v1/status")["segments"];
+        (segments["sealed_batches"] == segments["batches"]).then_some(())
+    });
+    assert_eq!(disk_format(&mesh.nodes[1]), "logmesh store 2\n");
+    restart_as(&mut mesh, 1, Some(first));
+    mesh.nodes[0].terminate();
+    find_all(&mesh.client(1), KEPT).assert_has(pushed.iter().map(|record| record.line.as_str()));
+}
+
+#[test]
+fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer() {
+    let _turn = one_at_a_time();
+    let directory = tempfile::tempdir().expect("a temporary directory can be created");
+    let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(directory.path(), "a") }.start();
+    node.wait_unready("looking for the other nodes");
+    assert_eq!(disk_format(&node), "logmesh store 5\n");
+}
+
+/// Returns a mesh in which only node c runs `previous`, and the number of records in it.
+fn upgrade(previous: &Path) -> (Mesh, usize) {
     // Extents are small, so that each release seals extents that nodes with the other release must accept.
-    let mut mesh = Mesh::start_release(3, &previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]);
+    let mut mesh = Mesh::start_release(3, previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]);
     let load = Load::new(&mesh);
     std::thread::scope(|scope| {
         scope.spawn(|| load.push_until_done());
@@ -24,8 +67,8 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
         // Stops the clients even if this thread panics. Otherwise, the scope would wait for them forever.
         let _done = SetOnDrop(&load.done);
         load.wait_pushed(PUSHED_BETWEEN);
-        for (at, binary) in [(0, None), (1, None), (2, None), (2, Some(&previous))] {
-            restart_as(&mut mesh, at, binary.cloned());
+        for (at, binary) in [(0, None), (1, None), (2, None), (2, Some(previous))] {
+            restart_as(&mut mesh, at, binary.map(Path::to_owned));
             load.wait_pushed(PUSHED_BETWEEN);
         }
     });
@@ -47,10 +90,27 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
         found.assert_complete();
         assert_eq!(count(&mesh.client(at), KEPT), found.lines.len() as u64, "no record is found twice");
     }
-    check_new_features(&mesh, kept.len());
+    (mesh, kept.len())
 }
 
-/// Node c runs the previous release, which knows no events, comparisons or policies.
+/// Node c runs d5ca4a2, which shares policies with the others, and takes part in comparisons.
+fn check_shared_features(mesh: &Mesh, records: usize) {
+    for (from, to, class) in [(0, 2, "new"), (2, 0, "old")] {
+        let reply = mesh.client(from).post(&format!("/logmesh/v1/retention?class={class}&keep=90d"), &[], b"");
+        assert_eq!(reply.expect("the node answers").status, 200);
+        eventually(LONG_TIMEOUT, "the class reaches the other release", || {
+            let classes = mesh.client(to).json("/logmesh/v1/retention")["classes"].as_array()?.clone();
+            classes.into_iter().find(|listed| listed["name"] == class)
+        });
+    }
+    for at in [0, 2] {
+        let reply = mesh.client(at).get_with("/logmesh/v1/compare", &[("query", KEPT), ("by", "app"), ("of", "kept")]);
+        let reply = reply.expect("the node answers");
+        assert!(reply.is_complete() && reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64));
+    }
+}
+
+/// Node c runs d39dcb6, which knows no events, comparisons or policies.
 fn check_new_features(mesh: &Mesh, records: usize) {
     let post = |path| mesh.client(0).post(path, &[], b"").expect("the node answers").status;
     assert_eq!(post("/logmesh/v1/retention?class=long&keep=90d"), 409);
@@ -64,6 +124,10 @@ fn check_new_features(mesh: &Mesh, records: usize) {
     let reply = mesh.client(0).get_with("/logmesh/v1/compare", &[("query", KEPT), ("by", "app"), ("of", "kept")]);
     let reply = reply.expect("the node answers");
     assert!(reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64), "others scan its copies");
+}
+
+fn disk_format(node: &Node) -> String {
+    std::fs::read_to_string(node.plan.data.join("store/FORMAT")).expect("a store has a format file")
 }
 
 /// Stops a node cleanly and restarts it with another binary, as an operator would.
@@ -181,12 +245,13 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Returns the binary of the previous release. Builds it first if `make test` has not done so, which takes minutes.
-fn previous_release() -> PathBuf {
+/// Returns the binary of a release. The first call builds it, which takes minutes.
+pub(crate) fn release_binary(commit: &str) -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/previous.sh");
     // The target directory in which these tests were built. `CARGO_TARGET_DIR` may not be set when they run.
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the target directory");
-    let output = Command::new("bash").arg(script).env("CARGO_TARGET_DIR", target).output().expect("bash is there");
+    let output =
+        Command::new("bash").arg(script).arg(commit).env("CARGO_TARGET_DIR", target).output().expect("bash is there");
     assert!(output.status.success(), "tests/previous.sh: {}", String::from_utf8_lossy(&output.stderr));
     PathBuf::from(String::from_utf8_lossy(&output.stdout).trim())
 }
