@@ -69,7 +69,7 @@ fn wait_for_doubt(client: &Client) {
 }
 
 /// Returns the library that changes the clock of a process.
-fn faketime() -> PathBuf {
+pub(crate) fn faketime() -> PathBuf {
     let folders = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
     let mut libraries = folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1"));
     libraries.find(|library| library.exists()).expect("faketime is installed: run deploy/setup.sh tests")

@@ -25,6 +25,7 @@ mod page;
 mod partition;
 mod reads;
 mod references;
+mod releases;
 mod retention;
 mod senders;
 mod tail;

@@ -1,0 +1,145 @@
+//! Records the directory of a release from its binary.
+//!
+//! The calls come from `policies.txt`, `questions.txt` and `calls.txt`. Extend them when a release gains a feature.
+//! Calls that the release does not support are printed and left out. Commands and routes need no call there.
+
+use std::fmt::Write;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::call::{self, Outcome};
+use super::session::{SEAL_SOON, Session};
+use super::{answers, directory, facts, read_calls};
+
+/// Creates the directory `release`.
+pub(super) fn record(binary: &Path, release: &Path) {
+    fs::create_dir(release).unwrap();
+    fs::write(release.join("settings.toml"), all_settings(binary)).unwrap();
+    let questions = write_sample(Session::new(binary, release), release);
+    fs::write(release.join("answers.txt"), ask(Session::open(binary, release), &questions)).unwrap();
+    fs::write(release.join("interface.txt"), interface(Session::open(binary, release), release)).unwrap();
+}
+
+/// Returns the reference file without its comments, and with each setting in effect.
+fn all_settings(binary: &Path) -> String {
+    let reference = call::run(Command::new(binary).args(["config", "--reference"])).text;
+    let lines = reference.lines().filter_map(|line| facts::setting(line).or(line.starts_with('[').then_some(line)));
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Stores policies, and records in three runs: two are sealed, and the last is not. Returns the questions, with the
+/// tokens of this sample filled in.
+fn write_sample(mut session: Session, release: &Path) -> Vec<String> {
+    session.restart(&[SEAL_SOON]);
+    script("policies.txt").iter().for_each(|call| _ = supported(&mut session, call));
+    let admin = session.admin_token().unwrap_or_else(|| "$none".to_owned());
+    let questions = script("questions.txt").into_iter().map(|call| call.replace("$admin", &admin));
+    let questions = questions.map(|call| session.fill_in(&call).unwrap_or(call)).collect();
+    push(&mut session, 0);
+    session.wait_sealed();
+    session.restart(&[SEAL_SOON, ("store.compression", "lz4")]);
+    push(&mut session, 1);
+    session.wait_sealed();
+    session.restart(&[]);
+    push(&mut session, 2);
+    let segments = &session.status()["segments"];
+    assert_ne!(segments["batches"], segments["sealed_batches"]);
+    session.archive(release);
+    questions
+}
+
+fn push(session: &mut Session, run: u64) {
+    for (tenant, app) in
+        [("default", "shop"), ("default", "api"), ("default", "mail"), ("acme", "shop"), ("kept", "api")]
+    {
+        let values: Vec<Value> = (0..RECORDS).map(|nth| entry(app, run, nth)).collect();
+        let body = json!({ "streams": [{ "stream": { "app": app, "owner": tenant }, "values": values }] });
+        let call = format!("POST /loki/api/v1/push X-Scope-OrgID:{tenant} Content-Type:application/json '<{body}'");
+        assert_eq!(session.call(&call).unwrap().status, 204);
+    }
+}
+
+/// Returns one record per second, in logfmt with metadata, in JSON, or in plain text.
+fn entry(app: &str, run: u64, nth: u64) -> Value {
+    let time = ((FIRST_SECOND + nth) * 1_000_000_000 + run * 1_000_123).to_string();
+    let (level, status) = if nth.is_multiple_of(5) { ("error", 500) } else { ("info", 200) };
+    let (order, took) = (run * 1_000 + nth, nth * 37 % 101);
+    match app {
+        "shop" => {
+            let metadata = json!({ "region": if nth.is_multiple_of(2) { "east" } else { "west" } });
+            json!([time, format!("level={level} order={order} status={status} took={took}ms"), metadata])
+        }
+        "api" => {
+            json!([time, json!({ "level": level, "id": format!("{:08x}", order * 7_919), "size": took }).to_string()])
+        }
+        _ if nth == 7 => json!([time, ""]),
+        _ => json!([time, format!("Grüße an kunde{order}@example.org\t✓ {}", "x".repeat(nth as usize % 4))]),
+    }
+}
+
+fn ask(mut session: Session, questions: &[String]) -> String {
+    let mut text = HEADING.to_owned();
+    for call in questions {
+        if let Some(outcome) = supported(&mut session, call) {
+            writeln!(text, "{call}\n  {}", answers::of(&outcome)).unwrap();
+        }
+    }
+    text
+}
+
+fn interface(mut session: Session, release: &Path) -> String {
+    session.widen();
+    let calls = [commands(&mut session, "logmesh"), routes(&mut session, release), script("calls.txt")].concat();
+    let mut text = HEADING.to_owned();
+    for call in calls {
+        if let Some(outcome) = supported(&mut session, &call) {
+            writeln!(text, "{call}").unwrap();
+            facts::of(&call, &outcome).iter().for_each(|fact| writeln!(text, "  {fact}").unwrap());
+        }
+    }
+    text
+}
+
+/// Returns calls for the help of `command` and of all commands below it.
+fn commands(session: &mut Session, command: &str) -> Vec<String> {
+    let mut calls = vec![format!("{command} --help")];
+    for fact in facts::of(&calls[0], &session.call(&calls[0]).unwrap()) {
+        if let Some(name) = fact.strip_prefix("command ").filter(|name| *name != "help") {
+            calls.extend(commands(session, &format!("{command} {name}")));
+        }
+    }
+    calls
+}
+
+/// Returns calls that ask each route for its methods. Release d39dcb6 cannot list its routes, so it is asked for those
+/// of the binary under test.
+fn routes(session: &mut Session, release: &Path) -> Vec<String> {
+    let call = "GET /logmesh/v1/routes";
+    let listed = supported(session, call).or_else(|| Session::open(&crate::harness::binary(), release).call(call));
+    let routes: Vec<Value> = serde_json::from_str(&listed.unwrap().text).unwrap();
+    routes.iter().map(|route| format!("TRACE {}", route["path"].as_str().unwrap().replace(['{', '}'], ""))).collect()
+}
+
+/// Performs a call. Returns `None` if the release lacks its command, flag, route or variable, or rejects a parameter.
+fn supported(session: &mut Session, call: &str) -> Option<Outcome> {
+    let outcome = session.call(call);
+    let status = outcome.as_ref().map(|outcome| outcome.status);
+    if matches!(status, None | Some(2 | 400 | 404)) {
+        println!("left out, with status {status:?}: {call}");
+        return None;
+    }
+    outcome
+}
+
+fn script(name: &str) -> Vec<String> {
+    read_calls(&directory().join(name)).into_iter().map(|(call, _)| call).collect()
+}
+
+const HEADING: &str = "# Recorded by `make record-release`. tests/releases.rs explains this file.\n";
+/// Records of one stream in one run. Enough for shapes and tallies in both windows.
+const RECORDS: u64 = 40;
+/// 10:59:40 on the day of the samples, so that the records lie in two windows.
+const FIRST_SECOND: u64 = 1_464_778_780;
