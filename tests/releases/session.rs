@@ -107,6 +107,10 @@ impl Session {
             "KILL" => self.kill_peer(),
             _ => outcome = call::request(&self.node().client(), self.admin_token().as_ref(), &words),
         }
+        // Labels of metrics contain this address, whose port differs in each run.
+        if let Some(socket) = self.variables.get("socket") {
+            outcome.text = outcome.text.replace(socket.as_str(), "SOCKET");
+        }
         outcome.text.parse().iter().for_each(|answer| self.remember(answer));
         Some(outcome)
     }
