@@ -64,11 +64,15 @@ pub enum Bug {
     DropUnguarded,
     /// Does not check after a scan which batches were quarantined during it.
     ScanUnchecked,
+    /// Evicts for all nodes although only one exceeds the budget, with copies for others.
+    EvictedByOne,
+    /// Counts copies against a budget as soon as a change of the placement has moved them.
+    MoveUnannounced,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 29] = [
+    pub const ALL: [Bug; 31] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -98,6 +102,8 @@ impl Bug {
         Bug::ToldBeforePersisted,
         Bug::DropUnguarded,
         Bug::ScanUnchecked,
+        Bug::EvictedByOne,
+        Bug::MoveUnannounced,
     ];
 }
 

@@ -30,6 +30,7 @@ use self::scrub::Scrub;
 use self::seal::Seals;
 use self::segments::Segments;
 use self::serve::Serving;
+use self::share::Share;
 use self::state::State;
 use self::stop::Stopping;
 use crate::config::Config;
@@ -84,6 +85,7 @@ mod scrub;
 mod seal;
 mod segments;
 mod serve;
+mod share;
 mod show;
 mod state;
 mod status;
@@ -96,7 +98,7 @@ pub use self::interface::{
     Announcement, Append, DiskState, Event, Input, Output, Peer, Persistent, Purpose, Recovered, RecoveredSegment,
     StoreFailure, StoredBatch, Ticket, View,
 };
-pub use self::on_classes::{ClassError, ClassStatus, PendingTerms};
+pub use self::on_classes::{ClassError, ClassStatus, Excess, PendingTerms};
 pub use self::policies::Durability;
 pub use self::status::{MemberStatus, OwnSegment, RepairStatus, SegmentStatus};
 pub use crate::member::MemberState;
@@ -119,6 +121,7 @@ pub struct Replica {
     deletions: Deletions,
     policies: Policies,
     saved_classes: Saved,
+    share: Share,
     disk: Disk,
     persistence: Persistence,
     announced: Announced,
@@ -155,6 +158,7 @@ impl Replica {
             deletions: Deletions::recovered(&found.deletions, found.has_lost_deletions),
             policies,
             saved_classes: Saved::default(),
+            share: Share::recovered(&found.share),
             disk: Disk::default(),
             persistence: Persistence::new(),
             announced: Announced::default(),

@@ -5,6 +5,10 @@
 //! origin to have its segments. Instead, it publishes an *eviction*: the first window of the class that all nodes keep.
 //! An eviction applies only to the version of the class for which it was made. So a node that has missed the raise of a
 //! budget cannot make the others delete anything.
+//!
+//! One node can hold much more than the others because of its zone or its weight. So it first reports a *shortage*, and
+//! only a second node that exceeds the budget evicts the windows that neither can keep. A node needs no second one if the
+//! records that it has accepted itself exceed the budget, because no placement can move them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +16,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
+use crate::id::NodeId;
 use crate::policy::{PolicyRow, PolicyTable};
 use crate::segment::{Class, Window};
+use crate::time::Timestamp;
 
 /// The classes that operators have defined, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +41,16 @@ pub struct Definition {
     pub kept_from: Window,
     /// Earlier windows may lack records because of this or an earlier budget. Never before `kept_from`.
     pub evicted_before: Window,
+    /// The greatest shortage that a node has reported for this version.
+    pub(crate) shortage: Option<Shortage>,
+}
+
+/// The report of a node that exceeds a budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Shortage {
+    pub(crate) node: NodeId,
+    /// The first window that the node can keep.
+    pub(crate) first: Window,
 }
 
 /// The limits of a class.
@@ -93,6 +109,12 @@ impl Definition {
         Self { kept_from: window, evicted_before: window, ..*self }.eviction_rows()
     }
 
+    /// Returns the row that replaces the reported shortage, or none if the table is full.
+    pub(crate) fn report(&self, table: &PolicyTable, shortage: Shortage, now: Timestamp) -> Option<PolicyRow> {
+        let value = format!("{} {} {}", self.version, shortage.first.0, shortage.node);
+        table.put(&format!("{SHORTAGE}{}", self.class.0), value, None, now).ok()
+    }
+
     /// Returns the rows that withdraw an eviction of future windows, which only a wrong clock can have made.
     pub(crate) fn withdrawal(&self, now: Window) -> [PolicyRow; 2] {
         let withdrawals = self.withdrawals.saturating_add(1);
@@ -124,7 +146,8 @@ impl Definition {
         let withdrawals = generations[0].max(generations[1]);
         // The rows travel separately. Until both are withdrawn, neither counts.
         let kept_from = if generations[0] == generations[1] { kept_from } else { Window(0) };
-        Some(Self { class, wanted, previous, version, withdrawals, kept_from, evicted_before })
+        let shortage = table.get(&format!("{SHORTAGE}{}", class.0)).and_then(|text| Shortage::decode(text, version));
+        Some(Self { class, wanted, previous, version, withdrawals, kept_from, evicted_before, shortage })
     }
 
     /// Combines two classes that got the same number during a partition. Their segments cannot be told apart, so both
@@ -135,8 +158,17 @@ impl Definition {
             previous: self.previous.widest(twin.previous),
             version: self.version.wrapping_add(twin.version),
             kept_from: Window(0),
+            shortage: None,
             ..self
         }
+    }
+}
+
+impl Shortage {
+    /// Returns none if the report is about another version of the class.
+    fn decode(text: &str, version: u64) -> Option<Self> {
+        let (first, node) = text.strip_prefix(&format!("{version} "))?.split_once(' ')?;
+        Some(Self { node: node.parse().ok()?, first: Window(first.parse().ok()?) })
     }
 }
 
@@ -166,11 +198,11 @@ pub const DEFAULT_NAME: &str = "default";
 const CLASS: &str = "retention/class/";
 const KEPT: &str = "retention/kept/";
 const EVICTED: &str = "retention/evicted/";
+const SHORTAGE: &str = "retention/shortage/";
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::time::Timestamp;
 
     fn read(table: &PolicyTable, name: &str) -> Definition {
         *Definitions::of(table).named(name).unwrap()
@@ -186,6 +218,18 @@ mod tests {
         table.merge(table.put("retention/class/a", "7 60/50 60/5".to_owned(), None, Timestamp::default()));
         table.merge(old.eviction(Window(11)));
         assert_eq!((read(&table, "a").kept_from, read(&table, "a").evicted_before), (Window(0), Window(11)));
+    }
+
+    #[test]
+    fn a_shortage_can_shrink_and_ends_when_its_class_changes() {
+        let mut table = PolicyTable::from_iter([("retention/class/a", "7 60/5 90/")]);
+        for first in [Window(10), Window(9)] {
+            let shortage = Shortage { node: NodeId::from_bytes([1; 32]), first };
+            table.merge(read(&table, "a").report(&table, shortage, Timestamp::default()));
+            assert_eq!(read(&table, "a").shortage, Some(shortage));
+        }
+        table.merge(table.put("retention/class/a", "7 60/50 60/5".to_owned(), None, Timestamp::default()));
+        assert_eq!(read(&table, "a").shortage, None);
     }
 
     #[test]

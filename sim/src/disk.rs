@@ -37,6 +37,8 @@ pub struct Disk {
     pub policies: BTreeMap<u8, Bytes>,
     /// The persisted notice periods of retention classes.
     pub classes: Bytes,
+    /// The persisted placement by which budgets count.
+    pub share: Bytes,
     /// Whether the disk has no space for batches. Other values can still be written.
     pub is_full: bool,
     /// Whether reads fail, although the data is intact.
@@ -121,6 +123,7 @@ impl Disk {
             Persistent::Expiry => self.expiry = value.bytes.clone(),
             Persistent::Policies(shard) => _ = self.policies.insert(shard, value.bytes.clone()),
             Persistent::Classes => self.classes = value.bytes.clone(),
+            Persistent::Share => self.share = value.bytes.clone(),
             Persistent::Deletions => self.deletions = value.bytes.clone(),
         }
         Ok(())
@@ -334,6 +337,7 @@ impl Disk {
             deletions: self.deletions.clone(),
             has_lost_deletions: false,
             classes: self.classes.clone(),
+            share: self.share.clone(),
             policies: self.policies.values().cloned().collect(),
             segments: segments.collect(),
         }

@@ -408,6 +408,13 @@ impl Oracle {
         self.expected_batches().map(|(position, _)| position)
     }
 
+    /// Returns the segment and the host of each copy of a batch that has ever been durable.
+    pub(crate) fn copies_ever(&self) -> impl Iterator<Item = (SegmentId, NodeId)> {
+        self.segments.iter().flat_map(|(segment, record)| {
+            record.batches.iter().flatten().flat_map(|batch| &batch.disks).map(|copy| (*segment, node(copy.disk)))
+        })
+    }
+
     /// Returns the number of acknowledged batches, indexed by the number of disks with an intact copy.
     pub fn copies(&self) -> &[u64] {
         &self.copies

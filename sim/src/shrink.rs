@@ -122,7 +122,7 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
             to.retain(|node| *node < count);
             !from.is_empty() && !to.is_empty()
         }
-        Fault::HealAll | Fault::Loss { .. } => true,
+        Fault::HealAll | Fault::Loss { .. } | Fault::SetCopies { .. } => true,
         Fault::SlowNode { node, .. }
         | Fault::Pause { node, .. }
         | Fault::SlowDisk { node, .. }
@@ -146,6 +146,7 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
         | Fault::Policy { node, .. }
         | Fault::DefineClass { node, .. }
         | Fault::CancelDeletion { node, .. }
+        | Fault::Relocate { node, .. }
         | Fault::InstallRelease { node, .. } => *node < count,
     }
 }

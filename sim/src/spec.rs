@@ -405,6 +405,20 @@ pub enum Fault {
         /// The retention and the budget. Each sealed batch counts as one byte.
         terms: Terms,
     },
+    /// Gives a node another zone and weight, which apply from its next start. Its links stay the same.
+    Relocate {
+        /// The node.
+        node: u16,
+        /// The name of the zone.
+        zone: &'static str,
+        /// The weight.
+        weight: u8,
+    },
+    /// Changes `mesh.copies` on all nodes.
+    SetCopies {
+        /// The number of copies.
+        copies: u8,
+    },
     /// Installs another release, which runs from the node's next start.
     InstallRelease {
         /// The node.

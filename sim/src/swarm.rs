@@ -15,6 +15,7 @@ use crate::host::CrashPoint;
 use crate::spec::{DiskFailure, DiskQuality, Fault, Latency, LinkQuality, Links, Load, NodeSpec, Shape, Spec};
 use crate::world::World;
 
+mod fleet;
 mod policies;
 
 /// A random simulation.
@@ -94,6 +95,9 @@ pub fn draw(seed: u64) -> Plan {
     draw.clocks(&mut plan);
     if seed >= POLICY_SEEDS_FROM {
         policies::add(&mut plan);
+    }
+    if seed >= FLEET_SEEDS_FROM {
+        fleet::add(&mut plan);
     }
     plan
 }
@@ -562,3 +566,5 @@ const WIPE_PAUSE: Duration = Duration::from_secs(10);
 const FORGET_AFTER: Duration = Duration::from_secs(4);
 /// The first seed whose simulation has policies and retention classes. Lower seeds keep their simulations.
 pub const POLICY_SEEDS_FROM: u64 = 1_000_000_000_000;
+/// The first seed whose simulation also has the changes of a fleet of hosts.
+pub const FLEET_SEEDS_FROM: u64 = 2_000_000_000_000;

@@ -24,6 +24,7 @@ use crate::oracle::{BatchPosition, Oracle};
 use crate::sample::Sample;
 use crate::spec::{Fault, NodeSpec, Spec};
 
+mod budgets;
 mod checks;
 mod clients;
 mod converge;
@@ -74,6 +75,7 @@ pub struct World {
     /// All delete requests, in order.
     deletions: Vec<DeletionId>,
     policies: policies::Requested,
+    budgets: budgets::Shares,
     /// Nodes that an operator removed from the mesh with `leave` or `forget`.
     removal_requested: BTreeSet<NodeId>,
     /// Whether any running host is not established (see [`Host::is_established`]).
@@ -169,6 +171,7 @@ impl World {
             unannounced: BTreeSet::new(),
             deletions: Vec::new(),
             policies: policies::Requested::default(),
+            budgets: budgets::Shares::of(spec),
             removal_requested: BTreeSet::new(),
             has_unestablished: false,
             actions: Vec::new(),
@@ -291,6 +294,9 @@ impl World {
         let was_clean = self.stopped.remove(&node(index)) == Some(true);
         let is_founding = self.nanos == BEGINNING;
         let retention = self.spec.config.retention;
+        if !is_founding && self.host(index).disk.share.is_empty() {
+            self.budgets.on_share_unknown(node(index));
+        }
         let host = self.host(index);
         if is_founding {
             // The initial members count as nodes that have been running for a long time, so their clocks are confirmed.

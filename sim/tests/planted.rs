@@ -7,10 +7,10 @@ use std::path::Path;
 
 use logmesh_protocol::planted::Bug;
 use logmesh_sim::catch::catch;
-use logmesh_sim::swarm::POLICY_SEEDS_FROM;
+use logmesh_sim::swarm::{FLEET_SEEDS_FROM, POLICY_SEEDS_FROM};
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 29] = [
+const FROM: [(Bug, u64); 31] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -40,6 +40,8 @@ const FROM: [(Bug, u64); 29] = [
     (Bug::ToldBeforePersisted, 1),
     (Bug::DropUnguarded, 10),
     (Bug::ScanUnchecked, 100),
+    (Bug::EvictedByOne, FLEET_SEEDS_FROM),
+    (Bug::MoveUnannounced, FLEET_SEEDS_FROM),
 ];
 
 #[test]

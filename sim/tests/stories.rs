@@ -6,12 +6,14 @@ use std::time::Duration;
 use logmesh_protocol::config::Config;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberState;
-use logmesh_protocol::replica::{Event, Input};
+use logmesh_protocol::replica::{Event, Input, Replica};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_sim::host::CrashPoint;
 use logmesh_sim::spec::Spec;
 use logmesh_sim::world::{World, node};
 
+#[path = "stories/budgets.rs"]
+mod budgets;
 #[path = "stories/policies.rs"]
 mod policies;
 #[path = "stories/queries.rs"]
@@ -477,6 +479,25 @@ fn write(world: &mut World, indices: &[u16], batches: usize) {
         world.run_for(Duration::from_millis(50));
     }
     world.run_for(secs(1));
+}
+
+/// Runs the simulation, and checks the guarantees every second.
+fn run_checked(world: &mut World, seconds: u64) {
+    for _ in 0..seconds {
+        world.run_for(secs(1));
+        world.measure();
+        world.check_always();
+    }
+    assert_eq!(world.oracle.broken, Vec::<String>::new());
+}
+
+fn restart(world: &mut World, index: u16) {
+    world.crash(index);
+    world.start(index);
+}
+
+fn replica(world: &World, index: u16) -> &Replica {
+    world.hosts[&node(index)].replica.as_ref().expect("the host is up")
 }
 
 fn now_window(world: &mut World) -> Window {

@@ -44,6 +44,7 @@ pub(super) fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunEr
         has_lost_deletions: remembered.has_lost_deletions,
         policies: remembered.policies,
         classes: remembered.classes.into(),
+        share: remembered.share.into(),
         segments: segments.collect(),
     };
     let settings = store.setting(SETTINGS_KEY).map_err(|error| RunError::Read(error.to_string()))?;

@@ -30,6 +30,8 @@ pub(super) struct Remembered {
     pub(super) policies: Vec<Bytes>,
     /// The notice periods of retention classes. If they were damaged, they begin again.
     pub(super) classes: Vec<u8>,
+    /// The placement by which budgets count. If it was damaged, the present one counts.
+    pub(super) share: Vec<u8>,
 }
 
 /// Reads all parts of the state. Fails if the disk cannot be read: the saved state may be intact, so the node must not
@@ -64,7 +66,8 @@ pub(super) fn read(store: &Store, data: &Path) -> Result<Remembered, RunError> {
         policies.push(shard.into());
     }
     let (classes, _) = take(store, data, Persistent::Classes)?;
-    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes })
+    let (share, _) = take(store, data, Persistent::Share)?;
+    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes, share })
 }
 
 /// Returns the saved bytes, and whether they were damaged. Moves damaged bytes to a file and returns an empty vector in
@@ -97,6 +100,7 @@ pub(super) fn key_of(what: Persistent) -> String {
         Persistent::Expiry => EXPIRY_KEY.to_owned(),
         Persistent::Deletions => DELETIONS_KEY.to_owned(),
         Persistent::Classes => "classes".to_owned(),
+        Persistent::Share => "share".to_owned(),
         Persistent::Policies(shard) => format!("policies-{shard}"),
     }
 }

@@ -297,6 +297,8 @@ pub enum Persistent {
     Policies(u8),
     /// [`Recovered::classes`].
     Classes,
+    /// [`Recovered::share`].
+    Share,
 }
 
 /// Whether a node's store can write.
@@ -439,6 +441,8 @@ pub struct Recovered {
     pub policies: Vec<Bytes>,
     /// The last durable [`Persistent::Classes`]: the notice periods of retention classes.
     pub classes: Bytes,
+    /// The last durable [`Persistent::Share`]: the placement by which budgets count.
+    pub share: Bytes,
     /// All segments in the store.
     pub segments: Vec<RecoveredSegment>,
 }

@@ -361,6 +361,11 @@ impl Members {
         self.placement_epoch += 1;
     }
 
+    /// Returns the members that placement distributes segments to, in order of their ids.
+    pub(super) fn places(&self) -> &[Place] {
+        &self.places
+    }
+
     /// Returns a number that increases whenever placement changes.
     pub(super) fn placement_epoch(&self) -> u64 {
         self.placement_epoch

@@ -6,10 +6,11 @@ use thiserror::Error;
 
 use super::Replica;
 use super::interface::Persistent;
+use super::segments::Segment;
 use crate::codec;
 use crate::id::NodeId;
 use crate::policy::{PolicyLimit, PolicyRow};
-use crate::retention::{DEFAULT_NAME, Definition, Definitions, Terms};
+use crate::retention::{DEFAULT_NAME, Definition, Definitions, Shortage, Terms};
 use crate::segment::{Class, SegmentId, Window};
 
 /// The state of a retention class on this node.
@@ -25,6 +26,29 @@ pub struct ClassStatus {
     pub bytes: u64,
     /// Earlier windows may lack records because of a budget.
     pub evicted_before: Option<Window>,
+    /// What the budget has not evicted although it does not fit.
+    pub excess: Option<Excess>,
+}
+
+/// Segments that this node keeps beyond a budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Excess {
+    /// The size above the budget.
+    pub bytes: u64,
+    /// How long the node must at least run until the copies count that it got from a change of the placement. None if all
+    /// copies count; an eviction then waits for a second node that exceeds the budget.
+    pub notice: Option<Duration>,
+}
+
+/// Which of its segments a node counts against a budget.
+#[derive(Clone, Copy)]
+enum Counted {
+    /// Those that it has accepted itself.
+    Accepted,
+    /// Those of its [share](super::share).
+    Share,
+    /// All that placement assigns to it.
+    Placed,
 }
 
 /// Terms in their notice period.
@@ -99,26 +123,48 @@ impl Replica {
     pub(super) fn tick_classes(&mut self) {
         let oldest = self.segments.iter().find(|(id, _)| id.class() != Class::DEFAULT);
         self.context.classes.oldest_held = oldest.map(|(id, _)| id.window);
+        if self.share.count_notice(&self.context) {
+            self.segments.forget_orders();
+        }
         if self.context.classes.is_empty() {
             return;
         }
+        self.share.persist(&mut self.context);
         let bytes = self.context.classes.encode();
         self.saved_classes.write(&mut self.context, Persistent::Classes, codec::digest(&bytes), || bytes);
         if !self.may_evict() {
             return;
         }
-        let (classes, now) = (&self.context.classes, Window::of(self.context.certain()));
-        let evictions = classes.defined().filter_map(|definition| {
-            if definition.evicted_before > now {
-                return self.context.sure.is_trusted(self.context.now).then(|| definition.withdrawal(now));
-            }
-            let first = self.first_within(definition.class, classes.terms(definition.class))?;
-            (first > definition.kept_from).then(|| definition.eviction(first))
-        });
-        let rows: Vec<PolicyRow> = evictions.flatten().collect();
+        let rows: Vec<_> = self.context.classes.defined().flat_map(|definition| self.budget_rows(definition)).collect();
         if !rows.is_empty() {
             self.policies.change(&mut self.context, &self.members, &rows);
         }
+    }
+
+    /// Returns the rows that evict windows of a class, and that report or correct this node's shortage.
+    fn budget_rows(&self, definition: &Definition) -> Vec<PolicyRow> {
+        let (context, me, class) = (&self.context, self.context.id, definition.class);
+        let now = Window::of(context.certain());
+        if definition.evicted_before > now {
+            return if context.sure.is_trusted(context.now) { definition.withdrawal(now).into() } else { Vec::new() };
+        }
+        let first = |counted| self.first_within(class, context.classes.terms(class), counted).unwrap_or(Window(0));
+        let mine = Shortage { node: me, first: first(Counted::Share) };
+        let reported = definition.shortage.filter(|shortage| self.members.is_placed(shortage.node));
+        let is_alone = self.members.places().iter().all(|place| place.node == me || place.weight == 0);
+        let agreed = match reported {
+            _ if is_alone || planted!(EvictedByOne) => mine.first,
+            Some(other) if other.node != me => other.first.min(mine.first),
+            Some(_) | None => Window(0),
+        };
+        let kept_from = agreed.max(first(Counted::Accepted)).max(definition.kept_from);
+        let must_report = match reported.filter(|shortage| shortage.first > kept_from) {
+            Some(open) => open.node == me && open != mine,
+            None => mine.first > kept_from,
+        };
+        let eviction = (kept_from > definition.kept_from).then(|| definition.eviction(kept_from));
+        let report = must_report.then(|| definition.report(self.policies.table(), mine, context.certain()));
+        eviction.into_iter().flatten().chain(report.flatten()).collect()
     }
 
     /// Tells whether this node has a good clock and current budgets, and whether all members would report an eviction.
@@ -134,11 +180,11 @@ impl Replica {
     }
 
     /// Returns the first window that the budget lets this node keep, or none if it can keep all.
-    fn first_within(&self, class: Class, terms: Terms) -> Option<Window> {
+    fn first_within(&self, class: Class, terms: Terms, counted: Counted) -> Option<Window> {
         let (budget, mut sum) = (terms.budget_bytes?, 0);
         // The present hour and the one before stay, so that a class always accepts and shows new records.
         let protected = Window::of(self.context.certain().saturating_sub(Window::LENGTH));
-        let (id, _) = self.counted(class).find(|(id, bytes)| {
+        let (id, _) = self.counted(class, counted).find(|(id, bytes)| {
             sum += bytes;
             sum > budget && id.window < protected
         })?;
@@ -147,10 +193,16 @@ impl Replica {
 
     /// Returns the segments that count against a budget, newest first, with their sizes. Tails, surplus copies and
     /// future windows do not count, so that a passing load or a wrong clock evicts nothing.
-    fn counted(&self, class: Class) -> impl Iterator<Item = (SegmentId, u64)> {
+    fn counted(&self, class: Class, counted: Counted) -> impl Iterator<Item = (SegmentId, u64)> {
         let now = Window::of(self.context.certain());
         let within = self.segments.iter().rev().filter(move |(id, _)| id.class() == class && id.window <= now);
-        let own = within.filter(|(id, _)| self.facts().is_holder(id, self.context.id));
+        let me = self.context.id;
+        let counts = move |id: &SegmentId, segment: &Segment| match counted {
+            Counted::Accepted => id.origin() == me,
+            Counted::Share => *segment.is_in_share.get_or_init(|| self.share.contains(me, id)),
+            Counted::Placed => true,
+        };
+        let own = within.filter(move |(id, segment)| self.facts().is_holder(id, me) && counts(id, segment));
         // A measurement is too large if damaged batches were removed since.
         let valid = own.filter(|(_, segment)| segment.measured_batches <= segment.sealed.len());
         valid.map(|(id, segment)| (*id, segment.sealed_bytes))
@@ -162,7 +214,7 @@ impl Replica {
         let wanted = definition.map(|definition| definition.wanted).filter(|wanted| *wanted != applied);
         let pending = wanted.map(|wanted| {
             let terms = Terms { retention: wanted.retention.min(retention), ..wanted };
-            let first = self.first_within(class, terms);
+            let first = self.first_within(class, terms, Counted::Placed);
             let is_deleted =
                 |id: &SegmentId| Some(id.window) < first || id.is_expired(context.certain(), terms.retention);
             let deleted = self.segments.iter().filter(|(id, _)| id.class() == class && is_deleted(id));
@@ -170,11 +222,14 @@ impl Replica {
             let after = context.config.shorter_retention_after.saturating_sub(context.classes.ran(class));
             PendingTerms { terms, after, deleted_bytes }
         });
+        let bytes = self.counted(class, Counted::Placed).map(|(_, bytes)| bytes).sum();
+        let exceeded = applied.budget_bytes.filter(|_| self.first_within(class, applied, Counted::Placed).is_some());
         ClassStatus {
             name: name.to_owned(),
             terms: Terms { retention, ..applied },
             pending,
-            bytes: self.counted(class).map(|(_, bytes)| bytes).sum(),
+            bytes,
+            excess: exceeded.map(|budget| Excess { bytes: bytes - budget, notice: self.share.notice_left(context) }),
             evicted_before: definition.map(|definition| definition.evicted_before).filter(|window| window.0 > 0),
         }
     }

@@ -131,6 +131,7 @@ impl Replica {
             TableChange::Placement => {
                 self.persistence.set_changed(true);
                 self.segments.forget_orders();
+                self.share.on_placement_changed(self.members.places(), self.context.config.copies);
                 self.push.on_placement_changed(&mut self.context);
                 let live: Vec<_> = self.members.live().collect();
                 live.into_iter().for_each(|node| self.compare_soon(node));

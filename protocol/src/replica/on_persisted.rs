@@ -30,6 +30,7 @@ impl Replica {
             Persistent::Expiry => self.on_expiry_persisted(outcome.is_ok()),
             Persistent::Policies(_) => self.policies.on_persisted(&mut self.context, outcome.is_ok()),
             Persistent::Classes => self.saved_classes.on_written(&self.context, outcome.is_ok()),
+            Persistent::Share => self.share.on_persisted(&self.context, outcome.is_ok()),
             Persistent::Deletions => self.deletions.on_persisted(&mut self.context, outcome.is_ok()),
         }
     }

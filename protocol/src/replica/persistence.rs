@@ -124,6 +124,14 @@ impl Persistence {
     }
 }
 
+/// Rounds down the elapsed part of a `period`, so that a saved timer changes only [`TIMER_STEPS`] times in it.
+pub(super) fn coarse(elapsed: Duration, period: Duration) -> Duration {
+    let step = (period / TIMER_STEPS).as_secs().max(1);
+    Duration::from_secs(elapsed.as_secs() / step * step)
+}
+
+/// How often a running timer is saved. A restart sets a timer of a day back by at most five minutes.
+const TIMER_STEPS: u32 = 288;
 /// How long to wait after a failed write.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
 /// How often new heads of other nodes are written.

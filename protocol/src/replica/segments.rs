@@ -93,7 +93,7 @@ impl Segments {
 
     /// Forgets the placement orders, because placement has changed.
     pub(super) fn forget_orders(&mut self) {
-        self.map.values_mut().for_each(|segment| _ = segment.order.take());
+        self.map.values_mut().for_each(|segment| (segment.order, segment.is_in_share) = Default::default());
     }
 
     /// Adds a batch that has become durable. `in_flight` tells whether the other holders are about to get it too.

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::classes::Classes;
 use super::expiry::Expiry;
 use super::interface::{Persistent, Recovered};
+use super::share::Share;
 use crate::codec::{self, DecodeError};
 use crate::deletion::DeletionTable;
 use crate::id::NodeId;
@@ -67,6 +68,7 @@ impl Persistent {
             Self::Expiry => Expiry::decodes(bytes),
             Self::Policies(_) => PolicyTable::decode_shard(bytes).is_ok(),
             Self::Classes => Classes::decodes(bytes),
+            Self::Share => Share::decodes(bytes),
             Self::Deletions => DeletionTable::decode(bytes).is_ok(),
         }
     }

@@ -60,5 +60,9 @@ impl Planted {
 
 /// Returns the first seed whose simulation can reach a bug.
 fn first_seed(bug: Bug) -> u64 {
-    if matches!(bug, Bug::RemovalUndone | Bug::NoticeSkipped) { swarm::POLICY_SEEDS_FROM } else { 0 }
+    match bug {
+        Bug::RemovalUndone | Bug::NoticeSkipped => swarm::POLICY_SEEDS_FROM,
+        Bug::EvictedByOne | Bug::MoveUnannounced => swarm::FLEET_SEEDS_FROM,
+        _ => 0,
+    }
 }

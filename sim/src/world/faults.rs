@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::replica::{DiskState, Input};
 
 use super::{World, node};
@@ -72,6 +73,7 @@ impl World {
             Fault::FlipBits { node, batches } => (0..batches).for_each(|_| _ = self.corrupt(node)),
             Fault::Leave { node: index } => {
                 self.removal_requested.insert(node(index));
+                self.budgets.on_moved(self.nanos);
                 self.send_input(index, Input::Leave);
             }
             Fault::Stop { node } => self.send_input(node, Input::Stop),
@@ -80,6 +82,12 @@ impl World {
             Fault::Policy { node, key, removes } => self.change_policy(node, key, removes),
             Fault::DefineClass { node, name, terms } => self.define_class(node, name, terms),
             Fault::CancelDeletion { node, number } => self.cancel_deletion(node, number),
+            Fault::Relocate { node, zone, weight } => {
+                self.budgets.on_moved(self.nanos);
+                let config = &mut self.host(node).config;
+                (config.zone, config.weight) = (zone.to_owned(), weight);
+            }
+            Fault::SetCopies { copies } => self.set_copies(copies),
             Fault::Crash { .. } | Fault::Start { .. } | Fault::Join { .. } => {}
             ref other => self.inject_local_fault(other),
         }
@@ -142,6 +150,15 @@ impl World {
         let until = self.nanos + nanos(time);
         let host = self.host(index);
         host.exempt_until = host.exempt_until.max(until);
+    }
+
+    fn set_copies(&mut self, copies: u8) {
+        self.budgets.on_moved(self.nanos);
+        self.spec.config.copies = copies;
+        for index in self.indices() {
+            self.host(index).config.copies = copies;
+            self.send_input(index, Input::Configure(MeshSettings::configured(&self.spec.config)));
+        }
     }
 
     fn forget_at_any(&mut self, index: u16) {

@@ -124,6 +124,7 @@ impl World {
                 // The other nodes assume that a departed node is down. If it is still running, they do not know this
                 // until one of them hears from it.
                 Event::Departed(other) => {
+                    self.budgets.on_moved(self.nanos);
                     self.hosts.get_mut(&other).into_iter().for_each(|other| other.is_established = false);
                     self.has_unestablished = true;
                 }
@@ -195,7 +196,7 @@ impl World {
                     self.oracle.on_dropped((self.nanos, self.spec.config.copies), id, segment, &self.hosts);
                 }
             }
-            Action::Classes(definitions) => self.check_evictions(&definitions),
+            Action::Classes(definitions) => self.check_evictions(id, &definitions),
             Action::Broken(what) => self.oracle.broken.push(what),
             Action::Stopped(clean) => {
                 self.note(|| format!("{id:?} stopped, clean: {clean}"));

@@ -99,8 +99,9 @@ impl World {
         }
     }
 
-    /// Checks that each new eviction is needed for a budget whose notice period is over.
-    pub(super) fn check_evictions(&mut self, definitions: &Definitions) {
+    /// Checks that each new eviction is needed for a budget whose notice period is over. The host `by` is the first that
+    /// knows the eviction, so it has made it.
+    pub(super) fn check_evictions(&mut self, by: NodeId, definitions: &Definitions) {
         for (name, definition) in definitions.iter() {
             let (class, before) = (definition.class, definition.evicted_before);
             let known = self.policies.evicted_before.entry(class).or_insert(Window(0));
@@ -111,7 +112,7 @@ impl World {
             let stored = self.hosts.values().map(|host| {
                 host.disk.ids().filter(|(id, ..)| id.class() == class && id.window.0 + 1 >= before.0).count() as u64
             });
-            let most = stored.max().unwrap_or(0);
+            let most = stored.max().unwrap_or(0).min(self.batches_to_evict(by, class, Window(before.0 - 1)));
             if !self.allowed(class).filter_map(|terms| terms.budget_bytes).any(|budget| most > budget) {
                 self.oracle
                     .broken

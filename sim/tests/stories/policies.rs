@@ -7,12 +7,14 @@ use logmesh_protocol::config::Config;
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::message::Message;
 use logmesh_protocol::policy::PolicyRow;
-use logmesh_protocol::replica::{ClassError, Durability, Input, Replica};
+use logmesh_protocol::replica::{ClassError, Durability, Input};
 use logmesh_protocol::retention::{Definitions, Terms};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::version::Versions;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
+
+use super::{replica, restart, run_checked};
 
 #[test]
 fn a_node_that_was_away_with_a_fast_clock_cannot_undo_a_removal() {
@@ -24,7 +26,7 @@ fn a_node_that_was_away_with_a_fast_clock_cannot_undo_a_removal() {
     policy(&mut world, 2, false);
     assert_eq!(tokens(&world), [0, 0, 1]);
     world.network.heal();
-    run(&mut world, 5);
+    run_checked(&mut world, 5);
     assert_eq!(tokens(&world), [0, 0, 0]);
 }
 
@@ -51,7 +53,7 @@ fn a_removal_applies_and_spreads_although_the_disk_refuses_it() {
     policy(&mut world, 0, true);
     assert_eq!((tokens(&world), replica(&world, 0).policy_durability("token/0")), (vec![0, 0], Durability::Failing));
     world.host(0).disk.is_read_only = false;
-    run(&mut world, 5);
+    run_checked(&mut world, 5);
     restart(&mut world, 0);
     assert_eq!(tokens(&world), [0, 0]);
 }
@@ -60,7 +62,7 @@ fn a_removal_applies_and_spreads_although_the_disk_refuses_it() {
 fn ten_thousand_large_rows_reach_another_node_and_its_disk() {
     let mut world = mesh(2);
     receive(&mut world, (0..10_000).map(|key| PolicyRow::new(format!("token/{key}"), "x".repeat(2_000))).collect());
-    run(&mut world, 15);
+    run_checked(&mut world, 15);
     restart(&mut world, 1);
     assert_eq!(tokens(&world), [10_000, 10_000]);
 }
@@ -71,9 +73,9 @@ fn rows_expire_by_the_sure_time() {
     let (nanos, expires) = (400 * 86_400_000_000_000, hour(&world, 0).end());
     receive(&mut world, vec![PolicyRow { expires, ..PolicyRow::new("token/0", "") }]);
     (0..2).for_each(|node| world.inject(&Fault::Skew { node, nanos }));
-    run(&mut world, 30);
+    run_checked(&mut world, 30);
     assert_eq!(tokens(&world), [1, 1]);
-    run(&mut world, NOTICE + 30);
+    run_checked(&mut world, NOTICE + 30);
     assert_eq!(tokens(&world), [0, 0], "the new time is believed after `clock_proof`");
 }
 
@@ -81,17 +83,17 @@ fn rows_expire_by_the_sure_time() {
 fn a_shorter_retention_waits_for_its_notice_also_across_restarts_and_on_new_disks() {
     let mut world = filled(None);
     define(&mut world, 2, None);
-    run(&mut world, NOTICE / 2);
+    run_checked(&mut world, NOTICE / 2);
     assert_eq!(replica(&world, 0).classes()[1].pending.map(|pending| pending.deleted_bytes), Some(7));
     restart(&mut world, 1);
     world.crash(2);
     world.wipe(2);
     world.start(2);
-    run(&mut world, NOTICE / 2 - 10);
+    run_checked(&mut world, NOTICE / 2 - 10);
     assert_eq!(hours(&world), [10, 10, 10]);
-    run(&mut world, 45);
+    run_checked(&mut world, 45);
     assert_eq!(hours(&world), [3, 3, 10]);
-    run(&mut world, NOTICE);
+    run_checked(&mut world, NOTICE);
     assert_eq!(hours(&world), [3, 3, 3]);
 }
 
@@ -99,12 +101,12 @@ fn a_shorter_retention_waits_for_its_notice_also_across_restarts_and_on_new_disk
 fn narrower_terms_that_are_withdrawn_in_time_delete_nothing() {
     let mut world = filled(None);
     define(&mut world, 1, Some(1));
-    run(&mut world, NOTICE - 5);
+    run_checked(&mut world, NOTICE - 5);
     world.crash(2);
     define(&mut world, 100, None);
-    run(&mut world, NOTICE);
+    run_checked(&mut world, NOTICE);
     world.start(2);
-    run(&mut world, NOTICE);
+    run_checked(&mut world, NOTICE);
     assert_eq!(hours(&world), [10, 10, 10]);
 }
 
@@ -112,12 +114,12 @@ fn narrower_terms_that_are_withdrawn_in_time_delete_nothing() {
 fn a_budget_evicts_the_oldest_hours_and_repair_does_not_fetch_them_back() {
     let mut world = filled(Some(6));
     world.crash(2);
-    run(&mut world, 60);
+    run_checked(&mut world, 60);
     assert_eq!(hours(&world), [6, 6, 10]);
     assert_eq!(replica(&world, 1).classes()[1].evicted_before, Some(hour(&world, 5)));
     world.start(2);
     for _ in 0..30 {
-        run(&mut world, 1);
+        run_checked(&mut world, 1);
         assert_eq!(hours(&world)[..2], [6, 6]);
     }
     assert_eq!(hours(&world), [6, 6, 6]);
@@ -127,19 +129,20 @@ fn a_budget_evicts_the_oldest_hours_and_repair_does_not_fetch_them_back() {
 #[test]
 fn no_budget_evicts_the_last_two_hours() {
     let mut world = filled(Some(0));
-    run(&mut world, 60);
+    run_checked(&mut world, 60);
     assert_eq!(hours(&world), [2, 2, 2]);
 }
 
 #[test]
 fn a_node_that_missed_a_larger_budget_cannot_make_others_evict() {
     let mut world = filled(Some(3));
-    world.partition(&[0, 1], &[2]);
-    define(&mut world, 100, Some(50));
-    run(&mut world, 120);
-    assert_eq!(hours(&world), [10, 10, 3]);
+    world.partition(&[0], &[1, 2]);
+    let terms = Terms { retention: 100 * Window::LENGTH, budget_bytes: Some(50) };
+    world.inject(&Fault::DefineClass { node: 1, name: "a", terms });
+    run_checked(&mut world, 120);
+    assert_eq!(hours(&world), [3, 10, 10]);
     world.network.heal();
-    run(&mut world, 60);
+    run_checked(&mut world, 60);
     assert_eq!(hours(&world), [10, 10, 10]);
 }
 
@@ -151,10 +154,10 @@ fn a_node_that_takes_a_class_for_new_cannot_skip_the_notice_of_others() {
     world.start(0);
     world.run_for(Duration::from_micros(1));
     define(&mut world, 100, Some(3));
-    run(&mut world, NOTICE - 10);
+    run_checked(&mut world, NOTICE - 10);
     assert_eq!(hours(&world), [3, 10, 10]);
     define(&mut world, 100, None);
-    run(&mut world, 30);
+    run_checked(&mut world, 30);
     assert_eq!(hours(&world), [10, 10, 10]);
 }
 
@@ -174,12 +177,12 @@ fn nodes_that_lose_a_class_keep_its_segments_and_their_deletions() {
     let (end, tenant, query) = (hour(&world, 9).start(), "t".to_owned(), "{}".to_owned());
     let deletion = Deletion { tenant, query, start: end, end, created: end, node: node(0), is_cancelled: false };
     world.send_input(0, Input::Delete(deletion));
-    run(&mut world, 1);
+    run_checked(&mut world, 1);
     for index in 0..3 {
         world.host(index).disk.policies.clear();
         restart(&mut world, index);
     }
-    run(&mut world, 2 * NOTICE);
+    run_checked(&mut world, 2 * NOTICE);
     assert_eq!((hours(&world), replica(&world, 0).classes().len()), (vec![10, 10, 10], 1));
     assert_eq!(replica(&world, 1).deletions().rows().count(), 1);
 }
@@ -191,13 +194,13 @@ fn no_node_relies_on_an_older_release_for_a_class() {
         world.inject(&Fault::InstallRelease { node, versions: Versions::UNANNOUNCED });
         restart(&mut world, node);
     }
-    run(&mut world, 40);
+    run_checked(&mut world, 40);
     assert!(matches!(replica(&world, 0).define_class("b", Terms::UNLIMITED), Err(ClassError::OlderMember(_))));
     world.inject(&Fault::Leave { node: 0 });
-    run(&mut world, 40);
+    run_checked(&mut world, 40);
     assert_eq!((hours(&world)[0], replica(&world, 0).row().state.is_member()), (10, true));
     world.inject(&Fault::Stop { node: 0 });
-    run(&mut world, 20);
+    run_checked(&mut world, 20);
     assert_eq!(world.stopped.get(&node(0)), Some(&false));
 }
 
@@ -212,7 +215,7 @@ fn mesh(count: u16) -> World {
         ..World::fast_config()
     };
     let mut world = World::new(5, count, &config);
-    run(&mut world, 3);
+    run_checked(&mut world, 3);
     world
 }
 
@@ -224,7 +227,7 @@ fn filled(budget: Option<u64>) -> World {
     for append in 0..20 {
         world.append_at(0, 3, hour(&world, append / 2));
     }
-    run(&mut world, 1);
+    run_checked(&mut world, 1);
     assert_eq!(hours(&world), [10, 10, 10]);
     world
 }
@@ -236,29 +239,11 @@ fn define(world: &mut World, hours: u32, budget_bytes: Option<u64>) {
 
 fn policy(world: &mut World, node: u16, removes: bool) {
     world.inject(&Fault::Policy { node, key: 0, removes });
-    run(world, 1);
+    run_checked(world, 1);
 }
 
 fn receive(world: &mut World, rows: Vec<PolicyRow>) {
     world.send_input(0, Input::Message { from: node(1), message: Message::Policies { rows } });
-}
-
-fn restart(world: &mut World, index: u16) {
-    world.crash(index);
-    world.start(index);
-}
-
-fn run(world: &mut World, seconds: u64) {
-    for _ in 0..seconds {
-        world.run_for(Duration::from_secs(1));
-        world.measure();
-        world.check_always();
-    }
-    assert_eq!(world.oracle.broken, Vec::<String>::new());
-}
-
-fn replica(world: &World, index: u16) -> &Replica {
-    world.hosts[&node(index)].replica.as_ref().expect("the host is up")
 }
 
 fn hour(world: &World, ago: u32) -> Window {

@@ -48,6 +48,8 @@ pub(in crate::replica) struct Segment {
     pub(in crate::replica) missing_since: Option<Instant>,
     /// The first nodes in the placement order. Computed when they are first needed after a change of placement.
     pub(in crate::replica) order: OnceLock<Arc<[NodeId]>>,
+    /// Whether the segment counts against a disk budget. Computed like `order`.
+    pub(in crate::replica) is_in_share: OnceLock<bool>,
 }
 
 /// Batches that arrived shortly after each other.

@@ -1,0 +1,41 @@
+//! Adds what happens to a fleet of hosts to a simulation: they get other zones and weights while a disk budget applies.
+
+use std::time::Duration;
+
+use logmesh_protocol::retention::Terms;
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::Plan;
+use crate::spec::{Fault, Load};
+
+pub(super) fn add(plan: &mut Plan) {
+    // Moved copies need the repair mechanism.
+    if plan.stays_disabled {
+        return;
+    }
+    let mut rng = ChaCha8Rng::seed_from_u64(plan.spec.seed.rotate_left(32));
+    if plan.spec.timeline.iter().any(|(_, fault)| matches!(fault, Fault::DefineClass { .. })) {
+        fill_budget(plan, &mut rng);
+    }
+    let count = plan.spec.nodes.len() as u16;
+    for _ in 0..rng.random_range(0..4) {
+        let (at, node) = (moment(plan, &mut rng), rng.random_range(0..count));
+        let (zone, weight) = (["a", "b", "rack-1", "rack-2"][rng.random_range(0..4)], rng.random_range(1..=8));
+        let faults = [Fault::Relocate { node, zone, weight }, Fault::Crash { node }, Fault::Start { node }];
+        plan.spec.timeline.extend(faults.map(|fault| (at, fault)));
+    }
+}
+
+/// Adds a class with a budget that nodes exceed with their copies for others rather than with their own batches.
+fn fill_budget(plan: &mut Plan, rng: &mut ChaCha8Rng) {
+    let terms = Terms { budget_bytes: Some(rng.random_range(5..40)), ..Terms::UNLIMITED };
+    let (from, until) = (Duration::from_millis(1_500), Some(plan.healed_at));
+    plan.spec.timeline.push((from, Fault::DefineClass { node: 0, name: "fleet", terms }));
+    plan.spec.loads = vec![Load { from, until, late: (900, 8), ..Load::default() }];
+    plan.spec.config.shorter_retention_after *= 2;
+}
+
+fn moment(plan: &Plan, rng: &mut ChaCha8Rng) -> Duration {
+    Duration::from_millis(rng.random_range(2_000..plan.healed_at.as_millis() as u64))
+}

@@ -1,0 +1,68 @@
+//! Checks that neither a single node nor moved copies make a disk budget evict.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::placement::{self, Place};
+use logmesh_protocol::segment::{Class, SegmentId, Window};
+
+use super::{World, node};
+use crate::network::nanos;
+use crate::spec::Spec;
+
+/// The placement with which the simulation began. It decides what counts against budgets until the notice period of the
+/// first change is over.
+pub(super) struct Shares {
+    founders: Vec<Place>,
+    copies: u8,
+    moved_at: Option<u64>,
+    /// Hosts that may not know this placement.
+    unaware: BTreeSet<NodeId>,
+}
+
+impl Shares {
+    pub(super) fn of(spec: &Spec) -> Self {
+        let founders = (0..).map(node).zip(&spec.nodes).filter(|(_, founder)| founder.is_founder);
+        let founders = founders.map(|(node, founder)| {
+            let (zone, weight) = (spec.links.zone(founder.zone), founder.weight);
+            Place { node, place_key: node, replaced: Vec::new(), zone, weight }
+        });
+        Self { founders: founders.collect(), copies: spec.config.copies, moved_at: None, unaware: BTreeSet::new() }
+    }
+
+    /// Notes a change that can give nodes more copies.
+    pub(super) fn on_moved(&mut self, now: u64) {
+        self.moved_at.get_or_insert(now);
+    }
+
+    pub(super) fn on_share_unknown(&mut self, node: NodeId) {
+        self.unaware.insert(node);
+    }
+
+    fn may_contain(&self, node: NodeId, segment: &SegmentId) -> bool {
+        let is_known =
+            !self.unaware.contains(&node) && self.founders.iter().any(|place| place.node == segment.origin());
+        !is_known || placement::holders(segment, &self.founders, self.copies).contains(&node)
+    }
+}
+
+impl World {
+    /// Returns the number of batches that must exceed the budget if the host `by` evicts the window `last` of a class: those
+    /// that both it and another host have stored, or those that it has accepted itself.
+    pub(super) fn batches_to_evict(&self, by: NodeId, class: Class, last: Window) -> u64 {
+        // Clocks drift by less than one percent.
+        let notice = nanos(self.spec.config.shorter_retention_after) / 100 * 99;
+        let is_over = self.budgets.moved_at.is_some_and(|at| self.nanos >= at + notice);
+        let (mut stored, mut accepted) = (BTreeMap::<NodeId, u64>::new(), 0);
+        let copies = self.oracle.copies_ever().filter(|(id, _)| id.class() == class && id.window >= last);
+        for (segment, host) in copies.filter(|(id, host)| is_over || self.budgets.may_contain(*host, id)) {
+            *stored.entry(host).or_default() += 1;
+            accepted += u64::from(host == by && segment.origin() == by);
+        }
+        let own = stored.remove(&by).unwrap_or(0);
+        let places = self.hosts[&by].replica.iter().flat_map(|replica| replica.members_table().placed());
+        let is_alone = places.filter(|place| place.weight > 0).all(|place| place.node == by);
+        let other = if is_alone { own } else { stored.into_values().max().unwrap_or(0) };
+        own.min(other).max(accepted)
+    }
+}
