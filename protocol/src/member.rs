@@ -42,6 +42,9 @@ pub struct MemberRow {
     /// Set if the member has stopped cleanly, that is, after other nodes had taken over its data. The value is
     /// [`MemberTable::losses`] at that time. The next start resets it to `None`, and the member acknowledges nothing
     /// until a peer has the new row (see `query/plan.rs`).
+    ///
+    /// In the row of a departed node, two reserved values tell whether the node [was given up](Self::is_given_up).
+    /// Older releases merge and pass on such rows unchanged.
     pub clean: Option<[u8; 16]>,
     /// All values that `disk` has had, including the present one, in order. At most the latest [`DISKS_MAX`] are kept.
     /// A merge of two rows keeps the values of both.
@@ -59,6 +62,17 @@ impl MemberRow {
     /// former members, because they may have dropped their data.
     pub fn vouches_for(&self, boot: Boot) -> bool {
         self.state.is_member() && self.disk <= boot
+    }
+
+    /// Returns whether the other members have removed the node because it stayed away, and no operator has confirmed its
+    /// loss. It may merely be cut off, and still accept records.
+    pub fn is_given_up(&self) -> bool {
+        self.state == MemberState::Departed && self.clean == Some(GIVEN_UP)
+    }
+
+    /// Returns whether the node may accept records, so that answers need it: it is a member or was given up.
+    pub fn is_expected(&self) -> bool {
+        self.state.is_member() || self.is_given_up()
     }
 
     fn is_sound(&self) -> bool {
@@ -251,9 +265,10 @@ impl MemberTable {
             Ordering::Less => mine.incarnation,
             Ordering::Equal | Ordering::Greater => known.incarnation + 1,
         };
-        // Other nodes change only the state and the disks in this node's row. If anything else differs, this node has
-        // lost a change that it had made and sent to others.
-        let said = MemberRow { state: known.state, disks: known.disks.clone(), ..mine.clone() };
+        // Other nodes change only the state, the disks and the marks of a departure in this node's row. If anything else
+        // differs, this node has lost a change that it had made and sent to others.
+        let clean = if matches!(known.clean, Some(GIVEN_UP | FORGOTTEN)) { known.clean } else { mine.clean };
+        let said = MemberRow { state: known.state, clean, disks: known.disks.clone(), ..mine.clone() };
         // After a loss, `mine` has a higher incarnation than the lost row if the clock is right at its second start.
         let is_disk_unknown = known.disks.iter().any(|disk| !mine.disks.contains(disk));
         let is_newer =
@@ -269,11 +284,19 @@ impl MemberTable {
         *mine != before
     }
 
-    /// Marks `node` as departed. Returns whether it was a member.
+    /// Marks `node` as lost, on an operator's word. Returns whether it was a member or given up.
     pub fn depart(&mut self, node: NodeId) -> bool {
+        let Some(row) = self.rows.get(&node).filter(|row| row.is_expected()) else { return false };
+        let clean = if row.is_given_up() { Some(FORGOTTEN) } else { row.clean };
+        !self.merge([MemberRow { state: MemberState::Departed, clean, ..row.clone() }]).is_empty()
+    }
+
+    /// Removes a member that has stayed away. Returns whether it was a member.
+    pub fn give_up(&mut self, node: NodeId) -> bool {
         let Some(row) = self.rows.get(&node).filter(|row| row.state.is_member()) else { return false };
-        let departed = MemberRow { state: MemberState::Departed, ..row.clone() };
-        !self.merge([departed]).is_empty()
+        // A node that has stopped cleanly accepts no records.
+        let clean = row.clean.or(Some(GIVEN_UP));
+        !self.merge([MemberRow { state: MemberState::Departed, clean, ..row.clone() }]).is_empty()
     }
 
     /// Lets the node of `mine` take over the segments that placement assigned to `old`, and marks `old` as departed.
@@ -322,6 +345,11 @@ pub const DISKS_MAX: usize = 8;
 /// Maximum incarnation in a valid row. It is far above the present time in seconds, so a node can always choose a
 /// higher incarnation than its last one.
 pub const INCARNATION_MAX: u64 = 1 << 48;
+
+/// The value of [`MemberRow::clean`] for a node that was given up.
+const GIVEN_UP: [u8; 16] = *b"given up        ";
+/// Replaces [`GIVEN_UP`] when an operator confirms the loss. It is greater, so it wins a merge.
+const FORGOTTEN: [u8; 16] = *b"given up, forgot";
 
 const VERSION: u8 = 1;
 
@@ -434,6 +462,19 @@ mod tests {
         assert!(uphold(&mut table, &mut mine, 9));
         assert_eq!(mine, row(1, 6, "a"));
         assert!(table.is_member(node(1)));
+    }
+
+    #[test]
+    fn forgetting_a_node_wins_against_giving_it_up() {
+        let mut given_up = table([row(1, 5, "a"), row(2, 1, "a")]);
+        assert!(given_up.give_up(node(1)) && given_up.row(node(1)).unwrap().is_given_up());
+        let mut forgotten = given_up.clone();
+        assert!(forgotten.depart(node(1)) && !forgotten.depart(node(1)) && !forgotten.give_up(node(1)));
+        given_up.merge(forgotten.rows().cloned());
+        assert!(!given_up.row(node(1)).unwrap().is_expected());
+        let mut mine = row(1, 5, "a");
+        uphold(&mut given_up, &mut mine, 9);
+        assert_eq!(mine, row(1, 6, "a"), "the node returns with its disk");
     }
 
     #[test]

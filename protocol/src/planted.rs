@@ -68,11 +68,13 @@ pub enum Bug {
     EvictedByOne,
     /// Counts copies against a budget as soon as a change of the placement has moved them.
     MoveUnannounced,
+    /// Calls answers complete without a node that was given up.
+    GivenUpIgnored,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 31] = [
+    pub const ALL: [Bug; 32] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -104,6 +106,7 @@ impl Bug {
         Bug::ScanUnchecked,
         Bug::EvictedByOne,
         Bug::MoveUnannounced,
+        Bug::GivenUpIgnored,
     ];
 }
 

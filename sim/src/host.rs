@@ -1,7 +1,7 @@
 //! A simulated host. It runs the state machine of one node and performs its outputs as `node/src/shell` does in
 //! production.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::config::Config;
@@ -46,13 +46,15 @@ pub struct Host {
     /// Message versions that the running release speaks. Those in `config` apply from the next start.
     pub versions: Versions,
     /// Whether other nodes know that the host is running. Becomes false when the host stops cleanly, leaves, loses its
-    /// disk or is considered departed. Becomes true again when an established node has heard from it.
+    /// disk or is forgotten. Becomes true again when an established node has heard from it.
     pub is_established: bool,
     /// Incarnation (version number) of the host's member row at its last start. A node that has this row or a newer one
     /// knows that the host is running.
     pub start_incarnation: u64,
     /// Whether the host was told to shut down.
     pub is_stopping: bool,
+    /// The incarnations in which the host has declared a clean stop.
+    pub(crate) clean_incarnations: BTreeSet<u64>,
     /// Whether the host has left the mesh since its last start.
     pub has_left: bool,
     /// Events of the state machine that the simulation has not handled yet.
@@ -177,6 +179,7 @@ impl Host {
             is_established: false,
             start_incarnation: 0,
             is_stopping: false,
+            clean_incarnations: BTreeSet::new(),
             has_left: false,
             events: Vec::new(),
             crash_point: None,

@@ -123,6 +123,7 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
             !from.is_empty() && !to.is_empty()
         }
         Fault::HealAll | Fault::Loss { .. } | Fault::SetCopies { .. } => true,
+        Fault::Replace { node, lost } => *node < count && *lost < count,
         Fault::SlowNode { node, .. }
         | Fault::Pause { node, .. }
         | Fault::SlowDisk { node, .. }

@@ -356,6 +356,13 @@ pub enum Fault {
         /// The lost node.
         node: u16,
     },
+    /// Lets a running node take over the place of a lost one, as `logmesh run --replace` does.
+    Replace {
+        /// The running node.
+        node: u16,
+        /// The lost node.
+        lost: u16,
+    },
     /// Shuts a node down cleanly.
     Stop {
         /// The node.

@@ -14,6 +14,8 @@ use logmesh_sim::world::{World, node};
 
 #[path = "stories/budgets.rs"]
 mod budgets;
+#[path = "stories/departures.rs"]
+mod departures;
 #[path = "stories/policies.rs"]
 mod policies;
 #[path = "stories/queries.rs"]

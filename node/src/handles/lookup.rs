@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::replica::{MemberState, MemberStatus, Replica};
+use logmesh_protocol::replica::Replica;
 use thiserror::Error;
 
 use super::Seen;
 
 /// The members of the mesh, for a search by name or id.
 pub(crate) struct Members {
-    /// The names of all nodes that have not left or departed. A name is empty if it is unknown.
+    /// The names of all members, and of nodes that were given up. A name is empty if it is unknown.
     names: BTreeMap<NodeId, String>,
     departed: Vec<NodeId>,
 }
@@ -18,8 +18,7 @@ pub(crate) struct Members {
 impl Members {
     /// Returns the members that `replica` knows, with the names that their nodes have announced.
     pub(crate) fn of(replica: &Replica, seen: &Seen) -> Self {
-        let is_member = |member: &MemberStatus| !matches!(member.state, MemberState::Departed | MemberState::Left);
-        let (members, departed): (Vec<_>, Vec<_>) = replica.members().into_iter().partition(is_member);
+        let (members, departed): (Vec<_>, Vec<_>) = replica.members_table().rows().partition(|row| row.is_expected());
         let name_of = |node: &NodeId| seen.names.get(node).cloned().unwrap_or_default();
         Self {
             names: members.into_iter().map(|member| (member.node, name_of(&member.node))).collect(),

@@ -25,6 +25,7 @@ fn to_json(missing: &MissingFrom) -> Value {
         Reason::Refused => ("refused", None),
         Reason::OtherMembers => ("other_members", None),
         Reason::Unreadable => ("unreadable", None),
+        Reason::GivenUp => ("given_up", None),
     };
     json!({
         "node": missing.node.to_string(),

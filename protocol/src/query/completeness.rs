@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::{Known, Standing};
 use crate::id::NodeId;
+use crate::member::MemberRow;
 use crate::time::Timestamp;
 
 /// How complete an answer is.
@@ -96,6 +97,8 @@ pub enum Reason {
     OtherMembers,
     /// No node that answered has intact copies of some batches.
     Unreadable,
+    /// The node stayed away and is no longer a member, but it may still run and accept records.
+    GivenUp,
 }
 
 impl fmt::Display for MissingFrom {
@@ -108,6 +111,10 @@ impl fmt::Display for MissingFrom {
             Reason::Refused => write!(f, "this node does not talk to node {node}; `logmesh status` shows the reason")?,
             Reason::OtherMembers => return write!(f, "node {node} knows different members; query again in a moment"),
             Reason::Unreadable => write!(f, "no intact copy was found of some batches from node {node}")?,
+            Reason::GivenUp => write!(
+                f,
+                "node {node} was given up but may still accept records; if it is lost, run `logmesh forget {node}`"
+            )?,
         }
         if let Some(until) = self.included_until {
             write!(f, "; records that it acknowledged until {} are included", Utc(until))?;
@@ -134,7 +141,7 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
     let are_heads_enough = unanswered < copies && missing.is_empty() && known.losses == known.table.losses();
     for (node, reason) in &absent {
         let at_least_batches = missing.get(node).copied().unwrap_or(0);
-        let included_until = if are_heads_enough { heads_at(known, *node) } else { None };
+        let included_until = if are_heads_enough && *reason != Reason::GivenUp { heads_at(known, *node) } else { None };
         completeness.push(MissingFrom { node: *node, reason: *reason, included_until, at_least_batches });
     }
     for (node, _) in known.answers().filter(|(_, answer)| answer.members != known.table.digest()) {
@@ -148,15 +155,19 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
     completeness
 }
 
-/// Returns the nodes that did not answer and may have records that no other node has: members, and nodes that gossip
-/// knows but the member table does not have yet.
+/// Returns the nodes that did not answer and may have records that no other node has: members, nodes that were given
+/// up, and nodes that gossip knows but the member table does not have yet.
 fn absent(known: &Known<'_>) -> BTreeMap<NodeId, Reason> {
     let unlisted = known.standings.keys().copied().filter(|node| known.table.row(*node).is_none());
     let mut absent = BTreeMap::new();
-    for node in known.table.members().map(|row| row.node).chain(unlisted) {
+    let is_given_up = |node| known.table.row(node).is_some_and(MemberRow::is_given_up);
+    let expected =
+        known.table.rows().filter(|row| row.is_expected() && !(planted!(GivenUpIgnored) && row.is_given_up()));
+    for node in expected.map(|row| row.node).chain(unlisted) {
         let reason = match known.standings.get(&node) {
             Some(Standing::Answered(_)) => continue,
             Some(Standing::Refused(_)) => Reason::Refused,
+            Some(Standing::Away { .. }) | None if is_given_up(node) => Reason::GivenUp,
             // A node that has stopped cleanly can also be silent, because gossip considers it up for some more seconds.
             Some(Standing::Silent(_) | Standing::Away { .. }) | None if known.table.is_clean(node) => continue,
             Some(Standing::Silent(_)) => Reason::Silent,

@@ -6,7 +6,7 @@ use super::completeness::{Completeness, MissingFrom, Reason};
 use super::peers::Peers;
 use super::plan::{self, Known, OwnScan, SurveyAnswer};
 use crate::id::NodeId;
-use crate::member::MemberRow;
+use crate::member::{MemberRow, MemberTable};
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
 use crate::time::TimeRange;
@@ -134,9 +134,9 @@ impl Query {
         }
     }
 
-    /// Returns all members that are in the member table of the coordinator or of a node that answered.
-    pub fn members(&self) -> impl Iterator<Item = NodeId> {
-        self.peers.table.members().map(|row| row.node)
+    /// Returns the coordinator's member table, merged with those of the nodes that answered.
+    pub fn table(&self) -> &MemberTable {
+        &self.peers.table
     }
 
     /// Returns whether a node has not answered the current step yet.
@@ -225,7 +225,6 @@ const ATTEMPTS_MAX: u32 = 4;
 mod tests {
     use super::*;
     use crate::id::{Boot, JournalId};
-    use crate::member::MemberTable;
     use crate::merkle::Digest;
     use crate::query::SurveyRow;
     use crate::segment::Window;

@@ -134,25 +134,27 @@ pub struct OwnScan {
 /// possible.
 ///
 /// The answer is called complete if and only if
-/// - every known node has answered, or has stopped *cleanly* ([`MemberTable::is_clean`]),
+/// - every expected node has answered, or has stopped *cleanly* ([`MemberTable::is_clean`]),
 /// - every answer came with a member table equal to the coordinator's, and
 /// - every batch that is counted in heads or reported as damaged is assigned.
 ///
-/// **Why this suffices.** A node is *given up* when it is marked as departed. Take an acknowledged batch with at least
-/// one holder that was not given up. Among the members that hold the batch, let N be one that is running or, if none
+/// **Why this suffices.** A node is *lost* when it is marked as departed and is no longer
+/// [expected](crate::member::MemberRow::is_expected). Take an acknowledged batch with at least one holder that is not lost.
+///
+/// Among the members that hold the batch, let N be one that is running or, if none
 /// is, the one that stopped last. If N answers, it scans the batch as its origin, lists it, or reports it as damaged.
 /// If N does not answer, it has stopped cleanly, and at that moment another running node M had the batch. There are
 /// three cases, and all are impossible:
 /// - M still has the batch. Then M is running or stopped later than N, which contradicts the choice of N.
 /// - M has dropped the batch. Then all holders were up and had shown that they have it, so one of them stopped later
 ///   than N.
-/// - M was given up. This changes the losses, so N no longer counts as cleanly stopped.
+/// - M has departed. This changes the losses, so N no longer counts as cleanly stopped.
 ///
 /// **What the proof requires of the nodes:**
 /// - Member tables are exchanged whole, in one message.
 /// - A node stops cleanly only if nothing that it should hold is damaged, and if running nodes hold all its batches and
 ///   have taken over its member table with its own clean row.
-/// - A node that had stopped cleanly, was given up or remembers no earlier start is not *established*. It acknowledges
+/// - A node that had stopped cleanly, was lost or remembers no earlier start is not *established*. It acknowledges
 ///   nothing until an established node has its new row, even if it restarts again in the meantime. Then it is
 ///   established too. Otherwise, it could acknowledge records in isolation while the others believe that it is stopped,
 ///   or do not know it. The first node of a mesh must accept records alone, so for these records "complete" holds only
@@ -162,8 +164,8 @@ pub struct OwnScan {
 /// - A node that scans its own segments checks after the scan that it still has everything that it wrote since
 ///   [`OwnScan::since`].
 /// - Quarantined batches are reported as damaged, also after restarts, until they are repaired or expire.
-/// - Only nodes that are down are given up. A node that is merely cut off would continue to acknowledge records, and
-///   the others would not ask for them.
+/// - Operators forget only nodes that are down. A node that is merely cut off continues to acknowledge records, so one that
+///   the mesh gives up by itself stays expected.
 /// - A node that was given seeds but has not reached any of them coordinates no queries.
 pub(super) fn assign(known: &Known<'_>) -> Assignment {
     let mut assignment = Assignment::default();

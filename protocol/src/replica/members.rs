@@ -140,25 +140,35 @@ impl Members {
         self.on_table_changed(context)
     }
 
-    /// Removes a lost member from the mesh.
-    pub(super) fn forget(&mut self, context: &mut Context, node: NodeId) -> TableChange {
-        if node == context.id || !self.table.depart(node) {
+    /// Removes a node from the mesh with `remove`, which returns whether it has changed the table.
+    pub(super) fn remove(
+        &mut self,
+        context: &mut Context,
+        node: NodeId,
+        remove: fn(&mut MemberTable, NodeId) -> bool,
+    ) -> TableChange {
+        let was_member = self.table.is_member(node);
+        if node == context.id || !remove(&mut self.table, node) {
             return TableChange::None;
         }
-        self.on_departed(context, node);
+        if was_member {
+            self.on_departed(context, node);
+        }
         self.on_table_changed(context)
     }
 
     /// Takes over the place of a lost member, and marks that member as departed. A repeated call does nothing.
     pub(super) fn replace(&mut self, context: &mut Context, lost: NodeId) -> TableChange {
         let has_place = |row: &MemberRow| row.place_key == self.mine.place_key;
-        if !self.table.is_member(lost) || self.table.row(lost).is_none_or(has_place) {
+        if self.table.row(lost).is_none_or(|row| !row.is_expected() || has_place(row)) {
             return TableChange::None;
+        }
+        if self.table.is_member(lost) {
+            self.on_departed(context, lost);
         }
         self.table.replace(&mut self.mine, lost);
         self.mine.incarnation += 1;
         self.is_known = false;
-        self.on_departed(context, lost);
         self.on_table_changed(context)
     }
 

@@ -7,7 +7,7 @@ use super::Replica;
 use super::interface::{Announcement, Peer};
 use super::members::{Change, TableChange};
 use crate::id::NodeId;
-use crate::member::{MemberRow, MemberState};
+use crate::member::{MemberRow, MemberState, MemberTable};
 use crate::message::Message;
 
 impl Replica {
@@ -103,7 +103,7 @@ impl Replica {
     }
 
     pub(super) fn forget(&mut self, node: NodeId) {
-        let change = self.members.forget(&mut self.context, node);
+        let change = self.members.remove(&mut self.context, node, MemberTable::depart);
         self.on_table_changed(change);
     }
 
@@ -141,7 +141,8 @@ impl Replica {
 
     pub(super) fn tick_members(&mut self) {
         for node in self.members.find_departed(&self.context) {
-            self.forget(node);
+            let change = self.members.remove(&mut self.context, node, MemberTable::give_up);
+            self.on_table_changed(change);
         }
         if self.members.tidy(&self.context) {
             self.rounds.forget_departed(&self.members);

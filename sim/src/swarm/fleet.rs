@@ -1,4 +1,5 @@
-//! Adds what happens to a fleet of hosts to a simulation: they get other zones and weights while a disk budget applies.
+//! Adds what happens to a fleet of hosts to a simulation: they get other zones and weights while a disk budget applies, and
+//! stay away until they depart.
 
 use std::time::Duration;
 
@@ -25,6 +26,9 @@ pub(super) fn add(plan: &mut Plan) {
         let faults = [Fault::Relocate { node, zone, weight }, Fault::Crash { node }, Fault::Start { node }];
         plan.spec.timeline.extend(faults.map(|fault| (at, fault)));
     }
+    if rng.random_bool(0.6) {
+        stay_away(plan, &mut rng);
+    }
 }
 
 /// Adds a class with a budget that nodes exceed with their copies for others rather than with their own batches.
@@ -34,6 +38,25 @@ fn fill_budget(plan: &mut Plan, rng: &mut ChaCha8Rng) {
     plan.spec.timeline.push((from, Fault::DefineClass { node: 0, name: "fleet", terms }));
     plan.spec.loads = vec![Load { from, until, late: (900, 8), ..Load::default() }];
     plan.spec.config.shorter_retention_after *= 2;
+}
+
+/// Shortens `depart_after`, and cuts off, crashes or stops some hosts for longer than that.
+fn stay_away(plan: &mut Plan, rng: &mut ChaCha8Rng) {
+    let (count, period) = (plan.spec.nodes.len() as u16, Duration::from_secs(rng.random_range(20..30)));
+    plan.spec.config.depart_after = period;
+    for _ in 0..rng.random_range(1..=4) {
+        let (at, node) = (moment(plan, rng), rng.random_range(0..count));
+        let fault = match rng.random_range(0..4) {
+            0 => Fault::Crash { node },
+            1 => Fault::Stop { node },
+            _ => Fault::Cut { from: vec![node], to: (0..count).collect(), both_ways: true },
+        };
+        let ends_it = |other: &Fault| *other == Fault::HealAll || *other == Fault::Start { node };
+        plan.spec.timeline.retain(|(then, other)| !(at..at + 2 * period).contains(then) || !ends_it(other));
+        plan.spec.timeline.push((at, fault));
+    }
+    plan.healed_at += 2 * period;
+    plan.spec.loads.iter_mut().for_each(|load| load.until = load.until.map(|until| until + 2 * period));
 }
 
 fn moment(plan: &Plan, rng: &mut ChaCha8Rng) -> Duration {

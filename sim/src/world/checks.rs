@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::member::MemberState;
+use logmesh_protocol::member::{MemberRow, MemberState};
 use logmesh_protocol::segment::{SegmentId, Window};
 
 use super::{ScheduledEvent, World, slot_of};
@@ -64,6 +64,11 @@ impl World {
         self.check_removals();
     }
 
+    /// Returns whether a row describes a host after it has declared a clean stop.
+    pub(super) fn has_stopped_as(&self, row: &MemberRow) -> bool {
+        self.hosts[&row.node].clean_incarnations.contains(&row.incarnation)
+    }
+
     /// Checks that no queue or table exceeds its limit.
     fn check_bounds(&mut self) {
         let running = self.hosts.values().filter_map(|host| host.replica.as_ref());
@@ -76,13 +81,15 @@ impl World {
     }
 
     /// Checks that placement does not depend on which nodes are up. The member table alone determines the holders, and
-    /// nodes leave the table only if an operator removes them.
+    /// nodes leave the table only if an operator removes them, or after `depart_after`.
     fn check_placement(&mut self) {
+        // Clocks drift by less than one percent.
+        let may_depart = self.age() >= self.spec.config.depart_after * 99 / 100;
         let mut broken = None;
         for replica in self.hosts.values().filter_map(|host| host.replica.as_ref()) {
             let table = replica.members_table();
             let gone = table.rows().find(|row| !row.state.is_member() && !self.removal_requested.contains(&row.node));
-            if let Some(row) = gone {
+            if let Some(row) = gone.filter(|_| !may_depart) {
                 broken = Some(format!(
                     "liveness never moves placement: {:?} considers {:?} {:?}",
                     replica.id(),

@@ -78,6 +78,10 @@ impl World {
             }
             Fault::Stop { node } => self.send_input(node, Input::Stop),
             Fault::Forget { node } => self.forget_at_any(node),
+            Fault::Replace { node: index, lost } => {
+                self.removal_requested.insert(node(lost));
+                self.send_input(index, Input::Replace(node(lost)));
+            }
             Fault::Delete { node } => self.delete(node),
             Fault::Policy { node, key, removes } => self.change_policy(node, key, removes),
             Fault::DefineClass { node, name, terms } => self.define_class(node, name, terms),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use logmesh_protocol::codec::DecodeError;
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::message::{self, Message};
-use logmesh_protocol::replica::{Event, Input, Output};
+use logmesh_protocol::replica::{Event, Input, Output, Replica};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::Instant;
 use logmesh_protocol::version::Versions;
@@ -107,6 +107,9 @@ impl World {
         let mut actions = std::mem::take(&mut self.actions);
         let host = &mut self.hosts[&id];
         host.poll_actions(nanos, &mut actions);
+        if let Some(row) = host.replica.as_ref().map(Replica::row).filter(|row| row.clean.is_some()) {
+            host.clean_incarnations.insert(row.incarnation);
+        }
         for event in std::mem::take(&mut host.events) {
             self.note(|| format!("{id:?} {event:?}"));
             match event {
@@ -121,13 +124,7 @@ impl World {
                     let host = &mut self.hosts[&id];
                     host.exempt_until = host.exempt_until.max(self.nanos);
                 }
-                // The other nodes assume that a departed node is down. If it is still running, they do not know this
-                // until one of them hears from it.
-                Event::Departed(other) => {
-                    self.budgets.on_moved(self.nanos);
-                    self.hosts.get_mut(&other).into_iter().for_each(|other| other.is_established = false);
-                    self.has_unestablished = true;
-                }
+                Event::Departed(other) => self.on_departed(other),
                 _ => {}
             }
         }
@@ -147,6 +144,15 @@ impl World {
             host.wake = Some(at);
             let wait = Duration::from_nanos(host.clock.until(nanos, at));
             self.schedule(wait, ScheduledEvent::Wake { slot: slot_of(id), at });
+        }
+    }
+
+    fn on_departed(&mut self, id: NodeId) {
+        self.budgets.on_moved(self.nanos);
+        // The other nodes believe an operator who says that a node is down. If it is still running, they do not know this
+        // until one of them hears from it.
+        if let Some(host) = self.hosts.get_mut(&id).filter(|_| self.removal_requested.contains(&id)) {
+            (host.is_established, self.has_unestablished) = (false, true);
         }
     }
 

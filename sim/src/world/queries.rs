@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_protocol::id::{Boot, NodeId};
+use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{Completeness, LocalScan, Peers, Query, Reason, ScanOrder, Selection, Step, SurveyRow};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::{SegmentId, Window};
@@ -298,7 +299,12 @@ impl World {
     }
 
     fn judge(&mut self, pending: &PendingQuery, completeness: &Completeness) -> bool {
-        let remembered: BTreeSet<NodeId> = pending.query.members().collect();
+        // Only an operator or a clean stop excuses a node. One that the mesh has given up may still accept records.
+        let is_excused = |row: &MemberRow| {
+            !row.state.is_member() && (self.removal_requested.contains(&row.node) || self.has_stopped_as(row))
+        };
+        let remembered = pending.query.table().rows().filter(|row| !is_excused(row));
+        let remembered: BTreeSet<NodeId> = remembered.map(|row| row.node).collect();
         // Batches that expired since the survey need not be in the answer.
         self.expire();
         let before = self.oracle.broken.len();

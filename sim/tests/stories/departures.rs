@@ -1,0 +1,60 @@
+//! Members that stay away depart, and answers say what may be missing without them.
+
+use logmesh_protocol::config::Config;
+use logmesh_sim::spec::Fault;
+use logmesh_sim::world::{World, node};
+
+use super::{assert_promises_kept, replica, run_checked, secs, write};
+
+#[test]
+fn answers_are_incomplete_while_a_node_that_was_given_up_may_accept_records() {
+    let mut world = mesh(3);
+    world.partition(&[0, 1], &[2]);
+    world.run_for(secs(PERIOD + 20));
+    assert_eq!(members(&world), 2);
+    write(&mut world, &[2], 5);
+    assert!(!world.query(0) && !world.query(1));
+    let disk = replica(&world, 2).row().disk;
+    world.network.heal();
+    run_checked(&mut world, 20);
+    assert!(members(&world) == 3 && world.query(0));
+    assert_eq!(replica(&world, 2).row().disk, disk, "it has lost nothing");
+    assert_promises_kept(world);
+}
+
+#[test]
+fn forgetting_or_replacing_a_node_that_was_given_up_makes_answers_complete() {
+    for is_replaced in [false, true] {
+        let mut world = mesh(4);
+        world.crash(3);
+        world.run_for(secs(PERIOD + 20));
+        assert!(members(&world) == 3 && !world.query(1));
+        if is_replaced {
+            world.join(4);
+            world.run_for(secs(5));
+            world.inject(&Fault::Replace { node: 4, lost: 3 });
+            assert_eq!(replica(&world, 4).row().place_key, node(3));
+        } else {
+            world.inject(&Fault::Forget { node: 3 });
+        }
+        run_checked(&mut world, 10);
+        assert!((0..3).all(|index| world.query(index)));
+        assert_promises_kept(world);
+    }
+}
+
+/// Returns a mesh with 40 batches.
+fn mesh(count: u16) -> World {
+    let mut world = World::new(1, count, &Config { depart_after: secs(PERIOD), ..World::fast_config() });
+    world.run_for(secs(3));
+    write(&mut world, &Vec::from_iter(0..count), 40);
+    world
+}
+
+/// Returns the number of members according to the first host.
+fn members(world: &World) -> usize {
+    replica(world, 0).members_table().members().count()
+}
+
+/// `depart_after` in seconds.
+const PERIOD: u64 = 100;
