@@ -70,11 +70,13 @@ pub enum Bug {
     MoveUnannounced,
     /// Calls answers complete without a node that was given up.
     GivenUpIgnored,
+    /// Forgets at a restart how long members have been away.
+    AbsenceForgotten,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 32] = [
+    pub const ALL: [Bug; 33] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -107,6 +109,7 @@ impl Bug {
         Bug::EvictedByOne,
         Bug::MoveUnannounced,
         Bug::GivenUpIgnored,
+        Bug::AbsenceForgotten,
     ];
 }
 

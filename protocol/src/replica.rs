@@ -17,7 +17,7 @@ use self::disk::Disk;
 use self::expiry::Expiry;
 use self::fetch::Fetches;
 use self::journal::Journal;
-use self::members::Members;
+use self::members::{Absences, Members};
 use self::missing::Missing;
 use self::persistence::Persistence;
 use self::policies::Policies;
@@ -138,7 +138,7 @@ impl Replica {
         context.classes = Classes::recovered(&found.classes, policies.table());
         // If the saved state is unreadable, the node joins as a new member and gets the member table from the others.
         let mut state = State::decode(&found.state).unwrap_or_default().of(id);
-        let members = Members::recovered(&context, &mut state);
+        let members = Members::recovered(&context, &mut state, Absences::recovered(&found.absences));
         let mut segments = Segments::recovered(found.segments);
         segments.remember_quarantined(state.quarantined);
         Self {

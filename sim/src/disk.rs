@@ -39,6 +39,8 @@ pub struct Disk {
     pub classes: Bytes,
     /// The persisted placement by which budgets count.
     pub share: Bytes,
+    /// The persisted times for which members have been away.
+    pub absences: Bytes,
     /// Whether the disk has no space for batches. Other values can still be written.
     pub is_full: bool,
     /// Whether reads fail, although the data is intact.
@@ -124,6 +126,7 @@ impl Disk {
             Persistent::Policies(shard) => _ = self.policies.insert(shard, value.bytes.clone()),
             Persistent::Classes => self.classes = value.bytes.clone(),
             Persistent::Share => self.share = value.bytes.clone(),
+            Persistent::Absences => self.absences = value.bytes.clone(),
             Persistent::Deletions => self.deletions = value.bytes.clone(),
         }
         Ok(())
@@ -338,6 +341,7 @@ impl Disk {
             has_lost_deletions: false,
             classes: self.classes.clone(),
             share: self.share.clone(),
+            absences: self.absences.clone(),
             policies: self.policies.values().cloned().collect(),
             segments: segments.collect(),
         }

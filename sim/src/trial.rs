@@ -14,6 +14,8 @@ use crate::spec::{DiskQuality, Fault};
 use crate::swarm::Plan;
 use crate::world::World;
 
+mod departures;
+
 /// Result of a simulation.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
@@ -92,6 +94,9 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
     let rots = plan.spec.timeline.iter().any(|(_, fault)| matches!(fault, Fault::FlipBits { .. }));
     if rots && plan.spec.seed.is_multiple_of(SCRUB_CHECKED_EVERY) {
         check_scrub(plan, world)?;
+    }
+    if plan.spec.config.depart_after <= DEPARTURES_CHECKED_MAX {
+        departures::check(world, plan.spec.config.depart_after)?;
     }
     Ok(took)
 }
@@ -239,6 +244,8 @@ const IDLE_BYTES_PER_SECOND: u64 = 1_000;
 const SCRUB_CHECKED_EVERY: u64 = 4;
 /// Scrub time per segment, including the pause after it.
 const SCRUB_TIME_PER_SEGMENT: Duration = Duration::from_secs(2);
+/// Departures are checked only if `depart_after` is at most this long.
+const DEPARTURES_CHECKED_MAX: Duration = Duration::from_secs(60);
 const GOSSIP_DELAY: Duration = Duration::from_secs(5);
 const STOP_SLACK: Duration = Duration::from_secs(5);
 /// Maximum number of nodes that are queried after convergence.

@@ -10,7 +10,7 @@ use logmesh_sim::catch::catch;
 use logmesh_sim::swarm::{FLEET_SEEDS_FROM, POLICY_SEEDS_FROM};
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 32] = [
+const FROM: [(Bug, u64); 33] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -43,6 +43,7 @@ const FROM: [(Bug, u64); 32] = [
     (Bug::EvictedByOne, FLEET_SEEDS_FROM),
     (Bug::MoveUnannounced, FLEET_SEEDS_FROM),
     (Bug::GivenUpIgnored, FLEET_SEEDS_FROM),
+    (Bug::AbsenceForgotten, FLEET_SEEDS_FROM),
 ];
 
 #[test]

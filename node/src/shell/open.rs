@@ -45,6 +45,7 @@ pub(super) fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunEr
         policies: remembered.policies,
         classes: remembered.classes.into(),
         share: remembered.share.into(),
+        absences: remembered.absences.into(),
         segments: segments.collect(),
     };
     let settings = store.setting(SETTINGS_KEY).map_err(|error| RunError::Read(error.to_string()))?;

@@ -32,6 +32,8 @@ pub(super) struct Remembered {
     pub(super) classes: Vec<u8>,
     /// The placement by which budgets count. If it was damaged, the present one counts.
     pub(super) share: Vec<u8>,
+    /// How long members have been away. If this was damaged, their absences begin again.
+    pub(super) absences: Vec<u8>,
 }
 
 /// Reads all parts of the state. Fails if the disk cannot be read: the saved state may be intact, so the node must not
@@ -67,7 +69,8 @@ pub(super) fn read(store: &Store, data: &Path) -> Result<Remembered, RunError> {
     }
     let (classes, _) = take(store, data, Persistent::Classes)?;
     let (share, _) = take(store, data, Persistent::Share)?;
-    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes, share })
+    let (absences, _) = take(store, data, Persistent::Absences)?;
+    Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes, share, absences })
 }
 
 /// Returns the saved bytes, and whether they were damaged. Moves damaged bytes to a file and returns an empty vector in
@@ -101,6 +104,7 @@ pub(super) fn key_of(what: Persistent) -> String {
         Persistent::Deletions => DELETIONS_KEY.to_owned(),
         Persistent::Classes => "classes".to_owned(),
         Persistent::Share => "share".to_owned(),
+        Persistent::Absences => "absences".to_owned(),
         Persistent::Policies(shard) => format!("policies-{shard}"),
     }
 }

@@ -135,6 +135,7 @@ mod tests {
     use crate::member::MemberRow;
     use crate::replica::context::Context;
     use crate::replica::interface::{Announcement, Peer};
+    use crate::replica::members::Absences;
     use crate::replica::state::State;
 
     fn boot(number: u8) -> Boot {
@@ -146,7 +147,7 @@ mod tests {
         let (me, peer) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
         let mut context = Context::new(me, boot(1), Config::default(), 1);
         let rows = vec![MemberRow::joining(peer, 1, boot(1), String::new(), 1)];
-        let mut members = Members::recovered(&context, &mut State { rows, ..State::default() });
+        let mut members = Members::recovered(&context, &mut State { rows, ..State::default() }, Absences::default());
         let mut hear = |members: &mut Members, number| {
             let said = Arc::new(Announcement::default());
             members.hear(&mut context, peer, Peer { live: true, boot: boot(number), said });

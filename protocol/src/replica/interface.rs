@@ -299,6 +299,8 @@ pub enum Persistent {
     Classes,
     /// [`Recovered::share`].
     Share,
+    /// [`Recovered::absences`].
+    Absences,
 }
 
 /// Whether a node's store can write.
@@ -443,6 +445,8 @@ pub struct Recovered {
     pub classes: Bytes,
     /// The last durable [`Persistent::Share`]: the placement by which budgets count.
     pub share: Bytes,
+    /// The last durable [`Persistent::Absences`]: how long members have been away.
+    pub absences: Bytes,
     /// All segments in the store.
     pub segments: Vec<RecoveredSegment>,
 }

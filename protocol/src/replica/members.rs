@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 
+pub(super) use self::absences::Absences;
 use self::departures::Departures;
 pub(super) use self::peer::{Change, PeerState};
 use super::context::{Context, Timer};
@@ -19,6 +20,7 @@ use crate::query::Heads;
 use crate::segment::{Class, SegmentId};
 use crate::time::{Instant, Timestamp};
 
+mod absences;
 mod departures;
 mod exchange;
 mod heads;
@@ -68,7 +70,7 @@ pub(super) enum TableChange {
 
 impl Members {
     /// Restores the persisted state. [`Members::begin`] completes it.
-    pub(super) fn recovered(context: &Context, state: &mut State) -> Self {
+    pub(super) fn recovered(context: &Context, state: &mut State, absences: Absences) -> Self {
         let config = &context.config;
         let fresh = || MemberRow::joining(context.id, 0, context.boot, config.zone.clone(), config.weight);
         let mut table = MemberTable::new();
@@ -88,7 +90,7 @@ impl Members {
             unable: BTreeSet::new(),
             differing: BTreeSet::new(),
             liveness_changed_at: Instant::default(),
-            departures: Departures::default(),
+            departures: Departures::new(absences),
             places: Vec::new(),
             placement_epoch: 0,
             recovered_heads: heads.map(|(node, (at, counts))| (node, Heads { at, counts })).collect(),
@@ -219,7 +221,7 @@ impl Members {
     }
 
     fn on_departed(&mut self, context: &mut Context, node: NodeId) {
-        self.departures.note(node, context.now.instant);
+        self.departures.note(node);
         context.event(Event::Departed(node));
     }
 }

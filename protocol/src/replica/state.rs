@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::classes::Classes;
 use super::expiry::Expiry;
 use super::interface::{Persistent, Recovered};
+use super::members::Absences;
 use super::share::Share;
 use crate::codec::{self, DecodeError};
 use crate::deletion::DeletionTable;
@@ -69,6 +70,7 @@ impl Persistent {
             Self::Policies(_) => PolicyTable::decode_shard(bytes).is_ok(),
             Self::Classes => Classes::decodes(bytes),
             Self::Share => Share::decodes(bytes),
+            Self::Absences => Absences::decodes(bytes),
             Self::Deletions => DeletionTable::decode(bytes).is_ok(),
         }
     }

@@ -43,6 +43,45 @@ fn forgetting_or_replacing_a_node_that_was_given_up_makes_answers_complete() {
     }
 }
 
+#[test]
+fn a_dead_host_departs_although_the_others_restart_twice_in_each_period() {
+    let mut world = mesh(4);
+    world.crash(3);
+    for expected in [4, 4, 3] {
+        world.run_for(secs(PERIOD * 2 / 5));
+        assert_eq!(members(&world), expected);
+        (0..3).for_each(|index| super::restart(&mut world, index));
+    }
+    run_checked(&mut world, 20);
+    assert_eq!((0..3).map(|index| world.host(index).disk.ids().count()).collect::<Vec<_>>(), [40; 3]);
+}
+
+#[test]
+fn an_absence_begins_again_if_the_member_ran_while_the_observers_were_down() {
+    let mut world = mesh(4);
+    world.crash(3);
+    world.run_for(secs(PERIOD - 10));
+    (0..2).for_each(|index| world.crash(index));
+    world.start(3);
+    world.run_for(secs(5));
+    world.crash(3);
+    (0..2).for_each(|index| world.start(index));
+    world.run_for(secs(PERIOD - 10));
+    assert_eq!(members(&world), 4);
+}
+
+#[test]
+fn restarts_do_not_renew_the_quota_of_departures() {
+    let mut world = mesh(6);
+    (4..6).for_each(|index| world.crash(index));
+    world.run_for(secs(PERIOD + 15));
+    (0..4).for_each(|index| super::restart(&mut world, index));
+    world.run_for(secs(PERIOD / 2));
+    assert_eq!(members(&world), 5);
+    world.run_for(secs(PERIOD / 2 + 15));
+    assert_eq!(members(&world), 4);
+}
+
 /// Returns a mesh with 40 batches.
 fn mesh(count: u16) -> World {
     let mut world = World::new(1, count, &Config { depart_after: secs(PERIOD), ..World::fast_config() });

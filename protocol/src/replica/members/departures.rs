@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Members;
+use super::{Absences, Members};
 use crate::id::NodeId;
 use crate::member;
 use crate::replica::context::Context;
@@ -15,13 +15,16 @@ pub(super) struct Departures {
     believed: Vec<NodeId>,
     /// Members that other nodes consider departed, and when each node said so.
     opinions: BTreeMap<NodeId, (Instant, BTreeSet<NodeId>)>,
-    /// The members that departed within the last `depart_after`.
-    recent: BTreeMap<NodeId, Instant>,
+    absences: Absences,
 }
 
 impl Departures {
-    pub(super) fn note(&mut self, node: NodeId, now: Instant) {
-        self.recent.insert(node, now);
+    pub(super) fn new(absences: Absences) -> Self {
+        Self { absences, ..Self::default() }
+    }
+
+    pub(super) fn note(&mut self, node: NodeId) {
+        self.absences.note_departed(node);
     }
 }
 
@@ -45,17 +48,17 @@ impl Members {
     }
 
     /// Returns the members that must be removed now, because this node and enough others consider them departed.
-    pub(in crate::replica) fn find_departed(&mut self, context: &Context) -> Vec<NodeId> {
+    pub(in crate::replica) fn find_departed(&mut self, context: &mut Context) -> Vec<NodeId> {
         let (now, depart_after) = (context.now.instant, context.config.depart_after);
         // Opinions arrive with repair rounds, which visit one member after the other. So an opinion stays valid for
         // about two cycles through all members.
         let lately = context.config.repair_interval * (2 * self.peers.len() as u32 + 2);
-        let away = self.unable.iter().filter_map(|node| Some((*node, self.peers.get(node)?)));
-        let away = away.filter(|(node, peer)| !peer.live && self.table.is_member(*node));
+        let away = self.unable.iter().filter_map(|node| Some((self.table.row(*node)?, self.peers.get(node)?)));
+        let away = away.filter(|(row, peer)| !peer.live && row.state.is_member());
         let departures = &mut self.departures;
-        departures.believed = member::overdue(away.map(|(node, peer)| (node, now.since(peer.since))), depart_after);
+        departures.absences.count(context, away.map(|(row, peer)| (row, peer.since)));
+        departures.believed = member::overdue(departures.absences.away(context), depart_after);
         departures.opinions.retain(|node, (at, _)| now.since(*at) < lately && self.table.is_member(*node));
-        departures.recent.retain(|_, at| now.since(*at) < depart_after);
         if departures.believed.is_empty() {
             return Vec::new();
         }
@@ -63,8 +66,12 @@ impl Members {
         for node in departures.opinions.values().flat_map(|(_, departed)| departed) {
             counts.entry(*node).and_modify(|count| *count += 1);
         }
-        let recent = departures.recent.keys().copied().collect();
+        let recent = departures.absences.recently_departed();
         member::departures(&self.table, &departures.believed, &counts, &recent)
+    }
+
+    pub(in crate::replica) fn on_absences_persisted(&mut self, context: &Context, is_durable: bool) {
+        self.departures.absences.on_persisted(context, is_durable);
     }
 
     /// Returns the number of other members whose opinions are kept, and the maximum.
