@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 
 pub mod departure;
 
-pub use self::departure::{departures, overdue};
+pub use self::departure::{Observed, departures, overdue};
 
 /// The row of one member. Of two rows for the same member, the one with the higher incarnation wins. If the
 /// incarnations are equal, the row with the later state wins. If the states are equal too, the other fields decide.
@@ -70,6 +70,11 @@ impl MemberRow {
         self.state == MemberState::Departed && self.clean == Some(GIVEN_UP)
     }
 
+    /// Returns whether the node is a member that has stopped cleanly, even if something was lost since.
+    pub fn is_stopped(&self) -> bool {
+        self.state.is_member() && self.clean.is_some()
+    }
+
     /// Returns whether the node may accept records, so that answers need it: it is a member or was given up.
     pub fn is_expected(&self) -> bool {
         self.state.is_member() || self.is_given_up()
@@ -103,7 +108,7 @@ pub enum MemberState {
     Joined,
     /// The node is leaving. It is no longer a holder, but other nodes can still fetch its data.
     Leaving,
-    /// The node has left. Other nodes hold all copies of its data.
+    /// The node has left, or has stopped cleanly and stayed away. Other nodes hold its data.
     Left,
     /// The node was removed by an operator or by the [departure rules](departures). Data that only this node held is
     /// lost unless the node returns.
@@ -294,9 +299,13 @@ impl MemberTable {
     /// Removes a member that has stayed away. Returns whether it was a member.
     pub fn give_up(&mut self, node: NodeId) -> bool {
         let Some(row) = self.rows.get(&node).filter(|row| row.state.is_member()) else { return false };
-        // A node that has stopped cleanly accepts no records.
-        let clean = row.clean.or(Some(GIVEN_UP));
-        !self.merge([MemberRow { state: MemberState::Departed, clean, ..row.clone() }]).is_empty()
+        // A node that has stopped cleanly accepts no records, and has handed over its data. It must not count as a loss,
+        // which would make answers incomplete without the other stopped nodes.
+        let removed = match row.is_stopped() {
+            true => MemberRow { state: MemberState::Left, ..row.clone() },
+            false => MemberRow { state: MemberState::Departed, clean: Some(GIVEN_UP), ..row.clone() },
+        };
+        !self.merge([removed]).is_empty()
     }
 
     /// Lets the node of `mine` take over the segments that placement assigned to `old`, and marks `old` as departed.

@@ -72,11 +72,13 @@ pub enum Bug {
     GivenUpIgnored,
     /// Forgets at a restart how long members have been away.
     AbsenceForgotten,
+    /// Keeps members that have stopped cleanly forever.
+    StoppedStay,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 33] = [
+    pub const ALL: [Bug; 34] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -110,6 +112,7 @@ impl Bug {
         Bug::MoveUnannounced,
         Bug::GivenUpIgnored,
         Bug::AbsenceForgotten,
+        Bug::StoppedStay,
     ];
 }
 

@@ -192,6 +192,7 @@ impl Replica {
             Input::Dropped { segment, is_gone } => self.segments.on_dropped(&self.context, segment, is_gone),
             Input::Persisted { what, outcome } => self.on_persisted(what, outcome),
             Input::Measured { segment, batches, bytes } => self.on_measured(&segment, batches, bytes),
+            Input::Room { percent } => self.members.note_room(percent),
             Input::Forget(node) => self.forget(node),
             Input::Replace(node) => self.replace(node),
             Input::Configure(settings) => self.configure(&settings),

@@ -118,4 +118,5 @@ const FIXED: &[(u64, &str)] = &[
     (350_012_434, "a node stopped cleanly because of a confirmation from a disk that had been lost since"),
     (1_000_000_000_243, "simulator: it expected a new node to accept records that were too old by its fast clock"),
     (350_093_398, "a new node with a fast clock forgot deletions that its peers had just told it"),
+    (2_000_000_000_031, "an answer relied on heads from before a stopped member departed with its copies"),
 ];

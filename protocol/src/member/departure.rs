@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::MemberTable;
+use super::{MemberRow, MemberState, MemberTable};
+use crate::codec;
 use crate::id::NodeId;
 
 /// Returns the members that have been away for at least `depart_after`. `away` lists, in order of ids, how long each
@@ -14,44 +15,90 @@ pub fn overdue(away: impl IntoIterator<Item = (NodeId, Duration)>, depart_after:
     away.into_iter().filter(|(_, away)| *away >= depart_after).map(|(node, _)| node).collect()
 }
 
-/// Returns the members that depart now. A member departs if it is [`overdue`] on this node and at least half of the
-/// members agree. `opinions` has the number of members that agree, including this node. Two limits apply:
+/// What a node has observed about absent members.
+#[derive(Clone, Copy, Debug)]
+pub struct Observed<'a> {
+    /// The members that are [`overdue`] on this node.
+    pub overdue: &'a [NodeId],
+    /// For each of them, the number of members that agree, including this node.
+    pub opinions: &'a BTreeMap<NodeId, usize>,
+    /// The members that departed within the last `depart_after`.
+    pub recent: &'a BTreeSet<NodeId>,
+    /// By how many percent the data can grow on the running member that has the least room.
+    pub room_percent: u32,
+}
+
+/// Returns the members that depart now. Only [`overdue`] members depart:
 ///
-/// - Within any period of `depart_after`, at most a tenth of the members can depart. In a mesh with fewer than ten
-///   members, one member can. `recent` has the members that departed within the last such period, according to this
-///   node.
-/// - If the mesh has several zones, the last member of a zone stays if the zone had two or more members when the period
-///   began.
+/// - A member that has stopped cleanly departs if the others have room for its share, and for the shares of those that
+///   departed within the last `depart_after`. It has said itself that it is down, so no other member must agree.
+/// - Any other member departs if at least half of the members agree, not counting those that have stopped cleanly. Within any
+///   period of `depart_after`, at most a tenth of the members can depart this way, but at least one.
+///
+/// If the mesh has several zones, the last member of a zone stays if the zone had two or more members when the period
+/// began.
 ///
 /// Members are considered in order of their ids, so that nodes that decide at the same time reach the same decision.
-pub fn departures(
-    table: &MemberTable,
-    overdue: &[NodeId],
-    opinions: &BTreeMap<NodeId, usize>,
-    recent: &BTreeSet<NodeId>,
-) -> Vec<NodeId> {
-    let recent: BTreeSet<NodeId> = recent.iter().copied().filter(|node| !table.is_member(*node)).collect();
-    let member_count = table.members().count();
-    let quota = ((member_count + recent.len()) / 10).max(1).saturating_sub(recent.len());
-    // The number of members in each zone: now, and when the period began.
-    let mut zones: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
-    for row in table.rows().filter(|row| row.state.is_member() || recent.contains(&row.node)) {
-        let (now, then) = zones.entry(&row.zone).or_default();
-        *now += usize::from(row.state.is_member());
-        *then += 1;
-    }
-    let one_zone = zones.len() < 2;
+/// Those that did not stop cleanly come first, because their data may lack copies.
+pub fn departures(table: &MemberTable, observed: &Observed<'_>) -> Vec<NodeId> {
+    let then = || table.rows().filter(|row| row.state.is_member() || observed.recent.contains(&row.node));
+    let lost = then().filter(|row| row.state == MemberState::Departed).count();
+    let mut quota = ((table.members().count() + lost) / 10).max(1).saturating_sub(lost);
+    let voters = table.members().filter(|row| !row.is_stopped()).count();
+    let weight = |row: &MemberRow| u64::from(row.weight);
+    let (weight_then, mut weight_now) = (then().map(weight).sum::<u64>(), table.members().map(weight).sum::<u64>());
+    let mut zones = Zones::of(then());
+    let mut overdue: Vec<_> = observed.overdue.iter().filter_map(|node| table.row(*node)).collect();
+    overdue.sort_by_key(|row| row.is_stopped());
     let mut departing = Vec::new();
-    for node in overdue.iter().copied() {
-        let Some(row) = table.row(node).filter(|row| row.state.is_member()) else { continue };
-        let agreed = opinions.get(&node).is_some_and(|count| 2 * count >= member_count);
-        let Some((now, then)) = zones.get_mut(row.zone.as_str()) else { continue };
-        if departing.len() < quota && agreed && (one_zone || *now > 1 || *then == 1) {
-            *now -= 1;
-            departing.push(node);
+    for row in overdue.into_iter().filter(|row| row.state.is_member()) {
+        let has_room = 100 * weight_then <= (weight_now - weight(row)) * (100 + u64::from(observed.room_percent));
+        let is_free = row.is_stopped() && has_room && !planted!(StoppedStay);
+        let is_agreed = observed.opinions.get(&row.node).is_some_and(|count| 2 * count >= voters);
+        let is_within_quota = is_agreed && quota > 0 && !row.is_stopped();
+        if (is_free || is_within_quota) && zones.remove(&row.zone) {
+            quota -= usize::from(!is_free);
+            weight_now -= weight(row);
+            departing.push(row.node);
         }
     }
     departing
+}
+
+impl MemberTable {
+    /// Returns a digest that changes whenever a segment may have lost a copy that no other node has replaced yet: with the
+    /// [losses](Self::losses), and when a stopped member leaves. Heads that were announced before are then incomplete.
+    pub fn lost_copies(&self) -> [u8; 16] {
+        let mut bytes = self.losses().to_vec();
+        for row in self.rows().filter(|row| row.state == MemberState::Left && row.clean.is_some()) {
+            bytes.extend_from_slice(row.node.as_bytes());
+            bytes.extend_from_slice(&row.incarnation.to_le_bytes());
+        }
+        codec::digest(&bytes)
+    }
+}
+
+/// The number of members in each zone: now, and when the period began.
+struct Zones<'a>(BTreeMap<&'a str, (usize, usize)>);
+
+impl<'a> Zones<'a> {
+    /// `rows` are the members at the beginning of the period.
+    fn of(rows: impl Iterator<Item = &'a MemberRow>) -> Self {
+        let mut zones: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
+        for row in rows {
+            let (now, then) = zones.entry(&row.zone).or_default();
+            *now += usize::from(row.state.is_member());
+            *then += 1;
+        }
+        Self(zones)
+    }
+
+    /// Removes a member of `zone`, unless it must stay. Returns whether it was removed.
+    fn remove(&mut self, zone: &str) -> bool {
+        let is_only = self.0.len() < 2;
+        let counts = self.0.get_mut(zone).filter(|(now, then)| is_only || *now > 1 || *then == 1);
+        counts.map(|(now, _)| *now -= 1).is_some()
+    }
 }
 
 #[cfg(test)]
@@ -61,7 +108,6 @@ mod tests {
 
     use super::*;
     use crate::id::Boot;
-    use crate::member::MemberRow;
 
     const DAY: Duration = Duration::from_secs(86_400);
 
@@ -92,7 +138,8 @@ mod tests {
             let overdue = overdue(away, DAY);
             let opinions = (0..40).map(|number| (node(number), votes[usize::from(number)])).collect();
             let count = table.members().count();
-            let departing = departures(&table, &overdue, &opinions, &recent);
+            let observed = Observed { overdue: &overdue, opinions: &opinions, recent: &recent, room_percent: 0 };
+            let departing = departures(&table, &observed);
             prop_assert!(departing.is_empty() || departing.len() + recent.len() <= (zones.len() / 10).max(1));
             for node in &departing {
                 prop_assert!(overdue.contains(node) && 2 * opinions[node] >= count && table.is_member(*node));
@@ -115,8 +162,29 @@ mod tests {
         let overdue = overdue(away, DAY);
         let opinions = (0..zones.len() as u16).map(|number| (node(number), opinions)).collect();
         let recent = recent.iter().map(|number| node(*number)).collect();
-        let found = departures(&table, &overdue, &opinions, &recent);
+        let found =
+            departures(&table, &Observed { overdue: &overdue, opinions: &opinions, recent: &recent, room_percent: 0 });
         assert_eq!(found, departing.iter().map(|number| node(*number)).collect::<Vec<_>>());
+    }
+
+    /// Returns the members that depart. Those from `first_stopped` on have stopped cleanly. Two members agree on `overdue`.
+    fn departing(zones: &[&str], first_stopped: usize, overdue: &[u16], room_percent: u32) -> Vec<u16> {
+        let mut table = table(zones.iter().copied());
+        let stop = |row: &MemberRow| MemberRow { clean: Some([1; 16]), ..row.clone() };
+        table.merge(table.rows().skip(first_stopped).map(stop).collect::<Vec<_>>());
+        let nodes: Vec<NodeId> = overdue.iter().copied().map(node).collect();
+        let (opinions, recent) = (&nodes.iter().map(|node| (*node, 2)).collect(), &BTreeSet::new());
+        let found = departures(&table, &Observed { overdue: &nodes, opinions, recent, room_percent });
+        overdue.iter().copied().filter(|number| found.contains(&node(*number))).collect()
+    }
+
+    #[test]
+    fn stopped_members_need_room_but_no_quota_and_have_no_vote() {
+        assert_eq!(departing(&[""; 6], 2, &[2, 3, 4, 5], 200), [2, 3, 4, 5]);
+        assert_eq!(departing(&[""; 6], 2, &[2, 3, 4, 5], 50), [2, 3]);
+        assert_eq!(departing(&["a", "a", "b", "b", "b"], 2, &[2, 3, 4], u32::MAX), [2, 3]);
+        assert_eq!(departing(&[""; 9], 3, &[2], 0), [2]);
+        assert!(departing(&[""; 9], 5, &[2], 0).is_empty());
     }
 
     #[test]

@@ -138,7 +138,7 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
     // Heads leave out segments that had all their copies. The answer contains such a segment anyway if the number of
     // members that did not answer is less than the number of copies. This also requires that no member or disk was
     // lost since the heads were received, and that the other members can read all their batches.
-    let are_heads_enough = unanswered < copies && missing.is_empty() && known.losses == known.table.losses();
+    let are_heads_enough = unanswered < copies && missing.is_empty() && known.lost_copies == known.table.lost_copies();
     for (node, reason) in &absent {
         let at_least_batches = missing.get(node).copied().unwrap_or(0);
         let included_until = if are_heads_enough && *reason != Reason::GivenUp { heads_at(known, *node) } else { None };

@@ -179,9 +179,9 @@ impl Query {
         if !is_settled {
             return self.survey();
         }
-        let (table, losses, copies, range) = (&self.peers.table, self.peers.losses, self.copies, self.range);
+        let (table, lost_copies, copies, range) = (&self.peers.table, self.peers.lost_copies, self.copies, self.range);
         let standings = &self.peers.standings(answers, &self.silent);
-        let assignment = plan::assign(&Known { table, standings, losses, copies, range });
+        let assignment = plan::assign(&Known { table, standings, lost_copies, copies, range });
         let mut orders: BTreeMap<NodeId, ScanOrder> = BTreeMap::new();
         for (node, own) in assignment.own {
             orders.entry(node).or_default().own = Some(own);

@@ -12,9 +12,9 @@ use crate::time::{Now, Timestamp};
 #[derive(Clone, Debug)]
 pub struct Peers {
     pub(super) table: MemberTable,
-    /// The digest of lost members and disks ([`MemberTable::losses`]) when the heads were received, before the member
+    /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received, before the member
     /// tables of other nodes were merged.
-    pub(super) losses: [u8; 16],
+    pub(super) lost_copies: [u8; 16],
     /// Nodes that gossip considers up, this node included.
     live: BTreeSet<NodeId>,
     /// Nodes that this node does not talk to. They may hold records that no other node has.
@@ -41,7 +41,7 @@ impl Peers {
         });
         let table = replica.members_table().clone();
         Self {
-            losses: table.losses(),
+            lost_copies: table.lost_copies(),
             table,
             live: members.iter().filter(|member| member.live).map(|member| member.node).collect(),
             refused: members.iter().filter(|member| member.refused).map(|member| member.node).collect(),
@@ -54,7 +54,7 @@ impl Peers {
     pub(super) fn all_up(table: MemberTable) -> Self {
         let live: BTreeSet<NodeId> = table.members().map(|row| row.node).collect();
         let last_heard = live.iter().map(|node| (*node, LastHeard::default())).collect();
-        Self { losses: table.losses(), table, live, refused: BTreeSet::new(), last_heard }
+        Self { lost_copies: table.lost_copies(), table, live, refused: BTreeSet::new(), last_heard }
     }
 
     /// Adds a node that this node refuses to talk to.

@@ -94,9 +94,9 @@ pub(super) struct Known<'a> {
     pub(super) table: &'a MemberTable,
     /// How each node has answered, the coordinator included. A member that is not listed counts as away.
     pub(super) standings: &'a BTreeMap<NodeId, Standing>,
-    /// The digest of lost members and disks ([`MemberTable::losses`]) when the heads were received. `table` may contain
+    /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received. `table` may contain
     /// later losses.
-    pub(super) losses: [u8; 16],
+    pub(super) lost_copies: [u8; 16],
     /// The number of copies that each segment should have.
     pub(super) copies: u8,
     /// The range of the query.
@@ -148,7 +148,8 @@ pub struct OwnScan {
 /// - M still has the batch. Then M is running or stopped later than N, which contradicts the choice of N.
 /// - M has dropped the batch. Then all holders were up and had shown that they have it, so one of them stopped later
 ///   than N.
-/// - M has departed. This changes the losses, so N no longer counts as cleanly stopped.
+/// - M has departed. If it had stopped cleanly, the argument continues with the node that had the batch then. Otherwise,
+///   this changes the losses, so N no longer counts as cleanly stopped.
 ///
 /// **What the proof requires of the nodes:**
 /// - Member tables are exchanged whole, in one message.

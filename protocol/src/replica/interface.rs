@@ -147,6 +147,11 @@ pub enum Input {
         /// Size of its extents on disk.
         bytes: u64,
     },
+    /// How much room the running members have. Without this input, only a full disk counts as a lack of room.
+    Room {
+        /// By how many percent the data can grow on the member that has the least room.
+        percent: u32,
+    },
     /// Mesh-wide settings have changed.
     Configure(MeshSettings),
     /// An operator removes a lost member.

@@ -50,9 +50,10 @@ pub(super) struct Members {
     placement_epoch: u64,
     /// The persisted heads of other nodes, until [`Members::begin`] moves them to `peers`.
     recovered_heads: BTreeMap<NodeId, Heads>,
-    /// The last known digest of lost members and disks ([`MemberTable::losses`]). When it changes, the heads of other
-    /// nodes count as incomplete.
+    /// The last known digest of lost members and disks ([`MemberTable::losses`]).
     losses: [u8; 16],
+    /// The last known [`MemberTable::lost_copies`]. When it changes, the heads of other nodes count as incomplete.
+    lost_copies: [u8; 16],
     tidied_at: Option<Instant>,
 }
 
@@ -83,6 +84,7 @@ impl Members {
         let heads = std::mem::take(&mut state.heads).into_iter();
         Self {
             losses: table.losses(),
+            lost_copies: table.lost_copies(),
             table,
             mine: state.mine.take().unwrap_or_else(fresh),
             is_known: !state.is_unheard,

@@ -140,7 +140,7 @@ impl Replica {
     }
 
     pub(super) fn tick_members(&mut self) {
-        for node in self.members.find_departed(&mut self.context) {
+        for node in self.members.find_departed(&mut self.context, self.disk.state()) {
             let change = self.members.remove(&mut self.context, node, MemberTable::give_up);
             self.on_table_changed(change);
         }

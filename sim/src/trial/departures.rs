@@ -3,14 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logmesh_protocol::replica::MemberState;
+use logmesh_protocol::replica::{Input, MemberState};
 
 use crate::world::{World, node};
 
-/// Removes hosts from an idle mesh for good, and checks that they depart. `period` is `depart_after`.
+/// Stops hosts of an idle mesh and crashes one, all for good, and checks that they depart. `period` is `depart_after`.
 pub(super) fn check(world: &mut World, period: Duration) -> Result<(), String> {
     let Some((mut staying, mut going)) = choose(world) else { return Ok(()) };
-    staying.extend(going.split_off(1));
+    for index in going.split_off(1) {
+        world.send_input(index, Input::Stop);
+        while world.is_up(index) {
+            world.run_for(STOP_STEP);
+        }
+        if world.stopped[&node(index)] {
+            going.push(index);
+        } else {
+            world.start(index);
+            staying.push(index);
+        }
+    }
     world.crash(going[0]);
     for _ in 0..2 * PERIODS_MAX {
         world.run_for(period / 2);
@@ -43,6 +54,7 @@ fn choose(world: &World) -> Option<(Vec<u16>, Vec<u16>)> {
     (!going.is_empty()).then_some((staying, going))
 }
 
+const STOP_STEP: Duration = Duration::from_millis(200);
 /// Time limit in units of `depart_after`. It allows for the quota of an earlier departure, and for the time that restarts
 /// cost.
 const PERIODS_MAX: u32 = 4;

@@ -1,6 +1,7 @@
 //! Members that stay away depart, and answers say what may be missing without them.
 
 use logmesh_protocol::config::Config;
+use logmesh_protocol::replica::Input;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
 
@@ -80,6 +81,63 @@ fn restarts_do_not_renew_the_quota_of_departures() {
     assert_eq!(members(&world), 5);
     world.run_for(secs(PERIOD / 2 + 15));
     assert_eq!(members(&world), 4);
+}
+
+#[test]
+fn hosts_that_stopped_cleanly_all_depart_after_one_period() {
+    let mut world = mesh(9);
+    stop(&mut world, 3..9);
+    for _ in 0..PERIOD + 20 {
+        world.run_for(secs(1));
+        world.query(0);
+    }
+    assert!(members(&world) == 3 && world.query(0));
+    assert_eq!((0..3).map(|index| world.host(index).disk.ids().count()).collect::<Vec<_>>(), [40; 3]);
+    world.inject(&Fault::Leave { node: 2 });
+    world.start(8);
+    run_checked(&mut world, 30);
+    assert!(super::left(&world, 2) && members(&world) == 3 && world.query(0));
+    assert_promises_kept(world);
+}
+
+#[test]
+fn stopped_hosts_do_not_keep_a_dead_one_from_departing() {
+    let mut world = mesh(9);
+    world.crash(3);
+    world.run_for(secs(PERIOD / 2));
+    (4..9).for_each(|index| world.send_input(index, Input::Stop));
+    world.run_for(secs(PERIOD / 2 + 15));
+    assert!(!replica(&world, 0).members_table().is_member(node(3)));
+    world.run_for(secs(PERIOD));
+    assert_eq!(members(&world), 3);
+}
+
+#[test]
+fn stopped_hosts_depart_only_as_far_as_the_others_have_room() {
+    let mut world = mesh(9);
+    stop(&mut world, 3..9);
+    world.inject(&Fault::FullDisk { node: 1, is_full: true });
+    for _ in 0..PERIOD + 20 {
+        world.append(1, 1);
+        world.run_for(secs(1));
+    }
+    assert_eq!(members(&world), 9);
+    (0..3).for_each(|index| world.send_input(index, Input::Room { percent: 50 }));
+    world.inject(&Fault::FullDisk { node: 1, is_full: false });
+    world.run_for(secs(20));
+    assert_eq!(members(&world), 6);
+    (0..3).for_each(|index| world.send_input(index, Input::Room { percent: 200 }));
+    world.run_for(secs(20));
+    assert_eq!(members(&world), 3);
+}
+
+/// Stops hosts one after the other.
+fn stop(world: &mut World, indices: std::ops::Range<u16>) {
+    for index in indices {
+        world.send_input(index, Input::Stop);
+        world.run_for(secs(12));
+        assert_eq!(world.stopped.get(&node(index)), Some(&true));
+    }
 }
 
 /// Returns a mesh with 40 batches.

@@ -28,8 +28,8 @@ fn row(number: u8) -> MemberRow {
 struct Story {
     table: MemberTable,
     standings: BTreeMap<NodeId, Standing>,
-    /// The digest of lost members and disks ([`MemberTable::losses`]) when the heads were received.
-    losses: [u8; 16],
+    /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received.
+    lost_copies: [u8; 16],
 }
 
 impl Story {
@@ -37,11 +37,11 @@ impl Story {
         let mut table = MemberTable::new();
         table.merge((0..3).map(row));
         let answer = SurveyAnswer { members: table.digest(), ..SurveyAnswer::default() };
-        let losses = table.losses();
+        let lost_copies = table.lost_copies();
         Self {
             table,
             standings: (0..3).map(|number| (id(number), Standing::Answered(answer.clone()))).collect(),
-            losses,
+            lost_copies,
         }
     }
 
@@ -80,7 +80,7 @@ impl Story {
     }
 
     fn known(&self) -> Known<'_> {
-        Known { table: &self.table, standings: &self.standings, losses: self.losses, copies: 3, range: RANGE }
+        Known { table: &self.table, standings: &self.standings, lost_copies: self.lost_copies, copies: 3, range: RANGE }
     }
 
     fn assign(&self) -> Assignment {

@@ -1,11 +1,13 @@
-//! Decides which members have departed: they have been away for too long, and enough other members agree.
+//! Decides which members have departed: they have been away for too long, and have stopped cleanly or enough other
+//! members agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Absences, Members};
 use crate::id::NodeId;
-use crate::member;
+use crate::member::{self, MemberRow, Observed};
 use crate::replica::context::Context;
+use crate::replica::interface::DiskState;
 use crate::time::Instant;
 
 /// Which members this node and others consider departed.
@@ -16,6 +18,8 @@ pub(super) struct Departures {
     /// Members that other nodes consider departed, and when each node said so.
     opinions: BTreeMap<NodeId, (Instant, BTreeSet<NodeId>)>,
     absences: Absences,
+    /// The last [`Input::Room`](crate::replica::Input::Room).
+    room_percent: Option<u32>,
 }
 
 impl Departures {
@@ -47,8 +51,8 @@ impl Members {
         }
     }
 
-    /// Returns the members that must be removed now, because this node and enough others consider them departed.
-    pub(in crate::replica) fn find_departed(&mut self, context: &mut Context) -> Vec<NodeId> {
+    /// Returns the members that must be removed now, because they have stayed away. `disk` is this node's.
+    pub(in crate::replica) fn find_departed(&mut self, context: &mut Context, disk: DiskState) -> Vec<NodeId> {
         let (now, depart_after) = (context.now.instant, context.config.depart_after);
         // Opinions arrive with repair rounds, which visit one member after the other. So an opinion stays valid for
         // about two cycles through all members.
@@ -58,7 +62,10 @@ impl Members {
         let departures = &mut self.departures;
         departures.absences.count(context, away.map(|(row, peer)| (row, peer.since)));
         departures.believed = member::overdue(departures.absences.away(context), depart_after);
-        departures.opinions.retain(|node, (at, _)| now.since(*at) < lately && self.table.is_member(*node));
+        let may_vote = |row: &MemberRow| row.state.is_member() && !row.is_stopped();
+        departures
+            .opinions
+            .retain(|node, (at, _)| now.since(*at) < lately && self.table.row(*node).is_some_and(may_vote));
         if departures.believed.is_empty() {
             return Vec::new();
         }
@@ -66,8 +73,16 @@ impl Members {
         for node in departures.opinions.values().flat_map(|(_, departed)| departed) {
             counts.entry(*node).and_modify(|count| *count += 1);
         }
-        let recent = departures.absences.recently_departed();
-        member::departures(&self.table, &departures.believed, &counts, &recent)
+        let Departures { believed, absences, room_percent, .. } = &self.departures;
+        let disks = self.live().filter_map(|node| Some(self.peer(node)?.said.disk));
+        let is_any_full = disks.chain([disk]).any(|disk| disk == DiskState::Full);
+        let room_percent = if is_any_full { 0 } else { room_percent.unwrap_or(u32::MAX) };
+        let recent = &absences.recently_departed();
+        member::departures(&self.table, &Observed { overdue: believed, opinions: &counts, recent, room_percent })
+    }
+
+    pub(in crate::replica) fn note_room(&mut self, percent: u32) {
+        self.departures.room_percent = Some(percent);
     }
 
     pub(in crate::replica) fn on_absences_persisted(&mut self, context: &Context, is_durable: bool) {

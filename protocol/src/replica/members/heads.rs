@@ -47,9 +47,9 @@ impl Members {
     /// After the loss of a member or a disk, treats the heads of all nodes as incomplete. Nodes announce no heads of
     /// segments that have all their copies, but such a segment may have lost one now.
     pub(super) fn forget_heads_after_losses(&mut self) {
-        let losses = self.table.losses();
-        if losses != self.losses {
-            self.losses = losses;
+        let lost_copies = self.table.lost_copies();
+        if lost_copies != self.lost_copies {
+            (self.losses, self.lost_copies) = (self.table.losses(), lost_copies);
             self.peers.values_mut().for_each(|peer| peer.heads.at = None);
         }
     }
