@@ -74,11 +74,13 @@ pub enum Bug {
     AbsenceForgotten,
     /// Keeps members that have stopped cleanly forever.
     StoppedStay,
+    /// Lets a node that has just returned scan before it knows the deletions that it has missed.
+    MissedDeletionServed,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 34] = [
+    pub const ALL: [Bug; 35] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -113,6 +115,7 @@ impl Bug {
         Bug::GivenUpIgnored,
         Bug::AbsenceForgotten,
         Bug::StoppedStay,
+        Bug::MissedDeletionServed,
     ];
 }
 

@@ -33,6 +33,8 @@ pub struct Host {
     pub replica: Option<Replica>,
     /// Identifies the current run of the process.
     pub boot: Boot,
+    /// Simulation time of the last start.
+    pub(crate) started_at: u64,
     /// Number of starts so far.
     pub starts: u32,
     /// The monotonic clock and the wall clock.
@@ -170,6 +172,7 @@ impl Host {
             quality: spec.disk,
             replica: None,
             boot: Boot::from_bytes([0; 16]),
+            started_at: 0,
             starts: 0,
             clock: Clock::default(),
             slowness: crate::network::nanos(spec.slowness),
@@ -207,6 +210,7 @@ impl Host {
     pub fn start(&mut self, nanos: u64, seed: u64) {
         self.clock.restart(nanos);
         self.boot = Boot::new(self.now(nanos).timestamp, seed);
+        self.started_at = nanos;
         self.starts += 1;
         self.versions = self.config.versions;
         self.is_stopping = false;

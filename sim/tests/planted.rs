@@ -10,7 +10,7 @@ use logmesh_sim::catch::catch;
 use logmesh_sim::swarm::{FLEET_SEEDS_FROM, POLICY_SEEDS_FROM};
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 34] = [
+const FROM: [(Bug, u64); 35] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -45,6 +45,7 @@ const FROM: [(Bug, u64); 34] = [
     (Bug::GivenUpIgnored, FLEET_SEEDS_FROM),
     (Bug::AbsenceForgotten, FLEET_SEEDS_FROM),
     (Bug::StoppedStay, FLEET_SEEDS_FROM),
+    (Bug::MissedDeletionServed, FLEET_SEEDS_FROM),
 ];
 
 #[test]

@@ -57,8 +57,8 @@ fn equal_seeds_give_equal_traces_everywhere() {
 
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
-    (1, 0x3d4b_b9bd_0268_a320),
-    (2, 0xa2db_33fc_2674_41e9),
+    (1, 0xe693_ab30_634d_1ee5),
+    (2, 0x5737_5e79_aa50_8da9),
     (3, 0x9998_c78e_d836_1001),
     (5, 0x3240_55b1_0c72_233f),
     (8, 0x2589_aabd_d318_17fa),

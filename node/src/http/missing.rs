@@ -26,6 +26,7 @@ fn to_json(missing: &MissingFrom) -> Value {
         Reason::OtherMembers => ("other_members", None),
         Reason::Unreadable => ("unreadable", None),
         Reason::GivenUp => ("given_up", None),
+        Reason::OtherDeletions => ("other_deletions", None),
     };
     json!({
         "node": missing.node.to_string(),

@@ -99,6 +99,8 @@ pub enum Reason {
     Unreadable,
     /// The node stayed away and is no longer a member, but it may still run and accept records.
     GivenUp,
+    /// The node knows different delete requests than the coordinator. They will exchange them within moments.
+    OtherDeletions,
 }
 
 impl fmt::Display for MissingFrom {
@@ -110,6 +112,9 @@ impl fmt::Display for MissingFrom {
             Reason::Silent => write!(f, "node {node} did not answer in time")?,
             Reason::Refused => write!(f, "this node does not talk to node {node}; `logmesh status` shows the reason")?,
             Reason::OtherMembers => return write!(f, "node {node} knows different members; query again in a moment"),
+            Reason::OtherDeletions => {
+                return write!(f, "node {node} knows different delete requests; query again in a moment");
+            }
             Reason::Unreadable => write!(f, "no intact copy was found of some batches from node {node}")?,
             Reason::GivenUp => write!(
                 f,
@@ -167,6 +172,7 @@ fn absent(known: &Known<'_>) -> BTreeMap<NodeId, Reason> {
         let reason = match known.standings.get(&node) {
             Some(Standing::Answered(_)) => continue,
             Some(Standing::Refused(_)) => Reason::Refused,
+            Some(Standing::Unreconciled(_)) => Reason::OtherDeletions,
             Some(Standing::Away { .. }) | None if is_given_up(node) => Reason::GivenUp,
             // A node that has stopped cleanly can also be silent, because gossip considers it up for some more seconds.
             Some(Standing::Silent(_) | Standing::Away { .. }) | None if known.table.is_clean(node) => continue,
@@ -181,7 +187,10 @@ fn absent(known: &Known<'_>) -> BTreeMap<NodeId, Reason> {
 
 fn heads_at(known: &Known<'_>, node: NodeId) -> Option<Timestamp> {
     match known.standings.get(&node)? {
-        Standing::Silent(heads) | Standing::Refused(heads) | Standing::Away { heads, .. } => heads.at,
+        Standing::Silent(heads)
+        | Standing::Refused(heads)
+        | Standing::Unreconciled(heads)
+        | Standing::Away { heads, .. } => heads.at,
         Standing::Answered(_) => None,
     }
 }

@@ -15,8 +15,10 @@ pub struct Peers {
     /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received, before the member
     /// tables of other nodes were merged.
     pub(super) lost_copies: [u8; 16],
-    /// Nodes that gossip considers up, this node included.
+    /// Nodes that gossip considers up, this node included, without the `unreconciled` ones.
     live: BTreeSet<NodeId>,
+    /// Nodes that are up, but have not exchanged deletions with this node since they were apart.
+    unreconciled: BTreeSet<NodeId>,
     /// Nodes that this node does not talk to. They may hold records that no other node has.
     refused: BTreeSet<NodeId>,
     last_heard: BTreeMap<NodeId, LastHeard>,
@@ -40,10 +42,13 @@ impl Peers {
             (member.node, LastHeard { away_since, heads: replica.heads_of(member.node) })
         });
         let table = replica.members_table().clone();
+        let live = members.iter().filter(|member| member.live).map(|member| member.node);
+        let (live, unreconciled) = live.partition(|node| replica.is_reconciled_with(*node));
         Self {
             lost_copies: table.lost_copies(),
             table,
-            live: members.iter().filter(|member| member.live).map(|member| member.node).collect(),
+            live,
+            unreconciled,
             refused: members.iter().filter(|member| member.refused).map(|member| member.node).collect(),
             last_heard: last_heard.collect(),
         }
@@ -54,7 +59,14 @@ impl Peers {
     pub(super) fn all_up(table: MemberTable) -> Self {
         let live: BTreeSet<NodeId> = table.members().map(|row| row.node).collect();
         let last_heard = live.iter().map(|node| (*node, LastHeard::default())).collect();
-        Self { lost_copies: table.lost_copies(), table, live, refused: BTreeSet::new(), last_heard }
+        Self {
+            lost_copies: table.lost_copies(),
+            table,
+            live,
+            unreconciled: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            last_heard,
+        }
     }
 
     /// Adds a node that this node refuses to talk to.
@@ -99,6 +111,9 @@ impl Peers {
         }
         for node in &self.refused {
             standings.entry(*node).or_insert_with(|| Standing::Refused(heads(node)));
+        }
+        for node in &self.unreconciled {
+            standings.entry(*node).or_insert_with(|| Standing::Unreconciled(heads(node)));
         }
         for (node, LastHeard { away_since, heads }) in &self.last_heard {
             let away = || Standing::Away { since: *away_since, heads: heads.clone() };

@@ -68,6 +68,8 @@ pub(super) enum Standing {
     /// The coordinator does not talk to the node: they have no message version in common, or different mesh-wide
     /// settings.
     Refused(Heads),
+    /// The node is not asked, because it or the coordinator may have missed deletions while they were apart.
+    Unreconciled(Heads),
     /// It is away.
     Away {
         /// Since when, if known.
@@ -141,8 +143,8 @@ pub struct OwnScan {
 /// **Why this suffices.** A node is *lost* when it is marked as departed and is no longer
 /// [expected](crate::member::MemberRow::is_expected). Take an acknowledged batch with at least one holder that is not lost.
 ///
-/// Among the members that hold the batch, let N be one that is running or, if none
-/// is, the one that stopped last. If N answers, it scans the batch as its origin, lists it, or reports it as damaged.
+/// Among the expected nodes that hold the batch, let N be one that is running or, if none is, the one that stopped last.
+/// If N answers, it scans the batch as its origin, lists it, or reports it as damaged.
 /// If N does not answer, it has stopped cleanly, and at that moment another running node M had the batch. There are
 /// three cases, and all are impossible:
 /// - M still has the batch. Then M is running or stopped later than N, which contradicts the choice of N.
@@ -207,7 +209,7 @@ impl Known<'_> {
     pub(super) fn answers(&self) -> impl Iterator<Item = (NodeId, &SurveyAnswer)> {
         self.standings.iter().filter_map(|(node, standing)| match standing {
             Standing::Answered(answer) => Some((*node, answer)),
-            Standing::Silent(_) | Standing::Refused(_) | Standing::Away { .. } => None,
+            Standing::Silent(_) | Standing::Refused(_) | Standing::Unreconciled(_) | Standing::Away { .. } => None,
         })
     }
 
@@ -231,7 +233,10 @@ impl Known<'_> {
         }
         for standing in self.standings.values() {
             let counts = match standing {
-                Standing::Silent(heads) | Standing::Refused(heads) | Standing::Away { heads, .. } => &heads.counts,
+                Standing::Silent(heads)
+                | Standing::Refused(heads)
+                | Standing::Unreconciled(heads)
+                | Standing::Away { heads, .. } => &heads.counts,
                 Standing::Answered(_) => continue,
             };
             for (segment, count) in counts.iter().filter(|(segment, _)| overlaps(segment.window, &self.range)) {

@@ -1,4 +1,7 @@
 //! The table of deletions: its exchange with the other nodes, its copy on disk, and its recovery after a loss.
+//!
+//! Only the node that scans a batch hides its deleted records. So a query uses a peer only if the two nodes are
+//! *reconciled*: they have had each other's deletions since the peer last came back. Later deletions reach both at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,6 +32,8 @@ pub(super) struct Deletions {
     exchanges: Exchanges,
     /// Live peers whose announced table differs from this node's.
     differing: BTreeSet<NodeId>,
+    /// Peers that are reconciled with this node.
+    reconciled: BTreeSet<NodeId>,
 }
 
 /// What a peer has said about its table.
@@ -90,6 +95,28 @@ impl Deletions {
     pub(super) fn hear(&mut self, members: &Members, node: NodeId) {
         let differs = members.is_live(node) && !self.is_announced_by(members, node);
         set_membership(&mut self.differing, node, differs);
+        if !members.is_live(node) || !differs {
+            set_membership(&mut self.reconciled, node, members.is_live(node));
+        }
+    }
+
+    /// Reconciles the tables with a peer that has just returned, without waiting for the next tick.
+    pub(super) fn on_returned(&mut self, context: &mut Context, node: NodeId) {
+        if !self.differing.contains(&node) || planted!(MissedDeletionServed) {
+            self.reconciled.insert(node);
+            return;
+        }
+        self.reconciled.remove(&node);
+        self.known_by.remove(&node);
+        // After a start, all peers return at once, and each would send the same rows.
+        if self.differing.len() <= EXCHANGES_AT_ONCE {
+            self.send_rows(context, node, true);
+        }
+    }
+
+    /// Tells whether neither this node nor a peer has missed deletions of the other while they were apart.
+    pub(super) fn is_reconciled_with(&self, node: NodeId) -> bool {
+        self.reconciled.contains(&node)
     }
 
     /// Adds a deletion, or the cancellation of one, and sends it to all live members at once.
@@ -108,14 +135,25 @@ impl Deletions {
         let Received { from, digest, rows, asks } = received;
         // Ignore expired rows. The next tick would remove them again.
         let rows: Vec<_> = rows.into_iter().filter(|row| !has_expired(context, row)).collect();
+        let is_news =
+            self.is_reconciled_with(from) && matches!(&rows[..], [row] if row.node == from || row.is_cancelled);
         if self.table.merge(rows) {
             self.on_changed(context, members);
+            if !is_news {
+                // This node had missed these rows, so the peers that agreed with it have missed them too.
+                self.reconciled = members.reachable().filter(|node| !self.differing.contains(node)).collect();
+            }
         }
-        if self.table.digest() == digest {
+        let is_equal = self.table.digest() == digest;
+        if is_equal {
             self.note_known(context, from, false);
             self.waiting.insert(from);
             self.tell_durable(context);
-        } else if asks {
+        }
+        if !asks {
+            // The peer answers after it has merged this node's rows. The tables can still differ in expired rows.
+            self.reconciled.insert(from);
+        } else if !is_equal || self.saved.has_failed() {
             self.send_rows(context, from, false);
         }
     }
@@ -128,6 +166,7 @@ impl Deletions {
     }
 
     fn note_known(&mut self, context: &Context, node: NodeId, is_durable: bool) {
+        self.reconciled.insert(node);
         let was_durable = self.known_by.get(&node).is_some_and(|known| known.is_durable);
         self.known_by.insert(node, Known { at: context.now.instant, is_durable: is_durable || was_durable });
     }
@@ -147,6 +186,7 @@ impl Deletions {
         let digest = self.table.digest();
         let differing = members.peers().filter(|(_, peer)| peer.live && peer.said.deletions != digest);
         self.differing = differing.map(|(node, _)| node).collect();
+        self.reconciled.extend(members.reachable().filter(|node| !self.differing.contains(node)));
         context.output(Output::ApplyDeletions(self.table.encode().into()));
         self.persist(context);
     }
@@ -177,6 +217,7 @@ impl Deletions {
         }
         self.known_by.retain(|node, known| members.is_live(*node) && context.ago(known.at) < GOSSIP_WAIT);
         self.waiting.retain(|node| members.is_live(*node));
+        self.reconciled.retain(|node| members.is_live(*node));
         let is_due = |node: &NodeId| members.is_member(*node) && !self.known_by.contains_key(node);
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose
         // tables differ.

@@ -39,6 +39,7 @@ impl Replica {
         }
         if matches!(heard.change, Some(Change::Restarted | Change::Returned)) {
             self.compare_soon(node);
+            self.deletions.on_returned(&mut self.context, node);
             self.policies.on_returned(&mut self.context, node);
         }
         heard.is_ability_changed

@@ -272,6 +272,11 @@ impl Replica {
 
 /// For query coordinators.
 impl Replica {
+    /// Tells whether a live peer and this node have exchanged the deletions that they got while they were apart.
+    pub(crate) fn is_reconciled_with(&self, node: NodeId) -> bool {
+        node == self.context.id || self.deletions.is_reconciled_with(node)
+    }
+
     /// Returns the last known heads of `node`.
     pub fn heads_of(&self, node: NodeId) -> Heads {
         self.members.heads(&self.context, node)

@@ -62,9 +62,12 @@ impl Planted {
 fn first_seed(bug: Bug) -> u64 {
     match bug {
         Bug::RemovalUndone | Bug::NoticeSkipped => swarm::POLICY_SEEDS_FROM,
-        Bug::EvictedByOne | Bug::MoveUnannounced | Bug::GivenUpIgnored | Bug::AbsenceForgotten | Bug::StoppedStay => {
-            swarm::FLEET_SEEDS_FROM
-        }
+        Bug::EvictedByOne
+        | Bug::MoveUnannounced
+        | Bug::GivenUpIgnored
+        | Bug::AbsenceForgotten
+        | Bug::StoppedStay
+        | Bug::MissedDeletionServed => swarm::FLEET_SEEDS_FROM,
         _ => 0,
     }
 }

@@ -2,11 +2,13 @@
 //! cancelled request stays cancelled, and after convergence all members know all requests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use logmesh_protocol::deletion::{Deletion, DeletionId, DeletionTable};
 use logmesh_protocol::time::Timestamp;
 
 use crate::host::Host;
+use crate::network::nanos;
 
 /// All delete requests.
 #[derive(Debug, Default)]
@@ -20,8 +22,8 @@ pub(crate) struct Deletions {
 #[derive(Debug)]
 struct Asked {
     row: Deletion,
-    /// Slots of the disks that have the request.
-    disks: BTreeSet<u16>,
+    /// Slots of the disks that have the request, and the simulation time since when.
+    disks: BTreeMap<u16, u64>,
     /// Slots of the disks that have the cancellation of the request.
     cancelled_on: BTreeSet<u16>,
 }
@@ -35,7 +37,7 @@ impl Deletions {
     /// Records a request or its cancellation.
     pub(crate) fn ask(&mut self, row: &Deletion) {
         let lasting = Deletion { is_cancelled: false, ..row.clone() };
-        let new = || Asked { row: lasting, disks: BTreeSet::new(), cancelled_on: BTreeSet::new() };
+        let new = || Asked { row: lasting, disks: BTreeMap::new(), cancelled_on: BTreeSet::new() };
         self.asked.entry(row.id()).or_insert_with(new);
     }
 
@@ -49,7 +51,7 @@ impl Deletions {
     }
 
     /// Checks the requests that a running host knows. Returns the first violation.
-    pub(crate) fn check(&mut self, slot: u16, host: &Host, latest: Timestamp) -> Option<String> {
+    pub(crate) fn check(&mut self, slot: u16, host: &Host, now: u64, latest: Timestamp) -> Option<String> {
         let replica = host.replica.as_ref()?;
         let (table, durable) = (replica.deletions(), read(host)?);
         if replica.are_deletions_durable() && durable != *table {
@@ -77,13 +79,26 @@ impl Deletions {
         }
         for row in durable.rows() {
             let Some(asked) = self.asked.get_mut(&row.id()) else { continue };
-            asked.disks.insert(slot);
+            asked.disks.entry(slot).or_insert(now);
             if row.is_cancelled {
                 asked.cancelled_on.insert(slot);
             }
         }
         self.known.insert(slot, durable.rows().map(|row| (row.id(), row.is_cancelled)).collect());
         None
+    }
+
+    /// Returns a request that a running host lacks, although one of the disks `others` had it before the host started.
+    pub(crate) fn missed_by(&self, host: &Host, others: &[u16], latest: Timestamp) -> Option<DeletionId> {
+        let (table, config) = (host.replica.as_ref()?.deletions(), &host.config);
+        let is_earlier = |asked: &Asked| {
+            others.iter().filter_map(|slot| asked.disks.get(slot)).any(|at| at + nanos(SPREAD_TIME) < host.started_at)
+        };
+        let applies = |asked: &Asked| {
+            asked.cancelled_on.is_empty() && asked.row.expires(config.retention, config.clock_skew_max) > latest
+        };
+        let mut earlier = self.asked.iter().filter(|(_, asked)| applies(asked) && is_earlier(asked));
+        earlier.find(|(id, _)| table.row(**id).is_none()).map(|(id, _)| *id)
     }
 
     /// Checks that a member knows all requests that are on any disk. Only valid after convergence. Returns the first
@@ -111,3 +126,6 @@ impl Deletions {
 fn read(host: &Host) -> Option<DeletionTable> {
     DeletionTable::decode(&host.disk.deletions).ok()
 }
+
+/// Time after which a new request has reached the running nodes.
+const SPREAD_TIME: Duration = Duration::from_secs(2);

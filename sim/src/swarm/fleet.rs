@@ -1,5 +1,5 @@
-//! Adds what happens to a fleet of hosts to a simulation: they get other zones and weights while a disk budget applies, and
-//! stay away until they depart.
+//! Adds what happens to a fleet of hosts to a simulation: they get other zones and weights while a disk budget applies, miss
+//! deletions, and stay away until they depart.
 
 use std::time::Duration;
 
@@ -26,6 +26,9 @@ pub(super) fn add(plan: &mut Plan) {
         let faults = [Fault::Relocate { node, zone, weight }, Fault::Crash { node }, Fault::Start { node }];
         plan.spec.timeline.extend(faults.map(|fault| (at, fault)));
     }
+    if rng.random_bool(0.3) {
+        miss_deletion(plan, &mut rng);
+    }
     if rng.random_bool(0.6) {
         stay_away(plan, &mut rng);
     }
@@ -38,6 +41,17 @@ fn fill_budget(plan: &mut Plan, rng: &mut ChaCha8Rng) {
     plan.spec.timeline.push((from, Fault::DefineClass { node: 0, name: "fleet", terms }));
     plan.spec.loads = vec![Load { from, until, late: (900, 8), ..Load::default() }];
     plan.spec.config.shorter_retention_after *= 2;
+}
+
+/// Deletes records while a host is down, and queries often.
+fn miss_deletion(plan: &mut Plan, rng: &mut ChaCha8Rng) {
+    let count = plan.spec.nodes.len() as u16;
+    let (at, node) = (moment(plan, rng), rng.random_range(0..count));
+    let deletion = Fault::Delete { node: (node + 1) % count };
+    let returns = at + Duration::from_secs(rng.random_range(4..10));
+    plan.spec.timeline.extend([(at, Fault::Crash { node }), (at, deletion), (returns, Fault::Start { node })]);
+    plan.healed_at = plan.healed_at.max(returns);
+    plan.spec.query_every = Some(Duration::from_millis(400));
 }
 
 /// Shortens `depart_after`, and cuts off, crashes or stops some hosts for longer than that.

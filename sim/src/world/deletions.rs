@@ -53,7 +53,7 @@ impl World {
         let latest = self.latest();
         for index in self.indices() {
             let host = &self.hosts[&node(index)];
-            let broken = self.oracle.deletions.check(index, host, latest);
+            let broken = self.oracle.deletions.check(index, host, self.nanos, latest);
             self.oracle.broken.extend(broken);
         }
     }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{Completeness, LocalScan, Peers, Query, Reason, ScanOrder, Selection, Step, SurveyRow};
@@ -41,6 +42,8 @@ pub(super) struct PendingQuery {
     unreadable: Batches,
     /// Whether a node could not complete the last scan because it has lost its disk or left the mesh since the survey.
     is_unvouched: bool,
+    /// A node of the last scan that has missed a delete request, and that request.
+    missed: Option<(NodeId, DeletionId)>,
 }
 
 enum Request {
@@ -130,6 +133,7 @@ impl World {
             found: BTreeMap::new(),
             unreadable: BTreeMap::new(),
             is_unvouched: false,
+            missed: None,
         };
         Some((pending, step))
     }
@@ -152,7 +156,7 @@ impl World {
             }
             Step::Scan(orders) => {
                 pending.found.clear();
-                pending.is_unvouched = false;
+                (pending.is_unvouched, pending.missed) = (false, None);
                 let nodes = orders.keys().copied().collect();
                 pending.request = Request::Scan(orders);
                 Next::Ask(nodes)
@@ -278,6 +282,11 @@ impl World {
             unread.insert(segment, selected.difference(&read));
             found.insert(segment, read);
         }
+        if !self.oracle.deletions.is_empty() && found.values().any(|seqs| !seqs.is_empty()) {
+            let surveyed: Vec<u16> = pending.surveyed.keys().map(|node| slot_of(*node)).collect();
+            let missed = self.oracle.deletions.missed_by(host, &surveyed, self.latest());
+            pending.missed = pending.missed.or(missed.map(|id| (other, id)));
+        }
         // If the disk refuses reads, the batches that were not read are not necessarily damaged.
         if !host.disk.fails_reads {
             for (segment, damaged) in unread.clone().into_iter().filter(|(_, damaged)| !damaged.is_empty()) {
@@ -311,6 +320,9 @@ impl World {
         let found = pending.all_found(&mut self.oracle.broken);
         self.check_surveyed(pending, &found, completeness);
         let claims_complete = completeness.complete;
+        if let Some((node, id)) = pending.missed.filter(|_| claims_complete) {
+            self.oracle.broken.push(format!("deleted records stay hidden: {node:?} has scanned without knowing {id}"));
+        }
         let (began, ended, range) = (pending.began, self.nanos, pending.range);
         let answer = Answer { began, ended, range, found: &found, claims_complete, remembered: &remembered };
         let lacking = self.oracle.check_answer(&answer);

@@ -8,7 +8,7 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::node;
 
-use super::{assert_promises_kept, left, mesh, secs, write};
+use super::{assert_promises_kept, left, mesh, replica, run_checked, secs, write};
 
 /// Regression test for seed 30000842: an origin lists a batch when the query begins, and then finds that it is damaged.
 /// It must report the batch as missing when it scans.
@@ -91,6 +91,47 @@ fn heartbeats_alone_do_not_extend_the_included_time() {
     assert!(!world.query(1));
     assert!(world.log.last().is_some_and(|line| line.contains("included_until: Some")), "{:?}", world.log.last());
     assert_promises_kept(world);
+}
+
+#[test]
+fn no_answer_is_complete_while_returning_nodes_lack_a_deletion() {
+    let mut world = mesh(5);
+    write(&mut world, &[0, 1, 2, 3, 4], 20);
+    (3..5).for_each(|index| world.crash(index));
+    world.inject(&Fault::Delete { node: 0 });
+    run_checked(&mut world, 10);
+    (3..5).for_each(|index| world.start(index));
+    for _ in 0..1_500 {
+        world.run_for(Duration::from_millis(2));
+        let is_known = (3..5).all(|index| replica(&world, index).deletions().rows().count() == 1);
+        assert!(is_known || !(0..5).any(|index| world.query(index)));
+    }
+    assert!((0..5).all(|index| world.query(index)));
+    assert_promises_kept(world);
+}
+
+#[test]
+fn answers_stay_complete_while_a_deletion_spreads() {
+    let mut world = mesh(5);
+    for fault in [Fault::Delete { node: 0 }, Fault::Delete { node: 1 }, Fault::CancelDeletion { node: 2, number: 0 }] {
+        world.inject(&fault);
+        for _ in 0..200 {
+            world.run_for(Duration::from_millis(2));
+            assert!((0..5).all(|index| world.query(index)), "{fault:?}");
+        }
+    }
+}
+
+#[test]
+fn a_returning_node_that_cannot_save_a_deletion_still_answers() {
+    let mut world = mesh(3);
+    world.partition(&[0, 1], &[2]);
+    world.inject(&Fault::Delete { node: 0 });
+    world.run_for(secs(10));
+    world.host(2).disk.is_read_only = true;
+    world.network.heal();
+    world.run_for(secs(15));
+    assert!((0..3).all(|index| world.query(index)));
 }
 
 #[test]
