@@ -15,6 +15,7 @@ mod collect;
 mod commands;
 mod damage;
 mod delete;
+mod departures;
 mod disk;
 mod first_hour;
 mod joining;

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use logmesh::api::retention::{self, ASSIGNMENTS_PATH, Assignment, CLASSES_PATH, Pending, RetentionClass};
+use logmesh::api::retention::{self, ASSIGNMENTS_PATH, Assignment, CLASSES_PATH, Excess, Pending, RetentionClass};
 
 use super::client::Target;
 use super::output::{human_bytes, human_duration, printable, table};
@@ -121,7 +121,24 @@ fn print(listed: &retention::Retention, out: &mut impl Write) -> io::Result<()> 
         }
         write!(out, "\n{}", table(&rows))?;
     }
-    listed.classes.iter().filter_map(notice).try_for_each(|notice| writeln!(out, "\n{}", printable(&notice)))
+    let notices = listed.classes.iter().flat_map(|class| [notice(class), excess(class)]);
+    notices.flatten().try_for_each(|notice| writeln!(out, "\n{}", printable(&notice)))
+}
+
+/// Says why the node keeps more of a class than its budget allows, and what to do.
+pub(super) fn excess(class: &RetentionClass) -> Option<String> {
+    let Excess { bytes, notice_seconds } = class.excess.as_ref()?;
+    let exceeds = format!("this node exceeds the disk budget of the class {} by {}", class.name, human_bytes(*bytes));
+    Some(match notice_seconds.map(|seconds| human_duration(Duration::from_secs(seconds))) {
+        Some(left) => format!(
+            "{exceeds}, because copies have moved to it. In {left} they count, and all nodes may delete the oldest hours. \
+             Raise the budget, add a node, or undo the change of a zone, a weight or mesh.copies"
+        ),
+        None => format!(
+            "{exceeds}. Its copies for others delete nothing until a second node exceeds the budget. If it holds more than \
+             the others, check its zone and weight"
+        ),
+    })
 }
 
 fn notice(class: &RetentionClass) -> Option<String> {

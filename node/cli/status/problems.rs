@@ -6,6 +6,7 @@ use std::time::Duration;
 use logmesh::api::status::{DiskState, Member, MemberState, NodeState};
 
 use super::super::output::{human_bytes, human_count, human_duration, printable};
+use super::super::retention;
 use super::{Mesh, called, short};
 
 /// Returns one sentence for each problem.
@@ -26,6 +27,15 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
         format!("{node} is refused: {}", printable(&refused.reason))
     }));
     problems.extend(mesh.remaining().filter(|member| !member.own).flat_map(member_problems));
+    problems.extend(mesh.members.iter().filter(|member| member.given_up && !member.own).map(|member| {
+        format!(
+            "{} was given up but may still accept records, so answers are incomplete; reconnect it. If it is lost, run \
+             `logmesh forget {}`",
+            called(member),
+            short(&member.node)
+        )
+    }));
+    problems.extend(mesh.exceeded_budgets.iter().filter_map(retention::excess).map(|said| printable(&said)));
     let (nodes, copies) = (mesh.remaining().count() as u64, mesh.copies);
     if nodes < copies {
         let there = if nodes == 1 { "is only 1 node".to_owned() } else { format!("are only {nodes} nodes") };
@@ -154,6 +164,11 @@ mod tests {
                 (mesh.disk.state, mesh.disk.error) = (DiskState::Failed, Some("I/O error".to_owned()));
             }),
             ("logmesh forget zzzzzzzz", |mesh| mesh.members[1].state = MemberState::Away),
+            ("b (zzzzzzzz) was given up", |mesh| mesh.members[1].given_up = true),
+            ("class a by 5 B, because copies have moved", |mesh| {
+                let class = r#"{"name":"a","excess":{"bytes":5,"notice_seconds":60}}"#;
+                mesh.exceeded_budgets.push(serde_json::from_str(class).unwrap());
+            }),
             ("the disk of b (zzzzzzzz) is full", |mesh| mesh.members[1].disk = DiskState::Full),
             ("1 batches (0 B) are still to be copied to b", |mesh| mesh.members[1].owed_batches = 1),
             ("1 of 1 segments (hours of logs from one node) have fewer than 2", |mesh| mesh.segments.under_copied = 1),

@@ -28,6 +28,18 @@ pub struct RetentionClass {
     pub evicted_before: Option<String>,
     /// A change that is not in force yet.
     pub pending: Option<Pending>,
+    /// What this node keeps beyond the budget.
+    pub excess: Option<Excess>,
+}
+
+/// Records that a node keeps although they exceed a budget.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Excess {
+    /// The size above the budget.
+    pub bytes: u64,
+    /// Minimum time until the copies count that have moved to the node. `None` if all its copies count.
+    pub notice_seconds: Option<u64>,
 }
 
 /// A change of a class that waits, because it deletes more.

@@ -39,6 +39,8 @@ pub struct Status {
     pub collect: Option<logmesh_collect::Status>,
     /// What decides when records expire.
     pub expiry: Expiry,
+    /// The retention classes whose disk budgets this node exceeds by much.
+    pub exceeded_budgets: Vec<super::retention::RetentionClass>,
     /// All members, beginning with this node.
     pub members: Vec<Member>,
     /// The range of message versions that the node supports.
@@ -184,6 +186,8 @@ pub struct Member {
     pub since_seconds: Option<f64>,
     /// Whether the member has stopped cleanly.
     pub clean: bool,
+    /// Whether the node has departed without an operator's word. Answers are incomplete until it returns or is forgotten.
+    pub given_up: bool,
     /// Number of batches that the answering node still has to send to the member.
     pub owed_batches: u64,
     /// The size of these batches.

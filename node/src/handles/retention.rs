@@ -10,6 +10,7 @@ use logmesh_ingest::Accepted;
 use logmesh_logql::{StreamMatcher, parse_selector};
 use logmesh_protocol::policy::PolicyTable;
 use logmesh_protocol::record::{Chunk, ChunkWriter, Labels, metadata_pairs};
+use logmesh_protocol::replica::ClassStatus;
 use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -92,6 +93,15 @@ impl Retention {
     fn find(&self, class: Class) -> Option<(&str, &Definition)> {
         self.definitions.iter().find(|(_, definition)| definition.class == class)
     }
+}
+
+/// Tells whether this node exceeds the budget of a class by more than chance explains. The fullest node always exceeds it a
+/// little, because an eviction needs a second one.
+pub(crate) fn is_far_exceeded(class: &ClassStatus) -> bool {
+    class.excess.zip(class.terms.budget_bytes).is_some_and(|(excess, budget)| {
+        let percent = if excess.notice.is_some() { MOVED_EXCESS_PERCENT_MAX } else { EXCESS_PERCENT_MAX };
+        excess.bytes > budget / 100 * percent
+    })
 }
 
 impl Classifier {
@@ -210,3 +220,7 @@ fn shown(time: Timestamp) -> jiff::Timestamp {
 }
 
 const ASSIGNED: &str = "retention/assigned/";
+/// An excess over a budget up to this is not reported. A guess.
+const EXCESS_PERCENT_MAX: u64 = 25;
+/// The same while moved copies are in their notice period, after which the budget may delete records.
+const MOVED_EXCESS_PERCENT_MAX: u64 = 10;

@@ -13,7 +13,7 @@ use logmesh_protocol::segment::Class;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::retention::{Assignment, Pending, Retention, RetentionClass};
+use crate::api::retention::{Assignment, Excess, Pending, Retention, RetentionClass};
 use crate::app::SharedApp;
 use crate::clock::rfc3339;
 use crate::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
@@ -123,7 +123,7 @@ fn read_terms(name: &str, known: Option<Terms>, keep: Option<&str>, budget: Opti
     }
 }
 
-fn show(class: &ClassStatus) -> RetentionClass {
+pub(super) fn show(class: &ClassStatus) -> RetentionClass {
     let is_forever = class.terms.retention == Terms::UNLIMITED.retention;
     RetentionClass {
         name: class.name.clone(),
@@ -131,6 +131,9 @@ fn show(class: &ClassStatus) -> RetentionClass {
         budget: class.terms.budget_bytes.map(show_size),
         used_bytes: class.bytes,
         evicted_before: class.evicted_before.map(|window| rfc3339(window.start())),
+        excess: class
+            .excess
+            .map(|excess| Excess { bytes: excess.bytes, notice_seconds: excess.notice.map(|left| left.as_secs()) }),
         pending: class.pending.map(|pending| Pending {
             keep: show_duration(pending.terms.retention),
             budget: pending.terms.budget_bytes.map(show_size),

@@ -9,7 +9,7 @@ use logmesh_protocol::replica::{
 use logmesh_protocol::version::Versions;
 use logmesh_store::Stats;
 
-use super::settings;
+use super::{retention, settings};
 use crate::api::status::{
     Disk, DiskState, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer, Repair, Segment,
     SegmentTotals, ShorterRetention, Status, Store, Usage,
@@ -25,6 +25,8 @@ pub(super) async fn whole(app: &App) -> Option<Status> {
     let expiry = app.mesh.ask(|replica, now| expiry(&replica.clock_status(now), &replica.retention_status())).await?;
     let deletion_count =
         app.mesh.ask(|replica, _| replica.deletions().rows().filter(|row| !row.is_cancelled).count()).await?;
+    let classes = app.mesh.ask(|replica, _| replica.classes()).await?;
+    let exceeded = classes.iter().filter(|class| handles::retention::is_far_exceeded(class));
     let state = match *app.state.borrow() {
         handles::NodeState::Running => NodeState::Running,
         handles::NodeState::Leaving => NodeState::Leaving,
@@ -49,6 +51,7 @@ pub(super) async fn whole(app: &App) -> Option<Status> {
         policy_count,
         collect: app.metrics.collection.status(),
         expiry,
+        exceeded_budgets: exceeded.map(retention::show).collect(),
         members,
         message_versions: Versions::PRESENT.to_string(),
         refused: refused(app),
@@ -96,6 +99,7 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
             version: if own { env!("CARGO_PKG_VERSION").to_owned() } else { fact("version") },
             since_seconds: member.since.map(|since| now.instant.since(since).as_secs_f64()),
             clean: member.clean,
+            given_up: member.given_up,
             owed_batches: member.owed_batches,
             owed_bytes: member.owed_bytes,
             disk: match own {

@@ -20,6 +20,7 @@ use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{Completeness, MissingFrom, Reason};
 use logmesh_protocol::record::Labels;
+use logmesh_protocol::replica::MemberStatus;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::Timestamp;
 use parking_lot::Mutex;
@@ -171,14 +172,18 @@ impl Coordinator {
         let away = self.mesh.ask(move |replica, now| {
             let table = replica.members_table();
             let is_missed = |node: NodeId| !followed.contains(&node) && !live.contains(&node) && !table.is_clean(node);
-            if table.members().all(|row| row.node == node || !is_missed(row.node)) {
+            if table.rows().all(|row| row.node == node || !row.is_expected() || !is_missed(row.node)) {
                 return Vec::new();
             }
             let members = replica.members().into_iter();
-            let away = members.filter(|row| row.node != node && row.state.is_member() && is_missed(row.node));
-            away.map(|row| (row.node, row.since.map(|since| now.wall_time_of(since)))).collect()
+            let others = members.filter(|row| row.node != node && (row.state.is_member() || row.given_up));
+            let reason = |row: &MemberStatus| match row.given_up {
+                true => Reason::GivenUp,
+                false => Reason::Away { since: row.since.map(|since| now.wall_time_of(since)) },
+            };
+            others.filter(|row| is_missed(row.node)).map(|row| (row.node, reason(&row))).collect()
         });
-        away.await.unwrap_or_default().into_iter().for_each(|(node, since)| note(node, Reason::Away { since }));
+        away.await.unwrap_or_default().into_iter().for_each(|(node, reason)| note(node, reason));
         completeness
     }
 }

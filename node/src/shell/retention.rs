@@ -11,6 +11,7 @@ use tracing::warn;
 
 use crate::app::SharedApp;
 use crate::config::{show_duration, show_size};
+use crate::handles::retention::is_far_exceeded;
 use crate::jobs::{Failure, Outcome};
 
 /// Runs as long as the node. Measures even without classes, because operators choose a budget by the size.
@@ -39,7 +40,7 @@ fn measure(store: &Store, segment: &SegmentId) -> Option<u64> {
     Some(store.extents(segment).ok()?.iter().map(|extent| extent.bytes).sum())
 }
 
-/// Logs each eviction once, and narrower terms every hour of their notice period.
+/// Logs each eviction once, and narrower terms or an excess every hour of their notice period.
 fn log_changes(class: &ClassStatus, before: &[ClassStatus]) {
     let before = before.iter().find(|before| before.name == class.name);
     let notice =
@@ -48,6 +49,14 @@ fn log_changes(class: &ClassStatus, before: &[ClassStatus]) {
         let (retention, budget) = (show_duration(terms.retention), terms.budget_bytes.map(show_size));
         let bytes = class.pending.map(|pending| pending.deleted_bytes);
         warn!(class = class.name, retention, budget, after_hours, bytes, "a retention class will keep less data");
+    }
+    let excess = |class: &ClassStatus| {
+        let excess = class.excess.filter(|_| is_far_exceeded(class))?;
+        Some(excess.notice.map(|left| left.as_secs().div_ceil(3_600)))
+    };
+    if let Some(after_hours) = excess(class).filter(|now| before.and_then(excess) != Some(*now)) {
+        let bytes = class.excess.map(|excess| excess.bytes);
+        warn!(class = class.name, bytes, after_hours, "this node exceeds a disk budget; see `logmesh retention list`");
     }
     if before.is_some_and(|before| before.evicted_before < class.evicted_before) {
         warn!(class = class.name, "a retention class exceeds its disk budget; its oldest hours are deleted");

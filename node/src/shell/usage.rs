@@ -1,8 +1,9 @@
-//! Measures this node's [`Usage`] and gossips it.
+//! Measures this node's [`Usage`] and gossips it. Tells the state machine how much room the nodes have.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use logmesh_protocol::replica::Input;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
@@ -28,9 +29,25 @@ pub(super) async fn announce(app: &SharedApp) -> Outcome {
         {
             warn!(key = Usage::FACT, %error, "fact not gossiped");
         }
+        let percent = least_room_percent(app);
+        app.mesh.tell(Input::Room { percent }).await;
         let peers = app.seen.borrow().view.peers.len() as u32;
         sleep(PAUSE_MIN.max(PAUSE_PER_PEER * peers)).await;
     }
+}
+
+/// Returns by how many percent the records can grow on the running node that has the least room. Assumes that all nodes
+/// have this node's reserve.
+fn least_room_percent(app: &App) -> u32 {
+    let seen = app.seen.borrow();
+    let live = seen.view.peers.iter().filter(|(_, peer)| peer.live);
+    let others = live.filter_map(|(node, _)| Usage::parse(seen.facts.get(node)?.get(Usage::FACT)?));
+    let room = |usage: Usage| {
+        let free_bytes = usage.free_bytes.saturating_sub(app.config.own.disk_reserve);
+        u32::try_from(free_bytes.saturating_mul(100) / usage.stored_bytes.max(1)).unwrap_or(u32::MAX)
+    };
+    let own = *app.usage.borrow();
+    others.chain(own).map(room).min().unwrap_or(u32::MAX)
 }
 
 fn measure(app: &App, [lines_per_second, bytes_per_second]: [f64; 2]) -> Usage {

@@ -38,6 +38,8 @@ pub struct MemberStatus {
     pub weight: u8,
     /// Whether the member has stopped cleanly, so that answers to queries are complete without it.
     pub clean: bool,
+    /// Whether the node [was given up](MemberRow::is_given_up).
+    pub given_up: bool,
     /// Number of batches of this node's present journal that the member should hold but has not confirmed.
     pub owed_batches: u64,
     /// Approximate size of these batches when they are sent.
@@ -138,6 +140,7 @@ impl Replica {
             zone: row.zone.clone(),
             weight: row.weight,
             clean: self.members.table().is_clean(row.node),
+            given_up: row.is_given_up(),
             owed_batches,
             owed_bytes,
         }

@@ -111,6 +111,7 @@ mod tests {
                 zone: String::new(),
                 weight: 1,
                 clean: false,
+                given_up: false,
                 owed_batches: 0,
                 owed_bytes: 0,
             };
