@@ -52,7 +52,21 @@ fn records_that_a_wrong_clock_would_reject_get_a_503() {
     find_all(&mesh.client(0), KEPT).assert_has(lines(&good));
 }
 
-fn restart_with_clock(node: &mut Node, offset: &str) {
+#[test]
+fn queries_are_audited_while_the_clock_is_in_doubt() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
+    restart_with_clock(&mut mesh.nodes[0], "+20m");
+    let (client, path) = (mesh.client(0), "/loki/api/v1/query_range");
+    wait_for_doubt(&client);
+    client.post(path, &[], b"query={app=`in-doubt`}").unwrap();
+    eventually(SHORT_TIMEOUT, "the query is audited", || {
+        let trail = client.post(path, &[("x-scope-orgid", "logmesh:audit")], b"query={service_name=`logmesh`}").ok()?;
+        trail.text().contains("in-doubt").then_some(())
+    });
+}
+
+pub(crate) fn restart_with_clock(node: &mut Node, offset: &str) {
     node.terminate();
     let library = faketime().to_str().unwrap().to_owned();
     let settings = [("LD_PRELOAD", library.as_str()), ("FAKETIME", offset), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];

@@ -37,6 +37,27 @@ fn kills_neither_lose_nor_repeat_a_line_of_a_real_docker() {
 }
 
 #[test]
+fn a_late_line_is_collected_while_the_clock_is_in_doubt() {
+    let (_turn, host) = (one_at_a_time(), Host::new());
+    host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));
+    host.append("logmesh.toml", &run_logmesh(&["import", &host.path("promtail.yaml")]).1);
+    host.append("shop/a.log", "");
+    let mut node = host.plan().set("LOGMESH_CONFIG", &host.path("logmesh.toml")).set("LOGMESH_RETENTION", "1d").start();
+    node.wait_ready();
+    crate::clocks::restart_with_clock(&mut node, "+2h");
+    // The first line is too old only by the clock that is in doubt.
+    for hours_ago in [23, 0] {
+        let at = jiff::Timestamp::now() - Duration::from_hours(hours_ago);
+        host.append("shop/a.log", &format!("{},000 INFO ann {hours_ago}\n", at.strftime("%d/%m/%Y %H:%M:%S")));
+    }
+    eventually(LONG_TIMEOUT, "both lines are stored", || {
+        let query = [("query", r#"sum(count_over_time({job="shop"}[48h]))"#)];
+        let reply = node.client().get_with("/loki/api/v1/query", &query).ok()?;
+        (reply.json()["data"]["result"][0]["value"][1] == "2").then_some(())
+    });
+}
+
+#[test]
 fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
     let (_turn, host) = (one_at_a_time(), Host::new());
     host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));

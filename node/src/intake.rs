@@ -166,7 +166,11 @@ impl Intake {
         let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
         let decoder = tenant.start_decoding().await?;
         let classifier = self.policies.retention().classifier(&tenant.name, self.settings.current().retention);
-        let (limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
+        // Collection has no sender that could try again, so it stores whatever may be timely.
+        let is_collected = !admitted.positions.is_empty();
+        let doubt = if is_collected { self.doubted_time().await } else { Duration::ZERO };
+        let (mut limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
+        limits.past_max = limits.past_max.saturating_add(doubt);
         let (past_max, body_bytes) = (limits.past_max, admitted.body_bytes);
         let decoded = run_blocking(move || {
             let _decoder = decoder;
@@ -174,7 +178,7 @@ impl Intake {
             charge_waste(&tenant, body_bytes, decoded.as_ref().ok());
             let mut accepted = decoded?;
             let effects = enforce(&rules, &tenant, &limits, &mut accepted)?;
-            let groups = classifier.with_moved(effects.moved_labels()).divide(&mut accepted, now);
+            let groups = classifier.with_moved(effects.moved_labels()).divide(&mut accepted, now.saturating_sub(doubt));
             Ok::<_, IntakeError>((accepted, groups, effects, tenant))
         });
         let (mut accepted, groups, effects, tenant) = decoded.await??;
@@ -182,11 +186,7 @@ impl Intake {
         if !admitted.delivery.is_answered {
             effects.withhold_quotes(&mut accepted.rejected);
         }
-        let mut postponed = self.postpone_untimely(&accepted.rejected, past_max).await;
-        // A position must not pass records that may still be accepted.
-        if let Some(error) = postponed.take_if(|_| !admitted.positions.is_empty()) {
-            return Err(error);
-        }
+        let postponed = if is_collected { None } else { self.postpone_untimely(&accepted.rejected, past_max).await };
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, groups).await?;
         Ok(Stored { accepted, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
@@ -228,6 +228,12 @@ impl Intake {
             Ok(Err(_)) | Err(_) => Refusal::Store,
         };
         Err(IntakeError::of_refusal(refusal, &self.store.disk(), self.disk_reserve_bytes))
+    }
+
+    /// Returns by how much the wall clock may be ahead; zero unless it is in doubt.
+    async fn doubted_time(&self) -> Duration {
+        let ahead_nanos = self.mesh.ask(|replica, now| replica.clock_status(now).ahead_nanos).await.flatten();
+        Duration::from_nanos(ahead_nanos.and_then(|nanos| u64::try_from(nanos).ok()).unwrap_or(0))
     }
 
     /// Returns an error if records were rejected for their timestamps while this node's clock is in doubt. After a

@@ -152,11 +152,10 @@ impl RecordWriter {
         records.iter().for_each(log_instead);
     }
 
-    /// Returns false if the records cannot be stored now, because the disk refuses them or the clock is in doubt. Drops
+    /// Returns false if the records cannot be stored now, because the disk refuses them. Drops
     /// records that have expired or lie in the future, as for any client.
     async fn store(&self, records: &[(Timestamp, OwnRecord)]) -> bool {
-        let asked = self.mesh.ask(|replica, now| (replica.clock_status(now).ahead_nanos, replica.retention_status()));
-        let Some((None, retention)) = asked.await else { return false };
+        let Some(retention) = self.mesh.ask(|replica, _| replica.retention_status()).await else { return false };
         let values = records
             .iter()
             .map(|(at, record)| json!([at.as_nanos().to_string(), record.stored_line(), record.metadata]));
