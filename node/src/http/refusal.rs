@@ -61,7 +61,7 @@ impl From<QueryError> for Refused {
             QueryError::Stopping => (StatusCode::SERVICE_UNAVAILABLE, None),
             QueryError::Incomplete(_) => (StatusCode::SERVICE_UNAVAILABLE, Some(QUERY_RETRY)),
             QueryError::TimedOut(_) => (StatusCode::GATEWAY_TIMEOUT, None),
-            QueryError::Unreadable(_) | QueryError::Panicked => (StatusCode::INTERNAL_SERVER_ERROR, None),
+            QueryError::NodeFailed(_) | QueryError::Panicked => (StatusCode::INTERNAL_SERVER_ERROR, None),
         };
         Self { status, sentence: error.to_string(), retry_after }
     }
@@ -100,7 +100,7 @@ mod tests {
         for (error, status, retry_seconds) in [
             (QueryError::Invalid(String::new()), 400, None),
             (QueryError::Busy(String::new()), 429, Some(5)),
-            (QueryError::Unreadable(String::new()), 500, None),
+            (QueryError::NodeFailed(String::new()), 500, None),
             (QueryError::Panicked, 500, None),
             (QueryError::Looking, 503, Some(1)),
             (QueryError::Stopping, 503, None),

@@ -20,7 +20,9 @@ use super::admit::{Admission, Admitted, NoMemory};
 use super::error::QueryError;
 use super::local::Local;
 use super::tenants::Scope;
-use super::wire::{Answer, AnswerDecoder, AnswerError, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_unreadable};
+use super::wire::{
+    Answer, AnswerDecoder, AnswerError, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_fault_of_node,
+};
 use crate::handles::{Mesh, Seen, SharedSettings};
 
 /// Runs queries over the whole mesh.
@@ -228,7 +230,9 @@ impl ScanResults {
         for (node, scanned) in scans {
             match scanned {
                 Ok(parts) => query.on_scan(node, self.add(parts)),
-                Err(Failure::Work(message)) if is_unreadable(&message) => return Err(QueryError::Unreadable(message)),
+                Err(Failure::Work(message)) if is_fault_of_node(&message) => {
+                    return Err(QueryError::NodeFailed(message));
+                }
                 Err(Failure::Work(message)) => return Err(QueryError::Invalid(message)),
                 Err(Failure::Busy(message)) => return Err(QueryError::Busy(message)),
                 Err(Failure::Unvouched) => query.on_unvouched(node),

@@ -32,9 +32,9 @@ pub(crate) enum QueryError {
     /// The query has reached its time limit.
     #[error("the query took longer than {0:?} (query.timeout)")]
     TimedOut(Duration),
-    /// This node or a peer could not read its store.
+    /// This node or a peer could not read its store, or its scan has panicked.
     #[error("{0}")]
-    Unreadable(String),
+    NodeFailed(String),
     /// The evaluation on this node has panicked.
     #[error("the query failed with an internal error; see the log of this node")]
     Panicked,

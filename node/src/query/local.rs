@@ -17,7 +17,7 @@ use super::mask::Deleted;
 use super::run::run;
 use super::tail::Feed;
 use super::tenants::Scope;
-use super::wire::{Answer, Ask, Scan, Scanned};
+use super::wire::{Answer, Ask, PANICKED, Scan, Scanned};
 use crate::handles::Mesh;
 use crate::limits::Limiter;
 
@@ -129,7 +129,7 @@ impl Local {
             Ok(Err(message)) => Answer::Failed(message),
             Err(error) => {
                 warn!(%error, "scan panicked");
-                Answer::Failed("a scan failed with an internal error; see the log of the node that ran it".to_owned())
+                Answer::Failed(PANICKED.to_owned())
             }
         }
     }

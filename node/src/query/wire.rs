@@ -123,8 +123,8 @@ pub(crate) enum Answer {
     },
     /// The result of a scan.
     Scanned(Box<Scanned>),
-    /// The query failed for a reason that applies to every node, such as a limit, or because the node could not read its
-    /// store (see [`is_unreadable`]).
+    /// The query failed for a reason that applies to every node, such as a limit, or because of a fault of the node
+    /// (see [`is_fault_of_node`]).
     Failed(String),
     /// The node may no longer have all segments that it wrote. After it answered the survey, it lost its disk, left the
     /// mesh or began to stop. The coordinator must start the query again. An old coordinator that cannot decode this
@@ -237,9 +237,9 @@ pub(super) fn unreadable(error: ReadError) -> String {
     format!("{UNREADABLE}{error}")
 }
 
-/// Returns whether the message of [`Answer::Failed`] says that a store cannot be read.
-pub(super) fn is_unreadable(message: &str) -> bool {
-    [UNREADABLE, UNREADABLE_OF_FIRST_RELEASE].iter().any(|start| message.starts_with(start))
+/// Returns whether a scan failed with `message` because its node could not read its store or has a bug.
+pub(super) fn is_fault_of_node(message: &str) -> bool {
+    [UNREADABLE, UNREADABLE_OF_FIRST_RELEASE, PANICKED].iter().any(|start| message.starts_with(start))
 }
 
 /// Returns the frame that a scanning node sends to show that it is still working.
@@ -355,6 +355,8 @@ pub(crate) enum AnswerError {
 const UNREADABLE: &str = "a node could not read its store: ";
 /// Like [`UNREADABLE`], from a node of release d39dcb6.
 const UNREADABLE_OF_FIRST_RELEASE: &str = "the store could not be read: ";
+/// The message of a scan that has panicked.
+pub(super) const PANICKED: &str = "a scan failed with an internal error; see the log of the node that ran it";
 /// Approximate size of the parts of a large answer.
 const PART_BYTES: usize = 8 << 20;
 /// Maximum total size of a node's answers to one request. Larger results fail the query. The limits on results in

@@ -107,10 +107,11 @@ async fn a_count_whose_first_slice_is_refused_is_counted() {
 
 /// The messages are those of the releases.
 #[tokio::test]
-async fn a_peer_that_cannot_read_its_store_is_not_the_fault_of_the_query() {
+async fn the_fault_of_a_peer_is_not_blamed_on_the_query() {
     for (message, expected) in [
-        ("a node could not read its store: hash mismatch", QueryError::Unreadable as fn(String) -> QueryError),
-        ("the store could not be read: hash mismatch", QueryError::Unreadable),
+        ("a node could not read its store: hash mismatch", QueryError::NodeFailed as fn(String) -> QueryError),
+        ("the store could not be read: hash mismatch", QueryError::NodeFailed),
+        ("a scan failed with an internal error; see the log of the node that ran it", QueryError::NodeFailed),
         ("the entries exceed 9 bytes; use a lower limit", QueryError::Invalid),
     ] {
         let (node, mut peer) = (Node::start(&[]).await, Node::start(&[]).await);
