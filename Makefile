@@ -117,7 +117,7 @@ soak: setup-tests
 lint: setup
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --bin logmesh
 
 # ShellCheck, Ruff, mypy, ESLint and tsc, for all files that .ci/lint/exempt.txt does not list.

@@ -1,6 +1,6 @@
 //! LogQL: parsing, planning and evaluation of queries.
 //!
-//! [`parse`] converts the text into a typed tree ([`Expr`]). [`plan`] derives the [`Part`] of the query that every node
+//! [`parse`] converts the text into a typed tree ([`Expr`]). [`plan()`] derives the [`Part`] of the query that every node
 //! evaluates over its own records, with a [`Runner`]. The coordinator combines the [`Partial`] results of the nodes
 //! with [`Merge`] into a [`QueryResult`], which is written as Loki's JSON.
 //!
