@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, count, eventually, find_all, one_at_a_time,
-    records, wait_event,
+    records, run_logmesh, wait_event,
 };
 
 #[test]
@@ -202,6 +202,39 @@ fn flip_all(directory: &Path) -> Vec<String> {
     let large = |path: &PathBuf| fs::metadata(path).unwrap().len() >= LARGE_FILE_BYTES;
     let files = files_beneath(directory, "sst").into_iter().filter(large);
     files.flat_map(|path| FLIPS_AT_TENTHS.map(|tenths| flip(&path, tenths))).collect()
+}
+
+#[test]
+fn a_single_node_keeps_its_settings_when_their_file_is_damaged() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start(1, &[]);
+    let (client, url) = (mesh.client(0), mesh.client(0).url(""));
+    let push =
+        |lines: &str| assert_eq!(client.post("/logmesh/v1/lines?app=kept", &[], lines.as_bytes()).unwrap().status, 204);
+    let run = |words: &str| {
+        let (status, _, log) = run_logmesh(&[words.split(' ').collect(), vec!["--node", &url]].concat());
+        assert!(status.success(), "{words}: {log}");
+    };
+    push("plain\nleaked");
+    run(r#"delete {app="kept"}|="leaked" --since 1h --yes"#);
+    run("set mesh.retention 365d");
+    run("rules add pins --redact --regex pin[0-9]+ --replacement hidden");
+    // A start moves the write-ahead log into tables.
+    let node = &mut mesh.nodes[0];
+    assert!(node.terminate().success());
+    node.restart();
+    assert!(node.terminate().success());
+    let has_settings = |path: &PathBuf| fs::read(path).unwrap().windows(4).any(|bytes| bytes == b"pins");
+    let tables: Vec<_> = files_beneath(&node.plan.data, "sst").into_iter().filter(has_settings).collect();
+    assert!(!tables.is_empty());
+    tables.iter().for_each(|table| _ = flip(table, 1));
+
+    node.restart();
+    assert!(node.log().contains("salvaging the damaged database"));
+    push("pin1234");
+    find_all(&client, KEPT).assert_has(["plain", "hidden"]);
+    assert_eq!(count(&client, KEPT), 2);
+    assert_eq!(client.json("/logmesh/v1/status")["expiry"]["retention_seconds"], 365 * 86_400);
 }
 
 /// Inverts the byte at `tenths` tenths of the file's length. Returns a description.

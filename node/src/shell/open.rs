@@ -12,7 +12,7 @@ use tracing::info;
 
 use super::RunError;
 use super::contacts::Contacts;
-use super::remembered::{self, STATE_KEY};
+use super::remembered::{self, STATE_KEY, VITAL_PREFIXES};
 use crate::handles::shared_settings::SETTINGS_KEY;
 
 /// The store, the identity, and what the last run saved: its state, its contacts and changed mesh-wide settings.
@@ -21,7 +21,7 @@ pub(super) type Opened = (Store, Identity, Recovered, Contacts, Vec<u8>);
 pub(super) fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunError> {
     let logs = data.join("store");
     own_directory(data, &logs).map_err(|source| RunError::Data { path: data.to_owned(), source })?;
-    let (store, found) = Store::open(&logs, settings)?;
+    let (store, found) = Store::open(&logs, StoreSettings { vital_prefixes: VITAL_PREFIXES, ..settings })?;
     let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
     if found.has_lost_data {
         // The saved state claims that the node has everything that it wrote earlier. This may no longer be true, so

@@ -12,6 +12,7 @@ use logmesh_store::{ReadError, Store};
 use tracing::{error, warn};
 
 use super::RunError;
+use crate::handles::shared_settings::SETTINGS_KEY;
 
 /// The persisted state with which the state machine starts.
 pub(super) struct Remembered {
@@ -102,10 +103,10 @@ pub(super) fn key_of(what: Persistent) -> String {
         Persistent::State => STATE_KEY.to_owned(),
         Persistent::Expiry => EXPIRY_KEY.to_owned(),
         Persistent::Deletions => DELETIONS_KEY.to_owned(),
-        Persistent::Classes => "classes".to_owned(),
+        Persistent::Classes => CLASSES_KEY.to_owned(),
         Persistent::Share => "share".to_owned(),
         Persistent::Absences => "absences".to_owned(),
-        Persistent::Policies(shard) => format!("policies-{shard}"),
+        Persistent::Policies(shard) => format!("{POLICIES_PREFIX}{shard}"),
     }
 }
 
@@ -113,6 +114,11 @@ fn file_of(what: Persistent) -> String {
     format!("{}.damaged", key_of(what))
 }
 
+/// The beginnings of the keys that a node without peers cannot get back, and whose loss would reveal or delete logs.
+pub(super) const VITAL_PREFIXES: &[&str] = &[DELETIONS_KEY, EXPIRY_KEY, SETTINGS_KEY, CLASSES_KEY, POLICIES_PREFIX];
+const CLASSES_KEY: &str = "classes";
+/// The number of a shard follows.
+const POLICIES_PREFIX: &str = "policies-";
 /// The key under which the store keeps the state machine's state.
 pub(super) const STATE_KEY: &str = "mesh";
 /// The key under which the store keeps the sure time and the retention. Older releases ignore it.

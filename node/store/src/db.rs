@@ -56,6 +56,8 @@ pub(crate) struct Db {
     /// Number of failed flushes and compactions at the last call of [`Db::check_background`].
     pub(crate) background_errors: AtomicU64,
     pub(crate) format: Format,
+    /// Held while a vital setting and its copy change, so that both end with the same value.
+    pub(crate) copying: Mutex<()>,
 }
 
 impl Db {

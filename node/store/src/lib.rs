@@ -45,6 +45,7 @@ mod tally;
 mod tests;
 mod value_counts;
 mod verify;
+mod vital;
 mod writer;
 
 pub use adopt::AdoptError;

@@ -21,6 +21,7 @@ use crate::recover::{Recovered, check_files, recover, sweep};
 use crate::salvage::{self, Salvage};
 use crate::settings::Settings;
 use crate::stats::Counters;
+use crate::vital;
 
 /// Opens the store in the directory `path`, which is created if it does not exist. The returned file locks the
 /// directory while it is open.
@@ -91,13 +92,16 @@ fn open_database(
         sealed_at_last_compaction: AtomicU64::new(0),
         background_errors: AtomicU64::new(0),
         format: Format::new(path, is_current),
+        copying: Mutex::new(()),
     };
     let unread = |source| OpenError::Ledger { path: path.to_owned(), source };
     check_files(&db).map_err(unread)?;
     let has_lost_data = path.join(LOSS).exists();
     if has_lost_data {
-        rebuild_ledger(&db).map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;
+        let repaired = vital::restore(&db).and_then(|()| rebuild_ledger(&db));
+        repaired.map_err(|source| OpenError::Salvage { path: path.to_owned(), source })?;
     }
+    vital::refresh(&db).map_err(unread)?;
     let swept = sweep(&db).map_err(unread)?;
     let segments = recover(&db).map_err(unread)?;
     db.format.on_recovered(&segments);
@@ -243,8 +247,8 @@ pub enum OpenError {
         /// The cause.
         source: rocksdb::Error,
     },
-    /// Reading the ledger failed.
-    #[error("the ledger in {path} cannot be read: {source}", path = path.display())]
+    /// Reading the ledger or the settings failed.
+    #[error("the ledger or the settings in {path} cannot be read: {source}", path = path.display())]
     Ledger {
         /// The directory.
         path: PathBuf,

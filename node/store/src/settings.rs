@@ -45,6 +45,9 @@ pub struct Settings {
     pub quarantine_bytes_max: u64,
     /// Where to read the free space from.
     pub free_space: FreeSpace,
+    /// Prefixes of the keys for which [`Store::put_setting`](crate::Store::put_setting) keeps a second copy, so that they
+    /// survive damage to the database. These keys must be valid file names.
+    pub vital_prefixes: &'static [&'static str],
 }
 
 impl Default for Settings {
@@ -65,6 +68,7 @@ impl Default for Settings {
             open_files_max: 512,
             quarantine_bytes_max: 64 << 20,
             free_space: FreeSpace::OfDisk,
+            vital_prefixes: &[],
         }
     }
 }

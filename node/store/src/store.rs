@@ -32,6 +32,7 @@ use crate::seal::{SealError, seal};
 use crate::settings::Settings;
 use crate::stats::{FsyncObserver, Stats};
 use crate::verify::Verified;
+use crate::vital;
 use crate::writer::{self, SETTING_VERSION};
 
 /// An open store. Clones share it; dropping the last clone writes all queued commits and closes the store.
@@ -193,7 +194,12 @@ impl Store {
         }
         let mut batch = WriteBatch::default();
         writer::put_setting(db, &mut batch, key, value);
-        db.write(batch)
+        if !vital::is_vital(db, key) {
+            return db.write(batch);
+        }
+        let _copying = db.copying.lock();
+        db.write(batch)?;
+        vital::copy(db, key, value)
     }
 
     /// Returns a value that [`Store::put_setting`] stored.

@@ -145,3 +145,26 @@ fn a_missing_current_file_loses_nothing() {
     assert_eq!(world.store.setting("kept").unwrap().as_deref(), Some(&b"value"[..]));
     assert_eq!(world.store.verify(&segment(0)).unwrap(), Verified::default());
 }
+
+#[test]
+fn vital_settings_survive_with_their_latest_values() {
+    let spoil_copy = |path: PathBuf| spoil(&path);
+    for damage_copy_before in [|_| (), spoil_copy, |path| fs::remove_file(path).unwrap()] as [fn(PathBuf); 3] {
+        let world = World::with(Settings { disk_reserve_bytes: 0, vital_prefixes: &["vital"], ..Settings::default() });
+        let put = |world: &World, settings: &[(&str, &str)]| {
+            settings.iter().for_each(|(key, value)| world.store.put_setting(key, value.as_bytes()).unwrap());
+            world.store.db().rocks.flush_cf(world.store.db().family(Family::Settings)).unwrap();
+        };
+        put(&world, &[("vital-changed", "old"), ("vital-removed", "old")]);
+        let older = tables(&world, Family::Settings);
+        put(&world, &[("vital-changed", "new"), ("vital-removed", ""), ("vital-added", "new"), ("other", "new")]);
+        // A start without damage to the database renews the copies.
+        let copy = world.directory.path().join("store/settings/vital-added");
+        let (world, _) = world.reopen_after(|| damage_copy_before(copy));
+        let newer: Vec<_> = tables(&world, Family::Settings).into_iter().filter(|file| !older.contains(file)).collect();
+        let (world, recovered) = world.reopen_after(|| newer.iter().for_each(|file| fs::remove_file(file).unwrap()));
+        assert!(recovered.has_lost_data);
+        let expected = ["vital-added", "vital-changed"].map(|key| (key.to_owned(), b"new".to_vec()));
+        assert_eq!(world.store.settings("").unwrap(), expected.into());
+    }
+}
