@@ -85,6 +85,27 @@ fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
 }
 
 #[test]
+fn the_status_quotes_collected_records_only_to_their_readers() {
+    let (_turn, host) = (one_at_a_time(), Host::new());
+    let job = format!("[[collect.jobs]]\nname = 'shop'\npaths = ['{}']\n", host.path("shop/*.log"));
+    host.append(
+        "logmesh.toml",
+        &format!("{job}labels = {{ a = 'classified', b = 'c', d = 'e' }}\n[limits]\nlabel_names_max = 2\n"),
+    );
+    host.append("shop/a.log", "rejected\n");
+    let plan = host.plan().set("LOGMESH_CONFIG", &host.path("logmesh.toml")).set("LOGMESH_HTTP_AUTH", "tokens");
+    let mut node = plan.start();
+    node.wait_ready();
+    for (scope, is_shown) in [("--tenant default", true), ("--tenant bank", false), ("--selector {a=`b`}", false)] {
+        let client = node.client().with_token(&crate::tokens::create(&node, &format!("--right read {scope}")));
+        let status = eventually(LONG_TIMEOUT, "the record is rejected", || {
+            Some(client.json("/logmesh/v1/status")).filter(|status| status["collect"]["rejected"] == 1)
+        });
+        assert_eq!(status.to_string().contains("classified"), is_shown, "{scope}: {status}");
+    }
+}
+
+#[test]
 fn an_import_reads_merges_and_the_expressions_of_go_and_names_each_difference() {
     let host = Host::new();
     host.append("promtail.yaml", include_str!("collect/differences.yaml"));

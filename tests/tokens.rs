@@ -208,7 +208,7 @@ fn the_time_of_a_check_does_not_show_how_much_is_right() {
 }
 
 /// Returns a new token.
-fn create(node: &Node, flags: &str) -> String {
+pub(crate) fn create(node: &Node, flags: &str) -> String {
     command(node, &format!("token create {flags}")).trim().to_owned()
 }
 

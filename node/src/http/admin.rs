@@ -9,6 +9,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Input;
 use logmesh_store::DiskState;
 
+use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
@@ -50,8 +51,8 @@ pub(super) async fn metrics(State(app): State<SharedApp>) -> Response {
 }
 
 /// `/logmesh/v1/status`
-pub(super) async fn status(State(app): State<SharedApp>) -> Result<SortedJson<Status>, Refused> {
-    Ok(SortedJson(status::whole(&app).await.ok_or_else(stopping)?))
+pub(super) async fn status(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Status>, Refused> {
+    Ok(SortedJson(status::whole(&app, caller.grant()).await.ok_or_else(stopping)?))
 }
 
 /// `/logmesh/v1/members`

@@ -15,12 +15,13 @@ use crate::api::status::{
     SegmentTotals, ShorterRetention, Status, Store, Usage,
 };
 use crate::app::App;
+use crate::auth::Grant;
 use crate::clock::rfc3339;
 use crate::handles::{self, PeerRefusal};
 use crate::jobs::Phase;
 
-/// Returns the whole state, or `None` if the state machine has stopped.
-pub(super) async fn whole(app: &App) -> Option<Status> {
+/// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
+pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     let Overview { members, segments, repair: repair_status } = overview(app).await?;
     let expiry = app.mesh.ask(|replica, now| expiry(&replica.clock_status(now), &replica.retention_status())).await?;
     let deletion_count =
@@ -49,7 +50,7 @@ pub(super) async fn whole(app: &App) -> Option<Status> {
         disk: disk(app),
         deletion_count,
         policy_count,
-        collect: app.metrics.collection.status(),
+        collect: collection(app, grant),
         expiry,
         exceeded_budgets: exceeded.map(retention::show).collect(),
         members,
@@ -112,7 +113,19 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
     Some(rows.collect())
 }
 
-/// Returns the peers that this node refuses, each with the reason.
+/// Returns the state of collection. Its messages quote labels and paths, so only readers of all collected logs get them.
+fn collection(app: &App, grant: &Grant) -> Option<logmesh_collect::Status> {
+    let mut status = app.metrics.collection.status()?;
+    let is_reader = grant.covers(&app.config.collect.tenant) && grant.selector.is_none();
+    if !is_reader {
+        let problems = status.sources.iter_mut().map(|source| &mut source.problem);
+        for message in problems.chain([&mut status.last_rejection, &mut status.blocked]).flatten() {
+            "the details need a token that can read all collected logs".clone_into(message);
+        }
+    }
+    Some(status)
+}
+
 fn jobs(app: &App) -> Vec<Job> {
     let jobs = app.jobs.states().into_iter().map(|(name, job)| Job {
         name,
@@ -129,6 +142,7 @@ fn jobs(app: &App) -> Vec<Job> {
     jobs.collect()
 }
 
+/// Returns the peers that this node refuses, each with the reason.
 fn refused(app: &App) -> Vec<RefusedPeer> {
     let seen = app.seen.borrow();
     let row = |(node, why): (&NodeId, &PeerRefusal)| RefusedPeer { node: node.to_string(), reason: why.to_string() };
