@@ -38,9 +38,12 @@ fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_releas
     assert_eq!(status(&local), 200);
     drop(node);
     std::fs::remove_file(plan.data.join("safe-defaults")).unwrap();
-    let node = plan.start();
+    let node = plan.clone().start();
     assert_eq!(status(&local), 200);
     assert!(node.log().contains("open to the network without TLS and tokens"));
+    drop(node);
+    std::fs::remove_file(plan.data.join("node.key")).unwrap();
+    is_refused();
 }
 
 #[test]

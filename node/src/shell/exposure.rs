@@ -7,6 +7,7 @@ use std::path::Path;
 
 use tracing::{info, warn};
 
+use super::open::KEY_FILE;
 use crate::auth::Token;
 use crate::config::{AuthMode, Own};
 
@@ -22,7 +23,9 @@ pub(super) enum Exposure {
 impl Exposure {
     /// Returns `None` if the node must not start. Must be called before the store is created.
     pub(super) fn of(own: &Own) -> Option<Self> {
-        Self::decide(own, own.data.join("store").exists() && !own.data.join(MARKER_FILE).exists())
+        // A store without a key was copied or restored, so it has no clients yet.
+        let has = |name: &str| own.data.join(name).exists();
+        Self::decide(own, has("store") && has(KEY_FILE) && !has(MARKER_FILE))
     }
 
     fn decide(own: &Own, is_upgraded: bool) -> Option<Self> {
