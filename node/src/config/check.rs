@@ -1,5 +1,7 @@
 //! Checks that settings are within their ranges and consistent with each other.
 
+use logmesh_protocol::member::ZONE_BYTES_MAX;
+
 use super::settings::{SETTINGS, Shown};
 use super::{Config, Own};
 
@@ -24,13 +26,15 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
 }
 
 fn check_names(own: &Own) -> Result<(), Problem> {
-    for (key, name) in [("node.name", &own.name), ("node.zone", &own.zone)] {
+    for (key, name, bytes_max) in [("node.name", &own.name, NAME_BYTES_MAX), ("node.zone", &own.zone, ZONE_BYTES_MAX)] {
         let fits =
             name.bytes().all(|letter| letter.is_ascii_alphanumeric() || NAME_LETTERS.contains(char::from(letter)));
-        if !fits || name.len() > NAME_BYTES_MAX {
+        if !fits || name.len() > bytes_max {
             return refuse(
                 key,
-                format!("{name:?} is too long, or has other characters than a-z, A-Z, 0-9 and {NAME_LETTERS}"),
+                format!(
+                    "{name:?} has more than {bytes_max} characters, or others than a-z, A-Z, 0-9 and {NAME_LETTERS}"
+                ),
             );
         }
     }
@@ -113,8 +117,8 @@ fn refuse(key: &'static str, why: String) -> Result<(), Problem> {
     Err(Problem { key, why })
 }
 
-/// Maximum length of the names of nodes and zones.
-pub(super) const NAME_BYTES_MAX: usize = 64;
+/// Maximum length of the name of a node. Kubernetes and DNS allow this many characters.
+pub(super) const NAME_BYTES_MAX: usize = 253;
 
 /// Characters that names can have besides letters and digits.
 pub(super) const NAME_LETTERS: &str = "._-";
@@ -129,6 +133,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_node_can_have_the_longest_name_of_kubernetes() {
+        assert!(check_names(&Own { name: "n".repeat(253), ..Own::default() }).is_ok());
+    }
+
+    #[test]
     fn the_defaults_are_valid() {
         assert_eq!(check(&Config::default()), Ok(()));
     }
@@ -138,6 +147,7 @@ mod tests {
         type Change = fn(&mut Config);
         let cases: &[(&str, Change)] = &[
             ("node.name", |config| config.own.name = "a b".to_owned()),
+            ("node.name", |config| config.own.name = "n".repeat(254)),
             ("node.zone", |config| config.own.zone = "z".repeat(65)),
             ("node.weight", |config| config.own.weight = 0),
             ("node.mesh", |config| config.own.mesh = "0.0.0.0:7946".parse().unwrap()),
