@@ -13,7 +13,7 @@ use super::export::{Entry, read_entry};
 pub(super) struct Journalctl {
     pub(super) entries: Receiver<Entry>,
     child: Child,
-    /// The first line of the standard error.
+    /// The first line of the standard error that reports a problem.
     warning: Arc<OnceLock<String>>,
     warning_thread: Option<JoinHandle<()>>,
 }
@@ -37,7 +37,7 @@ impl Journalctl {
             {}
         })?;
         process.warning_thread = Some(thread().spawn(move || {
-            if let Some(Ok(line)) = errors.by_ref().take(WARNING_BYTES_MAX).lines().next() {
+            if let Some(line) = first_problem(&mut errors) {
                 warning.get_or_init(|| line);
             }
             let _ = io::copy(&mut errors, &mut io::sink());
@@ -69,6 +69,25 @@ impl Drop for Journalctl {
     }
 }
 
+/// Returns the first line that reports a problem. A file is "truncated" while journald creates it, which is harmless.
+fn first_problem(errors: &mut impl BufRead) -> Option<String> {
+    let mut lines = std::iter::from_fn(|| errors.by_ref().take(WARNING_BYTES_MAX).lines().next()?.ok());
+    lines.find(|line| !line.contains("is truncated"))
+}
+
 /// Maximum decoded entries that wait for a poll. At the limit, `journalctl` blocks.
 const QUEUED_MAX: usize = 32;
 const WARNING_BYTES_MAX: u64 = 512;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_file_is_no_problem_and_hides_none() {
+        let truncated = "Journal file /var/log/journal/1/user-1000.journal is truncated, ignoring file.\n";
+        assert_eq!(first_problem(&mut truncated.as_bytes()), None);
+        let both = format!("{truncated}Failed to open files\nmore\n");
+        assert_eq!(first_problem(&mut both.as_bytes()).as_deref(), Some("Failed to open files"));
+    }
+}
