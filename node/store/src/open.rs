@@ -34,6 +34,10 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     let lock = lock(path)?;
     let is_current = format::check(path)?;
     salvage::finish(path).map_err(failed)?;
+    // After a salvage, the database is a new one, and the copies may not be restored yet.
+    if !path.join(LOSS).exists() {
+        vital::discard_if_bypassed(path).map_err(failed)?;
+    }
     let cache = Cache::new_lru_cache(settings.block_cache_bytes);
     if !is_damaged(path) {
         match open_database(path, &settings, &cache, is_current) {
@@ -73,6 +77,7 @@ fn open_database(
         }
         OpenError::Storage { path: path.to_owned(), source }
     })?;
+    vital::note_opened(path, settings);
     let started = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64);
     let db = Db {
         rocks,

@@ -10,8 +10,9 @@ use std::path::Path;
 
 use rocksdb::WriteBatch;
 
-use crate::db::{Db, ReadError, WriteError};
+use crate::db::{DATABASE, Db, ReadError, WriteError};
 use crate::keys::Family;
+use crate::settings::Settings;
 use crate::writer::{SETTING_VERSION, put_setting};
 
 /// Returns whether the setting `key` has a copy.
@@ -28,6 +29,26 @@ pub(crate) fn copy(db: &Db, key: &str, value: &[u8]) -> Result<(), WriteError> {
         }
         _ => WriteError::Failed(db.disk.note_failure(&format!("cannot copy the setting {key}: {error}"))),
     })
+}
+
+/// Deletes the copies if a release that does not maintain them has opened the database since [`note_opened`]. They could
+/// be outdated, and a salvage would then undo changes.
+pub(crate) fn discard_if_bypassed(store: &Path) -> io::Result<()> {
+    let directory = store.join(DIRECTORY);
+    let noted = fs::read_to_string(directory.join(OPENED)).ok().and_then(|text| text.parse::<u64>().ok());
+    if noted.is_some_and(|noted| noted < last_opening(store)) { fs::remove_dir_all(directory) } else { Ok(()) }
+}
+
+/// Notes that this release has just opened the database.
+pub(crate) fn note_opened(store: &Path, settings: &Settings) {
+    if settings.vital_prefixes.is_empty() {
+        return;
+    }
+    // A node with a full disk must still start. Without the note, the copies count as current.
+    if let Err(error) = write_file(store, OPENED, last_opening(store).to_string().as_bytes()) {
+        tracing::warn!(%error, "cannot note that the copies of the settings are current");
+        let _ = fs::remove_file(store.join(DIRECTORY).join(OPENED));
+    }
 }
 
 /// Writes all intact copies to the database. Call this after a salvage.
@@ -77,7 +98,17 @@ fn copies(db: &Db) -> BTreeMap<String, Option<Vec<u8>>> {
     named.filter(|(key, _)| is_vital(db, key)).map(|(key, path)| (key, read(&path))).collect()
 }
 
+/// Returns the number of RocksDB's newest `OPTIONS` file. It writes one whenever it opens a database for writing.
+fn last_opening(store: &Path) -> u64 {
+    let entries = fs::read_dir(store.join(DATABASE)).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.strip_prefix("OPTIONS-")?.parse().ok()).max().unwrap_or(0)
+}
+
 fn write(store: &Path, key: &str, value: &[u8]) -> io::Result<()> {
+    write_file(store, key, &[&[VERSION], &blake3::hash(value).as_bytes()[..], value].concat())
+}
+
+fn write_file(store: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let directory = store.join(DIRECTORY);
     if !directory.exists() {
         fs::create_dir(&directory)?;
@@ -85,9 +116,9 @@ fn write(store: &Path, key: &str, value: &[u8]) -> io::Result<()> {
     }
     let new = directory.join(NEW);
     let mut file = File::create(&new)?;
-    file.write_all(&[&[VERSION], &blake3::hash(value).as_bytes()[..], value].concat())?;
+    file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(new, directory.join(key))?;
+    fs::rename(new, directory.join(name))?;
     File::open(directory)?.sync_all()
 }
 
@@ -95,4 +126,6 @@ fn write(store: &Path, key: &str, value: &[u8]) -> io::Result<()> {
 const DIRECTORY: &str = "settings";
 /// A copy while it is being written.
 const NEW: &str = ".new";
+/// Contains [`last_opening`] at the last start that maintained the copies.
+const OPENED: &str = ".opened";
 const VERSION: u8 = 1;

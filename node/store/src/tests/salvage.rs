@@ -168,3 +168,19 @@ fn vital_settings_survive_with_their_latest_values() {
         assert_eq!(world.store.settings("").unwrap(), expected.into());
     }
 }
+
+#[test]
+fn a_salvage_does_not_undo_the_settings_of_a_release_without_copies() {
+    let with = |world: World, vital_prefixes| {
+        let settings = Settings { vital_prefixes, ..world.settings.clone() };
+        World { settings, ..world }
+    };
+    let world = World::with(Settings { disk_reserve_bytes: 0, vital_prefixes: &["vital"], ..Settings::default() });
+    world.store.put_setting("vital", b"old").unwrap();
+    let (world, _) = with(world, &[]).reopen();
+    world.store.put_setting("vital", b"new").unwrap();
+    let current = database(&world).join("CURRENT");
+    let (world, recovered) = with(world, &["vital"]).reopen_after(|| fs::remove_file(current).unwrap());
+    assert!(recovered.has_lost_data);
+    assert_eq!(world.store.setting("vital").unwrap().as_deref(), Some(&b"new"[..]));
+}
