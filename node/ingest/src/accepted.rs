@@ -1,13 +1,15 @@
 //! The result of decoding a request: the accepted records, encoded in chunks and grouped by window, and the reasons for
 //! rejecting others.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
+
+use crate::timestamps::Doubt;
 
 /// The result of decoding a body.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +22,24 @@ pub struct Accepted {
     pub lines_bytes: u64,
     /// The rejected records.
     pub rejected: Rejected,
+    /// The records whose times may be wrong.
+    pub doubts: Doubts,
+}
+
+/// The number of records with each doubt about their time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Doubts(BTreeMap<Doubt, u64>);
+
+impl Doubts {
+    /// Counts a record.
+    pub fn add(&mut self, doubt: Doubt) {
+        *self.0.entry(doubt).or_default() += 1;
+    }
+
+    /// Returns each doubt with its number of records.
+    pub fn iter(&self) -> impl Iterator<Item = (Doubt, u64)> {
+        self.0.iter().map(|(doubt, count)| (*doubt, *count))
+    }
 }
 
 /// The records of one window.

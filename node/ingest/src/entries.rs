@@ -7,11 +7,12 @@ mod tests;
 
 use logmesh_protocol::time::Timestamp;
 
-use crate::accepted::Accepted;
+use crate::accepted::{Accepted, Doubts};
 use crate::body::BodyError;
 use crate::limits::Limits;
 use crate::order::Order;
 use crate::records::Records;
+use crate::timestamps::Doubt;
 
 /// The circumstances under which messages are decoded.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +30,8 @@ pub struct Arrival<'a> {
 pub(crate) struct Entry {
     labels: Vec<(&'static str, String)>,
     pub(crate) nanos: Option<i64>,
+    /// Why the time may be wrong or is missing.
+    pub(crate) doubt: Option<Doubt>,
     pub(crate) metadata: Vec<(String, String)>,
     pub(crate) line: String,
     metadata_bytes: usize,
@@ -76,7 +79,12 @@ impl Entry {
 
     /// Stores the whole message as the line, instead of its fields as metadata.
     pub(crate) fn keep_whole(&mut self, message: &str) {
-        *self = Self { labels: std::mem::take(&mut self.labels), nanos: self.nanos, ..Self::plain(message) };
+        *self = Self {
+            labels: std::mem::take(&mut self.labels),
+            nanos: self.nanos,
+            doubt: self.doubt,
+            ..Self::plain(message)
+        };
     }
 
     /// Adds the name of a syslog severity (RFC 5424, section 6.2.1), and the nearest level that queries know.
@@ -93,12 +101,13 @@ pub(crate) struct Entries<'a> {
     arrival: Arrival<'a>,
     job: &'static str,
     count: i64,
+    doubts: Doubts,
 }
 
 impl<'a> Entries<'a> {
     /// Starts a push whose streams have the label `job`.
     pub(crate) fn new(arrival: Arrival<'a>, job: &'static str) -> Self {
-        Self { records: Records::new(arrival.limits, arrival.now), arrival, job, count: 0 }
+        Self { records: Records::new(arrival.limits, arrival.now), arrival, job, count: 0, doubts: Doubts::default() }
     }
 
     /// Accepts or rejects an entry.
@@ -110,6 +119,9 @@ impl<'a> Entries<'a> {
             None => self.arrival.now.as_nanos().saturating_add(self.count),
         };
         self.count += 1;
+        if let Some(doubt) = entry.doubt {
+            self.doubts.add(doubt);
+        }
         let stream = self.records.stream(&entry.labels);
         self.records.push(stream, Timestamp::from_nanos(nanos), &entry.metadata, &entry.line)
     }
@@ -133,7 +145,7 @@ impl<'a> Entries<'a> {
     }
 
     pub(crate) fn finish(self) -> Accepted {
-        self.records.finish()
+        Accepted { doubts: self.doubts, ..self.records.finish() }
     }
 }
 

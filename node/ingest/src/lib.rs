@@ -37,7 +37,7 @@ mod wire;
 #[cfg(test)]
 mod sample;
 
-pub use accepted::{Accepted, Group, Rejected, Untimely};
+pub use accepted::{Accepted, Doubts, Group, Rejected, Untimely};
 pub use body::{BodyError, Form, decompress};
 pub use entries::Arrival;
 pub use labels::with_service_name;

@@ -4,16 +4,22 @@
 //! process id or `time=`. Other dates are part of the message. An indented line usually continues the previous line, so
 //! its timestamp must directly follow the indentation.
 
+mod doubt;
+mod fields;
 mod head;
 mod layout;
 mod object;
+mod unix;
 
 use std::str::FromStr;
 
 use jiff::civil::DateTime;
 use jiff::fmt::strtime::BrokenDownTime;
 use jiff::tz::TimeZone;
+use logmesh_protocol::time::Timestamp;
 
+pub use self::doubt::Doubt;
+pub use self::fields::field_rank;
 use self::layout::Reading;
 
 /// Reads the timestamps of lines that come from one source.
@@ -36,6 +42,33 @@ pub enum TimestampFormat {
     Only(Layout),
     /// The first match of a `strftime` pattern, such as `%d/%m/%Y %H:%M:%S`.
     Pattern(String),
+}
+
+/// The result of reading the time of a line or a field. A doubt can come with or without a timestamp.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Finding {
+    /// The timestamp, if there is one.
+    pub found: Option<FoundTimestamp>,
+    /// Why the timestamp may be wrong, or why none was found.
+    pub doubt: Option<Doubt>,
+}
+
+impl Finding {
+    /// Returns the timestamp in nanoseconds since 1970.
+    pub fn nanos(self) -> Option<i64> {
+        self.found.map(|found| found.nanos)
+    }
+}
+
+/// Reads the value of a time field: a timestamp in any layout, or a Unix time such as `1.79e+09`. `zone` applies if the
+/// value states none, and `now` supplies a missing year.
+pub fn read_value(value: &str, zone: &TimeZone, now: Timestamp) -> Finding {
+    if let Some(nanos) = unix::nanos(value.as_bytes()) {
+        return Finding { found: Some(FoundTimestamp { nanos, layout: Layout::Epoch, is_local: false }), doubt: None };
+    }
+    let latest = jiff::Timestamp::from_nanosecond(now.as_nanos().into()).unwrap_or_default();
+    let found = TimestampReader { format: TimestampFormat::Common, zone: zone.clone(), latest }.find(value.as_bytes());
+    Finding { found, doubt: (found.is_none() && value.contains(':')).then_some(Doubt::Unrecognised) }
 }
 
 /// A timestamp that was found in a line.
@@ -93,6 +126,19 @@ impl Layout {
 }
 
 impl TimestampReader {
+    /// Returns the timestamp of a line and the doubt about it.
+    pub fn read(&self, line: &[u8]) -> Finding {
+        let found = self.find(line);
+        let is_dated =
+            || line.first().is_some_and(u8::is_ascii_digit) && line.iter().take(20).any(|byte| *byte == b':');
+        Finding { found, doubt: (found.is_none() && is_dated()).then_some(Doubt::Unrecognised) }
+    }
+
+    /// Returns the doubt about the time of a line. [`Self::read`] returns the time as well.
+    pub fn doubt(&self, line: &[u8]) -> Option<Doubt> {
+        self.read(line).doubt
+    }
+
     /// Returns the timestamp of a line, if it has one.
     pub fn find(&self, line: &[u8]) -> Option<FoundTimestamp> {
         match &self.format {

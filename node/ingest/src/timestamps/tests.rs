@@ -132,6 +132,15 @@ fn only_a_time_without_a_zone_is_local() {
     assert!(!is_local("1797508317 x"));
 }
 
+#[test]
+fn the_value_of_a_field_can_have_any_layout() {
+    for value in ["1.7975083175E9", "1.7975083175e+09", "1797508317500", "2026-12-17T11:51:57.5"] {
+        let finding = read_value(value, &TimeZone::UTC, Timestamp::from_nanos(0));
+        assert_eq!((finding.nanos(), finding.doubt), (Some(1_797_508_317_500_000_000), None), "{value}");
+    }
+    assert!(["@timestamp", "timestamp", "time", "ts", "date"].map(|name| field_rank(name).unwrap()).is_sorted());
+}
+
 proptest::proptest! {
     #[test]
     fn no_line_panics(line in "[0-9A-Za-z:/.,+|=\"'{}\\[\\]() -]{0,80}", noise in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..80)) {
