@@ -205,6 +205,28 @@ fn rules_drop_and_redact_lines_metadata_and_labels() {
 }
 
 #[test]
+fn push_and_status_say_what_rules_drop() {
+    let mesh = Mesh::start(2, &[("LOGMESH_COPIES", "2")]);
+    let (node, file) = (&mesh.nodes[0], mesh.directory().join("lines"));
+    std::fs::write(&file, "GET /healthz\nGET /cart\nGET /pay\n").unwrap();
+    let push = || command(node, &["push", file.to_str().unwrap(), "--label", "app=web"]);
+    command(node, &["rules", "add", "probes", "--drop", "--regex", "healthz"]);
+    let (pushed, status) = (push(), command(node, &["status"]));
+    assert!(pushed.starts_with("2 lines stored") && pushed.contains("1 discarded by rules"), "{pushed}");
+    assert!(status.contains("probes drops records") && status.contains("1 of 3 recent records"), "{status}");
+    assert!(!status.contains("nearly all"), "{status}");
+
+    command(node, &["rules", "add", "oops", "--drop", "--selector", r#"{app=~".+"}"#]);
+    let (pushed, status) = (push(), command(node, &["status"]));
+    assert!(pushed.starts_with("0 lines stored, 3 discarded by rules"), "{pushed}");
+    assert!(status.contains("nearly all") && status.contains("(oops: 3)"), "{status}");
+    let other = || command(&mesh.nodes[1], &["status"]);
+    eventually(DEADLINE, "the other node reports it", || other().contains("nearly all").then_some(()));
+    command(node, &["rules", "remove", "oops"]);
+    assert!(!command(node, &["status"]).contains("nearly all"));
+}
+
+#[test]
 fn rules_find_fields_by_name() {
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["rules", "add", "r", "--redact", "--regex", r"password=(?P<secret>\S+)"]);

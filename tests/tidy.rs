@@ -268,7 +268,7 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("limits", &["config", "handles", "metrics"]),
     ("rules", &[]),
     ("query", &["handles", "limits", "metrics"]),
-    ("intake", &["clock", "config", "handles", "limits", "metrics", "rules"]),
+    ("intake", &["api", "clock", "config", "handles", "limits", "metrics", "rules"]),
     ("listen", &["config", "handles", "intake", "jobs", "metrics", "tls"]),
     ("auth", &["clock", "config", "handles", "jobs", "tls"]),
     ("app", &["auth", "config", "handles", "intake", "jobs", "limits", "metrics", "query"]),

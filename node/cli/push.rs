@@ -119,6 +119,11 @@ impl Push {
                  how they are written"
             ));
         }
+        if tally.dropped > 0 {
+            let lines = if tally.dropped == 1 { "line" } else { "lines" };
+            let count = human_count(tally.dropped);
+            warn(&format!("rules discarded {count} {lines}; `logmesh status` names the rules that drop records"));
+        }
         if self.json {
             return writeln!(out, "{}", json(tally, elapsed));
         }
@@ -129,10 +134,15 @@ impl Push {
         };
         let lines = if tally.accepted == 1 { "line" } else { "lines" };
         // The node does not say which lines it rejected, so their bytes and times are known only for all lines together.
-        let sent = if tally.rejected > 0 { " sent" } else { "" };
+        let sent = if tally.rejected + tally.dropped > 0 { " sent" } else { "" };
         let (count, bytes) = (human_count(tally.accepted), human_bytes(tally.bytes));
         let (took, speed) = (human_duration(elapsed), megabytes_per_second(tally, elapsed));
-        writeln!(out, "{count} {lines} stored{copies} ({bytes}{sent} in {took}, {speed:.1} MB/s)")?;
+        let dropped = if tally.dropped > 0 {
+            format!(", {} discarded by rules", human_count(tally.dropped))
+        } else {
+            String::new()
+        };
+        writeln!(out, "{count} {lines} stored{copies}{dropped} ({bytes}{sent} in {took}, {speed:.1} MB/s)")?;
         if tally.accepted > 0 { self.print_times(out, tally) } else { Ok(()) }
     }
 
@@ -168,6 +178,7 @@ fn json(tally: &Tally, elapsed: Duration) -> serde_json::Value {
     serde_json::json!({
         "accepted": tally.accepted,
         "rejected": tally.rejected,
+        "dropped": tally.dropped,
         "bytes": tally.bytes,
         "seconds": elapsed.as_secs_f64(),
         "megabytes_per_second": megabytes_per_second(tally, elapsed),

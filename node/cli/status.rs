@@ -3,6 +3,7 @@
 mod collect;
 mod jobs;
 mod problems;
+mod rules;
 
 use std::io::{self, Write};
 use std::thread;
@@ -89,6 +90,7 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
     let SegmentTotals { count, batches, .. } = mesh.segments;
     text.push_str(&format!("\nsegments  {} with {} batches, {under}\n", human_count(count), human_count(batches)));
     text.push_str(&format!("repair    {}\n", show_repair(&mesh.repair, paint)));
+    text.push_str(&rules::show(mesh));
     text.extend(mesh.collect.iter().map(collect::show));
     text
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod announce;
 mod budget;
+pub(crate) mod facts;
 mod join;
 mod lookup;
 mod mesh;

@@ -1,6 +1,7 @@
 //! The one path by which records from outside reach the store: HTTP pushes, socket listeners and host collection. It
 //! admits, decodes, limits, counts and stores them. It must not depend on any protocol.
 
+mod drops;
 mod enforce;
 mod error;
 mod rewrite;
@@ -15,12 +16,14 @@ use tokio::sync::{oneshot, watch};
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub(crate) use self::error::IntakeError;
+use crate::api::rules::Drops;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::handles::retention::Classifier;
 use crate::handles::{Budget, Groups, Join, Mesh, NodeState, Policies, Push, Refusal, Share, SharedSettings};
 use crate::limits::{Limiter, Tenant};
 use crate::metrics::Metrics;
+use crate::rules::Rule;
 
 /// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and
 /// [`Intake::store`]. Other callers use [`Intake::store_retrying`].
@@ -70,6 +73,8 @@ pub(crate) struct Admitted {
 pub(crate) struct Stored {
     /// The numbers of stored and rejected records, without the records themselves.
     pub(crate) accepted: Accepted,
+    /// Number of records that rules have dropped.
+    pub(crate) dropped: u64,
     /// Number of durable copies.
     pub(crate) copies: u8,
     /// Set if rejected records may be accepted later, because this node's clock may be wrong. Sending the delivery
@@ -114,6 +119,11 @@ impl Intake {
     /// Returns the order of a tenant's records with coarse timestamps, which continues across deliveries.
     pub(crate) fn order(&self, tenant: &str) -> Order {
         self.order.for_tenant(tenant)
+    }
+
+    /// Returns the rules that drop records, and their recent effect on each tenant.
+    pub(crate) fn drops(&self) -> (Vec<Arc<Rule>>, Vec<Drops>) {
+        self.rules.drops()
     }
 
     /// Admits and stores a delivery of about `bytes`. Waits and tries again for as long as a retry can help, so the
@@ -189,7 +199,8 @@ impl Intake {
         let postponed = if is_collected { None } else { self.postpone_untimely(&accepted.rejected, past_max).await };
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, groups).await?;
-        Ok(Stored { accepted, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
+        let dropped = self.rules.count_drops(&tenant.name, &effects);
+        Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
     }
 
     /// Returns the limits for records. Records older than the longest retention are rejected, because they would be

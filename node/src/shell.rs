@@ -10,6 +10,7 @@ mod descriptors;
 mod error;
 mod events;
 mod exposure;
+mod facts;
 mod group_commit;
 mod join;
 mod machine;

@@ -33,6 +33,8 @@ pub(super) struct Sending<'a> {
 pub(super) struct Tally {
     pub(super) accepted: u64,
     pub(super) rejected: u64,
+    /// Number of lines that rules have dropped.
+    pub(super) dropped: u64,
     pub(super) bytes: u64,
     /// The lowest number of copies among all requests, as reported by the node.
     pub(super) copies: Option<u64>,
@@ -150,7 +152,13 @@ impl Sending<'_> {
     ) -> Result<(), Failure> {
         let answer = outcome?;
         let Some(rejected) = Rejections::of(&answer) else { return Ok(answer.accepted(&self.client).map(drop)?) };
-        self.tally(|tally| tally.accept(request.lines.saturating_sub(rejected.count), request.bytes, answer.copies));
+        // Older nodes do not count dropped records, but they count the stored ones.
+        let passed = request.lines.saturating_sub(rejected.count);
+        let stored = answer.records.map_or(passed, |counts| counts.stored.min(passed));
+        self.tally(|tally| {
+            tally.accept(stored, request.bytes, answer.copies);
+            tally.dropped += passed - stored;
+        });
         // Show only the reasons of the first request with rejections.
         match rejections.count {
             0 => *rejections = rejected,

@@ -14,6 +14,7 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     let mut problems = own_problems(mesh);
     problems.extend(mesh.jobs.iter().filter_map(super::jobs::problem));
     problems.extend(mesh.collect.iter().flat_map(super::collect::problems));
+    problems.extend(super::rules::problems(mesh));
     if mesh.no_peer_answers.is_some() {
         // The other nodes probably work, and this one has the problem.
         return problems;
@@ -156,6 +157,11 @@ mod tests {
             ("the job tidy is down", |mesh| {
                 mesh.jobs = serde_json::from_str(r#"[{"name":"tidy","state":"down","last_failure":{}}]"#).unwrap();
             }),
+            ("95 of 100 recent records of the tenant t were dropped on this node (a: 90, b: 5)", |mesh| {
+                let drops = r#"[{"tenant":"t","passed":5,"rules":{"a":90,"b":5}},{"passed":6,"rules":{"a":94}},{}]"#;
+                mesh.drops = serde_json::from_str(drops).unwrap();
+            }),
+            ("`logmesh status` on b (zzzzzzzz) has the numbers", |mesh| mesh.members[1].drops_nearly_all = true),
             ("has left the mesh; stop it", |mesh| mesh.state = NodeState::Left),
             ("store.disk_reserve (2.0 GiB)", |mesh| {
                 (mesh.disk.state, mesh.disk.reserve_bytes) = (DiskState::Full, 2 << 30);

@@ -9,6 +9,8 @@ pub struct RecordCounts {
     pub stored: u64,
     /// Number of rejected records.
     pub rejected: u64,
+    /// Number of records that rules have dropped.
+    pub dropped: u64,
     /// Whether some records were rejected for their age.
     pub too_old: bool,
     /// The byte of the body at which the reasons for the rejections begin, if the body is text.
@@ -23,6 +25,7 @@ impl RecordCounts {
         Some(Self {
             stored: value("stored")?.parse().ok()?,
             rejected: value("rejected")?.parse().ok()?,
+            dropped: value("dropped").and_then(|count| count.parse().ok()).unwrap_or(0),
             too_old: members().any(|member| member == "too-old"),
             reasons_at: value("reasons-at").and_then(|at| at.parse().ok()),
         })
@@ -33,6 +36,9 @@ impl fmt::Display for RecordCounts {
     /// Prints the value of the header.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "stored={}, rejected={}", self.stored, self.rejected)?;
+        if self.dropped > 0 {
+            write!(f, ", dropped={}", self.dropped)?;
+        }
         if self.too_old {
             f.write_str(", too-old")?;
         }
@@ -50,9 +56,12 @@ mod tests {
     #[test]
     fn the_header_is_pinned_and_can_grow() {
         let all = RecordCounts { stored: 3, ..RecordCounts::default() };
-        let some = RecordCounts { stored: 2, rejected: 1, too_old: true, reasons_at: Some(45) };
-        for (counts, header) in [(all, "stored=3, rejected=0"), (some, "stored=2, rejected=1, too-old, reasons-at=45")]
-        {
+        let some = RecordCounts { stored: 2, rejected: 1, dropped: 0, too_old: true, reasons_at: Some(45) };
+        for (counts, header) in [
+            (all, "stored=3, rejected=0"),
+            (some, "stored=2, rejected=1, too-old, reasons-at=45"),
+            (RecordCounts { dropped: 4, ..all }, "stored=3, rejected=0, dropped=4"),
+        ] {
             assert_eq!(counts.to_string(), header);
             assert_eq!(RecordCounts::parse(&format!("stored-twice=9, {header},new")), Some(counts));
         }

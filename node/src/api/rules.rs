@@ -1,5 +1,7 @@
 //! The rules that drop and redact records.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -15,5 +17,32 @@ pub struct ListedRule {
     pub records: u64,
 }
 
+/// The recent records of a tenant on one node: those since the rules that drop last changed, for up to about an hour.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Drops {
+    /// The tenant.
+    pub tenant: String,
+    /// Number of records that no rule has dropped.
+    pub passed: u64,
+    /// Number of dropped records, by the name of the rule.
+    pub rules: BTreeMap<String, u64>,
+}
+
+impl Drops {
+    /// Returns the number of dropped records.
+    pub fn dropped(&self) -> u64 {
+        self.rules.values().fold(0, |sum, records| sum.saturating_add(*records))
+    }
+
+    /// Tells whether so many records were dropped that a rule is probably wrong.
+    pub fn is_nearly_all(&self) -> bool {
+        let dropped = u128::from(self.dropped());
+        dropped > 0 && 100 * dropped >= NEARLY_ALL_PERCENT * (dropped + u128::from(self.passed))
+    }
+}
+
+/// The share of dropped records from which `logmesh status` reports a problem. A guess.
+const NEARLY_ALL_PERCENT: u128 = 95;
 /// The route that lists, adds and removes rules.
 pub const PATH: &str = "/logmesh/v1/rules";

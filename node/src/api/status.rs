@@ -35,6 +35,10 @@ pub struct Status {
     pub deletion_count: usize,
     /// Number of tokens, limits, rules and retention classes.
     pub policy_count: usize,
+    /// The names of the rules that drop records of the client's tenants.
+    pub drop_rules: Vec<String>,
+    /// The recent effect of these rules on this node, by tenant.
+    pub drops: Vec<super::rules::Drops>,
     /// The logs that the node collects on its host. `None` if it collects none.
     pub collect: Option<logmesh_collect::Status>,
     /// What decides when records expire.
@@ -194,6 +198,8 @@ pub struct Member {
     pub owed_bytes: u64,
     /// Whether the member can write to its disk.
     pub disk: DiskState,
+    /// Whether rules drop nearly all recent records of a tenant on the member.
+    pub drops_nearly_all: bool,
     /// `None` if the member has not announced it.
     pub usage: Option<Usage>,
 }

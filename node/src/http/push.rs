@@ -135,6 +135,7 @@ impl<'a> Push<'a> {
         let postponed = stored.postponed.map(Refused::from);
         Ok(Received {
             accepted: stored.accepted,
+            dropped: stored.dropped,
             copies: stored.copies,
             strict_copies,
             postponed,
@@ -167,6 +168,7 @@ impl<'a> Push<'a> {
 /// A stored push. Some of its records may have been rejected.
 struct Received {
     accepted: Accepted,
+    dropped: u64,
     copies: u8,
     strict_copies: Option<u8>,
     /// The response if records were rejected and this node's clock may be the reason.
@@ -181,6 +183,7 @@ impl Received {
         let counts = RecordCounts {
             stored: self.accepted.record_count,
             rejected: rejected.count,
+            dropped: self.dropped,
             too_old: rejected.untimely.latest_old.is_some(),
             reasons_at: (response.status() == StatusCode::BAD_REQUEST).then(|| rejected.heading().len()),
         };

@@ -10,6 +10,7 @@ use logmesh_protocol::version::Versions;
 use logmesh_store::Stats;
 
 use super::{retention, settings};
+use crate::api::rules::Drops;
 use crate::api::status::{
     Disk, DiskState, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer, Repair, Segment,
     SegmentTotals, ShorterRetention, Status, Store, Usage,
@@ -17,7 +18,7 @@ use crate::api::status::{
 use crate::app::App;
 use crate::auth::Grant;
 use crate::clock::rfc3339;
-use crate::handles::{self, PeerRefusal};
+use crate::handles::{self, PeerRefusal, facts};
 use crate::jobs::Phase;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
@@ -36,6 +37,9 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
     let policy_count = app.policies.watch().borrow().with_prefix("").count();
+    let (mut drop_rules, mut drops) = app.intake.drops();
+    drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
+    drops.retain(|drops| grant.covers(&drops.tenant));
     Some(Status {
         node: app.node.to_string(),
         name: app.config.own.name.clone(),
@@ -50,6 +54,8 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         disk: disk(app),
         deletion_count,
         policy_count,
+        drop_rules: drop_rules.iter().map(|rule| rule.name.clone()).collect(),
+        drops,
         collect: collection(app, grant),
         expiry,
         exceeded_budgets: exceeded.map(retention::show).collect(),
@@ -106,6 +112,10 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
             disk: match own {
                 true => disk(app).state,
                 false => peer_disk(fact("disk"), &fact("full")),
+            },
+            drops_nearly_all: match own {
+                true => app.intake.drops().1.iter().any(Drops::is_nearly_all),
+                false => member.live && facts.contains_key(facts::DROPS_NEARLY_ALL),
             },
             usage: if own { *app.usage.borrow() } else { Usage::parse(&fact(Usage::FACT)) },
         }

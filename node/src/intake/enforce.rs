@@ -10,11 +10,13 @@ use tokio::sync::watch;
 use tracing::error;
 
 use super::IntakeError;
+use super::drops::RecentDrops;
 use super::rewrite::{Edit, arrivals, rewrite};
+use crate::api::rules::Drops;
 use crate::handles::PolicyTable;
 use crate::limits::{Limit, Moved, Tenant};
 use crate::metrics::Metrics;
-use crate::rules::{Content, Definition, Filter, PREFIX, Rule, StreamRules};
+use crate::rules::{Action, Content, Definition, Filter, PREFIX, Rule, StreamRules};
 
 /// The compiled rules of all tenants.
 pub(super) struct Rules(Mutex<Compiled>);
@@ -22,6 +24,8 @@ pub(super) struct Rules(Mutex<Compiled>);
 struct Compiled {
     policies: watch::Receiver<Arc<PolicyTable>>,
     rules: Arc<[Arc<Rule>]>,
+    /// The effect of the present rules that drop.
+    drops: RecentDrops,
 }
 
 /// The changes to a delivery. They are counted only after it is stored, because senders repeat refused deliveries.
@@ -30,6 +34,8 @@ pub(super) struct Effects {
     /// Whether the tenant has rules that redact.
     redacts: bool,
     rules: Vec<(Arc<Rule>, u64)>,
+    /// Number of records that the rules have not dropped.
+    passed: u64,
     /// The cause and the number of records for each label that became metadata.
     moved: BTreeMap<String, (Limit, u64)>,
 }
@@ -46,6 +52,7 @@ pub(super) fn enforce(
         rewrite(accepted, limits, &mut filter)?;
         effects.redacts = filter.redacts();
         effects.rules = filter.finish();
+        effects.passed = accepted.record_count;
     }
     let mut moves = Moves(HashMap::new());
     for (arrival, moved) in tenant.accept_streams(|| arrivals(accepted))? {
@@ -104,22 +111,51 @@ impl Rules {
     /// Follows the rules in `policies`.
     pub(super) fn new(mut policies: watch::Receiver<Arc<PolicyTable>>) -> Self {
         policies.mark_changed();
-        Self(Mutex::new(Compiled { policies, rules: Arc::default() }))
+        Self(Mutex::new(Compiled { policies, rules: Arc::default(), drops: RecentDrops::new() }))
+    }
+
+    /// Counts the records that rules have dropped from a stored delivery, and returns their number.
+    pub(super) fn count_drops(&self, tenant: &str, effects: &Effects) -> u64 {
+        let counts = || effects.rules.iter().filter(|(rule, _)| is_dropping(rule));
+        if counts().next().is_some() {
+            let compiled = &mut *self.0.lock();
+            // A rule can be removed while a delivery is stored.
+            let current = counts().filter(|(rule, _)| compiled.rules.iter().any(|known| Arc::ptr_eq(known, rule)));
+            compiled.drops.add(tenant, effects.passed, current.map(|(rule, records)| (rule.name.as_str(), *records)));
+        }
+        counts().map(|(_, records)| records).sum()
+    }
+
+    /// Returns the rules that drop records, and their recent effect on each tenant.
+    pub(super) fn drops(&self) -> (Vec<Arc<Rule>>, Vec<Drops>) {
+        let rules = self.current().iter().filter(|rule| is_dropping(rule)).cloned().collect();
+        (rules, self.0.lock().drops.tenants())
     }
 
     /// Returns the rules in the order of their names. Compiles new ones first, so no delivery passes a known rule.
     fn current(&self) -> Arc<[Arc<Rule>]> {
-        let Compiled { policies, rules } = &mut *self.0.lock();
+        let Compiled { policies, rules, drops } = &mut *self.0.lock();
         let changed = Some(policies.borrow_and_update()).filter(watch::Ref::has_changed).map(|table| table.clone());
         if let Some(table) = changed {
             let compiled = table.with_prefix(PREFIX).filter_map(|(key, text)| {
                 let rule = &key[PREFIX.len()..];
                 compile(rules, rule, text).inspect_err(|why| error!(rule, why, "rule ignored; upgrade this node")).ok()
             });
-            *rules = compiled.collect();
+            let compiled: Arc<[Arc<Rule>]> = compiled.collect();
+            let dropping = |rules: &[Arc<Rule>]| -> Vec<*const Rule> {
+                rules.iter().filter(|rule| is_dropping(rule)).map(Arc::as_ptr).collect()
+            };
+            if dropping(&compiled) != dropping(rules) {
+                *drops = RecentDrops::new();
+            }
+            *rules = compiled;
         }
         rules.clone()
     }
+}
+
+fn is_dropping(rule: &Rule) -> bool {
+    rule.definition.action == Action::Drop
 }
 
 fn compile(known: &[Arc<Rule>], name: &str, text: &str) -> Result<Arc<Rule>, String> {

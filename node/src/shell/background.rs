@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::join::JoinWatcher;
-use super::{collect, contacts, events, retention, tasks, usage};
+use super::{collect, contacts, events, facts, retention, tasks, usage};
 use crate::app::SharedApp;
 use crate::handles::Seen;
 use crate::query::Local;
@@ -35,6 +35,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("format", app.clone(), |app| tasks::allow_searchable(app).boxed());
     jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
     jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());
+    jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
     collect::start(app);
     events::start(app);

@@ -91,7 +91,7 @@ fn a_dead_state_machine_ends_the_node_with_an_error() {
 }
 
 /// The jobs of a node that collects, apart from listeners, the state machine, and `format`, which ends by itself.
-const JOBS: [&str; 15] = [
+const JOBS: [&str; 16] = [
     "audit",
     "close-listeners",
     "collect",
@@ -99,6 +99,7 @@ const JOBS: [&str; 15] = [
     "disk",
     "event-writer",
     "events",
+    "facts",
     "frames",
     "http",
     "join",
