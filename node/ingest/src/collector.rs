@@ -15,7 +15,7 @@ use thiserror::Error;
 use crate::accepted::{Accepted, Group, Rejected};
 use crate::body::{BodyError, shortened};
 use crate::labels::LabelError;
-use crate::level::{DETECTED_LEVEL, Level, is_level_key};
+use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 
@@ -225,11 +225,7 @@ impl StreamLevel {
         if labels.value(DETECTED_LEVEL).is_some() {
             return StreamLevel::Detected;
         }
-        let named = labels.iter().filter(|(name, _)| is_level_key(name));
-        named
-            .filter_map(|(_, value)| Level::of_value(value.as_bytes()))
-            .next()
-            .map_or(StreamLevel::Open, StreamLevel::Is)
+        labels.iter().find_map(|(name, value)| Level::of_field(name, value)).map_or(StreamLevel::Open, StreamLevel::Is)
     }
 
     /// Returns the detected level to add to a record, or `None` if the sender has already added it.

@@ -1,16 +1,33 @@
-//! Detects the level of a record as Loki does: from its metadata, its stream's labels, or a key or word in its line.
+//! Detects the level of a record. The first of these sources that has a level decides:
 //!
-//! This code runs for every record. It searches only the beginning of each line, looks for all words in a single pass,
-//! and allocates nothing.
+//! 1. a field of the record's metadata or of its stream's labels ([`names`]);
+//! 2. a field of the JSON object that the line is ([`json`]);
+//! 3. the place in the line's header where loggers write their level ([`header`], [`marks`]), or the status of an
+//!    access log ([`access`]);
+//! 4. a field such as `level=warn` anywhere in the line, and at last a word in its text ([`search`]).
+//!
+//! This code runs for every record. It allocates only for lines with colours or JSON escapes.
 
-use std::sync::{LazyLock, OnceLock};
+mod access;
+mod bytes;
+mod header;
+mod json;
+mod marks;
+mod names;
+mod search;
+#[cfg(test)]
+mod tests;
 
-use aho_corasick::packed::{self, Searcher};
-use aho_corasick::{AhoCorasick, Input, Match, MatchKind, Span};
+use std::sync::OnceLock;
+
 pub(crate) use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::record::put_metadata;
 
-/// Number of bytes at the beginning of a line that are searched for a level.
+use self::header::Header;
+use self::names::Key;
+use self::search::Text;
+
+/// Number of bytes at the beginning of a line in which a word can be the level. A field counts anywhere.
 pub const LEVEL_SCAN_BYTES: usize = 256;
 /// Maximum encoded bytes of the metadata entry for the detected level.
 pub(crate) const ENTRY_BYTES_MAX: usize = 32;
@@ -42,41 +59,19 @@ impl Level {
         }
     }
 
-    /// Parses the value of a level label or level key. Ignores case.
-    pub(crate) fn of_value(value: &[u8]) -> Option<Self> {
-        WORDS.iter().find(|(word, _)| value.eq_ignore_ascii_case(word.as_bytes())).map(|(_, level)| *level)
+    /// Returns the level that a label or a metadata entry states.
+    pub(crate) fn of_field(name: &str, value: &str) -> Option<Self> {
+        Key::of(name.as_bytes())?.level(value.as_bytes())
     }
 
     /// Converts OpenTelemetry's severity number.
     pub(crate) fn of_severity_number(number: &str) -> Option<Self> {
-        match number.parse::<u8>().ok()? {
-            1..=4 => Some(Level::Trace),
-            5..=8 => Some(Level::Debug),
-            9..=12 => Some(Level::Info),
-            13..=16 => Some(Level::Warn),
-            17..=20 => Some(Level::Error),
-            21..=24 => Some(Level::Fatal),
-            _ => None,
-        }
+        names::of_open_telemetry(number.parse().ok()?)
     }
 
-    /// Detects the level of a line: the value of its first level key in JSON or logfmt, or else the first word that is
-    /// a level.
+    /// Detects the level of a line.
     pub(crate) fn of_line(line: &[u8]) -> Self {
-        let head = &line[..line.len().min(LEVEL_SCAN_BYTES)];
-        let search = Search::shared();
-        let (mut word, mut from) = (None, 0);
-        while let Some(found) = search.next(head, from) {
-            from = found.end();
-            if found.pattern().as_usize() < KEY_PATTERNS {
-                if let Some(level) = key_at(line, found.start(), found.end()) {
-                    return level;
-                }
-            } else if word.is_none() {
-                word = word_at(head, found.start());
-            }
-        }
-        word.unwrap_or(Level::Unknown)
+        detect(line, Text::Line).unwrap_or(Level::Unknown)
     }
 
     /// Returns metadata that contains only this level.
@@ -90,213 +85,38 @@ impl Level {
     }
 }
 
-/// Returns whether a label or metadata entry with this name contains a level. The names are the defaults of Loki's
-/// `log_level_fields`, except those that are invalid in queries.
-pub(crate) fn is_level_key(name: &str) -> bool {
-    (3..=13).contains(&name.len()) && LEVEL_KEYS.contains(&name)
-}
-
-/// Returns the level if the word around `line[start..end]` is a level key with a valid value: `"level":"warn"`,
-/// `"log.level" : "warn"`, `level=warn` or `level="warn"`.
-fn key_at(line: &[u8], start: usize, end: usize) -> Option<Level> {
-    let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.');
-    let head = line[..start].iter().rev().take(KEY_BYTES_MAX).take_while(|byte| is_name(byte)).count();
-    let tail = line[end..].iter().take(KEY_BYTES_MAX).take_while(|byte| is_name(byte)).count();
-    let key = &line[start - head..end + tail];
-    if !(LEVEL_KEYS.iter().any(|known| known.as_bytes() == key) || key == b"log.level") {
-        return None;
+fn detect(line: &[u8], text: Text) -> Option<Level> {
+    if text != Text::Message && json::is_object(line) {
+        return of_object(line, text);
     }
-    let before = line[..start - head].last();
-    let rest = &line[end + tail..];
-    let (before, rest) = match rest.strip_prefix(b"\"") {
-        Some(rest) if before == Some(&b'"') => {
-            let rest = rest.trim_ascii_start().strip_prefix(b":")?;
-            (true, rest.trim_ascii_start())
-        }
-        Some(_) => return None,
-        None => (before.is_none_or(u8::is_ascii_whitespace), rest.strip_prefix(b"=")?),
-    };
-    let value = rest.strip_prefix(b"\"").unwrap_or(rest);
-    let len = value.iter().take(VALUE_BYTES_MAX).take_while(|byte| byte.is_ascii_alphanumeric()).count();
-    if before { Level::of_value(&value[..len]) } else { None }
-}
-
-/// Returns the level of the word at `start`, unless the word is part of a path or a longer name.
-fn word_at(head: &[u8], start: usize) -> Option<Level> {
-    let joins = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'/' | b'.');
-    if start > 0 && joins(&head[start - 1]) {
-        return None;
-    }
-    let rest = &head[start..];
-    let len = rest.iter().take(VALUE_BYTES_MAX).take_while(|byte| byte.is_ascii_alphabetic()).count();
-    // The word may end with a full stop, as in `error.`, but not continue after it, as in `error.log`.
-    let ends = match rest.get(len..) {
-        Some([b'.']) => true,
-        Some([b'.', next, ..]) => !next.is_ascii_alphanumeric(),
-        Some([next, ..]) => !joins(next),
-        _ => true,
-    };
-    if ends { Level::of_value(&rest[..len]) } else { None }
-}
-
-/// Searches for the beginnings of level keys and level words. Keys take precedence.
-enum Search {
-    /// Vectorised search.
-    Packed(Searcher),
-    /// Fallback for processors without the necessary instructions.
-    Automaton(AhoCorasick),
-}
-
-impl Search {
-    fn shared() -> &'static Self {
-        static SEARCH: LazyLock<Search> = LazyLock::new(|| {
-            let mut config = packed::Config::new();
-            config.match_kind(packed::MatchKind::LeftmostFirst);
-            config.builder().extend(PATTERNS).build().map_or_else(Search::automaton, Search::Packed)
-        });
-        &SEARCH
-    }
-
-    fn automaton() -> Self {
-        let mut builder = AhoCorasick::builder();
-        builder.match_kind(MatchKind::LeftmostFirst);
-        Search::Automaton(builder.build(PATTERNS).expect("the automaton for a few words is small"))
-    }
-
-    /// Returns the first match at or after `from`.
-    fn next(&self, head: &[u8], from: usize) -> Option<Match> {
-        match self {
-            Search::Packed(searcher) => searcher.find_in(head, Span { start: from, end: head.len() }),
-            Search::Automaton(automaton) => automaton.find(Input::new(head).range(from..)),
-        }
+    match header::read(line, text) {
+        Header::Level(level) => Some(level),
+        Header::Object(object) => of_object(object, text),
+        Header::Coloured => detect(&without_colours(line), text),
+        Header::Open { likely, from } => search::find(&line[from..], text, likely),
     }
 }
 
-const KEY_BYTES_MAX: usize = 16;
-const VALUE_BYTES_MAX: usize = 14;
-const KEY_PATTERNS: usize = 9;
-
-/// The level keys, followed by the level words. Each occurs three times: in lower case, in upper case and capitalised.
-const PATTERNS: [&str; 33] = [
-    "level", "LEVEL", "Level", "lvl", "LVL", "Lvl", "severity", "Severity", "SEVERITY", "trace", "TRACE", "Trace",
-    "debug", "DEBUG", "Debug", "info", "INFO", "Info", "warn", "WARN", "Warn", "error", "ERROR", "Error", "err", "ERR",
-    "Err", "crit", "CRIT", "Crit", "fatal", "FATAL", "Fatal",
-];
-
-const LEVEL_KEYS: [&str; 14] = [
-    "level",
-    "LEVEL",
-    "Level",
-    "log_level",
-    "severity",
-    "SEVERITY",
-    "Severity",
-    "SeverityText",
-    "lvl",
-    "LVL",
-    "Lvl",
-    "severity_text",
-    "Severity_Text",
-    "SEVERITY_TEXT",
-];
-
-/// All names of levels, compared without regard to case.
-const WORDS: [(&str, Level); 17] = [
-    ("info", Level::Info),
-    ("error", Level::Error),
-    ("warn", Level::Warn),
-    ("debug", Level::Debug),
-    ("warning", Level::Warn),
-    ("trace", Level::Trace),
-    ("fatal", Level::Fatal),
-    ("critical", Level::Critical),
-    ("err", Level::Error),
-    ("inf", Level::Info),
-    ("information", Level::Info),
-    ("informational", Level::Info),
-    ("wrn", Level::Warn),
-    ("dbg", Level::Debug),
-    ("trc", Level::Trace),
-    ("crit", Level::Critical),
-    ("unknown", Level::Unknown),
-];
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::{prop_assert_eq, proptest};
-
-    use super::*;
-
-    #[test]
-    fn levels_are_detected_in_lines() {
-        let cases = [
-            (r#"{"level":"warn","msg":"no error here"}"#, Level::Warn),
-            (r#"{"msg":"an error","log.level" : "DEBUG"}"#, Level::Debug),
-            (r#"{"a":{"severity":"Critical"}}"#, Level::Critical),
-            (r#"{"SeverityText":"Information"}"#, Level::Info),
-            (r#"{"level":30,"msg":"x"}"#, Level::Unknown),
-            (r#"{"level":"odd","msg":"a fatal thing"}"#, Level::Fatal),
-            (r#"{"sublevel":"warn"}"#, Level::Warn),
-            ("ts=1 level=error msg=\"all info\"", Level::Error),
-            ("ts=1 lvl=\"dbg\" msg=x", Level::Debug),
-            ("LEVEL=TRACE x", Level::Trace),
-            ("ts=1 sublevel=error msg=info", Level::Error),
-            ("2024-01-01 12:00:00 [main] INFO  starting", Level::Info),
-            ("E1114 something: Error: no such file", Level::Error),
-            ("[WARNING] disk is nearly full", Level::Warn),
-            ("err: x", Level::Error),
-            ("something went fatal.", Level::Fatal),
-            ("terror and warner and information desk", Level::Info),
-            ("GET /info/error.html 200", Level::Unknown),
-            ("10.0.0.1 - - \"GET /api HTTP/1.1\" 200", Level::Unknown),
-            ("a-debug debug_x .trace error.log", Level::Unknown),
-            ("", Level::Unknown),
-            ("ünïcödé ERROR ü", Level::Error),
-        ];
-        for (line, level) in cases {
-            assert_eq!(Level::of_line(line.as_bytes()), level, "{line}");
-        }
-        let late = format!("{} error", "x".repeat(LEVEL_SCAN_BYTES));
-        assert_eq!(Level::of_line(late.as_bytes()), Level::Unknown);
-        // A level key that begins within the searched part of a line is read completely, even if it ends after this
-        // part.
-        let edge = format!("{} level=error", "x".repeat(LEVEL_SCAN_BYTES - 6));
-        assert_eq!(Level::of_line(edge.as_bytes()), Level::Error);
-    }
-
-    #[test]
-    fn values_and_severity_numbers_are_converted_to_levels() {
-        for (value, level) in [("Warning", Some(Level::Warn)), ("INF", Some(Level::Info)), ("odd", None), ("", None)] {
-            assert_eq!(Level::of_value(value.as_bytes()), level, "{value}");
-        }
-        for (number, level) in
-            [("1", Some(Level::Trace)), ("17", Some(Level::Error)), ("24", Some(Level::Fatal)), ("25", None)]
-        {
-            assert_eq!(Level::of_severity_number(number), level, "{number}");
-        }
-        assert!(LEVEL_KEYS.iter().all(|key| is_level_key(key)));
-        assert!(!is_level_key("levels") && !is_level_key(""));
-        let entry = Level::Critical.metadata();
-        assert!(entry.len() <= ENTRY_BYTES_MAX);
-    }
-
-    proptest! {
-        #[test]
-        fn both_searches_find_the_same_matches(line in "([lL]evel|LVL|severity|[:=\" ]|error|Info|warnin?g?|_|x){0,40}") {
-            let found = |search: &Search| {
-                let mut found = Vec::new();
-                while let Some(next) = search.next(line.as_bytes(), found.last().map_or(0, Match::end)) {
-                    found.push(next);
-                }
-                found
-            };
-            prop_assert_eq!(found(Search::shared()), found(&Search::automaton()));
-        }
-
-        #[test]
-        fn level_detection_never_panics(bytes: Vec<u8>, pieces in "([lL]evel|LVL|severity|[:=\" ]|error|Info|\\.|_|x){0,60}") {
-            Level::of_line(&bytes);
-            Level::of_line(pieces.as_bytes());
-        }
-    }
+fn of_object(object: &[u8], text: Text) -> Option<Level> {
+    // A line is unwrapped only once, which bounds the recursion.
+    let wrapped = if text == Text::Line { Text::Wrapped } else { Text::Message };
+    json::level(object, |inner, is_line| detect(inner, if is_line { wrapped } else { Text::Message }))
 }
+
+/// Removes sequences such as `ESC[31m`, and every other escape character.
+fn without_colours(line: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(line.len());
+    let mut rest = line;
+    while let Some(escape) = memchr::memchr(ESCAPE, rest) {
+        plain.extend_from_slice(&rest[..escape]);
+        rest = &rest[escape + 1..];
+        if let Some(sequence) = rest.strip_prefix(b"[") {
+            let parameters = sequence.iter().take_while(|byte| (b'0'..=b'?').contains(byte)).count();
+            rest = sequence.get(parameters + 1..).unwrap_or_default();
+        }
+    }
+    plain.extend_from_slice(rest);
+    plain
+}
+
+const ESCAPE: u8 = 0x1b;

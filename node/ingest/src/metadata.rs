@@ -4,7 +4,7 @@ use logmesh_protocol::record::{metadata_pairs, put_metadata};
 
 use crate::collector::RecordError;
 use crate::labels::is_name;
-use crate::level::{DETECTED_LEVEL, Level, is_level_key};
+use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
 
 /// The metadata of one record. Decoders reuse it for all records of a request.
@@ -86,8 +86,8 @@ impl Metadata {
     }
 
     fn note_level(&mut self, name: &str, value: &str) {
-        if is_level_key(name) {
-            self.level = self.level.or_else(|| Level::of_value(value.as_bytes()));
+        if let Some(level) = Level::of_field(name, value) {
+            self.level = self.level.or(Some(level));
         } else if name == SEVERITY_NUMBER {
             self.severity = self.severity.or_else(|| Level::of_severity_number(value));
         } else if name == DETECTED_LEVEL {
