@@ -17,12 +17,20 @@
 //! shippers, Grafana's backend, Prometheus, probes). From a browser it accepts IP addresses, names that cannot be
 //! registered, its own name and configured ones.
 //!
+//! Grafana forwards the headers of its user's browser, so it looks like one. Names need no check if TLS or tokens already
+//! defeat DNS rebinding:
+//!
+//! - With TLS, the browser refuses the node's certificate for the attacker's name. Only the probes work without TLS.
+//! - With tokens, the attacker's page has none, because browsers keep them for each site. Routes that need no token keep
+//!   the check. So do requests with `Origin`, because a page of an unknown name must not count as the node's own.
+//!
 //! Links on other sites may open the page of the node. It has no data of its own, and no other site can read or frame it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::{ACCEPT_LANGUAGE, HOST, HeaderName, ORIGIN, USER_AGENT};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
@@ -37,6 +45,9 @@ use crate::config::Own;
 #[derive(Debug)]
 pub(super) struct Access {
     is_loopback: bool,
+    has_tls: bool,
+    /// The routes that refuse requests without a valid token.
+    with_tokens: BTreeSet<&'static str>,
     /// The node's name.
     own: String,
     /// The names in `http.allowed_hosts`.
@@ -49,28 +60,32 @@ pub(super) async fn check(
     request: Request,
     next: Next,
 ) -> Result<Response, Refused> {
-    access.check(request.uri(), request.headers())?;
+    let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+    access.check(route, request.uri(), request.headers())?;
     Ok(next.run(request).await)
 }
 
 impl Access {
-    /// Returns the rules of a node with these settings.
-    pub(super) fn new(own: &Own) -> Self {
+    /// Returns the rules of a node with these settings. `with_tokens` are the routes that require a token.
+    pub(super) fn new(own: &Own, with_tokens: BTreeSet<&'static str>) -> Self {
         Self {
             is_loopback: own.http.ip().to_canonical().is_loopback(),
+            has_tls: own.tls.is_on(),
+            with_tokens,
             own: own.name.clone(),
             allowed: own.allowed_hosts.clone(),
         }
     }
 
-    fn check(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), Refused> {
+    fn check(&self, route: &str, uri: &Uri, headers: &HeaderMap) -> Result<(), Refused> {
         let mut hosts: Vec<Authority> = uri.authority().cloned().into_iter().collect();
         // Accept requests without `Host`. HTTP/1.0 clients may omit it, but browsers always send it.
         for host in headers.get_all(HOST).iter().filter(|host| !host.is_empty()) {
             hosts.push(authority(host).ok_or_else(|| Refused::bad_request("the header Host is not a host name"))?);
         }
         let is_browser = is_browser(headers);
-        if let Some(host) = hosts.iter().find(|host| !self.answers_to(host.host(), is_browser)) {
+        let is_protected = self.has_tls || (self.with_tokens.contains(route) && !headers.contains_key(ORIGIN));
+        if let Some(host) = hosts.iter().find(|host| !is_protected && !self.answers_to(host.host(), is_browser)) {
             return Err(wrong_host(host.host()));
         }
         if is_page(uri.path(), headers) {
@@ -184,6 +199,7 @@ mod tests {
 
     const LOOPBACK: &str = "127.0.0.1:3100";
     const NETWORK: &str = "0.0.0.0:3100";
+    const LABELS: &str = "/loki/api/v1/labels";
     const BROWSER: (&str, &str) = ("accept-language", "en");
 
     fn check(listen: &str, headers: &[(&str, &str)], is_answered: bool) {
@@ -195,7 +211,7 @@ mod tests {
         };
         let read = |(name, value): &(&str, &str)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
         let map = headers.iter().map(read).collect::<HeaderMap>();
-        let outcome = Access::new(&own).check(&Uri::from_static("/loki/api/v1/labels"), &map);
+        let outcome = Access::new(&own, BTreeSet::new()).check(LABELS, &Uri::from_static(LABELS), &map);
         assert_eq!(outcome.is_ok(), is_answered, "{listen} {headers:?}: {outcome:?}");
         if let Err(refused) = outcome {
             assert!(refused.to_string().contains("http.allowed_hosts"), "{refused}");
@@ -238,6 +254,35 @@ mod tests {
     }
 
     #[test]
+    fn tls_and_tokens_replace_the_check_of_names_only() {
+        let host = ("host", "logmesh.logmesh.svc:3100");
+        let grafana = [host, BROWSER, ("sec-fetch-site", "same-origin")];
+        let page = [host, ("origin", "https://logmesh.logmesh.svc:3100")];
+        let other_page = [host, ("origin", "https://evil.example")];
+        let other_site = [host, ("sec-fetch-site", "cross-site")];
+        // The answers with no protection, with tokens, with TLS, and with both.
+        for (route, headers, expected) in [
+            (LABELS, &grafana[..], [false, true, true, true]),
+            ("/metrics", &grafana, [false, false, true, true]),
+            (LABELS, &page, [false, false, true, true]),
+            (LABELS, &other_page, [false; 4]),
+            (LABELS, &other_site, [false; 4]),
+        ] {
+            let read = |(name, value): &(&str, &str)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
+            let map = headers.iter().map(read).collect::<HeaderMap>();
+            for listen in [LOOPBACK, NETWORK] {
+                let found = [(false, false), (false, true), (true, false), (true, true)].map(|(tls, tokens)| {
+                    let mut own = Own { http: listen.parse().unwrap(), ..Own::default() };
+                    own.tls.cert = tls.then(|| "tls.crt".into());
+                    let access = Access::new(&own, tokens.then_some(LABELS).into_iter().collect());
+                    access.check(route, &Uri::from_static(route), &map).is_ok()
+                });
+                assert_eq!(found, expected, "{listen} {route} {headers:?}");
+            }
+        }
+    }
+
+    #[test]
     fn pages_of_other_sites_are_refused() {
         let host = ("host", "localhost:3100");
         for origin in ["https://evil.example", "null", "http://localhost:8080", "http://127.0.0.1:3100", "x", ""] {
@@ -254,12 +299,13 @@ mod tests {
 
     #[test]
     fn links_on_other_sites_open_only_the_page() {
-        let access = Access::new(&Own { http: LOOPBACK.parse().unwrap(), ..Own::default() });
+        let access = Access::new(&Own { http: LOOPBACK.parse().unwrap(), ..Own::default() }, BTreeSet::new());
         let headers = |to: &str| {
             let pairs = [("host", "localhost:3100"), ("sec-fetch-site", "cross-site"), ("sec-fetch-dest", to)];
             pairs.iter().map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap())).collect()
         };
-        let is_answered = |path: &'static str, to: &str| access.check(&Uri::from_static(path), &headers(to)).is_ok();
+        let is_answered =
+            |path: &'static str, to: &str| access.check(path, &Uri::from_static(path), &headers(to)).is_ok();
         assert!(is_answered("/?query=%7B%7D", "document") && is_answered("/mesh", "document"));
         assert!(!is_answered("/", "iframe") && is_answered("/assets/page.js", "script"));
         assert!(!is_answered("/loki/api/v1/labels", "document"));

@@ -20,6 +20,8 @@ type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 /// Returns all routes.
 pub(crate) fn router(app: SharedApp) -> Router {
     let mut router = Router::new();
+    let with_tokens = table(&app).filter(|(rule, _)| app.auth.is_some() && *rule != Rule::Open);
+    let access = Access::new(&app.config.own, with_tokens.map(|(_, (path, _))| path).collect());
     for (rule, (path, handlers)) in table(&app) {
         let handlers = match rule {
             Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
@@ -33,7 +35,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
         .method_not_allowed_fallback(admin::wrong_method)
         // The module `body` limits the size instead, because its error message names the setting.
         .layer(DefaultBodyLimit::disable())
-        .layer(from_fn_with_state(Arc::new(Access::new(&app.config.own)), access::check))
+        .layer(from_fn_with_state(Arc::new(access), access::check))
         .layer(from_fn(grpc::translate_refusal))
         .with_state(app)
 }
