@@ -50,8 +50,8 @@ const TABLE: &[(&[&str], &str, u16, &str)] = &[
     (&[STATS, VOLUME, VOLUME_RANGE, LABELS, VALUES], "query={app=\"x\"} |= \"y\"", 400, "parse error at line 1"),
     (&[STATS, VOLUME, VOLUME_RANGE, LABELS, VALUES], COUNT, 400, "parse error at line 1"),
     (&[INSTANT], GOOD, 400, "query_range"),
-    (&[SERIES], "", 400, "parameter match[] is missing"),
-    (&[SERIES], "match[]=", 400, "parameter match[] is missing"),
+    (&[SERIES], "", 200, r#""data":["#),
+    (&[SERIES], "match[]=", 200, r#""data":["#),
     (&[SERIES], "match[]={app=\"x\"}&match[]={", 400, "parse error at line 1"),
     (&[FIELDS, FIELD], COUNT, 400, "must be a log query, not a metric query"),
     (&[PATTERNS], COUNT, 400, "must be a log query, not a metric query"),
@@ -78,6 +78,7 @@ const TABLE: &[(&[&str], &str, u16, &str)] = &[
     (&[RANGE, VOLUME_RANGE], "query={app=\"x\"}&step=5x", 400, "parameter step"),
     (&[RANGE], "query=count_over_time({app=\"x\"}[1m])&start=1&end=100001&step=1", 400, "more than 11000"),
     (&[VOLUME_RANGE], "query={app=\"x\"}&start=1&end=100001&step=1", 400, "at most 11000"),
+    (&[RANGE], "query=vector(1)&align=maybe", 400, "parameter align: \"maybe\" is not true or false"),
     (&[RANGE], "query={app=\"x\"}&interval=-1s", 400, "parameter interval"),
     (&[RANGE], "query={app=\"x\"}&interval=often", 400, "parameter interval"),
     // Numbers and choices.

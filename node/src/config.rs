@@ -279,11 +279,16 @@ impl Default for MeshWide {
     }
 }
 
+impl QueryLimits {
+    /// The default of `range_max`. It covers every calendar month, also one in which summer time ends.
+    pub(crate) const RANGE_DEFAULT: Duration = Duration::from_hours(32 * 24);
+}
+
 impl Default for QueryLimits {
-    /// Loki's documented defaults; `concurrency`, `memory_max` and `tails_max` are guesses.
+    /// Loki's documented defaults, except for `range_max`; `concurrency`, `memory_max` and `tails_max` are guesses.
     fn default() -> Self {
         Self {
-            range_max: Duration::from_secs(721 * 3600),
+            range_max: Self::RANGE_DEFAULT,
             entries_max: 5_000,
             series_max: 500,
             timeout: Duration::from_secs(60),

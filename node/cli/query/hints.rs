@@ -175,7 +175,7 @@ fn suggestion(typed: &str, known: &[String]) -> String {
     }
 }
 
-/// How far back to search for labels. Nodes accept this range by default, because `query.range_max` is one hour longer.
+/// How far back to search for labels. Nodes accept this range by default, because `query.range_max` is longer.
 const WIDE: Duration = Duration::from_secs(30 * 86_400);
 const SUGGESTIONS_MAX: usize = 10;
 

@@ -53,7 +53,8 @@ pub use exact::{ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use interrupt::Interrupt;
 pub use miner::{
-    CLUSTERS_MAX, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner, merge_patterns,
+    CLUSTERS_MAX, LevelPart, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner,
+    merge_patterns,
 };
 pub use parser::{NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, TERMS_MAX, parse, parse_selector};
 pub use partial::{Entry, Pane, Partial, SeriesPart};

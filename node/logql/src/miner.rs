@@ -12,6 +12,7 @@
 mod runner;
 mod tokens;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -27,6 +28,12 @@ pub const CLUSTERS_MAX: usize = 300;
 /// Maximum distinct first words to distinguish for each number of tokens. Lines with any other first word share one
 /// group. A guess.
 const FIRST_WORDS_MAX: usize = 64;
+/// Maximum levels of one miner. Senders can choose any text as a level. Further levels count as [`UNKNOWN_LEVEL`].
+const LEVELS_MAX: usize = 16;
+/// Maximum size of the name of a level. Longer ones count as [`UNKNOWN_LEVEL`].
+const LEVEL_BYTES_MAX: usize = 64;
+/// The level of a line that has none.
+const UNKNOWN_LEVEL: &str = "unknown";
 /// Maximum samples per pattern. If the requested step would result in more, a longer step is used.
 pub const PATTERN_SAMPLES_MAX: u64 = 1_000;
 /// Maximum patterns to merge. If there are more, only the most frequent ones are merged.
@@ -39,7 +46,18 @@ pub struct Pattern {
     pub pattern: String,
     /// The start of each step (in seconds since 1970) and its number of lines, in ascending order. Steps without lines
     /// are omitted.
-    pub samples: Vec<(i64, u64)>,
+    pub samples: Samples,
+    /// The samples of each level, the most frequent level first.
+    pub levels: Vec<(String, Samples)>,
+}
+
+type Samples = Vec<(i64, u64)>;
+
+/// The patterns of the lines that have one level.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LevelPart {
+    level: String,
+    part: PatternPart,
 }
 
 /// The patterns found by one miner, ready to be merged. There are at most [`CLUSTERS_MAX`], each with a few KiB of text
@@ -66,6 +84,8 @@ pub struct Miner {
     places: HashMap<Place, Vec<usize>>,
     /// The number of distinct first words for each number of tokens.
     first_words: HashMap<usize, usize>,
+    /// The names of the levels, beginning with [`UNKNOWN_LEVEL`].
+    levels: Vec<String>,
     tokens: Tokens,
 }
 
@@ -79,7 +99,8 @@ struct Cluster {
     tokens: Vec<Token>,
     /// The number of lines.
     count: u64,
-    samples: BTreeMap<i64, u64>,
+    /// The number of lines for each index of a level and each step.
+    samples: BTreeMap<(usize, i64), u64>,
 }
 
 impl Miner {
@@ -90,25 +111,30 @@ impl Miner {
             clusters: Vec::new(),
             places: HashMap::new(),
             first_words: HashMap::new(),
+            levels: vec![UNKNOWN_LEVEL.to_owned()],
             tokens: Tokens::default(),
         }
     }
 
-    /// Adds a line.
+    /// Adds a line whose level is unknown.
     pub fn add(&mut self, line: &str, timestamp: Timestamp) {
+        self.add_with_level(line, timestamp, UNKNOWN_LEVEL);
+    }
+
+    fn add_with_level(&mut self, line: &str, timestamp: Timestamp, level: &str) {
         let mut tokens = std::mem::take(&mut self.tokens);
         tokens.read(line);
         let views: Vec<&str> = tokens.views(line).collect();
         if views.iter().any(|view| !view.trim().is_empty()) {
             let sample = timestamp.as_nanos().div_euclid(self.step) * self.step / 1_000_000_000;
-            self.insert(&views, [(sample, 1)].into_iter());
+            self.insert(&views, level, [(sample, 1)].into_iter());
         }
         self.tokens = tokens;
     }
 
     /// Adds a line or a pattern to the most similar cluster, or to a new one.
-    fn insert(&mut self, views: &[&str], samples: impl Iterator<Item = (i64, u64)>) {
-        let place = self.place(views);
+    fn insert(&mut self, views: &[&str], level: &str, samples: impl Iterator<Item = (i64, u64)>) {
+        let (place, level) = (self.place(views), self.index_of(level));
         let mut best: Option<(usize, usize, usize)> = None;
         for at in self.places.get(&place).into_iter().flatten() {
             let Some((same, words)) = self.clusters[*at].similarity(views) else { continue };
@@ -131,9 +157,20 @@ impl Miner {
         let cluster = &mut self.clusters[at];
         for (sample, count) in samples {
             cluster.count = cluster.count.saturating_add(count);
-            let cell = cluster.samples.entry(sample).or_default();
+            let cell = cluster.samples.entry((level, sample)).or_default();
             *cell = cell.saturating_add(count);
         }
+    }
+
+    fn index_of(&mut self, level: &str) -> usize {
+        if let Some(at) = self.levels.iter().position(|known| known == level) {
+            return at;
+        }
+        if self.levels.len() == LEVELS_MAX || !(1..=LEVEL_BYTES_MAX).contains(&level.len()) {
+            return 0;
+        }
+        self.levels.push(level.to_owned());
+        self.levels.len() - 1
     }
 
     fn place(&mut self, views: &[&str]) -> Place {
@@ -184,14 +221,48 @@ impl Miner {
         at
     }
 
-    /// Returns the patterns.
+    /// Returns the patterns, without their levels.
     pub fn finish(self) -> PatternPart {
-        let found = |cluster: Cluster| Found { tokens: cluster.tokens, samples: cluster.samples.into_iter().collect() };
+        let found = |cluster: Cluster| Found { samples: cluster.all_samples(), tokens: cluster.tokens };
         PatternPart { patterns: self.clusters.into_iter().map(found).collect() }
+    }
+
+    /// Returns the patterns of each level that has any.
+    pub fn finish_by_level(self) -> Vec<LevelPart> {
+        let parts = self.levels.into_iter().enumerate().map(|(at, level)| {
+            let found = self.clusters.iter().filter_map(|cluster| {
+                let samples = cluster.samples_of(at);
+                (!samples.is_empty()).then(|| Found { tokens: cluster.tokens.clone(), samples })
+            });
+            LevelPart { level, part: PatternPart { patterns: found.collect() } }
+        });
+        parts.filter(|one| !one.part.is_empty()).collect()
     }
 }
 
 impl Cluster {
+    fn samples_of(&self, level: usize) -> Samples {
+        let samples = self.samples.range((level, i64::MIN)..=(level, i64::MAX));
+        samples.map(|((_, sample), count)| (*sample, *count)).collect()
+    }
+
+    fn all_samples(&self) -> Samples {
+        let mut sums: BTreeMap<i64, u64> = BTreeMap::new();
+        for ((_, sample), count) in &self.samples {
+            let sum = sums.entry(*sample).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+        sums.into_iter().collect()
+    }
+
+    /// Returns the result for this cluster. `levels` are the names of the miner's levels.
+    fn to_pattern(&self, levels: &[String]) -> Pattern {
+        let levels = levels.iter().enumerate().map(|(at, level)| (level.clone(), self.samples_of(at)));
+        let mut levels: Vec<_> = levels.filter(|(_, samples)| !samples.is_empty()).collect();
+        levels.sort_by_cached_key(|(level, samples)| (Reverse(total(samples)), level.clone()));
+        Pattern { pattern: tokens::joined(&self.tokens), samples: self.all_samples(), levels }
+    }
+
     /// Returns how many words of the pattern equal those of the line, and how many constant words the pattern has.
     /// Returns `None` if the separators differ.
     fn similarity(&self, views: &[&str]) -> Option<(usize, usize)> {
@@ -254,6 +325,22 @@ impl PatternPart {
     }
 }
 
+impl LevelPart {
+    /// Returns patterns whose levels are unknown.
+    pub fn unknown(part: PatternPart) -> Self {
+        Self { level: UNKNOWN_LEVEL.to_owned(), part }
+    }
+
+    /// Returns the approximate size in bytes.
+    pub fn size_bytes(&self) -> usize {
+        self.level.len() + self.part.size_bytes()
+    }
+}
+
+fn total(samples: &[(i64, u64)]) -> u64 {
+    samples.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count))
+}
+
 fn found_bytes(found: &Found) -> usize {
     let text: usize = found.tokens.iter().map(|token| token.view().len() + LENGTH_BYTES).sum();
     text + found.samples.len() * SAMPLE_BYTES
@@ -261,26 +348,20 @@ fn found_bytes(found: &Found) -> usize {
 
 /// Merges the patterns of several miners. Equal and similar patterns become one. The result does not depend on the
 /// order of the parts and begins with the most frequent pattern.
-pub fn merge_patterns(parts: Vec<PatternPart>) -> Vec<Pattern> {
-    let count = |found: &Found| found.samples.iter().fold(0u64, |sum, (_, count)| sum.saturating_add(*count));
+pub fn merge_patterns(parts: Vec<LevelPart>) -> Vec<Pattern> {
     let text = |found: &Found| found.tokens.iter().map(Token::view).collect::<String>();
-    let mut all: Vec<(u64, String, Found)> =
-        parts.into_iter().flat_map(|part| part.patterns).map(|found| (count(&found), text(&found), found)).collect();
-    all.sort_by(|left, right| {
-        right.0.cmp(&left.0).then_with(|| left.1.cmp(&right.1)).then_with(|| left.2.samples.cmp(&right.2.samples))
-    });
+    let all = parts.iter().flat_map(|one| one.part.patterns.iter().map(|found| (one.level.as_str(), found)));
+    let mut all: Vec<(&str, &Found)> = all.collect();
+    all.sort_by_cached_key(|&(level, found)| (Reverse(total(&found.samples)), text(found), &found.samples, level));
     all.truncate(PATTERNS_MERGED_MAX);
     let range = TimeRange { start: Timestamp::MIN, end: Timestamp::MIN };
     let mut miner = Miner::new(range, Duration::from_secs(1));
-    for (_, _, found) in &all {
+    for (level, found) in all {
         let views: Vec<&str> = found.tokens.iter().map(Token::view).collect();
-        miner.insert(&views, found.samples.iter().copied());
+        miner.insert(&views, level, found.samples.iter().copied());
     }
-    let mut patterns: Vec<(u64, Pattern)> = Vec::new();
-    for cluster in miner.clusters {
-        let pattern = tokens::joined(&cluster.tokens);
-        patterns.push((cluster.count, Pattern { pattern, samples: cluster.samples.into_iter().collect() }));
-    }
+    let mut patterns: Vec<(u64, Pattern)> =
+        miner.clusters.iter().map(|cluster| (cluster.count, cluster.to_pattern(&miner.levels))).collect();
     patterns.sort_by(|left, right| right.0.cmp(&left.0).then_with(|| left.1.pattern.cmp(&right.1.pattern)));
     patterns.into_iter().map(|(_, pattern)| pattern).collect()
 }

@@ -190,9 +190,10 @@ settings! {
     "http.insecure": own.insecure as switch, --"insecure";
     /// Serve /metrics without a token. Metrics contain the names of tenants, but no logs.
     "http.open_metrics": own.open_metrics as switch, --"open-metrics";
-    /// Another host name under which clients reach the HTTP API, such as the public name of a reverse proxy. A node on a
-    /// loopback address answers only to loopback names and to these. A node on another address refuses unknown
-    /// names only from web browsers. Web pages of these hosts may use the API; those of other sites may not.
+    /// Another host name under which clients reach the HTTP API, such as the public name of a reverse proxy. A node with
+    /// TLS accepts all names. Otherwise, a node on a loopback address answers only to loopback names and to these, and a
+    /// node on another address refuses unknown names only from web browsers and Grafana. Grafana needs no entry if the node
+    /// requires tokens. Web pages of these hosts may use the API; those of other sites may not.
     "http.allowed_hosts": own.allowed_hosts as list, --"allowed-host NAME";
     /// Maximum number of HTTP connections. A new one beyond it closes the one that has been idle the longest. The
     /// limit is lower if the process may not open that many files (ulimit -n).
@@ -321,7 +322,8 @@ settings! {
     "limits.streams_max": limits.streams_max as count in 1..=1_000_000;
     /// Maximum number of different hours in the times of one push.
     "limits.windows_max": limits.windows_max as count in 1..=1_000_000;
-    /// Maximum time range of a query.
+    /// Maximum time range of a query. While this has its default value, a query may also cover the whole retention of its
+    /// tenants, and Grafana may ask for any range.
     "query.range_max": query.range_max as duration in "1m"..="36500d";
     /// Maximum number of log entries in an answer.
     "query.entries_max": query.entries_max as count in 1..=1_000_000;

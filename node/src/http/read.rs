@@ -1,6 +1,7 @@
 //! Loki's query API. Every answer covers the whole mesh and says whether it is complete.
 
 mod about;
+mod client;
 mod compare;
 mod counts;
 mod editing;
@@ -9,10 +10,12 @@ mod labels;
 mod line;
 mod patterns;
 mod queries;
+mod ranges;
 mod request;
 mod search;
 mod slices;
 mod stats;
+mod steps;
 mod volume;
 
 pub(super) use about::{build_info, config, drilldown_limits, format_query};

@@ -242,6 +242,11 @@ impl Readers {
         )
     }
 
+    /// Tells whether `logmesh limits` has set `limit` for one of the tenants.
+    pub(crate) fn has_policy(&self, limit: Limit) -> bool {
+        !self.with_policy(limit).0.is_empty()
+    }
+
     /// Returns `wanted`, or the longest allowed time range if that is shorter.
     pub(crate) fn range_within(&self, wanted: Duration) -> Duration {
         wanted.min(Duration::from_millis(self.max(Limit::Range)))

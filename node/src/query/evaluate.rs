@@ -37,8 +37,18 @@ impl QueryService {
         params: &QueryParams,
         convert: impl FnOnce(QueryResult, Cost) -> T + Send + 'static,
     ) -> Result<Evaluated<T>, QueryError> {
+        let plan = limited_plan(&self.limiter.readers(&scope.tenants), expr, params)?;
+        self.evaluate_plan(scope, plan, convert).await
+    }
+
+    /// Like [`QueryService::evaluate_with`], for a query that is already planned.
+    pub(super) async fn evaluate_plan<T: Send + 'static>(
+        &self,
+        scope: &Scope,
+        plan: Plan,
+        convert: impl FnOnce(QueryResult, Cost) -> T + Send + 'static,
+    ) -> Result<Evaluated<T>, QueryError> {
         let readers = self.limiter.readers(&scope.tenants);
-        let plan = limited_plan(&readers, expr, params)?;
         let (repeated, results) = match plan.part() {
             Some(part) => {
                 let repeated = repeated(self, scope, part).await;
@@ -159,8 +169,12 @@ pub(super) fn merge(plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>
 
 /// Plans a query within the limits of its tenants.
 fn limited_plan(readers: &Readers, expr: &Expr, params: &QueryParams) -> Result<Plan, QueryError> {
-    let params = QueryParams { series_max: readers.count_max(Limit::Series), ..*params };
-    let plan = logql::plan(expr, &params).map_err(QueryError::invalid)?;
+    plan_within(readers, expr, &QueryParams { series_max: readers.count_max(Limit::Series), ..*params })
+}
+
+/// Like [`limited_plan`], but keeps the limit of series in `params`.
+pub(super) fn plan_within(readers: &Readers, expr: &Expr, params: &QueryParams) -> Result<Plan, QueryError> {
+    let plan = logql::plan(expr, params).map_err(QueryError::invalid)?;
     if let Some(part) = plan.part() {
         let lookback = part.range().nanos().saturating_sub(TimeRange { start: params.start, end: params.end }.nanos());
         let lookback = i64::try_from(lookback).unwrap_or(i64::MAX);

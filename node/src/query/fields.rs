@@ -1,6 +1,7 @@
 //! Detects the fields of log lines: structured metadata, labels that the query extracts, and labels that a parser would
 //! extract. The query engine does the parsing, so fields have the same names as in queries.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -20,7 +21,9 @@ pub(crate) struct FieldTable {
 pub(crate) struct Field {
     /// The distinct values.
     pub(crate) values: BTreeSet<String>,
-    /// The parsers that extract the field. Empty for metadata and for labels that the query extracts.
+    /// Whether a parser or the query extracts the field from any line. If not, the field is metadata.
+    pub(crate) is_extracted: bool,
+    /// The parsers that extract the field. Empty for metadata, and for labels that other stages of the query set.
     pub(crate) parsers: BTreeSet<&'static str>,
     /// The path of the field in JSON lines, outermost key first. Empty if no JSON line has it.
     pub(crate) json_path: Vec<String>,
@@ -39,17 +42,16 @@ pub(crate) enum FieldKind {
 }
 
 impl FieldTable {
-    /// Detects the fields of all lines. Each parser is tried on the lines in which the parsers before it found nothing.
+    /// Detects the fields of all lines. The first parser that fits a line decides which fields it has.
     pub(crate) fn of(streams: &[Stream], parsers: &[&'static str]) -> Result<Self, String> {
+        let entries = streams.iter().flat_map(|stream| stream.entries.iter().map(|entry| (&stream.labels, entry)));
+        let lines: Vec<Line<'_>> = entries.map(|(labels, entry)| Line { labels, entry }).collect();
+        let texts: Vec<&str> = lines.iter().map(|line| line.entry.line.as_str()).collect();
+        let parsed: Vec<_> = parsers.iter().map(|parser| parse(&texts, parser)).collect::<Result<_, _>>()?;
         let mut table = Self::default();
-        let entries: Vec<&StreamEntry> = streams.iter().flat_map(|stream| &stream.entries).collect();
-        for entry in &entries {
-            entry.metadata.iter().for_each(|(name, value)| table.add(name, value, None));
-            entry.parsed.iter().for_each(|(name, value)| table.add(name, value, None));
-        }
-        let mut lines: Vec<&str> = entries.iter().map(|entry| entry.line.as_str()).collect();
-        for parser in parsers {
-            lines = table.add_parsed(&lines, parser)?;
+        for (at, line) in lines.iter().enumerate() {
+            let found: Vec<_> = parsers.iter().zip(&parsed).map(|(parser, all)| (*parser, &all[at][..])).collect();
+            table.add_line(line, &found);
         }
         Ok(table)
     }
@@ -64,41 +66,74 @@ impl FieldTable {
         self.fields.get(name)
     }
 
-    /// Adds the fields that `parser` extracts. Returns the lines in which it finds none.
-    fn add_parsed<'l>(&mut self, lines: &[&'l str], parser: &'static str) -> Result<Vec<&'l str>, String> {
-        let mut unparsed = Vec::new();
-        for (line, parsed) in lines.iter().zip(parse(lines, parser)?) {
-            if parsed.is_empty() || parsed.iter().any(|(name, _)| name == ERROR) {
-                unparsed.push(*line);
-                continue;
+    /// Adds the fields of a line. `found` has what each parser finds in its text.
+    fn add_line(&mut self, line: &Line<'_>, found: &[(&'static str, &[Pair])]) {
+        for (name, value) in &line.entry.metadata {
+            self.add(name, value);
+        }
+        let fitting = found.iter().find(|(_, pairs)| !pairs.is_empty() && pairs.iter().all(|(name, _)| name != ERROR));
+        let mut added = BTreeSet::new();
+        if let Some((parser, pairs)) = fitting {
+            for (name, value) in *pairs {
+                let name = line.name_of(name);
+                self.add_extracted(&name, value, Some(*parser));
+                added.insert(name);
             }
-            parsed.iter().for_each(|(name, value)| self.add(name, value, Some(parser)));
-            if parser == "json" {
+            if *parser == "json" {
                 self.add_paths(line);
             }
         }
-        Ok(unparsed)
+        // The query also runs its parsers on lines that they do not fit, such as JSON that was cut off.
+        for (name, value) in line.entry.parsed.iter().filter(|(name, _)| !added.contains(name.as_str())) {
+            let parser = found.iter().find(|(_, pairs)| pairs.iter().any(|(other, _)| line.name_of(other) == *name));
+            self.add_extracted(name, value, parser.map(|(parser, _)| *parser));
+        }
     }
 
     /// Sets the JSON paths of fields that have none yet.
-    fn add_paths(&mut self, line: &str) {
-        logql::json_field_paths(line, &mut |name, path| {
-            if let Some(field) = self.fields.get_mut(name).filter(|field| field.json_path.is_empty()) {
+    fn add_paths(&mut self, line: &Line<'_>) {
+        logql::json_field_paths(&line.entry.line, &mut |name, path| {
+            if let Some(field) = self.fields.get_mut(&*line.name_of(name)).filter(|field| field.json_path.is_empty()) {
                 field.json_path = path.iter().map(|key| (*key).to_owned()).collect();
             }
         });
     }
 
-    fn add(&mut self, name: &str, value: &str, parser: Option<&'static str>) {
+    fn add_extracted(&mut self, name: &str, value: &str, parser: Option<&'static str>) {
+        if let Some(field) = self.add(name, value) {
+            field.is_extracted = true;
+            field.parsers.extend(parser);
+        }
+    }
+
+    /// Adds a value. Returns its field, unless that is ignored.
+    fn add(&mut self, name: &str, value: &str) -> Option<&mut Field> {
         if name.starts_with("__") || (self.fields.len() >= FIELDS_MAX && !self.fields.contains_key(name)) {
-            return;
+            return None;
         }
         let field = self.fields.entry(name.to_owned()).or_default();
-        field.parsers.extend(parser);
         field.kind = Some(FieldKind::of(value).joined(field.kind));
         if !field.values.contains(value) {
             field.values.insert(value.to_owned());
         }
+        Some(field)
+    }
+}
+
+/// A line of a result, with the labels of its stream.
+struct Line<'a> {
+    labels: &'a Labels,
+    entry: &'a StreamEntry,
+}
+
+/// The name and the value of a field.
+type Pair = (String, String);
+
+impl Line<'_> {
+    /// Returns the name under which a query finds the field `name` of the text. Stream labels and metadata keep theirs.
+    fn name_of<'n>(&self, name: &'n str) -> Cow<'n, str> {
+        let is_taken = self.labels.value(name).is_some() || self.entry.metadata.iter().any(|(other, _)| other == name);
+        if is_taken { format!("{name}_extracted").into() } else { name.into() }
     }
 }
 
@@ -159,8 +194,8 @@ fn is_size(value: &str) -> bool {
 }
 
 /// Returns the labels that `parser` extracts from each line.
-fn parse(lines: &[&str], parser: &str) -> Result<Vec<Vec<(String, String)>>, String> {
-    let expr = logql::parse(&format!("{{of=\"lines\"}} | {parser}")).map_err(|error| error.to_string())?;
+fn parse(lines: &[&str], parser: &str) -> Result<Vec<Vec<Pair>>, String> {
+    let expr = logql::parse(&format!("{{__of__=\"lines\"}} | {parser}")).map_err(|error| error.to_string())?;
     let (start, end) = (Timestamp::from_nanos(0), Timestamp::from_nanos(lines.len() as i64));
     let limit = u32::try_from(lines.len()).unwrap_or(u32::MAX);
     let params = QueryParams { limit, ..QueryParams::range(start, end, std::time::Duration::from_secs(1)) };
@@ -182,7 +217,7 @@ fn parse(lines: &[&str], parser: &str) -> Result<Vec<Vec<(String, String)>>, Str
 
 /// Converts lines to rows. The timestamp of each row is the index of its line.
 fn rows(lines: &[&str]) -> Rows {
-    let labels = Arc::new(Labels::new([("of".to_owned(), "lines".to_owned())]));
+    let labels = Arc::new(Labels::new([("__of__".to_owned(), "lines".to_owned())]));
     let mut rows = Rows { streams: vec![StreamRows { labels, rows: 0..lines.len() }], ..Rows::default() };
     let mut text = Vec::new();
     for (at, line) in lines.iter().enumerate() {
@@ -244,6 +279,41 @@ mod tests {
             ],
         );
         check(&["just words"], &[]);
+    }
+
+    #[test]
+    fn a_field_with_the_name_of_a_label_or_of_metadata_is_renamed() {
+        check(
+            &[r#"{"app":"y","of":1}"#, "trace=2 app=z"],
+            &[
+                ("app_extracted", "string", 2, &["json", "logfmt"]),
+                ("of", "int", 1, &["json"]),
+                ("trace_extracted", "int", 1, &["logfmt"]),
+            ],
+        );
+    }
+
+    #[test]
+    fn labels_of_the_query_have_the_parser_that_finds_them() {
+        let pairs = |pairs: &[(&str, &str)]| pairs.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        let entries = vec![StreamEntry {
+            timestamp: Timestamp::from_nanos(0),
+            line: r#"{"app":"y","msg":"paid sum=5 today"}"#.to_owned(),
+            metadata: pairs(&[("trace", "t")]),
+            parsed: pairs(&[("app_extracted", "y"), ("msg", "paid sum=5 today"), ("sum", "5"), ("formatted", "f")]),
+        }];
+        let streams = [Stream { labels: Labels::new([("app".to_owned(), "x".to_owned())]), entries }];
+        let table = FieldTable::of(&streams, &["json", "logfmt"]).unwrap();
+        let show = |(name, field): (&str, &Field)| format!("{name} {} {:?}", field.is_extracted, field.parsers);
+        let expected = [
+            r#"app_extracted true {"json"}"#,
+            "formatted true {}",
+            r#"msg true {"json"}"#,
+            r#"sum true {"logfmt"}"#,
+            "trace false {}",
+        ];
+        assert_eq!(table.iter().map(show).collect::<Vec<_>>(), expected);
+        assert_eq!(table.field("app_extracted").unwrap().json_path, ["app"]);
     }
 
     #[test]

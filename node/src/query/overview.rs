@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use logmesh_logql::compare::{Comparison, LineSet, Report, SampleLimit, Samples};
-use logmesh_logql::{self as logql, Expr, LogExpr, Pattern, QueryParams, Stage};
+use logmesh_logql::{self as logql, Expr, LevelPart, LogExpr, Pattern, QueryParams, Stage};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 
@@ -83,10 +83,18 @@ impl QueryService {
         scope: &Scope,
         query: PatternsQuery,
     ) -> Result<Evaluated<Vec<Pattern>>, QueryError> {
-        let part_of = |outcome| if let Outcome::Patterns(part) = outcome { Some(part) } else { None };
+        let parts_of = |outcome| match outcome {
+            Outcome::LevelPatterns(parts) => parts,
+            Outcome::Patterns(part) => vec![LevelPart::unknown(part)],
+            Outcome::Partial(_)
+            | Outcome::Streams(_)
+            | Outcome::Texts(_)
+            | Outcome::Volume(_)
+            | Outcome::Samples(_) => Vec::new(),
+        };
         let merge =
-            move |outcomes: Vec<Outcome>| Ok(logql::merge_patterns(outcomes.into_iter().filter_map(part_of).collect()));
-        self.scan_and_merge(scope, Work::Patterns(query), merge).await
+            move |outcomes: Vec<Outcome>| Ok(logql::merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
+        self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await
     }
 
     /// Returns the fields of the lines that a log query returns.

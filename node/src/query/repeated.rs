@@ -64,9 +64,12 @@ fn has_shared_streams(results: &ScanResults) -> bool {
     let mut seen = std::collections::BTreeSet::new();
     let lists = results.outcomes.iter().filter_map(|outcome| match outcome {
         Outcome::Streams(list) => Some(list),
-        Outcome::Partial(_) | Outcome::Texts(_) | Outcome::Volume(_) | Outcome::Patterns(_) | Outcome::Samples(_) => {
-            None
-        }
+        Outcome::Partial(_)
+        | Outcome::Texts(_)
+        | Outcome::Volume(_)
+        | Outcome::Patterns(_)
+        | Outcome::LevelPatterns(_)
+        | Outcome::Samples(_) => None,
     });
     lists.flatten().any(|labels| !seen.insert(labels))
 }
@@ -74,9 +77,12 @@ fn has_shared_streams(results: &ScanResults) -> bool {
 fn partials(results: ScanResults) -> Vec<Partial> {
     let partials = results.outcomes.into_iter().filter_map(|outcome| match outcome {
         Outcome::Partial(partial) => Some(partial),
-        Outcome::Streams(_) | Outcome::Texts(_) | Outcome::Volume(_) | Outcome::Patterns(_) | Outcome::Samples(_) => {
-            None
-        }
+        Outcome::Streams(_)
+        | Outcome::Texts(_)
+        | Outcome::Volume(_)
+        | Outcome::Patterns(_)
+        | Outcome::LevelPatterns(_)
+        | Outcome::Samples(_) => None,
     });
     partials.collect()
 }

@@ -311,7 +311,11 @@ impl Run<'_> {
             runner.add_rows(rows).map(|()| ControlFlow::Continue(())).map_err(|error| error.to_string())
         })?;
         read.rows_kept = runner.stats().rows_kept;
-        Ok(read.with(Outcome::Patterns(runner.finish())))
+        let miner = runner.into_miner();
+        Ok(read.with(match query.wants_levels() {
+            true => Outcome::LevelPatterns(miner.finish_by_level()),
+            false => Outcome::Patterns(miner.finish()),
+        }))
     }
 
     fn compare(&self, comparison: &Comparison) -> Result<Scanned, String> {

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use logmesh_logql::compare::{Comparison, Samples};
-use logmesh_logql::{Part, Partial, PatternPart};
+use logmesh_logql::{LevelPart, Part, Partial, PatternPart};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;
@@ -85,6 +85,19 @@ pub(crate) struct PatternsQuery {
     pub(crate) step: std::time::Duration,
     /// The log query that selects the lines.
     pub(crate) query: String,
+}
+
+impl PatternsQuery {
+    /// Asks for the level of each pattern. The request is a comment in the query. An older release ignores it, and answers
+    /// with [`Outcome::Patterns`].
+    pub(super) fn with_levels(self) -> Self {
+        Self { query: format!("{WITH_LEVELS}{}", self.query), ..self }
+    }
+
+    /// Tells whether the coordinator can decode [`Outcome::LevelPatterns`].
+    pub(super) fn wants_levels(&self) -> bool {
+        self.query.starts_with(WITH_LEVELS)
+    }
 }
 
 /// What [`Work::Streams`] lists.
@@ -168,6 +181,8 @@ pub(crate) enum Outcome {
     Patterns(PatternPart),
     /// The result of [`Work::Compare`].
     Samples(Samples),
+    /// The result of [`Work::Patterns`] if [`PatternsQuery::wants_levels`].
+    LevelPatterns(Vec<LevelPart>),
 }
 
 impl Outcome {
@@ -180,6 +195,7 @@ impl Outcome {
             Self::Volume(list) => list.iter().map(VolumeSeries::size_bytes).sum(),
             Self::Patterns(part) => part.size_bytes(),
             Self::Samples(samples) => samples.size_bytes(),
+            Self::LevelPatterns(list) => list.iter().map(LevelPart::size_bytes).sum(),
         }
     }
 }
@@ -269,6 +285,9 @@ fn split(answer: Answer) -> Vec<Answer> {
         Outcome::Volume(list) => cut(list, VolumeSeries::size_bytes).into_iter().map(Outcome::Volume).collect(),
         Outcome::Patterns(part) => part.split(PART_BYTES).into_iter().map(Outcome::Patterns).collect(),
         Outcome::Samples(samples) => vec![Outcome::Samples(samples)],
+        Outcome::LevelPatterns(list) => {
+            cut(list, LevelPart::size_bytes).into_iter().map(Outcome::LevelPatterns).collect()
+        }
     };
     let without_cost = |outcome| Scanned {
         outcome,
@@ -355,6 +374,8 @@ pub(crate) enum AnswerError {
 const UNREADABLE: &str = "a node could not read its store: ";
 /// Like [`UNREADABLE`], from a node of release d39dcb6.
 const UNREADABLE_OF_FIRST_RELEASE: &str = "the store could not be read: ";
+/// The start of a query for patterns with their levels. Other nodes recognise this text, so it must not change.
+const WITH_LEVELS: &str = "# logmesh: patterns with levels\n";
 /// The message of a scan that has panicked.
 pub(super) const PANICKED: &str = "a scan failed with an internal error; see the log of the node that ran it";
 /// Approximate size of the parts of a large answer.

@@ -1,9 +1,10 @@
 //! Finds the patterns in the lines of a log query, on a node that stores these lines.
 
+use logmesh_protocol::record::{DETECTED_LEVEL, metadata_pairs};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::TimeRange;
 
-use super::{Miner, PatternPart};
+use super::{Miner, UNKNOWN_LEVEL};
 use crate::ast::LogExpr;
 use crate::error::{EvalError, PlanError};
 use crate::interrupt::Interrupt;
@@ -70,7 +71,12 @@ impl PatternRunner {
                 }
                 self.stats.rows_kept += 1;
                 let line = self.filters.line(line);
-                self.miner.add(&String::from_utf8_lossy(line), rows.timestamps[row]);
+                let level = stream.labels.value(DETECTED_LEVEL).or_else(|| {
+                    let metadata = metadata_pairs(rows.metadata_of(row));
+                    metadata.into_iter().find_map(|(name, value)| (name == DETECTED_LEVEL).then_some(value))
+                });
+                let level = level.unwrap_or(UNKNOWN_LEVEL);
+                self.miner.add_with_level(&String::from_utf8_lossy(line), rows.timestamps[row], level);
             }
         }
         Ok(())
@@ -81,8 +87,8 @@ impl PatternRunner {
         self.stats
     }
 
-    /// Returns the patterns.
-    pub fn finish(self) -> PatternPart {
-        self.miner.finish()
+    /// Returns the miner, which has the patterns.
+    pub fn into_miner(self) -> Miner {
+        self.miner
     }
 }

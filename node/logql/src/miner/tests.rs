@@ -16,9 +16,13 @@ fn mine(lines: &[&str]) -> PatternPart {
     miner.finish()
 }
 
+fn merged(parts: Vec<PatternPart>) -> Vec<Pattern> {
+    merge_patterns(parts.into_iter().map(LevelPart::unknown).collect())
+}
+
 fn patterns(lines: &[&str]) -> Vec<(String, u64)> {
     let total = |pattern: Pattern| (pattern.pattern, pattern.samples.iter().map(|(_, count)| count).sum());
-    merge_patterns(vec![mine(lines)]).into_iter().map(total).collect()
+    merged(vec![mine(lines)]).into_iter().map(total).collect()
 }
 
 /// Lines, and the expected patterns with their counts.
@@ -57,8 +61,10 @@ fn variable_words_are_masked() {
 
 #[test]
 fn lines_are_counted_per_step() {
-    let found = merge_patterns(vec![mine(&["a 1", "a 2", "a 3", "b 1", "a 4"])]);
-    assert_eq!(found[0], Pattern { pattern: "a <_>".into(), samples: vec![(0, 2), (60, 1), (120, 1)] });
+    let found = merged(vec![mine(&["a 1", "a 2", "a 3", "b 1", "a 4"])]);
+    let samples = vec![(0, 2), (60, 1), (120, 1)];
+    let levels = vec![("unknown".to_owned(), samples.clone())];
+    assert_eq!(found[0], Pattern { pattern: "a <_>".into(), samples, levels });
     // If a step would result in too many samples, a longer one is used. Steps are also rounded up to whole seconds.
     let day = TimeRange { start: HOUR.start, end: Timestamp::from_nanos(86_400_000_000_000) };
     assert_eq!(sample_step(day, Duration::from_secs(1)), 87_000_000_000);
@@ -69,11 +75,32 @@ fn lines_are_counted_per_step() {
 #[test]
 fn patterns_of_different_nodes_are_merged() {
     let parts = vec![mine(&["login of bob ok"]), mine(&["login of eve ok", "login of joe ok"]), mine(&["other 5"])];
-    let found = merge_patterns(parts.clone());
+    let found = merged(parts.clone());
     assert_eq!(found.iter().map(|found| found.pattern.as_str()).collect::<Vec<_>>(), ["login of <_> ok", "other <_>"]);
     assert_eq!(found[0].samples, [(0, 3)]);
     let reversed: Vec<PatternPart> = parts.into_iter().rev().collect();
-    assert_eq!(merge_patterns(reversed), found);
+    assert_eq!(merged(reversed), found);
+}
+
+#[test]
+fn a_pattern_has_the_samples_of_each_level() {
+    let mut miner = Miner::new(HOUR, Duration::from_secs(60));
+    for (line, level) in [("call 1", "info"), ("call 2", "error"), ("call 3", "error"), ("call 4", &"x".repeat(65))] {
+        miner.add_with_level(line, HOUR.start, level);
+    }
+    assert_eq!(merged(vec![miner.clone().finish()])[0].samples, [(0, 4)]);
+    // The second part is the answer of a release that knows no levels.
+    let found = merge_patterns([miner.finish_by_level(), vec![LevelPart::unknown(mine(&["call 5"]))]].concat());
+    let levels = [("error", 2), ("unknown", 2), ("info", 1)].map(|(level, count)| (level.into(), vec![(0, count)]));
+    assert_eq!(found, [Pattern { pattern: "call <_>".into(), samples: vec![(0, 5)], levels: levels.into() }]);
+}
+
+#[test]
+fn the_number_of_levels_is_bounded() {
+    let mut miner = Miner::new(HOUR, Duration::from_secs(60));
+    (0..100).for_each(|level| miner.add_with_level("a line", HOUR.start, &level.to_string()));
+    let found = merge_patterns(miner.finish_by_level());
+    assert_eq!((found[0].levels.len(), &found[0].samples[..]), (LEVELS_MAX, &[(0, 100)][..]));
 }
 
 #[test]
@@ -86,7 +113,7 @@ fn the_number_of_clusters_is_bounded_and_frequent_ones_are_kept() {
         assert!(miner.clusters.len() <= CLUSTERS_MAX);
         assert!(miner.places.len() <= CLUSTERS_MAX);
     }
-    let found = merge_patterns(vec![miner.finish()]);
+    let found = merged(vec![miner.finish()]);
     assert_eq!((found[0].pattern.as_str(), found[0].samples[0].1), ("a frequent line", 20 * CLUSTERS_MAX as u64));
 }
 
@@ -112,11 +139,11 @@ proptest! {
     ) {
         let (left, right) = lines.split_at(cut.min(lines.len()));
         let parts = vec![mine(left), mine(right)];
-        let merged = merge_patterns(parts.clone());
-        prop_assert_eq!(merge_patterns(parts.into_iter().rev().collect()), merged.clone());
-        let count: u64 = merged.iter().flat_map(|pattern| &pattern.samples).map(|(_, count)| count).sum();
+        let all = merged(parts.clone());
+        prop_assert_eq!(merged(parts.into_iter().rev().collect()), all.clone());
+        let count: u64 = all.iter().flat_map(|pattern| &pattern.samples).map(|(_, count)| count).sum();
         prop_assert_eq!(count, lines.len() as u64);
-        prop_assert!(merged.len() <= lines.len());
+        prop_assert!(all.len() <= lines.len());
     }
 }
 
@@ -136,11 +163,11 @@ fn the_size_of_patterns_is_bounded_and_they_can_be_split() {
     let found = miner.finish();
     let bytes = logmesh_protocol::codec::encode(1, &found).len();
     assert!(bytes < 8 << 20, "{bytes} bytes");
-    let (count, whole) = (found.len(), merge_patterns(vec![found.clone()]));
+    let (count, whole) = (found.len(), merged(vec![found.clone()]));
     let parts = found.split(bytes / 10);
     assert!((8..40).contains(&parts.len()), "{}", parts.len());
     assert_eq!(parts.iter().map(PatternPart::len).sum::<usize>(), count);
     assert!(parts.iter().all(|part| logmesh_protocol::codec::encode(1, part).len() <= bytes / 5));
-    assert_eq!(merge_patterns(parts), whole);
+    assert_eq!(merged(parts), whole);
     assert_eq!(PatternPart::default().split(1), [PatternPart::default()]);
 }

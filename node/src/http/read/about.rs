@@ -2,13 +2,17 @@
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use logmesh_logql as logql;
 use serde_json::{Value, json};
 
 use super::super::caller::Caller;
+use super::super::params::Params;
 use super::super::refusal::Refused;
+use super::client::Client;
+use super::ranges::{range_max, retention};
 use super::request::{HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
 use crate::config::Config;
@@ -40,8 +44,10 @@ pub(in super::super) async fn build_info() -> Json<Value> {
 pub(in super::super) async fn drilldown_limits(
     State(app): State<SharedApp>,
     caller: Caller,
+    headers: HeaderMap,
 ) -> Result<Json<Value>, Refused> {
-    let readers = app.limiter.readers(&caller.scope()?.tenants);
+    let (tenants, client) = (caller.scope()?.tenants, Client::of(&headers, &Params::default()));
+    let readers = app.limiter.readers(&tenants);
     let (query, limits) = (&app.config.query, &app.config.limits);
     Ok(Json(json!({
         "limits": {
@@ -50,14 +56,14 @@ pub(in super::super) async fn drilldown_limits(
             "max_entries_limit_per_query": readers.max(Limit::Entries),
             "max_line_size": readers.max(Limit::LineBytes),
             "max_line_size_truncate": false,
-            "max_query_length": go_duration(readers.range_within(std::time::Duration::MAX)),
+            "max_query_length": go_duration(range_max(&app, client, &tenants, &readers)),
             "max_query_lookback": "0s",
             "max_query_range": "0s",
             "max_query_series": readers.max(Limit::Series),
             "metric_aggregation_enabled": false,
             "pattern_persistence_enabled": false,
             "query_timeout": go_duration(query.timeout),
-            "retention_period": go_duration(app.settings.current().retention),
+            "retention_period": go_duration(retention(&app, &tenants)),
             "volume_enabled": true,
             "volume_max_series": readers.max(Limit::Series),
         },

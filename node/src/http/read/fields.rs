@@ -40,7 +40,9 @@ pub(in super::super) async fn detected_field_values(
 
 fn to_json(label: &str, field: &Field) -> Value {
     let (kind, cardinality) = (field.kind().name(), field.values.len());
-    let mut json = json!({ "label": label, "type": kind, "cardinality": cardinality, "parsers": field.parsers });
+    // Grafana's Logs Drilldown recognises metadata by null.
+    let parsers = field.is_extracted.then_some(&field.parsers);
+    let mut json = json!({ "label": label, "type": kind, "cardinality": cardinality, "parsers": parsers });
     // Grafana's Logs Drilldown queries a nested field by this path.
     if !field.json_path.is_empty() {
         json["jsonPath"] = json!(field.json_path);

@@ -1,6 +1,7 @@
 //! Lists label names, label values and streams.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -52,16 +53,11 @@ pub(in super::super) async fn legacy_label_values(
     request.answer_bare(json!({ "values": values }), &completeness)
 }
 
-/// `/loki/api/v1/series`
+/// `/loki/api/v1/series`. Without a selector, lists all streams.
 pub(in super::super) async fn series(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
     let selectors: Vec<String> =
         request.params.all("match[]").chain(request.params.all("match")).map(str::to_owned).collect();
-    if selectors.is_empty() {
-        return Err(Refused::bad_request(
-            "parameter match[] is missing: it must be a stream selector such as {app=\"web\"}",
-        ));
-    }
     let streams = app.queries.streams(&request.scope, stream_set(&request, selectors)?).await?;
     request.readers.check_listed(streams.result.len())?;
     let series: Vec<BTreeMap<_, _>> = streams.result.iter().map(|labels| labels.iter().collect()).collect();
@@ -106,7 +102,8 @@ pub(super) async fn texts_of(
 }
 
 fn stream_set(request: &ReadRequest, selectors: Vec<String>) -> Result<StreamSet, Refused> {
-    let range = request.range(SIX_HOURS)?;
+    let mut range = request.range(SIX_HOURS)?;
+    range.end = range.end.max(range.start.saturating_add(RANGE_MIN));
     if selectors.len() > SELECTORS_MAX {
         let message =
             format!("parameter match[]: {} selectors, but at most {SELECTORS_MAX} are allowed", selectors.len());
@@ -115,5 +112,7 @@ fn stream_set(request: &ReadRequest, selectors: Vec<String>) -> Result<StreamSet
     Ok(StreamSet { range, selectors })
 }
 
+/// Minimum time range of a listing. Grafana's "Show context" sends the millisecond of a line as both start and end.
+const RANGE_MIN: Duration = Duration::from_millis(1);
 /// Maximum selectors per request, because each is matched against every stream. A guess.
 const SELECTORS_MAX: usize = 100;

@@ -1,11 +1,15 @@
 //! `patterns`: common patterns of log lines, and how often each occurs.
 
+use std::sync::LazyLock;
+
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_logql::{self as logql, Expr};
+use logmesh_logql::{self as logql, Expr, Pattern};
+use regex::Regex;
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
+use super::client::Client;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
 use crate::query::PatternsQuery;
@@ -23,14 +27,26 @@ pub(in super::super) async fn patterns(
     let range = request.range(HOUR)?;
     let step = request.step(&range)?;
     let found = app.queries.patterns(&request.scope, PatternsQuery { range, step, query }).await?;
-    let patterns: Vec<Value> = found
-        .result
-        .into_iter()
-        .take(PATTERNS_LIMIT)
-        .map(|one| json!({ "pattern": one.pattern, "samples": one.samples }))
-        .collect();
+    let patterns = found.result.iter().take(PATTERNS_LIMIT);
+    let patterns: Vec<Value> = patterns.flat_map(|pattern| to_json(pattern, request.client)).collect();
     request.answer(&json!(patterns).to_string(), &found.completeness)
 }
 
+/// Returns the items of the answer for a pattern. Grafana gets one for each level, which it joins and can filter by. Other
+/// clients get one, with the most frequent level.
+fn to_json(pattern: &Pattern, client: Client) -> Vec<Value> {
+    let item = |text: &str, level: &str, samples| json!({ "pattern": text, "level": level, "samples": samples });
+    let levels = pattern.levels.iter();
+    if client.is_grafana() {
+        // Grafana uses the text as a filter, which allows neither `<name>` nor two captures in a row.
+        let text = CAPTURES.replace_all(&pattern.pattern, "<_>");
+        levels.map(|(level, samples)| item(&text, level, samples)).collect()
+    } else {
+        levels.take(1).map(|(level, _)| item(&pattern.pattern, level, &pattern.samples)).collect()
+    }
+}
+
+static CAPTURES: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("(<[A-Za-z_][A-Za-z0-9_]*>)+").expect("the expression is valid"));
 /// Maximum patterns in an answer. Less frequent patterns are left out. A guess; no user interface shows this many.
 const PATTERNS_LIMIT: usize = 1_000;

@@ -10,10 +10,11 @@ use super::super::held::hold;
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::stats::QueryStats;
+use super::steps::points_of;
 use crate::app::{App, SharedApp};
 use crate::clock::Clock;
 use crate::limits::Limit;
-use crate::query::{Evaluated, result_len};
+use crate::query::{Evaluated, Largest, result_len};
 
 /// `/loki/api/v1/query_range`
 pub(in super::super) async fn query_range(
@@ -24,8 +25,10 @@ pub(in super::super) async fn query_range(
     let request = ReadRequest::read(&app, request).await?;
     let range = request.range(HOUR)?;
     let step = request.step(&range)?;
+    let expr = parse(&request)?;
+    let range = if matches!(expr, Expr::Metric(_)) { points_of(&request, range, step)? } else { range };
     let params = QueryParams { interval: request.interval()?, ..QueryParams::range(range.start, range.end, step) };
-    run_query(&app, &request, params, begun).await
+    run_query(&app, &request, &expr, params, begun).await
 }
 
 /// `/loki/api/v1/query`
@@ -33,17 +36,34 @@ pub(in super::super) async fn query(State(app): State<SharedApp>, request: HttpR
     let begun = Instant::now();
     let request = ReadRequest::read(&app, request).await?;
     let time = request.params.timestamp("time")?.unwrap_or_else(Clock::timestamp);
-    run_query(&app, &request, QueryParams::instant(time), begun).await
+    run_query(&app, &request, &parse(&request)?, QueryParams::instant(time), begun).await
 }
 
-async fn run_query(app: &App, request: &ReadRequest, params: QueryParams, begun: Instant) -> Result<Response, Refused> {
-    let expr = logql::parse(request.params.required("query")?).map_err(bad_request)?;
-    let (params, encoding) = (limited(request, &expr, params)?, request.encoding());
+fn parse(request: &ReadRequest) -> Result<Expr, Refused> {
+    logql::parse(request.params.required("query")?).map_err(bad_request)
+}
+
+async fn run_query(
+    app: &App,
+    request: &ReadRequest,
+    expr: &Expr,
+    params: QueryParams,
+    begun: Instant,
+) -> Result<Response, Refused> {
+    let (params, encoding) = (limited(request, expr, params)?, request.encoding());
     let print =
         move |result, cost| data_json(&result, encoding, &QueryStats { begun, cost, returned: result_len(&result) });
-    let Evaluated { result: data, completeness, admitted } =
-        app.queries.evaluate_with(&request.scope, &expr, &params, print).await?;
-    let response = request.answer(&data, &completeness)?;
+    let (response, data, admitted) = if request.accepts_fewer_series() && matches!(expr, Expr::Metric(_)) {
+        let Evaluated { result: Largest { result, cost, is_partial }, completeness, admitted } =
+            app.queries.evaluate_largest(&request.scope, expr, &params).await?;
+        let data = app.queries.run_blocking(move || print(result, cost)).await?;
+        let answer = if is_partial { ReadRequest::answer_fewer_series } else { ReadRequest::answer };
+        (answer(request, &data, &completeness)?, data, admitted)
+    } else {
+        let Evaluated { result: data, completeness, admitted } =
+            app.queries.evaluate_with(&request.scope, expr, &params, print).await?;
+        (request.answer(&data, &completeness)?, data, admitted)
+    };
     // While a slow client reads the answer, it counts for the memory and for its tenants, but not for the node.
     Ok(hold(response, admitted.map(|admitted| admitted.into_memory(data.len()))))
 }

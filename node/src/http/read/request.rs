@@ -17,6 +17,8 @@ use super::super::caller::Caller;
 use super::super::missing;
 use super::super::params::Params;
 use super::super::refusal::Refused;
+use super::client::{Client, wants_categories};
+use super::ranges::range_max;
 use crate::app::App;
 use crate::clock::Clock;
 use crate::limits::{Limit, Readers};
@@ -27,12 +29,15 @@ pub(super) type HttpRequest = axum::http::Request<Body>;
 /// A request to a query route.
 pub(super) struct ReadRequest {
     headers: HeaderMap,
+    pub(super) client: Client,
     pub(super) params: Params,
     pub(super) scope: Scope,
     /// The limits of the tenants in `scope`.
     pub(super) readers: Readers,
     /// Whether an incomplete answer is an error.
     pub(super) strict: bool,
+    /// The longest allowed time range.
+    range_max: Duration,
 }
 
 impl ReadRequest {
@@ -50,7 +55,9 @@ impl ReadRequest {
         let readers = app.limiter.readers(&scope.tenants);
         app.limiter.readers(&scope.charged).start_request()?;
         caller.audit_in_full();
-        Ok(Self { headers: parts.headers, params, scope, readers, strict })
+        let client = Client::of(&parts.headers, &params);
+        let range_max = range_max(app, client, &scope.tenants, &readers);
+        Ok(Self { headers: parts.headers, client, params, scope, readers, strict, range_max })
     }
 
     /// Returns the requested time range. `default` is its length if the request does not specify one.
@@ -60,7 +67,10 @@ impl ReadRequest {
 
     /// Returns `range` unless it is too long for a query.
     pub(super) fn allowed_range(&self, range: TimeRange) -> Result<TimeRange, Refused> {
-        self.readers.check(Limit::Range, range.nanos() / 1_000_000, "the time range is longer than the maximum")?;
+        let millis = range.nanos() / 1_000_000;
+        if u128::from(millis) > self.range_max.as_millis() {
+            self.readers.check(Limit::Range, millis, "the time range is longer than the maximum")?;
+        }
         Ok(range)
     }
 
@@ -96,9 +106,7 @@ impl ReadRequest {
 
     /// Returns the encoding that the header `X-Loki-Response-Encoding-Flags` asks for.
     pub(super) fn encoding(&self) -> Encoding {
-        let flags = self.headers.get_all("x-loki-response-encoding-flags").iter();
-        let mut flags = flags.filter_map(|value| value.to_str().ok()).flat_map(|flags| flags.split(','));
-        Encoding { categorize_labels: flags.any(|flag| flag.trim() == "categorize-labels") }
+        Encoding { categorize_labels: wants_categories(&self.headers) }
     }
 
     /// Answers with `data`, which must be JSON. A header and [`missing::fields`] say whether the answer is complete.
@@ -106,6 +114,23 @@ impl ReadRequest {
     pub(super) fn answer(&self, data: &str, completeness: &Completeness) -> Result<Response, Refused> {
         let missing = missing::fields_text(completeness);
         self.respond(format!("{{\"status\":\"success\",\"data\":{data}{missing}}}"), completeness)
+    }
+
+    /// Tells whether the client prefers some of the series to an error if there are too many.
+    pub(super) fn accepts_fewer_series(&self) -> bool {
+        self.client == Client::Drilldown && !self.strict
+    }
+
+    /// Like [`ReadRequest::answer`], with a warning that series were left out. Logs Drilldown recognises its words.
+    pub(super) fn answer_fewer_series(&self, data: &str, completeness: &Completeness) -> Result<Response, Refused> {
+        let max = self.readers.max(Limit::Series);
+        let mut warnings = completeness.warnings();
+        warnings
+            .push(format!("maximum number of series ({max}) reached for a single query; returning partial results"));
+        let mut fields = missing::fields(completeness);
+        fields.insert("warnings".to_owned(), warnings.into());
+        let fields: String = fields.iter().map(|(name, value)| format!(",\"{name}\":{value}")).collect();
+        self.respond(format!("{{\"status\":\"success\",\"data\":{data}{fields}}}"), completeness)
     }
 
     /// Like [`ReadRequest::answer`], for routes whose answer is a plain object without `status` and `data`.

@@ -5,12 +5,14 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_logql as logql;
+use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde_json::{Map, Value, json};
 
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
+use crate::limits::Limit;
 use crate::query::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
 
 /// `/loki/api/v1/index/stats`
@@ -41,8 +43,7 @@ pub(in super::super) async fn volume(State(app): State<SharedApp>, request: Http
         app.queries.volume(&request.scope, parse_volume_query(&request, range, None)?).await?.into_parts();
     let sample = |one: &VolumeSeries| json!({ "metric": metric(one), "value": [seconds(range.end), total(one).bytes.to_string()] });
     let result: Vec<Value> = largest(series, limit).iter().map(sample).collect();
-    request.readers.check_listed(result.len())?;
-    request.answer(&json!({ "resultType": "vector", "result": result }).to_string(), &completeness)
+    answer(&request, "vector", result, &completeness)
 }
 
 /// `/loki/api/v1/index/volume_range`. Each point has the volume from its timestamp up to the next point.
@@ -71,8 +72,18 @@ pub(in super::super) async fn volume_range(
         json!({ "metric": metric(one), "values": one.cells.iter().map(point).collect::<Vec<_>>() })
     };
     let result: Vec<Value> = largest(series, limit).iter().map(points).collect();
+    answer(&request, "matrix", result, &completeness)
+}
+
+/// Answers with `result`, which begins with the largest series.
+fn answer(request: &ReadRequest, kind: &str, result: Vec<Value>, found: &Completeness) -> Result<Response, Refused> {
+    let data = |result: &[Value]| json!({ "resultType": kind, "result": result }).to_string();
+    let max = request.readers.count_max(Limit::Series) as usize;
+    if request.accepts_fewer_series() && request.readers.has_policy(Limit::Series) && result.len() > max {
+        return request.answer_fewer_series(&data(&result[..max]), found);
+    }
     request.readers.check_listed(result.len())?;
-    request.answer(&json!({ "resultType": "matrix", "result": result }).to_string(), &completeness)
+    request.answer(&data(&result), found)
 }
 
 fn parse_volume_query(request: &ReadRequest, range: TimeRange, step: Option<Duration>) -> Result<VolumeQuery, Refused> {

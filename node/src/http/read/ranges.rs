@@ -1,0 +1,31 @@
+//! The longest time range of a query. A value that an operator has chosen always holds. The default must not keep clients
+//! from reading what the mesh stores.
+
+use std::time::Duration;
+
+use super::client::Client;
+use crate::app::App;
+use crate::config::QueryLimits;
+use crate::limits::{Limit, Readers};
+
+/// Returns the longest range that `client` may request from `tenants`, whose limits are `readers`.
+pub(super) fn range_max(app: &App, client: Client, tenants: &[String], readers: &Readers) -> Duration {
+    let limit = readers.range_within(UNLIMITED);
+    if limit != QueryLimits::RANGE_DEFAULT || readers.has_policy(Limit::Range) {
+        return limit;
+    }
+    // Grafana's time picker offers years. Such a query reads no more than one over the whole retention.
+    if client.is_grafana() { UNLIMITED } else { limit.max(retention(app, tenants) + MARGIN) }
+}
+
+/// Returns the longest retention of any record of `tenants`.
+pub(super) fn retention(app: &App, tenants: &[String]) -> Duration {
+    let default = app.settings.current().retention;
+    let longest = tenants.iter().map(|tenant| app.policies.retention().classifier(tenant, default).longest());
+    longest.fold(default, Duration::max).min(UNLIMITED)
+}
+
+/// The greatest value of `query.range_max` and of a retention.
+const UNLIMITED: Duration = Duration::from_hours(36_500 * 24);
+/// Time by which a range may exceed the retention, because clients round their ranges to whole days.
+const MARGIN: Duration = Duration::from_hours(2 * 24);
