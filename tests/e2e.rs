@@ -18,6 +18,7 @@ mod delete;
 mod departures;
 mod disk;
 mod first_hour;
+mod grafana;
 mod joining;
 mod kill_in_turn;
 mod malformed;

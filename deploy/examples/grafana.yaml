@@ -1,4 +1,4 @@
-# Not run: the tests cannot install Grafana.
+# Not run: the tests replay the requests of Grafana with this header, but do not start it.
 # Grafana reads a mesh as a Loki data source. Copy this file to /etc/grafana/provisioning/datasources/, and set
 # LOGMESH_TOKEN in Grafana's environment. deploy/manual/grafana.md has all steps.
 apiVersion: 1
@@ -8,7 +8,7 @@ datasources:
     uid: logmesh
     type: loki
     access: proxy
-    # The name must be in the node's certificate, and in its setting http.allowed_hosts.
+    # The name must be in the node's certificate. On Kubernetes, use https://logmesh.logmesh.svc:3100.
     url: https://logs.example.com:3100
     jsonData:
       httpHeaderName1: Authorization

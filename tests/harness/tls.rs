@@ -24,8 +24,13 @@ pub(crate) struct Certificate {
 impl Certificate {
     /// Creates the files in `directory` with `logmesh keygen --tls`.
     pub(crate) fn generate(directory: &Path) -> Self {
+        Self::generate_with(directory, &[])
+    }
+
+    /// Like [`Certificate::generate`], with more flags for the command.
+    pub(crate) fn generate_with(directory: &Path, flags: &[&str]) -> Self {
         let directory = directory.to_string_lossy();
-        let (status, _, log) = run_logmesh(&["keygen", "--tls", "--out", &directory]);
+        let (status, _, log) = run_logmesh(&[&["keygen", "--tls", "--out", &directory], flags].concat());
         assert!(status.success(), "logmesh keygen --tls: {log}");
         let (cert, key) = (format!("{directory}/tls.crt"), format!("{directory}/tls.key"));
         Self { der: CertificateDer::from_pem_file(&cert).expect("the certificate can be read"), cert, key }
@@ -33,13 +38,23 @@ impl Certificate {
 
     /// Returns a TLS client on `socket` that trusts this certificate and offers `protocol` with ALPN.
     pub(crate) fn connect(&self, socket: TcpStream, protocol: &[u8]) -> StreamOwned<ClientConnection, TcpStream> {
+        self.connect_to("localhost", socket, protocol)
+    }
+
+    /// Like [`Certificate::connect`], for a client that expects the certificate to have this name.
+    pub(crate) fn connect_to(
+        &self,
+        name: &str,
+        socket: TcpStream,
+        protocol: &[u8],
+    ) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
         roots.add(self.der.clone()).expect("the certificate is valid");
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
         let builder = builder.with_safe_default_protocol_versions().expect("ring supports them");
         let mut config = builder.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.to_vec()];
-        let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().expect("it is a name"));
+        let connection = ClientConnection::new(Arc::new(config), name.to_owned().try_into().expect("it is a name"));
         StreamOwned::new(connection.expect("the configuration is valid"), socket)
     }
 
