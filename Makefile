@@ -72,7 +72,7 @@ previous: setup
 # Upgrades a running mesh from each release, and tests the recorder of releases.
 soak: soak-upgrade
 soak-upgrade: setup-tests previous
-	cargo test --workspace --test e2e -- --ignored upgrade:: releases::
+	cargo test --workspace --test e2e -- --ignored upgrade:: releases:: changes::
 
 # Stores the data, the answers and the interface of a release in tests/releases/, where `make test` checks them.
 record-release: setup-tests

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Protocol, Received, Record, Reply, SHORT_TIMEOUT, Tail, count, eventually, find_all,
-    now_nanos, one_at_a_time, records,
+    now_nanos, one_at_a_time, records, run_logmesh,
 };
 
 const QUERY: &str = "{app=\"secret\"}";
@@ -52,6 +52,22 @@ fn a_deletion_applies_on_all_nodes() {
         assert_eq!(find_all(&mesh.client(at), QUERY).lines.len(), 1, "node {at}");
         assert_eq!(values(&mesh.client(at)), ["kept", "secret"], "node {at}");
     }
+}
+
+#[test]
+fn the_command_says_that_a_node_is_away() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start(2, &[]);
+    let url = mesh.client(0).url("");
+    let delete = |query, flag| run_logmesh(&["delete", query, flag, "--node", &url]).1;
+    push(&mesh.client(0), &numbered(4));
+    assert!(delete(QUERY, "--dry-run").starts_with("4 entries"));
+    let said = delete("{app=\"secret\"} |= \"even\"", "--yes");
+    assert!(said.contains("deleted on all nodes"), "{said}");
+    mesh.nodes[1].kill9();
+    mesh.wait_member(0, "b", "away");
+    let said = delete(QUERY, "--yes");
+    assert!(said.contains("deleted on 1 of 2 nodes") && said.contains("(away: b)"), "{said}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod allocator;
 mod bad_clients;
 mod bounds;
 mod cancel;
+mod changes;
 mod clients;
 mod clocks;
 mod collect;

@@ -1,6 +1,7 @@
 //! Limits of tenants and rules, on real nodes. Rates are far below the pushed amounts, so no test depends on speed.
 
 mod fairness;
+mod passwords;
 
 use std::io::Write;
 use std::net::TcpStream;

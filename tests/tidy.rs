@@ -272,16 +272,20 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("listen", &["config", "handles", "intake", "jobs", "metrics", "tls"]),
     ("auth", &["clock", "config", "handles", "jobs", "tls"]),
     ("app", &["auth", "config", "handles", "intake", "jobs", "limits", "metrics", "query"]),
+    ("changes", &["api", "app", "clock", "config", "handles", "limits", "query", "rules"]),
     (
         "http",
         &[
-            "api", "app", "auth", "clock", "config", "handles", "intake", "jobs", "limits", "metrics", "query",
-            "rules", "tls",
+            "api", "app", "auth", "changes", "clock", "config", "handles", "intake", "jobs", "limits", "metrics",
+            "query", "rules", "tls",
         ],
     ),
     (
         "shell",
-        &["app", "auth", "clock", "config", "handles", "intake", "jobs", "limits", "listen", "metrics", "query", "tls"],
+        &[
+            "api", "app", "auth", "clock", "config", "handles", "intake", "jobs", "limits", "listen", "metrics",
+            "query", "tls",
+        ],
     ),
 ];
 

@@ -1,20 +1,22 @@
 //! `logmesh delete`: shows the log entries that match a query, and hides them on all nodes after a confirmation.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Args;
 use logmesh::api::deletions::{DeleteRequest, DeleteStatus, PATH};
+use logmesh::api::status::{Member, MemberState};
 use logmesh_logql::{Expr, LabelPick, LogExpr, Stage, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
 
 use super::client::{Answer, Client, ClientError, Target};
+use super::consent::ask;
 use super::entries::{self, Direction, Output, StreamEntries, local_time};
 use super::output::{Paint, human_count, printable, table, warn};
 use super::period::{Period, now};
 use super::query::error::located;
-use super::{Exit, Failure};
+use super::{Exit, Failure, status};
 
 /// Deletes log entries on all nodes, after showing them.
 #[derive(Debug, Args)]
@@ -28,6 +30,9 @@ pub(super) struct Delete {
     /// Delete without asking
     #[arg(long, short)]
     yes: bool,
+    /// Only show the entries, and delete nothing
+    #[arg(long, requires = "logql")]
+    dry_run: bool,
     /// List the deletions with their ids
     #[arg(long, conflicts_with = "logql")]
     list: bool,
@@ -48,8 +53,9 @@ impl Delete {
         match (&self.logql, &self.undo) {
             (Some(logql), _) => self.delete(&node, logql),
             (None, Some(id)) => {
-                node.client.delete(PATH, &[("request_id", id)], node.headers().as_slice())?.accepted(&node.client)?;
-                writeln!(io::stdout().lock(), "the deletion is undone; its entries are visible again")?;
+                let answer = node.client.delete(PATH, &[("request_id", id)], node.headers().as_slice())?;
+                let reach = node.reach(&answer.accepted(&node.client)?);
+                writeln!(io::stdout().lock(), "the deletion is undone; its entries are visible again {reach}")?;
                 Ok(Exit::Done)
             }
             (None, None) => {
@@ -81,18 +87,18 @@ impl Delete {
                 writeln!(out, "the entries from {start} to {end} are not shown, because this token cannot read them")?
             }
         }
-        if !self.yes && !confirmed(&mut out)? {
+        if self.dry_run || (!self.yes && !confirmed()?) {
             writeln!(out, "nothing was deleted")?;
-            return Ok(Exit::Failed);
+            return Ok(if self.dry_run { Exit::Done } else { Exit::Failed });
         }
         let [start, end] = [range.start, range.end].map(seconds);
         let parameters = [("query", logql), ("start", &start), ("end", &end)];
-        node.client.post(PATH, &parameters, node.headers().as_slice(), b"")?.accepted(&node.client)?;
+        let answer = node.client.post(PATH, &parameters, node.headers().as_slice(), b"")?.accepted(&node.client)?;
         let made = node.deletions()?.into_iter().rfind(|deletion| deletion.query == logql);
         let undo = made.map_or_else(String::new, |made| {
             format!("; to undo this within 24 hours, run `logmesh delete --undo {}`", printable(&made.request_id))
         });
-        writeln!(out, "deleted on all nodes{undo}")?;
+        writeln!(out, "deleted {}{undo}", node.reach(&answer))?;
         Ok(Exit::Done)
     }
 }
@@ -170,6 +176,11 @@ impl Node<'_> {
         self.client.get(path, parameters, self.headers().as_slice())?.accepted(&self.client)
     }
 
+    /// Says on which nodes a deletion or its cancellation applies. A token may lack the right to list the members.
+    fn reach(&self, answer: &Answer) -> String {
+        reach(answer.copies, status::ask(&self.client).ok().as_ref().map(|(mesh, _)| &mesh.members[..]))
+    }
+
     /// Returns the delete requests, oldest first.
     fn deletions(&self) -> Result<Vec<DeleteRequest>, ClientError> {
         self.ask(PATH, &[])?.json(&self.client)
@@ -184,15 +195,31 @@ fn without_errors(mut log: LogExpr) -> LogExpr {
 }
 
 /// Asks the user. Fails if there is no terminal to ask at.
-fn confirmed(out: &mut impl Write) -> Result<bool, Failure> {
+fn confirmed() -> Result<bool, Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::Usage("nothing was deleted; add --yes to delete without a question".to_owned()));
     }
-    write!(out, "Delete them on all nodes? [y/N] ")?;
-    out.flush()?;
-    let mut reply = String::new();
-    io::stdin().lock().read_line(&mut reply)?;
-    Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
+    Ok(ask("Delete them on all nodes?")?)
+}
+
+/// Says on which nodes a request applies that `copies` nodes have saved.
+fn reach(copies: Option<u64>, members: Option<&[Member]>) -> String {
+    let copies = copies.unwrap_or(1);
+    let Some(members) = members else {
+        let nodes = if copies == 1 { "node" } else { "nodes" };
+        return format!("on {copies} {nodes}; any others follow when they are reached");
+    };
+    // A node that was given up may only be cut off, and still answer queries.
+    let expected = || members.iter().filter(|member| member.state != MemberState::Departed || member.given_up);
+    let nodes = expected().count() as u64;
+    if copies >= nodes {
+        return "on all nodes".to_owned();
+    }
+    let away = expected().filter(|member| !matches!(member.state, MemberState::Live | MemberState::Leaving));
+    let away: Vec<_> =
+        away.map(|member| printable(if member.name.is_empty() { &member.node } else { &member.name })).collect();
+    let away = if away.is_empty() { String::new() } else { format!(" (away: {})", away.join(", ")) };
+    format!("on {copies} of {nodes} nodes; the others follow when they are reached{away}")
 }
 
 fn listed(deletions: &[DeleteRequest]) -> String {
@@ -235,6 +262,22 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_nodes_are_claimed_only_if_all_have_confirmed() {
+        let members = r#"[{"state":"live"},{"name":"b","state":"live"},{"name":"c","state":"away"},
+            {"name":"d","state":"departed","given_up":true},{"state":"departed"}]"#;
+        let members: Vec<Member> = serde_json::from_str(members).unwrap();
+        for (copies, members, said) in [
+            (Some(2), Some(&members[..2]), "on all nodes"),
+            (Some(1), Some(&members[..2]), "on 1 of 2 nodes; the others follow when they are reached"),
+            (Some(2), Some(&members[..]), "on 2 of 4 nodes; the others follow when they are reached (away: c, d)"),
+            (Some(2), None, "on 2 nodes; any others follow when they are reached"),
+            (None, None, "on 1 node; any others follow when they are reached"),
+        ] {
+            assert_eq!(reach(copies, members), said);
+        }
+    }
 
     #[test]
     fn times_keep_their_nanoseconds() {

@@ -1,12 +1,12 @@
 //! `logmesh limits`: shows the limits of tenants, and changes them on all nodes.
 
 use std::io::{self, Write};
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use logmesh::api::limits::{self, LimitValue, Override, PATH};
 
 use super::client::Target;
+use super::consent::{ANSWER_TIMEOUT, Consent, Request};
 use super::output::{printable, table, warn};
 use super::{Exit, Failure};
 
@@ -24,12 +24,14 @@ pub(super) struct Limits {
 enum Command {
     /// Show all limits and their values. This is the default
     Show(Scope),
-    /// Set a limit
+    /// Set a limit. A lower one shows its effect on recent logs first
     Set {
         /// The limit, such as bytes_per_second
         name: String,
         /// The value, such as 500, 4MiB, 7d or none
         value: String,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         scope: Scope,
     },
@@ -37,6 +39,8 @@ enum Command {
     Unset {
         /// The limit, such as bytes_per_second
         name: String,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         scope: Scope,
     },
@@ -60,13 +64,16 @@ impl Limits {
         let tenant = scope.tenant.as_deref().map(|tenant| ("tenant", tenant));
         let tenant = tenant.as_slice();
         let answer = match &command {
-            Command::Show(_) => client.get(PATH, tenant, &[]),
-            Command::Set { name, value, .. } => {
-                client.post(PATH, &[tenant, &[("name", name), ("value", value)]].concat(), &[], b"")
+            Command::Show(_) => Some(client.get(PATH, tenant, &[])?.accepted(&client).map_err(Failure::of_arguments)?),
+            Command::Set { name, value, consent, .. } => {
+                consent.submit(&client, Request::Post(PATH, &[tenant, &[("name", name), ("value", value)]].concat()))?
             }
-            Command::Unset { name, .. } => client.delete(PATH, &[tenant, &[("name", name)]].concat(), &[]),
+            Command::Unset { name, consent, .. } => {
+                consent.submit(&client, Request::Delete(PATH, &[tenant, &[("name", name)]].concat()))?
+            }
         };
-        let answer: limits::Limits = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
+        let Some(answer) = answer else { return Ok(Exit::Done) };
+        let answer: limits::Limits = answer.json(&client)?;
         answer.ignored.iter().for_each(|why| warn(&format!("this node ignores {}", printable(why))));
         match &command {
             Command::Show(_) => print_all(&answer, scope)?,
@@ -103,7 +110,6 @@ fn columns<'a, const N: usize>(head: [&str; N], items: impl Iterator<Item = [&'a
     table(&rows)
 }
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 const EXAMPLES: &str = "\
 Examples:
   logmesh limits set bytes_per_second 4MiB                   # for each tenant, on each node

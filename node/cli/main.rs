@@ -14,12 +14,14 @@ use client::ClientError;
 mod client;
 mod compare;
 mod config;
+mod consent;
 mod delete;
 mod entries;
 #[cfg(test)]
 mod fake_node;
 mod forget;
 mod generate;
+mod history;
 mod import;
 mod invitation;
 mod invite;
@@ -43,6 +45,7 @@ mod set;
 mod status;
 mod tail;
 mod token;
+mod undo;
 
 /// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the
 /// memory of a busy node. `allocator.c` has the settings.
@@ -90,12 +93,12 @@ enum Command {
     /// Let another host join the mesh of this host
     ///
     /// Prints a `logmesh join` command with a token that works once, and waits until the new host runs it. On the first host
-    /// of a mesh, it then creates the mesh secret, opens the mesh port and restarts the service.
+    /// of a mesh, it then saves a new mesh secret, opens the mesh port and restarts the service.
     Invite(invite::Invite),
     /// Add this host to a mesh, with a token from `logmesh invite`
     ///
     /// Fetches the mesh secret and the mesh-wide settings, writes them to the configuration and restarts the service. The
-    /// node keeps its logs.
+    /// node keeps its logs. If rules of the mesh match them, the command says so first, and asks in a terminal.
     Join(join::Join),
     /// Declare a node lost, so that the other nodes replace the copies that it had
     ///
@@ -107,6 +110,8 @@ enum Command {
     /// Removes the node whose address is given by --node. By default, this is the node on this host.
     Leave(leave::Leave),
     /// Change a setting on all nodes while they run
+    ///
+    /// A shorter retention or fewer copies show their effect first, and ask in a terminal.
     Set(set::Set),
     /// Keep some tenants or streams longer or shorter, or within a disk budget
     Retention(retention::Retention),
@@ -114,6 +119,15 @@ enum Command {
     Limits(limits::Limits),
     /// Drop or redact records before they are stored
     Rules(rules::Rules),
+    /// List the latest changes of rules, limits, retention classes and mesh-wide settings
+    ///
+    /// Shows who changed what and when, the newest first. All nodes have the same list of 100 changes.
+    History(history::History),
+    /// Take back the last change of a rule, a limit, a retention class or a mesh-wide setting
+    ///
+    /// Shows the effect first, and what it cannot bring back. It works on any node. Run it again for the change before.
+    /// Deletions have `logmesh delete --undo` instead.
+    Undo(undo::Undo),
     /// Create, list and revoke the tokens of clients
     Token(token::Token),
     /// Create the secret for a new mesh (a group of connected nodes), or a certificate for TLS
@@ -151,6 +165,8 @@ impl Cli {
             Command::Set(set) => set.run(),
             Command::Limits(limits) => limits.run(),
             Command::Rules(rules) => rules.run(),
+            Command::History(history) => history.run(),
+            Command::Undo(undo) => undo.run(),
             Command::Token(token) => token.run(),
             Command::Keygen(keygen) => keygen.run(),
             Command::Import(import) => import.run(),
@@ -247,8 +263,9 @@ Start with:
   echo 'hello world' | logmesh push            # in another terminal
   logmesh query '{job=\"push\"}'
 
-All commands except run, generate, keygen and config connect to the node at http://127.0.0.1:3100.
-Set LOGMESH_URL to use another one.
+These commands need no running node: run, keygen, import, config, completions.
+Neither do generate without --to, and rules test with --drop or --redact.
+The others connect to the node at http://127.0.0.1:3100. Set LOGMESH_URL to use another one.
 
 Exit codes:
   0  success
@@ -266,6 +283,17 @@ mod tests {
     #[test]
     fn clap_accepts_the_definition_of_the_commands() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_names_all_commands_that_need_no_node() {
+        fn connects(command: &clap::Command) -> bool {
+            command.get_arguments().any(|flag| flag.get_id() == "bearer") || command.get_subcommands().any(connects)
+        }
+        let cli = Cli::command();
+        let alone = cli.get_subcommands().filter(|command| !command.is_hide_set() && !connects(command));
+        let names: Vec<&str> = alone.map(clap::Command::get_name).collect();
+        assert!(AFTER_HELP.contains(&format!("need no running node: {}.", names.join(", "))), "{names:?}");
     }
 
     #[test]

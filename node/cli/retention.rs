@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use logmesh::api::retention::{self, ASSIGNMENTS_PATH, Assignment, CLASSES_PATH, Excess, Pending, RetentionClass};
 
 use super::client::Target;
+use super::consent::{ANSWER_TIMEOUT, Consent, Request};
 use super::output::{human_bytes, human_duration, printable, table};
 use super::{Exit, Failure};
 
@@ -22,7 +23,7 @@ pub(super) struct Retention {
 enum Action {
     /// Show all classes and assignments
     List(Target),
-    /// Create or change a class on all nodes. A change that deletes more applies after 24 hours
+    /// Create or change a class on all nodes. A change that deletes more shows its effect first, and applies after 24 hours
     Set {
         /// The name of the class. Records without an assignment have the class `default`
         class: String,
@@ -32,6 +33,8 @@ enum Action {
         /// Maximum disk space on each node, such as 50GiB, or `none`. Beyond it, the oldest hours are deleted
         #[arg(long, value_name = "SIZE")]
         budget: Option<String>,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         target: Target,
     },
@@ -55,6 +58,8 @@ struct Streams {
     #[arg(long)]
     selector: Option<String>,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -62,14 +67,19 @@ impl Retention {
     /// Sends the request, and prints the resulting classes.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let (client, parameters) = (self.action.target().client(ANSWER_TIMEOUT)?, self.action.parameters());
-        let answer = match self.action {
-            Action::List(_) => client.get(CLASSES_PATH, &parameters, &[]),
-            Action::Set { .. } => client.post(CLASSES_PATH, &parameters, &[], b""),
-            Action::Assign { .. } => client.post(ASSIGNMENTS_PATH, &parameters, &[], b""),
-            Action::Unassign(_) => client.delete(ASSIGNMENTS_PATH, &parameters, &[]),
+        let answer = match &self.action {
+            Action::List(_) => Some(client.get(CLASSES_PATH, &parameters, &[])?.accepted(&client)?),
+            Action::Set { consent, .. } => consent.submit(&client, Request::Post(CLASSES_PATH, &parameters))?,
+            Action::Assign { streams, .. } => {
+                streams.consent.submit(&client, Request::Post(ASSIGNMENTS_PATH, &parameters))?
+            }
+            Action::Unassign(streams) => {
+                streams.consent.submit(&client, Request::Delete(ASSIGNMENTS_PATH, &parameters))?
+            }
         };
-        let listed = answer?.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
-        print(&listed, &mut io::stdout().lock())?;
+        if let Some(answer) = answer {
+            print(&answer.json(&client)?, &mut io::stdout().lock())?;
+        }
         Ok(Exit::Done)
     }
 }
@@ -151,7 +161,6 @@ fn notice(class: &RetentionClass) -> Option<String> {
     ))
 }
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const EXAMPLES: &str = "Examples:
   logmesh retention set debug --keep 3d --budget 20GiB
   logmesh retention assign debug --tenant shop --selector '{level=\"debug\"}'

@@ -3,16 +3,16 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use logmesh::api::rules::{ListedRule, PATH};
 use logmesh::rules::{Action, Content, Definition, Filter, Preset, Rule};
 use logmesh_ingest::{Limits, with_service_name};
 use logmesh_protocol::record::Labels;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::client::Target;
+use super::consent::{ANSWER_TIMEOUT, Consent, Request};
 use super::output::{printable, table, warn};
 use super::push::parse_label;
 use super::{Exit, Failure};
@@ -27,7 +27,7 @@ pub(super) struct Rules {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Add a rule on all nodes. It does not change stored logs
+    /// Add a rule on all nodes, after showing its effect on recent logs. It does not change stored logs
     Add {
         /// A name for the rule. Rules redact in the order of their names
         #[arg(requires = "action")]
@@ -38,6 +38,8 @@ enum Command {
         #[arg(long)]
         tenant: Option<String>,
         #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
         target: Target,
     },
     /// Show all rules, and how many records each has affected on this node since its start
@@ -46,6 +48,8 @@ enum Command {
     Remove {
         /// The name of the rule
         name: String,
+        #[command(flatten)]
+        consent: Consent,
         #[command(flatten)]
         target: Target,
     },
@@ -97,9 +101,11 @@ impl Rules {
     /// Runs the subcommand.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         match self.command {
-            Command::Add { name, rule, tenant, target } => add(&target, &name, &rule.definition(tenant)),
+            Command::Add { name, rule, tenant, consent, target } => {
+                add(&target, consent, &name, &rule.definition(tenant))
+            }
             Command::List(target) => list(&target),
-            Command::Remove { name, target } => remove(&target, &name),
+            Command::Remove { name, consent, target } => remove(&target, consent, &name),
             Command::Test(test) => test.run(),
         }
         .map(|()| Exit::Done)
@@ -114,26 +120,34 @@ impl RuleFlags {
     }
 }
 
-fn add(target: &Target, name: &str, definition: &Definition) -> Result<(), Failure> {
+/// Returns the parameters of the request that adds a rule with this JSON.
+pub(super) fn parameters<'a>(name: &'a str, rule: &'a Value) -> Vec<(&'a str, &'a str)> {
+    let fields = rule.as_object().into_iter().flatten();
+    fields.filter_map(|(field, value)| Some((field.as_str(), value.as_str()?))).chain([("name", name)]).collect()
+}
+
+fn add(target: &Target, consent: Consent, name: &str, definition: &Definition) -> Result<(), Failure> {
     let (client, rule) = (target.client(ANSWER_TIMEOUT)?, json!(definition));
-    let fields = FIELDS.iter().filter_map(|field| Some((*field, rule[field].as_str()?)));
-    let parameters: Vec<_> = fields.chain([("name", name)]).collect();
-    client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(Failure::of_arguments)?;
+    if consent.submit(&client, Request::Post(PATH, &parameters(name, &rule)))?.is_none() {
+        return Ok(());
+    }
     Ok(writeln!(io::stdout().lock(), "rule {name} applies to new records; the other nodes follow within seconds")?)
 }
 
 fn list(target: &Target) -> Result<(), Failure> {
     let mut rows = vec![["name", "records"].iter().chain(&FIELDS).map(|field| field.to_uppercase()).collect()];
     for ListedRule { name, rule, records } in fetch(target)? {
+        let rule = serde_json::from_value(rule.clone()).map_or(rule, |known| json!(Definition::abbreviated(known)));
         let cells = FIELDS.map(|field| printable(rule[field].as_str().unwrap_or("-")));
         rows.push([printable(&name), records.to_string()].into_iter().chain(cells).collect());
     }
     Ok(write!(io::stdout().lock(), "{}", table(&rows))?)
 }
 
-fn remove(target: &Target, name: &str) -> Result<(), Failure> {
-    let client = target.client(ANSWER_TIMEOUT)?;
-    client.delete(PATH, &[("name", name)], &[])?.accepted(&client)?;
+fn remove(target: &Target, consent: Consent, name: &str) -> Result<(), Failure> {
+    if consent.submit(&target.client(ANSWER_TIMEOUT)?, Request::Delete(PATH, &[("name", name)]))?.is_none() {
+        return Ok(());
+    }
     Ok(writeln!(io::stdout().lock(), "rule {name} is removed; the other nodes follow within seconds")?)
 }
 
@@ -198,11 +212,11 @@ fn try_lines(
 
 /// The fields of a [`Definition`].
 const FIELDS: [&str; 6] = ["action", "tenant", "selector", "preset", "regex", "replacement"];
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 const EXAMPLES: &str = r#"Examples:
   logmesh rules test --redact --preset card < app.log
   logmesh rules add cards --redact --preset card
-  logmesh rules add passwords --redact --regex 'password=(?P<secret>\S+)'
+  logmesh rules add passwords --redact --preset password
+  logmesh rules add sessions --redact --regex 'session=(?P<secret>\w+)'
   logmesh rules add probes --drop --selector '{app="web"}' --regex 'GET /healthz'"#;
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! `logmesh set`: changes a mesh-wide setting on all nodes while they run.
 
 use std::io::{self, Write};
-use std::time::Duration;
 
 use clap::Args;
 use logmesh::api::settings;
 
 use super::client::Target;
+use super::consent::{ANSWER_TIMEOUT, Consent, Request};
 use super::output::printable;
 use super::{Exit, Failure};
 
@@ -19,6 +19,8 @@ pub(super) struct Set {
     /// The new value, such as 3 for mesh.copies or 30d for mesh.retention
     value: String,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -27,21 +29,14 @@ impl Set {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let parameters = [("name", self.name.as_str()), ("value", self.value.as_str())];
-        let answer = client.post(settings::PATH, &parameters, &[], b"")?;
-        answer.accepted(&client).map_err(Failure::of_arguments)?;
+        if self.consent.submit(&client, Request::Post(settings::PATH, &parameters))?.is_none() {
+            return Ok(Exit::Done);
+        }
         let (name, value) = (printable(&self.name), printable(&self.value));
         writeln!(
             io::stdout().lock(),
             "{name} is {value} now; the other nodes follow within seconds, and those that are away when they return"
         )?;
-        if name.ends_with("retention") {
-            writeln!(
-                io::stdout().lock(),
-                "if this is shorter than before, older logs are deleted after 24 hours; until then, you can set it back"
-            )?;
-        }
         Ok(Exit::Done)
     }
 }
-
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

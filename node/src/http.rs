@@ -7,6 +7,7 @@ mod audit;
 mod auth;
 mod body;
 mod caller;
+mod changes;
 mod connections;
 mod delete;
 mod held;

@@ -8,6 +8,7 @@
 pub mod api;
 mod app;
 mod auth;
+mod changes;
 mod clock;
 pub mod config;
 mod handles;

@@ -82,6 +82,13 @@ impl Limiter {
         self.state.lock().policies.clone()
     }
 
+    /// Returns the names of the tenants that have recently used this node, in order.
+    pub(crate) fn active_tenants(&self) -> Vec<String> {
+        let mut names: Vec<String> = self.state.lock().tenants.keys().cloned().collect();
+        names.sort_unstable();
+        names
+    }
+
     /// Returns the tenants of a query.
     pub(crate) fn readers(&self, names: &[String]) -> Readers {
         Readers::new(names.iter().map(|name| self.tenant(name)).collect())

@@ -1,16 +1,18 @@
 //! Rules that drop records or redact text before it is stored. Nodes and `logmesh rules test` use the same code. It must
 //! never do I/O.
 
+mod password;
 mod pattern;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use logmesh_ingest::Limits;
-use logmesh_logql::{StreamMatcher, parse_selector};
+use logmesh_logql::{StreamMatcher, parse, parse_selector};
 use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
 use serde::{Deserialize, Serialize};
 
+use self::password::PASSWORD;
 use self::pattern::Pattern;
 pub use self::pattern::Preset;
 
@@ -48,10 +50,35 @@ pub enum Action {
 pub struct Rule {
     /// The name, which is unique in the mesh.
     pub name: String,
-    /// The rule as the operator wrote it.
+    /// The rule as nodes store it.
     pub definition: Definition,
     selector: Option<StreamMatcher>,
     pattern: Option<Pattern>,
+}
+
+impl Definition {
+    /// Returns the definition with the preset `password` in place of its regex.
+    pub fn abbreviated(self) -> Self {
+        match self.regex.as_ref() == Some(&*PASSWORD) {
+            true => Self { regex: None, preset: Some(Preset::Password), ..self },
+            false => self,
+        }
+    }
+
+    /// Returns the value of the policy, which has only the fields that are set.
+    pub(crate) fn to_json(&self) -> String {
+        let mut json = serde_json::json!(self);
+        json.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+        json.to_string()
+    }
+
+    /// Replaces the preset `password` by its regex. Release d5ca4a2 would ignore a rule with this preset.
+    fn expanded(self) -> Self {
+        match (&self.regex, self.preset) {
+            (None, Some(Preset::Password)) => Self { regex: Some(PASSWORD.clone()), preset: None, ..self },
+            _ => self,
+        }
+    }
 }
 
 impl Action {
@@ -71,6 +98,7 @@ impl Rule {
         if !(1..=TEXT_BYTES_MAX).contains(&name.len()) || !name.bytes().all(in_name) {
             return Err(format!("the name of a rule must have 1 to {TEXT_BYTES_MAX} letters, digits or -_."));
         }
+        let definition = definition.expanded();
         let selector = definition.selector.as_deref().map(parse_selector).transpose();
         let selector = selector.map_err(|error| format!("selector: {error}"))?;
         let pattern = match (&definition.regex, definition.preset) {
@@ -90,6 +118,25 @@ impl Rule {
             }
             (Action::Drop | Action::Redact, ..) => Ok(Self { name: name.to_owned(), definition, selector, pattern }),
         }
+    }
+
+    /// Returns a log query for the lines that the rule matches and has not redacted, if LogQL can express it.
+    pub fn query(&self) -> Option<String> {
+        let Definition { action, regex, preset: None, replacement, .. } = &self.definition else { return None };
+        let quoted = |text: &str| if text.contains('`') { format!("{text:?}") } else { format!("`{text}`") };
+        let mut filters = regex.as_ref().map(|regex| format!(" |~ {}", quoted(regex))).unwrap_or_default();
+        if *action == Action::Redact {
+            filters += &format!(" != {}", quoted(replacement.as_deref().unwrap_or(REPLACEMENT)));
+        }
+        let own = self.selector.as_ref().map_or_else(|| "{}".to_owned(), ToString::to_string);
+        // A query must require a label.
+        let narrowed = format!("{{service_name=~\".+\"{}{}", if own == "{}" { "" } else { ", " }, &own[1..]);
+        [own, narrowed].into_iter().map(|selector| selector + &filters).find(|query| parse(query).is_ok())
+    }
+
+    /// Returns the streams to which the rule applies, or `None` for all.
+    pub(crate) fn selector(&self) -> Option<&StreamMatcher> {
+        self.selector.as_ref()
     }
 
     /// Redacts `text`, and returns whether it has changed. The text grows by at most `spare_bytes`, which are reduced
@@ -239,6 +286,27 @@ mod tests {
             let error = rule(definition).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
+    }
+
+    #[test]
+    fn a_rule_becomes_a_query_unless_logql_lacks_its_pattern() {
+        for (definition, query) in [
+            (json!({"action": "drop", "selector": "{a=`b`}"}), Some(r#"{a="b"}"#)),
+            (json!({"action": "drop", "selector": "{a!=`b`}"}), Some(r#"{service_name=~".+", a!="b"}"#)),
+            (json!({"action": "redact", "regex": r"a\S"}), Some(r#"{service_name=~".+"} |~ `a\S` != `[redacted]`"#)),
+            (json!({"action": "redact", "regex": "(?x) a"}), None),
+            (json!({"action": "redact", "preset": "card"}), None),
+        ] {
+            assert_eq!(rule(definition).unwrap().query().as_deref(), query);
+        }
+    }
+
+    #[test]
+    fn the_preset_for_passwords_is_stored_as_a_regex() {
+        let rule = rule(json!({"action": "redact", "preset": "password"})).unwrap();
+        assert_eq!(rule.definition.to_json(), json!({"action": "redact", "regex": *PASSWORD}).to_string());
+        assert_eq!(rule.definition.clone().abbreviated().preset, Some(Preset::Password));
+        assert!(rule.query().is_some());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use logmesh_protocol::policy::{PolicyLimit, PolicyRow};
 use logmesh_protocol::replica::{Durability, Input, Replica};
 use logmesh_protocol::time::{Now, Timestamp};
 use thiserror::Error;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep};
 
 use super::mesh::Mesh;
@@ -21,6 +21,8 @@ pub(crate) struct Policies {
     mesh: Mesh,
     /// Orders the changes on this node, so that each one is based on the one before.
     turn: Arc<Mutex<()>>,
+    /// Orders the changes by operators, each of which can write several rows.
+    operator_turn: Arc<Mutex<()>>,
     retention: Arc<parking_lot::Mutex<Arc<Retention>>>,
 }
 
@@ -31,6 +33,7 @@ impl Policies {
             table: watch::Sender::new(table.clone()),
             mesh: mesh.clone(),
             turn: Arc::default(),
+            operator_turn: Arc::default(),
             retention: Arc::default(),
         }
     }
@@ -63,6 +66,16 @@ impl Policies {
         Ok(self.wait_durable(Arc::new(row)).await?)
     }
 
+    /// Waits until no other operator makes a change on this node, and keeps the next one waiting.
+    pub(crate) async fn operator_turn(&self) -> MutexGuard<'_, ()> {
+        self.operator_turn.lock().await
+    }
+
+    /// Returns the current table.
+    pub(crate) fn table(&self) -> Arc<PolicyTable> {
+        self.table.borrow().clone()
+    }
+
     /// Returns a channel with the current table.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<PolicyTable>> {
         self.table.subscribe()
@@ -71,7 +84,7 @@ impl Policies {
     /// Returns the retention classes and their assignments. Reads them again only after a change of the table.
     pub(crate) fn retention(&self) -> Arc<Retention> {
         let mut cached = self.retention.lock();
-        let table = self.table.borrow().clone();
+        let table = self.table();
         if !cached.is_of(&table) {
             *cached = Arc::new(Retention::of(table));
         }

@@ -11,10 +11,11 @@ use logmesh_logql::{StreamMatcher, parse_selector};
 use logmesh_protocol::policy::PolicyTable;
 use logmesh_protocol::record::{Chunk, ChunkWriter, Labels, metadata_pairs};
 use logmesh_protocol::replica::ClassStatus;
-use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions};
+use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions, Terms};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
+use super::policies::PolicyError;
 use super::push::Groups;
 
 #[cfg(test)]
@@ -69,6 +70,28 @@ impl Retention {
         Classifier { retention: self, tenant: tenant.to_owned(), default, moved: Vec::new() }
     }
 
+    /// Returns the classes and assignments as they would be with another class in the assignment `key`.
+    pub(crate) fn with_assignment(&self, key: &str, class: Option<Class>) -> Result<Self, PolicyError> {
+        let mut table = PolicyTable::clone(&self.table);
+        let row = match class {
+            Some(class) => Some(table.put(key, class.0.to_string(), None, Timestamp::default())?),
+            None => table.remove(key),
+        };
+        table.merge(row);
+        Ok(Self::of(Arc::new(table)))
+    }
+
+    /// Returns the class in the assignment `key`.
+    pub(crate) fn assigned(&self, key: &str) -> Option<Class> {
+        self.table.get(key)?.parse().ok().map(Class)
+    }
+
+    /// Tells whether any tenant may have records in a class.
+    pub(crate) fn was_assigned(&self, class: Class) -> bool {
+        let number = class.0.to_string();
+        self.table.with_prefix(USED).any(|(key, _)| key.rsplit('/').next() == Some(number.as_str()))
+    }
+
     /// Returns the name of a class. An assignment can reach a node before its class.
     pub(crate) fn name(&self, class: Class) -> &str {
         self.find(class).map_or(if class == Class::DEFAULT { DEFAULT_NAME } else { "(unknown)" }, |(name, _)| name)
@@ -104,7 +127,34 @@ pub(crate) fn is_far_exceeded(class: &ClassStatus) -> bool {
     })
 }
 
+/// Tells whether `terms` can delete records that `other` keeps.
+pub(crate) fn keeps_less(terms: Terms, other: Terms) -> bool {
+    let budget = |terms: Terms| terms.budget_bytes.unwrap_or(u64::MAX);
+    terms.retention < other.retention || budget(terms) < budget(other)
+}
+
 impl Classifier {
+    /// Returns the classes that records of the tenant can get.
+    pub(crate) fn classes(&self) -> Vec<Class> {
+        let is_whole = self.assignments().iter().any(|assignment| assignment.selector.is_none());
+        self.assignments()
+            .iter()
+            .map(|assignment| assignment.class)
+            .chain((!is_whole).then_some(Class::DEFAULT))
+            .collect()
+    }
+
+    /// Returns the class that new records of a stream get.
+    pub(crate) fn class_of_stream(&self, labels: &Labels) -> Class {
+        self.class_of(&labels.to_bytes(), &[])
+    }
+
+    /// Returns the terms that an operator wants for a class.
+    pub(crate) fn terms(&self, class: Class) -> Terms {
+        let budget_bytes = self.retention.find(class).and_then(|(_, definition)| definition.wanted.budget_bytes);
+        Terms { retention: self.kept_for(class), budget_bytes }
+    }
+
     /// Names the labels that a limit has turned into metadata.
     pub(crate) fn with_moved(self, moved: Vec<String>) -> Self {
         Self { moved, ..self }
@@ -206,13 +256,13 @@ impl Classifier {
 }
 
 /// Returns the key of an assignment. Its value is the number of the class.
-pub(crate) fn assignment_key(tenant: &str, selector: Option<&StreamMatcher>) -> String {
-    format!("{ASSIGNED}{tenant}/{}", selector.map(ToString::to_string).unwrap_or_default())
+pub(crate) fn assignment_key(tenant: &str, selector: Option<&str>) -> String {
+    format!("{ASSIGNED}{tenant}/{}", selector.unwrap_or_default())
 }
 
 /// Returns the key of the row that says that a tenant may have records in a class. The row outlives the assignment.
 pub(crate) fn used_key(tenant: &str, class: Class) -> String {
-    format!("retention/used/{tenant}/{}", class.0)
+    format!("{USED}{tenant}/{}", class.0)
 }
 
 fn shown(time: Timestamp) -> jiff::Timestamp {
@@ -220,6 +270,7 @@ fn shown(time: Timestamp) -> jiff::Timestamp {
 }
 
 const ASSIGNED: &str = "retention/assigned/";
+const USED: &str = "retention/used/";
 /// An excess over a budget up to this is not reported. A guess.
 const EXCESS_PERCENT_MAX: u64 = 25;
 /// The same while moved copies are in their notice period, after which the budget may delete records.

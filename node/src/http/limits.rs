@@ -3,17 +3,20 @@
 
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 
+use super::changes::{Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::api::limits::{LimitValue, Limits, Override};
 use crate::app::{App, SharedApp};
+use crate::changes::{Author, Change, Subject};
 use crate::config::check_tenant;
 use crate::handles::recorder::RESERVED_TENANTS;
-use crate::limits::{Exceeded, Limit, Values, key, rows};
+use crate::limits::{Exceeded, Limit, Values, rows};
 
 /// `GET /logmesh/v1/limits?tenant=…`
 pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
@@ -21,26 +24,30 @@ pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<Sorte
 }
 
 /// `POST /logmesh/v1/limits?tenant=…&name=…&value=…`
-pub(super) async fn set(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
-    let params = Params::read_known(&uri, &["tenant", "name", "value"])?;
-    let (tenant, value) = (tenant(&params)?, params.required("value")?);
-    let changed = key(limit(&params)?, tenant);
-    let (config, table) = (Arc::new(app.config.clone()), app.policies.watch().borrow().clone());
-    let before = Values::read(&config, tenant, |key| table.get(key));
-    let after = Values::read(&config, tenant, |key| if key == changed { Some(value) } else { table.get(key) });
-    if let Some(why) = after.ignored.iter().find(|why| !before.ignored.contains(why)) {
-        return Err(Refused::bad_request(why));
-    }
-    app.policies.put(&changed, value.to_owned(), None).await?;
-    Ok(show(&app, tenant))
+pub(super) async fn set(State(app): State<SharedApp>, author: Author, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
+    apply(&app, author, Kind::SetLimit, &uri).await?;
+    Ok(show(&app, Params::read(&uri, &Bytes::new()).first("tenant")))
 }
 
 /// `DELETE /logmesh/v1/limits?tenant=…&name=…`
-pub(super) async fn unset(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {
-    let params = Params::read_known(&uri, &["tenant", "name"])?;
-    let tenant = tenant(&params)?;
-    app.policies.remove(&key(limit(&params)?, tenant)).await?;
-    Ok(show(&app, tenant))
+pub(super) async fn unset(
+    State(app): State<SharedApp>,
+    author: Author,
+    uri: Uri,
+) -> Result<SortedJson<Limits>, Refused> {
+    apply(&app, author, Kind::UnsetLimit, &uri).await?;
+    Ok(show(&app, Params::read(&uri, &Bytes::new()).first("tenant")))
+}
+
+/// Reads the parameters of [`set`].
+pub(super) fn read_setting(uri: &Uri) -> Result<Change, Refused> {
+    let params = Params::read_known(uri, &["tenant", "name", "value"])?;
+    Ok(Change { subject: subject(&params)?, value: Some(params.required("value")?.to_owned()) })
+}
+
+/// Reads the parameters of [`unset`].
+pub(super) fn read_removal(uri: &Uri) -> Result<Change, Refused> {
+    Ok(Change { subject: subject(&Params::read_known(uri, &["tenant", "name"])?)?, value: None })
 }
 
 /// Returns the parameter `tenant`. An empty value is an error, because an unset variable in a script must not change
@@ -51,8 +58,9 @@ pub(super) fn tenant(params: &Params) -> Result<Option<&str>, Refused> {
     checked.map(|()| tenant).map_err(|why| Refused::bad_request(format!("parameter tenant: {why}")))
 }
 
-fn limit(params: &Params) -> Result<Limit, Refused> {
-    Limit::named(params.required("name")?).map_err(Refused::bad_request)
+fn subject(params: &Params) -> Result<Subject, Refused> {
+    let tenant = tenant(params)?.map(str::to_owned);
+    Ok(Subject::Limit { limit: Limit::named(params.required("name")?).map_err(Refused::bad_request)?, tenant })
 }
 
 fn show(app: &App, tenant: Option<&str>) -> SortedJson<Limits> {

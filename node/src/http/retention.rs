@@ -4,25 +4,27 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::http::Uri;
 use logmesh_logql::parse_selector;
-use logmesh_protocol::replica::{ClassError, ClassStatus, Replica};
-use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, Terms};
-use logmesh_protocol::segment::Class;
+use logmesh_protocol::replica::ClassStatus;
+use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 
+use super::changes::{Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::api::retention::{Assignment, Excess, Pending, Retention, RetentionClass};
-use crate::app::SharedApp;
+use crate::app::{App, SharedApp};
+use crate::changes::{Author, Change, Subject, show_terms};
 use crate::clock::rfc3339;
 use crate::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
 use crate::handles::policies::PolicyError;
 use crate::handles::recorder::RESERVED_TENANTS;
-use crate::handles::retention::{assignment_key, used_key};
+
+type Listed = Result<SortedJson<Retention>, Refused>;
 
 /// `GET /logmesh/v1/retention`
-pub(super) async fn list(State(app): State<SharedApp>) -> Result<SortedJson<Retention>, Refused> {
+pub(super) async fn list(State(app): State<SharedApp>) -> Listed {
     let classes = app.mesh.ask(|replica, _| replica.classes()).await.ok_or(PolicyError::Stopping)?;
     let (retention, mut assignments) = (app.policies.retention(), Vec::new());
     for (tenant, all) in &retention.assignments {
@@ -36,69 +38,57 @@ pub(super) async fn list(State(app): State<SharedApp>) -> Result<SortedJson<Rete
 }
 
 /// `POST /logmesh/v1/retention?class=…&keep=…&budget=…`
-pub(super) async fn define(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Retention>, Refused> {
-    // A node that has not met its mesh could take an existing class for a new one.
-    app.queries.refuse_while_looking()?;
-    let params = Params::read_known(&uri, &["class", "keep", "budget"])?;
-    let row = move |replica: &Replica, _| {
-        let name = params.required("class")?;
-        let known = Definitions::of(replica.policies()).named(name).map(|definition| definition.wanted);
-        let terms =
-            read_terms(name, known, params.first("keep"), params.first("budget")).map_err(Refused::bad_request)?;
-        replica.define_class(name, terms).map(Some).map_err(|error| match error {
-            ClassError::OlderMember(_) => Refused::new(StatusCode::CONFLICT, error.to_string()),
-            ClassError::TooMany | ClassError::Limit(_) => Refused::bad_request(error.to_string()),
-        })
-    };
-    app.policies.change(row).await?;
+pub(super) async fn define(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+    apply(&app, author, Kind::DefineClass, &uri).await?;
     list(State(app)).await
 }
 
 /// `POST /logmesh/v1/retention/assignments?class=…&tenant=…&selector=…`
-pub(super) async fn assign(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Retention>, Refused> {
-    let (params, retention) = (Params::read_known(&uri, &["class", "tenant", "selector"])?, app.policies.retention());
-    let (name, key) = (params.required("class")?, read_key(&params)?);
-    let class = retention.definitions.named(name).map(|definition| definition.class);
-    let Some(class) = class.or((name == DEFAULT_NAME).then_some(Class::DEFAULT)) else {
-        return Err(Refused::bad_request(format!(
-            "there is no class {name:?}; create it with `logmesh retention set`"
-        )));
-    };
-    let selectors = retention.assignments.values().flatten().filter(|assignment| assignment.selector.is_some());
-    if params.first("selector").is_some() && !exists(&app, &key) && selectors.count() >= SELECTORS_MAX {
-        return Err(Refused::bad_request(format!(
-            "{SELECTORS_MAX} selectors are assigned already; combine some of them"
-        )));
-    }
-    // This row comes first, so that no eviction of the tenant's records lacks a warning.
-    let used = app.policies.put(&used_key(params.required("tenant")?, class), String::new(), None).await;
-    used.or_else(|error| if error == PolicyError::Unsaved { Ok(()) } else { Err(error) })?;
-    app.policies.put(&key, class.0.to_string(), None).await?;
+pub(super) async fn assign(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+    apply(&app, author, Kind::Assign, &uri).await?;
     list(State(app)).await
 }
 
 /// `DELETE /logmesh/v1/retention/assignments?tenant=…&selector=…`
-pub(super) async fn unassign(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Retention>, Refused> {
-    let key = read_key(&Params::read_known(&uri, &["tenant", "selector"])?)?;
-    if !exists(&app, &key) {
-        return Err(Refused::bad_request("there is no such assignment; `logmesh retention list` shows all"));
-    }
-    app.policies.remove(&key).await?;
+pub(super) async fn unassign(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+    apply(&app, author, Kind::Unassign, &uri).await?;
     list(State(app)).await
 }
 
-fn exists(app: &SharedApp, key: &str) -> bool {
-    app.policies.watch().borrow().get(key).is_some()
+/// Reads the parameters of [`define`].
+pub(super) fn read_class(app: &App, uri: &Uri) -> Result<Change, Refused> {
+    // A node that has not met its mesh could take an existing class for a new one.
+    app.queries.refuse_while_looking()?;
+    let params = Params::read_known(uri, &["class", "keep", "budget"])?;
+    let name = params.required("class")?;
+    let known = app.policies.retention().definitions.named(name).map(|definition| definition.wanted);
+    let terms = read_terms(name, known, params.first("keep"), params.first("budget")).map_err(Refused::bad_request)?;
+    Ok(Change { subject: Subject::Class { name: name.to_owned() }, value: Some(show_terms(terms)) })
 }
 
-fn read_key(params: &Params) -> Result<String, Refused> {
+/// Reads the parameters of [`assign`].
+pub(super) fn read_assignment(uri: &Uri) -> Result<Change, Refused> {
+    let params = Params::read_known(uri, &["class", "tenant", "selector"])?;
+    Ok(Change { value: Some(params.required("class")?.to_owned()), subject: read_streams(&params)? })
+}
+
+/// Reads the parameters of [`unassign`].
+pub(super) fn read_removal(app: &App, uri: &Uri) -> Result<Change, Refused> {
+    let subject = read_streams(&Params::read_known(uri, &["tenant", "selector"])?)?;
+    if subject.value(app).is_none() {
+        return Err(Refused::bad_request("there is no such assignment; `logmesh retention list` shows all"));
+    }
+    Ok(Change { subject, value: None })
+}
+
+fn read_streams(params: &Params) -> Result<Subject, Refused> {
     let tenant = params.required("tenant")?;
     if !RESERVED_TENANTS.contains(&tenant) {
         check_tenant(tenant).map_err(Refused::bad_request)?;
     }
     let selector = params.first("selector").map(parse_selector).transpose();
     let selector = selector.map_err(|error| Refused::bad_request(format!("selector: {error}")))?;
-    Ok(assignment_key(tenant, selector.as_ref()))
+    Ok(Subject::Assignment { tenant: tenant.to_owned(), selector: selector.as_ref().map(ToString::to_string) })
 }
 
 /// Returns the `known` terms of a class with the requested changes.
@@ -148,5 +138,3 @@ const KEEP: RangeInclusive<Duration> = Duration::from_hours(1)..=Duration::from_
 /// A smaller budget probably lacks its unit.
 const BUDGET_BYTES_MIN: u64 = 1 << 20;
 const NAME_BYTES_MAX: usize = 64;
-/// Maximum selectors of all tenants. Each is matched against every stream in a push of its tenant.
-const SELECTORS_MAX: usize = 256;

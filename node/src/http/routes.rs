@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 use super::access::{self, Access};
 use super::push::{elasticsearch, grpc};
-use super::{admin, auth, delete, latency, limits, login, page, push, read, retention, rules, settings, tail, tokens};
+use super::{
+    admin, auth, changes, delete, latency, limits, login, page, push, read, retention, rules, settings, tail, tokens,
+};
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
 
@@ -131,6 +133,9 @@ fn administration() -> Routes {
         ("/logmesh/v1/tokens", get(tokens::list).post(tokens::create).delete(tokens::revoke)),
         ("/logmesh/v1/limits", get(limits::list).post(limits::set).delete(limits::unset)),
         ("/logmesh/v1/rules", get(rules::list).post(rules::add).delete(rules::remove)),
+        ("/logmesh/v1/preview/{*route}", post(changes::preview).delete(changes::preview)),
+        ("/logmesh/v1/history", get(changes::history)),
+        ("/logmesh/v1/undo", post(changes::undo)),
         ("/logmesh/v1/forget", post(admin::forget)),
         ("/logmesh/v1/leave", post(admin::leave)),
     ]

@@ -1,16 +1,17 @@
 //! `/logmesh/v1/settings`: shows the mesh-wide settings, and changes them on all nodes.
 
 use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::http::Uri;
 use logmesh_protocol::mesh_settings::MeshSetting;
 
+use super::changes::{Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::api::settings::{Setting, Settings};
 use crate::app::{App, SharedApp};
+use crate::changes::{Author, Change, Subject};
 use crate::config::{read_mesh_setting, show_mesh_setting};
-use crate::handles::knows_mesh_settings;
 
 /// `GET /logmesh/v1/settings`
 pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Settings> {
@@ -18,19 +19,23 @@ pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Settings> {
 }
 
 /// `POST /logmesh/v1/settings?name=…&value=…`
-pub(super) async fn change(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Settings>, Refused> {
-    let params = Params::read(&uri, &axum::body::Bytes::new());
+pub(super) async fn change(
+    State(app): State<SharedApp>,
+    author: Author,
+    uri: Uri,
+) -> Result<SortedJson<Settings>, Refused> {
+    apply(&app, author, Kind::Set, &uri).await?;
+    Ok(SortedJson(values(&app)))
+}
+
+/// Reads the parameters of [`change`].
+pub(super) fn read(app: &App, uri: &Uri) -> Result<Change, Refused> {
+    let params = Params::read(uri, &axum::body::Bytes::new());
     let (name, value) = (params.required("name")?, params.required("value")?);
     let (setting, value) =
         read_mesh_setting(&app.config, app.settings.current(), name, value).map_err(Refused::bad_request)?;
-    if let Some(node) = app.older_node() {
-        let sentence = format!("node {node} runs an older release, which refuses changed settings; upgrade it first");
-        return Err(Refused::new(StatusCode::CONFLICT, sentence));
-    }
-    app.settings.change(setting, value).await.map_err(|error| {
-        Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("the change could not be stored: {error}"))
-    })?;
-    Ok(SortedJson(values(&app)))
+    let subject = Subject::Setting { name: setting.name().to_owned() };
+    Ok(Change { subject, value: Some(show_mesh_setting(setting, value)) })
 }
 
 /// Returns all mesh-wide settings by name.
@@ -42,13 +47,4 @@ pub(super) fn values(app: &App) -> Settings {
         Some((setting.name().to_owned(), Setting { value: show_mesh_setting(setting, value), changed }))
     };
     MeshSetting::ALL.into_iter().filter_map(shown).collect()
-}
-
-impl App {
-    /// Returns the short id of a live node whose release does not support changes of mesh-wide settings at run time.
-    fn older_node(&self) -> Option<String> {
-        let seen = self.seen.borrow();
-        let mut live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
-        live.find(|node| !seen.facts.get(node).is_some_and(|facts| knows_mesh_settings(facts))).map(|node| node.short())
-    }
 }

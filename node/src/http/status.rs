@@ -17,6 +17,7 @@ use crate::api::status::{
 };
 use crate::app::App;
 use crate::auth::Grant;
+use crate::changes::HISTORY_PREFIX;
 use crate::clock::rfc3339;
 use crate::handles::{self, PeerRefusal, facts};
 use crate::jobs::Phase;
@@ -36,7 +37,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         handles::NodeState::Stopping => NodeState::Stopping,
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
-    let policy_count = app.policies.watch().borrow().with_prefix("").count();
+    let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| !key.starts_with(HISTORY_PREFIX)).count();
     let (mut drop_rules, mut drops) = app.intake.drops();
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
     drops.retain(|drops| grant.covers(&drops.tenant));

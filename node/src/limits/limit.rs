@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::config::{nearest, parse_duration, parse_size, show_duration, show_size};
 
 macro_rules! limits {
     ($($variant:ident: $name:literal, $unit:ident, $meaning:literal;)*) => {
         /// A limit. If a setting has the same name, the limit replaces it for a tenant.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub(crate) enum Limit {
-            $(#[doc = $meaning] $variant,)*
+            $(#[doc = $meaning] #[serde(rename = $name)] $variant,)*
         }
 
         impl Limit {
@@ -72,6 +74,11 @@ impl Limit {
     /// Returns the name that operators use.
     pub(crate) fn name(self) -> &'static str {
         self.row().0
+    }
+
+    /// Tells whether the limit applies to pushes, and not to queries.
+    pub(crate) fn is_for_pushes(self) -> bool {
+        self.name().starts_with("limits.")
     }
 
     /// Returns the limited quantity in words.

@@ -1,10 +1,13 @@
 //! Finds the text that a rule looks for, by a regular expression or a preset.
 
+use std::fmt;
 use std::ops::Range;
 
 use clap::ValueEnum;
 use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
+
+use super::password::PASSWORD;
 
 /// A built-in pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -16,6 +19,15 @@ pub enum Preset {
     Email,
     /// The token after the word Bearer
     Bearer,
+    /// Passwords in logfmt, JSON and URLs
+    Password,
+}
+
+impl fmt::Display for Preset {
+    /// Prints the name that operators use.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().expect("no preset is hidden").get_name())
+    }
 }
 
 /// A compiled pattern.
@@ -26,17 +38,18 @@ pub(super) struct Pattern {
 }
 
 /// The part of a match that is replaced.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum Secret {
     Whole,
-    /// The group with this index, or the whole match if the group does not take part.
-    Group(usize),
+    /// The first of the groups with these indexes that takes part, or else the whole match.
+    Groups(Vec<usize>),
     /// The beginning of the match, if it is a card number.
     Card,
 }
 
 impl Pattern {
-    /// Compiles a regular expression. If it has a group named `secret`, only this group is replaced.
+    /// Compiles a regular expression. If it has a group named `secret`, only this group is replaced. Groups whose
+    /// names begin with `secret_or_` are its alternatives.
     pub(super) fn new(regex: &str) -> Result<Self, String> {
         let regex = RegexBuilder::new(regex).size_limit(REGEX_BYTES_MAX).build();
         let regex = regex.map_err(|error| {
@@ -46,8 +59,10 @@ impl Pattern {
         if regex.is_match("") && regex.is_match("\u{1}") {
             return Err("regex: it matches empty text, and therefore every line".to_owned());
         }
-        let group = regex.capture_names().position(|name| name == Some("secret"));
-        Ok(Self { regex, secret: group.map_or(Secret::Whole, Secret::Group) })
+        let names = || regex.capture_names().map(Option::unwrap_or_default);
+        let alternatives = names().enumerate().filter(|(_, name)| name.starts_with("secret_or_")).map(|(at, _)| at);
+        let groups = names().position(|name| name == "secret").map(|at| [at].into_iter().chain(alternatives).collect());
+        Ok(Self { secret: groups.map_or(Secret::Whole, Secret::Groups), regex })
     }
 
     /// Compiles a preset.
@@ -57,6 +72,7 @@ impl Pattern {
             Preset::Card => Self { secret: Secret::Card, ..compile(CARD) },
             Preset::Email => compile(&EMAIL.replace("ESCAPED_LETTER", ESCAPED_LETTER)),
             Preset::Bearer => compile(BEARER),
+            Preset::Password => compile(&PASSWORD),
         }
     }
 
@@ -100,10 +116,11 @@ impl Pattern {
     fn find(&self, text: &str, mut from: usize) -> Option<Range<usize>> {
         loop {
             let found = self.regex.find_at(text, from)?;
-            let secret = match self.secret {
+            let secret = match &self.secret {
                 Secret::Whole => Some(found.range()),
-                Secret::Group(at) => {
-                    Some(self.regex.captures_at(text, found.start())?.get(at).unwrap_or(found).range())
+                Secret::Groups(groups) => {
+                    let captures = self.regex.captures_at(text, found.start())?;
+                    Some(groups.iter().find_map(|at| captures.get(*at)).unwrap_or(found).range())
                 }
                 Secret::Card => card(text.as_bytes(), found.range()),
             };

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use logmesh_protocol::replica::Replica;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::app::App;
-use crate::handles::facts::DROPS_NEARLY_ALL;
+use crate::handles::Join;
+use crate::handles::facts::{ABSENT, DROPS_NEARLY_ALL, TENANTS, encode_absent, encode_tenants};
 use crate::jobs::Outcome;
 
 /// Runs as long as the node. Gossip sends a fact only when it has changed.
@@ -14,8 +16,24 @@ pub(super) async fn announce(app: &App) -> Outcome {
     loop {
         let drops_nearly_all = app.intake.drops().1.iter().any(|drops| drops.is_nearly_all());
         set(app, DROPS_NEARLY_ALL, drops_nearly_all.then(|| "1".to_owned()));
+        set(app, TENANTS, Some(encode_tenants(&app.limiter.active_tenants())));
+        set(app, ABSENT, absent(app).await);
         sleep(PAUSE).await;
     }
+}
+
+/// Returns the members that are away. Returns `None` while this node may not have heard all those that run.
+async fn absent(app: &App) -> Option<String> {
+    if *app.join.borrow() != Join::Joined(None) {
+        return None;
+    }
+    let (own, seen) = (app.node, app.seen.borrow().clone());
+    let list = move |replica: &Replica, _| {
+        let others = replica.members_table().rows().filter(|row| row.is_expected() && row.node != own);
+        let away = others.filter(|row| !seen.view.peers.get(&row.node).is_some_and(|peer| peer.live));
+        encode_absent(away.map(|row| (row.node, seen.names.get(&row.node).cloned().unwrap_or_default())))
+    };
+    app.mesh.ask(list).await?
 }
 
 fn set(app: &App, key: &str, value: Option<String>) {

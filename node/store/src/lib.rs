@@ -41,6 +41,7 @@ mod spans;
 mod stats;
 mod store;
 mod tally;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod value_counts;

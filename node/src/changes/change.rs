@@ -1,0 +1,164 @@
+//! Checks a new value against the state of the mesh, and writes it.
+
+use std::sync::Arc;
+
+use logmesh_protocol::mesh_settings::MeshSetting;
+use logmesh_protocol::replica::{ClassError, Replica};
+use logmesh_protocol::retention::{DEFAULT_NAME, Definitions};
+use logmesh_protocol::segment::Class;
+use thiserror::Error;
+
+use super::subject::{Subject, parse_terms};
+use crate::app::App;
+use crate::config::read_mesh_setting;
+use crate::handles::knows_mesh_settings;
+use crate::handles::policies::PolicyError;
+use crate::handles::retention::used_key;
+use crate::limits::Values;
+use crate::rules::PREFIX;
+
+/// A new value of a subject.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    pub(crate) subject: Subject,
+    /// `None` removes the value.
+    pub(crate) value: Option<String>,
+}
+
+/// Why a change is refused or has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(crate) enum ChangeError {
+    /// The value is wrong.
+    #[error("{0}")]
+    Invalid(String),
+    /// The state of the mesh prevents the change.
+    #[error("{0}")]
+    Conflict(String),
+    /// The same change may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The policy was not written.
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+}
+
+impl Change {
+    /// Fails if the value does not fit the other values, or the releases of the nodes.
+    pub(super) fn check(&self, app: &App) -> Result<(), ChangeError> {
+        let Some(value) = &self.value else { return Ok(()) };
+        let is_new = self.subject.value(app).is_none();
+        match &self.subject {
+            Subject::Rule { .. } if is_new => check_rule_count(app),
+            Subject::Limit { tenant, .. } => {
+                let [before, after] = self.limit_values(app, tenant.as_deref());
+                let why = after.ignored.into_iter().find(|why| !before.ignored.contains(why));
+                why.map_or(Ok(()), |why| Err(ChangeError::Invalid(why)))
+            }
+            Subject::Assignment { selector, .. } => {
+                class_named(app, value)?;
+                if is_new && selector.is_some() { check_selector_count(app) } else { Ok(()) }
+            }
+            Subject::Setting { name } => read_setting(app, name, value).and_then(|_| check_releases(app)),
+            Subject::Rule { .. } | Subject::Class { .. } => Ok(()),
+        }
+    }
+
+    /// Returns the limits of `tenant` before and after this change of a limit.
+    pub(super) fn limit_values(&self, app: &App, tenant: Option<&str>) -> [Values; 2] {
+        let (config, table, changed) = (Arc::new(app.config.clone()), app.policies.table(), self.subject.key());
+        let after = |key: &str| if Some(key) == changed.as_deref() { self.value.as_deref() } else { table.get(key) };
+        [Values::read(&config, tenant, |key| table.get(key)), Values::read(&config, tenant, after)]
+    }
+
+    /// Writes the value. Returns when it is durable on this node.
+    pub(super) async fn write(&self, app: &App) -> Result<(), ChangeError> {
+        let key = self.subject.key().unwrap_or_default();
+        match (&self.subject, self.value.as_deref()) {
+            (Subject::Class { name }, value) => write_class(app, name, value).await,
+            (Subject::Setting { name }, value) => write_setting(app, name, value.unwrap_or_default()).await,
+            (Subject::Assignment { tenant, .. }, Some(class)) => write_assignment(app, &key, tenant, class).await,
+            (Subject::Rule { .. } | Subject::Limit { .. }, Some(value)) => {
+                Ok(app.policies.put(&key, value.to_owned(), None).await?)
+            }
+            (Subject::Rule { .. } | Subject::Limit { .. } | Subject::Assignment { .. }, None) => {
+                Ok(app.policies.remove(&key).await?)
+            }
+        }
+    }
+}
+
+/// Returns the number of a class.
+pub(super) fn class_named(app: &App, name: &str) -> Result<Class, ChangeError> {
+    let class = app.policies.retention().definitions.named(name).map(|definition| definition.class);
+    let unknown =
+        || ChangeError::Invalid(format!("there is no class {name:?}; create it with `logmesh retention set`"));
+    class.or((name == DEFAULT_NAME).then_some(Class::DEFAULT)).ok_or_else(unknown)
+}
+
+/// Returns a setting, and its value as nodes exchange it.
+pub(super) fn read_setting(app: &App, name: &str, value: &str) -> Result<(MeshSetting, u64), ChangeError> {
+    read_mesh_setting(&app.config, app.settings.current(), name, value).map_err(ChangeError::Invalid)
+}
+
+fn check_rule_count(app: &App) -> Result<(), ChangeError> {
+    if app.policies.table().with_prefix(PREFIX).count() < RULES_MAX {
+        return Ok(());
+    }
+    Err(ChangeError::Conflict(format!("there are already {RULES_MAX} rules; remove one, or join regexes with |")))
+}
+
+fn check_selector_count(app: &App) -> Result<(), ChangeError> {
+    let retention = app.policies.retention();
+    if retention.assignments.values().flatten().filter(|one| one.selector.is_some()).count() < SELECTORS_MAX {
+        return Ok(());
+    }
+    Err(ChangeError::Invalid(format!("{SELECTORS_MAX} selectors are assigned already; combine some of them")))
+}
+
+/// Fails if the release of a live node does not support changes of mesh-wide settings at run time.
+fn check_releases(app: &App) -> Result<(), ChangeError> {
+    let seen = app.seen.borrow();
+    let mut live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
+    let Some(node) = live.find(|node| !seen.facts.get(node).is_some_and(|facts| knows_mesh_settings(facts))) else {
+        return Ok(());
+    };
+    Err(ChangeError::Conflict(format!(
+        "node {} runs an older release, which refuses changed settings; upgrade it first",
+        node.short()
+    )))
+}
+
+/// Defines a class, or removes its definition. Nodes keep all records of a class that they do not know.
+async fn write_class(app: &App, name: &str, value: Option<&str>) -> Result<(), ChangeError> {
+    let invalid = || ChangeError::Invalid(format!("the terms of the class {name} cannot be read"));
+    let (name, wanted) = (name.to_owned(), value.map(|text| parse_terms(text).ok_or_else(invalid)).transpose()?);
+    let row = move |replica: &Replica, _| {
+        let known = Definitions::of(replica.policies()).named(&name).map(|definition| definition.wanted);
+        let Some(terms) = wanted.or(known) else { return Ok(None) };
+        let row = replica.define_class(&name, terms).map_err(|error| match error {
+            ClassError::OlderMember(_) => ChangeError::Conflict(error.to_string()),
+            ClassError::TooMany | ClassError::Limit(_) => ChangeError::Invalid(error.to_string()),
+        })?;
+        Ok::<_, ChangeError>(if wanted.is_some() { Some(row) } else { replica.policies().remove(&row.key) })
+    };
+    app.policies.change(row).await
+}
+
+async fn write_assignment(app: &App, key: &str, tenant: &str, class: &str) -> Result<(), ChangeError> {
+    let class = class_named(app, class)?;
+    // This row comes first, so that no eviction of the tenant's records lacks a warning.
+    let used = app.policies.put(&used_key(tenant, class), String::new(), None).await;
+    used.or_else(|error| if error == PolicyError::Unsaved { Ok(()) } else { Err(error) })?;
+    Ok(app.policies.put(key, class.0.to_string(), None).await?)
+}
+
+async fn write_setting(app: &App, name: &str, value: &str) -> Result<(), ChangeError> {
+    let (setting, value) = read_setting(app, name, value)?;
+    let unsaved = |error| ChangeError::Unavailable(format!("the change could not be stored: {error}"));
+    app.settings.change(setting, value).await.map_err(unsaved)
+}
+
+/// Maximum number of rules, because each can search every line. A guess.
+const RULES_MAX: usize = 100;
+/// Maximum selectors of all tenants. Each is matched against every stream in a push of its tenant.
+const SELECTORS_MAX: usize = 256;

@@ -1,0 +1,54 @@
+//! Works out what a change would do to logs. It changes nothing.
+
+mod limit;
+mod retention;
+mod rule;
+
+use super::change::{Change, ChangeError};
+use super::subject::Subject;
+use super::survey::{Depth, Survey};
+use crate::api::changes::Effect;
+use crate::app::App;
+
+/// The possible harm of a change. The default is none.
+#[derive(Default)]
+struct Harm {
+    is_possible: bool,
+    notes: Vec<String>,
+    /// Counts the records that the change concerns.
+    survey: Option<Survey>,
+    /// See [`Effect::deleted_bytes`].
+    deleted_bytes: Option<u64>,
+}
+
+/// Returns the effect of a checked change. `depth` says on which records a rule is tried.
+pub(super) async fn of(app: &App, change: &Change, depth: Depth) -> Result<Effect, ChangeError> {
+    let present = change.subject.value(app);
+    let (before, after) = (present.as_deref(), change.value.as_deref());
+    let harm = match &change.subject {
+        _ if before == after && depth == Depth::Recent => Harm::default(),
+        Subject::Rule { name } => rule::harm(app, name, (before, after), depth).await?,
+        Subject::Limit { limit, tenant } => limit::harm(app, change, *limit, tenant.as_deref()),
+        Subject::Class { name } => retention::harm_of_class(app, name, before, after).await?,
+        Subject::Assignment { tenant, .. } => retention::harm_of_assignment(app, change, tenant)?,
+        Subject::Setting { name } => retention::harm_of_setting(app, name, after.unwrap_or_default()).await?,
+    };
+    let mut effect = Effect {
+        difference: change.subject.difference(before, after),
+        harmful: harm.is_possible,
+        notes: harm.notes,
+        deleted_bytes: harm.deleted_bytes,
+        ..Effect::default()
+    };
+    if let Some(survey) = harm.survey {
+        let (impact, warnings) = survey.run(app).await;
+        (effect.impact, effect.warnings) = (Some(impact), warnings);
+    }
+    Ok(effect)
+}
+
+impl Harm {
+    fn new(note: impl Into<String>, survey: Option<Survey>) -> Self {
+        Self { is_possible: true, notes: vec![note.into()], survey, deleted_bytes: None }
+    }
+}

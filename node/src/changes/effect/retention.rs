@@ -1,0 +1,131 @@
+//! The harm of keeping less: a shorter retention, a smaller budget, another class, or fewer copies.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use logmesh_protocol::mesh_settings::MeshSetting;
+use logmesh_protocol::replica::Replica;
+use logmesh_protocol::retention::Terms;
+use logmesh_protocol::segment::{Class, Window};
+use logmesh_protocol::time::Timestamp;
+
+use super::super::change::{Change, ChangeError, class_named, read_setting};
+use super::super::subject::parse_terms;
+use super::super::survey::{Depth, Survey, whole_streams};
+use super::Harm;
+use crate::app::App;
+use crate::clock::Clock;
+use crate::config::{show_duration, show_size};
+use crate::handles::policies::PolicyError;
+use crate::handles::retention::keeps_less;
+
+/// Returns the harm of new terms for a class. A new class has no records.
+pub(super) async fn harm_of_class(
+    app: &App,
+    name: &str,
+    before: Option<&str>,
+    after: Option<&str>,
+) -> Result<Harm, ChangeError> {
+    let terms = before.and_then(parse_terms).zip(after.and_then(parse_terms));
+    let Some((before, after)) = terms.filter(|(before, after)| keeps_less(*after, *before)) else {
+        return Ok(Harm::default());
+    };
+    let mut harm = match after.retention < before.retention {
+        true => harm_of_shorter(app, class_named(app, name)?, after.retention).await?,
+        false => Harm { is_possible: true, ..Harm::default() },
+    };
+    if let Some(budget) = after.budget_bytes.filter(|budget| *budget < before.budget_bytes.unwrap_or(u64::MAX)) {
+        let classes = app.mesh.ask(|replica, _| replica.classes()).await.ok_or(PolicyError::Stopping)?;
+        let used = classes.iter().find(|class| class.name == name).map_or(0, |class| class.bytes);
+        harm.deleted_bytes = harm.deleted_bytes.max(Some(used.saturating_sub(budget)));
+        harm.notes.push(format!(
+            "The class takes {} % of a budget of {} on this node. After {}, nodes that exceed it delete its oldest hours \
+             on all nodes.",
+            u128::from(used) * 100 / u128::from(budget.max(1)),
+            show_size(budget),
+            notice(app)
+        ));
+    }
+    Ok(harm)
+}
+
+/// Returns the harm of a new value for a mesh-wide setting.
+pub(super) async fn harm_of_setting(app: &App, name: &str, value: &str) -> Result<Harm, ChangeError> {
+    let ((setting, value), present) = (read_setting(app, name, value)?, app.settings.current());
+    match setting {
+        MeshSetting::Retention if Duration::from_millis(value) < present.retention => {
+            harm_of_shorter(app, Class::DEFAULT, Duration::from_millis(value)).await
+        }
+        MeshSetting::Copies if value < u64::from(present.copies) => Ok(harm_of_fewer_copies(present.copies, value)),
+        MeshSetting::Retention | MeshSetting::Copies | MeshSetting::StandinAfter | MeshSetting::DepartAfter => {
+            Ok(Harm::default())
+        }
+    }
+}
+
+/// Returns the harm of giving new records of a tenant another class.
+pub(super) fn harm_of_assignment(app: &App, change: &Change, tenant: &str) -> Result<Harm, ChangeError> {
+    let (key, default) = (change.subject.key().unwrap_or_default(), app.settings.current().retention);
+    let class = change.value.as_deref().map(|name| class_named(app, name)).transpose()?;
+    let present = app.policies.retention();
+    let changed = Arc::new(present.with_assignment(&key, class)?);
+    let (before, after) = (present.clone().classifier(tenant, default), changed.classifier(tenant, default));
+    // Without the labels of future streams, any class of the tenant can be the other one.
+    let (from, to) = match class {
+        Some(class) => (before.classes(), vec![class]),
+        None => (present.assigned(&key).into_iter().collect(), after.classes()),
+    };
+    let is_less = |to: &Class| from.iter().any(|from| keeps_less(after.terms(*to), before.terms(*from)));
+    let Some(least) = to.iter().copied().filter(is_less).min_by_key(|class| after.terms(*class).retention) else {
+        return Ok(Harm::default());
+    };
+    let Terms { retention, budget_bytes } = after.terms(least);
+    let budget = budget_bytes.map(|bytes| format!(", within a budget of {}", show_size(bytes))).unwrap_or_default();
+    let note = format!(
+        "The class {} keeps new records for {}{budget}. This applies at once. Stored records keep their class.",
+        present.name(least),
+        show_duration(retention)
+    );
+    let criterion = whole_streams(move |_, labels| {
+        keeps_less(after.terms(after.class_of_stream(labels)), before.terms(before.class_of_stream(labels)))
+    });
+    Ok(Harm::new(note, Some(Survey::recent("would have got a class that keeps less", Some(tenant), criterion))))
+}
+
+/// Counts the records that are older than `retention`. Queries do not show the class of a record, so the present
+/// assignments decide about it. The size comes from the segments, which have their real class.
+async fn harm_of_shorter(app: &App, class: Class, retention: Duration) -> Result<Harm, ChangeError> {
+    let now = Clock::timestamp();
+    let bytes = move |replica: &Replica, _| -> u64 {
+        let held = replica.segments().into_iter().filter(|held| held.segment.class() == class);
+        held.filter(|held| held.segment.is_expired(now, retention)).map(|held| held.bytes).sum()
+    };
+    let deleted_bytes = Some(app.mesh.ask(bytes).await.ok_or(PolicyError::Stopping)?);
+    let (classes, default) = (app.policies.retention(), app.settings.current().retention);
+    let criterion = whole_streams(move |tenant, labels| {
+        classes.clone().classifier(tenant, default).class_of_stream(labels) == class
+    });
+    let end = Window::of(now.saturating_sub(retention).max(Timestamp::from_nanos(0))).start();
+    let survey = Survey { depth: Depth::Before(end), ..Survey::recent("would be deleted", None, criterion) };
+    let note = format!(
+        "After {}, nodes delete records that are older than {}; until then, `logmesh undo` keeps them. Pushed records of \
+         that age are rejected at once.",
+        notice(app),
+        show_duration(retention)
+    );
+    Ok(Harm { deleted_bytes, ..Harm::new(note, Some(survey)) })
+}
+
+fn harm_of_fewer_copies(before: u8, after: u64) -> Harm {
+    let disks = if after == 1 { "one disk".to_owned() } else { format!("{after} disks") };
+    let note = format!(
+        "Nodes delete surplus copies at once, also of older records: each keeps {after} instead of {before}. Logs are then \
+         lost with {disks}."
+    );
+    Harm::new(note, Some(Survey::recent("would have fewer copies", None, whole_streams(|_, _| true))))
+}
+
+/// Returns the time for which narrower terms wait.
+fn notice(app: &App) -> String {
+    format!("{} hours", app.config.machine().shorter_retention_after.as_secs() / 3600)
+}

@@ -1,0 +1,131 @@
+//! Finds the change that takes the last one back, and says what that cannot repair.
+
+use std::time::Duration;
+
+use logmesh_protocol::mesh_settings::MeshSetting;
+use tokio::time::{Instant, sleep};
+
+use super::change::{Change, ChangeError, class_named};
+use super::history::{History, Record};
+use super::subject::{Subject, parse_terms};
+use crate::app::App;
+use crate::clock::Clock;
+use crate::config::parse_duration;
+use crate::handles::Join;
+use crate::handles::retention::keeps_less;
+use crate::rules::{Action, Definition};
+
+/// The last change, and the one that takes it back.
+pub(super) struct Undo {
+    pub(super) record: Record,
+    pub(super) change: Change,
+}
+
+impl Undo {
+    /// Finds the last change that is not undone.
+    pub(super) async fn plan(app: &App) -> Result<Self, ChangeError> {
+        if *app.join.borrow() == Join::Looking {
+            let sentence = "this node may not know the last change yet, because it is looking for the other nodes";
+            return Err(ChangeError::Unavailable(sentence.to_owned()));
+        }
+        let conflict = |sentence: &str| ChangeError::Conflict(sentence.to_owned());
+        let record = History::of(&app.policies.table()).last().cloned();
+        let record =
+            record.ok_or_else(|| conflict("there is no change to undo; `logmesh history` shows the latest"))?;
+        let subject =
+            record.subject().ok_or_else(|| conflict("a later release made the last change; undo it there"))?;
+        wait_for_arrival(app, &record, &subject).await?;
+        let value = if must_stay(app, &record, &subject) { subject.value(app) } else { record.before.clone() };
+        Ok(Self { record, change: Change { subject, value } })
+    }
+
+    /// Returns sentences about what stays as it is.
+    pub(super) fn notes(&self, app: &App) -> Vec<String> {
+        let Self { record, change: Change { subject, .. } } = self;
+        let mut notes = Vec::new();
+        if subject.value(app) != record.after {
+            notes.push(format!(
+                "A change that is not in the history has altered {subject} since; this replaces it, too."
+            ));
+        }
+        let (before, after) = (record.before.as_deref(), record.after.as_deref());
+        notes.extend(match subject {
+            Subject::Rule { .. } => Some(lasting_of_rule(after).to_owned()),
+            Subject::Limit { limit, .. } => limit.is_for_pushes().then(|| LASTING_OF_LIMIT.to_owned()),
+            Subject::Class { name } if must_stay(app, record, subject) => {
+                Some(format!("The class {name} stays, because records may have it."))
+            }
+            Subject::Class { .. } => {
+                let terms = after.and_then(parse_terms).zip(before.and_then(parse_terms));
+                terms.filter(|(after, before)| keeps_less(*after, *before)).map(|_| lasting_of_retention(app, record))
+            }
+            Subject::Assignment { .. } => Some(LASTING_OF_ASSIGNMENT.to_owned()),
+            Subject::Setting { name } => lasting_of_setting(app, record, name),
+        });
+        notes
+    }
+}
+
+/// Waits for a change that arrives later than its record. It could overwrite an undo that is made before.
+async fn wait_for_arrival(app: &App, record: &Record, subject: &Subject) -> Result<(), ChangeError> {
+    let began = Instant::now();
+    let recent = |other: &&Record| age(other) < ARRIVAL_MAX && other.before != record.after;
+    let replaced: Vec<_> =
+        History::of(&app.policies.table()).since(record).filter(recent).map(|other| other.before.clone()).collect();
+    while replaced.contains(&subject.value(app)) {
+        if began.elapsed() >= ARRIVAL_WAIT {
+            let sentence = "the last change has not reached this node yet; try again in a minute, or on another node";
+            return Err(ChangeError::Unavailable(sentence.to_owned()));
+        }
+        sleep(ARRIVAL_POLL).await;
+    }
+    Ok(())
+}
+
+/// Tells whether the record has created a class that records may have. Without its terms, they would never expire.
+fn must_stay(app: &App, record: &Record, subject: &Subject) -> bool {
+    let Subject::Class { name } = subject else { return false };
+    record.before.is_none() && class_named(app, name).is_ok_and(|class| app.policies.retention().was_assigned(class))
+}
+
+fn lasting_of_rule(added: Option<&str>) -> &'static str {
+    match added.and_then(|text| serde_json::from_str::<Definition>(text).ok()).map(|definition| definition.action) {
+        Some(Action::Drop) => "Undo cannot bring back the records that the rule has dropped; they were never stored.",
+        Some(Action::Redact) => "Undo cannot bring back the text that the rule has replaced; it was never stored.",
+        None => "Records that were stored without the rule stay as they are; `logmesh delete` hides them.",
+    }
+}
+
+fn lasting_of_setting(app: &App, record: &Record, name: &str) -> Option<String> {
+    let (before, after) = (record.before.as_deref()?, record.after.as_deref()?);
+    if name == MeshSetting::Copies.name() {
+        return (after.parse::<u8>().ok()? < before.parse::<u8>().ok()?).then(|| LASTING_OF_COPIES.to_owned());
+    }
+    let is_shorter = parse_duration(after).ok()? < parse_duration(before).ok()?;
+    (name == MeshSetting::Retention.name() && is_shorter).then(|| lasting_of_retention(app, record))
+}
+
+fn lasting_of_retention(app: &App, record: &Record) -> String {
+    match age(record) < app.config.machine().shorter_retention_after {
+        true => "The change has not deleted anything yet. Undo cannot bring back pushed records that it rejected as too old.",
+        false => "Undo cannot bring back the records that the change has deleted, or has rejected as too old.",
+    }
+    .to_owned()
+}
+
+/// Returns the time since a change. A record from the future has a wrong time, so it counts as old.
+fn age(record: &Record) -> Duration {
+    Duration::from_nanos(Clock::timestamp().as_nanos().abs_diff(record.time.as_nanos()))
+}
+
+const LASTING_OF_LIMIT: &str =
+    "Undo cannot bring back records that a limit has rejected; their senders must repeat them.";
+const LASTING_OF_ASSIGNMENT: &str = "Records that were stored since keep their class, and undo cannot bring back those \
+    that it has deleted. To keep them longer, change that class with `logmesh retention set`.";
+const LASTING_OF_COPIES: &str =
+    "The nodes make the missing copies again. Undo cannot bring back records whose last copy was lost meanwhile.";
+/// Maximum time for a change to follow its record. Settings travel by gossip. A guess.
+const ARRIVAL_MAX: Duration = Duration::from_secs(60);
+/// Maximum time that one request waits for a change to arrive.
+const ARRIVAL_WAIT: Duration = Duration::from_secs(10);
+const ARRIVAL_POLL: Duration = Duration::from_millis(50);

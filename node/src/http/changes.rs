@@ -1,0 +1,133 @@
+//! The routes that preview changes, list them and take them back, and the part that all changing routes share.
+
+use std::net::SocketAddr;
+
+use axum::extract::{ConnectInfo, FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
+
+use super::caller::Caller;
+use super::params::Params;
+use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use super::{limits, retention, rules, settings};
+use crate::api::changes::{EXAMINE_HEADER, Effect, History, PREVIEW_PATH, PastChange, USER_HEADER};
+use crate::app::{App, SharedApp};
+use crate::changes::{self, Author, Change, ChangeError, Depth, Turn};
+
+/// The kinds of requests that change something.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    AddRule,
+    RemoveRule,
+    SetLimit,
+    UnsetLimit,
+    DefineClass,
+    Assign,
+    Unassign,
+    Set,
+}
+
+/// `GET /logmesh/v1/history`
+pub(super) async fn history(State(app): State<SharedApp>) -> SortedJson<History> {
+    SortedJson(changes::list(&app))
+}
+
+/// `POST /logmesh/v1/undo?id=…`
+pub(super) async fn undo(
+    State(app): State<SharedApp>,
+    author: Author,
+    uri: Uri,
+) -> Result<SortedJson<PastChange>, Refused> {
+    let params = Params::read_known(&uri, &["id"])?;
+    let undo = async move { Ok(Turn::take(&app, author).await.undo(params.first("id")).await?) };
+    uncancelled(undo).await.map(SortedJson)
+}
+
+/// `POST` and `DELETE /logmesh/v1/preview/…`, with the parameters of the route that makes the change.
+pub(super) async fn preview(
+    State(app): State<SharedApp>,
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<SortedJson<Effect>, Refused> {
+    let kind = match (uri.path().strip_prefix(PREVIEW_PATH).unwrap_or_default(), method == Method::POST) {
+        ("/undo", true) => return Ok(SortedJson(changes::preview_undo(&app).await?)),
+        ("/rules", true) => Kind::AddRule,
+        ("/rules", false) => Kind::RemoveRule,
+        ("/limits", true) => Kind::SetLimit,
+        ("/limits", false) => Kind::UnsetLimit,
+        ("/retention", true) => Kind::DefineClass,
+        ("/retention/assignments", true) => Kind::Assign,
+        ("/retention/assignments", false) => Kind::Unassign,
+        ("/settings", true) => Kind::Set,
+        _ => return Err(Refused::new(StatusCode::NOT_FOUND, "this request has no preview")),
+    };
+    // A 404 tells commands that a node has no previews.
+    let change = read(&app, kind, &uri).await.map_err(|refused| match refused.status() {
+        StatusCode::NOT_FOUND => Refused::new(StatusCode::CONFLICT, refused.to_string()),
+        _ => refused,
+    })?;
+    let depth =
+        if headers.get(EXAMINE_HEADER).is_some_and(|value| value == "all") { Depth::All } else { Depth::Recent };
+    Ok(SortedJson(changes::preview(&app, &change, depth).await?))
+}
+
+/// Makes the change that a request asks for.
+pub(super) async fn apply(app: &SharedApp, author: Author, kind: Kind, uri: &Uri) -> Result<(), Refused> {
+    let (app, uri) = (app.clone(), uri.clone());
+    uncancelled(async move {
+        let turn = Turn::take(&app, author).await;
+        Ok(turn.apply(&read(&app, kind, &uri).await?).await?)
+    })
+    .await
+}
+
+async fn read(app: &App, kind: Kind, uri: &Uri) -> Result<Change, Refused> {
+    match kind {
+        Kind::AddRule => rules::read_addition(app, uri).await,
+        Kind::RemoveRule => rules::read_removal(app, uri),
+        Kind::SetLimit => limits::read_setting(uri),
+        Kind::UnsetLimit => limits::read_removal(uri),
+        Kind::DefineClass => retention::read_class(app, uri),
+        Kind::Assign => retention::read_assignment(uri),
+        Kind::Unassign => retention::read_removal(app, uri),
+        Kind::Set => settings::read(app, uri),
+    }
+}
+
+/// Finishes `work` even if the client disconnects.
+async fn uncancelled<T: Send + 'static>(
+    work: impl Future<Output = Result<T, Refused>> + Send + 'static,
+) -> Result<T, Refused> {
+    let failed = || Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "the change failed; the log of the node says why");
+    tokio::spawn(work).await.map_err(|_| failed())?
+}
+
+impl FromRequestParts<SharedApp> for Author {
+    type Rejection = Refused;
+
+    async fn from_request_parts(request: &mut Parts, app: &SharedApp) -> Result<Self, Refused> {
+        let claimed = request.headers.get(USER_HEADER).and_then(|name| name.to_str().ok());
+        let user = match claimed.filter(|name| app.auth.is_none() && !name.is_empty()) {
+            Some(name) => format!("{name:.USER_CHARS_MAX$} (unverified)"),
+            None => format!("{:.USER_CHARS_MAX$}", Caller::of(request)?.grant().name),
+        };
+        let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
+        Ok(Self { user, address: peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default() })
+    }
+}
+
+impl From<ChangeError> for Refused {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::Invalid(sentence) => Self::bad_request(sentence),
+            ChangeError::Conflict(sentence) => Self::new(StatusCode::CONFLICT, sentence),
+            ChangeError::Unavailable(sentence) => Self::new(StatusCode::SERVICE_UNAVAILABLE, sentence),
+            ChangeError::Policy(error) => error.into(),
+        }
+    }
+}
+
+/// Maximum characters of a user's name in the history.
+const USER_CHARS_MAX: usize = 128;

@@ -1,0 +1,44 @@
+//! Lists the tenants of stored records without reading sealed lines.
+
+use std::collections::BTreeSet;
+
+use logmesh_protocol::batch::Batch;
+use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::time::TimeRange;
+
+use crate::db::{ReadError, View};
+use crate::ledger::Held;
+use crate::store::Store;
+
+impl Store {
+    /// Returns the tenants that may have records in `range`. Skips data that cannot be read; a scan reports it.
+    pub fn tenants(&self, range: TimeRange, segments: &[SegmentId]) -> BTreeSet<String> {
+        let (view, mut tenants) = (self.db().view(), BTreeSet::new());
+        for segment in segments.iter().filter(|segment| segment.window.overlaps(&range)) {
+            if let Err(error) = add_tenants(&view, segment, &range, &mut tenants) {
+                tracing::debug!(%segment, %error, "cannot list the tenants of a segment");
+            }
+        }
+        tenants
+    }
+}
+
+fn add_tenants(
+    view: &View<'_>,
+    segment: &SegmentId,
+    range: &TimeRange,
+    tenants: &mut BTreeSet<String>,
+) -> Result<(), ReadError> {
+    for (id, value) in view.filed(segment)? {
+        let Ok(Some(listed)) = view.db.catalog.find(id, &value, range) else { continue };
+        tenants.extend(listed.filed.header.tenants.iter().map(|streams| streams.tenant.clone()));
+    }
+    for held in view.held(segment)? {
+        let Held::Batch(seq, entry) = held else { continue };
+        let canonical = view.tail_canonical(segment, seq, &entry)?;
+        if let Some(Ok(batch)) = canonical.as_deref().map(Batch::decode) {
+            tenants.insert(batch.tenant.to_owned());
+        }
+    }
+    Ok(())
+}
