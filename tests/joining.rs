@@ -11,7 +11,7 @@ use std::thread::{self, JoinHandle};
 use tempfile::TempDir;
 
 use crate::harness::{
-    LONG_TIMEOUT, Node, NodePlan, Protocol, binary, eventually, free_address, is_root, one_at_a_time, records,
+    LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, binary, eventually, free_address, is_root, one_at_a_time, records,
     run_logmesh,
 };
 
@@ -88,12 +88,17 @@ fn a_new_host_does_not_change_the_mesh_by_accident() {
     let check = |host: &Host, reason| {
         let invitation = a.invite("10m");
         host.assert_refused(&invitation.address, &invitation.token, reason);
-        assert!(!invitation.succeeds() && !a.file("secret").exists());
+        assert!(!invitation.succeeds() && !a.file("secret").exists() && !a.read(CONFIG).contains("secret"));
     };
     check(&a, "this is the inviting node");
     b.run(&["set", "mesh.copies", "1"]).expect("the setting changes");
     check(&b, "logmesh set mesh.copies 3");
     b.run(&["set", "mesh.copies", "3"]).expect("the setting changes");
+    for host in [&a, &b] {
+        host.run(&["rules", "add", "mail", "--redact", "--preset", "email"]).expect("the rule is added");
+    }
+    b.run(&["undo"]).expect("the rule is removed");
+    check(&b, "has removed a rule mail");
     Protocol::Lines.push_well(&b.node.client(), "before", &records(1));
     b.run(&["delete", SELECTOR, "--since", "1h", "--yes"]).expect("the line is deleted");
     check(&b, "delete requests");
@@ -122,12 +127,102 @@ fn a_new_host_requires_tokens_if_the_inviting_node_does() {
     let (mut a, mut b) = (Host::start("a", "[http]\nauth = \"tokens\""), Host::start("b", ""));
     let invitation = a.invite("10m");
     let said = b.join(&invitation.address, &invitation.token, &[]).expect("b joins");
-    assert!(invitation.succeeds() && said.contains("admin.token"), "{said}");
+    assert!(invitation.succeeds() && said.contains("admin.token") && said.contains("TLS is off"), "{said}");
     a.restart();
     b.restart();
     let (status, _, said) = run_logmesh(&["token", "list", "--node", &b.node.client().url("")]);
     assert!(!status.success() && said.contains("token"), "{said}");
     b.run(&["token", "list"]).expect("the admin token works");
+}
+
+#[test]
+fn a_new_host_learns_which_of_its_logs_break_the_rules_of_the_mesh() {
+    let _turn = one_at_a_time();
+    let (mut a, mut b) = (Host::start("a", ""), Host::start("b", ""));
+    let join = |flags: &[&str]| {
+        let invitation = a.invite("10m");
+        let said = b.join(&invitation.address, &invitation.token, flags).expect("the command succeeds");
+        assert_eq!((invitation.succeeds(), b.file("secret").exists()), (flags.is_empty(), flags.is_empty()), "{said}");
+        said
+    };
+    let push = |lines: &[u8]| b.node.client().post("/logmesh/v1/lines?app=before", &[("X-Scope-OrgID", "shop")], lines);
+    a.run(&["rules", "add", "passwords", "--redact", "--preset", "password"]).expect("the rule is added");
+    a.run(&["rules", "add", "probes", "--drop", "--regex", "healthz"]).expect("the rule is added");
+    push(b"harmless").expect("the node answers");
+    assert!(join(&["--dry-run"]).contains("match none of the records"));
+
+    push(b"login password=hunter2\nGET /healthz").expect("the node answers");
+    let said = join(&[]);
+    for part in ["unredacted", "1 of 3 stored records (33 %) would have been redacted", "would have been dropped"] {
+        assert!(said.contains(part) && !said.contains("hunter2"), "{part}: {said}");
+    }
+    a.restart();
+    b.restart();
+    for line in said.lines().filter_map(|line| line.strip_prefix("  logmesh delete")) {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("{} delete {line} --yes --node {}", binary().display(), b.node.client().url(""))]);
+        assert!(shell.output().expect("sh is there").status.success(), "{line}");
+    }
+    let left = b.run(&["query", SELECTOR, "--tenant", "shop", "--output", "raw"]).expect("the query succeeds");
+    assert!(left.contains("harmless") && !left.contains("hunter2") && !left.contains("healthz"), "{left}");
+}
+
+#[test]
+fn an_invitation_that_is_killed_has_saved_the_secret_that_it_sent() {
+    let _turn = one_at_a_time();
+    let (mut a, mut b) = (Host::start("a", ""), Host::start("b", ""));
+    a.run(&["rules", "add", "all", "--drop", "--regex", "."]).expect("the rule is added");
+    Protocol::Lines.push_well(&b.node.client(), "before", &records(1));
+    let invitation = a.invite("10m");
+    // The question of `join` stops the exchange between the offer and the reply.
+    let line = format!("{} join {} {}", binary().display(), invitation.address, invitation.token);
+    let mut terminal = Command::new("script");
+    terminal.args(["--quiet", "--command", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    terminal.env("LOGMESH_CONFIG", b.file(CONFIG)).env("LOGMESH_URL", b.node.client().url(""));
+    let mut terminal = terminal.spawn().expect("script is there");
+    let screen = BufReader::new(terminal.stdout.as_mut().expect("it is piped"));
+    assert!(screen.split(b'?').map_while(Result::ok).any(|text| text.ends_with(b"Join with these logs")));
+    drop(invitation);
+    terminal.stdin.as_mut().expect("it is piped").write_all(b"y\n").expect("the terminal is open");
+    eventually(LONG_TIMEOUT, "join ends", || terminal.try_wait().expect("it is our child"));
+    assert!(!a.read("secret").is_empty() && a.read("secret") == b.read("secret"));
+    a.restart();
+    b.restart();
+    a.wait_lines(1);
+}
+
+#[test]
+fn join_refuses_to_replace_an_unknown_or_running_node() {
+    let _turn = one_at_a_time();
+    let a = Host::start("web-1", "");
+    for (lost, reason) in [("web1", "the nearest name is web-1"), ("web-1", "web-1 is running")] {
+        let (b, invitation) = (Host::start("b", &format!("replace = {lost:?}")), a.invite("10m"));
+        b.assert_refused(&invitation.address, &invitation.token, reason);
+        assert!(!invitation.succeeds());
+    }
+}
+
+#[test]
+fn a_node_that_should_replace_an_unknown_or_running_one_does_not_join() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start(1, &[]);
+    let mut lost = mesh.plan("web-2").start();
+    lost.wait_ready();
+    mesh.wait_member(0, "web-2", "live");
+    lost.kill9();
+    mesh.wait_member(0, "web-2", "away");
+    let attempts = [("one", "web2", "did you mean web-2?"), ("two", "a", "a is running")]
+        .map(|(name, lost, reason)| (mesh.plan(name).set("LOGMESH_REPLACE", lost).start(), reason));
+    let [mut corrected, _] = attempts.map(|(mut node, reason)| {
+        assert!(!node.wait_exit(LONG_TIMEOUT).success() && node.log().contains(reason), "{}", node.log());
+        node
+    });
+    assert_eq!(mesh.client(0).json("/logmesh/v1/members").as_array().map(Vec::len), Some(2));
+    corrected.plan = corrected.plan.clone().set("LOGMESH_REPLACE", "web-2");
+    corrected.restart();
+    mesh.wait_member(0, "web-2", "departed");
+    mesh.nodes.push(corrected);
+    mesh.wait_met();
 }
 
 /// A node on loopback with a configuration file and without a secret, as after installing the package.
@@ -184,10 +279,11 @@ impl Host {
 
     fn invite(&self, expires: &str) -> Invitation {
         let port = free_address().port().to_string();
-        let mut command = self.command(&["invite", "--port", &port, "--expires", expires]);
+        let mut command = self.command(&["invite", "--address", "127.0.0.1", "--port", &port, "--expires", expires]);
         let mut process = command.stdout(Stdio::piped()).spawn().expect("the binary starts");
         let mut lines = BufReader::new(process.stdout.as_mut().expect("it is piped")).lines().map_while(Result::ok);
         let line = lines.find(|line| line.contains("logmesh join")).expect("invite prints a command");
+        assert!(line.contains(&format!("join 127.0.0.1:{port} ")), "{line}");
         let token = line.rsplit(' ').next().unwrap_or_default().to_owned();
         Invitation { process, address: format!("127.0.0.1:{port}"), token }
     }

@@ -1,22 +1,27 @@
 //! The exchange between `logmesh invite` and `logmesh join`.
 //!
 //! The two commands connect to each other, not to nodes. No node therefore has a route that reveals the mesh secret, and
-//! a token works only while the command that printed it runs. The inviting host sends an [`Offer`]. The joining host
-//! saves it and sends a [`Reply`]. Then each command restarts its node if the configuration has changed.
+//! a token works only while the command that printed it runs. The inviting host saves its own settings and sends an
+//! [`Offer`]. The joining host saves it and sends a [`Reply`]. Then each command restarts its node if the configuration has
+//! changed. So no host has a secret that the inviting one could lose.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use logmesh::api::members::NamedMember;
+use logmesh::api::rules::ListedRule;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
 
+mod address;
 mod channel;
 mod files;
 mod host;
 mod token;
 
-pub(super) use channel::Channel;
+pub(super) use address::{Address, listen};
+pub(super) use channel::{Channel, MESSAGE_TIMEOUT};
 pub(super) use host::{Host, HostFlags, live_peers};
 pub(super) use token::JoinToken;
 
@@ -37,6 +42,12 @@ pub(super) struct Offer {
     /// Whether the clients of the inviting node need tokens.
     #[serde(default)]
     pub(super) requires_tokens: bool,
+    /// The rules of the mesh. Those that do not fit have only a name. `None` if they are unknown.
+    #[serde(default)]
+    pub(super) rules: Option<Vec<ListedRule>>,
+    /// The members, for the check of `node.replace`. `None` if they are unknown or too many.
+    #[serde(default)]
+    pub(super) members: Option<Vec<NamedMember>>,
 }
 
 /// The answer to an [`Offer`].

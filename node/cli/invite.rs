@@ -1,17 +1,20 @@
-//! `logmesh invite`: prints a join token, and gives the mesh secret to the first host that has it. Changes nothing on this
-//! host until the other one has accepted.
+//! `logmesh invite`: prints a join token, and gives the mesh secret to the first host that has it. Saves the secret on this
+//! host before it sends it, and restores the files if the other host declines.
 
 use std::io::{self, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::Args;
-use logmesh::api::status::Status;
+use logmesh::api::members::NamedMember;
+use logmesh::api::rules::{self, ListedRule};
+use logmesh::api::status::{MemberState, Status};
 use logmesh::config::{Own, parse_duration, show_duration};
 use logmesh_gossip::Secret;
-use tokio::net::TcpListener;
+use serde_json::{Value, json};
 
-use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply, live_peers};
+use super::consent::say;
+use super::invitation::{self, Address, Channel, Host, HostFlags, JoinToken, Offer, Reply, listen, live_peers};
 use super::output::printable;
 use super::{Exit, Failure};
 
@@ -21,6 +24,9 @@ pub(super) struct Invite {
     /// How long the token is valid, at most 1h
     #[arg(long, default_value = "10m", value_parser = parse_lifetime, value_name = "DURATION")]
     expires: Duration,
+    /// The address or name by which the new host reaches this one [default: that of the mesh, or of the default route]
+    #[arg(long, value_name = "HOST")]
+    address: Option<Address>,
     /// The TCP port on which to wait for the new host
     #[arg(long, default_value_t = invitation::PORT)]
     port: u16,
@@ -33,34 +39,31 @@ impl Invite {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let mut host = Host::open(&self.host)?;
         running_node(&host)?;
-        let reply = invitation::block_on(async {
+        let (name, address) = invitation::block_on(async {
             let mut channel = self.wait(&host.config.own).await?;
+            // Another invitation may have created the secret while this one waited.
+            let backup = host.reload()?;
             let offer = offer(&mut host, channel.local_ip()?)?;
-            let broken = |source| Failure::File { what: "lost the new host; invite it again".to_owned(), source };
-            channel.send(&offer).await.map_err(broken)?;
-            channel.receive().await.map_err(broken)
+            let backup = host.is_changed().then_some(backup);
+            host.save()?;
+            channel.send(&offer).await.map_err(|source| lost(&host, source))?;
+            match channel.receive(REPLY_TIMEOUT).await.map_err(|source| lost(&host, source))? {
+                Reply::Accepted { name, address } => Ok((name, address)),
+                Reply::Declined { why } => {
+                    backup.map_or(Ok(()), |backup| host.restore(&backup))?;
+                    Err(Failure::NotDone(format!("the new host did not join. It says: {}", printable(&why))))
+                }
+            }
         })?;
-        match reply {
-            Reply::Accepted { name, address } => {
-                writeln!(io::stdout(), "{} ({address}) has received the mesh secret.", printable(&name))?;
-                host.save()?;
-                host.meet(&name, address)
-            }
-            Reply::Declined { why } => {
-                Err(Failure::NotDone(format!("the new host did not join. It says: {}", printable(&why))))
-            }
-        }
+        say(&format!("{} ({address}) has received the mesh secret.\n", printable(&name)));
+        host.meet(&name, address)
     }
 
     /// Prints the command for the new host, and waits for its connection.
     async fn wait(&self, own: &Own) -> Result<Channel, Failure> {
-        let (bind, shown) = addresses(own);
-        let listener = TcpListener::bind((bind, self.port)).await.map_err(|source| Failure::File {
-            what: format!("cannot listen on port {}; name another with --port", self.port),
-            source,
-        })?;
-        let (token, port) = (JoinToken::generate(), listener.local_addr()?.port());
-        let address = shown.map_or_else(|| format!("{}:{port}", own.name), |ip| SocketAddr::new(ip, port).to_string());
+        let ((listener, address), token) =
+            (listen(own, self.address.as_ref(), self.port).await?, JoinToken::generate());
+        let port = listener.local_addr()?.port();
         writeln!(
             io::stdout(),
             "Run this on the new host within {}. The token works once.\n\n  sudo logmesh join {address} {}\n\n\
@@ -93,8 +96,6 @@ fn running_node(host: &Host) -> Result<Status, Failure> {
 
 /// Returns the offer for a host that has connected to `ip`. The first host of a mesh gets its secret and address here.
 fn offer(host: &mut Host, ip: IpAddr) -> Result<Offer, Failure> {
-    // Another invitation may have created the secret while this one waited.
-    host.reload()?;
     let running = running_node(host)?;
     let mut secrets = host.config.secrets.clone();
     if secrets.is_empty() {
@@ -106,33 +107,41 @@ fn offer(host: &mut Host, ip: IpAddr) -> Result<Offer, Failure> {
         address: host.listen_on(ip),
         other_seeds: live_peers(&running).take(OTHER_SEEDS_MAX).collect(),
         secrets: secrets.iter().map(Secret::reveal).collect(),
+        rules: offered_rules(host),
+        members: offered_members(&running),
         settings: running.mesh_settings.into_iter().map(|(key, setting)| (key, setting.value)).collect(),
         requires_tokens: host.requires_tokens()?,
         node: running.node,
     })
 }
 
-/// Returns the address to listen on, and the address to print if one is known. A host that has no mesh address yet
-/// listens on all its networks, so that the user can choose one.
-fn addresses(own: &Own) -> (IpAddr, Option<IpAddr>) {
-    if !own.mesh.ip().is_loopback() {
-        return (own.mesh.ip(), Some(own.advertise.unwrap_or(own.mesh).ip()));
+/// Returns the rules of the mesh, or `None` if this token or the release of the node cannot list them.
+fn offered_rules(host: &Host) -> Option<Vec<ListedRule>> {
+    let (mut rules, mut bytes): (Vec<ListedRule>, _) = (host.ask(rules::PATH).ok()?, 0);
+    for listed in &mut rules {
+        let size = listed.rule.to_string().len();
+        match bytes + size <= LIST_BYTES_MAX {
+            true => bytes += size,
+            false => listed.rule = Value::Null,
+        }
     }
-    let shown = own.advertise.map(|address| address.ip()).or_else(default_route_source);
-    match shown {
-        Some(IpAddr::V6(_)) => (Ipv6Addr::UNSPECIFIED.into(), shown),
-        Some(IpAddr::V4(_)) | None => (Ipv4Addr::UNSPECIFIED.into(), shown),
-    }
+    Some(rules)
 }
 
-/// Returns the address that this host uses on its default route. Connecting a UDP socket sends no packet, and the targets
-/// are reserved for documentation (RFC 5737 and RFC 3849).
-fn default_route_source() -> Option<IpAddr> {
-    [("0.0.0.0:0", "203.0.113.1:9"), ("[::]:0", "[2001:db8::1]:9")].into_iter().find_map(|(any, target)| {
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(target).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    })
+fn offered_members(running: &Status) -> Option<Vec<NamedMember>> {
+    let expected = running.members.iter().filter(|member| member.state != MemberState::Departed || member.given_up);
+    let members = expected.map(|member| NamedMember {
+        node: member.node.clone(),
+        name: member.name.clone(),
+        is_running: member.state == MemberState::Live,
+    });
+    Some(members.collect::<Vec<_>>()).filter(|members| json!(members).to_string().len() <= LIST_BYTES_MAX)
+}
+
+/// Returns the error for a broken connection. The saved secret stays, because the new host may have it.
+fn lost(host: &Host, source: io::Error) -> Failure {
+    let restart = if host.is_changed() { "Restart this node, so that it uses the saved settings. " } else { "" };
+    Failure::File { what: format!("lost the new host. {restart}If that host has not joined, invite it again"), source }
 }
 
 fn parse_lifetime(text: &str) -> Result<Duration, String> {
@@ -145,5 +154,9 @@ fn parse_lifetime(text: &str) -> Result<Duration, String> {
 
 /// Maximum lifetime of a token, which gives access to all logs.
 const LIFETIME_MAX: Duration = Duration::from_secs(3600);
+/// Maximum wait for the new host, which examines its logs and may ask its operator.
+const REPLY_TIMEOUT: Duration = Duration::from_mins(15);
+/// Maximum size of the rules, and of the members, in an offer. A message has at most 64 KiB.
+const LIST_BYTES_MAX: usize = 24 << 10;
 /// Maximum seeds besides the inviting node.
 const OTHER_SEEDS_MAX: usize = 2;

@@ -1,14 +1,19 @@
 //! `logmesh join`: fetches the mesh secret and the mesh-wide settings from `logmesh invite`, and configures this host.
 
-use std::io::{self, Write};
+mod stored;
+
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
+use logmesh::api::changes::{HISTORY_PATH, History};
 use logmesh::api::status::Status;
 use logmesh::config::{AuthMode, parse_duration, show_duration};
+use logmesh::find_lost;
 use logmesh_gossip::Secret;
 
-use super::invitation::{self, Channel, Host, HostFlags, JoinToken, Offer, Reply};
+use super::consent::{Consent, say};
+use super::invitation::{self, Channel, Host, HostFlags, JoinToken, MESSAGE_TIMEOUT, Offer, Reply};
 use super::output::{printable, warn};
 use super::{Exit, Failure};
 
@@ -24,6 +29,8 @@ pub(super) struct Join {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     host: HostFlags,
 }
 
@@ -34,21 +41,54 @@ impl Join {
         let mut host = Host::open(&self.host)?;
         let has_run = host.config.own.data.read_dir().is_ok_and(|mut entries| entries.next().is_some());
         let running = (has_run && !self.force).then(|| host.running()).transpose()?;
-        let offer = invitation::block_on(async {
+        let joined = invitation::block_on(async {
             let address = with_port(&self.address);
             let mut channel = Channel::connect(&address, &token).await.map_err(|error| explain(&address, error))?;
             let broken =
                 |source| Failure::File { what: "lost the other host; invite this one again".to_owned(), source };
-            let offer: Offer = channel.receive().await.map_err(broken)?;
-            let accepted = accept(&mut host, running.as_ref(), &offer, channel.local_ip()?);
+            let (offer, ip): (Offer, _) =
+                (channel.receive(MESSAGE_TIMEOUT).await.map_err(broken)?, channel.local_ip()?);
+            let agreed = self.agrees(&host, running.as_ref(), &offer);
+            let accepted = agreed.and_then(|agreed| agreed.then(|| accept(&mut host, &offer, ip)).transpose());
             let reply = match &accepted {
-                Ok(address) => Reply::Accepted { name: host.config.own.name.clone(), address: *address },
+                Ok(Some(address)) => Reply::Accepted { name: host.config.own.name.clone(), address: *address },
+                Ok(None) => Reply::Declined { why: "it was a dry run".to_owned() },
                 Err(failure) => Reply::Declined { why: failure.to_string() },
             };
             let sent = channel.send(&reply).await.map_err(broken);
-            accepted.and(sent).map(|()| offer)
+            if matches!(reply, Reply::Declined { .. }) {
+                // The other host restores its files first.
+                channel.closed().await;
+            }
+            accepted.and_then(|address| sent.map(|()| address.map(|_| offer)))
         })?;
-        host.meet(&offer.name, offer.address)
+        joined.map_or(Ok(Exit::Done), |offer| host.meet(&offer.name, offer.address))
+    }
+
+    /// Checks what joining would do, and asks if the mesh would serve logs against its rules. Returns false in a dry run.
+    fn agrees(&self, host: &Host, running: Option<&Status>, offer: &Offer) -> Result<bool, Failure> {
+        let is_member = running.is_some_and(|running| running.members.iter().any(|member| member.node == offer.node));
+        let conflict = running.and_then(|running| conflict(running, offer)).or_else(|| match is_member {
+            true => None,
+            false => running.and_then(|_| removed_rule(host, offer)).or_else(|| wrong_replacement(host, offer)),
+        });
+        if let Some(conflict) = conflict {
+            let conflict = printable(&conflict);
+            return Err(Failure::NotDone(format!("{conflict}. Nothing has changed, but you need a new token")));
+        }
+        let is_exposed = match offer.rules.as_deref() {
+            _ if is_member || !host.store_directory().exists() => false,
+            Some(rules) => !rules.is_empty() && stored::report(host, rules),
+            None => {
+                warn("the other host has not sent the rules of its mesh. They will not apply to the logs stored here");
+                false
+            }
+        };
+        let agreed = self.consent.is_given((is_exposed && !self.force).then_some("Join with these logs?"));
+        if !matches!(agreed, Ok(true)) {
+            say("To join later, you need a new token.\n");
+        }
+        agreed
     }
 
     fn token(&self) -> Result<JoinToken, Failure> {
@@ -61,13 +101,7 @@ impl Join {
 }
 
 /// Saves the offer, and returns the mesh address of this node. `ip` is the address of this host.
-fn accept(host: &mut Host, running: Option<&Status>, offer: &Offer, ip: IpAddr) -> Result<SocketAddr, Failure> {
-    if let Some(conflict) = running.and_then(|running| conflict(running, offer)) {
-        return Err(Failure::NotDone(format!(
-            "{}. Nothing has changed, but you need a new token",
-            printable(&conflict)
-        )));
-    }
+fn accept(host: &mut Host, offer: &Offer, ip: IpAddr) -> Result<SocketAddr, Failure> {
     let secrets: Result<Vec<Secret>, _> = offer.secrets.iter().map(|line| line.parse()).collect();
     host.set_secrets(&secrets.map_err(|error| Failure::NotDone(format!("the invitation is invalid: {error}")))?);
     let seeds: Vec<String> = [offer.address].iter().chain(&offer.other_seeds).map(SocketAddr::to_string).collect();
@@ -81,12 +115,17 @@ fn accept(host: &mut Host, running: Option<&Status>, offer: &Offer, ip: IpAddr) 
     let address = host.listen_on(ip);
     host.save()?;
     if let Some(path) = token_file {
-        writeln!(
-            io::stdout(),
+        say(&format!(
             "The inviting node requires tokens, so this node will, too. Give its clients tokens of the mesh. Commands can \
-             use --token-file {}.",
+             use --token-file {}.\n",
             path.display()
-        )?;
+        ));
+        if !host.config.has_tls() {
+            warn(
+                "TLS is off on this node, so its clients send their tokens unencrypted. Keep its HTTP API on loopback, or \
+                 run `logmesh keygen --tls`, and set http.tls_cert and http.tls_key",
+            );
+        }
     } else if host.config.own.auth == AuthMode::Tokens {
         warn("the inviting node requires no tokens, so its clients can read and delete the logs of this host");
     }
@@ -138,6 +177,24 @@ fn conflict(running: &Status, offer: &Offer) -> Option<String> {
     let deletions = "the delete requests of this node would also delete matching logs of all other hosts. Check them with \
                      `logmesh delete --list`, and add --force if that is acceptable";
     (running.deletion_count > 0).then(|| deletions.to_owned())
+}
+
+/// Returns why this node would remove a rule of the mesh. Its earlier removal of a rule wins against one of the same name.
+fn removed_rule(host: &Host, offer: &Offer) -> Option<String> {
+    let (rules, history): (_, History) = (offer.rules.as_ref()?, host.ask(HISTORY_PATH).ok()?);
+    let was_here =
+        |name: &&String| history.changes.iter().any(|change| change.difference.subject == format!("rule {name}"));
+    let name = rules.iter().map(|rule| &rule.name).find(was_here)?;
+    Some(format!(
+        "this node has removed a rule {name}, which could remove the rule of that name from the mesh. Add it to the mesh \
+         under another name, and then join with --force"
+    ))
+}
+
+/// Returns why the node would refuse to start with its setting `node.replace`.
+fn wrong_replacement(host: &Host, offer: &Offer) -> Option<String> {
+    let members = offer.members.as_ref().filter(|_| !host.config.replace.is_empty())?;
+    find_lost(&host.config.replace, members).err().map(|error| error.to_string())
 }
 
 /// Adds the default port to an address that has none.

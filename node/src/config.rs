@@ -55,7 +55,7 @@ pub struct Config {
     /// The listeners for syslog, GELF and Forward.
     pub(crate) listen: listen::Listen,
     /// The name or id of the lost node whose segments this node takes over. Empty if there is none.
-    pub(crate) replace: String,
+    pub replace: String,
     /// The mesh secrets. The node encrypts with the first one, and can decrypt with any of them. Empty until
     /// [`Loaded::admit`] has read them.
     pub secrets: Vec<Secret>,
@@ -178,6 +178,11 @@ pub enum LogFormat {
 }
 
 impl Config {
+    /// Tells whether the HTTP API uses TLS.
+    pub fn has_tls(&self) -> bool {
+        self.own.tls.is_on()
+    }
+
     /// Returns the settings of the state machine.
     pub(crate) fn machine(&self) -> logmesh_protocol::config::Config {
         logmesh_protocol::config::Config {

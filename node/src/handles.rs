@@ -10,6 +10,7 @@ mod mesh;
 pub(crate) mod policies;
 mod push;
 pub(crate) mod recorder;
+pub(crate) mod replacement;
 pub(crate) mod retention;
 pub(crate) mod shared_settings;
 mod usage;

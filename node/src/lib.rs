@@ -23,5 +23,6 @@ pub mod rules;
 mod shell;
 mod tls;
 
+pub use handles::replacement::{ReplaceError, find_lost};
 pub use shell::{Ended, RunError, TOKEN_FILE, run, wait_for_signal};
 pub use tls::{Connector, TlsError};

@@ -21,6 +21,7 @@ mod perform;
 mod probe;
 mod recent;
 mod remembered;
+mod replace;
 mod replication;
 mod retention;
 mod sender;

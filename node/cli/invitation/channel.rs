@@ -74,8 +74,13 @@ impl Channel {
         timeout(MESSAGE_TIMEOUT, write).await?
     }
 
-    /// Receives a message.
-    pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+    /// Waits until the other side has closed the connection, or for at most [`MESSAGE_TIMEOUT`].
+    pub(crate) async fn closed(&mut self) {
+        let _ = timeout(MESSAGE_TIMEOUT, self.0.read_u8()).await;
+    }
+
+    /// Receives a message, and waits for it for at most `patience`.
+    pub(crate) async fn receive<T: DeserializeOwned>(&mut self, patience: Duration) -> io::Result<T> {
         let read = async {
             if self.0.read_u8().await? != VERSION {
                 return Err(io::Error::other("the other host has an incompatible release; install the same on both"));
@@ -84,7 +89,7 @@ impl Channel {
             self.0.read_exact(&mut json).await?;
             Ok(serde_json::from_slice(&json)?)
         };
-        timeout(MESSAGE_TIMEOUT, read).await?
+        timeout(patience, read).await?
     }
 }
 
@@ -94,5 +99,5 @@ const HANDSHAKES_MAX: usize = 64;
 /// Maximum warnings about refused connections. More would scroll the token off the screen.
 const WARNINGS_MAX: usize = 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum wait for the other side, which writes two files before it replies.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum wait for the other side, which writes two files before it sends its offer.
+pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);

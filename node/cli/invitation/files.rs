@@ -31,6 +31,17 @@ pub(super) fn write_secret(path: &Path, text: &str, data: &Path) -> io::Result<(
     replace(path, text, 0o600, owner.as_ref())
 }
 
+/// Gives a secret file its earlier content, or removes it if there was none.
+pub(super) fn restore_secret(path: &Path, old: Option<&str>) -> io::Result<()> {
+    old.map_or_else(|| fs::remove_file(path), |old| replace(path, old, 0o600, fs::metadata(path).ok().as_ref()))
+}
+
+/// Waits until no other command has locked the directory of a file. The lock ends with the returned file.
+pub(super) fn lock(path: &Path) -> io::Result<File> {
+    let directory = File::open(directory_of(path))?;
+    directory.lock().map(|()| directory)
+}
+
 fn replace(path: &Path, text: &str, mode: u32, owner: Option<&Metadata>) -> io::Result<()> {
     let mut file = NamedTempFile::new_in(directory_of(path))?;
     file.write_all(text.as_bytes())?;

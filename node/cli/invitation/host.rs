@@ -1,6 +1,7 @@
 //! The installation on this host: its configuration file, its running node and its systemd service.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -16,7 +17,8 @@ use logmesh_gossip::Secret;
 use serde::de::DeserializeOwned;
 
 use super::files;
-use crate::client::{ClientError, Target};
+use crate::client::{Client, ClientError, Target};
+use crate::consent::say;
 use crate::output::printable;
 use crate::{Exit, Failure};
 
@@ -41,6 +43,13 @@ pub(crate) struct Host {
     secrets: Option<String>,
 }
 
+/// The files as they were before a change. No other invitation can read the new ones while this value exists.
+pub(crate) struct Backup {
+    config: String,
+    secrets: Option<String>,
+    _lock: Option<File>,
+}
+
 impl Host {
     /// Reads the configuration file. A missing file counts as empty. Fails if this user cannot change it.
     pub(crate) fn open(flags: &HostFlags) -> Result<Self, Failure> {
@@ -55,10 +64,34 @@ impl Host {
         Ok(Self { config, path, target, changes: BTreeMap::new(), secrets: None })
     }
 
-    /// Reads the configuration file again.
-    pub(crate) fn reload(&mut self) -> Result<(), Failure> {
+    /// Waits for other invitations that may still restore the files, and reads them again.
+    pub(crate) fn reload(&mut self) -> Result<Backup, Failure> {
+        // Some network file systems have no locks.
+        let _lock = files::lock(&self.path).ok();
         self.config = read_config(&self.path)?;
+        let secrets = std::fs::read_to_string(self.secret_file()).ok();
+        Ok(Backup { config: self.edited()?, secrets, _lock })
+    }
+
+    /// Takes back what [`Host::save`] has written.
+    pub(crate) fn restore(&self, backup: &Backup) -> Result<(), Failure> {
+        let failed = |source| Failure::File { what: format!("cannot restore {}", self.path.display()), source };
+        files::write_config(&self.path, &backup.config).map_err(failed)?;
+        if self.secrets.is_some() {
+            files::restore_secret(&self.secret_file(), backup.secrets.as_deref()).map_err(failed)?;
+        }
+        say(&format!("Restored {}.\n", self.path.display()));
         Ok(())
+    }
+
+    /// Tells whether any setting was changed.
+    pub(crate) fn is_changed(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Returns the directory with the logs of the node.
+    pub(crate) fn store_directory(&self) -> PathBuf {
+        self.config.own.data.join("store")
     }
 
     /// Returns the state of the node. Waits for the service, because it may just have been installed.
@@ -124,9 +157,9 @@ impl Host {
             files::write_secret(&path, secrets, &self.config.own.data).map_err(|error| failed(&path, error))?;
         }
         files::write_config(&self.path, &text).map_err(|error| failed(&self.path, error))?;
-        let mut out = io::stdout().lock();
-        writeln!(out, "Saved in {}:", self.path.display())?;
-        Ok(self.changes.iter().try_for_each(|(key, value)| writeln!(out, "  {key} = {value}"))?)
+        say(&format!("Saved in {}, for the next start of the node:\n", self.path.display()));
+        self.changes.iter().for_each(|(key, value)| say(&format!("  {key} = {value}\n")));
+        Ok(())
     }
 
     /// Restarts the service if its configuration has changed, and waits until its node sees the other one. Without a
@@ -141,7 +174,7 @@ impl Host {
             return Ok(Exit::Done);
         }
         if !self.changes.is_empty() {
-            writeln!(out, "Restarting the service.")?;
+            say("Restarting the service.\n");
             if systemctl("restart").is_none() {
                 return Err(Failure::NotDone("the service did not restart; see `journalctl -u logmesh`".to_owned()));
             }
@@ -168,15 +201,20 @@ impl Host {
             }
         }
         Err(Failure::NotDone(format!(
-            "this node has not reached {name} at {address} yet. Allow TCP and UDP on the mesh port in both directions; \
-             behind NAT, set node.advertise. The nodes keep trying, so you need no new token. `logmesh status` and \
+            "this node has not reached {name} at {address} yet. Allow TCP and UDP on the mesh port in both directions. \
+             If the command on that host was stopped, restart its node. Behind NAT, set node.advertise. The nodes keep trying, so you need no new token. `logmesh status` and \
              `journalctl -u logmesh` say more"
         )))
     }
 
-    /// Sends a GET request. Reads the token each time, because a restart of the node can create it.
-    fn ask<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        let client = self.target.client(ANSWER_TIMEOUT)?;
+    /// Returns a client of the node. Reads the token each time, because a restart of the node can create it.
+    pub(crate) fn client(&self) -> Result<Client, ClientError> {
+        self.target.client(ANSWER_TIMEOUT)
+    }
+
+    /// Sends a GET request.
+    pub(crate) fn ask<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        let client = self.client()?;
         client.get(path, &[], &[])?.accepted(&client)?.json(&client)
     }
 

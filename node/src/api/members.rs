@@ -1,4 +1,4 @@
-//! Requests that remove a member from the mesh.
+//! Requests that remove or replace a member of the mesh.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,18 @@ pub struct Forgotten {
 pub struct Leaving {
     /// The state that the request has asked for.
     pub state: NodeState,
+}
+
+/// A member by the names that operators use for it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamedMember {
+    /// The id.
+    pub node: String,
+    /// The name. Empty if it is unknown.
+    pub name: String,
+    /// Whether the node runs, so that it cannot be replaced.
+    pub is_running: bool,
 }
 
 /// The route that declares another member lost.

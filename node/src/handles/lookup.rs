@@ -32,12 +32,6 @@ impl Members {
         self
     }
 
-    /// Removes a member.
-    pub(crate) fn without(mut self, node: NodeId) -> Self {
-        self.names.remove(&node);
-        self
-    }
-
     /// Returns the only member with this name, short id or id.
     pub(crate) fn find(&self, wanted: &str) -> Result<NodeId, NotFound> {
         let has_id = |node: &NodeId| node.short() == wanted || node.to_string() == wanted;
@@ -106,6 +100,6 @@ mod tests {
         let unknown = members.find("c").unwrap_err().to_string();
         assert!(unknown.contains(&format!("a ({})", node(1).short())), "{unknown}");
         assert!(matches!(members.find(&node(5).short()), Err(NotFound::Departed { .. })));
-        assert!(members.without(node(2)).find("b").is_ok());
+        assert!(members.with_name(node(2), "d").find("b").is_ok());
     }
 }

@@ -10,6 +10,7 @@ use thiserror::Error;
 use super::descriptors::DESCRIPTORS_MIN;
 use super::exposure::ADVICE;
 use crate::auth::OidcError;
+use crate::handles::replacement::ReplaceError;
 use crate::listen::ListenError;
 use crate::tls::TlsError;
 
@@ -75,6 +76,9 @@ pub enum RunError {
         /// The data directory.
         data: PathBuf,
     },
+    /// The node cannot take the place of the one that it should replace.
+    #[error("this node has not joined its mesh: {0}")]
+    Replace(ReplaceError),
     /// The node cannot listen on its HTTP address.
     #[error("cannot listen for HTTP on {address}: {source}; name another address with --http, or stop what uses it")]
     Http {

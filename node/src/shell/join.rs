@@ -15,7 +15,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::probe::{PROBE_TIMEOUT, Probe, probe};
-use crate::handles::{Join, Members, Mesh, Seen};
+use crate::api::members::NamedMember;
+use crate::handles::replacement::find_lost;
+use crate::handles::{Join, Mesh, Seen};
 use crate::jobs::{Failure, Outcome};
 
 /// The job that keeps a [`Join`] up to date.
@@ -70,16 +72,20 @@ impl JoinWatcher {
     async fn replace_lost(&self) {
         let (node, seen) = (self.node, self.seen.borrow().clone());
         let found = self.mesh.ask(move |replica, _| {
-            let has_replaced = replica.members_table().row(node).is_some_and(|row| row.place_key != node);
-            (Members::of(replica, &seen).without(node), has_replaced)
+            let table = replica.members_table();
+            let others = table.rows().filter(|row| row.is_expected() && row.node != node).map(|row| {
+                let is_running = seen.view.peers.get(&row.node).is_some_and(|peer| peer.live);
+                NamedMember::new(row.node, seen.names.get(&row.node), is_running)
+            });
+            (others.collect::<Vec<_>>(), table.row(node).is_some_and(|row| row.place_key != node))
         });
-        let Some((members, has_replaced)) = found.await else { return };
-        match members.find(&self.replace) {
+        // A later node can have the name of the replaced one.
+        let Some((members, false)) = found.await else { return };
+        match find_lost(&self.replace, &members) {
             Ok(lost) => {
-                info!(%lost, "taking over the place of a lost node");
-                self.mesh.tell(Input::Replace(lost)).await;
+                info!(lost = lost.node, "taking over the place of a lost node");
+                self.mesh.tell(Input::Replace(lost.node.parse().expect("it is a printed id"))).await;
             }
-            Err(_) if has_replaced => {}
             Err(error) => {
                 error!(%error, "this node joined, but replaces no other node; correct --replace and restart it")
             }
@@ -223,7 +229,11 @@ impl Diagnosis {
 /// Says what is wrong with a seed that does not answer gossip, and what to do.
 fn explain(probe: &Probe, has_other_secret: bool) -> String {
     match probe {
-        Probe::Mesh if has_other_secret => " has another mesh secret: copy the secret file of a node of the mesh".to_owned(),
+        Probe::Mesh if has_other_secret => {
+            " has another mesh secret: restart that node if it has just invited this one, or copy the secret file of a node of \
+             the mesh"
+                .to_owned()
+        }
         Probe::Mesh => {
             " runs but does not answer: either its mesh secret is another one, or a firewall blocks UDP between the two nodes"
                 .to_owned()
@@ -241,7 +251,7 @@ fn explain(probe: &Probe, has_other_secret: bool) -> String {
 const LOOK_AROUND: Duration = Duration::from_secs(1);
 const MEET_AGAIN: Duration = Duration::from_millis(50);
 /// How long a node looks for its seeds before it answers queries without them.
-const JOIN_WAIT: Duration = Duration::from_secs(10);
+pub(super) const JOIN_WAIT: Duration = Duration::from_secs(10);
 /// Maximum time for the policies to arrive after the search. A guess; they usually arrive together with the members.
 const POLICY_WAIT: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(500);

@@ -15,6 +15,7 @@ use super::descriptors::{self, Descriptors};
 use super::exposure::Exposure;
 use super::network::Network;
 use super::open::open;
+use super::replace;
 use super::server::{self, Port, Serving};
 use crate::app::SharedApp;
 use crate::auth::Oidc;
@@ -83,6 +84,9 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     let sockets = Sockets::bind(&config, descriptors.senders, &jobs).await?;
     let network = Network::start(&config, identity, boot).await?;
     network.gossip.set_contacts(contacts.addresses);
+    if !config.replace.is_empty() && !config.own.seeds.is_empty() && contacts.names.is_empty() {
+        config.replace = replace::resolve(&config, &network.gossip).await.map_err(RunError::Replace)?;
+    }
     network.state_facts(&config, port.address);
     info!(%node, http = %port.address, mesh = %network.address, "node started");
     info!("to search the logs, open {}", port.page_address());
