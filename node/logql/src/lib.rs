@@ -73,6 +73,6 @@ pub use series_labels::SeriesLabels;
 pub use summary::Summary;
 pub use template::{
     Names, OUTPUT_BYTES_MAX, STEPS_MAX, TEMPLATE_BYTES_MAX, TEMPLATE_NESTING_MAX, Template, TemplateError,
-    TemplateFailure, TemplateRow,
+    TemplateFailure, TemplateRow, read_go_time,
 };
 pub use time::parse_timestamp;

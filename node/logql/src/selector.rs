@@ -27,6 +27,19 @@ impl StreamMatcher {
         self.tests.iter().all(|test| test.matches(labels.value(&test.name).unwrap_or_default()))
     }
 
+    /// Returns whether the selector matches, or `None` if that depends on a label for which `value_of` returns `None`.
+    pub fn decide<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<bool> {
+        let mut decision = Some(true);
+        for test in &self.tests {
+            match value_of(&test.name) {
+                Some(value) if !test.matches(value) => return Some(false),
+                Some(_) => {}
+                None => decision = None,
+            }
+        }
+        decision
+    }
+
     /// Returns the names and values of labels that all matching streams have.
     pub fn required(&self) -> Vec<(&str, &str)> {
         let matchers = self.selector.matchers.iter();

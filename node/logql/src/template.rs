@@ -127,5 +127,10 @@ impl Template {
     }
 }
 
+/// Parses a time as Go's `time.ParseInLocation` does. If the layout has no year, the year is 0.
+pub fn read_go_time(layout: &str, text: &str, zone: &jiff::tz::TimeZone) -> Option<jiff::Timestamp> {
+    layout::read(layout, text, &time::Zone::Named(zone.clone())).map(|time| time.at)
+}
+
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,9 @@
 //! Parses times according to a layout. Like Go, ignores the case of names. A space in the layout matches any number of
 //! spaces, and fractions of a second are accepted even if the layout has none.
 
-use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time as Clock};
 use jiff::tz::Offset;
+use jiff::{SignedDuration, Timestamp};
 
 use super::{Element, OffsetForm, next_element};
 use crate::template::time::{MONTHS, Time, WEEKDAYS, Zone};
@@ -94,7 +94,7 @@ impl Parts {
             Element::Fraction(_, digits) => self.take_fraction(text, digits).filter(|_| digits <= 9),
             Element::ShortFraction(..) => match fraction_digits(text) {
                 0 => Some(text),
-                digits => self.take_fraction(text, digits.min(9)),
+                digits => self.take_fraction(text, digits),
             },
         }
     }
@@ -195,9 +195,12 @@ impl Parts {
         if self.zone_name.is_empty() {
             return Some(Time { at: at_in(zone, civil)?, zone: zone.clone() });
         }
+        // As in Go, an abbreviation of the zone applies in any season.
         let at = at_in(zone, civil)?;
-        if zone.offset(at).1 == self.zone_name {
-            return Some(Time { at, zone: zone.clone() });
+        let seasons = [0, -90, 90, -180, 180].map(|days| at.checked_add(SignedDuration::from_hours(24 * days)));
+        let mut offsets = seasons.into_iter().flatten().map(|near| zone.offset(near));
+        if let Some((offset, _)) = offsets.find(|(_, name)| *name == self.zone_name) {
+            return Some(Time { at: offset.to_timestamp(civil).ok()?, zone: zone.clone() });
         }
         // As in Go, an unknown abbreviation is kept and treated as UTC. `GMT+n` additionally sets the offset for
         // display.
