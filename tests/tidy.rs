@@ -260,7 +260,8 @@ const CRATE_USES: &[(&str, &str)] = &[("node/store", "logmesh-blocks"), ("node/c
 const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("api", &[]),
     ("clock", &[]),
-    ("config", &[]),
+    ("stages", &[]),
+    ("config", &["stages"]),
     ("jobs", &[]),
     ("tls", &["config", "jobs"]),
     ("metrics", &["jobs"]),
@@ -284,7 +285,7 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
         "shell",
         &[
             "api", "app", "auth", "clock", "config", "handles", "intake", "jobs", "limits", "listen", "metrics",
-            "query", "tls",
+            "query", "stages", "tls",
         ],
     ),
 ];

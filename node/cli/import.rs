@@ -38,7 +38,7 @@ impl Import {
         io::stdout().write_all(translation.to_toml().as_bytes())?;
         translation.notes.iter().for_each(|note| warn(&format!("not translated: {}", printable(note))));
         let invalid = |error| Failure::NotDone(format!("correct the result by hand: {error}"));
-        translation.settings.check().map(|()| Exit::Done).map_err(invalid)
+        translation.settings.check(logmesh::stages::compile).map(|()| Exit::Done).map_err(invalid)
     }
 }
 

@@ -21,6 +21,7 @@ mod metrics;
 mod query;
 pub mod rules;
 mod shell;
+pub mod stages;
 mod tls;
 
 pub use handles::replacement::{ReplaceError, find_lost};

@@ -7,6 +7,7 @@ mod pattern;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use logmesh_collect::known_value;
 use logmesh_ingest::Limits;
 use logmesh_logql::{StreamMatcher, parse, parse_selector};
 use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
@@ -200,7 +201,10 @@ impl<'a> Filter<'a> {
         let mut pairs: Vec<_> = labels.iter().map(|(name, value)| (name, Cow::from(value))).collect();
         let mut rules = StreamRules::default();
         for (at, (rule, _)) in self.rules.iter().enumerate() {
-            if rule.selector.as_ref().is_some_and(|selector| !selector.matches(labels)) {
+            let decide =
+                |selector: &StreamMatcher| selector.decide(|name| known_value(name, |name| labels.value(name)));
+            // If the match depends on an unknown label, redacting too much is better than leaking or losing a record.
+            if !rule.selector.as_ref().map_or(Some(true), decide).unwrap_or(rule.definition.action == Action::Redact) {
                 continue;
             }
             let redact = |changed, (name, value): &mut (&str, Cow<'_, str>)| {

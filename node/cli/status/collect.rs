@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_collect::{SourceStatus, Status};
+use logmesh_collect::{SourceStatus, Status, UNKNOWN_LABELS};
 
 use super::super::output::{human_bytes, human_count, human_duration, printable, table};
 
@@ -44,7 +44,13 @@ fn row(source: &SourceStatus) -> Vec<String> {
         (source.lost_bytes > 0).then(|| format!("{} lost", human_bytes(source.lost_bytes))),
         (source.truncations > 0)
             .then(|| format!("{} truncations, which can lose lines", human_count(source.truncations))),
-        (source.gaps > 0).then(|| format!("{} replaced during a downtime and not found", human_count(source.gaps))),
+        (source.gaps > 0).then(|| gaps(source)),
+        (source.unlabelled > 0).then(|| {
+            format!("{} with {UNKNOWN_LABELS}, as their container was unknown", human_count(source.unlabelled))
+        }),
+        (source.unread_times > 0).then(|| {
+            format!("{} with an unread or future time; check `format` and `location`", human_count(source.unread_times))
+        }),
     ];
     vec![
         printable(&source.name),
@@ -53,4 +59,13 @@ fn row(source: &SourceStatus) -> Vec<String> {
         source.lag_bytes.map_or(time.clone(), |bytes| format!("{time}, {}", human_bytes(bytes))),
         notes.into_iter().flatten().collect::<Vec<_>>().join("; "),
     ]
+}
+
+fn gaps(source: &SourceStatus) -> String {
+    let gaps = human_count(source.gaps);
+    match (source.files, source.lost_entries) {
+        (Some(_), _) => format!("{gaps} replaced during a downtime and not found"),
+        (None, 0) => format!("gaps: {gaps}, where journald deleted entries that may have been unread"),
+        (None, entries) => format!("gaps: {gaps}, where journald deleted {} unread entries", human_count(entries)),
+    }
 }

@@ -9,7 +9,7 @@ use crate::access::Access;
 use crate::collected::Collected;
 use crate::files::Files;
 use crate::host::{self, Host};
-use crate::journal::Journal;
+use crate::journal::{self, Journal};
 use crate::pods::Pods;
 use crate::settings::{Settings, SettingsError, SourceKind};
 use crate::status::SourceStatus;
@@ -25,11 +25,14 @@ impl Collector {
     pub fn new(settings: &Settings, host: &Host, positions: &BTreeMap<String, Vec<u8>>) -> Result<Self, SettingsError> {
         let mut settings = settings.clone();
         settings.labels.entry("host".to_owned()).or_insert_with(|| host.name.clone());
-        let has_journal = settings.sources.contains(&SourceKind::Journal) && host::has_journal(&settings.root);
-        let jobs = host::jobs(&settings, has_journal && host::has_journalctl())?;
+        let wants_journal = settings.sources.contains(&SourceKind::Journal);
+        let has_journal = wants_journal && host::has_journal(&settings.root);
+        let jobs = host::jobs(&settings, has_journal && host::has_journalctl(), host.compile)?;
         let url = host.kubernetes_url.as_ref().filter(|_| settings.sources.contains(&SourceKind::Kubernetes));
         let pods = url.map(|url| Pods::watch(&settings, url, &host.name));
-        let journal = has_journal.then(|| Journal::new(&settings, positions));
+        // A directory that cannot be listed may contain a journal, which the status must mention.
+        let may_have_journal = has_journal || (wants_journal && journal::denied(&settings.root).is_some());
+        let journal = may_have_journal.then(|| Journal::new(&settings, host.compile, positions)).transpose()?;
         Ok(Self { files: Files::new(&settings, Access::new(&host.data), jobs, pods, positions), journal })
     }
 

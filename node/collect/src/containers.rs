@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::access::Access;
 use crate::collected::{Labels, labels_of};
 use crate::settings::Format;
+use crate::unknown;
 
 /// The content of one line of a file.
 #[derive(Debug)]
@@ -56,6 +57,11 @@ pub(crate) fn docker_labels(access: &Access, log: &Path) -> Option<Labels> {
         ("app", label("com.docker.compose.service")),
         ("compose_project", label("com.docker.compose.project")),
     ]))
+}
+
+/// Returns the mark of a log for which [`docker_labels`] has none. Other files can have Docker's format, too.
+pub(crate) fn docker_mark(log: &str) -> Option<Labels> {
+    log.ends_with("-json.log").then(|| unknown::mark(["app", "compose_project", "container", "image"].map(Into::into)))
 }
 
 fn decode_docker(line: &str) -> Option<Fragment<'_>> {

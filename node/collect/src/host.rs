@@ -6,6 +6,7 @@ use glob::Pattern;
 
 use crate::job::Job;
 use crate::settings::{Format, JobSettings, Settings, SettingsError, SourceKind};
+use crate::stages::Compile;
 
 /// Facts about the node and its host.
 #[derive(Clone, Debug)]
@@ -16,12 +17,20 @@ pub struct Host {
     pub data: Vec<PathBuf>,
     /// The URL of the Kubernetes API server, if the node runs in a pod.
     pub kubernetes_url: Option<String>,
+    /// Compiles the stages of a job.
+    pub compile: Compile,
 }
 
 impl Settings {
     /// Returns the names of all sources besides the jobs.
     pub(crate) fn source_names(&self) -> impl Iterator<Item = &str> {
         self.sources.iter().map(|kind| kind.name()).chain((!self.paths.is_empty()).then_some(FILES))
+    }
+
+    /// Returns the settings of a built-in source.
+    pub(crate) fn of_source(&self, kind: SourceKind) -> JobSettings {
+        let job = self.jobs.iter().find(|job| job.paths.is_empty() && job.name == kind.name());
+        job.cloned().unwrap_or_else(|| JobSettings { name: kind.name().to_owned(), ..JobSettings::default() })
     }
 }
 
@@ -39,15 +48,15 @@ impl SourceKind {
 }
 
 /// Returns all jobs. A file belongs to the first job that matches it.
-pub(crate) fn jobs(settings: &Settings, reads_journal: bool) -> Result<Vec<Job>, SettingsError> {
+pub(crate) fn jobs(settings: &Settings, reads_journal: bool, compile: Compile) -> Result<Vec<Job>, SettingsError> {
     let files = JobSettings { name: FILES.to_owned(), paths: settings.paths.clone(), ..JobSettings::default() };
     let configured = settings.jobs.iter().cloned().chain([files]).map(|job| (job, false));
     // The files of a syslog daemon repeat the journal.
     let kinds = settings.sources.iter().filter(|kind| !(reads_journal && **kind == SourceKind::Syslog));
-    let all = configured.chain(kinds.map(|kind| (built_in(&settings.root, *kind), true)));
+    let all = configured.chain(kinds.map(|kind| (built_in(settings, *kind), true)));
     let parse = |(mut job, is_built_in): (JobSettings, bool)| {
         job.exclude.extend(NOT_TEXT.map(str::to_owned));
-        let job = Job::new(settings, &job).map_err(|why| SettingsError { key: "collect.jobs", why });
+        let job = Job::new(settings, &job, compile).map_err(|why| SettingsError { key: "collect.jobs", why });
         job.map(|mut job| {
             job.is_built_in = is_built_in;
             job
@@ -68,9 +77,9 @@ pub(crate) fn has_journalctl() -> bool {
     std::env::split_paths(&path).any(|directory| directory.join("journalctl").is_file())
 }
 
-fn built_in(root: &Path, kind: SourceKind) -> JobSettings {
+fn built_in(settings: &Settings, kind: SourceKind) -> JobSettings {
+    let (root, job) = (&settings.root, settings.of_source(kind));
     let logs = |names: &[&str]| names.iter().map(|name| below(&root.join("var/log"), name)).collect::<Vec<_>>();
-    let job = JobSettings { name: kind.name().to_owned(), ..JobSettings::default() };
     match kind {
         SourceKind::Journal => job,
         SourceKind::Syslog if root.join("var/log/syslog").exists() => JobSettings { paths: logs(DEBIAN_SYSLOG), ..job },
@@ -80,7 +89,10 @@ fn built_in(root: &Path, kind: SourceKind) -> JobSettings {
             JobSettings { paths, format: Format::Docker, ..job }
         }
         SourceKind::Kubernetes => JobSettings { paths: logs(&["pods/*/*/*.log"]), format: Format::Cri, ..job },
-        SourceKind::Varlogs => JobSettings { paths: logs(&["**/*.log"]), exclude: logs(OTHER_SOURCES), ..job },
+        SourceKind::Varlogs => {
+            let exclude = [logs(OTHER_SOURCES), job.exclude].concat();
+            JobSettings { paths: logs(&["**/*.log"]), exclude, ..job }
+        }
     }
 }
 

@@ -14,7 +14,8 @@ use regex::RegexSet;
 use crate::collected::Labels;
 use crate::extract::Extract;
 use crate::multiline::Multiline;
-use crate::settings::{Format, JobSettings, Settings, SettingsError};
+use crate::settings::{Format, JobSettings, Settings, SettingsError, SourceKind};
+use crate::stages::{Compile, Stages};
 
 /// A job whose settings are valid.
 #[derive(Debug)]
@@ -30,6 +31,7 @@ pub(crate) struct Job {
     pub(crate) multiline_timeout: Duration,
     pub(crate) extract: Extract,
     pub(crate) drop: RegexSet,
+    pub(crate) stages: Stages,
     /// A built-in job is shown only if the host has files for it.
     pub(crate) is_built_in: bool,
     timestamp: Option<TimestampFormat>,
@@ -38,10 +40,7 @@ pub(crate) struct Job {
 
 impl Job {
     /// Parses a job, and adds the settings that apply to all jobs.
-    pub(crate) fn new(all: &Settings, job: &JobSettings) -> Result<Self, String> {
-        if job.name.is_empty() || job.paths.is_empty() {
-            return Err("a job needs a `name` and `paths`".to_owned());
-        }
+    pub(crate) fn new(all: &Settings, job: &JobSettings, compile: Compile) -> Result<Self, String> {
         check_label_names(job.labels.keys().chain(job.labels_from.keys()))?;
         Ok(Self {
             name: job.name.clone(),
@@ -54,6 +53,7 @@ impl Job {
             multiline_timeout: timeout(&job.multiline_timeout)?,
             extract: Extract::new(job)?,
             drop: RegexSet::new(&job.drop).map_err(|error| error.to_string())?,
+            stages: Stages::new(&job.stages, compile)?,
             is_built_in: false,
             timestamp: match job.timestamp.as_str() {
                 "" => Some(TimestampFormat::Common),
@@ -75,8 +75,8 @@ impl Job {
 }
 
 impl Settings {
-    /// Checks all globs, regular expressions and names.
-    pub fn check(&self) -> Result<(), SettingsError> {
+    /// Checks all globs, regular expressions, names and stages.
+    pub fn check(&self, compile: Compile) -> Result<(), SettingsError> {
         let at = |key| move |why| SettingsError { key, why };
         self.paths.iter().try_for_each(|path| components(path).map(drop)).map_err(at("collect.paths"))?;
         self.exclude.iter().try_for_each(|path| exclusion(path).map(drop)).map_err(at("collect.exclude"))?;
@@ -84,14 +84,32 @@ impl Settings {
         check_label_names(self.labels.keys()).map_err(at("collect.labels"))?;
         check_label_names(self.journal_labels.keys()).map_err(at("collect.journal_labels"))?;
         let mut names: BTreeSet<&str> = self.source_names().collect();
+        let mut configured = BTreeSet::new();
         for job in &self.jobs {
             let invalid = |why: String| at("collect.jobs")(format!("job {:?}: {why}", job.name));
-            Job::new(self, job).map_err(invalid)?;
+            self.check_target(job).and_then(|()| Job::new(self, job, compile)).map_err(invalid)?;
+            let names = if job.paths.is_empty() { &mut configured } else { &mut names };
             if !names.insert(&job.name) {
                 return Err(invalid("another job or a source in `collect.sources` has this name".to_owned()));
             }
         }
         Ok(())
+    }
+
+    /// Checks that a job has files or a built-in source, and only settings that apply to it.
+    fn check_target(&self, job: &JobSettings) -> Result<(), String> {
+        let source = self.sources.iter().find(|kind| job.paths.is_empty() && kind.name() == job.name);
+        let JobSettings { name, labels, stages, .. } = job.clone();
+        match source {
+            None if job.name.is_empty() || job.paths.is_empty() => {
+                Err("a job needs a `name` and `paths`, or the name of a source in `collect.sources`".to_owned())
+            }
+            Some(SourceKind::Journal) if *job != (JobSettings { name, labels, stages, ..JobSettings::default() }) => {
+                Err("the journal has only `labels` and `stages`".to_owned())
+            }
+            Some(_) if job.format != Format::default() => Err("a built-in source has its own `format`".to_owned()),
+            Some(_) | None => Ok(()),
+        }
     }
 }
 
@@ -123,7 +141,8 @@ fn timeout(typed: &str) -> Result<Duration, String> {
     duration.ok_or_else(|| format!("multiline_timeout {typed:?} is not a duration such as 500ms or 3s"))
 }
 
-fn check_label_names<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
+/// Returns a message about the first name that a label cannot have.
+pub fn check_label_names<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), String> {
     let is_valid = |name: &str| {
         name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
     };

@@ -2,7 +2,9 @@
 //! some versions of `journalctl --follow` show only the current boot.
 
 mod export;
+mod gaps;
 mod process;
+mod rights;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,13 +14,17 @@ use std::time::{Duration, Instant};
 
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use self::export::Entry;
+use self::gaps::{Gap, gap, is_same_entry};
 use self::process::Journalctl;
+pub(crate) use self::rights::denied;
 use crate::collected::{
     Collected, Labels, OWN_NAME, OwnLimit, POLL_BYTES, POSITION_VERSION, Record, decode_position, labels_of,
 };
-use crate::settings::{Settings, SourceKind, Start};
+use crate::settings::{Settings, SettingsError, SourceKind, Start};
+use crate::stages::{Compile, Stages};
 use crate::status::SourceStatus;
 use crate::times::{Times, between};
 
@@ -27,8 +33,16 @@ pub(crate) struct Journal {
     root: PathBuf,
     start: Start,
     labels: Labels,
+    stages: Stages,
     position: Position,
     process: Option<Journalctl>,
+    /// Whether the process has returned nothing yet. Its first entry is that of the cursor, unless that is deleted.
+    is_at_cursor: bool,
+    /// Whether this is the first reading of the journal. Entries that were deleted before it are no gap.
+    is_in_history: bool,
+    /// The message about a file that may not be read, and the time of that check.
+    denied: Option<String>,
+    checked_at: Timestamp,
     /// Whether a process has reached the end of the journal, so that the next one follows it.
     follows: bool,
     failed_at: Option<Timestamp>,
@@ -48,28 +62,47 @@ struct Position {
 }
 
 impl Journal {
-    pub(crate) fn new(settings: &Settings, positions: &BTreeMap<String, Vec<u8>>) -> Self {
-        Self {
+    pub(crate) fn new(
+        settings: &Settings,
+        compile: Compile,
+        positions: &BTreeMap<String, Vec<u8>>,
+    ) -> Result<Self, SettingsError> {
+        let job = settings.of_source(SourceKind::Journal);
+        Ok(Self {
             root: settings.root.clone(),
             start: settings.start,
-            labels: settings.labels.clone().into_iter().chain(settings.journal_labels.clone()).collect(),
+            labels: settings
+                .labels
+                .clone()
+                .into_iter()
+                .chain(settings.journal_labels.clone())
+                .chain(job.labels)
+                .collect(),
+            stages: Stages::new(&job.stages, compile).map_err(|why| SettingsError { key: "collect.jobs", why })?,
             position: positions
                 .get(KEY)
                 .and_then(|bytes| decode_position(KEY, POSITION_VERSION, bytes))
                 .unwrap_or_default(),
             process: None,
+            is_at_cursor: false,
+            is_in_history: !positions.contains_key(KEY),
+            denied: None,
+            checked_at: Timestamp::MIN,
             follows: false,
             failed_at: None,
             behind_since: None,
             has_more: false,
             own: OwnLimit::new(settings),
             status: SourceStatus { name: SourceKind::Journal.name().to_owned(), ..SourceStatus::default() },
-        }
+        })
     }
 
     /// Adds new entries. Leaves half of the poll to the files.
     pub(crate) fn poll(&mut self, now: Timestamp, collected: &mut Collected) {
         let before = self.position.clone();
+        if between(self.checked_at, now) >= RIGHTS_INTERVAL {
+            (self.denied, self.checked_at) = (denied(&self.root), now);
+        }
         if self.process.is_none() && self.failed_at.is_none_or(|at| between(at, now) >= RETRY_PAUSE) {
             self.start_process(now);
         }
@@ -97,9 +130,10 @@ impl Journal {
     }
 
     pub(crate) fn status(&self, now: Timestamp) -> SourceStatus {
+        let failure = || self.process.as_ref().and_then(Journalctl::warning).or(self.status.problem.clone());
         SourceStatus {
             lag_seconds: self.behind_since.map_or(0, |since| between(since, now).as_secs()),
-            problem: self.process.as_ref().and_then(Journalctl::warning).or(self.status.problem.clone()),
+            problem: self.denied.clone().or_else(failure),
             ..self.status.clone()
         }
     }
@@ -119,7 +153,7 @@ impl Journal {
             arguments.extend(["--follow", "--no-tail"].map(str::to_owned));
         }
         match Journalctl::start(&arguments) {
-            Ok(process) => self.process = Some(process),
+            Ok(process) => (self.process, self.is_at_cursor) = (Some(process), true),
             Err(error) => {
                 let advice = "install it, or remove journal from collect.sources";
                 self.on_failure(now, format!("cannot start journalctl: {error}; {advice}"));
@@ -130,7 +164,7 @@ impl Journal {
     fn on_end(&mut self, now: Timestamp) {
         match self.process.take().map_or(Ok(()), Journalctl::finish) {
             Ok(()) if self.follows => self.on_failure(now, "journalctl has stopped following the journal".to_owned()),
-            Ok(()) => (self.follows, self.status.problem) = (true, None),
+            Ok(()) => (self.follows, self.is_in_history, self.status.problem) = (true, false, None),
             Err(problem) => self.on_failure(now, problem),
         }
     }
@@ -141,10 +175,9 @@ impl Journal {
 
     fn on_entry(&mut self, now: Timestamp, mut entry: Entry, collected: &mut Collected) {
         let Some(cursor) = entry.fields.remove("__CURSOR") else { return };
-        if self.position.cursor.as_ref().is_some_and(|last| is_same_entry(last, &cursor)) {
+        if !self.advance(cursor) {
             return;
         }
-        self.position.cursor = Some(cursor);
         let micros = entry.field("__REALTIME_TIMESTAMP").parse::<i64>().ok();
         let written = micros.map_or(now, |micros| Timestamp::from_nanos(micros.saturating_mul(1000)));
         self.behind_since = Some(written);
@@ -154,24 +187,41 @@ impl Journal {
             return;
         }
         let line = entry.fields.remove("MESSAGE").unwrap_or_default();
-        let time = self.position.times.at(written, line.len());
         let app = entry.fields.get("SYSLOG_IDENTIFIER").map_or(entry.field("_COMM"), String::as_str);
         let mut labels = labels_of([("job", "systemd-journal"), ("unit", unit(&entry)), ("app", app)]);
         labels.extend(self.labels.clone());
-        collected.push(Record {
-            labels: Arc::new(labels),
-            time,
-            line,
-            is_cut: entry.is_cut,
-            metadata: metadata(entry),
-        });
+        let (labels, is_cut, mut time) = (Arc::new(labels), entry.is_cut, Some(written));
+        let mut record = Record { labels, time: written, line, is_cut, metadata: metadata(entry) };
+        if !self.stages.apply(&mut record, &mut time, now, &mut self.status) {
+            self.status.dropped += 1;
+            return;
+        }
+        record.time = self.position.times.at(time.unwrap_or(written), record.line.len());
+        collected.push(record);
     }
-}
 
-/// Compares two cursors. The sequence and the number of an entry can change when journald moves it from `/run` to `/var`.
-fn is_same_entry(one: &str, other: &str) -> bool {
-    let (ones, others) = (one.split(';'), other.split(';'));
-    one == other || (ones.clone().next() != others.clone().next() && ones.skip(2).eq(others.skip(2)))
+    /// Moves the position to an entry, and counts a gap before it. Returns false if the entry was read before.
+    fn advance(&mut self, cursor: String) -> bool {
+        let is_first = std::mem::take(&mut self.is_at_cursor);
+        let last = self.position.cursor.as_deref();
+        if last.is_some_and(|last| is_same_entry(last, &cursor)) {
+            // If journald has moved the entry, the next one continues its new number.
+            self.position.cursor = Some(cursor);
+            return false;
+        }
+        // The numbers of unreadable entries are missing, too.
+        let last = last.filter(|_| !self.is_in_history && self.denied.is_none());
+        if let Some(Gap { entries }) = last.and_then(|last| gap(last, &cursor, is_first)) {
+            self.status.gaps += 1;
+            self.status.lost_entries = self.status.lost_entries.saturating_add(entries);
+            if self.status.gaps.is_power_of_two() {
+                let entries = (entries > 0).then_some(entries);
+                warn!(entries, "gap in the journal; journald has deleted entries that may have been unread");
+            }
+        }
+        self.position.cursor = Some(cursor);
+        true
+    }
 }
 
 /// Returns the unit of an entry. As with `journalctl --unit`, systemd's messages about a unit belong to that unit.
@@ -202,6 +252,8 @@ fn metadata(entry: Entry) -> Labels {
 const KEY: &str = "collect/journal";
 /// Prefixes of the fields that only repeat the time or the position of an entry.
 const OMITTED: [&str; 3] = ["__", "_SOURCE_", "SYSLOG_TIMESTAMP"];
+/// The interval at which the rights to the journal's files are checked.
+const RIGHTS_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a failure of `journalctl`.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long a poll waits for the entry after the one that it has just read.

@@ -14,9 +14,14 @@ use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 use crate::collected::{Labels, labels_of};
 use crate::settings::Settings;
+use crate::unknown;
 
 /// The pods of this host. The watch ends after this is dropped.
-pub(crate) struct Pods(Arc<Mutex<Known>>);
+pub(crate) struct Pods {
+    known: Arc<Mutex<Known>>,
+    /// The mark of a stream whose pod is unknown.
+    mark: Labels,
+}
 
 #[derive(Default)]
 struct Known {
@@ -49,19 +54,25 @@ impl Pods {
         if let Err(error) = std::thread::Builder::new().name("collect-pods".to_owned()).spawn(|| watch.run()) {
             known.lock().problem = Some(format!("cannot watch the pods: {error}"));
         }
-        Self(known)
+        let wanted = settings.pod_labels.iter().map(|name| label_name(name)).filter(|name| name != "app");
+        Self { known, mark: unknown::mark(["app".to_owned()].into_iter().chain(wanted)) }
     }
 
     /// Returns further labels for a stream with `namespace` and `pod`, or `None` if the pod is not known yet.
     pub(crate) fn labels(&self, stream: &Labels) -> Option<Labels> {
         let key = (stream.get("namespace")?.clone(), stream.get("pod")?.clone());
-        let known = self.0.lock();
+        let known = self.known.lock();
         known.current.get(&key).or_else(|| known.previous.get(&key)).cloned()
+    }
+
+    /// Returns the mark of a stream for which [`Pods::labels`] has none.
+    pub(crate) fn mark(&self, stream: &Labels) -> Option<Labels> {
+        stream.contains_key("pod").then(|| self.mark.clone())
     }
 
     /// Returns the reason why the watch does not work.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.0.lock().problem.clone()
+        self.known.lock().problem.clone()
     }
 }
 
@@ -118,8 +129,7 @@ impl Watch {
         let app = APP_LABELS.iter().find_map(|name| pod[name].as_str());
         let mut labels = labels_of([("app", app.unwrap_or_default())]);
         for name in &self.wanted {
-            let label = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-            labels.extend(pod[name].as_str().map(|value| (label, value.to_owned())));
+            labels.extend(pod[name].as_str().map(|value| (label_name(name), value.to_owned())));
         }
         labels
     }
@@ -147,6 +157,11 @@ impl Known {
     fn begin_request(&mut self) {
         *self = Self { previous: std::mem::take(&mut self.current), ..Self::default() };
     }
+}
+
+/// Returns the name that a label of a pod has in its streams.
+fn label_name(name: &str) -> String {
+    name.replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
 /// The labels of a pod that can name its application, in order of preference.

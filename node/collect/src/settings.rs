@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::stages::Stage;
+
 /// The section `[collect]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -49,7 +51,7 @@ pub struct Settings {
 pub struct JobSettings {
     /// The name of the source, and the default of the label `job`.
     pub name: String,
-    /// Globs of the files.
+    /// Globs of the files. A job without them gives its settings to the built-in source of the same name.
     pub paths: Vec<String>,
     /// Globs of files to leave out.
     pub exclude: Vec<String>,
@@ -81,6 +83,8 @@ pub struct JobSettings {
     pub line_from: String,
     /// Regular expressions of lines to drop.
     pub drop: Vec<String>,
+    /// Further steps for each record, in order. They follow those above.
+    pub stages: Vec<Stage>,
 }
 
 /// A built-in source.

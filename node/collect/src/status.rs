@@ -39,7 +39,14 @@ pub struct SourceStatus {
     /// Bytes that were seen in a file and disappeared before they were read.
     pub lost_bytes: u64,
     /// Number of files that were replaced while the node was stopped, and not found again. Their last lines may be lost.
+    /// For the journal, the number of places at which journald has deleted entries that may have been unread.
     pub gaps: u64,
+    /// Number of entries in the gaps of the journal, as far as it is known.
+    pub lost_entries: u64,
+    /// Number of records that were read while the labels of their pod or container were unknown.
+    pub unlabelled: u64,
+    /// Number of records whose timestamp fits no format of their stage `timestamp`, or is in the future.
+    pub unread_times: u64,
     /// The reason why a part of the source cannot be read now.
     pub problem: Option<String>,
 }

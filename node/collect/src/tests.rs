@@ -82,7 +82,8 @@ impl World {
     }
 
     fn collector(&mut self) -> &mut Collector {
-        let host = Host { name: "here".into(), data: vec![self.path("var/../var/log/data")], kubernetes_url: None };
+        let data = vec![self.path("var/../var/log/data")];
+        let host = Host { name: "here".into(), data, kubernetes_url: None, compile: |_| Err("no stages".into()) };
         self.collector.get_or_insert_with(|| Collector::new(&self.settings, &host, &self.positions).unwrap())
     }
 

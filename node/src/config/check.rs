@@ -20,7 +20,7 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     super::oidc::check(&config.own)?;
     check_ranges(config)?;
     check_tenant(&config.collect.tenant).or_else(|why| refuse("collect.tenant", why.to_owned()))?;
-    config.collect.check().map_err(|error| Problem { key: error.key, why: error.why })?;
+    config.collect.check(crate::stages::compile).map_err(|error| Problem { key: error.key, why: error.why })?;
     config.listen.check(&config.own)?;
     check_relations(config)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use logmesh_collect::known_value;
 use logmesh_ingest::Accepted;
 use logmesh_logql::{StreamMatcher, parse_selector};
 use logmesh_protocol::policy::PolicyTable;
@@ -213,6 +214,7 @@ impl Classifier {
     }
 
     /// Returns the class of a record. A selector wins against the whole tenant, and a longer retention against a shorter.
+    /// If labels are unknown, returns the class with the longest retention that the record may have.
     fn class_of(&self, labels: &[u8], metadata: &[u8]) -> Class {
         let labels = LazyCell::new(|| {
             let labels = Labels::from_bytes(labels).expect("this node has encoded the labels");
@@ -220,12 +222,16 @@ impl Classifier {
             moved.retain(|(name, _)| labels.value(name).is_none() && self.moved.iter().any(|moved| moved == name));
             Labels::new(labels.iter().chain(moved).map(|(name, value)| (name.to_owned(), value.to_owned())))
         });
-        let matching = self
-            .assignments()
-            .iter()
-            .filter(|one| one.selector.as_ref().is_none_or(|selector| selector.matches(&labels)));
+        let decide = |selector: &StreamMatcher| selector.decide(|name| known_value(name, |name| labels.value(name)));
+        let mut possible = Vec::new();
+        let matching = self.assignments().iter().filter(|one| {
+            let decision = one.selector.as_ref().map_or(Some(true), decide);
+            possible.extend(decision.is_none().then_some(one.class));
+            decision == Some(true)
+        });
         let best = matching.max_by_key(|one| (one.selector.is_some(), self.kept_for(one.class)));
-        best.map_or(Class::DEFAULT, |one| one.class)
+        let longer = |best, other| if self.kept_for(other) > self.kept_for(best) { other } else { best };
+        possible.into_iter().fold(best.map_or(Class::DEFAULT, |one| one.class), longer)
     }
 
     fn assignments(&self) -> &[Assignment] {

@@ -82,7 +82,7 @@ type Reading = fn(&SourceStatus) -> Option<u64>;
 
 /// The time without activity after which the collector counts as stalled. It normally reports at least once per second.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-const BY_SOURCE: [(&str, MetricType, &str, Reading); 9] = [
+const BY_SOURCE: [(&str, MetricType, &str, Reading); 11] = [
     ("files", Gauge, "Files of a source, including rotated ones", |source| source.files),
     ("lag_bytes", Gauge, "Bytes that are written but not stored yet", |source| source.lag_bytes),
     ("lag_seconds", Gauge, "Time by which a source is behind", |source| Some(source.lag_seconds)),
@@ -90,8 +90,14 @@ const BY_SOURCE: [(&str, MetricType, &str, Reading); 9] = [
     ("records", Counter, "Records that were read", |source| Some(source.records)),
     ("dropped", Counter, "Records dropped by a job or by the limit of the own log", |source| Some(source.dropped)),
     ("truncations", Counter, "Truncations of files, each of which can lose lines", |source| Some(source.truncations)),
-    ("gaps", Counter, "Files that were replaced during a downtime and not found again", |source| Some(source.gaps)),
+    ("gaps", Counter, "Gaps in the journal, and files replaced during a downtime and not found", |source| {
+        Some(source.gaps)
+    }),
     ("lost_bytes", Counter, "Bytes that disappeared before they were read", |source| Some(source.lost_bytes)),
+    ("lost_entries", Counter, "Entries that journald deleted before they were read", |source| {
+        Some(source.lost_entries)
+    }),
+    ("unlabelled", Counter, "Records whose pod or container was unknown", |source| Some(source.unlabelled)),
 ];
 
 #[cfg(test)]

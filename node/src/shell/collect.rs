@@ -18,6 +18,7 @@ use crate::clock::Clock;
 use crate::handles::NodeState;
 use crate::intake::{Delivery, IntakeError, Stored};
 use crate::jobs::{Failure, Outcome};
+use crate::stages;
 
 struct Driver {
     app: Arc<App>,
@@ -60,7 +61,7 @@ impl Driver {
         let own = &app.config.own;
         // The store can be a link to another disk.
         let data = vec![own.data.clone(), own.data.join("store")];
-        let host = Host { name: own.name.clone(), data, kubernetes_url: kubernetes_url() };
+        let host = Host { name: own.name.clone(), data, kubernetes_url: kubernetes_url(), compile: stages::compile };
         let collector = Collector::new(&app.config.collect, &host, &positions).map_err(|error| error.to_string())?;
         Ok(Self { app, runtime: Handle::current(), tasks, ended, collector })
     }

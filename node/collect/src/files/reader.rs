@@ -16,12 +16,13 @@ use super::listing::Kind;
 use super::position::{HEAD_BYTES, Likeness, Position, Stamp};
 use crate::access::Access;
 use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, Record, labels_of};
-use crate::containers::{STREAMS, docker_labels, pod_labels};
+use crate::containers::{STREAMS, docker_labels, docker_mark, pod_labels};
 use crate::job::Job;
 use crate::pods::Pods;
 use crate::settings::Format;
 use crate::status::SourceStatus;
 use crate::times::between;
+use crate::unknown::UNKNOWN_LABELS;
 
 /// An open file.
 pub(super) struct Reader {
@@ -222,21 +223,27 @@ impl Reader {
             let (line, fields) = (&text.text, job.extract.fields(&text.text));
             let earliest = if text.offset >= Some(position.history_bytes) { appended } else { Timestamp::MIN };
             let find = || find_timestamp(timestamps.as_ref()?, job.extract.timestamp(&fields), line, earliest);
-            let written = text.time.or_else(find).filter(|written| *written <= latest);
+            let mut written = text.time.or_else(find);
+            let is_dropped = !job.drop.is_empty() && job.drop.is_match(line);
+            let (labels, bytes) = (labels[text.stream].clone(), line.len());
+            let is_unlabelled = self.lacks_labels && labels.contains_key(UNKNOWN_LABELS);
+            let mut record =
+                Record { labels, time: undated, metadata: Labels::new(), line: text.text, is_cut: text.is_cut };
+            job.extract.apply(fields, &mut record);
+            let is_kept = !is_dropped && job.stages.apply(&mut record, &mut written, context.now, context.status);
+            let (written, bytes) = (written.filter(|written| *written <= latest), bytes.max(record.line.len()));
             self.dated = written.or(self.dated);
-            let time = match written {
-                Some(written) => position.times.at(written, line.len()),
-                None if self.dated >= Some(earliest) => position.times.after(Timestamp::MIN, line.len()),
-                None => position.times.after(undated.max(earliest), line.len()),
+            record.time = match written {
+                Some(written) => position.times.at(written, bytes),
+                None if self.dated >= Some(earliest) => position.times.after(Timestamp::MIN, bytes),
+                None => position.times.after(undated.max(earliest), bytes),
             };
             context.status.records += 1;
-            if (!job.drop.is_empty() && job.drop.is_match(line)) || (self.is_own && !context.own.admits(time)) {
+            if !is_kept || (self.is_own && !context.own.admits(record.time)) {
                 context.status.dropped += 1;
                 continue;
             }
-            let labels = labels[text.stream].clone();
-            let mut record = Record { labels, time, metadata: Labels::new(), line: text.text, is_cut: text.is_cut };
-            job.extract.apply(fields, &mut record);
+            context.status.unlabelled += u64::from(is_unlabelled);
             context.collected.push(record);
         }
     }
@@ -260,6 +267,10 @@ impl Reader {
         if self.lacks_labels && self.labels.is_none() && between(self.opened_at, context.now) < LABELS_WAIT {
             return false;
         }
+        let further = further.or_else(|| match job.format {
+            Format::Plain | Format::Docker => docker_mark(log),
+            Format::Cri => context.pods?.mark(&labels),
+        });
         // A pod must not override its namespace, because tokens can be limited to one.
         let labels: Labels = further.into_iter().flatten().chain(labels).chain(job.labels.clone()).collect();
         let image = labels.get("image").and_then(|image| image.rsplit('/').next()?.split([':', '@']).next());
@@ -286,7 +297,7 @@ const READ_BYTES: usize = 256 << 10;
 const ROTATED_WAIT: Duration = Duration::from_secs(5);
 /// How long a file stays open after its last change if it was moved to a place that no glob matches.
 const MOVED_WAIT: Duration = Duration::from_secs(300);
-/// How long a new file waits for the labels of its container. After that, it is read without them.
+/// How long a new file waits for the labels of its container. After that, it is read with a mark instead.
 const LABELS_WAIT: Duration = Duration::from_secs(5);
 /// A timestamp that is further in the future is ignored. The usual cause is a wrong time zone.
 const FUTURE_MAX: Duration = Duration::from_secs(60);

@@ -48,7 +48,7 @@ impl Journalctl {
     /// Returns the first message of the program, for example about missing permissions.
     pub(super) fn warning(&self) -> Option<String> {
         let warning = self.warning.get()?.trim_end_matches('.');
-        let is_denied = warning.contains("permissions") || warning.contains("not seeing messages");
+        let is_denied = warning.contains("permissions");
         let advice = if is_denied { "; add the node's user to the group systemd-journal" } else { "" };
         Some(format!("journalctl: {warning}{advice}"))
     }

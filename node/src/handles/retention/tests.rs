@@ -65,6 +65,23 @@ fn selectors_match_labels_that_a_limit_has_moved() {
 }
 
 #[test]
+fn a_stream_with_unknown_labels_gets_the_longest_retention_that_it_may_have() {
+    let table = PolicyTable::from_iter([
+        ("retention/class/short", "1 7200/ 7200/"),
+        ("retention/class/long", "2 360000/ 360000/"),
+        (r#"retention/assigned/shop/{app="audit", namespace="bank"}"#, "2"),
+        (r#"retention/assigned/shop/{app!="web"}"#, "1"),
+    ]);
+    let classifier = Arc::new(Retention::of(Arc::new(table))).classifier("shop", Duration::from_hours(10));
+    for (namespace, unknown, class) in [("bank", "team,app", 2), ("other", "app", 0), ("bank", "team", 1)] {
+        let (now, stream) = (Window(NOW).start(), json!({ "namespace": namespace, "unknown_labels": unknown }));
+        let body = json!({ "streams": [{ "stream": stream, "values": [[now.to_string(), ""]] }] });
+        let mut accepted = loki_push::decode_json(body.to_string().as_bytes(), &Limits::default(), now).unwrap();
+        assert!(classifier.divide(&mut accepted, now).into_keys().eq([(Class(class), Window(NOW))]), "{stream}");
+    }
+}
+
+#[test]
 fn only_queries_that_may_lack_evicted_records_get_a_warning() {
     for (tenant, hours_ago, count) in [("shop", 51, 1), ("shop", 50, 0), ("other", 51, 0)] {
         let range = TimeRange { start: Window(NOW - hours_ago).start(), end: Timestamp::MAX };
