@@ -1,8 +1,11 @@
 //! `logmesh run --collect` with real writers. The tests print their tables with `--nocapture`.
 
 mod host;
+mod journal;
 mod kubernetes;
 mod load;
+mod pods;
+mod promtail;
 mod writers;
 
 use std::thread;
@@ -63,7 +66,7 @@ fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
     host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));
     let (status, settings, notes) = run_logmesh(&["import", &host.path("promtail.yaml")]);
     assert!(status.success(), "{notes}");
-    let expected = ["shop: stage 7 (template)", "journal: journal.max_age", "journal: the relabel rule drop"];
+    let expected = ["shop: stage 9 (metrics)", "journal: journal.max_age", "journal: the relabel rule labelmap"];
     assert!(notes.lines().count() == 3 && expected.iter().all(|note| notes.contains(note)), "{notes}");
     host.append("logmesh.toml", &settings);
     host.append("shop/a.log", "31/01/2001 10:00:00,123 INFO ann too old\n");
@@ -76,7 +79,7 @@ fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
 
     assert!(node.terminate().success());
     let now = jiff::Timestamp::now().strftime("%d/%m/%Y %H:%M:%S,000");
-    host.append("shop/a.log", &format!("{now} INFO bob GET /health\n{now} WARN bob slow\n  at pay\n"));
+    host.append("shop/a.log", &format!("{now} INFO bob GET /health\n{now} WARN bob \x1b[1mslow\n  at pay\n"));
     node.restart();
     wait_count(&node, r#"{job="shop", site="north", level="WARN"} |= "slow\n  at pay" | user="bob""#, 1);
     assert_eq!(count(&node.client(), r#"{job="shop"}"#), 1);
@@ -111,9 +114,9 @@ fn an_import_reads_merges_and_the_expressions_of_go_and_names_each_difference() 
     host.append("promtail.yaml", include_str!("collect/differences.yaml"));
     let (status, settings, notes) = run_logmesh(&["import", &host.path("promtail.yaml")]);
     assert!(status.success(), "{notes}");
-    let expected = ["stage 1 (drop)", "max_lines", "the label unit"];
+    let expected = ["stage 1 (drop)", "max_lines", "__meta_docker_network_ip"];
     assert!(notes.lines().count() == 3 && expected.iter().all(|note| notes.contains(note)), "{notes}");
-    for part in [r#"{ env = "prod", job = "b" }"#, r#"timestamp = "none""#, r"\{(?P<x>.*)}"] {
+    for part in [r#"{ env = "prod", job = "b" }"#, r#"timestamp = "none""#, r"(?:^\{)"] {
         assert!(settings.contains(part), "{part}: {settings}");
     }
 }

@@ -17,3 +17,4 @@ scrape_configs:
     docker_sd_configs: []
     relabel_configs:
       - { source_labels: [__meta_docker_container_name], target_label: container, regex: "/(.*)" }
+      - { source_labels: [__meta_docker_network_ip], target_label: ip }

@@ -16,8 +16,14 @@ scrape_configs:
       - labels: { level: }
       - structured_metadata: { user: }
       - timestamp: { source: time, format: "02/01/2006 15:04:05,000", location: UTC }
-      - drop: { expression: /health }
+      - match:
+          selector: '{level=~"INFO|WARN"}'
+          stages:
+            - drop: { expression: /health }
+            - decolorize:
       - template: { source: level, template: "{{ ToLower .Value }}" }
+      - static_labels: { team: "a,b" }
+      - metrics: { lines: { type: Counter, config: { match_all: true, action: inc } } }
   - job_name: journal
     journal:
       max_age: 12h
@@ -25,3 +31,4 @@ scrape_configs:
     relabel_configs:
       - { source_labels: [__journal__systemd_unit], target_label: unit }
       - { source_labels: [__journal__comm], regex: cron, action: drop }
+      - { regex: __journal_(.*), action: labelmap }

@@ -38,7 +38,8 @@ pub(crate) fn journal(host: &Host) -> Writer<'_> {
     })
 }
 
-fn journald(host: &Host, mounts: &str) -> Process {
+/// Starts systemd-journald in namespaces of its own, after running `mounts` there.
+pub(super) fn journald(host: &Host, mounts: &str) -> Process {
     host.run("mkdir -p run/log var/log; rm -rf run/systemd");
     let mounts = format!("{mounts} for path in run var/log etc; do mount -n --bind $path /$path; done");
     let journald = host.spawn(&format!("unshare --mount --net sh -ec '{mounts}; exec /lib/systemd/systemd-journald'"));

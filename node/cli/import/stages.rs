@@ -1,135 +1,122 @@
-//! Translates Promtail's pipeline stages. A job has a fixed order of steps, so some sequences of stages have no equivalent.
+//! Reads one stage of Promtail into the stage of the same name.
 
-use std::collections::BTreeMap;
-
-use logmesh_collect::{Format, JobSettings};
-use logmesh_logql::translate_regex;
+use logmesh::stages::check;
+use logmesh_collect::Stage;
+use serde_json::{Map, Value, json};
 use yaml_rust2::Yaml;
 
-use super::{entries, items, pairs, scalar};
+use super::notes::Notes;
+use super::yaml::{entries, is_set, is_true, items, scalar};
 
-/// Applies the stages to `job`, which is `None` for a built-in source. Returns a note for each stage that is left out.
-pub(super) fn translate(stages: &Yaml, mut job: Option<&mut JobSettings>) -> Vec<String> {
-    let mut notes = Vec::new();
-    let multiline_at = items(stages).flat_map(entries).position(|(name, _)| name == "multiline");
-    for (at, (name, stage)) in items(stages).flat_map(entries).enumerate() {
-        let outcome = match (name, job.as_deref_mut()) {
-            ("drop", Some(_)) if Some(at) < multiline_at => {
-                Err("a job joins lines first, so `drop` would discard whole records".to_owned())
-            }
-            (_, Some(job)) => apply(job, name, stage),
-            ("docker" | "cri", None) => Ok(()),
-            ("multiline", None) => Err("collect.multiline joins lines in all files and containers".to_owned()),
-            (_, None) => Err("only jobs with paths have stages".to_owned()),
-        };
-        notes.extend(outcome.err().map(|why| format!("stage {} ({name}); {why}", at + 1)));
-    }
-    notes
-}
-
-fn apply(job: &mut JobSettings, name: &str, stage: &Yaml) -> Result<(), String> {
-    let text = |key: &str| scalar(&stage[key]).unwrap_or_default();
-    let regex = |key: &str| translate_regex(&text(key)).map_err(|error| error.to_string());
-    match name {
-        "docker" => job.format = Format::Docker,
-        "cri" => job.format = Format::Cri,
-        "static_labels" => job.labels.extend(pairs(stage)),
-        "labeldrop" => items(stage).filter_map(scalar).for_each(|label| drop_label(job, label)),
-        "multiline" | "regex" | "json" | "drop" if !job.line_from.is_empty() || !text("source").is_empty() => {
-            return Err("it can read only the original line".to_owned());
+/// Returns a valid stage, without the nested stages of a `match`. Notes the parts that it lacks under `what`.
+pub(super) fn read(name: &str, body: &Yaml, what: &str, notes: &mut Notes) -> Result<Stage, String> {
+    let settings = match name {
+        "labels" | "structured_metadata" | "static_labels" => json!(notes.labels(what, body)),
+        "labeldrop" | "labelallow" => strings(body),
+        _ => {
+            let keys = KEYS.iter().find(|(other, _)| *other == name).ok_or_else(|| advice(name))?.1;
+            read_keys(name, keys, body, what, notes)?
         }
-        "multiline" => {
-            (job.multiline, job.multiline_timeout) = (format!("(?:{})", regex("firstline")?), text("max_wait_time"));
-            if !text("max_lines").is_empty() {
-                return Err("only max_lines is left out, because records are limited by their size".to_owned());
-            }
-        }
-        "regex" if job.regex.is_empty() => job.regex = regex("expression")?,
-        "regex" => return Err("a job has only one regular expression".to_owned()),
-        "json" => return add_json(job, &stage["expressions"]),
-        "labels" => return use_fields(job, stage, |job| &mut job.labels_from),
-        "structured_metadata" => return use_fields(job, stage, |job| &mut job.metadata_from),
-        "output" => job.line_from = defined(job, text("source"))?,
-        "timestamp" => {
-            (job.timezone, job.timestamp) = (text("location"), timestamp_format(&text("format")));
-            job.timestamp_from = defined(job, text("source"))?;
-        }
-        "drop" if text("expression").is_empty() || !(text("older_than") + &text("longer_than")).is_empty() => {
-            return Err("lines can be dropped only by an expression".to_owned());
-        }
-        "drop" => job.drop.push(regex("expression")?),
-        "replace" => return Err("if it hides secrets, add a rule with `logmesh rules` before you collect".to_owned()),
-        "logfmt" => return Err("use `| logfmt` in queries".to_owned()),
-        "limit" => return Err("limit the rate of the tenant instead".to_owned()),
-        "tenant" => return Err("all records belong to collect.tenant".to_owned()),
-        _ => return Err("Logmesh has no such stage".to_owned()),
-    }
-    Ok(())
-}
-
-fn drop_label(job: &mut JobSettings, label: String) {
-    job.labels_from.remove(&label);
-    job.labels.insert(label, String::new());
-}
-
-fn add_json(job: &mut JobSettings, expressions: &Yaml) -> Result<(), String> {
-    let is_path = |path: &str| path.chars().all(|c| c.is_alphanumeric() || "._-@\"".contains(c));
-    let (paths, others): (Vec<_>, Vec<_>) = named(expressions).partition(|(_, path)| is_path(path));
-    job.json.extend(paths.into_iter().map(|(name, path)| (name, path.replace('"', ""))));
-    refuse_any(&others, "these are not paths such as a.b")
-}
-
-fn use_fields(
-    job: &mut JobSettings,
-    stage: &Yaml,
-    uses: fn(&mut JobSettings) -> &mut BTreeMap<String, String>,
-) -> Result<(), String> {
-    let (known, others): (Vec<_>, Vec<_>) = named(stage).partition(|(_, field)| defined(job, field.clone()).is_ok());
-    uses(job).extend(known);
-    refuse_any(&others, UNDEFINED)
-}
-
-fn refuse_any(pairs: &[(String, String)], why: &str) -> Result<(), String> {
-    let values: Vec<&str> = pairs.iter().map(|(_, value)| value.as_str()).collect();
-    if values.is_empty() { Ok(()) } else { Err(format!("{why}: {}", values.join(", "))) }
-}
-
-/// Returns the pairs of a map in which an empty value stands for its key.
-fn named(map: &Yaml) -> impl Iterator<Item = (String, String)> {
-    pairs(map).into_iter().map(|(name, value)| (name.clone(), if value.is_empty() { name } else { value }))
-}
-
-fn defined(job: &JobSettings, field: String) -> Result<String, String> {
-    let is_defined = job.json.contains_key(&field) || job.regex.contains(&format!("<{field}>"));
-    if is_defined { Ok(field) } else { Err(format!("{UNDEFINED}: {field}")) }
-}
-
-/// Translates a layout of Go's package `time`, or its name. Returns nothing for layouts that are recognised anyway.
-fn timestamp_format(layout: &str) -> String {
-    let mut rest = match layout {
-        "Unix" | "UnixMs" | "UnixUs" | "UnixNs" => return "epoch".to_owned(),
-        _ if !layout.contains("04") || layout.starts_with("2006-01-02") => return String::new(),
-        _ => layout,
     };
-    let mut pattern = String::new();
-    while let Some(first) = rest.get(..rest.ceil_char_boundary(1)).filter(|first| !first.is_empty()) {
-        let (element, directive) =
-            GO_LAYOUT.iter().copied().find(|(go, _)| rest.starts_with(go)).unwrap_or((first, first));
-        pattern.push_str(directive);
-        rest = &rest[element.len()..];
-        if directive.ends_with('f') {
-            rest = rest.trim_start_matches(['0', '9']);
-        }
-    }
-    pattern
+    let mut stage = serde_json::from_value(json!({ name: settings })).map_err(|error| error.to_string())?;
+    remove_invalid_parts(&mut stage, what, notes);
+    check(&stage).map(|()| stage)
 }
 
-const UNDEFINED: &str = "no translated stage extracts these fields";
-/// The elements of Go's layouts as `strftime` writes them, longer ones first. Abbreviated zones are ambiguous and ignored.
-#[rustfmt::skip]
-const GO_LAYOUT: &[(&str, &str)] = &[
-    ("2006", "%Y"), ("January", "%B"), ("Jan", "%b"), ("Monday", "%A"), ("Mon", "%a"), (" MST", ""), ("PM", "%p"),
-    ("-07:00", "%:z"), ("Z07:00", "%:z"), ("-0700", "%z"), ("Z0700", "%z"), (".00", "%.f"), (".99", "%.f"), (",00", ",%f"),
-    ("01", "%m"), ("02", "%d"), ("_2", "%e"), ("15", "%H"), ("03", "%I"), ("04", "%M"), ("05", "%S"), ("06", "%y"),
-    ("1", "%m"), ("2", "%d"), ("3", "%I"),
+fn read_keys(name: &str, keys: &[&str], body: &Yaml, what: &str, notes: &mut Notes) -> Result<Value, String> {
+    let mut settings = Map::new();
+    for (key, value) in entries(body) {
+        let value = match key {
+            "stages" if name == "match" => continue,
+            "pipeline_name" | "drop_counter_reason" => {
+                notes.unneeded(key);
+                continue;
+            }
+            _ if !keys.contains(&key) => {
+                notes.unknown(&format!("{key} in {what}"));
+                continue;
+            }
+            _ if !is_set(value) => continue,
+            "source" | "location" | "action" | "action_on_failure" if scalar(value) == Some("") => continue,
+            "expressions" | "mapping" => json!(notes.labels(what, value)),
+            "drop_malformed" => is_true(value).into(),
+            "fallback_formats" => strings(value),
+            "source" if name == "drop" => strings(value),
+            "longer_than" => scalar(value).and_then(bytes).ok_or("longer_than is not a size such as 8kb")?.into(),
+            _ => scalar(value).ok_or_else(|| format!("{key} is not text; put it in quotes"))?.into(),
+        };
+        settings.insert(key.to_owned(), value);
+    }
+    Ok(settings.into())
+}
+
+/// Removes the parts of a stage that can be left out by themselves.
+fn remove_invalid_parts(stage: &mut Stage, what: &str, notes: &mut Notes) {
+    if let Stage::Json(json) = stage {
+        let mut single = json.clone();
+        json.expressions.retain(|name, path| {
+            single.expressions = [(name.clone(), path.clone())].into();
+            let outcome = check(&Stage::Json(single.clone()));
+            outcome.map_err(|why| notes.left_out(&format!("the field {name} of {what}"), &why)).is_ok()
+        });
+    } else if let Stage::Timestamp(timestamp) = stage {
+        let mut formats =
+            [vec![timestamp.format.clone()], timestamp.fallback_formats.take().unwrap_or_default()].concat();
+        let mut check_format = |format: &String| {
+            timestamp.format.clone_from(format);
+            check(&Stage::Timestamp(timestamp.clone()))
+        };
+        if formats.iter().any(|format| check_format(format).is_ok()) {
+            let what = format!("a format of {what}");
+            formats.retain(|format| check_format(format).map_err(|why| notes.left_out(&what, &why)).is_ok());
+        }
+        timestamp.format = formats.remove(0);
+        timestamp.fallback_formats = Some(formats).filter(|formats| !formats.is_empty());
+    } else if let Stage::Replace(replace) = stage
+        && let Err(why) = check(&Stage::Replace(replace.clone()))
+    {
+        // The groups may be secrets, so they must go even if the template cannot be used.
+        REDACTED.clone_into(&mut replace.replace);
+        if check(stage).is_ok() {
+            notes.changed(what, &format!("it writes {REDACTED}, because of {why}"));
+        }
+    }
+}
+
+fn strings(list: &Yaml) -> Value {
+    items(list).filter_map(scalar).collect()
+}
+
+/// Reads a size such as `8kb`. Promtail's units are powers of 1024.
+fn bytes(typed: &str) -> Option<u64> {
+    let typed = typed.trim().to_lowercase();
+    let (number, unit) = typed.split_at(typed.find(|c: char| !c.is_ascii_digit()).unwrap_or(typed.len()));
+    let power = ["", "k", "m", "g"].iter().position(|name| *name == unit.trim().trim_end_matches(['b', 'i']))?;
+    number.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
+}
+
+fn advice(name: &str) -> &'static str {
+    match name {
+        "metrics" => "use a metric query instead",
+        "limit" => "limit the rate of the tenant with `logmesh limits` instead",
+        "sampling" => "all records are kept",
+        "tenant" => "all records belong to collect.tenant",
+        "pack" => "its labels stay labels; move them with structured_metadata instead",
+        _ => "Logmesh has no such stage",
+    }
+}
+
+/// The stages whose settings are maps with fixed keys.
+const KEYS: &[(&str, &[&str])] = &[
+    ("regex", &["expression", "source"]),
+    ("json", &["expressions", "source", "drop_malformed"]),
+    ("logfmt", &["mapping", "source"]),
+    ("replace", &["expression", "replace", "source"]),
+    ("template", &["source", "template"]),
+    ("decolorize", &[]),
+    ("timestamp", &["source", "format", "fallback_formats", "location", "action_on_failure"]),
+    ("output", &["source"]),
+    ("drop", &["source", "separator", "expression", "value", "older_than", "longer_than"]),
+    ("match", &["selector", "action"]),
 ];
+const REDACTED: &str = "[redacted]";
