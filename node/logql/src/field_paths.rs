@@ -19,7 +19,8 @@ pub fn json_field_paths(line: &str, found: &mut dyn FnMut(&str, &[&str])) {
 /// is safe.
 enum Node {
     Scalar,
-    Array,
+    /// An array or `null`, which give no label.
+    Skipped,
     Object(Vec<(String, Node)>),
 }
 
@@ -38,7 +39,7 @@ fn walk<'n>(
         path.push(key);
         match value {
             Node::Scalar => found(name, path),
-            Node::Array => {}
+            Node::Skipped => {}
             Node::Object(fields) => walk(fields, name, path, found),
         }
         path.pop();
@@ -71,7 +72,7 @@ impl<'de> Visitor<'de> for Reader {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Node, A::Error> {
         while seq.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(Node::Array)
+        Ok(Node::Skipped)
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<Node, E> {
@@ -95,7 +96,7 @@ impl<'de> Visitor<'de> for Reader {
     }
 
     fn visit_unit<E>(self) -> Result<Node, E> {
-        Ok(Node::Scalar)
+        Ok(Node::Skipped)
     }
 }
 
@@ -118,7 +119,7 @@ mod tests {
     #[test]
     fn fields_are_reported_with_their_paths() {
         check(
-            r#"{"z":1,"nested":{"method":"GET","deep-er":{"url":null}},"list":[{"a":1}],"9":true,"a.b":-1.5,"":"x","\u0061":0}"#,
+            r#"{"z":1,"nested":{"method":"GET","deep-er":{"url":"/","none":null}},"list":[{"a":1}],"9":true,"a.b":-1.5,"":"x","\u0061":0}"#,
             &[
                 ("z", &["z"]),
                 ("nested_method", &["nested", "method"]),

@@ -102,6 +102,16 @@ impl Pipeline {
         Self { interrupt, ..self }
     }
 
+    /// Makes label filters with `ip()` test lines with an error like all others, instead of keeping them.
+    pub(crate) fn testing_all_addresses(mut self) -> Self {
+        for step in &mut self.steps {
+            if let Step::Filter(filter) = step {
+                filter.test_all_addresses();
+            }
+        }
+        self
+    }
+
     /// Returns whether any stage runs line by line.
     pub(crate) fn has_steps(&self) -> bool {
         !self.steps.is_empty()

@@ -11,6 +11,9 @@ use crate::runner::rows_within;
 use crate::selector::StreamMatcher;
 
 /// A compiled log expression for one thread.
+///
+/// Unlike in a query, a line does not pass `ip()` just because it has an error. Otherwise, a request to delete the lines
+/// of one address would also delete all lines that its parser cannot read.
 #[derive(Debug)]
 pub struct Predicate {
     matcher: StreamMatcher,
@@ -25,7 +28,7 @@ impl Predicate {
     pub fn new(log: &LogExpr) -> Result<Self, PlanError> {
         Ok(Self {
             matcher: StreamMatcher::new(&log.selector)?,
-            filters: Pipeline::new(&log.stages, &Output::FilterOnly)?,
+            filters: Pipeline::new(&log.stages, &Output::FilterOnly)?.testing_all_addresses(),
             reads_lines: log.stages.iter().any(Stage::reads_line),
             metadata: Pairs::default(),
             fields: Fields::default(),
@@ -109,5 +112,11 @@ mod tests {
         check("{app=\"web\"} | logfmt | a=`2`", &[1]);
         check("{app=\"web\"} | user=`x`", &[0, 2]);
         check("{app=\"web\"} | user=`x` != \"a\"", &[2]);
+    }
+
+    #[test]
+    fn an_error_does_not_match_an_address() {
+        check("{app=\"web\"} | json | a=ip(`10.0.0.1`)", &[]);
+        check("{app=\"web\"} | json | user=`y` or a=ip(`10.0.0.1`)", &[1]);
     }
 }

@@ -50,7 +50,7 @@ function flatten(value: Record<string, unknown>, prefix: string, into: Labels): 
     const name = prefix + labelName(key);
     if (inner && typeof inner === "object") {
       if (!Array.isArray(inner)) flatten(inner as Record<string, unknown>, `${name}_`, into);
-    } else into[name] ??= inner === null ? "" : String(inner);
+    } else if (inner !== null) into[name] ??= String(inner);
   }
 }
 

@@ -18,8 +18,9 @@ pub(crate) enum Filter {
     Text(TextTest),
     /// Compares the value as a quantity. A line without the label never passes.
     Compare { name: String, op: CompareOp, value: Quantity },
-    /// Searches the value for an address in the range. A line without the label never passes.
-    Ip { name: String, negative: bool, range: IpRange },
+    /// Searches the value for an address in the range. A line without the label does not pass. With `keeps_errors`, every
+    /// line that has an error passes.
+    Ip { name: String, negative: bool, range: IpRange, keeps_errors: bool },
     /// Both filters must match. The second is skipped if the first does not match.
     And(Box<Filter>, Box<Filter>),
     /// At least one filter must match. The second is skipped if the first matches.
@@ -32,9 +33,12 @@ impl Filter {
         Ok(match filter {
             LabelFilter::Text(matcher) => Filter::Text(TextTest::new(matcher)?),
             LabelFilter::Compare { name, op, value } => Filter::Compare { name: name.clone(), op: *op, value: *value },
-            LabelFilter::Ip { name, negative, pattern } => {
-                Filter::Ip { name: name.clone(), negative: *negative, range: IpRange::new(pattern)? }
-            }
+            LabelFilter::Ip { name, negative, pattern } => Filter::Ip {
+                name: name.clone(),
+                negative: *negative,
+                range: IpRange::new(pattern)?,
+                keeps_errors: true,
+            },
             LabelFilter::And(left, right) => {
                 let (left, right) = both(left, right)?;
                 Filter::And(left, right)
@@ -46,13 +50,26 @@ impl Filter {
         })
     }
 
+    /// Makes `ip()` test lines with an error like all others.
+    pub(super) fn test_all_addresses(&mut self) {
+        match self {
+            Filter::Ip { keeps_errors, .. } => *keeps_errors = false,
+            Filter::And(left, right) | Filter::Or(left, right) => {
+                left.test_all_addresses();
+                right.test_all_addresses();
+            }
+            Filter::Text(_) | Filter::Compare { .. } => {}
+        }
+    }
+
     /// Returns whether the line passes. Sets the error of the line if the value of a label cannot be converted.
     pub(crate) fn passes(&self, row: &mut RowLabels<'_>) -> bool {
         match self {
             Filter::Text(test) => test.matches(row.value(&test.name).unwrap_or_default()),
             Filter::And(left, right) => left.passes(row) && right.passes(row),
             Filter::Or(left, right) => left.passes(row) || right.passes(row),
-            Filter::Ip { name, negative, range } => {
+            Filter::Ip { keeps_errors: true, .. } if row.fields.error().is_some() => true,
+            Filter::Ip { name, negative, range, .. } => {
                 row.own_value(name).is_some_and(|value| range.is_in(value.as_bytes()) != *negative)
             }
             Filter::Compare { name, op, value } => {

@@ -1,5 +1,5 @@
 //! The parser of the `json` stage. It reads a line in a single pass, without building a tree, and offers each scalar
-//! with its flattened name to a [`FieldSink`]. Arrays are skipped, as in Loki.
+//! with its flattened name to a [`FieldSink`]. Arrays and `null` are skipped, as in Loki.
 //!
 //! The parser always checks the whole object. If it stopped after the last needed field, the same line could have an
 //! error in one query and none in another. Text after the object is ignored.
@@ -220,9 +220,9 @@ impl<S: FieldSink> Scan<'_, '_, S> {
             }
             Some(b'{') => self.object(offered),
             Some(b'[') => self.array(),
-            Some(b't') => self.word("true", offered, "true"),
-            Some(b'f') => self.word("false", offered, "false"),
-            Some(b'n') => self.word("null", offered, ""),
+            Some(b't') => self.word("true", offered),
+            Some(b'f') => self.word("false", offered),
+            Some(b'n') => self.word("null", false),
             Some(b'-' | b'0'..=b'9') => {
                 let start = self.at;
                 self.number()?;
@@ -232,13 +232,13 @@ impl<S: FieldSink> Scan<'_, '_, S> {
         }
     }
 
-    fn word(&mut self, word: &str, offered: bool, value: &str) -> Result<(), JsonError> {
+    fn word(&mut self, word: &str, offered: bool) -> Result<(), JsonError> {
         if !self.line[self.at..].starts_with(word.as_bytes()) {
             return Err(JsonError::Value);
         }
         self.at += word.len();
         if offered && self.sink.wants(&self.scratch.name)? {
-            self.sink.take(&self.scratch.name, value);
+            self.sink.take(&self.scratch.name, word);
         }
         Ok(())
     }
@@ -310,7 +310,7 @@ impl<S: FieldSink> Scan<'_, '_, S> {
     fn is_worth_a_name(&mut self, key: Key, prefix: usize) -> Result<bool, JsonError> {
         match self.peek() {
             Some(b'{') => return Ok(true),
-            Some(b'[') => return Ok(false),
+            Some(b'[' | b'n') => return Ok(false),
             Some(_) | None => {}
         }
         let Some(len) = key.name_len else { return Ok(true) };
@@ -420,11 +420,10 @@ mod tests {
     /// unique.
     fn flatten(prefix: &str, value: &Value, into: &mut BTreeMap<String, String>) {
         let text = match value {
-            Value::Null => String::new(),
             Value::Bool(flag) => flag.to_string(),
             Value::Number(number) => number.to_string(),
             Value::String(text) => text.clone(),
-            Value::Array(_) => return,
+            Value::Null | Value::Array(_) => return,
             Value::Object(fields) => {
                 for (key, value) in fields {
                     let name = if prefix.is_empty() { key.clone() } else { format!("{prefix}_{key}") };

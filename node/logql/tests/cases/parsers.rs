@@ -46,7 +46,7 @@ fn json_decodes_escapes_and_omits_empty_values() {
         {a="1"} 1 {"s":"q\" b\\ s\/ \t \u0041 \u00e9 \ud83d\ude00 \ud83d","empty":"","none":null}
     "#;
     let query = |filter: &str| format!("{{a=\"1\"}} | json | {filter}");
-    let found = "{a=1,empty=,none=,s=q\" b\\ s/ \t A é 😀 \u{FFFD}} 1 {\"s\":\"q\\\" b\\\\ s\\/ \\t \\u0041 \\u00e9 \\ud83d\\ude00 \\ud83d\",\"empty\":\"\",\"none\":null}";
+    let found = "{a=1,empty=,s=q\" b\\ s/ \t A é 😀 \u{FFFD}} 1 {\"s\":\"q\\\" b\\\\ s\\/ \\t \\u0041 \\u00e9 \\ud83d\\ude00 \\ud83d\",\"empty\":\"\",\"none\":null}";
     check(
         records,
         &[

@@ -107,3 +107,62 @@ fn comparisons_drop_lines_together_with_their_errors() {
         assert!(answer(query, "at 10", &read_records(records)).is_err(), "{query}");
     }
 }
+
+#[test]
+fn null_gives_no_label_unless_an_expression_names_it() {
+    let many: String = (0..600).map(|at| format!(r#""n{at}":null,"#)).collect();
+    for (line, stages, labels) in [
+        (r#"{"a":null}"#, "| json", ""),
+        (r#"{ "a" : null , "b" : 1 }"#, "| json", "b=1,"),
+        (r#"{"a":{"b":null,"c":{"d":null}}}"#, "| json", ""),
+        (r#"{"a":"null","b":"","c":false}"#, "| json", "a=null,b=,c=false,"),
+        (r#"{"a":null,"a":1}"#, "| json", "a=1,"),
+        (r#"{"a":1,"a":null}"#, "| json", "a=1,"),
+        (r#"{"a":{"b":null},"a_b":2}"#, "| json", "a_b=2,"),
+        (r#"{"\u0061":null,"x":null}"#, "| json", ""),
+        (r#"{"a":null}"#, r#"| json | a="""#, ""),
+        (r#"{"a":null}"#, "| json | label_format b=a", ""),
+        (r#"{"a":null}"#, "| json a", "a=,"),
+        (r#"{"a":{"b":null}}"#, r#"| json c="a.b""#, "c=,"),
+        (r#"[a="sent"] {"a":null}"#, "| json", "a=sent,"),
+        ("a=null", "| logfmt", "a=null,"),
+        (&format!(r#"{{{many}"a":1}}"#), "| json", "a=1,"),
+    ] {
+        let counted = format!(r#"count_over_time({{x="1"}} {stages} [1m])"#);
+        let records = format!(r#"{{x="1"}} 1 {line}"#);
+        check(&records, &[(&counted, "at 10", &format!("{{{labels}x=1}} 1"))]);
+        let a = labels.split_inclusive(',').find(|label| label.starts_with("a=")).unwrap_or_default();
+        check(&records, &[(&format!("sum by (x, a) ({counted})"), "at 10", &format!("{{{a}x=1}} 1"))]);
+    }
+    // A comparison drops a line without the label, but gives an empty label an error.
+    check(r#"{x="1"} 1 {"took":null}"#, &[(r#"{x="1"} | json | took > 1"#, "", "")]);
+}
+
+#[test]
+fn a_filter_for_addresses_keeps_lines_with_an_error() {
+    let records = r#"
+        {x="1"} 1 {"addr":"10.0.0.1","n":1}
+        {x="1"} 2 {"addr":"192.0.2.1","n":1}
+        {x="1"} 3 {"addr":"192.0.2.1","n":"many"}
+        {x="1"} 4 not json
+        {x="1"} 5 {"addr":"192.0.2.1",
+    "#;
+    for (stages, count) in [
+        (r#"| addr = ip("10.0.0.0/8")"#, 3),
+        (r#"| addr != ip("192.0.2.0/24")"#, 3),
+        (r#"| missing = ip("10.0.0.1")"#, 2),
+        (r#"| n > 0 | addr = ip("10.0.0.1")"#, 2),
+        (r#"| n > 0 and addr = ip("10.0.0.1")"#, 2),
+        (r#"| addr = ip("10.0.0.1") and n > 0"#, 1),
+        (r#"| addr = ip("10.0.0.1") or n = "many""#, 4),
+        (r#"| drop __error__ | addr = ip("10.0.0.1")"#, 1),
+        (r#"| addr = ip("10.0.0.1") | __error__ = """#, 1),
+        (r#"|= ip("10.0.0.1")"#, 1),
+    ] {
+        let query = format!(r#"sum(count_over_time({{x="1"}} | json {stages} | drop __error__ [1m]))"#);
+        check(records, &[(&query, "at 10", &format!("{{}} {count}"))]);
+    }
+    let failing = r#"sum(count_over_time({x="1"} | json | addr = ip("10.0.0.1") [1m]))"#;
+    let error = answer(failing, "at 10", &read_records(records)).unwrap_err();
+    assert!(error.contains("JSONParserErr"), "{error}");
+}

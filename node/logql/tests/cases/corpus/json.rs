@@ -46,7 +46,7 @@ fn values() -> Suite {
             ("| json | n<-1499.9 | keep x", ""),
             ("| json | big>1e29 | keep big, x", "big=123456789012345678901234567890"),
             ("| json | t=\"true\",f=\"false\" | keep t, f, x", "f=false; t=true"),
-            ("| json | z=\"\" | keep z, x", "z="),
+            ("| json | z=\"\" | keep z, x", ""),
             ("| json | e=\"\" | keep e, x", "e="),
             ("| json | s=\" a  b \" | keep x", ""),
             ("| json | u=\"é😀\\n\" | keep x", ""),

@@ -76,7 +76,7 @@ const STAGES_CASES: &[Case] = &[
     (
         r#"{x="1"} |= "a.b" | json"#,
         "",
-        r#"{a_b_c=d,e=f,empty=,n=,nest_1st=2,nest__=1,num=1.50,t=true,x=1,x_extracted=clash} 1 {"a.b":{"c":"d"},"e":"f","list":[1,{"k":"v"}],"n":null,"t":true,"num":1.50,"empty":"","nest":{"_":1,"1st":2},"x":"clash"}"#,
+        r#"{a_b_c=d,e=f,empty=,nest_1st=2,nest__=1,num=1.50,t=true,x=1,x_extracted=clash} 1 {"a.b":{"c":"d"},"e":"f","list":[1,{"k":"v"}],"n":null,"t":true,"num":1.50,"empty":"","nest":{"_":1,"1st":2},"x":"clash"}"#,
     ),
     (
         r#"{x="1"} |= "INFO" | json"#,

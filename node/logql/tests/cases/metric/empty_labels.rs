@@ -30,7 +30,7 @@ const SOURCES: &[Case] = &[
     (r#"count_over_time({app="web"} | logfmt user [5m])"#, "at 10", "{app=web,user=} 2\n{app=web,user=eve} 1"),
     (r#"count_over_time({app="json"} | json b="a.b" [5m])"#, "at 10", "{app=json,b=} 3\n{app=json,b=x} 1"),
     (r#"count_over_time({app="json"} | json c="a.c" [5m])"#, "at 10", "{app=json,c=} 4"),
-    (r#"count_over_time({app="json"} | json [5m])"#, "at 10", "{a_b=,app=json} 2\n{a_b=x,app=json} 1\n{app=json} 1"),
+    (r#"count_over_time({app="json"} | json [5m])"#, "at 10", "{a_b=,app=json} 1\n{a_b=x,app=json} 1\n{app=json} 2"),
     (r#"count_over_time({app="meta"}[5m])"#, "at 10", "{app=meta} 1\n{app=meta,trace=} 1\n{app=meta,trace=t} 1"),
     (
         r#"rate({app="meta"} |= "text" | logfmt [10s])"#,
