@@ -112,6 +112,7 @@ soak: setup-tests
 	LOGMESH_TEST_ROTATION_SECONDS=300 $(E2E) collect:: -- --include-ignored --nocapture
 	PROPTEST_CASES=20000 cargo test --workspace --lib rotations_and_kills
 	$(E2E) senders:: -- --ignored --nocapture
+	LOGMESH_TEST_IDENTITY_CASES=300 $(E2E) identity::
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
 lint: setup

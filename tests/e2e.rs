@@ -20,6 +20,7 @@ mod departures;
 mod disk;
 mod first_hour;
 mod grafana;
+mod identity;
 mod joining;
 mod kill_in_turn;
 mod malformed;

@@ -54,9 +54,9 @@ impl StreamEntries {
         self.values.len()
     }
 
-    /// Returns the time of the newest entry, in nanoseconds since 1970.
-    pub(super) fn newest(&self) -> Option<i64> {
-        self.values.iter().filter_map(|entry| entry.nanos.parse().ok()).max()
+    /// Removes the entries for which `keeps` returns false. It gets the labels, the nanoseconds since 1970 and the line.
+    pub(super) fn retain(&mut self, mut keeps: impl FnMut(&BTreeMap<String, String>, i64, &str) -> bool) {
+        self.values.retain(|entry| keeps(&self.stream, entry.nanos.parse().unwrap_or(0), &entry.line));
     }
 }
 

@@ -1,5 +1,7 @@
 //! `logmesh tail`: follows a log query over a WebSocket of Loki's API. Reconnects if the node restarts.
 
+mod position;
+
 use std::io::{self, Write};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -10,6 +12,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tungstenite::Message;
 
+use self::position::Position;
 use super::client::{Client, ClientError, Target, WebSocket};
 use super::entries::{self, Direction, Output, StreamEntries};
 use super::output::{Paint, human_count, warn};
@@ -85,12 +88,12 @@ impl Follow<'_> {
         }
         let client = self.target.client(CONNECT_TIMEOUT)?;
         let begun = jiff::Timestamp::now().as_nanosecond() - self.since.as_nanos() as i128;
-        let (mut newest, mut limit) = (i64::try_from(begun).unwrap_or(0), self.limit);
-        let mut socket = self.connect(&client, newest, limit).map_err(|error| located(self.logql, error))?;
+        let (mut position, mut limit) = (Position::new(i64::try_from(begun).unwrap_or(0)), self.limit);
+        let mut socket = self.connect(&client, position.resume(), limit).map_err(|error| located(self.logql, error))?;
         let mut told = String::new();
         loop {
             let connected_at = Instant::now();
-            let lost = self.show(&mut socket, &mut newest)?;
+            let lost = self.show(&mut socket, &mut position)?;
             // A node can accept connections and close each of them at once. Give its reason only once.
             if lost != told || connected_at.elapsed() > RECONNECT_MAX {
                 warn(&format!("the connection was lost ({lost}); connecting again"));
@@ -101,7 +104,7 @@ impl Follow<'_> {
             limit = limit.max(CATCH_UP_LIMIT);
             let gave_up = Instant::now() + RECONNECT_MAX;
             socket = loop {
-                match self.connect(&client, newest.saturating_add(1), limit) {
+                match self.connect(&client, position.resume(), limit) {
                     Err(ClientError::Unreachable { .. } | ClientError::Refused { status: 429 | 500.., .. })
                         if Instant::now() < gave_up =>
                     {
@@ -122,7 +125,7 @@ impl Follow<'_> {
     }
 
     /// Prints entries until the connection is lost. Returns the reason.
-    fn show(&self, socket: &mut WebSocket, newest: &mut i64) -> Result<String, Failure> {
+    fn show(&self, socket: &mut WebSocket, position: &mut Position) -> Result<String, Failure> {
         let mut out = io::BufWriter::new(io::stdout().lock());
         let mut warned = Vec::new();
         loop {
@@ -136,12 +139,14 @@ impl Follow<'_> {
                 Ok(Message::Ping(_) | Message::Pong(_) | Message::Binary(_) | Message::Frame(_)) => continue,
                 Err(error) => return Ok(error.to_string()),
             };
-            let Ok(frame) = serde_json::from_str::<Frame>(&text) else {
+            let Ok(mut frame) = serde_json::from_str::<Frame>(&text) else {
                 return Ok("the node sent a message that cannot be read".to_owned());
             };
+            for stream in &mut frame.streams {
+                stream.retain(|labels, nanos, line| position.is_new(labels, nanos, line));
+            }
             entries::print(&mut out, &frame.streams, (Direction::Forward, u64::MAX), (self.output, Paint::stdout()))?;
             out.flush()?;
-            *newest = frame.streams.iter().filter_map(StreamEntries::newest).fold(*newest, i64::max);
             if frame.warnings != warned {
                 tell(&warned, &frame.warnings);
                 warned = frame.warnings;
@@ -182,8 +187,10 @@ mod tests {
     fn a_frame_is_read_with_and_without_dropped_entries() {
         for dropped in ["", ",\"dropped_entries\":null", ",\"dropped_entries\":[]"] {
             let text = format!("{{\"streams\":[{{\"stream\":{{\"a\":\"b\"}},\"values\":[[\"7\",\"x\"]]}}]{dropped}}}");
-            let frame: Frame = serde_json::from_str(&text).unwrap();
-            assert_eq!(frame.streams[0].newest(), Some(7));
+            let mut frame: Frame = serde_json::from_str(&text).unwrap();
+            let mut position = Position::new(0);
+            frame.streams[0].retain(|labels, nanos, line| position.is_new(labels, nanos, line));
+            assert_eq!(position.resume(), 7);
             assert_eq!(frame.dropped_entries.map_or(0, |dropped| dropped.len()), 0);
         }
     }

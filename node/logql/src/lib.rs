@@ -16,6 +16,7 @@ mod editing;
 mod error;
 mod exact;
 mod field_paths;
+mod fingerprint;
 mod float;
 mod interrupt;
 mod ip;
@@ -51,6 +52,7 @@ pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_n
 pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{ExactSum, Moments};
 pub use field_paths::json_field_paths;
+pub use fingerprint::Fingerprint;
 pub use interrupt::Interrupt;
 pub use miner::{
     CLUSTERS_MAX, LevelPart, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner,
@@ -66,7 +68,7 @@ pub use predicate::Predicate;
 pub use regexes::translate_regex;
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
-pub use root::Merge;
+pub use root::{Merge, MergedEntry};
 pub use runner::{Counter, Picker, Runner, Stats};
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;

@@ -1,10 +1,13 @@
 //! Partial results of a query. Nodes send them to the coordinator, which can merge them in any order.
 
+mod log_encoding;
+
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::error::EvalError;
+use crate::fingerprint::Fingerprint;
 use crate::plan::VALUES_MAX;
 use crate::series_labels::SeriesLabels;
 use crate::summary::Summary;
@@ -13,6 +16,7 @@ use crate::summary::Summary;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Partial {
     /// For a log query: the first lines in the requested order, up to the limit.
+    #[serde(with = "log_encoding")]
     Log {
         /// The labels of the streams.
         streams: Vec<Labels>,
@@ -39,6 +43,9 @@ pub struct Entry {
     pub line: String,
     /// The line as stored, if the pipeline changed it. Needed to find duplicates.
     pub stored: Option<String>,
+    /// The fingerprint of the stored metadata, if it does not follow from `metadata`. Older releases never send it.
+    #[serde(skip)]
+    pub stored_metadata: Option<Fingerprint>,
     /// The labels of the stream after the pipeline, if the pipeline changed them.
     pub labels: Option<Labels>,
     /// The metadata of the line. A name that is also a stream label gets the suffix `_extracted`.
@@ -107,6 +114,13 @@ impl Partial {
             }
             Partial::Metric { leaves } => leaves.iter().flatten().map(series_bytes).sum(),
         }
+    }
+}
+
+impl Entry {
+    /// Returns the fingerprint of the stored metadata. `stream` has the labels of the stream before the pipeline.
+    pub(crate) fn fingerprint(&self, stream: &Labels) -> Fingerprint {
+        self.stored_metadata.unwrap_or_else(|| Fingerprint::of_shown(stream, &self.metadata))
     }
 }
 
@@ -205,6 +219,8 @@ fn pane_bytes(pane: &Pane) -> usize {
     PANE_BYTES + pane.summary.values() as usize * VALUE_BYTES
 }
 
+/// Approximate encoded size of [`Entry::stored_metadata`].
+const FINGERPRINT_BYTES: usize = 24;
 /// Approximate size of a pane without its individual values.
 const PANE_BYTES: usize = 64;
 /// Maximum encoded size of a number in bytes. A sample that is stored with its time consists of two numbers.
@@ -214,6 +230,7 @@ const VALUE_BYTES: usize = 10;
 pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     let pairs = entry.metadata.iter().chain(&entry.parsed);
     let changed = entry.stored.as_ref().map_or(0, String::len)
+        + entry.stored_metadata.map_or(0, |_| FINGERPRINT_BYTES)
         + entry.labels.as_ref().map_or(0, |labels| labels_bytes(labels.iter()));
     entry.line.len() + changed + 34 + pairs.map(|(name, value)| name.len() + value.len() + 8).sum::<usize>()
 }

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_protocol::record::{Labels, put_metadata};
+use logmesh_protocol::record::{DETECTED_LEVEL, Labels, put_metadata};
 use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use crate::ast::{Expr, LogExpr, Stage};
 use crate::error::PlanError;
+use crate::fingerprint::Fingerprint;
 use crate::parser::parse;
 use crate::partial::{Partial, SeriesPart};
 use crate::plan::{Direction, Part, QueryParams, Work, plan};
@@ -52,10 +53,12 @@ impl Source {
         Expr::Log(LogExpr { selector: self.log.selector.clone(), stages: Vec::new() }).to_string()
     }
 
-    /// Returns a query that counts the entries of each stream in 256 steps.
+    /// Returns a query that counts the entries of each stream in 256 steps. Copies of an entry belong to the same
+    /// series, whatever level their nodes have detected.
     pub fn activity(&self) -> Result<Part, PlanError> {
         let (step, first) = (self.step(), self.range.start.saturating_add(self.step()));
-        let text = format!("count_over_time({}[{}ms])", Expr::Log(self.log.clone()), step.as_millis());
+        let log = Expr::Log(self.log.clone());
+        let text = format!("sum without ({DETECTED_LEVEL}) (count_over_time({log}[{}ms]))", step.as_millis());
         part(&text, &QueryParams::range(first, self.range.end.saturating_add(step), step))
     }
 
@@ -101,8 +104,8 @@ impl Source {
     }
 }
 
-/// The entries of a stream. For each entry, the number of results that contain it, and its metadata.
-type StreamEntries = BTreeMap<(Timestamp, String), (usize, Vec<u8>)>;
+/// The entries of a stream. For each entry, the metadata of each copy, because their detected levels can differ.
+type StreamEntries = BTreeMap<(Timestamp, String, Fingerprint), Vec<Vec<u8>>>;
 
 /// Entries that several results contain, by stream.
 #[derive(Debug, Default)]
@@ -120,13 +123,14 @@ impl Repeated {
                 let Some(labels) = streams.get(entry.stream as usize) else { continue };
                 let mut metadata = Vec::new();
                 entry.metadata.iter().for_each(|(name, value)| put_metadata(&mut metadata, name, value));
+                let fingerprint = entry.fingerprint(labels);
                 let line = entry.stored.unwrap_or(entry.line);
                 let times = found.entry(labels.clone()).or_default();
-                times.entry((entry.timestamp, line)).or_insert((0, metadata)).0 += 1;
+                times.entry((entry.timestamp, line, fingerprint)).or_default().push(metadata);
             }
         }
         for (labels, mut entries) in found {
-            entries.retain(|_, (copies, _)| *copies > 1);
+            entries.retain(|_, copies| copies.len() > 1);
             if !entries.is_empty() {
                 self.entries.entry(labels).or_default().extend(entries);
             }
@@ -139,14 +143,15 @@ impl Repeated {
         let mut lines = Vec::new();
         for (labels, entries) in self.entries {
             let first = rows.timestamps.len();
-            for ((time, line), (copies, metadata)) in entries {
-                let metadata_at = u32::try_from(rows.metadata.len()).expect("the entries are limited");
-                rows.metadata.push(Bytes::from(metadata));
-                for _ in 1..copies {
+            for ((time, line, _), mut copies) in entries {
+                // The copy that stays must not depend on the order in which nodes answer.
+                copies.sort_unstable();
+                for metadata in copies.into_iter().skip(1) {
                     lines.extend_from_slice(line.as_bytes());
                     rows.timestamps.push(time);
                     rows.line_ends.push(u32::try_from(lines.len()).ok()?);
-                    rows.metadata_at.push(metadata_at);
+                    rows.metadata_at.push(u32::try_from(rows.metadata.len()).expect("the entries are limited"));
+                    rows.metadata.push(Bytes::from(metadata));
                 }
             }
             rows.streams.push(StreamRows { labels: Arc::new(labels), rows: first..rows.timestamps.len() });
@@ -240,6 +245,31 @@ mod tests {
             (r#"max_over_time({app="web"} | logfmt | unwrap v [30m]) by (app)"#, 32.0),
             (r#"quantile_over_time(0.5, {app="web"} | logfmt | unwrap v [30m]) by (app)"#, 6.0),
             (r#"count_over_time({app="web"}[30m]) + count_over_time({app="web"}[30m])"#, 12.0),
+        ] {
+            assert_eq!(evaluate(query, &nodes), expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn copies_have_equal_metadata_but_for_the_detected_level() {
+        let node = |level: &str, users: &[&str]| {
+            let mut all = rows(&vec![(500, "v=1"); users.len()]);
+            for (at, user) in (0..).zip(users) {
+                let mut metadata = Vec::new();
+                for (name, value) in [("user", *user), ("app", "inner"), (DETECTED_LEVEL, level)] {
+                    put_metadata(&mut metadata, name, value);
+                }
+                all.metadata.push(metadata.into());
+                all.metadata_at.push(at);
+            }
+            all
+        };
+        let nodes = [node("info", &["a", "b"]), node("error", &["b", "c"]), node("warn", &["b"])];
+        for (query, expected) in [
+            (r#"count_over_time({app="web"}[30m])"#, 3.0),
+            (r#"sum(count_over_time({app="web"}[30m]))"#, 3.0),
+            (r#"sum by (detected_level) (count_over_time({app="web"} | user="b" [30m]))"#, 1.0),
+            (r#"count_over_time({app="web"} | app_extracted="inner" | user!="b" [30m])"#, 2.0),
         ] {
             assert_eq!(evaluate(query, &nodes), expected, "{query}");
         }

@@ -12,6 +12,7 @@ use logmesh_protocol::rows::Rows;
 
 use crate::budget::Budget;
 use crate::error::EvalError;
+use crate::fingerprint::Fingerprint;
 use crate::partial::{Entry, Pane, Partial, SeriesPart, labels_bytes};
 use crate::plan::{Direction, Grid, INNER_SERIES_MAX, Leaf, Plan, QueryParams, Work};
 use crate::result::{QueryResult, Sample, SeriesPoints, Stream, StreamEntry};
@@ -25,6 +26,21 @@ use vector::{Series, Value};
 pub struct Merge {
     plan: Plan,
     state: State,
+}
+
+/// An entry of a result, with the stream, line and fingerprint that identify it together with its timestamp.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MergedEntry {
+    /// The labels of the stream as they are stored.
+    pub stream: Arc<Labels>,
+    /// The line as it is stored, if the pipeline changed it.
+    pub stored: Option<String>,
+    /// The fingerprint of the stored metadata.
+    pub fingerprint: Fingerprint,
+    /// The labels of the stream after the pipeline, if the pipeline changed them.
+    pub labels: Option<Labels>,
+    /// The entry after the pipeline.
+    pub entry: StreamEntry,
 }
 
 #[derive(Debug)]
@@ -101,11 +117,19 @@ impl Merge {
         Ok(())
     }
 
+    /// Returns the entries of a log query in the requested order, or nothing for a metric query.
+    pub fn into_entries(self) -> Vec<MergedEntry> {
+        match self.state {
+            State::Log(top) => entries(top, self.plan.part.params()).collect(),
+            State::Metric(..) => Vec::new(),
+        }
+    }
+
     /// Returns the result of the query.
     pub fn finish(self) -> Result<QueryResult, EvalError> {
         let params = self.plan.part.params().clone();
         match (self.state, self.plan.root, self.plan.part.work()) {
-            (State::Log(top), _, _) => Ok(QueryResult::Streams(streams(top, &params))),
+            (State::Log(top), _, _) => Ok(QueryResult::Streams(streams(entries(top, &params)))),
             (State::Metric(merged, _), Some(root), Work::Metric { leaves, grid }) => {
                 let pairs = merged.into_iter().zip(leaves);
                 let values = pairs.map(|(merged, leaf)| Some(points(merged.0, leaf, *grid))).collect();
@@ -118,6 +142,18 @@ impl Merge {
     }
 }
 
+impl MergedEntry {
+    /// Returns the line as it is stored.
+    pub fn stored_line(&self) -> &str {
+        self.stored.as_deref().unwrap_or(&self.entry.line)
+    }
+
+    /// Returns the labels of the stream and the entry, both after the pipeline.
+    pub fn into_shown(self) -> (Labels, StreamEntry) {
+        (self.labels.unwrap_or_else(|| Arc::unwrap_or_clone(self.stream)), self.entry)
+    }
+}
+
 fn mismatch(what: &str) -> EvalError {
     EvalError::Partial(what.to_owned())
 }
@@ -127,12 +163,13 @@ fn add_entries(top: &mut Top<EntryRest>, streams: Vec<Labels>, entries: Vec<Entr
     for entry in entries {
         let labels =
             streams.get(entry.stream as usize).ok_or_else(|| mismatch("an entry refers to a missing stream"))?;
+        let fingerprint = entry.fingerprint(labels);
         let (stored, line) = match entry.stored {
             Some(stored) => (stored, Some(entry.line)),
             None => (entry.line, None),
         };
         let rest = EntryRest { line, labels: entry.labels, metadata: entry.metadata, parsed: entry.parsed };
-        let found = Found { rank: entry.rank, line: stored, rest };
+        let found = Found { rank: entry.rank, line: stored, fingerprint, rest };
         top.add(entry.timestamp, labels, found, EntryRest::bytes)?;
     }
     Ok(())
@@ -281,19 +318,29 @@ fn finish_metric(value: Value, grid: Grid, params: &QueryParams, by_value: bool)
     }
 }
 
-/// Groups the entries by stream. The labels of a stream are those after the pipeline.
-fn streams(top: Top<EntryRest>, params: &QueryParams) -> Vec<Stream> {
+/// Returns the entries of the result in the requested order.
+fn entries(top: Top<EntryRest>, params: &QueryParams) -> impl Iterator<Item = MergedEntry> + use<> {
     let entries = top.into_entries().map(|(timestamp, labels, found)| (timestamp, (labels, found)));
     let entries: Vec<_> = match params.direction {
         Direction::Forward => space_out(entries, params),
         Direction::Backward => space_out(entries.rev(), params),
     };
-    let mut streams: BTreeMap<Labels, Vec<StreamEntry>> = BTreeMap::new();
-    for (timestamp, (stream, found)) in entries {
+    entries.into_iter().map(|(timestamp, (stream, found))| {
         let EntryRest { line, labels, metadata, parsed } = found.rest;
-        let labels = labels.unwrap_or_else(|| (*stream).clone());
-        let line = line.unwrap_or(found.line);
-        streams.entry(labels).or_default().push(StreamEntry { timestamp, line, metadata, parsed });
+        let (line, stored) = match line {
+            Some(line) => (line, Some(found.line)),
+            None => (found.line, None),
+        };
+        let entry = StreamEntry { timestamp, line, metadata, parsed };
+        MergedEntry { stream, stored, fingerprint: found.fingerprint, labels, entry }
+    })
+}
+
+/// Groups the entries by stream. The labels of a stream are those after the pipeline.
+fn streams(entries: impl Iterator<Item = MergedEntry>) -> Vec<Stream> {
+    let mut streams: BTreeMap<Labels, Vec<StreamEntry>> = BTreeMap::new();
+    for (labels, entry) in entries.map(MergedEntry::into_shown) {
+        streams.entry(labels).or_default().push(entry);
     }
     streams.into_iter().map(|(labels, entries)| Stream { labels, entries }).collect()
 }

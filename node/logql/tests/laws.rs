@@ -427,7 +427,7 @@ proptest! {
     #[test]
     fn partial_results_that_do_not_match_the_plan_are_rejected(first: u32, counts in vec(any::<u64>(), 0..8), bytes in vec(any::<u64>(), 0..8), stream: u32, leaves in 0..3usize) {
         let params = QueryParams::range(Timestamp::from_nanos(0), Timestamp::from_nanos(5), Duration::from_nanos(1));
-        let entry = Entry { stream, timestamp: Timestamp::MIN, rank: 0, line: String::new(), stored: None, labels: None, metadata: vec![], parsed: vec![] };
+        let entry = Entry { stream, timestamp: Timestamp::MIN, rank: 0, line: String::new(), stored: None, stored_metadata: None, labels: None, metadata: vec![], parsed: vec![] };
         let lines = Partial::Log { streams: vec![Labels::default()], entries: vec![entry] };
         let (counts_of, bytes_of) = (counts.clone(), bytes.clone());
         let part = SeriesPart { labels: SeriesLabels::default(), first, counts: counts_of, bytes: bytes_of, panes: vec![] };

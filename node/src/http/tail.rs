@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
-use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, Plan, QueryParams, QueryResult, Stream};
+use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, MergedEntry, Plan, QueryParams};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::debug;
 
-use self::buffer::{Buffer, Entry};
+use self::buffer::Buffer;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
@@ -237,8 +237,8 @@ impl Session<'_> {
                 if let Some(partial) = update.partial {
                     let mut merge = Merge::new(&self.plan);
                     // Ignore updates that do not match the plan. Only a node with another version sends them.
-                    if let Ok(QueryResult::Streams(streams)) = merge.add(partial).and_then(|()| merge.finish()) {
-                        self.add(streams);
+                    if merge.add(partial).is_ok() {
+                        self.add(merge.into_entries());
                     }
                 }
             }
@@ -260,17 +260,15 @@ impl Session<'_> {
     async fn query_stored(&mut self, limit: u32) -> Result<(), String> {
         let scope = self.request.caller.scope().map_err(|refused| refused.to_string())?;
         let params = open_ended(self.since, Direction::Backward, limit);
-        let stored = self.app.queries.evaluate(&scope, &self.request.expr, &params).await;
-        let (result, completeness) = stored.map_err(|error| error.to_string())?;
+        let stored = self.app.queries.read_entries(&scope, &self.request.expr, &params, |entries| entries).await;
+        let (mut entries, completeness) = stored.map_err(|error| error.to_string())?;
         self.last_query = (completeness, Instant::now());
-        if let QueryResult::Streams(streams) = result {
-            let times = || streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp);
-            if times().count() >= limit as usize {
-                // Later queries must not return the older entries that this limit has excluded.
-                self.since = times().min().unwrap_or_else(Clock::timestamp);
-            }
-            self.add(streams);
+        entries.reverse();
+        if entries.len() >= limit as usize {
+            // Later queries must not return the older entries that this limit has excluded.
+            self.since = entries.first().map_or_else(Clock::timestamp, |oldest| oldest.entry.timestamp);
         }
+        self.add(entries);
         Ok(())
     }
 
@@ -294,12 +292,8 @@ impl Session<'_> {
         });
     }
 
-    fn add(&mut self, streams: Vec<Stream>) {
-        for Stream { labels, entries } in streams {
-            for entry in entries {
-                self.buffer.add(Entry { labels: labels.clone(), entry }, Instant::now());
-            }
-        }
+    fn add(&mut self, entries: Vec<MergedEntry>) {
+        entries.into_iter().for_each(|entry| self.buffer.add(entry, Instant::now()));
     }
 
     /// Sends all entries that are due. Returns false if the client has disconnected or timed out.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_logql::{self as logql, EvalError, Expr, LogExpr, Merge, Plan, QueryParams, QueryResult, Stream};
+use logmesh_logql::{
+    self as logql, EvalError, Expr, LogExpr, Merge, MergedEntry, Plan, QueryParams, QueryResult, Stream,
+};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::TimeRange;
@@ -73,6 +75,20 @@ impl QueryService {
     ) -> Result<(Vec<Stream>, Completeness), QueryError> {
         let (result, completeness) = self.evaluate(scope, &Expr::Log(log), params).await?;
         Ok((streams_of(result), completeness))
+    }
+
+    /// Evaluates a log query for a caller that must identify the entries. Converts them on the thread that has merged them.
+    pub(crate) async fn read_entries<T: Send + 'static>(
+        &self,
+        scope: &Scope,
+        expr: &Expr,
+        params: &QueryParams,
+        convert: impl FnOnce(Vec<MergedEntry>) -> T + Send + 'static,
+    ) -> Result<(T, Completeness), QueryError> {
+        let plan = logql::plan(expr, params).map_err(QueryError::invalid)?;
+        let work = Work::Part(plan.part().expect("a log query reads records").clone());
+        let entries = move |outcomes| Ok(convert(merged(&plan, outcomes).map_err(QueryError::invalid)?.into_entries()));
+        Ok(self.scan_and_merge(scope, work, entries).await?.into_parts())
     }
 
     /// Like [`QueryService::evaluate`], but slice by slice, in the direction of `params`. Each slice has its own entries
@@ -155,16 +171,21 @@ pub(super) fn streams_of(result: QueryResult) -> Vec<Stream> {
 
 /// Merges the results of all nodes, without the entries in `repeated`.
 pub(super) fn merge(plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>) -> Result<QueryResult, EvalError> {
+    let mut merge = merged(plan, outcomes)?;
+    if let Some(repeated) = repeated {
+        merge.subtract(repeated)?;
+    }
+    merge.finish()
+}
+
+fn merged(plan: &Plan, outcomes: Vec<Outcome>) -> Result<Merge, EvalError> {
     let mut merge = Merge::new(plan);
     for outcome in outcomes {
         if let Outcome::Partial(partial) = outcome {
             merge.add(partial)?;
         }
     }
-    if let Some(repeated) = repeated {
-        merge.subtract(repeated)?;
-    }
-    merge.finish()
+    Ok(merge)
 }
 
 /// Plans a query within the limits of its tenants.

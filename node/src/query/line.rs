@@ -1,11 +1,13 @@
 //! Permanent addresses of lines, and the lines around a line.
 //!
-//! An address depends only on the record, so it is valid on every node for as long as the record is stored.
+//! An address depends only on the record, so it is valid on every node for as long as the record is stored. Each record has
+//! two. Its *plain* address ignores metadata, and every release knows it. Its *exact* address includes the fingerprint of the
+//! metadata, and is given out only if several records have the same plain address.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logmesh_logql::{self as logql, Direction, Expr, Partial, QueryParams, Stream};
+use logmesh_logql::{self as logql, Direction, Expr, Fingerprint, LogExpr, MergedEntry, QueryParams, Stage};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -13,7 +15,6 @@ use serde_json::json;
 
 use super::completeness::combine;
 use super::error::QueryError;
-use super::evaluate::streams_of;
 use super::service::QueryService;
 use super::tenants::Scope;
 use super::wire::{Listing, Outcome, Work};
@@ -25,6 +26,8 @@ pub(crate) struct Line {
     pub(crate) address: String,
     pub(crate) labels: Labels,
     pub(crate) text: String,
+    pub(crate) metadata: Vec<(String, String)>,
+    exact_address: String,
 }
 
 /// Which lines around a line to read.
@@ -36,7 +39,8 @@ pub(crate) struct Around<'a> {
 }
 
 impl QueryService {
-    /// Returns the line at `address`, or `None` if no node that answered has it.
+    /// Returns the line at `address`, or `None` if no node that answered has it. A plain address of several lines finds
+    /// one of them.
     pub(crate) async fn find_line(
         &self,
         scope: &Scope,
@@ -54,12 +58,15 @@ impl QueryService {
             }
         }
         for selector in selectors {
-            let (lines, part) =
-                self.lines_at(scope, &logql::parse(&selector).map_err(QueryError::invalid)?, time).await?;
+            let (mut lines, part) =
+                self.read_instant(scope, &logql::parse(&selector).map_err(QueryError::invalid)?, time).await?;
             combine(&mut completeness, part);
             let is_cut = lines.len() >= SAME_TIME_MAX as usize;
-            match lines.into_iter().find(|line| line.address == address) {
-                Some(line) => return Ok((Some(line), completeness)),
+            let exact = lines.iter().position(|line| line.exact_address == address);
+            match exact.or_else(|| lines.iter().position(|line| line.address == address)) {
+                Some(at) => {
+                    return Ok((Some(Line { address: address.to_owned(), ..lines.swap_remove(at) }), completeness));
+                }
                 None if is_cut => {
                     return Err(QueryError::Invalid(format!("more than {SAME_TIME_MAX} lines have this timestamp")));
                 }
@@ -69,17 +76,38 @@ impl QueryService {
         Ok((None, completeness))
     }
 
-    /// Returns the lines of a log query that have exactly this time.
+    /// Returns the lines of a log query that have exactly this time, sorted by their addresses.
     pub(crate) async fn lines_at(
+        &self,
+        scope: &Scope,
+        log: LogExpr,
+        time: Timestamp,
+    ) -> Result<(Vec<Line>, Completeness), QueryError> {
+        let line_filters = log.stages.iter().take_while(|stage| matches!(stage, Stage::LineFilter(_)));
+        let wider = LogExpr { selector: log.selector.clone(), stages: line_filters.cloned().collect() };
+        let may_filter_metadata = wider.stages.len() < log.stages.len();
+        let (mut lines, mut completeness) = self.read_instant(scope, &Expr::Log(log), time).await?;
+        let mut shared = shared_addresses(&lines);
+        if may_filter_metadata && lines.iter().any(|line| line.address != line.exact_address) {
+            let (all, part) = self.read_instant(scope, &Expr::Log(wider), time).await?;
+            combine(&mut completeness, part);
+            shared.extend(shared_addresses(&all));
+        }
+        make_exact(&mut lines, |line| shared.contains(&line.address));
+        lines.sort_unstable();
+        Ok((lines, completeness))
+    }
+
+    /// Returns the lines of a log query that have exactly this time, with their plain addresses.
+    async fn read_instant(
         &self,
         scope: &Scope,
         expr: &Expr,
         time: Timestamp,
-    ) -> Result<(BTreeSet<Line>, Completeness), QueryError> {
-        let params = QueryParams { limit: SAME_TIME_MAX, ..QueryParams::range(time, instant(time).end, STEP) };
-        let plan = logql::plan(expr, &params).map_err(QueryError::invalid)?;
-        let work = Work::Part(plan.part().expect("a log query reads records").clone());
-        Ok(self.scan_and_merge(scope, work, move |outcomes| Ok(lines_of(outcomes, time))).await?.into_parts())
+    ) -> Result<(Vec<Line>, Completeness), QueryError> {
+        let (limit, direction) = (SAME_TIME_MAX, Direction::Forward);
+        let params = QueryParams { limit, direction, ..QueryParams::range(time, instant(time).end, STEP) };
+        self.read_entries(scope, expr, &params, lines_of).await
     }
 
     /// Returns the lines before `line` and those after it, oldest first. Adds their completeness to `completeness`.
@@ -97,14 +125,18 @@ impl QueryService {
         ];
         let mut around = [Vec::new(), Vec::new()];
         for (lines, (start, end, direction)) in around.iter_mut().zip(sides) {
-            // The lines after it include the line itself.
-            let read = limit + u32::from(direction == Direction::Forward);
-            let params = QueryParams { limit: read, direction, ..QueryParams::range(start, end, STEP) };
-            let (result, part) = self.evaluate(scope, &expr, &params).await?;
+            // The lines after it include the line itself. One more line shows whether the limit splits those of one time.
+            let needed = limit.saturating_add(u32::from(direction == Direction::Forward));
+            let range = QueryParams::range(start, end, STEP);
+            let params = QueryParams { limit: needed.saturating_add(1), direction, ..range };
+            let (mut read, part) = self.read_entries(scope, &expr, &params, lines_of).await?;
             combine(completeness, part);
-            let others = in_order(streams_of(result)).into_iter().filter(|other| other.address != line.address);
+            let (shared, split) = (shared_addresses(&read), read.get(needed as usize).map(|beyond| beyond.time));
+            make_exact(&mut read, |other| shared.contains(&other.address) || Some(other.time) == split);
+            let others = read.into_iter().filter(|other| other.exact_address != line.exact_address);
             lines.extend(others.take(limit as usize));
         }
+        around[0].reverse();
         Ok(around)
     }
 }
@@ -138,43 +170,47 @@ pub(crate) fn time_of_address(address: &str) -> Result<Timestamp, QueryError> {
     nanos.map(Timestamp::from_nanos).ok_or_else(|| QueryError::invalid(message))
 }
 
-/// Returns the address of a record. People keep addresses, so the hash must never change.
-fn address_of(time: Timestamp, labels: &Labels, text: &str) -> String {
+/// Returns the plain and the exact address of a record. People keep addresses, so the hashes must never change.
+fn addresses_of(record: &MergedEntry) -> [String; 2] {
+    let time = record.entry.timestamp.as_nanos();
+    let address = |hasher: &blake3::Hasher| format!("{time}-{}", &hasher.finalize().to_hex()[..HASH_DIGITS]);
     let mut hasher = blake3::Hasher::new();
-    for (name, value) in labels.iter().filter(|(name, _)| *name != "__tenant_id__") {
+    for (name, value) in record.stream.iter().filter(|(name, _)| *name != "__tenant_id__") {
         hasher.update(name.as_bytes()).update(&[0]).update(value.as_bytes()).update(&[0]);
     }
-    format!("{}-{}", time.as_nanos(), &hasher.update(text.as_bytes()).finalize().to_hex()[..HASH_DIGITS])
+    let plain = address(hasher.update(record.stored_line().as_bytes()));
+    if record.fingerprint != Fingerprint::NONE {
+        // No line contains this byte, because it is not UTF-8.
+        hasher.update(&[0xff]).update(&record.fingerprint.0.to_le_bytes());
+    }
+    [plain, address(&hasher)]
 }
 
-/// Returns the entries of all nodes, which have the time `time`.
-fn lines_of(outcomes: Vec<Outcome>, time: Timestamp) -> BTreeSet<Line> {
-    let mut lines = BTreeSet::new();
-    for outcome in outcomes {
-        let Outcome::Partial(Partial::Log { streams, entries }) = outcome else { continue };
-        lines.extend(entries.into_iter().filter_map(|entry| {
-            let stored = streams.get(entry.stream as usize)?;
-            let address = address_of(time, stored, entry.stored.as_ref().unwrap_or(&entry.line));
-            Some(Line { time, address, labels: entry.labels.unwrap_or_else(|| stored.clone()), text: entry.line })
-        }));
+/// Converts entries to lines with their plain addresses.
+fn lines_of(entries: Vec<MergedEntry>) -> Vec<Line> {
+    let line = |record: MergedEntry| {
+        let [address, exact_address] = addresses_of(&record);
+        let (labels, entry) = record.into_shown();
+        Line { time: entry.timestamp, address, labels, text: entry.line, metadata: entry.metadata, exact_address }
+    };
+    entries.into_iter().map(line).collect()
+}
+
+/// Returns the addresses that several lines have.
+fn shared_addresses(lines: &[Line]) -> BTreeSet<String> {
+    let mut seen = BTreeSet::new();
+    lines.iter().filter(|line| !seen.insert(line.address.as_str())).map(|line| line.address.clone()).collect()
+}
+
+/// Replaces the plain addresses that are ambiguous.
+fn make_exact(lines: &mut [Line], is_ambiguous: impl Fn(&Line) -> bool) {
+    for line in lines.iter_mut().filter(|line| is_ambiguous(line)) {
+        line.address.clone_from(&line.exact_address);
     }
-    lines
 }
 
 fn instant(time: Timestamp) -> TimeRange {
     TimeRange { start: time, end: time.saturating_add(Duration::from_nanos(1)) }
-}
-
-fn in_order(streams: Vec<Stream>) -> Vec<Line> {
-    let mut lines = Vec::new();
-    for Stream { labels, entries } in streams {
-        lines.extend(entries.into_iter().map(|entry| {
-            let address = address_of(entry.timestamp, &labels, &entry.line);
-            Line { time: entry.timestamp, address, labels: labels.clone(), text: entry.line }
-        }));
-    }
-    lines.sort_by_key(|line| line.time);
-    lines
 }
 
 /// Returns a selector for this stream and as many others as possible. LogQL has none for all streams.
@@ -188,7 +224,7 @@ const SERVICE: &str = "service_name";
 const LEVEL_LABELS: [&str; 4] = ["level", "detected_level", "severity", "stream"];
 const NAMESPACE_LABELS: [&str; 3] = ["namespace", "k8s_namespace_name", "service_namespace"];
 const HASH_DIGITS: usize = 8;
-/// Maximum lines with one timestamp that each node returns. The lookup of a further line fails. A guess.
+/// Maximum lines with one timestamp that a lookup examines. The lookup of a further line fails. A guess.
 const SAME_TIME_MAX: u32 = 100_000;
 /// Maximum distance of the lines around a line.
 const AROUND_MAX: Duration = Duration::from_secs(3600);

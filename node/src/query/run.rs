@@ -6,7 +6,8 @@ use std::sync::OnceLock;
 
 use logmesh_logql::compare::{Comparison, SampleRunner};
 use logmesh_logql::{
-    EvalError, Expr, Interrupt, Part, PartScan, PatternRunner, Runner, StreamMatcher, parse, parse_selector,
+    EvalError, Expr, Fingerprint, Interrupt, Part, PartScan, PatternRunner, Runner, StreamMatcher, parse,
+    parse_selector,
 };
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::Labels;
@@ -79,6 +80,29 @@ struct RowRequest<'a> {
     newest_first: bool,
     lines: LineText<'a>,
     counting: Option<&'a dyn Counting>,
+}
+
+/// Requests each entry as a row of its own, but only once if a client has sent it several times.
+struct EachEntry {
+    reads_metadata: bool,
+}
+
+impl Counting for EachEntry {
+    fn alike_until(&self, _time: Timestamp) -> Option<Timestamp> {
+        None
+    }
+
+    fn is_settled(&self, _labels: &Labels) -> bool {
+        !self.reads_metadata
+    }
+
+    fn reads_metadata(&self, _metadata: &[u8]) -> bool {
+        self.reads_metadata
+    }
+
+    fn needs_lengths(&self) -> bool {
+        true
+    }
 }
 
 /// Receives rows, and a limit for the timestamps of the remaining rows (`rest` in [`add_rows`]).
@@ -243,6 +267,7 @@ impl Run<'_> {
             newest_first: wanted.newest_first,
             lines: if needs_lines { LineText::Lines } else { wanted.lines },
             counting: masked.as_ref().map(|masked| masked as &dyn Counting).or(wanted.counting),
+            metadata_key: |metadata| Fingerprint::of(metadata).0,
             is_cancelled: &|| self.cancelled.is_raised(),
             bytes_max,
             // With filters, a refusal for too many bytes would show that a hidden stream contains a word.
@@ -284,7 +309,7 @@ impl Run<'_> {
             tests: &[],
             newest_first: false,
             lines: LineText::Lengths,
-            counting: None,
+            counting: Some(&EachEntry { reads_metadata: false }),
         };
         let read = self.rows(&wanted, &mut |rows, _| merge.add_rows(rows).map(|()| ControlFlow::Continue(())))?;
         Ok(read.with(Outcome::Volume(merge.finish())))
@@ -305,7 +330,7 @@ impl Run<'_> {
             tests: &[],
             newest_first: false,
             lines: LineText::Lines,
-            counting: None,
+            counting: Some(&EachEntry { reads_metadata: true }),
         };
         let mut read = self.rows(&wanted, &mut |rows, _| {
             runner.add_rows(rows).map(|()| ControlFlow::Continue(())).map_err(|error| error.to_string())

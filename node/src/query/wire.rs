@@ -492,6 +492,7 @@ mod tests {
             rank: 3,
             line: "l".into(),
             stored: Some("s".into()),
+            stored_metadata: None,
             labels: None,
             metadata: vec![("m".into(), "n".into())],
             parsed: Vec::new(),

@@ -67,7 +67,7 @@ pub(crate) struct BlockEntry {
     pub(crate) filter_bytes: u32,
     /// The times of each stream in this block. `None` if they were not recorded.
     pub(crate) spans: Option<Vec<Span>>,
-    /// The rows that repeat an earlier row of the block, if `spans` is known.
+    /// The rows with the stream, time and line of an earlier row of the block, if `spans` is known. Their metadata may differ.
     pub(crate) repeated: Vec<u32>,
     pub(crate) tally: Option<Tally>,
 }

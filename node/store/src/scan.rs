@@ -5,6 +5,7 @@
 //! never returns rows with unverified bytes.
 
 mod combine;
+mod distinct;
 pub(crate) mod filter;
 mod in_order;
 mod list;
@@ -27,6 +28,7 @@ use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use twox_hash::XxHash3_64;
 
 use crate::db::{Db, ReadError};
 use crate::scan::filter::LineFilter;
@@ -67,6 +69,9 @@ pub struct ScanRequest<'a> {
     /// For queries that count entries. The scan then returns entries once that clients have sent several times, and may
     /// combine rows (see [`Rows::counts`]).
     pub counting: Option<&'a dyn Counting>,
+    /// Returns a hash of the metadata that distinguishes entries with the same stream, time and line, or 0 if there is no
+    /// such metadata. Only scans that count entries use it.
+    pub metadata_key: fn(&[u8]) -> u64,
     /// Returns whether to end the scan. Its rows are incomplete then.
     pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
     /// The scan ends when [`ScanOutcome::bytes_scanned`] exceeds this. Its rows are incomplete then.
@@ -88,6 +93,7 @@ impl<'a> ScanRequest<'a> {
             newest_first: false,
             lines: LineText::Lines,
             counting: None,
+            metadata_key: |metadata| if metadata.is_empty() { 0 } else { XxHash3_64::oneshot(metadata) },
             is_cancelled: &|| false,
             bytes_max: u64::MAX,
         }

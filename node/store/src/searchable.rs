@@ -65,11 +65,11 @@ fn distinct_metadata<'a>(rows: &[Row<'a>]) -> Result<(Vec<&'a [u8]>, Vec<u32>), 
 
 /// Returns the value counts of an encoded block.
 pub(crate) fn value_counts(bytes: &[u8], entry: &BlockEntry) -> Result<Vec<u8>, BlockError> {
-    open(&bytes, entry)?.value_counts(&distinct_rows(entry))
+    open(&bytes, entry)?.value_counts(&unrepeated_rows(entry))
 }
 
-/// Returns the rows of a block that do not repeat an earlier row.
-pub(crate) fn distinct_rows(entry: &BlockEntry) -> RowSet {
+/// Returns the rows of a block that are not in [`BlockEntry::repeated`].
+pub(crate) fn unrepeated_rows(entry: &BlockEntry) -> RowSet {
     RowSet::Some(entry.repeated.clone()).complement(entry.row_count())
 }
 

@@ -59,8 +59,8 @@ impl Span {
     }
 }
 
-/// Returns the span of each stream, and the indexes of all rows that repeat an earlier row. `rows` must be sorted by
-/// stream and time.
+/// Returns the span of each stream, and the indexes of all rows with the stream, time and line of an earlier row.
+/// `rows` must be sorted by stream and time.
 pub(crate) fn spans_of(rows: &[Row<'_>]) -> (Vec<Span>, Vec<u32>) {
     let spans = rows.chunk_by(|one, other| one.stream == other.stream).filter_map(Span::of).collect();
     let (mut repeated, mut lines, mut start) = (Vec::new(), Vec::new(), 0);

@@ -11,7 +11,7 @@ use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
 use crate::columns::{ColumnError, take_count, take_u32};
 use crate::header::BlockEntry;
 
-/// The number of a block's entries for each stream, half minute and level. Repeated entries count once.
+/// The number of a block's entries for each stream, half minute and level. Leaves out [`BlockEntry::repeated`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tally {
     /// The metadata of each level. It contains nothing but the level, and is empty for entries without one.

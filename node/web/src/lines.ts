@@ -50,8 +50,16 @@ function toLines(streams: Stream[], isBackward: boolean): Line[] {
   return lines.sort(byTime);
 }
 
-export const isSame = (a: Pick<Line, "ns" | "text" | "labels">, b: Line): boolean =>
-  a.ns === b.ns && a.text === b.text && JSON.stringify(a.labels) === JSON.stringify(b.labels);
+type Identified = Pick<Line, "ns" | "text" | "labels" | "metadata">;
+
+/** Returns a text that is equal for copies of a line. Their nodes may have detected different levels. */
+function identity({ ns, text, labels, metadata }: Identified): string {
+  const names = Object.keys(metadata).filter(name => name !== "detected_level");
+  return ns + JSON.stringify([labels, names.sort().map(name => [name, metadata[name]])]) + text;
+}
+
+export const isSame = (a: Identified, b: Line): boolean =>
+  a.ns === b.ns && a.text === b.text && identity(a) === identity(b);
 
 /** Where to begin to read: at an end of the range, or around a time in nanoseconds. */
 export type Start = "oldest" | "newest" | { ns: string };
@@ -192,10 +200,16 @@ export class Lines {
     if (!rows.length || !lines.length) return lines;
     const [first, last] = [lines[0].ns, lines[lines.length - 1].ns];
     if (first > rows[rows.length - 1].ns || last < rows[0].ns) return lines;
-    const near = new Map<string, Line[]>();
-    for (const row of rows)
-      if (row.ns >= first && row.ns <= last) near.set(row.ns + row.text, [...(near.get(row.ns + row.text) ?? []), row]);
-    return lines.filter(line => !near.get(line.ns + line.text)?.some(row => isSame(row, line)));
+    // A query can make different lines look equal, so each row stands for only one line.
+    const [near, times] = [new Map<string, number>(), new Set(lines.map(({ ns }) => ns))];
+    for (const key of rows.filter(({ ns }) => times.has(ns)).map(identity)) near.set(key, (near.get(key) ?? 0) + 1);
+    if (!near.size) return lines;
+    return lines.filter(line => {
+      const key = identity(line);
+      const known = near.get(key);
+      if (known) near.set(key, known - 1);
+      return !known;
+    });
   }
 
   private async read(

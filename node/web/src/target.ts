@@ -8,6 +8,8 @@ interface Addressed {
   address: string;
   time: string;
   stream: Labels;
+  /** Missing in the answers of older releases. */
+  metadata?: Labels;
   line: string;
 }
 
@@ -16,8 +18,8 @@ export interface Target extends Addressed {
   circles: string[];
 }
 
-export const isLine = ({ time, stream, line: text }: Addressed, line: Line): boolean =>
-  isSame({ ns: time, text, labels: stream }, line);
+export const isLine = ({ time, stream, metadata, line: text }: Addressed, line: Line): boolean =>
+  isSame({ ns: time, text, labels: stream, metadata: metadata ?? line.metadata }, line);
 
 export const findTarget = async (address: string, signal?: AbortSignal): Promise<Target> =>
   (await askOwn<Target>(`line/${address}`, {}, signal)).data;

@@ -13,6 +13,7 @@ use super::top::{Found, Top};
 use super::{Stats, lines_bytes, rows_within};
 use crate::ast::LogExpr;
 use crate::error::{EvalError, PlanError};
+use crate::fingerprint::Fingerprint;
 use crate::interrupt::Interrupt;
 use crate::partial::{Entry, Partial, entry_bytes};
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
@@ -147,6 +148,7 @@ impl LogRunner {
             let found = Found {
                 rank: u32::try_from(rank).unwrap_or(u32::MAX),
                 line: String::from_utf8_lossy(rows.line(row)).into_owned(),
+                fingerprint: Fingerprint::of(rows.metadata_of(row)),
                 rest: rows.metadata_of(row).to_vec(),
             };
             self.top.add(timestamp, &stream.labels, found, Vec::len)?;
@@ -189,12 +191,13 @@ impl LogRunner {
         self.whole.keeps(found.line.as_bytes(), &mut row);
         let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         let metadata: OwnedPairs = row.metadata_labels().map(owned).collect();
+        let stored_metadata = Some(found.fingerprint).filter(|own| *own != Fingerprint::of_shown(labels, &metadata));
         let labels = row.stream_changed().then(|| Labels::new(row.stream_labels().map(owned)));
         let parsed = self.fields.iter().chain(self.fields.error_labels()).map(owned).collect();
         let line = String::from_utf8_lossy(self.whole.line(found.line.as_bytes()));
         let (line, stored) =
             if *line == found.line { (found.line, None) } else { (line.into_owned(), Some(found.line)) };
-        Entry { stream: 0, timestamp, rank: found.rank, line, stored, labels, metadata, parsed }
+        Entry { stream: 0, timestamp, rank: found.rank, line, stored, stored_metadata, labels, metadata, parsed }
     }
 }
 

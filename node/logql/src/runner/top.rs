@@ -8,6 +8,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 
 use crate::error::EvalError;
+use crate::fingerprint::Fingerprint;
 use crate::plan::{Direction, ENTRIES_BYTES_MAX, QueryParams};
 
 /// The first entries in the requested order, among all that were added so far.
@@ -28,6 +29,7 @@ pub(crate) struct Found<T> {
     /// The position of this entry among the entries of the same stream with the same timestamp.
     pub(crate) rank: u32,
     pub(crate) line: String,
+    pub(crate) fingerprint: Fingerprint,
     /// Additional data.
     pub(crate) rest: T,
 }
@@ -64,8 +66,8 @@ impl<T: Ord> Top<T> {
     /// Adds an entry, and drops the last one if there are too many. `size` returns the number of bytes in
     /// [`Found::rest`].
     ///
-    /// If two entries have the same stream, timestamp and line, only the first one in the requested order is kept. If
-    /// the last one were kept instead, the line could move behind entries that the limit has already dropped.
+    /// If two entries have the same stream, timestamp, line and fingerprint, only the first one in the requested order is
+    /// kept. If the last one were kept instead, the line could move behind entries that the limit has already dropped.
     pub(crate) fn add(
         &mut self,
         timestamp: Timestamp,
@@ -79,18 +81,19 @@ impl<T: Ord> Top<T> {
             return Ok(());
         }
         let group = self.groups.entry(key).or_default();
-        let found = match group.iter().position(|other| other.line == found.line) {
-            None => found,
-            Some(at) => {
-                let other = group.remove(at);
-                self.len -= 1;
-                self.bytes -= weight(&other);
-                match self.direction {
-                    Direction::Backward => found.max(other),
-                    Direction::Forward => found.min(other),
+        let found =
+            match group.iter().position(|other| other.fingerprint == found.fingerprint && other.line == found.line) {
+                None => found,
+                Some(at) => {
+                    let other = group.remove(at);
+                    self.len -= 1;
+                    self.bytes -= weight(&other);
+                    match self.direction {
+                        Direction::Backward => found.max(other),
+                        Direction::Forward => found.min(other),
+                    }
                 }
-            }
-        };
+            };
         self.len += 1;
         self.bytes += weight(&found);
         let at = group.partition_point(|other| *other <= found);
@@ -249,11 +252,11 @@ mod tests {
 
     use super::*;
 
-    /// Timestamp, stream, rank, line and additional data.
-    type Row = (i64, u8, u32, u8, u8);
+    /// Timestamp, stream, rank, line, fingerprint and additional data.
+    type Row = (i64, u8, u32, u8, u64, u8);
 
     fn shuffled() -> impl Strategy<Value = (Vec<Row>, Vec<Row>)> {
-        vec((0i64..3, 0u8..2, 0u32..3, 0u8..3, 0u8..2), 0..24)
+        vec((0i64..3, 0u8..2, 0u32..3, 0u8..3, 0u64..2, 0u8..2), 0..24)
             .prop_flat_map(|rows| (Just(rows.clone()), Just(rows).prop_shuffle()))
     }
 
@@ -261,14 +264,15 @@ mod tests {
         let mut params = QueryParams::range(Timestamp::MIN, Timestamp::MAX, Duration::ZERO);
         (params.limit, params.direction) = (limit, direction);
         let mut top = Top::new(&params);
-        for (time, stream, rank, line, rest) in rows {
+        for (time, stream, rank, line, fingerprint, rest) in rows {
             let labels = Arc::new(Labels::new([("s".to_owned(), stream.to_string())]));
-            let found = Found { rank: *rank, line: line.to_string(), rest: *rest };
+            let found =
+                Found { rank: *rank, line: line.to_string(), fingerprint: Fingerprint(*fingerprint), rest: *rest };
             top.add(Timestamp::from_nanos(*time), &labels, found, |_| 1).unwrap();
         }
         let row = |(time, labels, found): (Timestamp, Arc<Labels>, Found<u8>)| {
             let stream = labels.value("s").unwrap().parse().unwrap();
-            (time.as_nanos(), stream, found.rank, found.line.parse().unwrap(), found.rest)
+            (time.as_nanos(), stream, found.rank, found.line.parse().unwrap(), found.fingerprint.0, found.rest)
         };
         assert!(top.len == top.groups.values().map(Vec::len).sum::<usize>());
         let left = top.bytes;
@@ -285,7 +289,7 @@ mod tests {
             rows.reverse();
         }
         let mut seen = std::collections::BTreeSet::new();
-        rows.retain(|(time, stream, _, line, _)| seen.insert((*time, *stream, *line)));
+        rows.retain(|(time, stream, _, line, fingerprint, _)| seen.insert((*time, *stream, *line, *fingerprint)));
         rows.truncate(limit as usize);
         rows.sort_unstable();
         rows

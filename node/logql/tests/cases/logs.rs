@@ -193,6 +193,41 @@ fn duplicate_entries_are_returned_once() {
 }
 
 #[test]
+fn entries_that_differ_only_in_metadata_are_all_returned() {
+    let records = r#"
+        {a="1"} 10 [user="a"] same
+        {a="1"} 10 [user="b", pod="1"] same
+        {a="1"} 10 [pod="1", user="b"] same
+        {a="1"} 10 same
+        {a="2"} 10 [a="x"] same
+        {a="2"} 10 [a="y"] same
+        {a="2"} 10 [a_extracted="y"] same
+        {a="3"} 10 [user="a", detected_level="info"] same
+        {a="3"} 10 [user="a", detected_level="error"] same
+    "#;
+    let (first, second) = ("{a=1,user=a} 10 same", "{a=1,pod=1,user=b} 10 same");
+    check(
+        records,
+        &[
+            (r#"{a="1"}"#, "forward", &format!("{{a=1}} 10 same\n{second}\n{first}")),
+            (r#"{a="1"}"#, "forward limit 1", first),
+            (r#"{a="1"}"#, "forward limit 2", &format!("{second}\n{first}")),
+            (r#"{a="1"}"#, "limit 2", &format!("{{a=1}} 10 same\n{second}")),
+            (r#"{a="1"} | user="a""#, "", first),
+            (r#"{a="1"} | keep a"#, "", &"{a=1} 10 same\n".repeat(3)),
+            (
+                r#"{a="1"} | label_format user="x", pod="y" | line_format "z""#,
+                "",
+                &"{a=1,pod=y,user=x} 10 z\n".repeat(3),
+            ),
+            (r#"{a="2"} | keep a"#, "", &"{a=2} 10 same\n".repeat(3)),
+            (r#"{a="3"}"#, "forward", "{a=3,detected_level=info,user=a} 10 same"),
+            (r#"{a="3"} | label_format level=detected_level"#, "", "{a=3,level=error,user=a} 10 same"),
+        ],
+    );
+}
+
+#[test]
 fn lines_with_the_same_timestamp_keep_their_order() {
     let records = "
         {a=\"1\"} 5 z panic

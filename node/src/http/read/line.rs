@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use logmesh_logql::Expr;
 use logmesh_protocol::query::Completeness;
 use serde_json::{Value, json};
 
@@ -22,7 +21,7 @@ pub(in super::super) async fn addresses(
 ) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
     let time = request.params.timestamp("time")?.ok_or_else(|| Refused::bad_request("parameter time is missing"))?;
-    let (lines, completeness) = app.queries.lines_at(&request.scope, &Expr::Log(request.log_query()?), time).await?;
+    let (lines, completeness) = app.queries.lines_at(&request.scope, request.log_query()?, time).await?;
     let limit = request.readers.count_max(Limit::Entries) as usize;
     let shown: Vec<Value> = lines.iter().take(limit).map(to_json).collect();
     request.answer_bare(json!({ "lines": shown, "more": lines.len() > limit }), &completeness)
@@ -65,5 +64,7 @@ fn not_found(completeness: &Completeness) -> Refused {
 
 fn to_json(line: &Line) -> Value {
     let stream: BTreeMap<&str, &str> = line.labels.iter().collect();
-    json!({ "address": line.address, "time": line.time.as_nanos().to_string(), "stream": stream, "line": line.text })
+    let metadata: BTreeMap<&String, &String> = line.metadata.iter().map(|(name, value)| (name, value)).collect();
+    let time = line.time.as_nanos().to_string();
+    json!({ "address": line.address, "time": time, "stream": stream, "metadata": metadata, "line": line.text })
 }

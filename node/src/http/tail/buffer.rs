@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::fmt::Write;
 use std::time::Duration;
 
-use logmesh_logql::{Encoding, Stream, StreamEntry, write_streams};
+use logmesh_logql::{Encoding, MergedEntry, Stream, StreamEntry, write_streams};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
@@ -17,9 +17,9 @@ use crate::query::Dropped;
 
 /// A log entry with the labels of its stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
-    pub(super) labels: Labels,
-    pub(super) entry: StreamEntry,
+struct Entry {
+    labels: Labels,
+    entry: StreamEntry,
 }
 
 /// The buffer of one client.
@@ -57,10 +57,12 @@ impl Buffer {
     }
 
     /// Adds an entry, unless it is a duplicate.
-    pub(super) fn add(&mut self, entry: Entry, now: Instant) {
-        if !self.is_new(&entry) {
+    pub(super) fn add(&mut self, merged: MergedEntry, now: Instant) {
+        if !self.is_new(&merged) {
             return;
         }
+        let (labels, entry) = merged.into_shown();
+        let entry = Entry { labels, entry };
         let timestamp = entry.entry.timestamp;
         self.arrived += 1;
         self.bytes += size(&entry);
@@ -115,11 +117,10 @@ impl Buffer {
         due
     }
 
-    fn is_new(&mut self, entry: &Entry) -> bool {
+    fn is_new(&mut self, merged: &MergedEntry) -> bool {
         let mut hasher = blake3::Hasher::new();
-        hasher.update(&entry.entry.timestamp.as_nanos().to_le_bytes());
-        let texts = entry.labels.iter().chain(pairs(&entry.entry.metadata)).chain(pairs(&entry.entry.parsed));
-        for text in texts.flat_map(|(name, value)| [name, value]).chain([entry.entry.line.as_str()]) {
+        hasher.update(&merged.entry.timestamp.as_nanos().to_le_bytes()).update(&merged.fingerprint.0.to_le_bytes());
+        for text in merged.stream.iter().flat_map(|(name, value)| [name, value]).chain([merged.stored_line()]) {
             hasher.update(&(text.len() as u64).to_le_bytes());
             hasher.update(text.as_bytes());
         }
@@ -182,13 +183,18 @@ const KNOWN_MAX: usize = 2 * BUFFER_ENTRIES_MAX;
 
 #[cfg(test)]
 mod tests {
+    use logmesh_logql::Fingerprint;
+
     use super::*;
 
-    fn entry(nanos: i64, line: &str) -> Entry {
-        let labels = Labels::new([("app".to_owned(), "web".to_owned())]);
+    fn entry(nanos: i64, line: &str) -> MergedEntry {
+        let stream = Labels::new([("app".to_owned(), "web".to_owned())]).into();
         let timestamp = Timestamp::from_nanos(nanos);
-        Entry {
-            labels,
+        MergedEntry {
+            stream,
+            stored: None,
+            fingerprint: Fingerprint::NONE,
+            labels: None,
             entry: StreamEntry { timestamp, line: line.to_owned(), metadata: Vec::new(), parsed: Vec::new() },
         }
     }
@@ -221,6 +227,22 @@ mod tests {
         assert_eq!(times(&mut buffer, now), [1, 1]);
         buffer.add(entry(1, "a"), now);
         assert_eq!(buffer.frame(now, Encoding::default()), None);
+    }
+
+    #[test]
+    fn entries_are_compared_as_they_were_sent() {
+        let (mut buffer, now) = (Buffer::new(Duration::ZERO), Instant::now());
+        let mut with_level = entry(1, "a");
+        with_level.entry.metadata = vec![("detected_level".to_owned(), "info".to_owned())];
+        for (entry, is_new) in [
+            (entry(1, "a"), true),
+            (with_level, false),
+            (MergedEntry { fingerprint: Fingerprint(7), ..entry(1, "a") }, true),
+            (MergedEntry { stored: Some("b".to_owned()), ..entry(1, "a") }, true),
+        ] {
+            buffer.add(entry.clone(), now);
+            assert_eq!(times(&mut buffer, now).len(), usize::from(is_new), "{entry:?}");
+        }
     }
 
     #[test]

@@ -183,7 +183,12 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
     let others = vec((0..STREAMS, 0..3u64, level, other), RECORDS_MAX);
     (lines(), others, any::<[bool; 3]>()).prop_map(|(lines, others, [has_levels, has_others, has_ties])| {
         let (mut time, mut seen) = (segment(0).window.start(), BTreeSet::new());
+        let mut previous = None;
         let records = lines.into_iter().zip(others).map(|(line, (stream, pause, level, other))| {
+            // Some records differ from the one before only in their metadata.
+            let is_twin = has_ties && has_others && pause == 0 && other.is_some();
+            let (stream, line) = previous.take().filter(|_| is_twin).unwrap_or((stream, line));
+            previous = Some((stream, line.clone()));
             // Many records are exactly at the border of a step or a minute.
             time = time.saturating_add(Duration::from_millis(500 * pause));
             let mut metadata = Vec::new();
@@ -191,7 +196,8 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
             pairs.iter().flatten().for_each(|(name, value)| put_metadata(&mut metadata, name, value));
             Record { stream, time, metadata, line }
         });
-        records.filter(|new| seen.insert((new.stream, new.time, has_ties.then(|| new.line.clone())))).collect()
+        let content = |record: &Record| has_ties.then(|| (record.line.clone(), Fingerprint::of(&record.metadata)));
+        records.filter(|new| seen.insert((new.stream, new.time, content(new)))).collect()
     })
 }
 

@@ -24,7 +24,7 @@ impl Search<'_> {
             let passing = picking.passing(&self.rows(block, &selected, timestamps, text)?);
             selected = RowSet::Some(passing.into_iter().map(|place| selected.row(place as usize)).collect());
         }
-        // A result contains repeated entries once. Without spans, their number is unknown.
+        // A result may lack the repeated rows. Without spans, their number is unknown.
         let Some(limit) = picking.limit().filter(|_| self.entry.spans.is_some()) else { return Ok(selected) };
         let limit = limit + self.entry.repeated.len();
         if selected.len(timestamps.len()) <= limit {

@@ -65,14 +65,13 @@ impl<'a> Reader<'a> {
     fn with_keys(&self, rows: Rows) -> Read {
         let mut keys = Vec::new();
         if self.request.counting.is_some() {
+            let distinct: Vec<u64> = rows.metadata.iter().map(|pairs| (self.request.metadata_key)(pairs)).collect();
             for stream in &rows.streams {
                 let stream_keys = self.keys.of_stream(&stream.labels.to_bytes());
-                keys.extend(
-                    stream
-                        .rows
-                        .clone()
-                        .map(|row| (row, stream_keys.key(rows.timestamps[row].as_nanos(), rows.line(row)))),
-                );
+                keys.extend(stream.rows.clone().map(|row| {
+                    let metadata = rows.metadata_at.get(row).map_or(0, |at| distinct[*at as usize]);
+                    (row, stream_keys.key(rows.timestamps[row].as_nanos(), metadata, rows.line(row)))
+                }));
             }
         }
         Read { rows, keys }
@@ -267,7 +266,7 @@ fn copy(tenant: &TenantRows<'_>, places: &[u32]) -> BlockRows {
         metadata_at: Vec::new(),
     };
     if rows().any(|row| !row.metadata.is_empty()) {
-        let mut place_of: HashMap<&[u8], u32> = HashMap::new();
+        let mut place_of: HashMap<&[u8], u32, foldhash::fast::RandomState> = HashMap::default();
         for row in rows() {
             let place = *place_of.entry(row.metadata).or_insert_with(|| {
                 block.metadata.push(Bytes::copy_from_slice(row.metadata));

@@ -17,7 +17,7 @@ use crate::spans::{Span, shared};
 #[derive(Default)]
 pub(crate) struct Read {
     pub(crate) rows: Rows,
-    /// The rows that another unit may contain, too, and a hash of the stream, time and line of each.
+    /// The rows that another unit may contain, too, and a hash of the stream, time, metadata and line of each.
     pub(crate) keys: Vec<(usize, u64)>,
 }
 
@@ -41,8 +41,10 @@ impl Keys {
 }
 
 impl StreamKeys {
-    pub(crate) fn key(self, time: i64, line: &[u8]) -> u64 {
-        XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot_with_seed(self.0, &time.to_le_bytes()), line)
+    /// `metadata` is a result of [`ScanRequest::metadata_key`](crate::ScanRequest::metadata_key).
+    pub(crate) fn key(self, time: i64, metadata: u64, line: &[u8]) -> u64 {
+        let head = [time.to_le_bytes(), metadata.to_le_bytes()];
+        XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot_with_seed(self.0, head.as_flattened()), line)
     }
 }
 

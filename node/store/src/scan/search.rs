@@ -101,7 +101,7 @@ impl Search<'_> {
     }
 
     /// Returns the rows of the matching streams in the requested time range. If the query counts entries, leaves out rows
-    /// that repeat another row.
+    /// that are equal to another row.
     fn rows_in_range(&self, block: &Block<'_>) -> Result<RowSet, BlockError> {
         let mut selected = RowSet::All;
         if self.matching.iter().any(Option::is_none) || !self.is_inside() {
@@ -116,7 +116,7 @@ impl Search<'_> {
             selected = RowSet::Some(rows);
         }
         if self.request.counting.is_some() {
-            selected = selected.intersection(searchable::distinct_rows(self.entry));
+            selected = selected.intersection(self.distinct_rows(block)?);
         }
         Ok(selected)
     }
@@ -138,11 +138,17 @@ impl Search<'_> {
             let keys = keys.of_stream(&self.matching[*stream].ok_or(BlockError::Inconsistent)?.to_bytes());
             places.extend(selected.places(&(from..to)).map(|place| (place, keys)));
         }
+        if places.is_empty() {
+            return Ok(Vec::new());
+        }
         let text = block.lines(&RowSet::Some(places.iter().map(|(place, _)| selected.row(*place)).collect()))?;
+        let metadata = self.metadata_keys(block)?;
         let lines = places.into_iter().zip(text.iter());
-        Ok(lines
-            .map(|((place, keys), line)| (place, keys.key(timestamps[selected.row(place) as usize], line)))
-            .collect())
+        let keys = lines.map(|((place, keys), line)| {
+            let row = selected.row(place) as usize;
+            (place, keys.key(timestamps[row], metadata.of(row), line))
+        });
+        Ok(keys.collect())
     }
 
     /// Returns the selected rows with this text. `timestamps` has the time of each row of the block.

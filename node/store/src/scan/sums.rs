@@ -76,7 +76,7 @@ impl<'a> Sums<'a> {
         let Planner { request, filter, .. } = planner;
         let search = Search { request, filter, entry, matching: &matching, shared: &unit.shared };
         let counting = search.combining().filter(|_| unit.has_spans())?;
-        if !search.are_streams_alike(counting) || search.needs_levels(counting)? {
+        if !search.are_streams_alike(counting) || !search.has_exact_counts() || search.needs_levels(counting)? {
             return None;
         }
         let sizes = search.stream_sizes();

@@ -9,7 +9,7 @@ use crate::tally::Tally;
 impl Search<'_> {
     /// Returns the numbers of entries. Returns `None` if the query needs more than the header contains.
     pub(super) fn totals(&self, counting: &dyn Counting) -> Option<Rows> {
-        if !self.filter.is_empty() || !matches!(self.request.lines, LineText::Lengths) {
+        if !self.filter.is_empty() || !matches!(self.request.lines, LineText::Lengths) || !self.has_exact_counts() {
             return None;
         }
         self.tally_totals(counting, self.entry.tally.as_ref()?, self.needs_levels(counting)?)
@@ -27,12 +27,12 @@ impl Search<'_> {
         (!reads_others).then_some(true)
     }
 
-    /// Returns the number of distinct entries of each stream, or 0 if the stream does not match.
+    /// Returns the number of distinct entries of each stream, or 0 if the stream does not match. Valid only if
+    /// [`Search::has_exact_counts`].
     pub(super) fn stream_sizes(&self) -> Vec<u32> {
         let mut sizes = vec![0; self.matching.len()];
-        let repeated_before = |end: usize| self.entry.repeated.partition_point(|row| (*row as usize) < end);
         for (stream, rows) in self.matching_streams() {
-            sizes[stream] = (rows.len() + repeated_before(rows.start) - repeated_before(rows.end)) as u32;
+            sizes[stream] = (rows.len() - self.repeated_in(&rows).len()) as u32;
         }
         sizes
     }

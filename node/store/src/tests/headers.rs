@@ -37,16 +37,37 @@ impl Counting for Histogram {
 
 #[test]
 fn a_histogram_of_levels_reads_no_blocks() {
+    check_levels(true, 1, false);
+    check_levels(false, 2, false);
+}
+
+/// The header does not say whether repeated lines have the same metadata.
+#[test]
+fn a_histogram_of_levels_counts_copies_with_metadata_once() {
+    check_levels(true, 2, true);
+}
+
+/// Stores `copies` of a batch in one extent, and counts its entries by level and minute.
+fn check_levels(has_trace_ids: bool, copies: u32, is_readable: bool) {
     let world = searchable(Settings::default());
     let mut batch = BatchRows::plain(0, 1, 90);
     for (row, (_, _, metadata, _)) in batch.chunks[0].iter_mut().enumerate() {
         let level = if row % 10 == 0 { "error" } else { "info" };
-        *metadata = vec![("trace_id".into(), row.to_string()), (DETECTED_LEVEL.into(), level.into())];
+        metadata.push((DETECTED_LEVEL.into(), level.into()));
+        metadata.extend(has_trace_ids.then(|| ("trace_id".into(), row.to_string())));
     }
-    world.append(&segment(0), 0, &[batch.clone(), batch]);
-    let extent = world.store.seal(&segment(0), 0..2).unwrap();
-    flip(&world.store, Target::Block(extent.id, 0), 20).unwrap();
-    let (pieces, mut counts) = (histogram(&world), BTreeMap::new());
+    world.append(&segment(0), 0, &vec![batch; copies as usize]);
+    let extent = world.store.seal(&segment(0), 0..copies).unwrap();
+    if !is_readable {
+        flip(&world.store, Target::Block(extent.id, 0), 20).unwrap();
+    }
+    let (segments, mut counts) = ([segment(0)], BTreeMap::new());
+    let (pieces, _) = world.scan(&ScanRequest {
+        lines: LineText::Lengths,
+        counting: Some(&Histogram),
+        metadata_key: key_without_level,
+        ..ScanRequest::new("default", ALWAYS, &segments)
+    });
     for Scanned { rows, .. } in &pieces {
         for (row, time) in rows.timestamps.iter().enumerate() {
             *counts.entry((minute(*time), metadata_pairs(rows.metadata_of(row))[0].1)).or_insert(0) +=
@@ -54,6 +75,12 @@ fn a_histogram_of_levels_reads_no_blocks() {
         }
     }
     assert_eq!(counts, [((1, "error"), 6), ((1, "info"), 54), ((2, "error"), 3), ((2, "info"), 27)].into());
+}
+
+/// Returns a number that identifies the trace id.
+fn key_without_level(metadata: &[u8]) -> u64 {
+    let trace_id = metadata_pairs(metadata).into_iter().find(|(name, _)| *name != DETECTED_LEVEL);
+    trace_id.map_or(0, |(_, id)| id.parse::<u64>().unwrap() + 1)
 }
 
 #[test]
@@ -91,8 +118,51 @@ fn repeated_entries_count_once_even_if_no_header_fits_into_the_cache() {
         world.append(&segment(part), 0, &[BatchRows::plain(0, 0, 50), BatchRows::plain(1 + part as u8, 0, 5)]);
         world.store.seal(&segment(part), 0..2).unwrap();
     }
-    let count = |Scanned { rows, .. }| (0..rows.len()).map(|row| rows.count_of(row)).sum::<u64>();
-    assert_eq!(histogram(&world).into_iter().map(count).sum::<u64>(), 60);
+    assert_eq!(total(histogram(&world)), 60);
+}
+
+#[test]
+fn entries_that_differ_only_in_metadata_all_count() {
+    let of = |user: &str| {
+        let mut batch = statuses();
+        batch.chunks[0]
+            .iter_mut()
+            .for_each(|row| row.2.extend((!user.is_empty()).then(|| ("user".into(), user.into()))));
+        batch
+    };
+    let batches = ["a", "b", "a", "", "b"].map(of);
+    let settings = || Settings { disk_reserve_bytes: 0, ..Settings::default() };
+    for (format, world) in [(2, World::with(settings())), (5, searchable(settings()))] {
+        for (part, extents) in (0..).zip([&[][..], &[(0, 5)], &[(0, 3)], &[(0, 1), (1, 4), (4, 5)]]) {
+            let segments = [segment(part)];
+            world.append(&segments[0], 0, &batches);
+            extents.iter().for_each(|(from, to)| _ = world.store.seal(&segments[0], *from..*to).unwrap());
+            let shorten = |_: &Structure<'_>| Some(Template::default());
+            for lines in [LineText::Lengths, LineText::Excerpts(&shorten), LineText::Lines] {
+                let all = ScanRequest::new("default", ALWAYS, &segments);
+                let (pieces, _) = world.scan(&ScanRequest { lines, counting: Some(&Histogram), ..all });
+                assert_eq!(total(pieces), 3_000, "format {format}, extents {extents:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn copies_with_different_levels_count_once_without_reading_blocks() {
+    let of = |level: &str| {
+        let mut batch = statuses();
+        batch.chunks[0].iter_mut().for_each(|row| row.2.push((DETECTED_LEVEL.into(), level.into())));
+        batch
+    };
+    let (world, segments) = (searchable(Settings::default()), [segment(0)]);
+    world.append(&segment(0), 0, &[of("info"), of("error")]);
+    let extent = world.store.seal(&segment(0), 0..2).unwrap();
+    assert_eq!(total(histogram(&world)), 2_000, "by default, all metadata counts");
+    flip(&world.store, Target::Block(extent.id, 0), 20).unwrap();
+    let all = ScanRequest::new("default", ALWAYS, &segments);
+    let request =
+        ScanRequest { lines: LineText::Lengths, counting: Some(&Histogram), metadata_key: key_without_level, ..all };
+    assert_eq!(total(world.scan(&request).0), 1_000);
 }
 
 #[test]
@@ -159,6 +229,10 @@ fn check_statuses(world: &World) {
         }
     }
     assert_eq!(counts, [("200", 899), ("500", 100), ("a rare line", 1)].into());
+}
+
+fn total(pieces: Vec<Scanned>) -> u64 {
+    pieces.iter().flat_map(|Scanned { rows, .. }| (0..rows.len()).map(|row| rows.count_of(row))).sum()
 }
 
 fn searchable(settings: Settings) -> World {

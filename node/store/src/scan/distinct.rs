@@ -1,0 +1,85 @@
+//! Finds the rows of a block that are equal to an earlier row of it.
+//!
+//! The header lists the rows that repeat the stream, time and line of another, whatever their metadata. Its tallies and the
+//! value counts leave these rows out. A row whose metadata differs is another entry, so the list only names candidates.
+
+use std::collections::HashSet;
+use std::ops::Range;
+
+use foldhash::fast::RandomState;
+use logmesh_blocks::{Block, BlockError, RowSet};
+
+use crate::scan::search::Search;
+use crate::searchable;
+use crate::tally::Tally;
+
+impl Search<'_> {
+    /// Whether the header shows that each repeated row of the matching streams is equal to the row that it repeats.
+    pub(super) fn has_exact_counts(&self) -> bool {
+        let key = self.request.metadata_key;
+        let has_one_key = |tally: &Tally| {
+            tally.other_names.is_empty() && tally.levels.windows(2).all(|pair| key(&pair[0]) == key(&pair[1]))
+        };
+        self.entry.repeated.is_empty()
+            || self.entry.tally.as_ref().is_some_and(has_one_key)
+            || self.matching_streams().all(|(_, rows)| self.repeated_in(&rows).is_empty())
+    }
+
+    /// Returns the rows that are not equal to an earlier row. The result is valid for the matching streams.
+    pub(super) fn distinct_rows(&self, block: &Block<'_>) -> Result<RowSet, BlockError> {
+        if self.has_exact_counts() {
+            return Ok(searchable::unrepeated_rows(self.entry));
+        }
+        let (timestamps, keys) = (block.timestamps()?, self.metadata_keys(block)?);
+        // Lines are compared only within the runs of equal times that have different metadata.
+        let (mut copies, mut compared) = (Vec::new(), Vec::new());
+        for (stream, rows) in self.matching_streams() {
+            let mut end = rows.start;
+            for same in timestamps[rows].chunk_by(|one, other| one == other) {
+                let run = end..end + same.len();
+                end = run.end;
+                let repeated = if same.len() > 1 { self.repeated_in(&run) } else { &[] };
+                if repeated.is_empty() || run.clone().all(|row| keys.of(row) == keys.of(run.start)) {
+                    copies.extend_from_slice(repeated);
+                } else {
+                    compared.extend(run.map(|row| (stream, row)));
+                }
+            }
+        }
+        let text = block.lines(&RowSet::Some(compared.iter().map(|(_, row)| *row as u32).collect()))?;
+        let mut seen: HashSet<_, RandomState> = HashSet::default();
+        for ((stream, row), line) in compared.into_iter().zip(text.iter()) {
+            if !seen.insert((stream, timestamps[row], keys.of(row), line)) {
+                copies.push(row as u32);
+            }
+        }
+        copies.sort_unstable();
+        Ok(RowSet::Some(copies).complement(self.entry.row_count()))
+    }
+
+    /// Returns the rows in this range that the header lists as repeated.
+    pub(super) fn repeated_in(&self, rows: &Range<usize>) -> &[u32] {
+        let before = |end: usize| self.entry.repeated.partition_point(|row| (*row as usize) < end);
+        &self.entry.repeated[before(rows.start)..before(rows.end)]
+    }
+
+    /// Reads the metadata of a block.
+    pub(super) fn metadata_keys(&self, block: &Block<'_>) -> Result<MetadataKeys, BlockError> {
+        let metadata = block.metadata()?;
+        let distinct = metadata.distinct.iter().map(|pairs| (self.request.metadata_key)(pairs)).collect();
+        Ok(MetadataKeys { distinct, at: metadata.at })
+    }
+}
+
+/// The results of [`ScanRequest::metadata_key`](crate::ScanRequest::metadata_key) for the rows of a block.
+pub(super) struct MetadataKeys {
+    distinct: Vec<u64>,
+    /// For each row, the index of its key. Empty if no row has metadata.
+    at: Vec<u32>,
+}
+
+impl MetadataKeys {
+    pub(super) fn of(&self, row: usize) -> u64 {
+        self.at.get(row).map_or(0, |at| self.distinct[*at as usize])
+    }
+}
