@@ -17,6 +17,7 @@ use tokio::task::spawn_blocking;
 use self::claims::Claims;
 use self::jwt::Jwt;
 use self::keys::Keys;
+pub(crate) use self::provider::Exchange;
 use self::provider::{Provider, ProviderError, Tokens};
 use self::roles::Roles;
 use super::{Denied, Grant, Rule};
@@ -74,30 +75,44 @@ impl Oidc {
         )
     }
 
-    /// Exchanges a code or a refresh token for an ID token. `form` has the parameters for the provider's token endpoint.
-    pub(crate) async fn exchange(
-        &self,
-        form: Vec<(&'static str, String)>,
-        nonce: Option<&str>,
-    ) -> Result<Value, Denied> {
+    /// Exchanges a code or a refresh token for an ID token. If a refresh gives none, returns the access token, or no token
+    /// if this node would not accept it.
+    pub(crate) async fn exchange(&self, exchange: Exchange) -> Result<Value, Denied> {
+        let nonce = exchange.nonce.clone();
+        let Tokens { id_token, access_token, refresh_token } = self.request_tokens(exchange).await?;
+        let (token, claims) = match (id_token, &nonce) {
+            (Some(token), _) => self.verify(&token).await.map(|claims| (token, claims))?,
+            (None, Some(_)) => {
+                return Err(invalid("the provider has sent no ID token; it must allow the scope openid"));
+            }
+            (None, None) => {
+                let token = access_token.unwrap_or_default();
+                let claims = self.verify(&token).await.ok();
+                let Some(claims) = claims.filter(|claims| !claims.values(&self.settings.claim).is_empty()) else {
+                    return Ok(json!({ "refresh_token": refresh_token }));
+                };
+                (token, claims)
+            }
+        };
+        if nonce.is_some_and(|nonce| claims.text("nonce") != Some(&nonce)) {
+            return Err(invalid("the provider's answer belongs to another attempt; sign in again"));
+        }
+        let expires_in = claims.expires().as_nanos().saturating_sub(Clock::timestamp().as_nanos()) / 1_000_000_000;
+        Ok(json!({ "token": token, "refresh_token": refresh_token, "expires_in": expires_in }))
+    }
+
+    async fn request_tokens(&self, exchange: Exchange) -> Result<Tokens, Denied> {
         let (published, provider) = (self.keys.published(|_| true).await?, self.provider.clone());
         let permit =
             self.exchanges.clone().try_acquire_owned().map_err(|_| unavailable("too many people are signing in"))?;
         let exchanged = spawn_blocking(move || {
             let _permit = permit;
-            provider.exchange(&published.endpoints, form)
+            provider.exchange(&published.endpoints, &exchange)
         });
-        let Tokens { id_token, refresh_token } =
-            exchanged.await.map_err(unavailable)?.map_err(|error| match error {
-                ProviderError::Refused(_) => invalid(error.to_string()),
-                ProviderError::Failed { .. } => unavailable(error),
-            })?;
-        let claims = self.verify(&id_token).await?;
-        if nonce.is_some_and(|nonce| claims.text("nonce") != Some(nonce)) {
-            return Err(invalid("the provider's answer belongs to another attempt; sign in again"));
-        }
-        let expires_in = claims.expires().as_nanos().saturating_sub(Clock::timestamp().as_nanos()) / 1_000_000_000;
-        Ok(json!({ "token": id_token, "refresh_token": refresh_token, "expires_in": expires_in }))
+        exchanged.await.map_err(unavailable)?.map_err(|error| match error {
+            ProviderError::Refused(_) => invalid(error.to_string()),
+            ProviderError::Failed { .. } => unavailable(error),
+        })
     }
 
     async fn verify(&self, token: &str) -> Result<Claims, Denied> {

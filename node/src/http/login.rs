@@ -4,8 +4,8 @@
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::Uri;
-use axum::http::header::CACHE_CONTROL;
+use axum::http::header::{CACHE_CONTROL, ORIGIN};
+use axum::http::{HeaderMap, Uri};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use super::body;
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::auth::Oidc;
+use crate::auth::{Exchange, Oidc};
 
 /// `GET /logmesh/v1/login`
 pub(super) async fn describe(State(app): State<SharedApp>) -> Result<Json<Value>, Refused> {
@@ -25,18 +25,33 @@ pub(super) async fn describe(State(app): State<SharedApp>) -> Result<Json<Value>
 }
 
 /// `POST /logmesh/v1/login`. Ignores parameters in the URL, because proxies log URLs.
-pub(super) async fn exchange(State(app): State<SharedApp>, body: Body) -> Result<impl IntoResponse, Refused> {
+pub(super) async fn exchange(
+    State(app): State<SharedApp>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<impl IntoResponse, Refused> {
     let oidc = oidc(&app).ok_or_else(|| Refused::bad_request("this node has no provider (oidc.issuer)"))?;
     let params = Params::read(&Uri::default(), &body::read_form(body, FORM_BYTES_MAX).await?);
     let (grant_type, names, nonce): (_, &[_], _) = match params.first("refresh_token") {
         Some(_) => ("refresh_token", &["refresh_token"], None),
-        None => ("authorization_code", &["code", "code_verifier", "redirect_uri"], Some(params.required("nonce")?)),
+        None => (
+            "authorization_code",
+            &["code", "code_verifier", "redirect_uri"],
+            Some(params.required("nonce")?.to_owned()),
+        ),
     };
     let mut form = vec![("grant_type", grant_type.to_owned())];
     for &name in names {
         form.push((name, params.required(name)?.to_owned()));
     }
-    Ok(([(CACHE_CONTROL, "no-store")], Json(oidc.exchange(form, nonce).await?)))
+    let named = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok()).filter(|origin| *origin != "null");
+    let origin = named.map(str::to_owned).or_else(|| origin_of(params.first("redirect_uri")?));
+    Ok(([(CACHE_CONTROL, "no-store")], Json(oidc.exchange(Exchange { form, origin, nonce }).await?)))
+}
+
+fn origin_of(url: &str) -> Option<String> {
+    let url: Uri = url.parse().ok()?;
+    Some(format!("{}://{}", url.scheme()?, url.authority()?))
 }
 
 fn oidc(app: &App) -> Option<&Oidc> {

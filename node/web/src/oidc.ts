@@ -19,6 +19,8 @@ const PATH = "logmesh/v1/login";
 const ATTEMPT = "logmesh.attempt";
 /** The part of a token's lifetime after which it is renewed. */
 const RENEW_AFTER = 0.8;
+/** The lifetime to assume if a refresh gives no token. */
+const RETRY_SECONDS = 60;
 
 export const findProvider = async (): Promise<Provider | null> => (await (await send(PATH)).json()).provider;
 
@@ -50,10 +52,10 @@ export async function returnFromProvider(): Promise<Tokens | null> {
   return exchange({ code, code_verifier, nonce, redirect_uri: HOME.href });
 }
 
-/** Exchanges a code or a refresh token for new tokens. */
-export async function exchange(form: Record<string, string>): Promise<Tokens> {
+/** Exchanges a code or a refresh token for new tokens. If a refresh gives no token, `old` stays until it expires. */
+export async function exchange(form: Record<string, string>, old?: string): Promise<Tokens> {
   const response = await send(PATH, { method: "POST", body: new URLSearchParams(form) });
-  const { token, refresh_token, expires_in } = await response.json();
+  const { token = old, refresh_token, expires_in = RETRY_SECONDS } = await response.json();
   const renewAt = Date.now() + expires_in * 1000 * RENEW_AFTER;
   return { token, refresh_token: refresh_token ?? form.refresh_token, renewAt };
 }

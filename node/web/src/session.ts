@@ -100,7 +100,7 @@ export async function currentToken(): Promise<string | undefined> {
 }
 
 async function renew(old: Session): Promise<void> {
-  const next = await exchange({ refresh_token: old.refresh_token! }).catch(error =>
+  const next = await exchange({ refresh_token: old.refresh_token! }, old.token).catch(error =>
     hasStatus(error, 400, 401) ? { token: old.token } : { ...old, renewAt: Date.now() + RENEW_PAUSE },
   );
   // The user may have signed out in the meantime.

@@ -1,6 +1,7 @@
 //! Sends requests to the provider. They block, and have limits for their duration and the size of the answer.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use data_encoding::BASE64;
@@ -22,6 +23,8 @@ pub(super) struct Provider {
     issuer: String,
     client_id: String,
     client_secret: Option<String>,
+    /// Whether requests for tokens name the page's origin. The provider's refusals switch this.
+    sends_origin: AtomicBool,
 }
 
 /// The documents that the provider publishes.
@@ -39,10 +42,22 @@ pub(super) struct Endpoints {
     token_endpoint: String,
 }
 
+/// A request for tokens.
+pub(crate) struct Exchange {
+    /// The parameters for the provider's token endpoint.
+    pub(crate) form: Vec<(&'static str, String)>,
+    /// The origin of the page, as the browser names it.
+    pub(crate) origin: Option<String>,
+    /// The nonce that the ID token must have. `None` for a refresh.
+    pub(crate) nonce: Option<String>,
+}
+
 /// The answer of the token endpoint.
 #[derive(Deserialize)]
 pub(super) struct Tokens {
-    pub(super) id_token: String,
+    /// The answer to a refresh may lack this (OpenID Connect Core 1.0, section 12.2).
+    pub(super) id_token: Option<String>,
+    pub(super) access_token: Option<String>,
     pub(super) refresh_token: Option<String>,
 }
 
@@ -78,7 +93,13 @@ impl Provider {
             .max_idle_connections(0)
             .timeout_global(Some(REQUEST_TIME_MAX));
         let (issuer, client_id) = (settings.issuer.clone(), settings.client_id.clone());
-        Ok(Self { agent: config.build().into(), issuer, client_id, client_secret })
+        Ok(Self {
+            agent: config.build().into(),
+            issuer,
+            client_id,
+            client_secret,
+            sends_origin: AtomicBool::new(false),
+        })
     }
 
     /// Fetches the metadata and the keys.
@@ -97,16 +118,38 @@ impl Provider {
         if keys.len() > KEYS_MAX {
             return Err(failed(jwks_uri, format!("there are more than {KEYS_MAX} keys")));
         }
-        Ok(Published { keys: keys.iter().filter_map(Key::parse).collect(), endpoints })
+        let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
+        if keys.is_empty() {
+            return Err(failed(jwks_uri, "there is no public key for signatures"));
+        }
+        Ok(Published { keys, endpoints })
+    }
+
+    /// Requests tokens. Entra ID requires the header `Origin` of a client that is registered as a single-page application,
+    /// and refuses it from all others. If a refusal concerns the origin, this and later requests try the other way.
+    pub(super) fn exchange(&self, endpoints: &Endpoints, exchange: &Exchange) -> Result<Tokens, ProviderError> {
+        let origin = exchange.origin.as_deref().filter(|_| self.client_secret.is_none());
+        let is_sent = self.sends_origin.load(Ordering::Relaxed);
+        match self.request_tokens(endpoints, &exchange.form, origin.filter(|_| is_sent)) {
+            Err(ProviderError::Refused(why)) if origin.is_some() && concerns_origin(&why) => {
+                self.sends_origin.store(!is_sent, Ordering::Relaxed);
+                self.request_tokens(endpoints, &exchange.form, origin.filter(|_| !is_sent))
+            }
+            outcome => outcome,
+        }
     }
 
     /// Sends `form` to the token endpoint, with the client's id and secret (RFC 6749, section 2.3.1).
-    pub(super) fn exchange(
+    fn request_tokens(
         &self,
         endpoints: &Endpoints,
-        mut form: Vec<(&str, String)>,
+        form: &[(&str, String)],
+        origin: Option<&str>,
     ) -> Result<Tokens, ProviderError> {
-        let mut request = self.agent.post(&endpoints.token_endpoint);
+        let (mut request, mut form) = (self.agent.post(&endpoints.token_endpoint), form.to_vec());
+        if let Some(origin) = origin {
+            request = request.header("origin", origin);
+        }
         if let Some(secret) = &self.client_secret {
             let encode = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
             let pair = format!("{}:{}", encode(&self.client_id), encode(secret.trim()));
@@ -133,6 +176,10 @@ fn read<T: DeserializeOwned>(url: &str, outcome: Result<Response<Body>, ureq::Er
     }
 }
 
+fn concerns_origin(refusal: &str) -> bool {
+    refusal.to_lowercase().split(|letter: char| !letter.is_alphanumeric()).any(|word| ORIGIN_WORDS.contains(&word))
+}
+
 fn check_url(url: &str) -> Result<(), ProviderError> {
     let is_safe = url.starts_with("https://") || (url.starts_with("http://") && is_loopback(url));
     if is_safe { Ok(()) } else { Err(failed(url, "the URL must begin with https://, except on loopback")) }
@@ -148,6 +195,8 @@ fn failed(url: &str, why: impl ToString) -> ProviderError {
     ProviderError::Failed { url: url.to_owned(), why: why.to_string() }
 }
 
+/// Words in refusals that concern the header `Origin`. The last two are the codes of Entra ID.
+const ORIGIN_WORDS: [&str; 3] = ["origin", "aadsts9002326", "aadsts9002327"];
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 /// Maximum keys of a provider, because a token without a key id is checked against each.

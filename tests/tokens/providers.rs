@@ -1,0 +1,146 @@
+//! OpenID Connect with an imitated provider, for behaviour that the real one in `tests/page/` does not have.
+
+#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use data_encoding::BASE64URL_NOPAD;
+use parking_lot::Mutex;
+use ring::signature::{Ed25519KeyPair, KeyPair};
+use serde_json::{Value, json};
+
+use crate::harness::{Mesh, Reply, free_address};
+
+#[test]
+fn the_origin_is_sent_only_while_the_provider_asks_for_it() {
+    let provider = Provider::start();
+    for (wanted, requests) in [(Some(PAGE), 2), (Some(PAGE), 1), (None, 2), (None, 1)] {
+        let tokens = json!({ "id_token": provider.token("a", "logmesh") });
+        *provider.script.lock() = Script { origin: wanted, tokens, keys: keys(), requests: 0 };
+        let reply = provider.exchange(&format!("code=c&code_verifier=v&nonce=n&redirect_uri={PAGE}/logs/"));
+        assert_eq!((reply.status, provider.script.lock().requests), (200, requests), "{}", reply.text());
+    }
+}
+
+#[test]
+fn a_refresh_needs_no_id_token() {
+    let provider = Provider::start();
+    let accepted = provider.token("a", "logmesh");
+    for (access_token, expected) in [
+        (accepted.clone(), json!(accepted)),
+        (provider.token("a", "other"), Value::Null),
+        ("opaque".into(), Value::Null),
+    ] {
+        provider.script.lock().tokens = json!({ "access_token": access_token, "refresh_token": "next" });
+        let reply = provider.exchange("refresh_token=first");
+        assert_eq!(reply.status, 200, "{}", reply.text());
+        assert_eq!((&reply.json()["token"], &reply.json()["refresh_token"]), (&expected, &json!("next")));
+    }
+    provider.script.lock().tokens = json!({ "access_token": accepted });
+    let reply = provider.exchange(&format!("code=c&code_verifier=v&nonce=n&redirect_uri={PAGE}"));
+    assert!(reply.status == 401 && reply.text().contains("no ID token"), "{}", reply.text());
+}
+
+#[test]
+fn unusable_keys_do_not_replace_good_ones() {
+    let provider = Provider::start();
+    let status = |key: &str| {
+        let client = provider.mesh.client(0).with_token(&provider.token(key, "logmesh"));
+        client.get("/logmesh/v1/whoami").unwrap().status
+    };
+    assert_eq!(status("a"), 200);
+    provider.script.lock().keys = json!([{ "kty": "oct", "kid": "b", "k": "c2VjcmV0" }]);
+    // The unknown key makes the node fetch the keys again.
+    assert_eq!((status("b"), status("a")), (503, 200));
+}
+
+/// A provider on loopback, and a node that trusts it.
+struct Provider {
+    issuer: String,
+    script: Arc<Mutex<Script>>,
+    mesh: Mesh,
+    _server: tokio::runtime::Runtime,
+}
+
+/// The provider's answers.
+struct Script {
+    /// The only accepted value of the header `Origin`.
+    origin: Option<&'static str>,
+    tokens: Value,
+    keys: Value,
+    /// The number of requests for tokens.
+    requests: usize,
+}
+
+impl Provider {
+    fn start() -> Self {
+        let address = free_address();
+        let issuer = format!("http://{address}");
+        let script = Arc::new(Mutex::new(Script { origin: None, tokens: Value::Null, keys: keys(), requests: 0 }));
+        let metadata = json!({
+            "issuer": issuer,
+            "jwks_uri": format!("{issuer}/keys"),
+            "authorization_endpoint": issuer,
+            "token_endpoint": format!("{issuer}/token"),
+        });
+        let routes = Router::new()
+            .route("/.well-known/openid-configuration", get(Json(metadata)))
+            .route("/keys", get(answer_keys))
+            .route("/token", post(answer_tokens))
+            .with_state(script.clone());
+        let server = tokio::runtime::Runtime::new().unwrap();
+        let listener = server.block_on(tokio::net::TcpListener::bind(address)).unwrap();
+        server.spawn(async { axum::serve(listener, routes).await });
+        let mesh = Mesh::start_secure(|plan| {
+            *plan = plan.clone().set("LOGMESH_OIDC_ISSUER", &issuer).set("LOGMESH_OIDC_GRANTS", "shop=read:shop");
+        });
+        Self { issuer, script, mesh, _server: server }
+    }
+
+    fn token(&self, key: &str, audience: &str) -> String {
+        let expires = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 600;
+        let claims = json!({ "iss": self.issuer, "aud": audience, "sub": "s", "exp": expires, "nonce": "n", "groups": ["shop"] });
+        let parts = [json!({ "alg": "EdDSA", "kid": key }), claims];
+        let signed = parts.map(|part| BASE64URL_NOPAD.encode(part.to_string().as_bytes())).join(".");
+        format!("{signed}.{}", BASE64URL_NOPAD.encode(key_pair().sign(signed.as_bytes()).as_ref()))
+    }
+
+    fn exchange(&self, form: &str) -> Reply {
+        let headers = [("content-type", "application/x-www-form-urlencoded")];
+        self.mesh.client(0).without_token().post("/logmesh/v1/login", &headers, form.as_bytes()).unwrap()
+    }
+}
+
+async fn answer_keys(State(script): State<Arc<Mutex<Script>>>) -> Json<Value> {
+    Json(json!({ "keys": script.lock().keys }))
+}
+
+/// Refuses with the codes of Entra ID.
+async fn answer_tokens(
+    State(script): State<Arc<Mutex<Script>>>,
+    headers: HeaderMap,
+    _form: String,
+) -> (StatusCode, Json<Value>) {
+    let mut script = script.lock();
+    script.requests += 1;
+    if headers.get("origin").map(|origin| origin.to_str().unwrap()) == script.origin {
+        return (StatusCode::OK, Json(script.tokens.clone()));
+    }
+    let code = if script.origin.is_some() { "AADSTS9002327" } else { "AADSTS9002326" };
+    (StatusCode::BAD_REQUEST, Json(json!({ "error": "invalid_request", "error_description": format!("{code}: no") })))
+}
+
+fn key_pair() -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap()
+}
+
+fn keys() -> Value {
+    json!([{ "kty": "OKP", "crv": "Ed25519", "kid": "a", "x": BASE64URL_NOPAD.encode(key_pair().public_key().as_ref()) }])
+}
+
+const PAGE: &str = "https://logs.example.com:3100";
