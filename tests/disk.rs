@@ -88,6 +88,42 @@ fn a_node_with_failing_writes_reports_it_and_recovers() {
 }
 
 #[test]
+fn an_exceeded_quota_is_a_full_disk() {
+    let _turn = one_at_a_time();
+    let directory = tempfile::tempdir().unwrap();
+    let disk = FaultyDisk::new(directory.path());
+    let mut node = disk.beneath(NodePlan::new(directory.path(), "a")).start();
+    node.wait_ready();
+    let (client, before) = (node.client(), push_some(&node.client()));
+    disk.fail(&["write EDQUOT store"]);
+    for _ in 0..2 {
+        let reply = Protocol::LokiJson.push(&client, "refused", &records(1), "").unwrap();
+        assert!(reply.status == 507 && reply.text().contains("quota"), "{} {}", reply.status, reply.text());
+    }
+    assert_eq!(client.json("/logmesh/v1/status")["disk"]["state"], "full");
+    assert_eq!(client.get("/ready").unwrap().status, 200);
+    assert_eq!(count(&client, "{app=\"some\"}"), before.len() as u64);
+    disk.heal();
+    eventually(LONG_TIMEOUT, "the node stores records again", || {
+        (Protocol::LokiJson.push(&client, "later", &records(1), "").ok()?.status == 204).then_some(())
+    });
+    assert_eq!(count(&client, "{app=\"some\"}"), before.len() as u64);
+}
+
+#[test]
+fn the_reserve_can_be_a_share_of_the_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = NodePlan::new(directory.path(), "a").set("LOGMESH_STORE_DISK_RESERVE", "99%").start();
+    node.wait_ready();
+    let sizes = rustix::fs::statvfs(directory.path()).unwrap();
+    let reserve_bytes = sizes.f_blocks * sizes.f_frsize / 100 * 99;
+    assert_eq!(node.client().json("/logmesh/v1/status")["disk"]["reserve_bytes"], reserve_bytes);
+    let is_full = sizes.f_bavail * sizes.f_frsize < reserve_bytes;
+    let reply = Protocol::LokiJson.push(&node.client(), "some", &records(1), "").unwrap();
+    assert_eq!(reply.status, if is_full { 507 } else { 204 }, "{}", reply.text());
+}
+
+#[test]
 fn a_slow_disk_delays_pushes_and_loses_none() {
     let _turn = one_at_a_time();
     let directory = tempfile::tempdir().unwrap();

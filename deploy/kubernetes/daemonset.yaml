@@ -59,6 +59,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
+            # The kubelet evicts pods below 10 % of free space, and below 15 % on the disk with the images.
+            - { name: LOGMESH_STORE_DISK_RESERVE, value: "16%" }
             # Commands in `kubectl exec` use these three.
             - { name: LOGMESH_URL, value: "https://localhost:3100" }
             - { name: LOGMESH_CA, value: /etc/logmesh/tls/tls.crt }

@@ -21,6 +21,7 @@ mod mesh;
 mod nearest;
 mod oidc;
 mod reference;
+mod reserve;
 mod settings;
 mod tls;
 mod unit;
@@ -34,6 +35,7 @@ pub(crate) use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
 pub(crate) use oidc::OidcSettings;
 pub use reference::reference;
+pub(crate) use reserve::Reserve;
 pub use settings::{Flag, flags};
 pub(crate) use tls::TlsFiles;
 pub(crate) use unit::show_size;
@@ -115,7 +117,7 @@ pub struct Own {
     /// The compression of sealed text.
     pub(crate) compression: Compression,
     /// Free disk space below which pushes are refused.
-    pub(crate) disk_reserve: u64,
+    pub(crate) disk_reserve: Reserve,
     /// Maximum duration of the handover when the node stops.
     pub(crate) stop_timeout: Duration,
     /// The interval of gossip messages.
@@ -264,7 +266,7 @@ impl Default for Own {
             // Disk space matters more than search speed to most users.
             compression: Compression::Zstd,
             // A guess: RocksDB needs space to flush and compact acknowledged data.
-            disk_reserve: 1 << 30,
+            disk_reserve: Reserve { bytes: 1 << 30, percent: 0 },
             stop_timeout: machine.stop_timeout,
             // With this interval, the other nodes notice a killed node after about a second.
             gossip_interval: Duration::from_millis(250),

@@ -30,7 +30,6 @@ use crate::rules::Rule;
 pub(crate) struct Intake {
     limiter: Arc<Limiter>,
     rules: Arc<Rules>,
-    disk_reserve_bytes: u64,
     budget: Budget,
     mesh: Mesh,
     order: Order,
@@ -103,7 +102,6 @@ impl Intake {
         Self {
             limiter: limiter.clone(),
             rules: Arc::new(Rules::new(limiter.policies())),
-            disk_reserve_bytes: config.own.disk_reserve,
             budget: Budget::new(MEMORY_BYTES_MAX),
             mesh: mesh.clone(),
             order: Order::default(),
@@ -223,7 +221,7 @@ impl Intake {
         let (reply, answer) = oneshot::channel();
         let outcome =
             self.mesh.push(Push { tenant: delivery.tenant, groups, positions, copies, share, reply }, answer).await;
-        outcome.map_err(|refusal| IntakeError::of_refusal(refusal, &self.store.disk(), self.disk_reserve_bytes))
+        outcome.map_err(|refusal| IntakeError::of_refusal(refusal, &self.store.disk()))
     }
 
     /// Stores the positions of a delivery whose records were all dropped or rejected.
@@ -238,7 +236,7 @@ impl Intake {
             Ok(Err(CommitError::DiskFull)) => Refusal::DiskFull,
             Ok(Err(_)) | Err(_) => Refusal::Store,
         };
-        Err(IntakeError::of_refusal(refusal, &self.store.disk(), self.disk_reserve_bytes))
+        Err(IntakeError::of_refusal(refusal, &self.store.disk()))
     }
 
     /// Returns by how much the wall clock may be ahead; zero unless it is in doubt.

@@ -2,8 +2,8 @@
 //
 // FAULTY_DISK_ROOT is the directory whose files are affected. FAULTY_DISK_CONTROL is a file of 4096 bytes with one rule per
 // line, padded with zeros. A rule is "OPERATION EFFECT PART". OPERATION is open, create (open for writing), read, write or
-// sync. EFFECT is EIO, EMFILE, EROFS, ENOSPC or a delay in milliseconds. PART must occur in the path of the file. The test
-// can change the rules at any time.
+// sync. EFFECT is EIO, EMFILE, EROFS, ENOSPC, EDQUOT or a delay in milliseconds. PART must occur in the path of the file.
+// The test can change the rules at any time.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -40,6 +40,7 @@ static int number_of(const char *effect) {
     if (!strcmp(effect, "EMFILE")) return EMFILE;
     if (!strcmp(effect, "EROFS")) return EROFS;
     if (!strcmp(effect, "ENOSPC")) return ENOSPC;
+    if (!strcmp(effect, "EDQUOT")) return EDQUOT;
     return 0;
 }
 

@@ -2,12 +2,12 @@
 //! show its value. Flags, environment, file, reference and `logmesh config` all use this table. Defaults are those of
 //! [`Config::default`].
 
-use super::Config;
 use super::collect::{choice, jobs, pairs, sources};
 use super::kind::{
     address, auth_mode, compression, count, duration, list, log_format, optional_address, optional_path, parsed_list,
     path, size, switch, text,
 };
+use super::{Config, reserve};
 
 /// One setting.
 pub(super) struct Setting {
@@ -288,8 +288,9 @@ settings! {
     "store.compression": own.compression as compression;
     /// How often the node reads all its data to find damage.
     "store.scrub_period": own.scrub_period as duration in "1m"..="3650d";
-    /// Free disk space below which the node refuses pushes with status 507. It still answers queries.
-    "store.disk_reserve": own.disk_reserve as size in "1MiB"..="1024TiB";
+    /// Free disk space below which the node refuses pushes with status 507. It still answers queries. A size from
+    /// 1MiB to 1024TiB, or a share of the disk from 1% to 99%.
+    "store.disk_reserve": own.disk_reserve as reserve;
     /// Maximum length of a line.
     "limits.line_bytes_max": limits.line_bytes_max as size in "1B"..="4MiB";
     /// Maximum number of labels of a stream.

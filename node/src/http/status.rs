@@ -261,5 +261,5 @@ fn disk(app: &App) -> Disk {
         logmesh_store::DiskState::Full => (DiskState::Full, None),
         logmesh_store::DiskState::Failed(error) => (DiskState::Failed, Some(error.to_string())),
     };
-    Disk { free_bytes: disk.free_bytes, reserve_bytes: app.config.own.disk_reserve, state, error }
+    Disk { free_bytes: disk.free_bytes, reserve_bytes: disk.reserve_bytes, state, error }
 }

@@ -68,10 +68,10 @@ impl IntakeError {
     }
 
     /// Explains a refusal of the mesh task with the state of the disk.
-    pub(super) fn of_refusal(refusal: Refusal, disk: &Disk, reserve_bytes: u64) -> Self {
+    pub(super) fn of_refusal(refusal: Refusal, disk: &Disk) -> Self {
         match (refusal, &disk.state) {
             (Refusal::DiskFull | Refusal::Store, DiskState::Failed(error)) => Self::DiskFailed(error.to_string()),
-            (Refusal::DiskFull, _) => Self::DiskFull { free_bytes: disk.free_bytes, reserve_bytes },
+            (Refusal::DiskFull, _) => Self::DiskFull { free_bytes: disk.free_bytes, reserve_bytes: disk.reserve_bytes },
             (Refusal::Store, _) => Self::Store,
             (Refusal::Stopping, _) => Self::Stopping,
         }
@@ -85,7 +85,7 @@ impl From<Exhausted> for IntakeError {
 }
 
 fn why_full(free_bytes: u64, reserve_bytes: u64) -> String {
-    let (free, reserve) = (show_size(free_bytes >> 20 << 20), show_size(reserve_bytes));
+    let (free, reserve) = (show_size(free_bytes >> 20 << 20), show_size(reserve_bytes >> 20 << 20));
     match free_bytes < reserve_bytes {
         true => format!("{free} are free, and store.disk_reserve keeps {reserve} free"),
         false => format!("{free} are free, but the disk refuses writes for lack of space; a quota may apply"),

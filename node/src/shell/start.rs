@@ -67,7 +67,8 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     );
     let descriptors = descriptors.ok_or(RunError::Descriptors { limit })?;
     let settings = StoreSettings {
-        disk_reserve_bytes: config.own.disk_reserve,
+        disk_reserve_bytes: config.own.disk_reserve.bytes,
+        disk_reserve_percent: config.own.disk_reserve.percent,
         compression: config.own.compression,
         open_files_max: descriptors.tables,
         ..settings

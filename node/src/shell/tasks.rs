@@ -211,15 +211,17 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
 }
 
 /// Watches whether the store has failed. If so, tells the state machine, so that other nodes store new data in place of
-/// this one. Ends the node when the disk works again, because only a restart begins a new journal and reads what the
-/// disk really contains.
+/// this one. Ends the node when the disk works again or its quota has room, because only a restart begins a new journal
+/// and reads what the disk really contains.
 pub(super) async fn watch_disk(app: &App, reopen: &CancellationToken) -> Outcome {
     let App { store, mesh, .. } = app;
     let started = Instant::now();
     loop {
         sleep(DISK_CHECK_EVERY).await;
-        let Disk { state: DiskState::Failed(_), .. } = run_on(store, Store::check_disk).await? else { continue };
-        mesh.tell(Input::Disk(logmesh_protocol::replica::DiskState::Failed)).await;
+        let Disk { must_reopen: true, state, .. } = run_on(store, Store::check_disk).await? else { continue };
+        if let DiskState::Failed(_) = state {
+            mesh.tell(Input::Disk(logmesh_protocol::replica::DiskState::Failed)).await;
+        }
         match run_on(store, Store::probe_disk).await? {
             Ok(()) if started.elapsed() >= RESTART_PAUSE => {
                 info!("the disk works again: restarting to open the store anew");

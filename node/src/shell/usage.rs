@@ -43,7 +43,7 @@ fn least_room_percent(app: &App) -> u32 {
     let live = seen.view.peers.iter().filter(|(_, peer)| peer.live);
     let others = live.filter_map(|(node, _)| Usage::parse(seen.facts.get(node)?.get(Usage::FACT)?));
     let room = |usage: Usage| {
-        let free_bytes = usage.free_bytes.saturating_sub(app.config.own.disk_reserve);
+        let free_bytes = usage.free_bytes.saturating_sub(app.config.own.disk_reserve.of(usage.disk_bytes));
         u32::try_from(free_bytes.saturating_mul(100) / usage.stored_bytes.max(1)).unwrap_or(u32::MAX)
     };
     let own = *app.usage.borrow();

@@ -18,13 +18,14 @@ use rustix::fs::{Advice, fadvise};
 use thiserror::Error;
 
 use crate::catalog::Catalog;
-use crate::disk::DiskGauge;
+use crate::disk::{DiskGauge, is_over_quota};
 use crate::extent::BlockFormat;
 use crate::format::Format;
 use crate::keys::{Family, Home, Pack, Place};
 use crate::old;
 use crate::pack::{Contents, NewestFiles};
 use crate::readers::Readers;
+use crate::reclaim::Waste;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
 use crate::stats::Counters;
 
@@ -49,6 +50,7 @@ pub(crate) struct Db {
     pub(crate) generation: AtomicU64,
     /// Locked while files are merged.
     pub(crate) newest_files: Mutex<NewestFiles>,
+    pub(crate) waste: Mutex<Waste>,
     /// Bytes written and sealed until the last call of [`Db::shrink_if_idle`].
     pub(crate) bytes_at_last_shrink: AtomicU64,
     /// Bytes sealed until [`Db::shrink_if_idle`] last compacted the tail.
@@ -104,13 +106,13 @@ impl Db {
     /// Writes the result of `build` atomically and durably. Calls it for each attempt, because RocksDB consumes the batch.
     pub(crate) fn write_built(&self, build: &dyn Fn() -> WriteBatch) -> Result<(), WriteError> {
         if let Some(error) = self.disk.failure() {
-            return Err(WriteError::Failed(error));
+            return Err(WriteError::of_failure(error));
         }
         let began = Instant::now();
         self.write_unless_stuck(build).map_err(|error| match self.write_failed(error) {
             // After any write error except a full disk, RocksDB stays read-only until it is reopened.
             WriteError::Storage(error) if is_damage(&error) => WriteError::Failed(self.note_damage(error.as_ref())),
-            WriteError::Storage(error) => WriteError::Failed(self.disk.note_failure(error.as_ref())),
+            WriteError::Storage(error) => WriteError::of_failure(self.disk.note_failure(error.as_ref())),
             other => other,
         })?;
         Counters::add(&self.counters.fsyncs, 1);
@@ -196,6 +198,7 @@ impl Db {
     pub(crate) fn remove_parts(&self, places: impl Iterator<Item = Place>, batch: &mut WriteBatch) -> Vec<Place> {
         let (files, shared): (Vec<_>, Vec<_>) = places.partition(|place| place.home != Home::Shared);
         for place in shared {
+            self.note_dropped_small(&place);
             let (start, end) = place.bounds();
             batch.delete_range_cf(self.family(place.family()), start, end);
         }
@@ -214,8 +217,11 @@ impl Db {
         let (packed, own): (Vec<Place>, Vec<Place>) = places.iter().partition(|place| place.home == Home::Pack);
         own.iter().for_each(|place| self.delete_file(&place.bounds()));
         let packs: BTreeMap<u64, Pack> = packed.iter().map(|place| (place.generation, Pack::of(place))).collect();
-        for pack in packs.into_values().filter(|pack| !self.is_used(&Contents::Pack(*pack))) {
-            self.delete_file(&pack.bounds());
+        for pack in packs.into_values() {
+            match self.is_used(&Contents::Pack(pack)) {
+                true => self.note_dropped_from(pack),
+                false => self.delete_file(&pack.bounds()),
+            }
         }
     }
 
@@ -389,6 +395,13 @@ pub enum WriteError {
     /// The value of a setting is larger than 16 MiB.
     #[error("the value is larger than {SETTING_BYTES_MAX} bytes")]
     TooLarge,
+}
+
+impl WriteError {
+    /// Returns the error for writes after `failure` has stopped the store.
+    pub(crate) fn of_failure(failure: Arc<str>) -> Self {
+        if is_over_quota(&failure) { Self::DiskFull } else { Self::Failed(failure) }
+    }
 }
 
 /// Maximum size of a value of [`Store::put_setting`](crate::Store::put_setting).

@@ -8,6 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 use crate::settings::{FreeSpace, Settings};
 
@@ -16,8 +18,12 @@ use crate::settings::{FreeSpace, Settings};
 pub struct Disk {
     /// Free space in bytes.
     pub free_bytes: u64,
+    /// Free space below which the store refuses commits.
+    pub reserve_bytes: u64,
     /// Whether the store accepts commits, and why not.
     pub state: DiskState,
+    /// Whether the store accepts no more writes until it is reopened: after a failed write, or one that exceeded a quota.
+    pub must_reopen: bool,
 }
 
 /// Whether the store accepts commits, and why not.
@@ -37,6 +43,7 @@ pub(crate) struct DiskGauge {
     path: PathBuf,
     source: FreeSpace,
     reserve_bytes: u64,
+    reserve_percent: u8,
     /// When the disk last refused a write for lack of space. `None` if a later write succeeded.
     refused: Mutex<Option<Instant>>,
     /// The error of the first write that failed for another reason than a full disk.
@@ -50,6 +57,7 @@ impl DiskGauge {
             path: path.to_owned(),
             source: settings.free_space.clone(),
             reserve_bytes: settings.disk_reserve_bytes,
+            reserve_percent: settings.disk_reserve_percent,
             refused: Mutex::new(None),
             failure: OnceLock::new(),
         }
@@ -57,22 +65,26 @@ impl DiskGauge {
 
     /// Returns the state of the disk. Takes one system call, about a microsecond.
     pub(crate) fn read(&self) -> Disk {
-        let free_bytes = match &self.source {
-            FreeSpace::From(read) => read(),
-            FreeSpace::OfDisk => free_bytes(&self.path),
+        let [free_bytes, size_bytes] = match &self.source {
+            FreeSpace::From(read) => [read(), 0],
+            FreeSpace::OfDisk => free_and_size(&self.path),
         };
-        if let Some(error) = self.failure.get() {
-            return Disk { free_bytes, state: DiskState::Failed(error.clone()) };
-        }
+        let reserve_bytes = self.reserve_bytes.max(size_bytes / 100 * u64::from(self.reserve_percent));
         // A write can fail although there is free space, for example because of a quota.
         let is_refused = self.refused.lock().is_some_and(|at| at.elapsed() < REFUSED_FOR);
-        let is_full = free_bytes < self.reserve_bytes || is_refused;
-        Disk { free_bytes, state: if is_full { DiskState::Full } else { DiskState::Writable } }
+        let state = match self.failure.get() {
+            Some(error) if is_over_quota(error) => DiskState::Full,
+            Some(error) => DiskState::Failed(error.clone()),
+            None if free_bytes < reserve_bytes || is_refused => DiskState::Full,
+            None => DiskState::Writable,
+        };
+        Disk { free_bytes, reserve_bytes, state, must_reopen: self.failure.get().is_some() }
     }
 
     /// Returns whether the disk has enough free space to try a commit. The commit may still fail.
     pub(crate) fn has_reserve(&self) -> bool {
-        self.read().free_bytes >= self.reserve_bytes
+        let disk = self.read();
+        disk.free_bytes >= disk.reserve_bytes
     }
 
     /// Returns whether there is space for a change that writes `bytes` but frees space in the end, such as a seal.
@@ -99,9 +111,14 @@ impl DiskGauge {
         first.clone()
     }
 
-    /// Writes a small file durably.
-    pub(crate) fn probe(&self) -> std::io::Result<()> {
+    /// Writes a small file durably. After a quota was exceeded, also checks that it has room for `needed_bytes`.
+    pub(crate) fn probe(&self, needed_bytes: u64) -> std::io::Result<()> {
         let mut file = File::create(self.path.join(PROBE))?;
+        if self.failure.get().is_some_and(|error| is_over_quota(error)) {
+            let allocated = fallocate(&file, FallocateFlags::empty(), 0, needed_bytes);
+            file.set_len(0)?;
+            allocated.or_else(|error| if error == Errno::OPNOTSUPP { Ok(()) } else { Err(error) })?;
+        }
         file.write_all(b"test write\n")?;
         file.sync_all()
     }
@@ -125,10 +142,16 @@ const REFUSED_FOR: Duration = Duration::from_secs(10);
 /// Name of the file that [`DiskGauge::probe`] writes.
 pub(crate) const PROBE: &str = "probe";
 
-fn free_bytes(path: &Path) -> u64 {
+/// Returns whether `error` has the message of `EDQUOT`. RocksDB treats it like a broken disk, and stops writing.
+pub(crate) fn is_over_quota(error: &str) -> bool {
+    // glibc says "Disk quota exceeded", and musl "Quota exceeded".
+    error.contains("quota exceeded") || error.contains("Quota exceeded")
+}
+
+fn free_and_size(path: &Path) -> [u64; 2] {
     match rustix::fs::statvfs(path) {
-        Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
+        Ok(disk) => [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize)),
         // If the free space is unknown, assume that there is enough. If there is not, the next write fails.
-        Err(_) => u64::MAX,
+        Err(_) => [u64::MAX, 0],
     }
 }

@@ -29,6 +29,7 @@ mod pieces;
 mod quarantine;
 mod readers;
 mod rebuild_ledger;
+mod reclaim;
 mod recover;
 mod row_order;
 mod salvage;

@@ -93,6 +93,7 @@ fn open_database(
         dropping: Mutex::default(),
         generation: AtomicU64::new(started),
         newest_files: Mutex::default(),
+        waste: Mutex::default(),
         bytes_at_last_shrink: AtomicU64::new(0),
         sealed_at_last_compaction: AtomicU64::new(0),
         background_errors: AtomicU64::new(0),

@@ -4,7 +4,7 @@
 //!
 //! The bytes are copied unchanged. Readers use a pack only when one atomic write has changed the headers of its extents,
 //! so a crash at any moment leaves either the old files or the pack unused, and the next start deletes them. The bytes of
-//! an extent that is dropped or replaced stay in the pack until all its extents are gone.
+//! an extent that is dropped or replaced stay in the pack until `reclaim` rewrites it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use crate::keys::{EXTENT_KEY_BYTES, Family, Home, LedgerKey, Pack, Place, extent
 pub(crate) type NewestFiles = BTreeMap<(Window, Class), (u64, Instant)>;
 
 /// A file of [`Family::Blocks`], and its size.
-type BlockFile = (Contents, u64);
+pub(crate) type BlockFile = (Contents, u64);
 
 /// The contents of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,9 +70,11 @@ impl Contents {
 }
 
 impl Db {
-    /// Merges the small files of each window in which enough of them have collected. Returns the number of merged files.
+    /// Merges the small files of each window in which enough of them have collected, after freeing the space of dropped
+    /// extents. Returns the number of merged files.
     pub(crate) fn pack(&self) -> Result<usize, WriteError> {
         let mut newest = self.newest_files.lock();
+        self.reclaim()?;
         let windows = self.block_files()?;
         newest.retain(|window, _| windows.contains_key(window));
         let mut merged = 0;
@@ -99,7 +101,7 @@ impl Db {
     }
 
     /// Returns the files of extents and the packs, by window and class.
-    fn block_files(&self) -> Result<BTreeMap<(Window, Class), Vec<BlockFile>>, ReadError> {
+    pub(crate) fn block_files(&self) -> Result<BTreeMap<(Window, Class), Vec<BlockFile>>, ReadError> {
         let mut windows: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for file in self.rocks.live_files().map_err(ReadError::Unreadable)? {
             let is_ours = file.column_family_name == Family::Blocks.name();
@@ -112,7 +114,7 @@ impl Db {
     }
 
     /// Copies the extents of `files` to a new pack. Returns the number of files that are no longer needed.
-    fn merge(&self, window: Window, files: &[BlockFile]) -> Result<usize, WriteError> {
+    pub(crate) fn merge(&self, window: Window, files: &[BlockFile]) -> Result<usize, WriteError> {
         if !self.disk.may_use_reserve(files.iter().map(|(_, bytes)| bytes).sum()) {
             return Err(WriteError::DiskFull);
         }
@@ -135,7 +137,7 @@ impl Db {
         for (contents, _) in files {
             match contents {
                 Contents::Extent(place) => places.extend(view.is_at(place)?.then_some(*place)),
-                Contents::Pack(old) => places.extend(view.packed(*old)?),
+                Contents::Pack(old) => places.extend(view.packed(*old)?.0),
             }
         }
         // RocksDB needs the keys in order.
@@ -201,10 +203,13 @@ impl View<'_> {
         Ok(header.is_some_and(|value| place_of(place.id, &value).is_none_or(|used| used == *place)))
     }
 
-    /// Returns the extents that are still in `pack`.
-    fn packed(&self, pack: Pack) -> Result<Vec<Place>, ReadError> {
-        let places = self.packed_ids(pack)?.into_iter().map(|id| in_pack(id, pack));
-        places.map(|place| Ok(self.is_at(&place)?.then_some(place))).filter_map(Result::transpose).collect()
+    /// Returns the extents that are still in `pack`, and those that were dropped or replaced.
+    pub(crate) fn packed(&self, pack: Pack) -> Result<(Vec<Place>, Vec<Place>), ReadError> {
+        let (mut used, mut dropped) = (Vec::new(), Vec::new());
+        for place in self.packed_ids(pack)?.into_iter().map(|id| in_pack(id, pack)) {
+            if self.is_at(&place)? { &mut used } else { &mut dropped }.push(place);
+        }
+        Ok((used, dropped))
     }
 
     /// Returns whether an extent is still in `pack`.

@@ -16,6 +16,8 @@ pub struct Settings {
     /// Free space below which commits are refused. This space is reserved for seals, deletions and the operating
     /// system. The default is a guess.
     pub disk_reserve_bytes: u64,
+    /// Raises the reserve to this share of the file system.
+    pub disk_reserve_percent: u8,
     /// Uncompressed size of a block. Smaller blocks compress less, and larger ones take more memory (measured).
     pub block_bytes: usize,
     /// Compression of the text in new blocks. Existing blocks stay as they are.
@@ -56,6 +58,7 @@ impl Default for Settings {
             commit_queue_bytes_max: 64 << 20,
             commit_group_bytes_max: 16 << 20,
             disk_reserve_bytes: 1 << 30,
+            disk_reserve_percent: 0,
             block_bytes: 4 << 20,
             compression: Compression::Zstd,
             extent_file_bytes_min: 512 << 10,

@@ -246,8 +246,8 @@ impl Store {
         self.db().format.lower()
     }
 
-    /// Saves disk space and files: merges the files of small extents, and shrinks the write-ahead log of an idle store.
-    /// Call this regularly, several times a minute.
+    /// Saves disk space and files: frees the space of dropped extents, merges the files of small extents, and shrinks the
+    /// write-ahead log of an idle store. Call this regularly, several times a minute.
     pub fn tidy(&self) -> Result<(), WriteError> {
         self.db().catalog.tidy();
         self.db().shrink_if_idle()?;
@@ -270,9 +270,11 @@ impl Store {
         self.disk()
     }
 
-    /// Tests whether a failed disk works again, by writing a small file durably.
+    /// Tests whether the disk works again after [`Disk::must_reopen`], by writing a small file durably.
     pub fn probe_disk(&self) -> std::io::Result<()> {
-        self.db().disk.probe()
+        // Reopening writes the contents of the write-ahead log to files, and the node then needs room for new records.
+        let db = self.db();
+        db.disk.probe(db.log_bytes() + db.settings.tail_memtable_bytes as u64)
     }
 
     /// Calls `observe` with the duration of each durable write from now on. Only the first observer is used.

@@ -12,7 +12,7 @@ use rocksdb::WriteBatch;
 
 use crate::batch::Packed;
 use crate::commit::{CommitError, Committed, Job, Queue, RefusalReason, Refused, Stored};
-use crate::db::{Db, ReadError, View};
+use crate::db::{Db, ReadError, View, WriteError};
 use crate::keys::{Family, batch_key};
 use crate::ledger::{Held, encode_entries};
 use crate::quarantine;
@@ -59,7 +59,7 @@ fn answer(jobs: Vec<Job>, results: Result<Vec<Committed>, CommitError>) {
 /// Writes a group of jobs durably. Returns the outcome of each.
 fn write_group(db: &Db, jobs: &[Job]) -> Result<Vec<Committed>, CommitError> {
     if let Some(error) = db.disk.failure() {
-        return Err(CommitError::Failed(error));
+        return Err(WriteError::of_failure(error).into());
     }
     if !db.disk.has_reserve() {
         return Err(CommitError::DiskFull);

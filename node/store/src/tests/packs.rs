@@ -74,6 +74,39 @@ fn a_pack_is_deleted_with_its_last_extent() {
 }
 
 #[test]
+fn dropped_extents_do_not_stay_on_the_disk() {
+    for (family, extent_file_bytes_min, is_restarted) in
+        [(Family::Blocks, 0, false), (Family::Blocks, 0, true), (Family::SmallBlocks, 64 << 20, false)]
+    {
+        let settings = Settings { disk_reserve_bytes: 0, pack_after: Duration::ZERO, ..Settings::default() };
+        let mut world = World::with(Settings { extent_file_bytes_min, ..settings });
+        world.store.allow_searchable().unwrap();
+        let segments: Vec<SegmentId> = (0..20).map(segment).collect();
+        for (nth, segment) in (0_i64..).zip(&segments) {
+            let row = |row: i64| (0, at(row), Vec::new(), blake3::hash(&(nth << 32 | row).to_le_bytes()).to_string());
+            world.append(segment, 0, &[BatchRows { tenant: "default", chunks: vec![(0..2_500).map(row).collect()] }]);
+            world.store.seal(segment, 0..1).unwrap();
+        }
+        world.store.db().rocks.flush_cf(world.store.db().family(family)).unwrap();
+        let tidied_bytes = |world: &World| -> usize {
+            world.store.tidy().unwrap();
+            let files = world.store.db().rocks.live_files().unwrap();
+            files.iter().filter(|file| file.column_family_name == family.name()).map(|file| file.size).sum()
+        };
+        let (before, kept) = (tidied_bytes(&world), world.frames(&segments[7], 0..1));
+        world.drop_segment(&segments[0]);
+        assert_eq!(tidied_bytes(&world), before, "a twentieth is not worth a copy");
+        segments.iter().filter(|segment| **segment != segments[7]).for_each(|segment| world.drop_segment(segment));
+        if is_restarted {
+            world = world.reopen().0;
+        }
+        let after = tidied_bytes(&world);
+        assert!(after < before / 15, "{after} of {before} bytes remain in {}", family.name());
+        assert!(world.frames(&segments[7], 0..1) == kept);
+    }
+}
+
+#[test]
 fn a_scan_reads_files_that_are_merged_or_dropped_meanwhile() {
     let (world, segments) = world();
     let mut rows = 0;

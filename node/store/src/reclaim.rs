@@ -1,0 +1,117 @@
+//! Frees the disk space of dropped extents that share a file with extents that are still in use.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use rocksdb::Range;
+
+use crate::db::{Db, WriteError};
+use crate::keys::{Family, Pack, Place};
+use crate::pack::Contents;
+
+/// The files that may contain dropped extents.
+#[derive(Default)]
+pub(crate) struct Waste {
+    /// The packs by their numbers. A pack without an entry has not been measured since the start.
+    packs: BTreeMap<u64, PackState>,
+    /// Bytes of the extents that were dropped from [`Family::SmallBlocks`] since its last compaction here.
+    small_bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+enum PackState {
+    /// The pack has lost no extent since it was measured.
+    Measured,
+    /// The pack lost an extent at this time.
+    Changed(Instant),
+}
+
+impl Db {
+    /// Records that `pack` has lost an extent, and still has others.
+    pub(crate) fn note_dropped_from(&self, pack: Pack) {
+        self.waste.lock().packs.insert(pack.number, PackState::Changed(Instant::now()));
+    }
+
+    /// Records that the extent at `place` in [`Family::SmallBlocks`] is about to be removed.
+    pub(crate) fn note_dropped_small(&self, place: &Place) {
+        let bytes = self.bytes_on_disk(place);
+        self.waste.lock().small_bytes += bytes;
+    }
+
+    /// Rewrites the files in which dropped extents take too much space. Waits for free space if a copy does not fit.
+    pub(crate) fn reclaim(&self) -> Result<(), WriteError> {
+        for (pack, bytes) in self.packs_to_measure()? {
+            // Marked first, so that a drop during the measurement marks the pack again.
+            self.waste.lock().packs.insert(pack.number, PackState::Measured);
+            if let Err(error) = self.rewrite_if_wasteful(pack, bytes) {
+                self.note_dropped_from(pack);
+                // Another pack may need less space.
+                if error != WriteError::DiskFull {
+                    return Err(error);
+                }
+            }
+        }
+        self.compact_small_blocks();
+        Ok(())
+    }
+
+    /// Returns packs that may have changed, with their sizes. Skips those that are still losing extents, as in an expiry.
+    fn packs_to_measure(&self) -> Result<Vec<(Pack, u64)>, WriteError> {
+        let files = self.block_files()?.into_values().flatten();
+        let packs: BTreeMap<u64, (Pack, u64)> = files
+            .filter_map(|(contents, bytes)| match contents {
+                Contents::Pack(pack) => Some((pack.number, (pack, bytes))),
+                Contents::Extent(_) => None,
+            })
+            .collect();
+        let mut waste = self.waste.lock();
+        waste.packs.retain(|number, _| packs.contains_key(number));
+        let is_due = |(pack, _): &(Pack, u64)| match waste.packs.get(&pack.number) {
+            None => true,
+            Some(PackState::Changed(at)) => at.elapsed() >= self.settings.pack_after,
+            Some(PackState::Measured) => false,
+        };
+        Ok(packs.into_values().filter(is_due).take(PACKS_PER_CALL_MAX).collect())
+    }
+
+    fn rewrite_if_wasteful(&self, pack: Pack, bytes: u64) -> Result<(), WriteError> {
+        let (used, dropped) = self.view().packed(pack)?;
+        let dropped_bytes = dropped.iter().map(|place| self.bytes_on_disk(place)).sum();
+        // A pack without used extents is deleted when its last reader ends.
+        if !used.is_empty() && is_wasteful(dropped_bytes, bytes) {
+            self.merge(pack.window, &[(Contents::Pack(pack), bytes.saturating_sub(dropped_bytes))])?;
+        }
+        Ok(())
+    }
+
+    /// Compacts [`Family::SmallBlocks`] if that frees enough. RocksDB compacts only after new writes, which a full disk
+    /// prevents.
+    fn compact_small_blocks(&self) {
+        let (family, dropped_bytes) = (self.family(Family::SmallBlocks), self.waste.lock().small_bytes);
+        if dropped_bytes < SMALL_BYTES_MIN {
+            return;
+        }
+        let bytes = self.rocks.property_int_value_cf(family, "rocksdb.live-sst-files-size").ok().flatten().unwrap_or(0);
+        if is_wasteful(dropped_bytes, bytes) && self.disk.may_use_reserve(bytes.saturating_sub(dropped_bytes)) {
+            self.rocks.compact_range_cf(family, None::<&[u8]>, None::<&[u8]>);
+            self.waste.lock().small_bytes -= dropped_bytes;
+        }
+    }
+
+    /// Returns the size of an extent in the files, to within one of RocksDB's blocks. Reads only indexes.
+    fn bytes_on_disk(&self, place: &Place) -> u64 {
+        let (start, end) = (place.key(0), place.key(u32::MAX as usize));
+        self.rocks.get_approximate_sizes_cf(self.family(place.family()), &[Range::new(&start, &end)]).iter().sum()
+    }
+}
+
+fn is_wasteful(dropped_bytes: u64, bytes: u64) -> bool {
+    dropped_bytes.saturating_mul(100) > bytes.saturating_mul(WASTE_PERCENT_MAX)
+}
+
+/// Maximum share of dropped extents in a file. Freeing a byte therefore writes at most nine.
+const WASTE_PERCENT_MAX: u64 = 10;
+/// Maximum packs that one call measures and rewrites, so that merging is not delayed for long.
+const PACKS_PER_CALL_MAX: usize = 64;
+/// Fewer dropped bytes in small extents are not worth a compaction.
+const SMALL_BYTES_MIN: u64 = 1 << 20;
