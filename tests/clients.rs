@@ -85,8 +85,10 @@ fn the_opentelemetry_sdk_for_python_can_push() {
     let url = mesh.client(0).url("/otlp/v1/logs");
     run(secure(installed::python(), &mesh, "push").arg(script("opentelemetry_sdk.py")).arg(url));
     let found = find_all(&mesh.client(0), r#"{service_name="shop"}"#);
-    assert_eq!(found.lines.len(), 50, "{:?}", found.lines.keys().next());
+    assert_eq!(found.lines.len(), 51, "{:?}", found.lines.keys().next());
     assert_eq!(count(&mesh.client(0), r#"{service_name="shop"} | order = `o-7`"#), 1, "attributes are metadata");
+    let cut = r#"{service_name="shop"} | truncated = "true" | exception_stacktrace =~ "(?s)Traceback.*""#;
+    assert_eq!(count(&mesh.client(0), cut), 1, "a long stack trace is cut");
 }
 
 #[test]
@@ -95,7 +97,8 @@ fn the_loki_handler_of_python_logging_can_push() {
     let mesh = Mesh::start_secure(|_| ());
     let url = mesh.client(0).url("/loki/api/v1/push");
     run(secure(installed::python(), &mesh, "push").arg(script("logging_handler.py")).arg(url));
-    let half = r#"{app="python-logging", severity="warning", logger="shop", part="1"} |= "Zürich""#;
+    let half =
+        r#"{app="python-logging", severity="warning", logger="shop", part="1", paid="false", user=""} |= "Zürich""#;
     let found = find_all(&mesh.client(0), half);
     assert_eq!(found.lines.len(), 10, "{:?}", found.lines);
     assert!(found.lines.contains_key(r#"order 3 was "shipped" to Zürich"#), "{:?}", found.lines);

@@ -1,8 +1,10 @@
 //! Real senders for each protocol, against healthy nodes and against nodes that are killed. The tests print the table
 //! in `deploy/manual/delivery.md`.
 
+mod pieces;
 mod programs;
 mod refusals;
+mod replays;
 
 use std::thread::{scope, sleep};
 use std::time::Duration;

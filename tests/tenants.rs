@@ -241,15 +241,15 @@ fn rules_find_fields_by_name() {
 fn the_log_does_not_quote_rejected_records_that_rules_would_redact() {
     let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
     let arguments = vec!["--listen".to_owned(), format!("syslog+tcp://{address}")];
-    let mut node = NodePlan { arguments, ..NodePlan::new(directory.path(), "a") }.start();
+    let mut node =
+        NodePlan { arguments, ..NodePlan::new(directory.path(), "a") }.set("LOGMESH_LIMITS_WINDOWS_MAX", "1").start();
     node.wait_ready();
     command(&node, &["rules", "add", "mail", "--redact", "--preset", "email"]);
-    // The node cuts the line, and then cannot add the metadata that says so.
-    command(&node, &["limits", "set", "line_bytes_max", "3"]);
-    command(&node, &["limits", "set", "metadata_entries_max", "0"]);
-    TcpStream::connect(address).unwrap().write_all(b"<13>1 - host bob@example.org - - - a line\n").unwrap();
+    let times = [0, 2].map(|hours| jiff::Timestamp::now() - Duration::from_secs(hours * 3600));
+    let lines = times.map(|time| format!("<13>1 {time} host bob@example.org - - - a line\n")).concat();
+    TcpStream::connect(address).unwrap().write_all(lines.as_bytes()).unwrap();
     let log = eventually(DEADLINE, "a warning", || Some(node.log()).filter(|log| log.contains("was rejected")));
-    assert!(log.contains("limits.metadata_entries_max") && !log.contains("bob@"), "{log}");
+    assert!(log.contains("limits.windows_max") && !log.contains("bob@"), "{log}");
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub struct Config {
     pub own: Own,
     /// Settings that must be equal on all nodes.
     pub mesh: MeshWide,
-    /// Limits of incoming records. Records beyond a limit are rejected; the other records in the push are stored.
+    /// Limits of incoming records. Records beyond a limit are adapted or rejected; the other records in the push are stored.
     pub(crate) limits: Limits,
     /// Limits of queries.
     pub(crate) query: QueryLimits,

@@ -1,6 +1,7 @@
 //! Listeners for the protocols that do not use HTTP: syslog, GELF and Forward. If the node cannot keep up, TCP senders
 //! wait and datagrams are dropped. Every drop is counted and logged.
 
+mod forward;
 mod sink;
 mod stop;
 mod tcp;
@@ -15,6 +16,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tracing::info;
 
+use self::forward::Session;
 use self::sink::{Loss, Message, Sink};
 pub(crate) use self::stop::Stop;
 use crate::config::Config;
@@ -86,6 +88,7 @@ impl Sockets {
                 metrics: metrics.clone(),
                 stop: stop.clone(),
                 warned: Default::default(),
+                pieces_bytes: Default::default(),
             };
             let job = match socket {
                 Socket::Udp(socket) => jobs.spawn(&name, (sink, socket, 0), |(sink, socket, drops)| {

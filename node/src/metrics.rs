@@ -45,6 +45,7 @@ pub(crate) struct Metrics {
     records: Family<ByProtocol, Counter>,
     lines_bytes: Family<ByProtocol, Counter>,
     rejected_records: Family<ByProtocol, Counter>,
+    adapted_records: Family<ByProtocol, Counter>,
     frames_bytes: Family<ByKind, Counter>,
     repair_rounds: Counter,
     repair_rounds_in_sync: Counter,
@@ -122,6 +123,7 @@ impl Metrics {
             records: Family::default(),
             lines_bytes: Family::default(),
             rejected_records: Family::default(),
+            adapted_records: Family::default(),
             frames_bytes: Family::default(),
             repair_rounds: Counter::default(),
             repair_rounds_in_sync: Counter::default(),
@@ -169,6 +171,7 @@ impl Metrics {
         registry.register("records", "Records accepted from clients", self.records.clone());
         registry.register("lines_bytes", "Bytes of the lines accepted from clients", self.lines_bytes.clone());
         registry.register("records_rejected", "Records of clients that were rejected", self.rejected_records.clone());
+        registry.register("records_adapted", "Records that were changed to fit a limit", self.adapted_records.clone());
     }
 
     fn register_mesh(&mut self) {
@@ -277,6 +280,7 @@ impl Metrics {
         self.records.get_or_create(&key).inc_by(accepted.record_count);
         self.lines_bytes.get_or_create(&key).inc_by(accepted.lines_bytes);
         self.rejected_records.get_or_create(&key).inc_by(accepted.rejected.count);
+        self.adapted_records.get_or_create(&key).inc_by(accepted.adapted.count);
         self.all_records.inc_by(accepted.record_count);
         self.all_lines_bytes.inc_by(accepted.lines_bytes);
     }

@@ -129,7 +129,7 @@ pub(crate) fn dropped(client: &Client, reason: &str) -> u64 {
 }
 
 /// Starts a node whose endpoints share one address.
-fn start(schemes: &[&str], adjust: impl FnOnce(NodePlan) -> NodePlan) -> (TempDir, Node, SocketAddr) {
+pub(super) fn start(schemes: &[&str], adjust: impl FnOnce(NodePlan) -> NodePlan) -> (TempDir, Node, SocketAddr) {
     let (directory, address) = (tempfile::tempdir().expect("a directory can be made"), free_address());
     let arguments = schemes.iter().map(|scheme| format!("--listen={scheme}://{address}")).collect();
     let mut node = adjust(NodePlan { arguments, ..NodePlan::new(directory.path(), "a") }).start();
@@ -137,11 +137,11 @@ fn start(schemes: &[&str], adjust: impl FnOnce(NodePlan) -> NodePlan) -> (TempDi
     (directory, node, address)
 }
 
-fn with_full_disk(plan: NodePlan) -> NodePlan {
+pub(super) fn with_full_disk(plan: NodePlan) -> NodePlan {
     plan.set("LOGMESH_STORE_DISK_RESERVE", "1000TiB")
 }
 
-fn connect(address: SocketAddr) -> TcpStream {
+pub(super) fn connect(address: SocketAddr) -> TcpStream {
     let connection = TcpStream::connect(address).expect("the node listens");
     connection.set_read_timeout(Some(LONG_TIMEOUT)).expect("the timeout is valid");
     connection

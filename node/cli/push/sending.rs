@@ -33,6 +33,8 @@ pub(super) struct Sending<'a> {
 pub(super) struct Tally {
     pub(super) accepted: u64,
     pub(super) rejected: u64,
+    /// Whether the node has cut lines or changed their labels.
+    pub(super) has_adapted: bool,
     /// Number of lines that rules have dropped.
     pub(super) dropped: u64,
     pub(super) bytes: u64,
@@ -159,6 +161,9 @@ impl Sending<'_> {
             tally.accept(stored, request.bytes, answer.copies);
             tally.dropped += passed - stored;
         });
+        if answer.records.is_some_and(|counts| counts.adapted > 0) {
+            self.tally(|tally| tally.add_adapted(&answer));
+        }
         // Show only the reasons of the first request with rejections.
         match rejections.count {
             0 => *rejections = rejected,
@@ -187,6 +192,13 @@ impl Tally {
             (Some(before), Some(now)) => Some(before.min(now)),
             (before, now) => before.or(now),
         };
+    }
+
+    /// Complains about the first request with lines that the node has changed.
+    fn add_adapted(&mut self, answer: &Answer) {
+        if !std::mem::replace(&mut self.has_adapted, true) {
+            self.complaints.push(format!("lines were changed to fit the node's limits; first: {}", answer.text()));
+        }
     }
 
     fn add_rejections(&mut self, name: &str, rejections: &Rejections) {

@@ -105,6 +105,14 @@ fn bad_records_are_told_and_good_ones_kept() {
 }
 
 #[test]
+fn lines_that_the_node_has_cut_are_counted_as_stored_and_fail_the_command() {
+    let (outcome, said, _) =
+        push(&["--json"], "a\n", &["400 Bad;logmesh-records: stored=1, rejected=0, adapted=1|cut"]);
+    assert!(matches!(outcome, Ok(Exit::Failed)), "{outcome:?}");
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&said).unwrap()["accepted"], 1, "{said}");
+}
+
+#[test]
 fn a_push_refused_whole_is_an_error() {
     let (outcome, _, _) = push(&[], "a\n", &["400 Bad|the stream cannot be taken"]);
     let error = outcome.expect_err("nothing was taken");

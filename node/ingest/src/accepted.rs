@@ -9,6 +9,7 @@ use bytes::Bytes;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 
+use crate::adapted::Adapted;
 use crate::timestamps::Doubt;
 
 /// The result of decoding a body.
@@ -18,6 +19,8 @@ pub struct Accepted {
     pub groups: Vec<Group>,
     /// Number of accepted records.
     pub record_count: u64,
+    /// The accepted records that were changed to fit the limits.
+    pub adapted: Adapted,
     /// Total bytes of the accepted lines.
     pub lines_bytes: u64,
     /// The rejected records.

@@ -1,6 +1,6 @@
 //! Checks that precede decoding: content encoding, content type, and errors that concern the whole body.
 
-use std::io::Read;
+use std::io::{self, Read};
 
 use bytes::Bytes;
 use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
@@ -10,20 +10,29 @@ use crate::json::JsonError;
 use crate::limits::Limits;
 use crate::wire::WireError;
 
-/// Decompresses a body according to `Content-Encoding`: none, `identity`, `gzip`, `deflate` (with or without a zlib
-/// header, because clients send both) or `zstd`. Returns `snappy` bodies unchanged, because
-/// [`loki_push::decode_protobuf`](crate::loki_push::decode_protobuf) decompresses them.
+/// Decompresses a body according to `Content-Encoding`: none, `identity`, `gzip`, `deflate` or `zlib` (with or without a
+/// header, because clients send both), `zstd`, `lz4` (frames) or `snappy` (a block or frames).
 ///
 /// Fails if the result exceeds [`Limits::body_bytes_max`], so a small body cannot fill the memory.
 pub fn decompress(content_encoding: Option<&str>, body: Bytes, limits: &Limits) -> Result<Bytes, BodyError> {
     let encoding = content_encoding.unwrap_or_default().trim().to_ascii_lowercase();
     let read = match encoding.as_str() {
-        "" | "identity" | "snappy" => {
-            return if body.len() > limits.body_bytes_max { Err(BodyError::too_large(limits)) } else { Ok(body) };
+        "" | "identity" | "none" => return unchanged(body, limits),
+        "snappy" | "x-snappy-framed" if body.starts_with(SNAPPY_FRAMES_MAGIC) => {
+            read_all(snap::read::FrameDecoder::new(&body[..]), body.len(), limits)
         }
+        "snappy" | "x-snappy-framed" => match decompress_snappy_block(&body, limits)? {
+            Some(raw) => return Ok(raw.into()),
+            // Some clients of Loki send this header with every body.
+            None if body.first() == Some(&FIRST_FIELD_TAG) || str::from_utf8(&body).is_ok() => {
+                return unchanged(body, limits);
+            }
+            None => Err(io::Error::other("it is damaged")),
+        },
+        "lz4" => read_lz4(&body, limits),
         "gzip" | "x-gzip" => read_all(MultiGzDecoder::new(&body[..]), body.len(), limits),
-        "deflate" if has_zlib_header(&body) => read_all(ZlibDecoder::new(&body[..]), body.len(), limits),
-        "deflate" => read_all(DeflateDecoder::new(&body[..]), body.len(), limits),
+        "deflate" | "zlib" if has_zlib_header(&body) => read_all(ZlibDecoder::new(&body[..]), body.len(), limits),
+        "deflate" | "zlib" => read_all(DeflateDecoder::new(&body[..]), body.len(), limits),
         "zstd" => {
             let malformed = |error: std::io::Error| BodyError::Malformed(format!("zstd: {error}"));
             let mut decoder = zstd::stream::read::Decoder::with_buffer(&body[..]).map_err(malformed)?;
@@ -37,6 +46,35 @@ pub fn decompress(content_encoding: Option<&str>, body: Bytes, limits: &Limits) 
         Ok(None) => Err(BodyError::too_large(limits)),
         Err(error) => Err(BodyError::Malformed(format!("cannot decompress the body as {encoding}: {error}"))),
     }
+}
+
+fn unchanged(body: Bytes, limits: &Limits) -> Result<Bytes, BodyError> {
+    if body.len() > limits.body_bytes_max { Err(BodyError::too_large(limits)) } else { Ok(body) }
+}
+
+/// Decompresses a block of snappy, which begins with its decompressed size. Returns `None` if the body is no such block.
+pub(crate) fn decompress_snappy_block(body: &[u8], limits: &Limits) -> Result<Option<Vec<u8>>, BodyError> {
+    match snap::raw::decompress_len(body) {
+        Ok(claimed) if claimed > body.len().saturating_mul(SNAPPY_RATIO_MAX) => Ok(None),
+        Ok(claimed) if claimed > limits.body_bytes_max => Err(BodyError::too_large(limits)),
+        _ => Ok(snap::raw::Decoder::new().decompress_vec(body).ok()),
+    }
+}
+
+/// Like [`read_all`]. The library's decoder ends after one frame, and reports a truncated frame only when it is finished.
+fn read_lz4(mut body: &[u8], limits: &Limits) -> io::Result<Option<Bytes>> {
+    let mut out = Vec::new();
+    while !body.is_empty() {
+        let mut decoder = lz4::Decoder::new(body)?;
+        (&mut decoder).take((limits.body_bytes_max - out.len()) as u64 + 1).read_to_end(&mut out)?;
+        if out.len() > limits.body_bytes_max {
+            return Ok(None);
+        }
+        let (rest, outcome) = decoder.finish();
+        outcome.map_err(|_| io::Error::other("a frame is incomplete"))?;
+        body = rest;
+    }
+    Ok(Some(out.into()))
 }
 
 /// Decompresses the whole body. Returns `None` if the result exceeds the limit.
@@ -59,7 +97,7 @@ pub(crate) fn has_zlib_header(body: &[u8]) -> bool {
 pub enum Form {
     /// `application/json`.
     Json,
-    /// `application/x-protobuf` or `application/protobuf`. Also the default if the request has no content type.
+    /// `application/x-protobuf` and its synonyms. Also the default if the request has no content type.
     Protobuf,
 }
 
@@ -69,10 +107,13 @@ impl Form {
         let essence =
             content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {
-            "application/json" => Ok(Self::Json),
-            "" | "application/x-protobuf" | "application/protobuf" | "application/vnd.google.protobuf" => {
-                Ok(Self::Protobuf)
-            }
+            "application/json" | "text/json" => Ok(Self::Json),
+            ""
+            | "application/x-protobuf"
+            | "application/protobuf"
+            | "application/vnd.google.protobuf"
+            | "application/x-google-protobuf"
+            | "application/octet-stream" => Ok(Self::Protobuf),
             _ => Err(BodyError::UnknownContentType(shortened(&essence))),
         }
     }
@@ -95,7 +136,7 @@ pub enum BodyError {
         setting: &'static str,
     },
     /// The content encoding is not supported.
-    #[error("unknown Content-Encoding {0:?}; use gzip, deflate, zstd, or none")]
+    #[error("unknown Content-Encoding {0:?}; use gzip, deflate, zstd, snappy, lz4, or none")]
     UnknownEncoding(String),
     /// The content type is not supported.
     #[error("unknown Content-Type {0:?}; use application/json or application/x-protobuf")]
@@ -141,6 +182,16 @@ pub(crate) fn shortened(text: &str) -> String {
     }
 }
 
+/// The first byte of a push in protobuf, in Loki's format and in OTLP: field 1, a message.
+pub(crate) const FIRST_FIELD_TAG: u8 = 1 << 3 | 2;
+
+/// The first bytes of snappy's framing format.
+pub const SNAPPY_FRAMES_MAGIC: &[u8] = b"\xff\x06\0\0sNaPpY";
+
+/// Maximum ratio of decompressed to compressed bytes. Snappy stays below it, because it expands three bytes to at most
+/// 64. Without this check, a body of ten bytes could make the decoder allocate `body_bytes_max`.
+const SNAPPY_RATIO_MAX: usize = 32;
+
 /// Maximum characters of a client's text in an error message.
 const SHOWN_CHARACTERS_MAX: usize = 200;
 
@@ -176,12 +227,23 @@ mod tests {
                 encoder.finish().unwrap()
             }
             "zstd" => zstd::encode_all(raw, 1).unwrap(),
+            "snappy" => snap::raw::Encoder::new().compress_vec(raw).unwrap(),
+            "snappy frames" => {
+                let mut encoder = snap::write::FrameEncoder::new(Vec::new());
+                encoder.write_all(raw).unwrap();
+                encoder.into_inner().unwrap()
+            }
+            "lz4" => {
+                let mut encoder = lz4::EncoderBuilder::new().build(Vec::new()).unwrap();
+                encoder.write_all(raw).unwrap();
+                encoder.finish().0
+            }
             _ => raw.to_vec(),
         };
         bytes.into()
     }
 
-    const ENCODINGS: [(&str, Option<&str>); 7] = [
+    const ENCODINGS: [(&str, Option<&str>); 12] = [
         ("none", None),
         ("none", Some("identity")),
         ("none", Some("snappy")),
@@ -189,6 +251,11 @@ mod tests {
         ("zlib", Some("deflate")),
         ("deflate", Some("deflate")),
         ("zstd", Some("zstd")),
+        ("zlib", Some("zlib")),
+        ("snappy", Some("snappy")),
+        ("snappy frames", Some("snappy")),
+        ("snappy frames", Some("x-snappy-framed")),
+        ("lz4", Some("lz4")),
     ];
 
     #[test]
@@ -205,9 +272,11 @@ mod tests {
     }
 
     #[test]
-    fn concatenated_gzip_members_form_one_body() {
-        let body = [encoded("gzip", b"ab"), encoded("gzip", b"cd")].concat();
-        assert_eq!(decompress(Some("gzip"), body.into(), &Limits::default()), Ok(Bytes::from_static(b"abcd")));
+    fn concatenated_frames_form_one_body() {
+        for encoding in ["gzip", "lz4", "zstd"] {
+            let body = [encoded(encoding, b"ab"), encoded(encoding, b"cd")].concat();
+            assert_eq!(decompress(Some(encoding), body.into(), &Limits::default()), Ok(Bytes::from_static(b"abcd")));
+        }
     }
 
     #[test]
@@ -219,6 +288,8 @@ mod tests {
         assert_eq!(status("gzip", b"not gzip"), 400);
         assert_eq!(status("deflate", b"\x78\x9cnot zlib"), 400);
         assert_eq!(status("zstd", b"not zstd"), 400);
+        assert_eq!(status("snappy", b"\x09\xff"), 400);
+        assert_eq!(status("lz4", b"\x04\x22\x4d\x18\x60\x40\x82\x09\0\0\x80cut"), 400);
         // A frame that requests a window of 2 GiB.
         assert_eq!(status("zstd", b"\x28\xb5\x2f\xfd\x00\xa8\x01\x00\x00"), 400);
     }
@@ -227,6 +298,7 @@ mod tests {
     fn content_types_select_the_format() {
         assert_eq!(Form::of(Some("application/json; charset=utf-8")), Ok(Form::Json));
         assert_eq!(Form::of(Some("Application/X-Protobuf")), Ok(Form::Protobuf));
+        assert_eq!(Form::of(Some("application/octet-stream")), Ok(Form::Protobuf));
         assert_eq!(Form::of(None), Ok(Form::Protobuf));
         assert_eq!(Form::of(Some("text/html")).unwrap_err().status(), 415);
     }

@@ -1,6 +1,8 @@
 //! Collects the records of a request. All decoders use this module to check the limits and to encode the records into
 //! chunks, separately for each window.
 
+mod adapt;
+
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -12,6 +14,8 @@ use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 use thiserror::Error;
 
+use self::adapt::Moved;
+pub(crate) use self::adapt::Restamp;
 use crate::accepted::{Accepted, Group, Rejected};
 use crate::body::{BodyError, shortened};
 use crate::labels::LabelError;
@@ -23,11 +27,15 @@ use crate::metadata::Metadata;
 /// its labels in the body.
 pub(crate) struct RecordCollector<'a> {
     limits: &'a Limits,
+    now: Timestamp,
+    restamp: Restamp,
     oldest: i64,
     newest: i64,
     streams: Vec<Stream>,
     seen: HashMap<Cow<'a, [u8]>, StreamAt>,
     surplus: Option<StreamAt>,
+    /// The streams whose labels were adapted.
+    moved: HashMap<StreamAt, Moved>,
     /// The combinations of stream and error type that already have a message in the response.
     explained: HashSet<(StreamAt, Discriminant<RecordError>)>,
     groups: Vec<OpenGroup>,
@@ -48,12 +56,15 @@ impl<'a> RecordCollector<'a> {
     pub(crate) fn new(limits: &'a Limits, now: Timestamp) -> Self {
         Self {
             limits,
+            now,
+            restamp: Restamp::Never,
             // Windows start in 1970.
             oldest: now.saturating_sub(limits.past_max).as_nanos().max(0),
             newest: now.saturating_add(limits.future_max).as_nanos(),
             streams: Vec::new(),
             seen: HashMap::new(),
             surplus: None,
+            moved: HashMap::new(),
             explained: HashSet::new(),
             groups: Vec::new(),
             group_at: 0,
@@ -104,7 +115,8 @@ impl<'a> RecordCollector<'a> {
         at
     }
 
-    /// Accepts or rejects a record of `stream`. Fails only if the whole request has become too large.
+    /// Accepts, adapts or rejects a record of `stream`. Fails only if the whole request has become too large.
+    #[inline]
     pub(crate) fn push(
         &mut self,
         stream: StreamAt,
@@ -112,11 +124,20 @@ impl<'a> RecordCollector<'a> {
         metadata: &Metadata,
         line: &str,
     ) -> Result<(), BodyError> {
+        if self.is_plain(stream, timestamp, metadata, line) {
+            self.write(stream, timestamp, metadata, line)
+        } else {
+            self.push_adapted(stream, timestamp, metadata, line)
+        }
+    }
+
+    /// Accepts or rejects a record whose line and metadata fit the limits.
+    fn write(&mut self, stream: StreamAt, timestamp: i64, metadata: &Metadata, line: &str) -> Result<(), BodyError> {
         let Stream::Good { labels, level } = &self.streams[stream.0] else {
             self.reject(stream, &RecordError::Stream);
             return Ok(());
         };
-        if let Some(error) = self.validate(timestamp, metadata, line) {
+        if let Some(error) = self.check_time(timestamp) {
             let untimely = &mut self.accepted.rejected.untimely;
             if matches!(error, RecordError::TooOld { .. }) {
                 untimely.latest_old = untimely.latest_old.max(Some(Timestamp::from_nanos(timestamp)));
@@ -152,17 +173,11 @@ impl<'a> RecordCollector<'a> {
         Ok(())
     }
 
-    fn validate(&self, timestamp: i64, metadata: &Metadata, line: &str) -> Option<RecordError> {
-        if line.len() > self.limits.line_bytes_max {
-            return Some(RecordError::LineBytes { bytes: line.len(), max: self.limits.line_bytes_max });
-        }
+    fn check_time(&self, timestamp: i64) -> Option<RecordError> {
         if timestamp < self.oldest {
             return Some(RecordError::TooOld { timestamp, oldest: self.oldest });
         }
-        if timestamp > self.newest {
-            return Some(RecordError::TooNew { timestamp, newest: self.newest });
-        }
-        metadata.error().cloned()
+        (timestamp > self.newest).then_some(RecordError::TooNew { timestamp, newest: self.newest })
     }
 
     /// Rejects a record of `stream`. For each stream and type of error, only the first record gets a message.
@@ -318,7 +333,7 @@ fn open_group<'g>(
     Ok(&mut groups[*at])
 }
 
-/// Why a record is rejected.
+/// Why a record is adapted or rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum RecordError {
     /// The labels of the record's stream are invalid. A separate message about the stream contains the reason.
@@ -338,8 +353,6 @@ pub(crate) enum RecordError {
     MetadataEntries { max: usize },
     #[error("more bytes of metadata than limits.metadata_bytes_max ({max})")]
     MetadataBytes { max: usize },
-    #[error("a metadata entry has no name")]
-    MetadataNameless,
     #[error("the records cover more hours than limits.windows_max ({max}); send smaller requests")]
     Windows { max: usize },
     #[error("values are nested more than {max} levels deep")]
@@ -361,7 +374,6 @@ impl RecordError {
             Self::Stream
             | Self::NotATimestamp(_)
             | Self::NotRfc3339(_)
-            | Self::MetadataNameless
             | Self::TooDeep { .. }
             | Self::TooManyValues { .. } => None,
         }

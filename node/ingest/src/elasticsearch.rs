@@ -3,14 +3,14 @@
 
 use crate::accepted::{Accepted, Rejected};
 use crate::body::BodyError;
+use crate::collector::Restamp;
 use crate::entries::{Arrival, Entries, Entry};
 use crate::json::{Json, JsonError, put_json_string};
-use crate::limits::Limits;
 
 /// Decodes a bulk request. `index` applies to actions that name none. Returns the records and the response, which has
 /// a status for each action.
 pub fn decode(arrival: Arrival<'_>, body: &[u8], index: &str) -> Result<(Accepted, String), BodyError> {
-    let (mut entries, mut items) = (Entries::new(arrival, "elasticsearch"), Vec::new());
+    let (mut entries, mut items) = (entries(arrival), Vec::new());
     let mut lines = body.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
     while let Some(line) = lines.next() {
         let number = items.len() + 1;
@@ -20,16 +20,27 @@ pub fn decode(arrival: Arrival<'_>, body: &[u8], index: &str) -> Result<(Accepte
         let (verb, own_index) =
             action(line).map_err(|error| BodyError::Malformed(format!("action {number} {error}")))?;
         let document = if verb == "delete" { None } else { lines.next() };
-        let rejected_before = entries.records.rejected_count();
-        match entry(arrival.limits, verb, own_index.as_deref().unwrap_or(index), document.unwrap_or_default()) {
-            Ok(entry) => entries.push(entry)?,
-            Err(reason) => entries.records.reject(|| format!("action {number}: {reason}")),
+        let rejected_before = entries.rejected().count;
+        match entry(arrival, verb, own_index.as_deref().unwrap_or(index), document.unwrap_or_default()) {
+            Ok(entry) => entries.push_adapted(entry)?,
+            Err(reason) => entries.rejected().add(|| format!("action {number}: {reason}")),
         }
-        items.push((verb, entries.records.rejected_count() == rejected_before));
+        items.push((verb, entries.rejected().count == rejected_before));
     }
     let accepted = entries.finish();
     let response = response(&items, &accepted.rejected);
     Ok((accepted, response))
+}
+
+/// Decodes a request with a single document.
+pub fn decode_document(arrival: Arrival<'_>, body: &[u8], index: &str) -> Result<Accepted, BodyError> {
+    let mut entries = entries(arrival);
+    entries.push_adapted(entry(arrival, "index", index, body).map_err(BodyError::Malformed)?)?;
+    Ok(entries.finish())
+}
+
+fn entries(arrival: Arrival<'_>) -> Entries<'_> {
+    Entries::new(arrival, "elasticsearch").restamping(Restamp::NearFuture)
 }
 
 /// Parses `{"create":{"_index":"logs"}}` into the verb and the index.
@@ -48,12 +59,12 @@ fn action(line: &[u8]) -> Result<(&'static str, Option<String>), JsonError> {
     Ok((verb, index))
 }
 
-fn entry(limits: &Limits, verb: &str, index: &str, document: &[u8]) -> Result<Entry, String> {
+fn entry(arrival: Arrival<'_>, verb: &str, index: &str, document: &[u8]) -> Result<Entry, String> {
     if !matches!(verb, "index" | "create") {
         return Err(format!("{verb} is not supported, because records never change; use index or create"));
     }
-    let mut entry = Entry::default().with_document(limits, document).map_err(|error| format!("document {error}"))?;
-    entry.label(limits, "index", index);
+    let mut entry = Entry::default().with_document(arrival, document).map_err(|error| format!("document {error}"))?;
+    entry.label(arrival.limits, "index", index);
     Ok(entry)
 }
 

@@ -7,11 +7,13 @@ mod tests;
 
 use logmesh_protocol::time::Timestamp;
 
-use crate::accepted::{Accepted, Doubts};
+use crate::accepted::{Accepted, Doubts, Rejected};
 use crate::body::BodyError;
+use crate::collector::{RecordCollector, Restamp};
+use crate::labels::is_name;
 use crate::limits::Limits;
+use crate::metadata::{Metadata, SURPLUS_ENTRIES_MAX};
 use crate::order::Order;
-use crate::records::Records;
 use crate::timestamps::Doubt;
 
 /// The circumstances under which messages are decoded.
@@ -25,6 +27,14 @@ pub struct Arrival<'a> {
     pub order: &'a Order,
 }
 
+impl Arrival<'_> {
+    fn is_timely(&self, nanos: i64) -> bool {
+        let Self { limits, now, .. } = self;
+        (now.saturating_sub(limits.past_max)..=now.saturating_add(limits.future_max))
+            .contains(&Timestamp::from_nanos(nanos))
+    }
+}
+
 /// A decoded message.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Entry {
@@ -32,11 +42,22 @@ pub(crate) struct Entry {
     pub(crate) nanos: Option<i64>,
     /// Why the time may be wrong or is missing.
     pub(crate) doubt: Option<Doubt>,
+    /// The fields of a document.
+    sent: Vec<SentField>,
+    /// The fields of the protocol. They keep their names if a document has the same.
     pub(crate) metadata: Vec<(String, String)>,
     pub(crate) line: String,
     metadata_bytes: usize,
-    /// Whether some fields did not fit into the metadata.
+    /// Whether the fields would have to be cut or joined to fit into the metadata.
     pub(crate) overflows: bool,
+}
+
+#[derive(Clone, Debug)]
+struct SentField {
+    name: String,
+    /// The keys that lead to the field, if they differ from its name.
+    path: Option<String>,
+    value: String,
 }
 
 impl Entry {
@@ -62,19 +83,41 @@ impl Entry {
         }
     }
 
-    /// Adds a field to the metadata unless its value is empty. Sets [`Entry::overflows`] if it does not fit.
+    /// Adds a field of the protocol to the metadata unless its value is empty. Sets [`Entry::overflows`] if it does not
+    /// fit.
     pub(crate) fn field(&mut self, limits: &Limits, name: &str, value: &str) {
+        if self.count_field(limits, name, value) {
+            self.metadata.push((name.to_owned(), value.to_owned()));
+        }
+    }
+
+    /// Like [`Entry::field`], for a field that a document has at `path`.
+    fn sent_field(&mut self, limits: &Limits, name: &str, path: &str, value: &str) {
+        if self.count_field(limits, name, value) {
+            let path = (path != name).then(|| path.to_owned());
+            self.sent.push(SentField { name: name.to_owned(), path, value: value.to_owned() });
+        }
+    }
+
+    /// Returns whether the field should be kept.
+    fn count_field(&mut self, limits: &Limits, name: &str, value: &str) -> bool {
         if value.is_empty() {
-            return;
+            return false;
         }
-        let bytes = self.metadata_bytes + NAME_PREFIX_BYTES + name.len() + value.len();
-        let is_full = self.metadata.len() + MARKS_MAX >= limits.metadata_entries_max;
-        if name.is_empty() || is_full || bytes + MARKS_BYTES_MAX > limits.metadata_bytes_max {
-            self.overflows = true;
-            return;
-        }
-        self.metadata_bytes = bytes;
-        self.metadata.push((name.to_owned(), value.to_owned()));
+        let count = self.sent.len() + self.metadata.len();
+        self.metadata_bytes += NAME_PREFIX_BYTES + name.len() + value.len();
+        self.overflows |= name.is_empty()
+            || count + MARKS_MAX >= limits.metadata_entries_max
+            || self.metadata_bytes + MARKS_BYTES_MAX > limits.metadata_bytes_max;
+        count < limits.metadata_entries_max + SURPLUS_ENTRIES_MAX
+    }
+
+    /// Removes the field that a document has under exactly this key, if `read` accepts its value.
+    pub(crate) fn take_sent<T>(&mut self, key: &str, read: impl Fn(&str) -> Option<T>) -> Option<T> {
+        let mut fields = self.sent.iter().enumerate().filter(|(_, field)| field.name == key && field.path.is_none());
+        let (at, value) = fields.find_map(|(at, field)| Some((at, read(&field.value)?)))?;
+        self.sent.remove(at);
+        Some(value)
     }
 
     /// Stores the whole message as the line, instead of its fields as metadata.
@@ -97,59 +140,62 @@ impl Entry {
 
 /// The entries of one push.
 pub(crate) struct Entries<'a> {
-    pub(crate) records: Records<'a>,
+    collector: RecordCollector<'a>,
+    metadata: Metadata,
     arrival: Arrival<'a>,
     job: &'static str,
-    count: i64,
     doubts: Doubts,
 }
 
 impl<'a> Entries<'a> {
-    /// Starts a push whose streams have the label `job`.
+    /// Starts a push whose streams have the label `job`. Records outside the time limits get the current time.
     pub(crate) fn new(arrival: Arrival<'a>, job: &'static str) -> Self {
-        Self { records: Records::new(arrival.limits, arrival.now), arrival, job, count: 0, doubts: Doubts::default() }
+        let collector = RecordCollector::new(arrival.limits, arrival.now).restamping(Restamp::Always);
+        Self { collector, metadata: Metadata::new(arrival.limits), arrival, job, doubts: Doubts::default() }
     }
 
-    /// Accepts or rejects an entry.
-    pub(crate) fn push(&mut self, mut entry: Entry) -> Result<(), BodyError> {
+    /// Sets which records get the current time.
+    pub(crate) fn restamping(self, restamp: Restamp) -> Self {
+        Self { collector: self.collector.restamping(restamp), ..self }
+    }
+
+    /// Adapts an entry to the limits and pushes it.
+    pub(crate) fn push_adapted(&mut self, mut entry: Entry) -> Result<(), BodyError> {
         entry.labels.push(("job", self.job.to_owned()));
         entry.labels.sort_unstable();
         let nanos = match entry.nanos {
             Some(nanos) => self.arrival.order.refine(&entry.labels, nanos),
-            None => self.arrival.now.as_nanos().saturating_add(self.count),
+            None => self.collector.time_of_arrival(),
         };
-        self.count += 1;
         if let Some(doubt) = entry.doubt {
             self.doubts.add(doubt);
         }
-        let stream = self.records.stream(&entry.labels);
-        self.records.push(stream, Timestamp::from_nanos(nanos), &entry.metadata, &entry.line)
+        let pairs = || Ok(entry.labels.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect());
+        let stream = self.collector.stream_of(format!("{:?}", entry.labels).into_bytes(), pairs);
+        self.metadata.clear();
+        for SentField { name, path, value } in &entry.sent {
+            match path {
+                Some(path) => self.metadata.put_as(name, path, value),
+                None => self.metadata.put(name, value),
+            }
+        }
+        for (name, value) in &entry.metadata {
+            if is_name(name) { self.metadata.put_own(name, value) } else { self.metadata.put(name, value) }
+        }
+        self.collector.push(stream, nanos, &self.metadata, &entry.line)
     }
 
-    /// Adapts an entry to the limits and pushes it, for protocols that cannot report a rejection. Cuts a long line,
-    /// replaces a timestamp outside the limits by the current time, and marks both in the metadata.
-    pub(crate) fn push_adapted(&mut self, mut entry: Entry) -> Result<(), BodyError> {
-        let Arrival { limits, now, .. } = self.arrival;
-        if entry.line.len() > limits.line_bytes_max {
-            let end = (0..=limits.line_bytes_max).rfind(|end| entry.line.is_char_boundary(*end));
-            entry.line.truncate(end.unwrap_or(0));
-            entry.metadata.push(("truncated".to_owned(), "true".to_owned()));
-        }
-        let timely =
-            now.saturating_sub(limits.past_max).as_nanos().max(0)..now.saturating_add(limits.future_max).as_nanos();
-        if let Some(nanos) = entry.nanos.take_if(|nanos| !timely.contains(nanos)) {
-            let sent = jiff::Timestamp::from_nanosecond(nanos.into()).unwrap_or_default();
-            entry.metadata.push(("original_timestamp".to_owned(), sent.to_string()));
-        }
-        self.push(entry)
+    /// Returns the records that were rejected so far.
+    pub(crate) fn rejected(&mut self) -> &mut Rejected {
+        self.collector.rejected()
     }
 
     pub(crate) fn finish(self) -> Accepted {
-        Accepted { doubts: self.doubts, ..self.records.finish() }
+        Accepted { doubts: self.doubts, ..self.collector.finish() }
     }
 }
 
-/// Metadata entries reserved for the marks of [`Entries::push_adapted`].
+/// Metadata entries reserved for the marks of an adapted record.
 const MARKS_MAX: usize = 2;
 /// Metadata bytes reserved for these marks.
 const MARKS_BYTES_MAX: usize = 64;

@@ -1,17 +1,26 @@
 //! The Forward protocol of Fluentd and Fluent Bit, version 1, in the modes Message, Forward, PackedForward and
 //! CompressedPackedForward. The handshake with a shared key is not supported.
 
+mod pieces;
+#[cfg(test)]
+mod tests;
+
 use std::io::{self, Read};
+use std::time::Instant;
 
 use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
+use jiff::tz::TimeZone;
 
+pub use self::pieces::Pieces;
+use self::pieces::{OpenLine, Piece};
 use crate::accepted::Accepted;
 use crate::body::{BodyError, decompress, shortened};
 use crate::entries::{Arrival, Entries, Entry};
 use crate::limits::Limits;
-use crate::lines::nanos_of_count;
+use crate::metadata::prefix;
 use crate::msgpack::{Reader, Token};
+use crate::timestamps::read_value;
 use crate::wire::text;
 
 /// A message whose events are not yet decoded.
@@ -49,8 +58,13 @@ impl Message {
         }
     }
 
+    /// Returns whether the sender expects an acknowledgement.
+    pub fn is_acknowledged(&self) -> bool {
+        self.chunk.is_some()
+    }
+
     /// Returns the response that tells the sender that the message is durable, if the sender expects one.
-    pub fn acknowledgement(&self) -> Option<Vec<u8>> {
+    pub(crate) fn acknowledgement(&self) -> Option<Vec<u8>> {
         self.chunk.as_ref().map(|chunk| [ACK_PREFIX, chunk].concat())
     }
 
@@ -87,32 +101,85 @@ impl Message {
     }
 }
 
-/// Decodes the events of messages. Fails if a decompressed message has more than `message_bytes_max`.
-pub fn decode(arrival: Arrival<'_>, messages: &[Message], message_bytes_max: usize) -> Result<Accepted, BodyError> {
-    let mut entries = Entries::new(arrival, "fluent");
-    let unpacked = Limits { body_bytes_max: message_bytes_max, ..Limits::default() };
-    for message in messages {
+/// The bounds of one call of [`decode`].
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    /// Maximum bytes of a decompressed message. Larger messages are an error.
+    pub message_bytes_max: usize,
+    /// Maximum bytes of the unfinished lines after the call. With 0, all are stored.
+    pub pieces_bytes_max: usize,
+    /// The current time, at which some unfinished lines may be due.
+    pub now: Instant,
+}
+
+/// Decodes the events of messages that arrived on one connection. `pieces` has the unfinished lines of earlier calls.
+/// Keep its changes only if the records are stored.
+pub fn decode(
+    arrival: Arrival<'_>,
+    messages: &[Message],
+    pieces: &mut Pieces,
+    bounds: Bounds,
+) -> Result<Accepted, BodyError> {
+    let mut decoder = Decoder { arrival, entries: Entries::new(arrival, "fluent"), pieces, bounds };
+    messages.iter().try_for_each(|message| decoder.message(message))?;
+    let ended = decoder.pieces.expire(bounds.now, bounds.pieces_bytes_max, messages.is_empty());
+    decoder.push_joined(&ended)?;
+    Ok(decoder.entries.finish())
+}
+
+struct Decoder<'a> {
+    arrival: Arrival<'a>,
+    entries: Entries<'a>,
+    pieces: &'a mut Pieces,
+    bounds: Bounds,
+}
+
+impl Decoder<'_> {
+    fn message(&mut self, message: &Message) -> Result<(), BodyError> {
+        self.pieces.on_message(message.acknowledgement());
         if message.is_other_signal {
-            entries.records.reject(|| "a message contains metrics or traces; send only logs".to_owned());
-            continue;
+            self.entries.rejected().add(|| "a message contains metrics or traces; send only logs".to_owned());
+            return Ok(());
         }
-        let events = match decompress(message.compression.as_deref(), message.events.clone(), &unpacked) {
-            Err(BodyError::TooLarge { what, limit, .. }) => {
-                return Err(BodyError::TooLarge { what, limit, setting: "listen.message_bytes_max" });
-            }
-            other => other?,
-        };
-        let mut events = Reader(&events);
+        let events = self.unpack(message)?;
+        let (mut events, mut group) = (Reader(&events), String::new());
         while !events.0.is_empty() {
-            match next_event(&mut events, message.is_single)
-                .and_then(|event| entry(arrival.limits, &message.tag, event))
-            {
-                Some(entry) => entries.push_adapted(entry)?,
-                None => entries.records.reject(|| "an event is not an array of a time and a record".to_owned()),
+            let event = next_event(&mut events, message.is_single).unwrap_or(Reader(&[]));
+            if let Some(attributes) = group_attributes(event) {
+                group = attributes;
+            } else if let Some(piece) = Piece::of(&message.tag, event) {
+                let ended = self.pieces.add(&piece, self.arrival.limits.line_bytes_max, self.bounds.now);
+                self.push_joined(&ended)?;
+            } else {
+                self.push(&message.tag, event, &group)?;
             }
+        }
+        Ok(())
+    }
+
+    fn unpack(&self, message: &Message) -> Result<Bytes, BodyError> {
+        let Some(compression) = &message.compression else { return Ok(message.events.clone()) };
+        let limits = Limits { body_bytes_max: self.bounds.message_bytes_max, ..Limits::default() };
+        match decompress(Some(compression), message.events.clone(), &limits) {
+            Err(BodyError::TooLarge { what, limit, .. }) => {
+                Err(BodyError::TooLarge { what, limit, setting: "listen.message_bytes_max" })
+            }
+            other => other,
         }
     }
-    Ok(entries.finish())
+
+    fn push_joined(&mut self, lines: &[OpenLine]) -> Result<(), BodyError> {
+        lines.iter().try_for_each(|line| self.push(&line.tag, Reader(&line.to_event()), ""))
+    }
+
+    fn push(&mut self, tag: &str, event: Reader<'_>, group: &str) -> Result<(), BodyError> {
+        let Some(mut entry) = entry(self.arrival, tag, event) else {
+            self.entries.rejected().add(|| "an event is not an array of a time and a record".to_owned());
+            return Ok(());
+        };
+        entry.field(self.arrival.limits, "fluent_group", prefix(group, self.arrival.limits.metadata_bytes_max + 1));
+        self.entries.push_adapted(entry)
+    }
 }
 
 /// Consumes an event, and returns a reader for its time and record. Consumes all input if the event is incomplete.
@@ -126,34 +193,58 @@ fn next_event<'a>(events: &mut Reader<'a>, is_single: bool) -> Option<Reader<'a>
     (event.token()? == Token::Array(2)).then_some(event)
 }
 
-fn entry(limits: &Limits, tag: &str, mut event: Reader<'_>) -> Option<Entry> {
-    let (mut entry, mut time, mut record) = (Entry::default(), event.values(1)?, String::new());
-    // Since version 2.1, Fluent Bit can send an array of the time and a map with metadata.
+/// Recognises the events with the times -1 and -2, between which Fluent Bit puts the records of an OpenTelemetry
+/// resource. Returns the attributes of the following records as JSON, or an empty text.
+fn group_attributes(mut event: Reader<'_>) -> Option<String> {
+    let seconds = match time_of(&mut event)?.0 {
+        Token::Integer(seconds) => seconds,
+        Token::Extension([0, content @ ..]) => Reader(content).number(4)?.into(),
+        _ => return None,
+    };
+    let mut attributes = String::new();
+    match (seconds, event.peek()?) {
+        (-1 | 0xffff_ffff, Token::Map(1..)) => event.put_json(&mut attributes, DEPTH_MAX)?,
+        (-2 | -1 | 0xffff_fffe | 0xffff_ffff, _) => {}
+        _ => return None,
+    }
+    Some(attributes)
+}
+
+/// Consumes the time of an event. Returns it with a reader for the metadata that Fluent Bit can send next to it.
+fn time_of<'a>(event: &mut Reader<'a>) -> Option<(Token<'a>, Reader<'a>)> {
+    let mut time = event.values(1)?;
     if time.peek()? == Token::Array(2) {
         time.token();
     }
-    entry.nanos = nanos(time.token()?);
+    Some((time.token()?, time))
+}
+
+fn entry(arrival: Arrival<'_>, tag: &str, mut event: Reader<'_>) -> Option<Entry> {
+    let (limits, mut entry, mut record) = (arrival.limits, Entry::default(), String::new());
+    let (time, mut metadata) = time_of(&mut event)?;
+    entry.nanos = nanos(arrival, time);
     if let Token::Bytes(line) = event.peek()? {
         // The specification requires a map, but Python's handler sends a string by default.
         entry.line = text(line).into_owned();
     } else {
         event.put_json(&mut record, DEPTH_MAX)?;
-        entry = entry.with_document(limits, record.as_bytes()).unwrap_or_else(|_| Entry::plain(record));
+        entry = entry.with_document(arrival, record.as_bytes()).unwrap_or_else(|_| Entry::plain(record));
     }
     entry.label(limits, "tag", tag);
-    if let Some(Token::Map(1..)) = time.peek() {
-        let mut metadata = String::new();
-        time.put_json(&mut metadata, DEPTH_MAX)?;
-        entry.field(limits, "fluent_metadata", &metadata);
+    if let Some(Token::Map(1..)) = metadata.peek() {
+        let mut json = String::new();
+        metadata.put_json(&mut json, DEPTH_MAX)?;
+        entry.field(limits, "fluent_metadata", &json);
     }
     Some(entry)
 }
 
 /// Converts a Unix time, or the extension EventTime with seconds and nanoseconds.
-fn nanos(time: Token<'_>) -> Option<i64> {
+fn nanos(arrival: Arrival<'_>, time: Token<'_>) -> Option<i64> {
+    let read = |seconds: String| read_value(&seconds, &TimeZone::UTC, arrival.now).nanos();
     match time {
-        Token::Integer(seconds) => nanos_of_count(&seconds.to_string()),
-        Token::Float(seconds) => nanos_of_count(&seconds.to_string()),
+        Token::Integer(seconds) => read(seconds.to_string()),
+        Token::Float(seconds) => read(seconds.to_string()),
         Token::Extension([0, content @ ..]) => {
             let mut content = Reader(content);
             i64::try_from(content.number(4)? * 1_000_000_000 + content.number(4)?).ok()

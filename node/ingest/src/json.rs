@@ -204,12 +204,13 @@ impl<'a> Json<'a> {
         })
     }
 
-    /// Consumes a number, `true`, `false` or `null`, and returns its text. The caller must validate it.
+    /// Consumes a number, `true`, `false`, `null` or a word such as Python's `NaN`, and returns its text. The caller must
+    /// validate it.
     pub(crate) fn bare(&mut self) -> Result<&'a [u8], JsonError> {
         self.peek();
         let rest = &self.input[self.at..];
         let length =
-            rest.iter().take_while(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'z' | b'E' | b'+' | b'-' | b'.'));
+            rest.iter().take_while(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' | b'+' | b'-' | b'.'));
         let length = length.count();
         if length == 0 {
             return Err(self.error("a value"));
@@ -257,6 +258,19 @@ impl<'a> Json<'a> {
             return self.string("a value");
         }
         Ok(if self.take_null()? { Cow::Borrowed("") } else { text(self.raw_value()?) })
+    }
+
+    /// Like [`Json::value_as_text`], but decodes into `scratch`.
+    #[inline]
+    pub(crate) fn value_in<'s>(&mut self, scratch: &'s mut String) -> Result<&'s str, JsonError>
+    where
+        'a: 's,
+    {
+        if self.peek() == Some(b'"') {
+            return self.string_in(scratch, "a value");
+        }
+        *scratch = self.value_as_text()?.into_owned();
+        Ok(scratch)
     }
 
     fn skip_string(&mut self) -> Result<(), JsonError> {

@@ -68,8 +68,6 @@ pub(crate) enum LabelError {
     Doubled(String),
     #[error("its labels are not a selector such as {{app=\"web\"}}: at byte {at}: expected {wanted}")]
     Selector { at: usize, wanted: &'static str },
-    #[error("its labels are not UTF-8")]
-    NotUtf8,
     #[error("the request has more than limits.streams_max ({max}) streams; send smaller requests")]
     Streams { max: usize },
 }
@@ -82,7 +80,7 @@ impl LabelError {
             Self::NameBytes { .. } => Some("limits.label_name_bytes_max"),
             Self::ValueBytes { .. } => Some("limits.label_value_bytes_max"),
             Self::Streams { .. } => Some("limits.streams_max"),
-            Self::None | Self::Name(_) | Self::Doubled(_) | Self::Selector { .. } | Self::NotUtf8 => None,
+            Self::None | Self::Name(_) | Self::Doubled(_) | Self::Selector { .. } => None,
         }
     }
 }

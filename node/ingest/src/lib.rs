@@ -2,14 +2,14 @@
 //! window.
 //!
 //! A decoder writes the records directly into [`ChunkWriter`](logmesh_protocol::record::ChunkWriter)s and borrows from
-//! the body where it can. An invalid record is rejected with a reason, and the others are accepted. Only a body that
-//! cannot be decoded at all is a [`BodyError`]. [`Limits`] bounds the memory that any body can make a decoder allocate.
+//! the body where it can. A record beyond a limit is adapted if possible, or else rejected with a reason. Only a body
+//! that cannot be decoded at all is a [`BodyError`]. [`Limits`] bounds the memory that any body can make a decoder allocate.
 //!
 //! Nothing here does I/O or reads a clock (`now` is an argument), and no input causes a panic. Invalid UTF-8 in lines
-//! is replaced by U+FFFD, because a damaged line is better than none. In Loki's protobuf format, labels with invalid
-//! UTF-8 are rejected, because they identify the stream.
+//! is replaced by U+FFFD, because a damaged line is better than none.
 
 mod accepted;
+mod adapted;
 mod body;
 pub mod cloudevents;
 mod collector;
@@ -38,7 +38,8 @@ mod wire;
 mod sample;
 
 pub use accepted::{Accepted, Doubts, Group, Rejected, Untimely};
-pub use body::{BodyError, Form, decompress};
+pub use adapted::Adapted;
+pub use body::{BodyError, Form, SNAPPY_FRAMES_MAGIC, decompress};
 pub use entries::Arrival;
 pub use labels::with_service_name;
 pub use level::LEVEL_SCAN_BYTES;

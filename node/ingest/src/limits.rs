@@ -11,7 +11,7 @@ use crate::level::ENTRY_BYTES_MAX;
 
 /// The limits for a single request. Times are relative to the time of the request.
 ///
-/// Unless stated otherwise, a record beyond a limit is rejected, and the rest of its request is accepted.
+/// Unless stated otherwise, a record beyond a limit is adapted or rejected, and the rest of its request is accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum bytes of a line. Corresponds to Loki's `max_line_size`.

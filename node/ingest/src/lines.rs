@@ -11,7 +11,7 @@
 
 mod time;
 
-pub(crate) use time::{of_count as nanos_of_count, of_text as nanos_of_text};
+pub(crate) use time::of_count as nanos_of_count;
 
 use logmesh_protocol::time::Timestamp;
 use memchr::memchr_iter;
@@ -99,7 +99,7 @@ mod tests {
     fn limits_and_labels_are_checked() {
         let limits = Limits { line_bytes_max: 3, body_bytes_max: 12, ..plain_limits() };
         let accepted = decode(b"long\nok\nlong", &labels(), &limits, NOW).unwrap();
-        assert_eq!((accepted.record_count, accepted.rejected.count), (1, 2));
+        assert_eq!((accepted.record_count, accepted.adapted.count), (3, 2));
         assert_eq!(decode(&[b'x'; 13], &labels(), &limits, NOW).unwrap_err().status(), 413);
         assert_eq!(decode(b"x", &[], &limits, NOW).unwrap_err().status(), 400);
         let bad = [("a b".to_owned(), "c".to_owned())];

@@ -11,11 +11,11 @@ use logmesh_protocol::varint::take_u64;
 
 use crate::collector::RecordError;
 
-/// Returns the decompressed size of a protobuf push, as stated at the beginning of its snappy body. Returns 0 if the
-/// size is invalid.
+/// Returns the decompressed size of a protobuf push, as stated at the beginning of its snappy body. The result is at
+/// least the size of the body, which may not be compressed.
 pub fn unpacked_bytes(body: &[u8]) -> usize {
     let length = take_u64(&mut &body[..]).unwrap_or(0);
-    usize::try_from(length).unwrap_or(usize::MAX)
+    usize::try_from(length).unwrap_or(usize::MAX).max(body.len())
 }
 
 /// Parses a timestamp in nanoseconds, as in the JSON format.

@@ -1,19 +1,31 @@
-//! Builds the structured metadata of a record in its canonical encoding and checks the limits.
+//! Builds the structured metadata of a record in its canonical encoding, and fits it to the limits.
+
+mod names;
+mod shrink;
 
 use logmesh_protocol::record::{metadata_pairs, put_metadata};
 
+pub(crate) use self::names::{Field, make_distinct, sanitised};
 use crate::collector::RecordError;
 use crate::labels::is_name;
 use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
 
-/// The metadata of one record. Decoders reuse it for all records of a request.
-#[derive(Clone, Debug)]
+/// The metadata of one record. Decoders reuse it for all records of a request. It may repeat names and exceed the limits
+/// until [`Metadata::fitted`] is called.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Metadata {
     bytes: Vec<u8>,
-    names: Vec<(u32, u32)>,
+    slots: Vec<Slot>,
+    /// The names that differ from their sanitised form, one after the other.
+    sent_names: String,
+    /// A Bloom filter of the names.
+    name_bits: u128,
     text_bytes: usize,
-    error: Option<RecordError>,
+    /// Whether a name is repeated or a limit is exceeded.
+    is_unfit: bool,
+    /// The first limit that the record has exceeded.
+    excess: Option<RecordError>,
     /// The level from the first entry whose name is a level key.
     level: Option<Level>,
     /// The level from OpenTelemetry's severity number.
@@ -25,64 +37,84 @@ pub(crate) struct Metadata {
     bytes_max: usize,
 }
 
+/// The names of an entry.
+#[derive(Clone, Copy, Debug, Default)]
+struct Slot {
+    /// A range of [`Metadata::bytes`].
+    name: (u32, u32),
+    /// A range of [`Metadata::sent_names`]. It is empty if the name is unchanged.
+    sent_as: (u32, u32),
+    is_own: bool,
+}
+
 impl Metadata {
     pub(crate) fn new(limits: &Limits) -> Self {
-        Self {
-            bytes: Vec::new(),
-            names: Vec::new(),
-            text_bytes: 0,
-            error: None,
-            level: None,
-            severity: None,
-            detected: false,
-            name: String::new(),
-            entries_max: limits.metadata_entries_max,
-            bytes_max: limits.metadata_bytes_max,
-        }
+        Self { entries_max: limits.metadata_entries_max, bytes_max: limits.metadata_bytes_max, ..Self::default() }
     }
 
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
-        self.names.clear();
-        (self.text_bytes, self.error) = (0, None);
+        self.slots.clear();
+        self.sent_names.clear();
+        (self.name_bits, self.text_bytes, self.is_unfit, self.excess) = (0, 0, false, None);
         (self.level, self.severity, self.detected) = (None, None, false);
     }
 
-    /// Appends an entry. Characters that queries do not allow in names become `_`. The first violation of a limit marks
-    /// the record as invalid, and further entries are ignored.
+    /// Appends an entry that the sender has named. The name is [`sanitised`].
     pub(crate) fn put(&mut self, name: &str, value: &str) {
-        if is_name(name) {
-            self.put_name(name, value);
-        } else {
-            let mut sanitised = std::mem::take(&mut self.name);
-            sanitised.clear();
-            put_sanitised(&mut sanitised, name);
-            self.put_name(&sanitised, value);
-            self.name = sanitised;
+        if is_name(name) { self.put_slot(name, value, Slot::default()) } else { self.put_as(name, name, value) }
+    }
+
+    /// Appends an entry whose name a decoder has derived from `sent_as`, which tells it from others with this name.
+    pub(crate) fn put_as(&mut self, name: &str, sent_as: &str, value: &str) {
+        if self.is_full() {
+            return;
+        }
+        let start = self.sent_names.len() as u32;
+        self.sent_names.push_str(prefix(sent_as, SURPLUS_TEXT_BYTES_MAX));
+        let mut sanitised = std::mem::take(&mut self.name);
+        sanitised.clear();
+        names::put_sanitised(&mut sanitised, name);
+        self.put_slot(&sanitised, value, Slot { sent_as: (start, self.sent_names.len() as u32), ..Slot::default() });
+        self.name = sanitised;
+    }
+
+    /// Appends an entry that the protocol or the node has named. The name must be valid.
+    pub(crate) fn put_own(&mut self, name: &str, value: &str) {
+        self.put_slot(name, value, Slot { is_own: true, ..Slot::default() });
+    }
+
+    fn put_slot(&mut self, name: &str, value: &str, slot: Slot) {
+        if self.slots.len() >= self.entries_max || self.text_bytes + name.len() + value.len() > self.bytes_max {
+            return self.put_surplus(name, value, slot);
+        }
+        self.is_unfit = self.is_unfit || self.has(name.as_bytes());
+        self.append(name, value, slot);
+        self.note_level(name, value);
+    }
+
+    /// Keeps as much of an entry beyond the limits as [`Metadata::fitted`] can use.
+    #[cold]
+    fn put_surplus(&mut self, name: &str, value: &str, slot: Slot) {
+        self.is_unfit = true;
+        self.note_excess(match self.slots.len() >= self.entries_max {
+            true => RecordError::MetadataEntries { max: self.entries_max },
+            false => RecordError::MetadataBytes { max: self.bytes_max },
+        });
+        if !self.is_full() {
+            let is_large = self.text_bytes / LONG_VALUES_MAX > self.bytes_max;
+            let value = prefix(value, if is_large { SURPLUS_TEXT_BYTES_MAX } else { self.bytes_max + 1 });
+            self.append(prefix(name, SURPLUS_TEXT_BYTES_MAX), value, slot);
         }
     }
 
-    /// Appends an entry whose name is known to be valid.
-    pub(crate) fn put_name(&mut self, name: &str, value: &str) {
-        let text_bytes = self.text_bytes.saturating_add(name.len()).saturating_add(value.len());
-        let error = if name.is_empty() {
-            Some(RecordError::MetadataNameless)
-        } else if self.names.len() == self.entries_max {
-            Some(RecordError::MetadataEntries { max: self.entries_max })
-        } else if text_bytes > self.bytes_max {
-            Some(RecordError::MetadataBytes { max: self.bytes_max })
-        } else {
-            None
-        };
-        if self.error.is_some() || error.is_some() {
-            self.error = self.error.take().or(error);
-            return;
-        }
+    #[inline]
+    fn append(&mut self, name: &str, value: &str, slot: Slot) {
         put_metadata(&mut self.bytes, name, value);
         let name_end = self.bytes.len() - value.len() - varint_bytes(value.len());
-        self.names.push(((name_end - name.len()) as u32, name_end as u32));
-        self.text_bytes = text_bytes;
-        self.note_level(name, value);
+        self.slots.push(Slot { name: ((name_end - name.len()) as u32, name_end as u32), ..slot });
+        self.name_bits |= name_bit(name.as_bytes());
+        self.text_bytes += name.len() + value.len();
     }
 
     fn note_level(&mut self, name: &str, value: &str) {
@@ -105,15 +137,17 @@ impl Metadata {
         self.detected
     }
 
-    /// Appends all entries of `shared`. If a name already exists, the entry gets the prefix that `prefix` returns for
-    /// its index.
+    /// Appends all entries of `shared`, which must be fitted. If a name already exists, the entry gets the prefix that
+    /// `prefix` returns for its index.
     pub(crate) fn put_shared(&mut self, shared: &Metadata, prefix: impl Fn(usize) -> &'static str) {
+        shared.excess.iter().for_each(|excess| self.note_excess(excess.clone()));
         let clash = shared.names().any(|name| self.has(name));
-        let entries = self.names.len() + shared.names.len();
-        if !clash && entries <= self.entries_max && self.text_bytes + shared.text_bytes <= self.bytes_max {
+        if !clash && self.fits(shared.len(), shared.text_bytes) {
             let offset = self.bytes.len() as u32;
+            let moved = |slot: &Slot| Slot { name: (slot.name.0 + offset, slot.name.1 + offset), ..Slot::default() };
             self.bytes.extend_from_slice(&shared.bytes);
-            self.names.extend(shared.names.iter().map(|(from, to)| (from + offset, to + offset)));
+            self.slots.extend(shared.slots.iter().map(moved));
+            self.name_bits |= shared.name_bits;
             self.text_bytes += shared.text_bytes;
             self.level = self.level.or(shared.level);
             self.severity = self.severity.or(shared.severity);
@@ -129,18 +163,69 @@ impl Metadata {
         }
     }
 
+    /// Returns the metadata with distinct names and within the limits. If it must shrink, it leaves space for a mark.
+    pub(crate) fn fitted(self) -> Self {
+        if !self.is_unfit {
+            return self;
+        }
+        let (entries_max, bytes_max) = (self.entries_max, self.bytes_max);
+        let mut fitted = Self { entries_max, bytes_max, excess: self.excess.clone(), ..Self::default() };
+        let mut fields = self.fields();
+        make_distinct(&mut fields);
+        fields.iter().for_each(|field| fitted.note_level(&field.name, &field.value));
+        if !fitted.fits(fields.len(), fields.iter().map(|field| field.name.len() + field.value.len()).sum()) {
+            fitted.note_excess(RecordError::MetadataBytes { max: bytes_max });
+            let mark_bytes = TRUNCATED.0.len() + TRUNCATED.1.len();
+            shrink::shrink(&mut fields, entries_max.saturating_sub(1), bytes_max.saturating_sub(mark_bytes));
+        }
+        fields.iter().for_each(|field| fitted.append(&field.name, &field.value, Slot::default()));
+        fitted
+    }
+
+    /// Appends a mark to fitted metadata. The limits do not apply to marks, so that no change of a record is hidden.
+    pub(crate) fn marked(mut self, (name, value): (&str, &str)) -> Self {
+        (self.entries_max, self.bytes_max) = (usize::MAX, usize::MAX);
+        self.put_own(name, value);
+        self.fitted()
+    }
+
+    fn fields(&self) -> Vec<Field<'_>> {
+        let entries = metadata_pairs(&self.bytes).into_iter().zip(&self.slots);
+        let fields = entries.map(|((name, value), slot)| {
+            let sent_as = &self.sent_names[slot.sent_as.0 as usize..slot.sent_as.1 as usize];
+            let sent_as = if sent_as.is_empty() { name } else { sent_as };
+            Field { name: name.into(), sent_as, is_own: slot.is_own, value: value.into() }
+        });
+        fields.collect()
+    }
+
+    fn fits(&self, entries: usize, text_bytes: usize) -> bool {
+        self.slots.len() + entries <= self.entries_max && self.text_bytes + text_bytes <= self.bytes_max
+    }
+
+    /// Returns whether further entries are ignored.
+    pub(crate) fn is_full(&self) -> bool {
+        self.slots.len() >= self.entries_max.saturating_add(SURPLUS_ENTRIES_MAX)
+    }
+
+    /// Returns whether the metadata can be stored as it is, without a mark.
+    pub(crate) fn is_plain(&self) -> bool {
+        !self.is_unfit && self.excess.is_none()
+    }
+
     /// Returns the number of entries.
     pub(crate) fn len(&self) -> usize {
-        self.names.len()
+        self.slots.len()
     }
 
     fn names(&self) -> impl Iterator<Item = &[u8]> {
-        self.names.iter().map(|(from, to)| &self.bytes[*from as usize..*to as usize])
+        self.slots.iter().map(|slot| &self.bytes[slot.name.0 as usize..slot.name.1 as usize])
     }
 
     /// Returns whether there is an entry with this name.
+    #[inline]
     fn has(&self, name: &[u8]) -> bool {
-        self.names().any(|other| other == name)
+        self.name_bits & name_bit(name) != 0 && self.names().any(|other| other == name)
     }
 
     /// Returns the metadata in its canonical encoding.
@@ -148,77 +233,100 @@ impl Metadata {
         &self.bytes
     }
 
-    /// Returns the reason for rejecting the record, if there is one.
-    pub(crate) fn error(&self) -> Option<&RecordError> {
-        self.error.as_ref()
+    /// Notes that the record has exceeded a limit, so that it is marked.
+    pub(crate) fn note_excess(&mut self, excess: RecordError) {
+        self.excess.get_or_insert(excess);
+    }
+
+    /// Returns the first limit that the record has exceeded.
+    pub(crate) fn excess(&self) -> Option<&RecordError> {
+        self.excess.as_ref()
     }
 }
 
-/// The entry with OpenTelemetry's severity number.
-const SEVERITY_NUMBER: &str = "severity_number";
-
-/// Returns `name` with `_` in place of invalid characters, and with the prefix `key_` if it begins with a digit.
-pub(crate) fn sanitised(name: &str) -> String {
-    let mut out = String::with_capacity(name.len() + 4);
-    put_sanitised(&mut out, name);
-    out
+/// Returns the longest beginning of `text` that has at most `bytes_max`.
+pub(crate) fn prefix(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
 }
 
-fn put_sanitised(out: &mut String, name: &str) {
-    if name.starts_with(|first: char| first.is_ascii_digit()) {
-        out.push_str("key_");
-    }
-    out.extend(name.chars().map(|character| if character.is_ascii_alphanumeric() { character } else { '_' }));
+#[inline]
+fn name_bit(name: &[u8]) -> u128 {
+    let byte = |at: usize| name.get(at).map_or(0, |byte| usize::from(*byte));
+    1 << ((name.len() * 13 + byte(name.len() / 2) * 5 + byte(name.len().wrapping_sub(1))) % 128)
 }
 
 fn varint_bytes(length: usize) -> usize {
     (usize::BITS - (length | 1).leading_zeros()).div_ceil(7) as usize
 }
 
+/// The mark of a record whose line or metadata was cut.
+pub(crate) const TRUNCATED: (&str, &str) = ("truncated", "true");
+/// Maximum entries beyond the limit that are kept for joining. Further ones are lost.
+pub(crate) const SURPLUS_ENTRIES_MAX: usize = 4096;
+/// Maximum bytes of a flattened name to which further keys are appended. An object with a longer name stays JSON text.
+pub(crate) const PATH_BYTES_MAX: usize = 1024;
+/// Maximum bytes of a name beyond the limits, and of a value after the first [`LONG_VALUES_MAX`] long ones.
+const SURPLUS_TEXT_BYTES_MAX: usize = 1024;
+/// Maximum values that are kept at the length of the whole limit until the metadata is fitted.
+const LONG_VALUES_MAX: usize = 8;
+/// The entry with OpenTelemetry's severity number.
+const SEVERITY_NUMBER: &str = "severity_number";
+
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
     use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 
     use super::*;
 
-    #[test]
-    fn invalid_characters_in_names_are_replaced() {
-        for (name, wanted) in [("a.b", "a_b"), ("_x", "_x"), ("9a", "key_9a"), ("ä-1", "__1"), ("http.url", "http_url")]
-        {
-            let mut metadata = Metadata::new(&Limits::default());
-            metadata.put(name, "v");
-            assert_eq!(metadata_pairs(metadata.bytes()), [(wanted, "v")]);
-        }
+    fn fitted(entries: &[(&str, &str)], metadata_entries_max: usize, metadata_bytes_max: usize) -> Metadata {
+        let mut metadata = Metadata::new(&Limits { metadata_entries_max, metadata_bytes_max, ..Limits::default() });
+        entries.iter().for_each(|(name, value)| metadata.put(name, value));
+        metadata.fitted()
     }
 
     #[test]
     fn limits_are_inclusive() {
-        let limits = Limits { metadata_entries_max: 2, metadata_bytes_max: 10, ..Limits::default() };
         let check = |entries: &[(&str, &str)], wanted: Option<RecordError>| {
-            let mut metadata = Metadata::new(&limits);
-            entries.iter().for_each(|(name, value)| metadata.put(name, value));
-            assert_eq!(metadata.error(), wanted.as_ref(), "{entries:?}");
+            assert_eq!(fitted(entries, 2, 10).excess(), wanted.as_ref(), "{entries:?}");
         };
         check(&[("a", "1"), ("b", "2")], None);
         check(&[("a", "1"), ("b", "2"), ("c", "3")], Some(RecordError::MetadataEntries { max: 2 }));
         check(&[("a", "123456789")], None);
         check(&[("a", "1234567890"), ("b", "")], Some(RecordError::MetadataBytes { max: 10 }));
-        check(&[("", "1")], Some(RecordError::MetadataNameless));
+        check(&[("", "1")], None);
+    }
+
+    #[test]
+    fn only_the_longest_values_are_cut_and_surplus_entries_are_joined() {
+        let (long, longer) = ("ü".repeat(20), "x".repeat(999));
+        let cut = fitted(&[("a", &longer), ("b", "short"), ("c", &long)], 9, 39);
+        assert_eq!(metadata_pairs(cut.bytes()), [("a", "xxxxxxxxx"), ("b", "short"), ("c", "üüüü")]);
+        let joined = fitted(&[("a", "1"), ("b", "2"), ("c", "3"), ("level", "warn")], 3, 99).marked(TRUNCATED);
+        assert_eq!(metadata_pairs(joined.bytes()), [("a", "1"), ("surplus_fields", "b=2\nc=3\nlevel=warn"), TRUNCATED]);
+    }
+
+    #[test]
+    fn a_mark_keeps_its_name() {
+        let marked = |value| fitted(&[("truncated", value)], 1, 99).marked(TRUNCATED).bytes().to_vec();
+        assert_eq!(metadata_pairs(&marked("no")), [("repeat2_truncated", "no"), TRUNCATED]);
+        assert_eq!(metadata_pairs(&marked("true")), [TRUNCATED]);
     }
 
     proptest! {
         #[test]
-        fn all_entries_are_kept(entries: Vec<(String, String)>, long in 0usize..40_000) {
-            let limits = Limits { metadata_entries_max: 1000, ..Limits::default() };
-            let mut metadata = Metadata::new(&limits);
-            metadata.put("long", &"x".repeat(long));
-            entries.iter().filter(|(name, _)| !name.is_empty()).for_each(|(name, value)| metadata.put(name, value));
-            if metadata.error().is_none() {
-                let names: Vec<&str> = metadata_pairs(metadata.bytes()).into_iter().map(|(name, _)| name).collect();
-                prop_assert!(names.iter().all(|name| metadata.has(name.as_bytes())));
-                prop_assert_eq!(names.len(), 1 + entries.iter().filter(|(name, _)| !name.is_empty()).count());
-                prop_assert!(!metadata.has(b"nobody-put-this"));
-            }
+        fn all_entries_are_kept_unless_a_limit_is_exceeded(
+            entries in vec(("[a.名]{0,3}|surplus_fields", ".{0,20}"), 0..12),
+            entries_max in 0usize..14,
+            bytes_max in 0usize..600,
+        ) {
+            let entries: Vec<(&str, &str)> = entries.iter().map(|(name, value)| (&**name, &**value)).collect();
+            let metadata = fitted(&entries, entries_max, bytes_max);
+            let pairs = metadata_pairs(metadata.bytes());
+            prop_assert!(metadata.fits(0, 0) && pairs.iter().all(|(name, _)| metadata.has(name.as_bytes())));
+            prop_assert_eq!(pairs.iter().map(|pair| pair.0).collect::<std::collections::HashSet<_>>().len(), pairs.len());
+            let is_whole = pairs.iter().map(|pair| pair.1).eq(entries.iter().map(|pair| pair.1));
+            prop_assert!(is_whole || metadata.excess().is_some());
         }
     }
 }

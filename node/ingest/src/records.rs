@@ -51,15 +51,6 @@ impl<'a> Records<'a> {
         self.collector.push(stream.0, timestamp.as_nanos(), &self.metadata, line)
     }
 
-    /// Counts a record that could not be decoded as rejected.
-    pub(crate) fn reject(&mut self, reason: impl FnOnce() -> String) {
-        self.collector.rejected().add(reason);
-    }
-
-    pub(crate) fn rejected_count(&mut self) -> u64 {
-        self.collector.rejected().count
-    }
-
     /// Returns the encoded records, and the reasons for rejecting others.
     pub fn finish(self) -> Accepted {
         self.collector.finish()

@@ -18,7 +18,9 @@ pub(crate) fn parse(text: &str) -> Result<Vec<(String, String)>, LabelError> {
                 break;
             }
         }
-        let name = parser.name();
+        // Prometheus 3 quotes names with other characters.
+        parser.skip_space();
+        let name = if parser.rest().starts_with('"') { parser.value()? } else { parser.name() };
         parser.take('=')?;
         pairs.push((name, parser.value()?));
     }
@@ -160,6 +162,7 @@ mod tests {
         check(r#"{a="\a\b\f\n\r\t\v\\\"\'"}"#, &[("a", "\u{7}\u{8}\u{c}\n\r\t\u{b}\\\"'")]);
         check(r#"{a="\x41\101\u00e9\U0001F600é"}"#, &[("a", "AAé😀é")]);
         check(r#"{a="\xff"}"#, &[("a", "\u{fffd}")]);
+        check(r#"{"a.b"="c", d.e="f"}"#, &[("a.b", "c"), ("d.e", "f")]);
         check(r#"{="b"}"#, &[("", "b")]);
     }
 

@@ -11,6 +11,8 @@ pub struct RecordCounts {
     pub rejected: u64,
     /// Number of records that rules have dropped.
     pub dropped: u64,
+    /// Number of stored records that were cut, or whose labels or time were changed.
+    pub adapted: u64,
     /// Whether some records were rejected for their age.
     pub too_old: bool,
     /// The byte of the body at which the reasons for the rejections begin, if the body is text.
@@ -26,6 +28,7 @@ impl RecordCounts {
             stored: value("stored")?.parse().ok()?,
             rejected: value("rejected")?.parse().ok()?,
             dropped: value("dropped").and_then(|count| count.parse().ok()).unwrap_or(0),
+            adapted: value("adapted").and_then(|count| count.parse().ok()).unwrap_or(0),
             too_old: members().any(|member| member == "too-old"),
             reasons_at: value("reasons-at").and_then(|at| at.parse().ok()),
         })
@@ -38,6 +41,9 @@ impl fmt::Display for RecordCounts {
         write!(f, "stored={}, rejected={}", self.stored, self.rejected)?;
         if self.dropped > 0 {
             write!(f, ", dropped={}", self.dropped)?;
+        }
+        if self.adapted > 0 {
+            write!(f, ", adapted={}", self.adapted)?;
         }
         if self.too_old {
             f.write_str(", too-old")?;
@@ -56,11 +62,12 @@ mod tests {
     #[test]
     fn the_header_is_pinned_and_can_grow() {
         let all = RecordCounts { stored: 3, ..RecordCounts::default() };
-        let some = RecordCounts { stored: 2, rejected: 1, dropped: 0, too_old: true, reasons_at: Some(45) };
+        let some = RecordCounts { stored: 2, rejected: 1, too_old: true, reasons_at: Some(45), ..all };
         for (counts, header) in [
             (all, "stored=3, rejected=0"),
             (some, "stored=2, rejected=1, too-old, reasons-at=45"),
             (RecordCounts { dropped: 4, ..all }, "stored=3, rejected=0, dropped=4"),
+            (RecordCounts { adapted: 2, ..all }, "stored=3, rejected=0, adapted=2"),
         ] {
             assert_eq!(counts.to_string(), header);
             assert_eq!(RecordCounts::parse(&format!("stored-twice=9, {header},new")), Some(counts));

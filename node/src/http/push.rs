@@ -2,6 +2,7 @@
 
 pub(super) mod elasticsearch;
 pub(super) mod grpc;
+pub(super) mod refusals;
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use axum::http::header::{AsHeaderName, CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use logmesh_ingest::{
-    Accepted, Arrival, BodyError, Form, Limits, Order, cloudevents, decompress, gelf, lines, loki_push, otlp,
+    Accepted, Arrival, BodyError, Form, Limits, Order, SNAPPY_FRAMES_MAGIC, cloudevents, decompress, gelf, lines,
+    loki_push, otlp,
 };
 use percent_encoding::percent_decode;
 
@@ -29,6 +31,9 @@ pub(super) async fn loki(State(app): State<SharedApp>, request: Request) -> Resu
     let decode = match push.form()? {
         Form::Json => loki_push::decode_json,
         Form::Protobuf => {
+            // The format is compressed with snappy anyway, and some clients say so.
+            let is_block = !push.body.starts_with(SNAPPY_FRAMES_MAGIC);
+            push.encoding.take_if(|encoding| is_block && encoding.eq_ignore_ascii_case("snappy"));
             push.unpack().await?;
             let unpacked = loki_push::unpacked_bytes(&push.body).min(app.config.limits.body_bytes_max);
             push.admitted.share.retake(2 * unpacked + push.body.len()).await?;
@@ -37,7 +42,7 @@ pub(super) async fn loki(State(app): State<SharedApp>, request: Request) -> Resu
         }
     };
     let received = push.store(move |arrival, body| decode(body, arrival.limits, arrival.now)).await?;
-    Ok(received.answer(StatusCode::NO_CONTENT))
+    Ok(received.answer_as_loki())
 }
 
 /// `POST /otlp/v1/logs`
@@ -55,7 +60,7 @@ pub(super) async fn plain_lines(State(app): State<SharedApp>, request: Request) 
     let labels = Params::read(request.uri(), &Bytes::new()).others(&["copies", "strict"]);
     let push = Push::read(&app, request, "lines").await?;
     let received = push.store(move |arrival, body| lines::decode(body, &labels, arrival.limits, arrival.now)).await?;
-    Ok(received.answer(StatusCode::NO_CONTENT))
+    Ok(received.answer_as_loki())
 }
 
 /// `POST /gelf`
@@ -184,13 +189,17 @@ impl Received {
             stored: self.accepted.record_count,
             rejected: rejected.count,
             dropped: self.dropped,
+            adapted: self.accepted.adapted.count,
             too_old: rejected.untimely.latest_old.is_some(),
-            reasons_at: (response.status() == StatusCode::BAD_REQUEST).then(|| rejected.heading().len()),
+            reasons_at: (response.status() == StatusCode::BAD_REQUEST)
+                .then(|| if rejected.is_empty() { 0 } else { rejected.heading().len() }),
         };
         let counts = HeaderValue::try_from(counts.to_string()).expect("keys and numbers are ASCII");
         response.headers_mut().insert(RECORDS, counts);
         response.headers_mut().insert(COPIES, HeaderValue::from(u16::from(self.copies)));
-        for warning in self.warnings.iter().filter_map(|warning| HeaderValue::from_str(warning).ok()) {
+        let adapted = (self.accepted.adapted.count > 0)
+            .then(|| self.accepted.adapted.to_string().replace(|c: char| !c.is_ascii(), "?"));
+        for warning in self.warnings.iter().chain(&adapted).filter_map(|warning| HeaderValue::from_str(warning).ok()) {
             response.headers_mut().append(WARNING, warning);
         }
         response
@@ -215,10 +224,26 @@ impl Received {
 
     /// Returns `good` if all records were stored, and a 400 if some were rejected. If the client should send the push
     /// again, returns a 503 instead.
-    fn answer(&self, good: StatusCode) -> Response {
+    fn answer(&self, good: impl IntoResponse) -> Response {
         let rejected = &self.accepted.rejected;
         let outcome = if rejected.is_empty() { Ok(good) } else { Err(Refused::bad_request(rejected.to_string())) };
         self.answer_partial(outcome.into_response())
+    }
+
+    /// Like [`Received::answer`], but also returns a 400 if records were adapted. Loki does so for the same records, and
+    /// its clients log no other answer.
+    fn answer_as_loki(&self) -> Response {
+        let Accepted { rejected, adapted, .. } = &self.accepted;
+        if adapted.count == 0 {
+            return self.answer(StatusCode::NO_CONTENT);
+        }
+        let sentence = match rejected.is_empty() {
+            true => {
+                [adapted.to_string()].iter().chain(&rejected.notes).map(String::as_str).collect::<Vec<_>>().join(" ")
+            }
+            false => format!("{rejected}; {adapted}"),
+        };
+        self.answer_partial(Refused::bad_request(sentence).into_response())
     }
 
     /// Returns `response`, which already reports the rejected records, or a 503 if the client should send the push
@@ -264,7 +289,7 @@ impl From<IntakeError> for Refused {
 
 /// The header with the number of nodes that have stored a push durably.
 pub(super) const COPIES: &str = "logmesh-copies";
-/// The header that names a label that became metadata.
+/// The header that names a label that became metadata, or says why records were adapted.
 const WARNING: &str = "logmesh-warning";
 /// Usual compression ratio of logs.
 const USUAL_RATIO: usize = 12;

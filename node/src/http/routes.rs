@@ -10,7 +10,7 @@ use axum::{Json, Router};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
-use super::push::{elasticsearch, grpc};
+use super::push::{elasticsearch, grpc, refusals};
 use super::{
     admin, auth, changes, delete, latency, limits, login, page, push, read, retention, rules, settings, tail, tokens,
 };
@@ -38,7 +38,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
         // The module `body` limits the size instead, because its error message names the setting.
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(Arc::new(access), access::check))
-        .layer(from_fn(grpc::translate_refusal))
+        .layer(from_fn(refusals::translate))
         .with_state(app)
 }
 
@@ -50,6 +50,7 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
         (Rule::AnyToken, about()),
         (Rule::AnyToken, elasticsearch::probes()),
         (Rule::Needs(Right::Push), pushes()),
+        (Rule::Needs(Right::Push), elasticsearch::pushes()),
         (Rule::Needs(Right::Read), reads()),
         (Rule::Needs(Right::Delete), vec![("/loki/api/v1/delete", deletions)]),
         (Rule::Needs(Right::Admin), administration()),
@@ -82,8 +83,6 @@ fn pushes() -> Routes {
         ("/otlp/v1/logs", post(push::otlp_logs)),
         ("/logmesh/v1/lines", post(push::plain_lines)),
         ("/opentelemetry.proto.collector.logs.v1.LogsService/Export", post(grpc::export)),
-        ("/elasticsearch/_bulk", post(elasticsearch::bulk).put(elasticsearch::bulk)),
-        ("/elasticsearch/{name}/_bulk", post(elasticsearch::bulk).put(elasticsearch::bulk)),
         ("/gelf", post(push::gelf_messages)),
         ("/cloudevents", post(push::cloud_events)),
     ]

@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use jiff::tz::TimeZone;
-use logmesh_ingest::{Accepted, Arrival, BodyError, forward, gelf, syslog};
+use logmesh_ingest::{Accepted, Arrival, BodyError, gelf, syslog};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::Stop;
+use super::{Session, Stop};
 use crate::config::listen::{Endpoint, Listen, Protocol};
-use crate::intake::{Delivery, Intake, IntakeError, run_blocking};
+use crate::intake::{Delivery, Intake, IntakeError};
 use crate::metrics::Metrics;
 
 /// The destination of an endpoint's messages.
@@ -27,6 +28,8 @@ pub(super) struct Sink {
     pub(super) stop: Stop,
     /// The time of the last warning for each reason.
     pub(super) warned: Mutex<BTreeMap<Loss, Instant>>,
+    /// The memory of the unfinished lines of all Forward connections.
+    pub(super) pieces_bytes: AtomicUsize,
 }
 
 /// A complete message without its framing.
@@ -49,8 +52,8 @@ pub(super) enum Loss {
 
 impl Sink {
     /// Stores messages, and waits for as long as the node cannot take them. Returns the bytes that acknowledge the
-    /// durable ones.
-    pub(super) async fn store(&self, messages: Vec<Message>) -> Vec<u8> {
+    /// durable ones. `session` belongs to the socket on which the messages have arrived.
+    pub(super) async fn store(&self, messages: Vec<Message>, session: &mut Session<'_>) -> Vec<u8> {
         let (count, bytes) = (messages.len(), messages.iter().map(|message| message.bytes.len()).sum());
         self.metrics.on_body(self.endpoint.scheme, bytes);
         let (batch, zone) = (Batch { count, bytes, is_acknowledged: false }, self.timezone.clone());
@@ -67,7 +70,7 @@ impl Sink {
                 })
                 .await
             }
-            Protocol::Forward => return self.store_forward(messages).await,
+            Protocol::Forward => return session.store(messages).await,
         };
         Vec::new()
     }
@@ -94,23 +97,8 @@ impl Sink {
         }
     }
 
-    async fn store_forward(&self, frames: Vec<Message>) -> Vec<u8> {
-        let (bytes_max, mut response) = (self.settings.message_bytes_max, Vec::new());
-        let (groups, errors) = run_blocking(move || group_forward(&frames, bytes_max)).await.unwrap_or_default();
-        errors.iter().for_each(|error| self.on_loss(Loss::Malformed, 1, error));
-        for (group, bytes) in groups {
-            let acknowledgements: Vec<u8> =
-                group.iter().filter_map(forward::Message::acknowledgement).flatten().collect();
-            let batch = Batch { count: group.len(), bytes, is_acknowledged: !acknowledgements.is_empty() };
-            if self.deliver(batch, move |arrival| forward::decode(arrival, &group, bytes_max)).await {
-                response.extend(acknowledgements);
-            }
-        }
-        response
-    }
-
     /// Returns whether the batch is durable.
-    async fn deliver(
+    pub(super) async fn deliver(
         &self,
         batch: Batch,
         decode: impl Fn(Arrival<'_>) -> Result<Accepted, BodyError> + Send + Sync + 'static,
@@ -134,29 +122,11 @@ impl Sink {
     }
 }
 
-/// Parses Forward messages. Returns groups with their decompressed size, and the errors. A group has less than
-/// `bytes_max` or a single message, so a message that cannot be decompressed fails alone.
-fn group_forward(frames: &[Message], bytes_max: usize) -> (Vec<(Vec<forward::Message>, usize)>, Vec<String>) {
-    let (mut groups, mut errors) = (Vec::<(Vec<_>, usize)>::new(), Vec::new());
-    for frame in frames {
-        let parsed = forward::Message::parse(&frame.bytes).map(|message| (message.unpacked_bytes(bytes_max), message));
-        match (parsed, groups.last_mut()) {
-            (Ok((bytes, message)), Some((group, total))) if *total + bytes < bytes_max => {
-                group.push(message);
-                *total += bytes;
-            }
-            (Ok((bytes, message)), _) => groups.push((vec![message], bytes)),
-            (Err(error), _) => errors.push(format!("{}: {error}", frame.sender)),
-        }
-    }
-    (groups, errors)
-}
-
 /// Describes messages that are stored together.
-struct Batch {
-    count: usize,
-    bytes: usize,
-    is_acknowledged: bool,
+pub(super) struct Batch {
+    pub(super) count: usize,
+    pub(super) bytes: usize,
+    pub(super) is_acknowledged: bool,
 }
 
 impl Loss {

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{Loss, Message, Sink};
+use super::{Loss, Message, Session, Sink};
 use crate::config::listen::Protocol;
 use crate::tls::{Acceptor, Handshake};
 
@@ -83,6 +83,7 @@ struct Connection<'a, S> {
     stream: S,
     sender: IpAddr,
     framer: Framer,
+    session: Session<'a>,
     buffer: BytesMut,
     /// The permit to receive a large message, and the deadline for its last byte.
     large: Option<(SemaphorePermit<'a>, Instant)>,
@@ -99,10 +100,20 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Connection<'a, S> {
             Protocol::Forward => (Framing::MessagePack, false),
         };
         let framer = Framer::new(framing, listener.sink.settings.message_bytes_max);
-        Self { listener, stream, sender, framer, buffer: BytesMut::new(), large: None, must_announce_stop }
+        let session = Session::new(&listener.sink);
+        Self { listener, stream, sender, framer, session, buffer: BytesMut::new(), large: None, must_announce_stop }
     }
 
     async fn run(mut self) -> Result<(), ConnectionError> {
+        let outcome = self.receive().await;
+        let response = self.session.finish().await;
+        outcome?;
+        self.respond(&response).await?;
+        _ = timeout(TRANSFER_TIMEOUT, self.stream.shutdown()).await;
+        Ok(())
+    }
+
+    async fn receive(&mut self) -> Result<(), ConnectionError> {
         let mut has_ended = self.read().await?;
         if is_other_protocol(&self.buffer) {
             return Err(ConnectionError::OtherProtocol);
@@ -110,11 +121,20 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Connection<'a, S> {
         loop {
             while self.store_batch(has_ended).await? {}
             if has_ended {
-                _ = timeout(TRANSFER_TIMEOUT, self.stream.shutdown()).await;
                 return Ok(());
             }
-            has_ended = self.read().await?;
+            has_ended = self.read_until_due().await?;
         }
+    }
+
+    /// Like [`Connection::read`], but stores the unfinished lines that become due before anything has arrived.
+    async fn read_until_due(&mut self) -> Result<bool, ConnectionError> {
+        let Some(due) = self.session.due() else { return self.read().await };
+        if let Ok(outcome) = timeout_at(due.into(), self.read()).await {
+            return outcome;
+        }
+        let response = self.session.store_due().await;
+        self.respond(&response).await.map(|()| false)
     }
 
     /// Appends to the buffer. Returns whether the connection has ended.
@@ -155,17 +175,22 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Connection<'a, S> {
         if messages.is_empty() {
             return failure.map_or(Ok(false), Err);
         }
-        let response = self.listener.sink.store(messages).await;
+        let response = self.listener.sink.store(messages, &mut self.session).await;
         if self.large.take().is_some() {
             // The rest of the buffer would keep the memory of the large message.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
+        self.respond(&response).await?;
+        failure.map_or(Ok(true), Err)
+    }
+
+    async fn respond(&mut self, response: &[u8]) -> Result<(), ConnectionError> {
         if !response.is_empty() {
-            let write = async { self.stream.write_all(&response).await.and(self.stream.flush().await) };
+            let write = async { self.stream.write_all(response).await.and(self.stream.flush().await) };
             // If the sender has gone, its remaining messages are still stored.
             _ = timeout(TRANSFER_TIMEOUT, write).await.map_err(|_| ConnectionError::Slow)?;
         }
-        failure.map_or(Ok(true), Err)
+        Ok(())
     }
 }
 

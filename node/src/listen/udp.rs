@@ -11,7 +11,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::{sleep, timeout};
 
-use super::{Loss, Message, Sink};
+use super::{Loss, Message, Session, Sink};
 use crate::config::listen::Protocol;
 
 /// Binds a socket with a receive buffer for bursts.
@@ -74,7 +74,7 @@ async fn store(sink: &Sink, mut queued: mpsc::Receiver<(Message, SemaphorePermit
     let mut batch = Vec::new();
     while queued.recv_many(&mut batch, BATCH_MESSAGES_MAX).await > 0 {
         let (messages, _memory): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
-        sink.store(messages).await;
+        sink.store(messages, &mut Session::new(sink)).await;
     }
 }
 

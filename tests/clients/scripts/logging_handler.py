@@ -15,4 +15,4 @@ logger = logging.getLogger("shop")
 logger.setLevel(logging.INFO)
 logger.addHandler(handler)
 for number in range(20):
-    logger.warning('order %d was "shipped" to Zürich', number, extra={"tags": {"part": str(number % 2)}})
+    logger.warning('order %d was "shipped" to Zürich', number, extra={"tags": {"part": number % 2, "paid": False, "user": None}})

@@ -1,4 +1,4 @@
-"""Sends 50 records with the official OpenTelemetry SDK: python opentelemetry_sdk.py URL"""
+"""Sends 51 records with the official OpenTelemetry SDK: python opentelemetry_sdk.py URL"""
 
 import logging
 import os
@@ -17,4 +17,8 @@ logger.setLevel(logging.INFO)
 logger.addHandler(LoggingHandler(logger_provider=provider))
 for number in range(50):
     logger.info("order %d was shipped", number, extra={"order": f"o-{number}"})
+try:
+    raise ValueError("x" * 72_000)
+except ValueError:
+    logger.exception("payment failed")
 provider.shutdown()

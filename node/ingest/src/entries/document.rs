@@ -1,81 +1,157 @@
 //! Turns a JSON document into an entry. Its message becomes the line, fields that name its source become labels, and
 //! all other fields become metadata. Without a message, or with too many fields, the whole document is the line.
+//!
+//! Fields that compete for the line, the time or a label are ranked by their names, so their order does not matter.
 
-use super::Entry;
+use std::borrow::Cow;
+
+use jiff::tz::TimeZone;
+
+use super::{Arrival, Entry};
 use crate::json::{Json, JsonError};
-use crate::limits::Limits;
-use crate::lines::nanos_of_text;
+use crate::metadata::PATH_BYTES_MAX;
+use crate::timestamps::{Finding, field_rank, read_value};
 use crate::wire::text;
 
 impl Entry {
     /// Reads a JSON object. A timestamp in the object applies only if the entry has none.
-    pub(crate) fn with_document(self, limits: &Limits, document: &[u8]) -> Result<Self, JsonError> {
-        let mut reader = Reader { limits, json: Json::new(document), path: String::new(), entry: self };
+    pub(crate) fn with_document(self, arrival: Arrival<'_>, document: &[u8]) -> Result<Self, JsonError> {
+        let mut reader = Reader {
+            arrival,
+            json: Json::new(document),
+            name: String::new(),
+            path: String::new(),
+            entry: self,
+            best: Default::default(),
+            time: Finding::default(),
+        };
         reader.object(0)?;
         reader.json.end()?;
-        let mut entry = reader.entry;
-        if entry.overflows || entry.line.is_empty() {
-            entry.keep_whole(&text(document.trim_ascii()));
+        let has_message = reader.best[MESSAGE].is_some();
+        let (mut entry, document) = (reader.finish(), document.trim_ascii());
+        // A cut document might lose its message, so a long one keeps its fields, which are cut instead.
+        if !has_message || (entry.overflows && document.len() <= arrival.limits.line_bytes_max) {
+            entry.keep_whole(&text(document));
         }
         Ok(entry)
     }
 }
 
 struct Reader<'a> {
-    limits: &'a Limits,
+    arrival: Arrival<'a>,
     json: Json<'a>,
-    /// The keys that lead to the current value, joined with `_`.
+    /// The name of the current value: the keys that lead to it, joined with `_`.
+    name: String,
+    /// The same keys as they were sent, joined with `/`.
     path: String,
     entry: Entry,
+    /// The best field for each role: the labels, the message and the time.
+    best: [Option<Candidate<'a>>; TIME + 1],
+    /// The time in the best field for this role.
+    time: Finding,
 }
 
-impl Reader<'_> {
+/// A field that may get a role. The least one wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate<'a> {
+    /// Whether the key begins with `_`, as GELF's additional fields do.
+    is_additional: bool,
+    is_blank: bool,
+    rank: usize,
+    name: String,
+    path: String,
+    value: Cow<'a, str>,
+}
+
+impl<'a> Reader<'a> {
     fn object(&mut self, depth: usize) -> Result<(), JsonError> {
-        let (mut first, prefix_bytes) = (true, self.path.len());
+        let (mut first, name_bytes, path_bytes) = (true, self.name.len(), self.path.len());
         self.json.take(b'{', "an object")?;
         while let Some(key) = self.json.next_key(&mut first)? {
-            self.path.truncate(prefix_bytes);
-            // GELF begins additional fields with `_`.
-            self.path.push_str(&key.strip_prefix('_').unwrap_or(&key).replace('.', "_"));
-            if self.json.peek() == Some(b'{') && depth < DEPTH_MAX {
-                self.path.push('_');
+            self.name.truncate(name_bytes);
+            self.path.truncate(path_bytes);
+            let characters = key.strip_prefix('_').unwrap_or(&key).chars();
+            self.name.extend(characters.map(|character| if character == '.' { '_' } else { character }));
+            self.path.push_str(&key);
+            if self.json.peek() == Some(b'{') && depth < DEPTH_MAX && self.path.len() < PATH_BYTES_MAX {
+                self.name.push('_');
+                self.path.push('/');
                 self.object(depth + 1)?;
-            } else {
+            } else if !self.json.take_null()? {
                 let value = self.json.value_as_text()?;
-                self.on_field(&value);
+                self.on_field(value);
             }
         }
         Ok(())
     }
 
-    fn on_field(&mut self, value: &str) {
-        let (name, entry) = (self.path.as_str(), &mut self.entry);
-        if entry.line.is_empty() && MESSAGE_FIELDS.contains(&name) {
-            entry.line = value.trim_end_matches(['\r', '\n']).to_owned();
-            return;
+    fn on_field(&mut self, value: Cow<'a, str>) {
+        let limits = self.arrival.limits;
+        let Some((role, rank, time)) = self.role(&value) else {
+            return self.entry.sent_field(limits, &self.name, &self.path, &value);
+        };
+        let (name, path) = (self.name.clone(), self.path.clone());
+        let is_blank = value.trim_ascii().is_empty();
+        let candidate = Candidate { is_additional: path.starts_with('_'), is_blank, rank, name, path, value };
+        let loser = if self.best[role].as_ref().is_none_or(|best| candidate < *best) {
+            self.time = time.unwrap_or(self.time);
+            self.best[role].replace(candidate)
+        } else {
+            Some(candidate)
+        };
+        loser.iter().for_each(|loser| self.entry.sent_field(limits, &loser.name, &loser.path, &loser.value));
+    }
+
+    /// Returns the role that the current field can have, its rank in this role, and its time.
+    fn role(&self, value: &str) -> Option<(usize, usize, Option<Finding>)> {
+        let rank_in = |names: &[&str]| names.iter().position(|name| *name == self.name);
+        if let Some(rank) = rank_in(&MESSAGE_FIELDS) {
+            return Some((MESSAGE, rank, None));
         }
-        if entry.nanos.is_none() && TIME_FIELDS.contains(&name) {
-            entry.nanos = nanos_of_text(value);
-            if entry.nanos.is_some() {
-                return;
+        if let Some((role, rank)) = LABEL_FIELDS.iter().enumerate().find_map(|(at, row)| Some((at, rank_in(row.1)?))) {
+            return (1..=self.arrival.limits.label_value_bytes_max)
+                .contains(&value.len())
+                .then_some((role, rank, None));
+        }
+        if self.entry.nanos.is_some() {
+            return None;
+        }
+        let rank = field_rank(&self.name).or_else(|| field_rank(&self.path))?;
+        let time = read_value(value, &TimeZone::UTC, self.arrival.now);
+        // Other fields, such as `date`, may be about anything. They must not get a record rejected.
+        let is_usable = time.nanos().is_some_and(|nanos| self.arrival.is_timely(nanos) || is_time_field(&self.name));
+        is_usable.then_some((TIME, rank.into(), Some(time)))
+    }
+
+    fn finish(self) -> Entry {
+        let Self { arrival: Arrival { limits, .. }, mut entry, best: [labels @ .., message, time_field], time, .. } =
+            self;
+        for ((label, _), best) in LABEL_FIELDS.into_iter().zip(labels) {
+            let Some(Candidate { value, .. }) = best else { continue };
+            // Docker begins the names of containers with a slash.
+            entry.label(limits, label, if label == "container" { value.trim_start_matches('/') } else { &value });
+        }
+        if let Some(Candidate { value, .. }) = message {
+            entry.line = value.trim_end_matches(['\r', '\n']).to_owned();
+        }
+        if let Some(Candidate { name, path, value, .. }) = time_field {
+            (entry.nanos, entry.doubt) = (time.nanos(), time.doubt);
+            if !is_time_field(&name) || time.doubt.is_some() {
+                entry.sent_field(limits, &name, &path, &value);
             }
         }
-        let is_label = match LABEL_FIELDS.iter().find(|(_, fields)| fields.contains(&name)) {
-            // Docker begins the names of containers with a slash.
-            Some(("container", _)) => entry.try_label(self.limits, "container", value.trim_start_matches('/')),
-            Some((label, _)) => entry.try_label(self.limits, label, value),
-            None => false,
-        };
-        if !is_label {
-            entry.field(self.limits, name, value);
-        }
+        entry
     }
+}
+
+/// Returns whether a field contains nothing but the time of its record.
+fn is_time_field(name: &str) -> bool {
+    matches!(name, "@timestamp" | "timestamp" | "time")
 }
 
 /// Objects that are nested deeper stay JSON text.
 const DEPTH_MAX: usize = 8;
-const MESSAGE_FIELDS: [&str; 5] = ["message", "short_message", "log", "msg", "MESSAGE"];
-const TIME_FIELDS: [&str; 3] = ["@timestamp", "timestamp", "time"];
+const MESSAGE_FIELDS: [&str; 5] = ["short_message", "message", "log", "msg", "MESSAGE"];
 /// Each label with the fields that can supply it, as Elastic's schema, Fluent Bit, Vector and Docker name them.
 const LABEL_FIELDS: [(&str, &[&str]); 6] = [
     ("host", &["host", "host_name", "hostname"]),
@@ -85,3 +161,6 @@ const LABEL_FIELDS: [(&str, &[&str]); 6] = [
     ("namespace", &["kubernetes_namespace", "kubernetes_namespace_name", "kubernetes_pod_namespace"]),
     ("pod", &["kubernetes_pod_name"]),
 ];
+/// The roles after those of the labels.
+const MESSAGE: usize = LABEL_FIELDS.len();
+const TIME: usize = MESSAGE + 1;

@@ -14,8 +14,9 @@ type Decoder = fn(Arrival<'_>, &[u8]) -> Result<Accepted, BodyError>;
 const SYSLOG: Decoder = |arrival, input| syslog::decode(arrival, [(SENDER, input)], &TimeZone::fixed(offset(1)));
 const GELF: Decoder = |arrival, input| gelf::decode(arrival, [input]);
 const BULK: Decoder = |arrival, input| Ok(elasticsearch::decode(arrival, input, "default")?.0);
-const FORWARD: Decoder =
-    |arrival, input| forward::decode(arrival, &[forward::Message::parse(&Bytes::copy_from_slice(input))?], 1 << 20);
+const FORWARD: Decoder = |arrival, input| forward(arrival, input, 1 << 20);
+const DOCUMENT: Decoder = |arrival, input| elasticsearch::decode_document(arrival, input, "");
+const LOKI: Decoder = |arrival, input| crate::loki_push::decode_json(input, arrival.limits, NOW);
 const EVENTS: Decoder = |arrival, input| cloudevents::decode(arrival, "application/cloudevents-batch+json", &[], input);
 const LINES: Decoder = |arrival, input| crate::lines::decode(input, &[("a".into(), "b".into())], arrival.limits, NOW);
 const OTLP: Decoder = |arrival, input| crate::otlp::decode_json(input, arrival.limits, NOW);
@@ -23,6 +24,12 @@ const BINARY_EVENT: Decoder = |arrival, input| {
     let attributes = [("id", "1"), ("type", "t"), ("inferenceservicename", "iris")];
     cloudevents::decode(arrival, "", &attributes.map(|(name, value)| (name.into(), value.into())), input)
 };
+
+fn forward(arrival: Arrival<'_>, input: &[u8], message_bytes_max: usize) -> Result<Accepted, BodyError> {
+    let bounds = forward::Bounds { message_bytes_max, pieces_bytes_max: 0, now: std::time::Instant::now() };
+    let message = forward::Message::parse(&Bytes::copy_from_slice(input))?;
+    forward::decode(arrival, &[message], &mut forward::Pieces::default(), bounds)
+}
 
 fn with_arrival<T>(decode: impl FnOnce(Arrival<'_>) -> T) -> T {
     let limits = Limits { line_bytes_max: 99, metadata_entries_max: 9, ..plain_limits() };
@@ -74,6 +81,48 @@ const CASES: &[(Decoder, &[u8], &[&str])] = &[
       &["{service_name=unknown_service} 0 | ","{service_name=unknown_service} 1 | ","{service_name=unknown_service} 1000000 | ","{service_name=unknown_service} 1000001 | "]),
     (EVENTS, br#"[{"id":"1","type":"t","time":"2023-11-14T22:13:21Z","data":{"a":1}},{"id":"2","type":"t","data_base64":"aGk="}]"#,
         &[r#"{job=cloudevents} 1000000000 ce_id=1 ce_type=t | {"a":1}"#, "{job=cloudevents} 1 ce_id=2 ce_type=t | hi"]),
+    // Blank lines.
+    (FORWARD, b"\x93\xa1t\0\x82\xa3log\xa0\xa6source\xa6stdout", &["{job=fluent, tag=t} 0 source=stdout | "]),
+    (DOCUMENT, br#"{"message":"\r\n"}"#, &["{job=elasticsearch} 0 | "]),
+    (DOCUMENT, br#"{"message":"","log":"m"}"#, &["{job=elasticsearch} 0 | m"]),
+    (DOCUMENT, br#"{"message":null}"#, &[r#"{job=elasticsearch} 0 | {"message":null}"#]),
+    (GELF, br#"{"_log":"l","short_message":""}"#, &["{job=gelf} 0 log=l | "]),
+    // Fields that compete.
+    (GELF, br#"{"_log":"l","_message":"x","_host":"db","message":"y","host":"h","short_message":"m"}"#,
+        &["{host=h, job=gelf} 0 log=l _message=x host=db message=y | m"]),
+    (GELF, br#"{"_level":"3","_version":"1.1","_timestamp":1700000009,"timestamp":1.700000001264E9,"level":6,"short_message":"m"}"#,
+        &["{job=gelf} 1264000000 _level=3 version=1.1 timestamp=1700000009 level=info severity=info | m"]),
+    (gelf::decode_body, br#"[{"short_message":"a","_x":NaN},{"short_message":"b","timestamp":1000000000}]"#,
+        &["{job=gelf} 0 x=NaN | a", "{job=gelf} 1 original_timestamp=2001-09-09T01:46:40Z | b"]),
+    (DOCUMENT, br#"{"log":"raw","hostname":"b","message":"m","host":"a"}"#, &["{host=a, job=elasticsearch} 0 log=raw hostname=b | m"]),
+    // Times.
+    (DOCUMENT, br#"{"timestamp":"2023-11-11T00:00:00Z","@timestamp":"2023-11-14T22:13:21Z","msg":"m"}"#,
+        &["{job=elasticsearch} 1000000000 timestamp=2023-11-11T00:00:00Z | m"]),
+    (DOCUMENT, br#"{"@timestamp":"2023-11-14T22:13:21.5","msg":"m"}"#, &["{job=elasticsearch} 1500000000 | m"]),
+    (DOCUMENT, br#"{"@timestamp":"2023-11-15 00:13:20","msg":"m"}"#, &["{job=elasticsearch} 0 original_timestamp=2023-11-15T00:13:20Z | m"]),
+    (DOCUMENT, br#"{"@timestamp":"soon","time":1700000001000,"msg":"m"}"#, &["{job=elasticsearch} 1000000000 _timestamp=soon | m"]),
+    (DOCUMENT, br#"{"ts":1.700000001e+09,"msg":"m"}"#, &["{job=elasticsearch} 1000000000 ts=1.700000001e+09 | m"]),
+    (DOCUMENT, br#"{"date":"1985-04-12T00:00:00Z","msg":"m"}"#, &["{job=elasticsearch} 0 date=1985-04-12T00:00:00Z | m"]),
+    (EVENTS, br#"[{"id":"1","time":"2023-11-14T22:13:21"},{"data":"no event"}]"#,
+        &["{job=cloudevents} 1000000000 ce_id=1 | ",
+          "an event lacks its id and type; send the headers ce-id and ce-type, or both attributes as application/cloudevents+json"]),
+    // Names that collide or repeat.
+    (DOCUMENT, r#"{"message":"x","名前":"Sato","住所":"Kyoto"}"#.as_bytes(), &["{job=elasticsearch} 0 u540d_u524d=Sato u4f4f_u6240=Kyoto | x"]),
+    (DOCUMENT, br#"{"msg":"m","a":{"b":1},"a.b":2,"a_b":3,"_id":4,"id":5}"#, &["{job=elasticsearch} 0 a_u002f_b=1 a_u002e_b=2 a_b=3 _id=4 id=5 | m"]),
+    (DOCUMENT, br#"{"msg":"b","msg":"a","k":2,"k":1}"#, &["{job=elasticsearch} 0 msg=b repeat2_k=2 k=1 | a"]),
+    (SYSLOG, br#"<6>1 - h - - - [o ip="1" ip="2"] m"#, &["{host=h, job=syslog} 0 o_ip=1 repeat2_o_ip=2 facility=kern level=info severity=info | m"]),
+    (OTLP, br#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"spanId":"0a","attributes":[{"key":"span_id","value":{"stringValue":"0a"}},
+            {"key":"span.id","value":{"stringValue":"0"}},{"key":"a.b","value":{"intValue":1}},{"key":"a_b","value":{"intValue":2}}]}]}]}]}"#,
+        &["{service_name=unknown_service} 0 span_id=0a span_u002e_id=0 a_u002e_b=1 a_b=2 | "]),
+    (LOKI, br#"{"streams":[{"stream":{"a.b":"1","a_b":"2"},"values":[["1700000000000000000","m",{"k":"1","k":"2"}]]}]}"#,
+        &["{a_b=2, a_u002e_b=1} 0 k=1 repeat2_k=2 | m"]),
+    // Values of other types.
+    (LOKI, br#"{"streams":[{"stream":{"id":42,"ok":false,"no":null,"l":[1]},"values":[
+            ["1700000000000000000",{"a":1},{"n":1.5,"no":null,"o":{"p":true}}],["1700000000000000001",null,[]]]}]}"#,
+        &[r#"{id=42, l=[1], ok=false} 0 n=1.5 o={"p":true} | {"a":1}"#, "{id=42, l=[1], ok=false} 1 | "]),
+    (OTLP, br#"{"resource_logs":[{"scope_logs":[{"log_records":[{"severity_number":"SEVERITY_NUMBER_WARN2","body":"m","attributes":[
+            {"key":"a","value":{"intValue":1.5}},{"key":"b","value":{"string_value":7}},{"key":"c","value":{"boolValue":"true"}}]}]}]}]}"#,
+        &["{service_name=unknown_service} 0 severity_number=14 a=1.5 b=7 c=true | m"]),
     (BINARY_EVENT, b"\xff", &["{app=iris, job=cloudevents} 0 ce_id=1 ce_type=t ce_inferenceservicename=iris encoding=base64 | /w=="]),
 ];
 
@@ -90,15 +139,49 @@ fn a_long_line_from_a_socket_is_cut_and_marked() {
 }
 
 #[test]
+fn every_protocol_cuts_long_lines_and_long_fields() {
+    let documents: [(Decoder, &str); 5] = [
+        (DOCUMENT, r#"{"k":"v","stack":"FIELD","message":"LINE"}"#),
+        (gelf::decode_body, r#"{"_k":"v","_stack":"FIELD","short_message":"LINE"}"#),
+        (EVENTS, r#"[{"k":"v","stack":"FIELD","id":"1","data":"LINE"}]"#),
+        (
+            LOKI,
+            r#"{"streams":[{"stream":{"a":"b"},"values":[["1700000000000000000","LINE",{"stack":"FIELD","k":"v"}]]}]}"#,
+        ),
+        (
+            OTLP,
+            r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"LINE"},"attributes":[
+            {"key":"stack","value":{"stringValue":"FIELD"}},{"key":"k","value":{"stringValue":"v"}}]}]}]}]}"#,
+        ),
+    ];
+    for (decoder, document) in documents {
+        for (line_bytes, field_bytes) in [(100, 2), (2, 72_000), (300_000, 900_000)] {
+            let input =
+                document.replace("LINE", &"ü".repeat(line_bytes / 2)).replace("FIELD", &"s".repeat(field_bytes));
+            let accepted = with_arrival(|arrival| decoder(arrival, input.as_bytes())).unwrap();
+            let (_, _, metadata, line) = rows(&accepted).remove(0);
+            let value = |wanted| &metadata.iter().find(|(name, _)| name.trim_start_matches("ce_") == wanted).unwrap().1;
+            assert_eq!(
+                (line.len(), &**value("truncated"), &**value("k")),
+                (line_bytes.min(98), "true", "v"),
+                "{document}"
+            );
+            assert!((field_bytes.min(65_000)..65_536).contains(&value("stack").len()), "{document}");
+            assert_eq!((accepted.adapted.count, accepted.rejected.count), (1, 0));
+        }
+    }
+}
+
+#[test]
 fn a_compressed_forward_message_keeps_equal_events_apart_and_is_acknowledged() {
     let packed = gzip(&b"\x92\xce\x65\x53\xf1\0\x81\xa3log\xa1m".repeat(2));
     let options = b"\x82\xaacompressed\xa4gzip\xa5chunk\xa2id";
     let frame = [&b"\x93\xa1t\xc4"[..], &[packed.len() as u8], &packed, options].concat();
     check(FORWARD, &frame, &["{job=fluent, tag=t} 0 | m", "{job=fluent, tag=t} 1 | m"]);
-    let message = forward::Message::parse(&frame.into()).unwrap();
+    let message = forward::Message::parse(&frame.clone().into()).unwrap();
     assert_eq!((message.unpacked_bytes(99), message.unpacked_bytes(25)), (26, 25));
     assert_eq!(message.acknowledgement().unwrap(), b"\x81\xa3ack\xa2id");
-    let error = with_arrival(|arrival| forward::decode(arrival, &[message], 25)).unwrap_err();
+    let error = with_arrival(|arrival| forward(arrival, &frame, 25)).unwrap_err();
     assert!(error.to_string().ends_with("raise listen.message_bytes_max"), "{error}");
 }
 

@@ -10,13 +10,12 @@ use crate::accepted::Accepted;
 use crate::body::{BodyError, shortened};
 use crate::collector::{RecordCollector, RecordError, StreamAt};
 use crate::json::{Json, JsonError};
-use crate::labels::{self, LabelError};
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 use crate::selector;
 
-/// Decodes a push in JSON. As in Loki, a value of the wrong type (such as a numeric timestamp or metadata value) makes
-/// the whole push malformed. Unknown keys are skipped.
+/// Decodes a push in JSON. Labels, lines and metadata that are no strings are stored as JSON text, and `null` counts as
+/// absent. As in Loki, a numeric timestamp makes the whole push malformed. Unknown keys are skipped.
 pub fn decode_json(body: &[u8], limits: &Limits, now: Timestamp) -> Result<Accepted, BodyError> {
     if body.len() > limits.body_bytes_max {
         return Err(BodyError::too_large(limits));
@@ -93,7 +92,7 @@ impl<'a> Push<'a> {
             }
         }
         for (form, place) in early {
-            let stream = stream.unwrap_or_else(|| self.collector.stream(b"{}", || Err(LabelError::None)));
+            let stream = stream.unwrap_or_else(|| self.collector.stream_of(b"{}", || Ok(Vec::new())));
             let end = std::mem::replace(&mut self.json, place);
             self.list(form, stream)?;
             self.json = end;
@@ -105,8 +104,9 @@ impl<'a> Push<'a> {
         self.json.peek();
         let start = self.json;
         let pairs = label_pairs(&mut self.json)?;
-        let limits = self.collector.limits();
-        Ok(self.collector.stream(start.until(&self.json), || labels::check(pairs, limits)))
+        let owned =
+            || Ok(pairs.iter().map(|(name, value)| (name.as_ref().to_owned(), value.as_ref().to_owned())).collect());
+        Ok(self.collector.stream_of(start.until(&self.json), owned))
     }
 
     /// Decodes labels in the old format: a string with a selector, such as `{app="web"}`.
@@ -114,8 +114,7 @@ impl<'a> Push<'a> {
         self.json.peek();
         let start = self.json;
         let text = self.json.string("labels such as \"{app=\\\"web\\\"}\"")?;
-        let limits = self.collector.limits();
-        Ok(self.collector.stream(start.until(&self.json), || labels::check(selector::parse(&text)?, limits)))
+        Ok(self.collector.stream_of(start.until(&self.json), || selector::parse(&text)))
     }
 
     fn list(&mut self, form: Form, stream: StreamAt) -> Result<(), BodyError> {
@@ -141,7 +140,7 @@ impl<'a> Push<'a> {
         while let Some(key) = json.next_key(&mut first)? {
             match &*key {
                 "ts" => timestamp = Some(rfc3339(&json.string("a time in RFC 3339 (a string)")?)),
-                "line" => line = json.string("a line (a string)")?,
+                "line" => line = json.value_as_text()?,
                 _ => json.skip_value()?,
             }
         }
@@ -166,7 +165,7 @@ impl<'a> Push<'a> {
         if !json.next_element(&mut first)? {
             return Err(json.error("a line").into());
         }
-        let line = json.string_in(&mut self.line, "a line (a string)")?;
+        let line = json.value_in(&mut self.line)?;
         if json.next_element(&mut first)? {
             metadata(json, &mut self.metadata, &mut self.value)?;
             if json.next_element(&mut first)? {
@@ -183,6 +182,8 @@ impl<'a> Push<'a> {
     }
 }
 
+type Label<'a> = (Cow<'a, str>, Cow<'a, str>);
+
 /// The two formats of a stream's entries.
 #[derive(Clone, Copy)]
 enum Form {
@@ -198,23 +199,38 @@ fn rfc3339(text: &str) -> Result<i64, RecordError> {
     nanos.ok_or_else(|| RecordError::NotRfc3339(shortened(text)))
 }
 
-fn label_pairs(json: &mut Json<'_>) -> Result<Vec<(String, String)>, JsonError> {
+fn label_pairs<'a>(json: &mut Json<'a>) -> Result<Vec<Label<'a>>, JsonError> {
     let (mut pairs, mut first) = (Vec::new(), true);
+    if take_nothing(json)? {
+        return Ok(pairs);
+    }
     json.take(b'{', "an object of labels")?;
     while let Some(name) = json.next_key(&mut first)? {
-        pairs.push((name.into_owned(), json.string("a label's value (a string)")?.into_owned()));
+        pairs.push((name, json.value_as_text()?));
     }
     Ok(pairs)
 }
 
 fn metadata(json: &mut Json<'_>, metadata: &mut Metadata, value: &mut String) -> Result<(), JsonError> {
-    if json.take_null()? {
+    if take_nothing(json)? {
         return Ok(());
     }
     let mut first = true;
     json.take(b'{', "an object of metadata")?;
     while let Some(name) = json.next_key(&mut first)? {
-        metadata.put(&name, json.string_in(value, "a metadata value (a string)")?);
+        if !json.take_null()? {
+            metadata.put(&name, json.value_in(value)?);
+        }
     }
     Ok(())
+}
+
+/// Consumes `null`, or the empty list that PHP and Lua write for an empty object. Returns whether it did.
+fn take_nothing(json: &mut Json<'_>) -> Result<bool, JsonError> {
+    if json.peek() != Some(b'[') {
+        return json.take_null();
+    }
+    json.take(b'[', "an object")?;
+    json.take(b']', "an object instead of a list")?;
+    Ok(true)
 }

@@ -3,12 +3,13 @@
 //! `PushRequest { streams = 1 }`, `Stream { labels = 1, entries = 2, hash = 3 }`,
 //! `Entry { timestamp = 1 { seconds = 1, nanos = 2 }, line = 2, structuredMetadata = 3 { name = 1, value = 2 } }`.
 
+use std::borrow::Cow;
+
 use logmesh_protocol::time::Timestamp;
 
 use crate::accepted::Accepted;
-use crate::body::BodyError;
+use crate::body::{BodyError, FIRST_FIELD_TAG, decompress_snappy_block};
 use crate::collector::{RecordCollector, StreamAt};
-use crate::labels::{self, LabelError};
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 use crate::selector;
@@ -28,20 +29,16 @@ pub fn decode_protobuf(body: &[u8], limits: &Limits, now: Timestamp) -> Result<A
     if stream_count == 0 { Err(BodyError::NoStreams) } else { Ok(collector.finish()) }
 }
 
-/// Decompresses a snappy body, which begins with its decompressed size.
-fn unsnap(body: &[u8], limits: &Limits) -> Result<Vec<u8>, BodyError> {
-    let malformed = |_| {
-        let hint = "send a snappy-compressed PushRequest, or JSON with Content-Type: application/json";
-        BodyError::Malformed(format!("cannot decompress the body as snappy; {hint}"))
-    };
-    let claimed = snap::raw::decompress_len(body).map_err(malformed)?;
-    if claimed > limits.body_bytes_max {
-        return Err(BodyError::too_large(limits));
+/// Decompresses a snappy body. Some clients compress only with `Content-Encoding`, or not at all.
+fn unsnap<'a>(body: &'a [u8], limits: &Limits) -> Result<Cow<'a, [u8]>, BodyError> {
+    match decompress_snappy_block(body, limits)? {
+        Some(raw) => Ok(raw.into()),
+        None if body.first() == Some(&FIRST_FIELD_TAG) => Ok(body.into()),
+        None => {
+            let hint = "send a snappy-compressed PushRequest, or JSON with Content-Type: application/json";
+            Err(BodyError::Malformed(format!("cannot decompress the body as snappy; {hint}")))
+        }
     }
-    if claimed > body.len().saturating_mul(SNAPPY_RATIO_MAX) {
-        return Err(malformed(snap::Error::Empty));
-    }
-    snap::raw::Decoder::new().decompress_vec(body).map_err(malformed)
 }
 
 fn decode_stream<'a>(
@@ -50,11 +47,7 @@ fn decode_stream<'a>(
     metadata: &mut Metadata,
 ) -> Result<(), BodyError> {
     let spelling = labels_field(message)?;
-    let limits = collector.limits();
-    let stream = collector.stream(spelling, || {
-        let selector = std::str::from_utf8(spelling).map_err(|_| LabelError::NotUtf8)?;
-        labels::check(selector::parse(selector)?, limits)
-    });
+    let stream = collector.stream_of(spelling, || selector::parse(&text(spelling)));
     let mut fields = Fields::new(message);
     while let Some((number, value)) = fields.take_field()? {
         if number == 2 {
@@ -123,7 +116,3 @@ fn decode_pair(message: &[u8], metadata: &mut Metadata) -> Result<(), WireError>
     metadata.put(&text(name), &text(pair_value));
     Ok(())
 }
-
-/// Maximum ratio of decompressed to compressed bytes. Snappy stays below it, because it expands three bytes to at most
-/// 64. Without this check, a body of ten bytes could make the decoder allocate `body_bytes_max`.
-const SNAPPY_RATIO_MAX: usize = 32;

@@ -74,7 +74,9 @@ fn wanted(streams: &Streams) -> Vec<Row> {
 
 fn streams() -> impl Strategy<Value = Streams> {
     let nanos = (-7 * 86_400 * 1_000_000_000i64..=600 * 1_000_000_000).prop_map(|since| NOW.as_nanos() + since);
-    let entry = (nanos, vec(("[a-z_][a-z0-9_]{0,3}", ".{0,4}"), 0..3), ".{0,12}");
+    let metadata = proptest::collection::btree_map("[a-z_][a-z0-9_]{0,3}", ".{0,4}", 0..3)
+        .prop_map(|metadata| metadata.into_iter().collect());
+    let entry = (nanos, metadata, ".{0,12}");
     let labels = proptest::collection::btree_map("[a-z_][a-z0-9_]{0,3}", "[ -~é]{1,6}", 1..4)
         .prop_map(|labels| labels.into_iter().collect());
     vec((labels, vec(entry, 0..6)), 1..4)
@@ -142,13 +144,11 @@ fn invalid_pushes_are_rejected_with_the_status_of_loki() {
         (json!([]), 400),
         (json!({"streams": {}}), 400),
         (json!({"streams": [7]}), 400),
-        (json!({"streams": [{"stream": {"a": 1}}]}), 400),
+        (json!({"streams": [{"stream": "a"}]}), 400),
         (entry(json!([NOW.as_nanos(), "line"])), 400),
         (entry(json!([])), 400),
         (entry(json!([now])), 400),
-        (entry(json!([now, 7])), 400),
-        (entry(json!([now, null])), 400),
-        (entry(json!([now, "line", {"m": 1}])), 400),
+        (entry(json!([now, "line", ["m"]])), 400),
         (entry(json!([now, "line", "m"])), 400),
         (entry(json!([now, "line", {}, {}])), 400),
     ] {
@@ -213,17 +213,12 @@ fn invalid_records_are_reported_and_the_others_accepted() {
     ]});
     let accepted = decode_json(body.to_string().as_bytes(), &limits, NOW).unwrap();
     let kept: Vec<String> = rows(&accepted).into_iter().map(|row| row.3).collect();
-    assert_eq!(kept, ["oldest", "good", "newest"]);
-    assert_eq!(accepted.rejected.count, 11);
-    let wanted = [
-        ("stream {\"a-b\":\"c\"}: \"a-b\" is not a label name", 0),
-        ("stream {a=\"b\"}: a line has 13 bytes, more than limits.line_bytes_max (8)", 1),
-        ("too old", 2),
-        ("too far in the future", 3),
-        ("\"1.5\" is not an integer", 4),
-        ("no name", 5),
-        ("no label with a value", 6),
-    ];
+    assert_eq!(kept, ["oldest", "x", "y", "good", "much too", "newest", "nameless", "z", "z", "again"]);
+    assert_eq!((accepted.rejected.count, accepted.adapted.count), (4, 6));
+    let adapted = accepted.adapted.to_string();
+    assert!(adapted.starts_with("6 records were stored, but cut or adapted: in a stream, \"a-b\" is not a label name"));
+    assert!(adapted.ends_with("a line has 13 bytes, more than limits.line_bytes_max (8)"), "{adapted}");
+    let wanted = [("too old", 0), ("too far in the future", 1), ("\"1.5\" is not an integer", 2)];
     for (sentence, at) in wanted {
         assert!(accepted.rejected.first[at].contains(sentence), "{at}: {:?}", accepted.rejected.first);
     }
@@ -231,6 +226,35 @@ fn invalid_records_are_reported_and_the_others_accepted() {
     // Records with rejected timestamps are also summarised, because the node's clock may be wrong.
     let latest_old = Some(NOW.saturating_sub(Duration::from_secs(8 * 86_400)));
     assert_eq!(accepted.rejected.untimely, crate::Untimely { latest_old, has_future: true });
+}
+
+#[test]
+fn labels_beyond_the_limits_become_metadata_in_any_order() {
+    let limits = Limits { label_names_max: 2, label_name_bytes_max: 9, label_value_bytes_max: 4, ..plain_limits() };
+    let pairs = |text: &str| -> Vec<(String, String)> {
+        text.split(' ')
+            .filter_map(|pair| pair.split_once('='))
+            .map(|(name, value)| (name.into(), value.into()))
+            .collect()
+    };
+    for (sent, labels, metadata) in [
+        ("z=1 b=2 job=3 y=", r#"{b="2", job="3"}"#, "k=v z=1"),
+        ("a=1 b=2 k=3", r#"{a="1", b="2"}"#, "k=v label_k=3"),
+        ("a=1 url=12345 much_too_long=2", r#"{a="1"}"#, "k=v much_too_long=2 url=12345"),
+        ("k8s.io/a=1 9=2", r#"{k8s_io_a="1", key_9="2"}"#, "k=v"),
+        ("a=2 a=1", r#"{a="1", repeat2_a="2"}"#, "k=v"),
+        ("a=", r#"{service_name="unknown_service"}"#, "k=v"),
+    ] {
+        for sent in [pairs(sent), pairs(sent).into_iter().rev().collect()] {
+            let streams = vec![(sent, vec![(NOW.as_nanos(), pairs("k=v"), "x".to_owned())])];
+            let plain = snap::raw::Decoder::new().decompress_vec(&as_protobuf(&streams)).unwrap();
+            for accepted in [decode_json(&as_json(&streams), &limits, NOW), decode_protobuf(&plain, &limits, NOW)] {
+                let accepted = accepted.unwrap();
+                assert_eq!(rows(&accepted), [(labels.to_owned(), NOW.as_nanos(), pairs(metadata), "x".to_owned())]);
+                assert_eq!(accepted.adapted.count, 1);
+            }
+        }
+    }
 }
 
 #[test]
@@ -307,9 +331,10 @@ fn unusual_protobuf_timestamps_and_labels_are_handled() {
         Stream { labels: "{a=~\"b\"}".into(), entries: vec![entry(at(1_700_000_000, 0))], hash: 0 },
     ];
     let accepted = decode_protobuf(&snappy(&PushRequest { streams }), &plain_limits(), NOW).unwrap();
-    assert_eq!(rows(&accepted).iter().map(|row| row.1).collect::<Vec<_>>(), [NOW.as_nanos() - 1]);
-    assert_eq!(accepted.rejected.count, 4);
-    assert!(accepted.rejected.first[2].contains("stream {a=~\"b\"}: its labels are not a selector"));
+    assert_eq!(rows(&accepted).iter().map(|row| row.1 - NOW.as_nanos()).collect::<Vec<_>>(), [-1, 0]);
+    assert_eq!(accepted.rejected.count, 3);
+    assert_eq!(rows(&accepted)[1].2, [("labels".to_owned(), "{a=~\"b\"}".to_owned())]);
+    assert!(accepted.adapted.to_string().contains("its labels are not a selector"));
 }
 
 #[test]
@@ -375,12 +400,18 @@ fn the_old_json_format_is_accepted() {
     let accepted = decode(&body).unwrap();
     let read: Vec<(String, i64, String)> =
         rows(&accepted).into_iter().map(|row| (row.0, row.1 - NOW.as_nanos(), row.3)).collect();
-    let wanted = [("{a=\"b\"}", 7, "x"), ("{a=\"b\"}", 0, "y"), ("{c=\"d\"}", 7, "early"), ("{e=\"f\"}", 7, "")];
+    let wanted = [
+        ("{a=\"b\"}", 7, "x"),
+        ("{a=\"b\"}", 0, "y"),
+        ("{c=\"d\"}", 7, "early"),
+        ("{e=\"f\"}", 7, ""),
+        ("{service_name=\"unknown_service\"}", 7, "z"),
+    ];
     assert_eq!(read, wanted.map(|(labels, since, line)| (labels.to_owned(), since, line.to_owned())));
-    assert_eq!(accepted.rejected.count, 3);
+    assert_eq!(accepted.rejected.count, 2);
     assert!(accepted.rejected.first[0].contains("ts \"soon\" is not an RFC 3339 time"), "{:?}", accepted.rejected);
-    assert!(accepted.rejected.first[1].contains("not a selector"), "{:?}", accepted.rejected);
-    for bad in [json!([7]), json!([{"ts": 7}]), json!([{"ts": time, "line": 7}]), json!({})] {
+    assert!(accepted.adapted.to_string().contains("not a selector"), "{:?}", accepted.adapted);
+    for bad in [json!([7]), json!([{"ts": 7}]), json!({})] {
         let body = json!({"streams": [{"labels": "{a=\"b\"}", "entries": bad}]});
         assert_eq!(decode(&body).map_err(|error| error.status()), Err(400), "{body}");
     }

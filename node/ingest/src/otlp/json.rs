@@ -1,6 +1,7 @@
 //! The JSON format: protobuf's JSON mapping, but with hexadecimal ids and numeric enums
 //! (opentelemetry.io/docs/specs/otlp, "JSON Protobuf Encoding"). 64-bit integers may be strings or numbers, `null`
-//! counts as absent, and unknown keys are skipped.
+//! counts as absent, and unknown keys are skipped. Protobuf's libraries can also write the original names of fields and
+//! the names of enums. A value that does not have its declared type is kept as text.
 
 use std::borrow::Cow;
 use std::str::FromStr;
@@ -25,7 +26,7 @@ pub fn decode_json(body: &[u8], limits: &Limits, now: Timestamp) -> Result<Accep
     json.take(b'{', "an object with \"resourceLogs\"")?;
     while let Some(key) = json.next_key(&mut first)? {
         match &*key {
-            "resourceLogs" => each(&mut json, |json| resource_logs(json, &mut mapping))?,
+            "resourceLogs" | "resource_logs" => each(&mut json, |json| resource_logs(json, &mut mapping))?,
             _ => json.skip_value()?,
         }
     }
@@ -40,8 +41,8 @@ fn resource_logs<'a>(json: &mut Json<'a>, mapping: &mut Mapping<'a>) -> Result<(
     while let Some(key) = json.next_key(&mut first)? {
         match (&*key, &origin) {
             ("resource", _) => origin = Some(resource(json, mapping)?),
-            ("scopeLogs", Some(origin)) => each(json, |json| scope_logs(json, origin, mapping))?,
-            ("scopeLogs", None) => {
+            ("scopeLogs" | "scope_logs", Some(origin)) => each(json, |json| scope_logs(json, origin, mapping))?,
+            ("scopeLogs" | "scope_logs", None) => {
                 early = true;
                 json.skip_value()?;
             }
@@ -60,7 +61,7 @@ fn resource_logs<'a>(json: &mut Json<'a>, mapping: &mut Mapping<'a>) -> Result<(
     json.take(b'{', "an object of resource logs")?;
     while let Some(key) = json.next_key(&mut first)? {
         match &*key {
-            "scopeLogs" => each(json, |json| scope_logs(json, &origin, mapping))?,
+            "scopeLogs" | "scope_logs" => each(json, |json| scope_logs(json, &origin, mapping))?,
             _ => json.skip_value()?,
         }
     }
@@ -87,7 +88,7 @@ fn scope_logs<'a>(json: &mut Json<'a>, resource: &Origin, mapping: &mut Mapping<
     json.take(b'{', "an object of scope logs")?;
     while let Some(key) = json.next_key(&mut first)? {
         match &*key {
-            "logRecords" => each(json, |json| {
+            "logRecords" | "log_records" => each(json, |json| {
                 record.clear();
                 let mut bounds = Bounds::new();
                 log_record(json, &mut record, &mut bounds)?;
@@ -109,8 +110,8 @@ fn find_scope<'a>(json: &mut Json<'a>, scope: &mut Scope<'a>, bounds: &mut Bound
         }
         return object(json, |json, key| {
             match key {
-                "name" => scope.name = string(json)?,
-                "version" => scope.version = string(json)?,
+                "name" => scope.name = json.value_as_text()?,
+                "version" => scope.version = json.value_as_text()?,
                 "attributes" => attributes(json, &mut scope.attributes, bounds)?,
                 _ => json.skip_value()?,
             }
@@ -123,17 +124,17 @@ fn find_scope<'a>(json: &mut Json<'a>, scope: &mut Scope<'a>, bounds: &mut Bound
 fn log_record<'a>(json: &mut Json<'a>, record: &mut LogRecord<'a>, bounds: &mut Bounds) -> Result<(), JsonError> {
     object(json, |json, key| {
         match key {
-            "timeUnixNano" => record.time_unix_nano = number(json)?,
-            "observedTimeUnixNano" => record.observed_time_unix_nano = number(json)?,
-            "severityNumber" => record.severity_number = number(json)?,
-            "severityText" => record.severity_text = string(json)?,
+            "timeUnixNano" | "time_unix_nano" => record.time_unix_nano = number(json)?,
+            "observedTimeUnixNano" | "observed_time_unix_nano" => record.observed_time_unix_nano = number(json)?,
+            "severityNumber" | "severity_number" => record.severity_number = severity_number(json)?,
+            "severityText" | "severity_text" => record.severity_text = json.value_as_text()?,
             "body" => record.body = any_value(json, bounds)?,
             "attributes" => attributes(json, &mut record.attributes, bounds)?,
-            "droppedAttributesCount" => record.dropped_attributes_count = number(json)?,
+            "droppedAttributesCount" | "dropped_attributes_count" => record.dropped_attributes_count = number(json)?,
             "flags" => record.flags = number(json)?,
-            "traceId" => record.trace_id = id(json)?,
-            "spanId" => record.span_id = id(json)?,
-            "eventName" => record.event_name = string(json)?,
+            "traceId" | "trace_id" => record.trace_id = id(json)?,
+            "spanId" | "span_id" => record.span_id = id(json)?,
+            "eventName" | "event_name" => record.event_name = json.value_as_text()?,
             _ => json.skip_value()?,
         }
         Ok(())
@@ -148,7 +149,7 @@ fn attributes<'a>(json: &mut Json<'a>, out: &mut Attributes<'a>, bounds: &mut Bo
         let (mut attribute_key, mut value) = (Cow::Borrowed(""), Value::Empty);
         object(json, |json, key| {
             match key {
-                "key" => attribute_key = string(json)?,
+                "key" => attribute_key = json.value_as_text()?,
                 "value" => value = any_value(json, bounds)?,
                 _ => json.skip_value()?,
             }
@@ -165,6 +166,10 @@ fn any_value<'a>(json: &mut Json<'a>, bounds: &mut Bounds) -> Result<Value<'a>, 
         json.skip_value()?;
         return Ok(Value::Empty);
     }
+    if !matches!(json.peek(), Some(b'{' | b'n')) {
+        bounds.leave();
+        return Ok(Value::Text(json.value_as_text()?));
+    }
     let mut value = Value::Empty;
     object(json, |json, key| {
         // `null` means that a field is unset, so this key does not determine the type of the value.
@@ -173,12 +178,12 @@ fn any_value<'a>(json: &mut Json<'a>, bounds: &mut Bounds) -> Result<Value<'a>, 
         }
         match key {
             // In JSON, bytes are encoded in base64. They are stored in this form.
-            "stringValue" | "bytesValue" => value = Value::Text(json.string("a string")?),
-            "boolValue" => value = Value::Bool(boolean(json)?),
-            "intValue" => value = Value::Int(number(json)?),
-            "doubleValue" => value = Value::Double(number(json)?),
-            "arrayValue" => value = Value::List(list(json, bounds)?),
-            "kvlistValue" => {
+            "stringValue" | "string_value" | "bytesValue" | "bytes_value" => value = Value::Text(json.value_as_text()?),
+            "boolValue" | "bool_value" => value = scalar(json, Value::Bool)?,
+            "intValue" | "int_value" => value = scalar(json, Value::Int)?,
+            "doubleValue" | "double_value" => value = scalar(json, Value::Double)?,
+            "arrayValue" | "array_value" => value = Value::List(list(json, bounds)?),
+            "kvlistValue" | "kvlist_value" => {
                 let mut entries = Attributes::new();
                 object(json, |json, key| match key {
                     "values" => attributes(json, &mut entries, bounds),
@@ -241,10 +246,6 @@ fn object<'a>(
     Ok(())
 }
 
-fn string<'a>(json: &mut Json<'a>) -> Result<Cow<'a, str>, JsonError> {
-    if json.take_null()? { Ok(Cow::Borrowed("")) } else { json.string("a string") }
-}
-
 /// Parses a number, which may be written as a string.
 fn number<T: FromStr + Default>(json: &mut Json<'_>) -> Result<T, JsonError> {
     if json.take_null()? {
@@ -255,18 +256,25 @@ fn number<T: FromStr + Default>(json: &mut Json<'_>) -> Result<T, JsonError> {
     text.parse().map_err(|_| here.error("a number that fits its field"))
 }
 
-fn boolean(json: &mut Json<'_>) -> Result<bool, JsonError> {
-    let here = *json;
-    match json.bare()? {
-        b"true" => Ok(true),
-        b"false" => Ok(false),
-        _ => Err(here.error("true or false")),
-    }
+fn scalar<'a, T: FromStr>(json: &mut Json<'a>, typed: fn(T) -> Value<'a>) -> Result<Value<'a>, JsonError> {
+    let text = json.value_as_text()?;
+    Ok(text.parse().map_or(Value::Text(text), typed))
+}
+
+/// Parses a number, or a name such as `SEVERITY_NUMBER_WARN2`. Anything else counts as unspecified.
+fn severity_number(json: &mut Json<'_>) -> Result<u32, JsonError> {
+    let text = json.value_as_text()?;
+    let name = text.strip_prefix("SEVERITY_NUMBER_").unwrap_or(&text);
+    let named = || {
+        let mut ranges = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"].into_iter().zip((0u32..).step_by(4));
+        ranges.find_map(|(range, below)| Some(below + name.strip_prefix(range)?.parse::<u8>().map_or(1, u32::from)))
+    };
+    Ok(text.parse().ok().or_else(named).unwrap_or(0))
 }
 
 /// Parses a hexadecimal id. Invalid ids (all zero, not hexadecimal, or too long) count as absent.
 fn id<'a>(json: &mut Json<'a>) -> Result<Cow<'a, str>, JsonError> {
-    let id = string(json)?;
+    let id = json.value_as_text()?;
     let lower = id.bytes().fold(true, |all, byte| all & matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let zero = id.bytes().fold(true, |all, byte| all & (byte == b'0'));
     if zero || id.len() > 2 * ID_BYTES_MAX {

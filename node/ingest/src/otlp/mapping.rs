@@ -9,7 +9,7 @@ use super::model::{Attributes, LogRecord, Scope};
 use super::value::Value;
 use crate::accepted::Accepted;
 use crate::body::BodyError;
-use crate::collector::{RecordCollector, RecordError, StreamAt};
+use crate::collector::{RecordCollector, RecordError, Restamp, StreamAt};
 use crate::labels::{SERVICE_NAME, UNKNOWN_SERVICE, with_service_name};
 use crate::limits::Limits;
 use crate::metadata::{Metadata, sanitised};
@@ -31,13 +31,12 @@ pub(super) struct Origin {
     stream: StreamAt,
     shared: Metadata,
     resource_entries: usize,
-    error: Option<RecordError>,
 }
 
 impl<'a> Mapping<'a> {
     pub(super) fn new(limits: &'a Limits, now: Timestamp) -> Self {
         Self {
-            collector: RecordCollector::new(limits, now),
+            collector: RecordCollector::new(limits, now).restamping(Restamp::NearFuture),
             now: now.as_nanos(),
             order: Order::default(),
             metadata: Metadata::new(limits),
@@ -62,37 +61,36 @@ impl<'a> Mapping<'a> {
             }
             value.put_metadata(key, &mut shared, self.text_bytes_max);
         }
-        let resource_entries = shared.len();
-        Origin { stream: self.collector.stream(spelling, || Ok(labels)), shared, resource_entries, error }
+        error.into_iter().for_each(|error| shared.note_excess(error));
+        let shared = shared.fitted();
+        Origin { stream: self.collector.stream(spelling, || Ok(labels)), resource_entries: shared.len(), shared }
     }
 
     /// Adds the fields of a scope to those of its `resource`.
     pub(super) fn scope(&mut self, resource: &Origin, scope: &Scope<'_>, error: Option<RecordError>) -> Origin {
-        let mut origin = resource.clone();
+        let (mut shared, mut own) = (resource.shared.clone(), Metadata::new(self.collector.limits()));
         for (name, value) in [("scope_name", &scope.name), ("scope_version", &scope.version)] {
             if !value.is_empty() {
-                origin.shared.put(name, value);
+                own.put_own(name, value);
             }
         }
         for (key, value) in &scope.attributes {
-            value.put_metadata(key, &mut origin.shared, self.text_bytes_max);
+            value.put_metadata(key, &mut own, self.text_bytes_max);
         }
-        origin.error = origin.error.or(error).or_else(|| origin.shared.error().cloned());
-        origin
+        error.into_iter().for_each(|error| own.note_excess(error));
+        shared.put_shared(&own.fitted(), |_| "scope_");
+        Origin { shared: shared.fitted(), ..*resource }
     }
 
-    /// Converts a record of the scope `origin`.
+    /// Converts a record of the scope `origin`. `error` says that values were skipped.
     pub(super) fn record(
         &mut self,
         origin: &Origin,
         record: &LogRecord<'_>,
         error: Option<RecordError>,
     ) -> Result<(), BodyError> {
-        if let Some(error) = origin.error.as_ref().or(error.as_ref()) {
-            self.collector.reject(origin.stream, error);
-            return Ok(());
-        }
         self.gather(origin, record);
+        error.into_iter().for_each(|error| self.metadata.note_excess(error));
         let timestamp = [record.time_unix_nano, record.observed_time_unix_nano].into_iter().find(|time| *time != 0);
         let line = match &record.body {
             Value::Text(text) => Cow::Borrowed(&**text),
@@ -122,7 +120,7 @@ impl<'a> Mapping<'a> {
             ("dropped_attributes_count", u64::from(record.dropped_attributes_count)),
         ] {
             if number != 0 {
-                metadata.put_name(name, itoa::Buffer::new().format(number));
+                metadata.put_own(name, itoa::Buffer::new().format(number));
             }
         }
         for (name, text) in [
@@ -132,7 +130,7 @@ impl<'a> Mapping<'a> {
             ("event_name", &record.event_name),
         ] {
             if !text.is_empty() {
-                metadata.put_name(name, text);
+                metadata.put_own(name, text);
             }
         }
         for (key, value) in &record.attributes {

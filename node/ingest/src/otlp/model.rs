@@ -41,7 +41,7 @@ pub(super) struct Scope<'a> {
 }
 
 /// Bounds the memory for the values of one record, scope or resource, because an attribute of two bytes in the body
-/// needs fifty in memory. Values beyond the limits are skipped, and the record is rejected.
+/// needs fifty in memory. Values beyond the limits are skipped, and the record is marked.
 #[derive(Debug)]
 pub(super) struct Bounds {
     depth: usize,

@@ -194,7 +194,7 @@ fn all_default_attributes_become_labels_up_to_the_limit() {
 }
 
 #[test]
-fn rejected_records_are_reported_in_the_response() {
+fn records_are_adapted_and_rejected_ones_reported_in_the_response() {
     let limits = Limits { line_bytes_max: 5, metadata_entries_max: 5, ..Limits::default() };
     let many = LogRecord { attributes: vec![entry("a", text("b")); 3], ..record("m") };
     let mut deep = text("x");
@@ -203,20 +203,36 @@ fn rejected_records_are_reported_in_the_response() {
     }
     let wide = value(Any::ArrayValue(ArrayValue { values: vec![AnyValue::default(); model::VALUES_MAX + 1] }));
     let with = |value| LogRecord { body: Some(value), ..LogRecord::default() };
-    let records = vec![record("good"), record("longer"), many, with(deep), with(wide), record("too")];
+    let at = |time_unix_nano| LogRecord { time_unix_nano, ..record("at") };
+    let records = vec![
+        record("good"),
+        record("longer"),
+        many,
+        with(deep),
+        with(wide),
+        at(1),
+        at(NOW.as_nanos() as u64 + 7_200_000_000_000),
+    ];
     let accepted = decode(&request(vec![], records), &limits);
-    assert_eq!(rows(&accepted).iter().map(|row| row.3.as_str()).collect::<Vec<_>>(), ["good", "too"]);
-    assert_eq!(accepted.rejected.count, 4);
-    for (at, words) in
-        ["line_bytes_max", "metadata_entries_max", "nested more than 16", "more than 16384 values"].iter().enumerate()
-    {
-        assert!(accepted.rejected.first[at].contains(words), "{:?}", accepted.rejected.first);
+    let show = |(_, _, metadata, line): Row| format!("{line} {}", metadata[metadata.len() - 1].0);
+    let wanted = [
+        "good scope_x",
+        "longe truncated",
+        "m truncated",
+        "[[[[[ truncated",
+        "[null truncated",
+        "at original_timestamp",
+    ];
+    assert_eq!(rows(&accepted).into_iter().map(show).collect::<Vec<_>>(), wanted);
+    assert_eq!((accepted.adapted.count, accepted.rejected.count), (5, 1));
+    for words in ["line_bytes_max", "metadata_entries_max", "nested more than 16", "future_max"] {
+        assert!(accepted.adapted.to_string().contains(words), "{}", accepted.adapted);
     }
-    let partial = ExportLogsPartialSuccess { rejected_log_records: 4, error_message: accepted.rejected.to_string() };
+    let partial = ExportLogsPartialSuccess { rejected_log_records: 1, error_message: accepted.rejected.to_string() };
     let wanted = ExportLogsServiceResponse { partial_success: Some(partial) };
     assert_eq!(ExportLogsServiceResponse::decode(&response(&accepted, false)[..]), Ok(wanted));
     let json: serde_json::Value = serde_json::from_slice(&response(&accepted, true)).unwrap();
-    assert_eq!(json["partialSuccess"]["rejectedLogRecords"], "4");
+    assert_eq!(json["partialSuccess"]["rejectedLogRecords"], "1");
     assert_eq!(json["partialSuccess"]["errorMessage"], accepted.rejected.to_string());
 }
 
@@ -241,7 +257,8 @@ fn small_bodies_cannot_expand_without_limit() {
         map = vec![entry(&"k".repeat(50_000), value(Any::KvlistValue(KeyValueList { values: map })))];
     }
     let accepted = decode(&request(vec![], vec![LogRecord { attributes: map, ..record("x") }]), &Limits::default());
-    assert_eq!((accepted.record_count, accepted.rejected.count), (0, 1));
+    assert_eq!((accepted.record_count, accepted.adapted.count), (1, 1));
+    assert!(accepted.groups[0].chunks[0].len() < 70_000);
 }
 
 #[test]
@@ -267,7 +284,7 @@ fn json_fields_may_have_any_order_and_spelling() {
 }
 
 #[test]
-fn json_with_wrong_types_is_rejected() {
+fn json_with_a_wrong_structure_is_rejected() {
     let now = NOW.to_string();
     let record = |record: serde_json::Value| {
         let body = serde_json::json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]});
@@ -277,9 +294,7 @@ fn json_with_wrong_types_is_rejected() {
     for bad in [
         serde_json::json!({"timeUnixNano": "soon"}),
         serde_json::json!({"timeUnixNano": -1}),
-        serde_json::json!({"severityNumber": "SEVERITY_NUMBER_INFO"}),
-        serde_json::json!({"body": "text"}),
-        serde_json::json!({"body": {"boolValue": "true"}}),
+        serde_json::json!({"body": {"arrayValue": 1}}),
         serde_json::json!({"attributes": {}}),
         serde_json::json!([]),
     ] {

@@ -7,7 +7,7 @@ use data_encoding::{BASE64, HEXLOWER};
 
 use super::model::Attributes;
 use crate::json::put_json_string;
-use crate::metadata::Metadata;
+use crate::metadata::{Metadata, PATH_BYTES_MAX};
 
 /// `opentelemetry.proto.common.v1.AnyValue`. Bytes from JSON are already text (base64).
 #[derive(Debug, Default, PartialEq)]
@@ -25,7 +25,7 @@ pub(super) enum Value<'a> {
 
 impl Value<'_> {
     /// Returns the value as text: strings unchanged, bytes in base64, lists and maps as JSON. JSON is cut off soon
-    /// after `bytes_max` bytes, because longer text will be rejected anyway.
+    /// after `bytes_max` bytes, because longer text will be cut anyway.
     pub(super) fn to_text(&self, bytes_max: usize) -> Cow<'_, str> {
         let text = match self {
             Self::Empty => String::new(),
@@ -46,7 +46,7 @@ impl Value<'_> {
     fn put_json(&self, out: &mut String, bytes_max: usize) {
         match self {
             Self::Empty => out.push_str("null"),
-            // Do not escape a text that is too long. It will be rejected, and escaping could make it six times as long.
+            // Do not escape a text that is too long. It will be cut, and escaping could make it six times as long.
             Self::Text(text) if text.len() > bytes_max => out.push_str(text),
             Self::Text(text) => put_json_string(out, text),
             Self::Double(double) if double.is_finite() => out.push_str(&double_text(*double)),
@@ -81,12 +81,8 @@ impl Value<'_> {
     pub(super) fn put_metadata(&self, name: &str, metadata: &mut Metadata, bytes_max: usize) {
         match self {
             Self::Empty => {}
-            Self::Map(entries) => {
+            Self::Map(entries) if name.len() < PATH_BYTES_MAX => {
                 for (key, value) in entries {
-                    // After an error, further entries are ignored.
-                    if metadata.error().is_some() {
-                        return;
-                    }
                     value.put_metadata(&format!("{name}_{key}"), metadata, bytes_max);
                 }
             }

@@ -3,11 +3,10 @@
 
 use std::convert::Infallible;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
-use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::middleware::Next;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use data_encoding::BASE64_NOPAD;
 use http_body_util::StreamBody;
@@ -15,6 +14,7 @@ use hyper::body::Frame;
 use logmesh_ingest::otlp;
 use logmesh_protocol::varint::{put_bytes, put_u64};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use serde_json::json;
 
 use super::{Push, Refused, header};
 use crate::app::SharedApp;
@@ -33,27 +33,7 @@ pub(in crate::http) async fn export(State(app): State<SharedApp>, request: Reque
     Ok(received.answer_partial(success(&otlp::response(&received.accepted, false))))
 }
 
-/// Translates every refusal of a gRPC request, including those of other middleware. Clients decide from `grpc-status`
-/// whether to send the records again.
-pub(in crate::http) async fn translate_refusal(request: Request, next: Next) -> Response {
-    let is_grpc = is_grpc(request.headers());
-    let response = next.run(request).await;
-    if !is_grpc || response.status().is_success() {
-        return response;
-    }
-    let (parts, body) = response.into_parts();
-    let sentence = to_bytes(body, REFUSAL_BYTES_MAX).await.unwrap_or_default();
-    let sentence: String =
-        String::from_utf8_lossy(sentence.trim_ascii()).chars().take(MESSAGE_CHARACTERS_MAX).collect();
-    let code = Code::of(parts.status);
-    let retry_seconds = header(&parts.headers, RETRY_AFTER).and_then(|seconds| seconds.parse().ok());
-    let details = retry_seconds.map(|seconds| ("grpc-status-details-bin", retry_details(code, &sentence, seconds)));
-    let status =
-        [(STATUS, (code as u8).to_string()), ("grpc-message", utf8_percent_encode(&sentence, ESCAPED).to_string())];
-    (HEADERS, status, AppendHeaders(details), Body::empty()).into_response()
-}
-
-fn is_grpc(headers: &HeaderMap) -> bool {
+pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     matches!(header(headers, CONTENT_TYPE), Some("application/grpc" | "application/grpc+proto"))
 }
 
@@ -75,21 +55,53 @@ fn success(message: &[u8]) -> Response {
     (HEADERS, Body::new(StreamBody::new(futures::stream::iter(frames)))).into_response()
 }
 
-/// Encodes a `google.rpc.Status` with a `RetryInfo`, the equivalent of `Retry-After` (OTLP, "OTLP/gRPC Throttling").
-fn retry_details(code: Code, sentence: &str, seconds: u64) -> String {
-    let integer = |field: u8, value| {
-        let mut out = vec![field << 3];
-        put_u64(&mut out, value);
-        out
-    };
-    let bytes = |field: u8, value: &[u8]| {
-        let mut out = vec![field << 3 | 2];
-        put_bytes(&mut out, value);
-        out
-    };
-    let retry_info = bytes(1, &integer(1, seconds));
-    let any = [bytes(1, b"type.googleapis.com/google.rpc.RetryInfo"), bytes(2, &retry_info)].concat();
-    BASE64_NOPAD.encode(&[integer(1, code as u64), bytes(2, sentence.as_bytes()), bytes(3, &any)].concat())
+/// A `google.rpc.Status`, the form of all errors in OTLP.
+pub(super) struct Status<'a> {
+    code: Code,
+    sentence: &'a str,
+    /// The delay of a `RetryInfo`, the equivalent of `Retry-After` (OTLP, "OTLP/gRPC Throttling").
+    retry_seconds: Option<u64>,
+}
+
+impl<'a> Status<'a> {
+    /// Translates an HTTP refusal.
+    pub(super) fn new(status: StatusCode, sentence: &'a str, retry_after: Option<&str>) -> Self {
+        Self { code: Code::of(status), sentence, retry_seconds: retry_after.and_then(|seconds| seconds.parse().ok()) }
+    }
+
+    pub(super) fn to_json(&self) -> String {
+        json!({ "code": self.code as u8, "message": self.sentence }).to_string()
+    }
+
+    pub(super) fn to_protobuf(&self) -> Vec<u8> {
+        let integer = |field: u8, value| {
+            let mut out = vec![field << 3];
+            put_u64(&mut out, value);
+            out
+        };
+        let bytes = |field: u8, value: &[u8]| {
+            let mut out = vec![field << 3 | 2];
+            put_bytes(&mut out, value);
+            out
+        };
+        let details = self.retry_seconds.map(|seconds| {
+            let retry_info = bytes(1, &integer(1, seconds));
+            bytes(3, &[bytes(1, b"type.googleapis.com/google.rpc.RetryInfo"), bytes(2, &retry_info)].concat())
+        });
+        [integer(1, self.code as u64), bytes(2, self.sentence.as_bytes()), details.unwrap_or_default()].concat()
+    }
+}
+
+impl IntoResponse for Status<'_> {
+    /// Returns the response of gRPC. Clients decide from `grpc-status` whether to send the records again.
+    fn into_response(self) -> Response {
+        let sentence: String = self.sentence.chars().take(MESSAGE_CHARACTERS_MAX).collect();
+        let encoded = || BASE64_NOPAD.encode(&Status { sentence: &sentence, ..self }.to_protobuf());
+        let details = self.retry_seconds.map(|_| ("grpc-status-details-bin", encoded()));
+        let message = utf8_percent_encode(&sentence, ESCAPED).to_string();
+        let status = [(STATUS, (self.code as u8).to_string()), ("grpc-message", message)];
+        (HEADERS, status, AppendHeaders(details), Body::empty()).into_response()
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -98,7 +110,6 @@ enum Code {
     PermissionDenied = 7,
     ResourceExhausted = 8,
     Unimplemented = 12,
-    Internal = 13,
     Unavailable = 14,
     Unauthenticated = 16,
 }
@@ -111,18 +122,15 @@ impl Code {
             403 | 421 => Self::PermissionDenied,
             404 | 405 | 415 => Self::Unimplemented,
             413 => Self::ResourceExhausted,
-            408 | 429 | 502.. => Self::Unavailable,
-            400..500 => Self::InvalidArgument,
-            _ => Self::Internal,
+            408 | 429 | 500.. => Self::Unavailable,
+            _ => Self::InvalidArgument,
         }
     }
 }
 
 const STATUS: &str = "grpc-status";
 const HEADERS: [(&str, &str); 2] =
-    [("content-type", "application/grpc"), ("grpc-accept-encoding", "gzip,deflate,zstd")];
+    [("content-type", "application/grpc"), ("grpc-accept-encoding", "gzip,deflate,zstd,snappy,lz4")];
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
-/// Maximum bytes of a refusal's text. A longer text is omitted.
-const REFUSAL_BYTES_MAX: usize = 1 << 20;
 /// Longer messages are cut, because clients limit the headers to 8 KiB.
 const MESSAGE_CHARACTERS_MAX: usize = 400;

@@ -1,0 +1,169 @@
+//! Changes records that break a limit so that they can be stored, and marks them. No shipper sends a rejected record
+//! again.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::time::Timestamp;
+
+use super::{RecordCollector, RecordError, StreamAt};
+use crate::body::{BodyError, shortened};
+use crate::labels::{self, LabelError, SERVICE_NAME, UNKNOWN_SERVICE, with_service_name};
+use crate::limits::Limits;
+use crate::metadata::{Field, Metadata, TRUNCATED, make_distinct, prefix, sanitised};
+use crate::wire::text;
+
+/// Selects the records outside the time limits that get the time of their arrival. The others are rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Restamp {
+    /// None, because the protocol promises to keep timestamps.
+    Never,
+    /// Those that a wrong time zone can explain. A greater difference may come from the node's clock, and the sender
+    /// is then told to try again.
+    NearFuture,
+    /// All, because the sender would not learn of a rejection.
+    Always,
+}
+
+/// The labels of a stream that became metadata, and the first reason for changing its labels.
+#[derive(Debug)]
+pub(super) struct Moved {
+    metadata: Metadata,
+    error: LabelError,
+}
+
+impl<'a> RecordCollector<'a> {
+    /// Sets which records get the time of their arrival.
+    pub(crate) fn restamping(self, restamp: Restamp) -> Self {
+        Self { restamp, ..self }
+    }
+
+    /// Returns the index of a stream like [`RecordCollector::stream`], but adapts invalid labels. If `read` fails, the
+    /// whole spelling becomes metadata.
+    pub(crate) fn stream_of(
+        &mut self,
+        spelling: impl Into<Cow<'a, [u8]>>,
+        read: impl Fn() -> Result<Vec<(String, String)>, LabelError>,
+    ) -> StreamAt {
+        let spelling = spelling.into();
+        if let Some(at) = self.seen.get(&spelling) {
+            return *at;
+        }
+        let (limits, mut moved) = (self.limits, None);
+        let at = self.stream(spelling.clone(), || {
+            read().and_then(|pairs| labels::check(pairs, limits)).or_else(|error| {
+                let mut metadata = Metadata::new(limits);
+                let pairs = read().inspect_err(|_| metadata.put("labels", &text(&spelling))).unwrap_or_default();
+                let labels = fit_labels(&pairs, limits, &mut metadata);
+                moved = Some(Moved { metadata: metadata.fitted(), error });
+                Ok(labels)
+            })
+        });
+        self.moved.extend(moved.map(|moved| (at, moved)));
+        at
+    }
+
+    /// Returns whether a record can be stored as it is.
+    #[inline]
+    pub(super) fn is_plain(&self, stream: StreamAt, timestamp: i64, metadata: &Metadata, line: &str) -> bool {
+        metadata.is_plain()
+            && line.len() <= self.limits.line_bytes_max
+            && (self.oldest..=self.newest).contains(&timestamp)
+            && (self.moved.is_empty() || !self.moved.contains_key(&stream))
+    }
+
+    #[cold]
+    pub(super) fn push_adapted(
+        &mut self,
+        stream: StreamAt,
+        mut timestamp: i64,
+        metadata: &Metadata,
+        line: &str,
+    ) -> Result<(), BodyError> {
+        let mut metadata = metadata.clone();
+        if let Some(moved) = self.moved.get(&stream) {
+            metadata.put_shared(&moved.metadata, |_| "label_");
+        }
+        metadata = metadata.fitted();
+        let max = self.limits.line_bytes_max;
+        let mut errors: Vec<RecordError> = metadata.excess().cloned().into_iter().collect();
+        errors.extend((line.len() > max).then_some(RecordError::LineBytes { bytes: line.len(), max }));
+        if !errors.is_empty() {
+            metadata = metadata.marked(TRUNCATED);
+        }
+        if let Some(error) = self.check_time(timestamp).filter(|_| self.restamps(timestamp)) {
+            let sent = jiff::Timestamp::from_nanosecond(timestamp.into()).unwrap_or_default();
+            metadata = metadata.marked(("original_timestamp", &sent.to_string()));
+            timestamp = self.time_of_arrival();
+            errors.push(error);
+        }
+        let stored_before = self.accepted.record_count;
+        self.write(stream, timestamp, &metadata, prefix(line, max))?;
+        if self.accepted.record_count > stored_before {
+            self.count_adapted(stream, &errors);
+        }
+        Ok(())
+    }
+
+    /// Returns the current time plus one nanosecond for each earlier record, which keeps their order.
+    pub(crate) fn time_of_arrival(&self) -> i64 {
+        self.now.as_nanos().saturating_add_unsigned(self.accepted.record_count)
+    }
+
+    fn restamps(&self, timestamp: i64) -> bool {
+        match self.restamp {
+            Restamp::Never => false,
+            Restamp::NearFuture => {
+                (self.now..=self.now.saturating_add(NEAR_FUTURE)).contains(&Timestamp::from_nanos(timestamp))
+            }
+            Restamp::Always => true,
+        }
+    }
+
+    fn count_adapted(&mut self, stream: StreamAt, errors: &[RecordError]) {
+        let (adapted, limits) = (&mut self.accepted.adapted, &mut self.accepted.rejected.limits);
+        let moved = self.moved.get(&stream);
+        adapted.count += u64::from(moved.is_some() || !errors.is_empty());
+        if let Some(Moved { error, .. }) = moved {
+            adapted.explain(error.limit(), || format!("in a stream, {}", shortened(&error.to_string())));
+            limits.extend(error.limit());
+        }
+        for error in errors {
+            adapted.explain(error.limit(), || error.to_string());
+            limits.extend(error.limit());
+        }
+    }
+}
+
+/// Returns valid labels for any pairs. Names are changed like those of metadata. Labels that are too long or too many
+/// are added to `moved`. The order of the pairs does not matter.
+fn fit_labels(pairs: &[(String, String)], limits: &Limits, moved: &mut Metadata) -> Labels {
+    let present = pairs.iter().filter(|(_, value)| !value.is_empty());
+    let mut fields: Vec<Field<'_>> = present
+        .map(|(sent_as, value)| Field { name: sanitised(sent_as).into(), sent_as, is_own: false, value: value.into() })
+        .collect();
+    make_distinct(&mut fields);
+    let preferred = || PREFERRED_LABELS.into_iter().chain(limits.discover_service_name.iter().map(String::as_str));
+    fields.sort_by_cached_key(|Field { name, .. }| {
+        (preferred().position(|other| other == name).unwrap_or(usize::MAX), name.to_string())
+    });
+    let mut kept = Vec::new();
+    for Field { name, value, .. } in fields {
+        let is_short = name.len() <= limits.label_name_bytes_max && value.len() <= limits.label_value_bytes_max;
+        if is_short && kept.len() < limits.label_names_max {
+            kept.push((name.into_owned(), value.into_owned()));
+        } else {
+            moved.put(&name, &value);
+        }
+    }
+    if kept.is_empty() {
+        kept.push((SERVICE_NAME.to_owned(), UNKNOWN_SERVICE.to_owned()));
+    }
+    with_service_name(Labels::new(kept), limits)
+}
+
+/// The labels that a stream with too many keeps first, because queries usually select by them.
+const PREFERRED_LABELS: [&str; 8] = [SERVICE_NAME, "job", "app", "namespace", "host", "pod", "container", "level"];
+/// Maximum distance of a time that [`Restamp::NearFuture`] replaces. Time zones differ by up to 26 hours.
+const NEAR_FUTURE: Duration = Duration::from_secs(26 * 3600);

@@ -1,0 +1,117 @@
+//! Stores the Forward messages of one connection, and decides when to acknowledge them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use logmesh_ingest::forward::{self, Bounds, Pieces};
+use parking_lot::Mutex;
+
+use super::sink::Batch;
+use super::{Loss, Message, Sink};
+use crate::intake::run_blocking;
+
+/// The state between the messages of a connection: the long lines whose last piece has not arrived.
+pub(super) struct Session<'a> {
+    sink: &'a Sink,
+    pieces: Pieces,
+    /// The part of [`Sink::pieces_bytes`] that belongs to this connection.
+    counted_bytes: usize,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(sink: &'a Sink) -> Self {
+        Self { sink, pieces: Pieces::default(), counted_bytes: 0 }
+    }
+
+    /// Stores messages, and returns the acknowledgements of all messages that have become durable.
+    pub(super) async fn store(&mut self, frames: Vec<Message>) -> Vec<u8> {
+        let (bytes_max, mut response) = (self.sink.settings.message_bytes_max, Vec::new());
+        let (groups, errors) = run_blocking(move || group(&frames, bytes_max)).await.unwrap_or_default();
+        errors.iter().for_each(|error| self.sink.on_loss(Loss::Malformed, 1, error));
+        for (messages, bytes) in groups {
+            response.extend(self.deliver(messages, bytes, self.pieces_bytes_max()).await);
+        }
+        response
+    }
+
+    /// Returns the time for [`Session::store_due`].
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.pieces.due()
+    }
+
+    /// Stores the lines that have waited too long for their next piece, and returns acknowledgements.
+    pub(super) async fn store_due(&mut self) -> Vec<u8> {
+        self.deliver(Vec::new(), 0, self.pieces_bytes_max()).await
+    }
+
+    /// Stores all unfinished lines, and returns acknowledgements.
+    pub(super) async fn finish(&mut self) -> Vec<u8> {
+        if self.due().is_some() { self.deliver(Vec::new(), 0, 0).await } else { Vec::new() }
+    }
+
+    async fn deliver(&mut self, messages: Vec<forward::Message>, bytes: usize, pieces_bytes_max: usize) -> Vec<u8> {
+        let is_acknowledged =
+            self.pieces.owes_acknowledgements() || messages.iter().any(forward::Message::is_acknowledged);
+        let batch = Batch { count: messages.len().max(1), bytes, is_acknowledged };
+        let bounds =
+            Bounds { message_bytes_max: self.sink.settings.message_bytes_max, pieces_bytes_max, now: Instant::now() };
+        let (before, after, has_messages) =
+            (self.pieces.clone(), Arc::<Mutex<Pieces>>::default(), !messages.is_empty());
+        let decoded = after.clone();
+        let is_stored = self.sink.deliver(batch, move |arrival| {
+            // Each attempt starts from the same state.
+            let mut pieces = decoded.lock();
+            pieces.clone_from(&before);
+            forward::decode(arrival, &messages, &mut pieces, bounds)
+        });
+        if is_stored.await {
+            self.pieces = std::mem::take(&mut *after.lock());
+        } else if !has_messages {
+            // The sink has counted these lines as lost. Their messages are never acknowledged.
+            self.pieces = Pieces::default();
+        }
+        let response = self.pieces.take_acknowledgements();
+        self.count(self.pieces.bytes());
+        response
+    }
+
+    fn pieces_bytes_max(&self) -> usize {
+        let others = self.sink.pieces_bytes.load(Ordering::Relaxed).saturating_sub(self.counted_bytes);
+        ENDPOINT_PIECES_BYTES_MAX.saturating_sub(others).min(CONNECTION_PIECES_BYTES_MAX)
+    }
+
+    fn count(&mut self, bytes: usize) {
+        self.sink.pieces_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.sink.pieces_bytes.fetch_sub(std::mem::replace(&mut self.counted_bytes, bytes), Ordering::Relaxed);
+    }
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        self.count(0);
+    }
+}
+
+/// Parses Forward messages. Returns groups with their decompressed size, and the errors. A group has less than
+/// `bytes_max` or a single message, so a message that cannot be decompressed fails alone.
+fn group(frames: &[Message], bytes_max: usize) -> (Vec<(Vec<forward::Message>, usize)>, Vec<String>) {
+    let (mut groups, mut errors) = (Vec::<(Vec<_>, usize)>::new(), Vec::new());
+    for frame in frames {
+        let parsed = forward::Message::parse(&frame.bytes).map(|message| (message.unpacked_bytes(bytes_max), message));
+        match (parsed, groups.last_mut()) {
+            (Ok((bytes, message)), Some((group, total))) if *total + bytes < bytes_max => {
+                group.push(message);
+                *total += bytes;
+            }
+            (Ok((bytes, message)), _) => groups.push((vec![message], bytes)),
+            (Err(error), _) => errors.push(format!("{}: {error}", frame.sender)),
+        }
+    }
+    (groups, errors)
+}
+
+/// Maximum memory of the unfinished lines of an endpoint. Beyond it, pieces are stored without waiting for the next.
+const ENDPOINT_PIECES_BYTES_MAX: usize = 32 << 20;
+/// The same for one connection.
+const CONNECTION_PIECES_BYTES_MAX: usize = 2 << 20;
