@@ -3,6 +3,7 @@
 #   logmesh run --listen forward+tcp://127.0.0.1:24224 --listen gelf+udp://127.0.0.1:12201 --listen syslog+tcp://127.0.0.1:5514
 services:
   # Only this driver has acknowledgements. It waits for one after each line, so the node's fsync limits the rate.
+  # It also waits after each 16 KiB of a longer line, so these pieces stay apart. Without fluentd-request-ack, they are joined.
   # Docker drops the lines that are unsent 10 s after a container exits. With fluentd-async, it drops them at once.
   fluentd:
     image: hello-world

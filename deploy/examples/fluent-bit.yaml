@@ -1,6 +1,6 @@
-# Not run: the tests cannot install Fluent Bit.
 # Fluent Bit sends files with the Forward protocol. Start it with `fluent-bit --config fluent-bit.yaml`.
 # The node: logmesh run --listen forward+tcp://127.0.0.1:24224
+# Tested by hand with version 5.1.1.
 pipeline:
   inputs:
     - name: tail
@@ -8,6 +8,11 @@ pipeline:
       path_key: filename
       tag: varlogs
       db: positions.db
+  filters:
+    # The protocol does not name the sender. This field becomes the label host.
+    - name: record_modifier
+      match: "*"
+      record: host ${HOSTNAME}
   outputs:
     - name: forward
       match: "*"

@@ -13,5 +13,8 @@ sinks:
     # auth: { strategy: bearer, token: TOKEN }
     encoding: { codec: text }
     labels: { job: varlogs, host: "{{ host }}", filename: "{{ file }}" }
+    # Vector 0.57 and later refuse a label that is only a template. For these versions, enable the next line. It turns
+    # that check off for this sink, which is harmless while host and file come from Vector and not from the lines.
+    # dangerously_allow_unconfined_template_resolution: true
     out_of_order_action: accept
     acknowledgements: { enabled: true }
