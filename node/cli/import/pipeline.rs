@@ -169,6 +169,9 @@ impl Pipeline<'_> {
                 }
             };
         }
+        if items(list).next().is_none() {
+            return Err("it has no stages, and only `action: drop` removes records".to_owned());
+        }
         if let Some(name) = doubt {
             let how = format!("it may select other records, because `{name}` depends on a part that is not translated");
             self.notes.changed(&format!("stage {number} (match)"), &how);

@@ -92,7 +92,7 @@ fn bytes(typed: &str) -> Option<u64> {
     let typed = typed.trim().to_lowercase();
     let (number, unit) = typed.split_at(typed.find(|c: char| !c.is_ascii_digit()).unwrap_or(typed.len()));
     let power = ["", "k", "m", "g"].iter().position(|name| *name == unit.trim().trim_end_matches(['b', 'i']))?;
-    number.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
+    Some(u64::from(number.parse::<u32>().ok()?) << (10 * power))
 }
 
 fn advice(name: &str) -> &'static str {

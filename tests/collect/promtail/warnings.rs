@@ -77,6 +77,7 @@ const STAGES: &[(&str, &[&str], &str)] = &[
     ("timestamp: { source: t, format: Unix, action_on_failure: keep }", &["`fudge` or `skip`"], "|a=1"),
     ("drop: { expression: a }, multiline: { firstline: a }", &["1 (drop); a job joins lines first"], "|a=1"),
     ("regex: { expression: a }, multiline: { firstline: a }", &["2 (multiline); it runs first"], "|a=1"),
+    (r#"match: { selector: '{a="b"}', action: keep }"#, &["it has no stages"], "|a=1"),
     ("cri: { max_partial_lines: 5 }", &["max_partial_lines"], "stream=stdout |a=1"),
 ];
 
