@@ -21,6 +21,9 @@ interface Source {
   dropped: number;
   truncations: number;
   gaps: number;
+  lost_entries?: number;
+  unlabelled?: number;
+  unread_times?: number;
   lost_bytes: number;
   problem: string | null;
 }
@@ -60,7 +63,13 @@ function Row({ source }: { source: Source }): VNode {
     source.dropped && `${count(source.dropped)} dropped`,
     source.lost_bytes && `${bytes(source.lost_bytes)} lost`,
     source.truncations && `${plural(source.truncations, "truncation")}, which can lose lines`,
-    source.gaps && `${plural(source.gaps, "file")} replaced during a downtime and not found`,
+    source.gaps &&
+      (source.files === null
+        ? `${plural(source.gaps, "gap")} where journald deleted entries`
+        : `${plural(source.gaps, "file")} replaced during a downtime and not found`),
+    source.lost_entries && `${count(source.lost_entries)} lost`,
+    source.unlabelled && `${count(source.unlabelled)} with unknown_labels`,
+    source.unread_times && `${count(source.unread_times)} with an unread or future time`,
   ];
   return (
     <tbody>
