@@ -220,7 +220,8 @@ impl Host {
 
     /// Returns the text of the configuration file with all changes.
     fn edited(&self) -> io::Result<String> {
-        let text = if self.path.exists() { std::fs::read_to_string(&self.path)? } else { String::new() };
+        let bytes = if self.path.exists() { std::fs::read(&self.path)? } else { Vec::new() };
+        let text = logmesh_ingest::text::decode(&bytes);
         self.changes.iter().try_fold(text, |text, (key, value)| edit(&text, key, value)).map_err(io::Error::other)
     }
 

@@ -5,8 +5,8 @@
 //! the body where it can. A record beyond a limit is adapted if possible, or else rejected with a reason. Only a body
 //! that cannot be decoded at all is a [`BodyError`]. [`Limits`] bounds the memory that any body can make a decoder allocate.
 //!
-//! Nothing here does I/O or reads a clock (`now` is an argument), and no input causes a panic. Invalid UTF-8 in lines
-//! is replaced by U+FFFD, because a damaged line is better than none.
+//! Nothing here does I/O or reads a clock (`now` is an argument), and no input causes a panic. A line that is not
+//! UTF-8 is read as Windows-1252 or gets U+FFFD, because a damaged line is better than none.
 
 mod accepted;
 mod adapted;
@@ -31,6 +31,7 @@ pub mod otlp;
 pub mod records;
 mod selector;
 pub mod syslog;
+pub mod text;
 pub mod timestamps;
 mod wire;
 
@@ -44,4 +45,4 @@ pub use entries::Arrival;
 pub use labels::with_service_name;
 pub use level::LEVEL_SCAN_BYTES;
 pub use limits::{Limits, LimitsError};
-pub use order::Order;
+pub use order::{Order, Repeats};

@@ -1,20 +1,18 @@
 //! Plain text, `POST /logmesh/v1/lines?label=value…`: one record per line, all of one stream.
 //!
-//! Lines end with LF or CRLF, and empty lines are skipped. If a line is a JSON object, its timestamp is the first
-//! top-level value with the key `timestamp`, `time`, `ts` or `@timestamp` that is a valid time. The line is stored
-//! unchanged. Valid times are RFC 3339 with an offset, and Unix times (as a number or a string), with or without
-//! decimals. The size of a number determines its unit: seconds below 10¹¹, milliseconds below 10¹⁴, microseconds below
-//! 10¹⁷, and nanoseconds above. Numbers below 10⁸ are ignored, because they are usually uptimes or counters.
-//!
-//! All other lines get the current time, plus one nanosecond for each preceding line to preserve their order. Equal
-//! lines with a coarse timestamp are moved apart by one nanosecond each.
+//! [`Splitter`] finds the lines, and empty ones are skipped. A JSON object gets the time in its fields, as in `logmesh push`,
+//! and equal objects are moved apart by one nanosecond each. Other lines get their own time only if the sender names a
+//! format, because the node does not know the sender's zone. Without one, they get the current time, plus one nanosecond
+//! for each preceding line to preserve their order.
 
 mod time;
 
 pub(crate) use time::of_count as nanos_of_count;
 
+use std::ops::RangeInclusive;
+
+use jiff::tz::TimeZone;
 use logmesh_protocol::time::Timestamp;
-use memchr::memchr_iter;
 
 use crate::accepted::Accepted;
 use crate::body::BodyError;
@@ -22,11 +20,49 @@ use crate::collector::RecordCollector;
 use crate::labels;
 use crate::limits::Limits;
 use crate::metadata::Metadata;
-use crate::order::Order;
-use crate::wire::text;
+use crate::order::{Order, Repeats};
+use crate::text::{Encoding, Splitter, parse_encoding};
+use crate::timestamps::{Finding, TimestampFormat, TimestampReader};
+
+/// The statements of a sender about its lines.
+#[derive(Clone, Debug, Default)]
+pub struct Reading {
+    encoding: Option<&'static Encoding>,
+    format: Option<TimestampFormat>,
+    zone: Option<TimeZone>,
+}
+
+impl Reading {
+    /// Parses the headers `Content-Type`, `Logmesh-Time-Format` and `Logmesh-Time-Zone`. A zone implies the format `auto`.
+    pub fn parse(content_type: Option<&str>, format: Option<&str>, zone: Option<&str>) -> Result<Self, BodyError> {
+        let invalid =
+            |header: &str, why: String| BodyError::Malformed(format!("the header {header} is invalid: {why}"));
+        let content_type = content_type.unwrap_or_default().to_ascii_lowercase();
+        let charset = content_type.split(';').find_map(|parameter| parameter.trim().strip_prefix("charset="));
+        let encoding = charset.and_then(|name| parse_encoding(name.trim_matches('"')).ok()?);
+        let format = format.or(zone.and(Some("auto"))).map(str::parse).transpose();
+        let zone = zone.map(TimeZone::get).transpose();
+        Ok(Self {
+            encoding: encoding.filter(|encoding| *encoding != encoding_rs::UTF_8),
+            format: format.map_err(|why| invalid("Logmesh-Time-Format", why))?,
+            zone: zone.map_err(|_| invalid("Logmesh-Time-Zone", "write it like UTC or Europe/Berlin".to_owned()))?,
+        })
+    }
+}
+
+/// Decodes lines whose sender states nothing about them.
+pub fn decode(
+    body: &[u8],
+    labels: &[(String, String)],
+    limits: &Limits,
+    now: Timestamp,
+) -> Result<Accepted, BodyError> {
+    decode_as(&Reading::default(), body, labels, limits, now)
+}
 
 /// Decodes lines into records of the stream `labels`. If the labels are invalid, the whole body is rejected.
-pub fn decode(
+pub fn decode_as(
+    reading: &Reading,
     body: &[u8],
     labels: &[(String, String)],
     limits: &Limits,
@@ -40,21 +76,71 @@ pub fn decode(
     })?;
     let mut collector = RecordCollector::new(limits, now).expecting(body.len());
     let stream = collector.stream(b"", || Ok(labels));
-    let (metadata, mut start, mut index) = (Metadata::new(limits), 0, 0);
-    let order = Order::default();
-    for end in memchr_iter(b'\n', body).chain([body.len()]) {
-        let line = body[start..end].strip_suffix(b"\r").unwrap_or(&body[start..end]);
-        start = end + 1;
-        if line.is_empty() {
-            continue;
-        }
-        let own = if line[0] == b'{' { time::of_object(line) } else { None };
-        let timestamp = own.map_or(now.as_nanos().saturating_add(index), |own| order.refine(line, own));
-        collector.push(stream, timestamp, &metadata, &text(line))?;
-        index += 1;
+    // Some clients name Latin-1 whatever they send.
+    let encoding = reading.encoding.filter(|_| body.contains(&0) || std::str::from_utf8(body).is_err());
+    let (metadata, mut times) = (Metadata::new(limits), Times::new(reading, limits, now));
+    for line in Splitter::new(encoding, usize::MAX).lines(body, true).filter(|line| !line.text.is_empty()) {
+        collector.push(stream, times.of(&line.text), &metadata, &line.text)?;
     }
     Ok(collector.finish())
 }
+
+/// The times of the lines of one request.
+struct Times {
+    reader: TimestampReader,
+    /// Whether the sender has asked for the times of all lines.
+    has_format: bool,
+    /// The times that the limits allow.
+    timely: RangeInclusive<i64>,
+    /// The time of the next line if it has none of its own.
+    arrival: i64,
+    /// The last timestamp, which lines without one follow.
+    last: Option<i64>,
+    objects: Order,
+    repeats: Repeats,
+}
+
+impl Times {
+    fn new(reading: &Reading, limits: &Limits, now: Timestamp) -> Self {
+        let reader = TimestampReader {
+            format: reading.format.clone().unwrap_or(TimestampFormat::Common),
+            zone: reading.zone.clone().unwrap_or(TimeZone::UTC),
+            latest: jiff::Timestamp::from_nanosecond(now.as_nanos().into()).unwrap_or_default(),
+        };
+        Self {
+            reader,
+            has_format: reading.format.is_some(),
+            timely: now.saturating_sub(limits.past_max).as_nanos()..=now.saturating_add(limits.future_max).as_nanos(),
+            arrival: now.as_nanos(),
+            last: None,
+            objects: Order::default(),
+            repeats: Repeats::new(TIMESTAMPS_MAX),
+        }
+    }
+
+    #[inline]
+    fn of(&mut self, line: &str) -> i64 {
+        let arrival = self.arrival;
+        self.arrival = arrival.saturating_add(1);
+        if !self.has_format && !line.starts_with('{') {
+            return arrival;
+        }
+        let Finding { found, .. } = self.reader.read(line.as_bytes());
+        if self.has_format {
+            self.last = found.map(|found| found.nanos).or(self.last);
+            return self.last.map_or(arrival, |last| self.repeats.next(last));
+        }
+        // A field such as `date` or a wrong guess of the zone must not get a line rejected.
+        let is_certain = |is_local: bool| !is_local && TIME_KEYS.iter().any(|key| line.contains(key));
+        let found = found.filter(|found| self.timely.contains(&found.nanos) || is_certain(found.is_local));
+        found.map_or(arrival, |found| self.objects.separate(line, found.nanos))
+    }
+}
+
+/// The fields whose time applies even if it is outside the limits, so that the line is rejected.
+const TIME_KEYS: [&str; 4] = ["\"timestamp\"", "\"time\"", "\"ts\"", "\"@timestamp\""];
+/// Maximum timestamps that a request remembers, in up to 4 MiB.
+const TIMESTAMPS_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests {
@@ -106,9 +192,100 @@ mod tests {
         assert_eq!(decode(b"x", &bad, &limits, NOW).unwrap_err().status(), 400);
     }
 
+    fn of_object(line: &[u8]) -> Option<i64> {
+        let now = NOW.as_nanos() + 7;
+        let mut times = Times::new(&Reading::default(), &plain_limits(), Timestamp::from_nanos(now));
+        Some(times.of(std::str::from_utf8(line).unwrap())).filter(|time| *time != now)
+    }
+
+    #[test]
+    fn the_unit_of_a_time_is_detected() {
+        let ns = 1_700_000_000_123_456_789;
+        for (value, wanted) in [
+            ("1700000000", Some(1_700_000_000_000_000_000)),
+            ("1700000000.123456789", Some(ns)),
+            ("1700000000.1234567899", Some(ns)),
+            ("1700000000.5", Some(1_700_000_000_500_000_000)),
+            ("1700000000123", Some(1_700_000_000_123_000_000)),
+            ("1700000000123.456789", Some(ns)),
+            ("1700000000123456", Some(1_700_000_000_123_456_000)),
+            ("1700000000123456789", Some(ns)),
+            ("\"1700000000123456789\"", Some(ns)),
+            ("\"2023-11-14T22:13:20.123456789Z\"", Some(ns)),
+            ("\"2023-11-14T23:13:20.123456789+01:00\"", Some(ns)),
+            ("\"2023-11-14 22:13:20.123456789Z\"", Some(ns)),
+            ("\"9999-01-01T00:00:00Z\"", None),
+            ("99999999", None),
+            ("12.5", None),
+            ("-1700000000", None),
+            ("99999999999999999999", None),
+            ("null", None),
+            ("true", None),
+            ("[1700000000]", None),
+            ("{\"ts\":1700000000}", None),
+            ("\"\"", None),
+            ("\".\"", None),
+        ] {
+            for key in ["timestamp", "time", "ts", "@timestamp"] {
+                let line = format!(r#"{{"a":{{"time":1}},"{key}": {value} ,"z":1}}"#);
+                assert_eq!(of_object(line.as_bytes()), wanted, "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_field_without_a_valid_time_is_passed_over() {
+        assert_eq!(of_object(br#"{"time":"soon","ts":1700000000,"timestamp":1}"#), Some(1_700_000_000_000_000_000));
+        assert_eq!(of_object(br#"{"msg":"no time"}"#), None);
+        assert_eq!(of_object(b"{"), None);
+    }
+
+    fn times_and_lines(headers: [Option<&str>; 3], body: &[u8]) -> Vec<(i64, String)> {
+        let reading = Reading::parse(headers[0], headers[1], headers[2]).unwrap();
+        let accepted = decode_as(&reading, body, &labels(), &plain_limits(), NOW).unwrap();
+        let mut read: Vec<_> = rows(&accepted).into_iter().map(|row| (row.1 - NOW.as_nanos(), row.3)).collect();
+        read.sort();
+        read
+    }
+
+    #[test]
+    fn encodings_and_exports_are_read() {
+        let utf16: Vec<u8> = "\u{feff}[{\r\n \"a\": 1\r\n}]".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (content_type, body, line) in [
+            (None, &utf16[..], r#"{"a":1}"#),
+            (None, b"gr\xfcn\r", "grün"),
+            (Some("text/plain; Charset=\"windows-1251\""), b"\xe4\xe0", "да"),
+            (Some("text/plain; charset=ISO-8859-1"), "grün".as_bytes(), "grün"),
+        ] {
+            assert_eq!(times_and_lines([content_type, None, None], body), [(0, line.to_owned())]);
+        }
+    }
+
+    #[test]
+    fn lines_have_the_times_that_the_sender_asks_for() {
+        const SECOND: i64 = 1_000_000_000;
+        let text = "2023-11-14 23:13:18 A\n  at main\n2023-11-14 23:13:19 B\n2023-11-14 23:13:18 A";
+        let fine = r#"{"ts":1699999999.000000007}"#;
+        for (zone, body, expected) in [
+            (None, text, &[0, 1, 2, 3][..]),
+            (Some("Europe/Berlin"), text, &[-2 * SECOND, 1 - 2 * SECOND, 2 - 2 * SECOND, -SECOND]),
+            (None, r#"{"@t":"2023-11-14 22:13:19"}"#, &[-SECOND]),
+            (None, r#"{"date":"1990-01-01T00:00:00Z"}"#, &[0]),
+            (None, r#"{"time":"2023-11-15 07:13:20"}"#, &[0]),
+            (None, &format!("{fine}\n{fine}"), &[7 - SECOND, 8 - SECOND]),
+        ] {
+            let times: Vec<i64> =
+                times_and_lines([None, None, zone], body.as_bytes()).iter().map(|row| row.0).collect();
+            assert_eq!(times, expected, "{body}");
+        }
+        assert!(Reading::parse(None, Some("soon"), None).is_err() && Reading::parse(None, None, Some("Mars")).is_err());
+    }
+
     proptest! {
         #[test]
-        fn lines_survive_a_round_trip(lines in vec("[^\r\n]{1,20}", 0..20)) {
+        fn lines_survive_a_round_trip(lines in vec("[^\r\n\0\u{feff}]{1,20}", 0..20)) {
+            // The first line decides whether the body is a JSON export.
+            let lines = [vec!["first".to_owned()], lines].concat();
             let accepted = decode(lines.join("\n").as_bytes(), &labels(), &plain_limits(), NOW).unwrap();
             let read: Vec<String> = rows(&accepted).into_iter().map(|row| row.3).collect();
             prop_assert_eq!(read, lines);

@@ -14,11 +14,31 @@ pub struct Order {
     tenant: u64,
 }
 
-/// Two generations of counts. A count is forgotten if it stays unused for a whole generation.
+/// Two generations of counts, each with its timestamp. A count is forgotten if it stays unused for a whole generation.
 #[derive(Debug, Default)]
 struct Counts {
-    recent: HashMap<u64, u32>,
-    older: HashMap<u64, u32>,
+    recent: HashMap<u64, (i64, u32)>,
+    older: HashMap<u64, (i64, u32)>,
+    forgotten: Forgotten,
+}
+
+/// Gives the lines of one source distinct times, however far apart their equal timestamps are. The times depend only on
+/// the preceding lines, so a file gets the same times whenever it is read, even if it has grown.
+#[derive(Clone, Debug)]
+pub struct Repeats {
+    /// The timestamps that were later than all before them, each with the nanoseconds after it that are taken.
+    ascending: Vec<(i64, u32)>,
+    /// The same for all other timestamps.
+    late: HashMap<i64, u32>,
+    timestamps_max: usize,
+    forgotten: Forgotten,
+}
+
+/// The bounds of all forgotten counts. A timestamp that may have had one continues above them.
+#[derive(Clone, Copy, Debug, Default)]
+struct Forgotten {
+    latest: Option<i64>,
+    count: u32,
 }
 
 impl Order {
@@ -31,21 +51,80 @@ impl Order {
     /// are coarse; others stay unchanged. With the stream as the key, all its records keep their order. With the whole
     /// record as the key, only repeated records move.
     pub(crate) fn refine(&self, key: impl Hash, nanos: i64) -> i64 {
-        if nanos % 1000 != 0 {
-            return nanos;
-        }
+        if nanos % 1000 == 0 { self.separate(key, nanos) } else { nanos }
+    }
+
+    /// Adds one nanosecond for each earlier record with this key and timestamp, however fine the timestamp is.
+    pub(crate) fn separate(&self, key: impl Hash, nanos: i64) -> i64 {
         let key = self.hasher.hash_one((self.tenant, key, nanos));
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        let earlier = counts.recent.get(&key).or_else(|| counts.older.get(&key)).copied().unwrap_or(0);
-        if counts.recent.len() >= GENERATION_COUNTS_MAX {
-            counts.older = std::mem::take(&mut counts.recent);
+        let Counts { recent, older, forgotten } = &mut *counts;
+        let known = recent.get(&key).copied().or_else(|| older.remove(&key));
+        let earlier = known.map_or_else(|| forgotten.first_count(nanos), |(_, count)| count);
+        if recent.len() >= GENERATION_COUNTS_MAX {
+            forgotten.add(std::mem::replace(older, std::mem::take(recent)).into_values());
         }
-        counts.recent.insert(key, earlier.wrapping_add(1));
+        recent.insert(key, (nanos, earlier.wrapping_add(1)));
         nanos.saturating_add(earlier.into())
     }
 }
 
-/// Maximum counts of a generation, about 2 MiB.
+impl Repeats {
+    /// Returns the times of a new source. It remembers up to `timestamps_max` timestamps, with about 16 bytes each.
+    pub fn new(timestamps_max: usize) -> Self {
+        Self { ascending: Vec::new(), late: HashMap::new(), timestamps_max, forgotten: Forgotten::default() }
+    }
+
+    /// Returns the first free nanosecond at or after the timestamp `written`.
+    pub fn next(&mut self, written: i64) -> i64 {
+        self.reserve(written, written, 1)
+    }
+
+    /// Takes `count` free nanoseconds of the timestamp `written`, and returns the first, which is at least `earliest`.
+    pub fn reserve(&mut self, written: i64, earliest: i64, count: u32) -> i64 {
+        let taken = self.taken(written);
+        let first = written.saturating_add((*taken).into()).max(earliest);
+        *taken = u32::try_from(first.abs_diff(written)).unwrap_or(u32::MAX).saturating_add(count);
+        first
+    }
+
+    fn taken(&mut self, written: i64) -> &mut u32 {
+        if self.ascending.len() + self.late.len() > self.timestamps_max {
+            let last = self.ascending.pop();
+            self.forgotten.add(self.ascending.drain(..).chain(self.late.drain()));
+            self.ascending.extend(last);
+        }
+        let first = self.forgotten.first_count(written);
+        if self.ascending.last().is_none_or(|(latest, _)| *latest < written) {
+            self.ascending.push((written, first));
+        }
+        let last = self.ascending.len() - 1;
+        let search = || self.ascending.binary_search_by_key(&written, |(nanos, _)| *nanos).ok();
+        match if self.ascending[last].0 == written { Some(last) } else { search() } {
+            Some(at) => &mut self.ascending[at].1,
+            None => self.late.entry(written).or_insert(first),
+        }
+    }
+}
+
+impl Forgotten {
+    fn add(&mut self, counts: impl Iterator<Item = (i64, u32)>) {
+        for (nanos, count) in counts {
+            (self.latest, self.count) = (self.latest.max(Some(nanos)), self.count.max(count));
+        }
+    }
+
+    /// Returns the count of a timestamp that is not remembered. It stays below the precision of the timestamp.
+    fn first_count(self, nanos: i64) -> u32 {
+        if self.latest < Some(nanos) {
+            return 0;
+        }
+        let count_max = if nanos % 1_000_000 == 0 { 999_999 } else { 999 };
+        1 + self.count.saturating_sub(1) % count_max
+    }
+}
+
+/// Maximum counts of a generation, about 3 MiB.
 const GENERATION_COUNTS_MAX: usize = 100_000;
 
 #[cfg(test)]
@@ -70,13 +149,34 @@ mod tests {
     }
 
     #[test]
-    fn only_unused_counts_are_forgotten() {
+    fn only_unused_counts_are_forgotten_and_their_times_are_not_given_again() {
         let order = Order::default();
         order.refine("unused", 0);
         for round in 0..5 {
             assert_eq!(order.refine("used", 0), round);
             (0..GENERATION_COUNTS_MAX / 2).for_each(|stream| _ = order.refine((round, stream), 0));
         }
-        assert_eq!(order.refine("unused", 0), 0);
+        assert_eq!((order.refine("unused", 0), order.refine("new", 0), order.refine("new", 1000)), (1, 1, 1000));
+        assert_eq!(order.counts.lock().unwrap().forgotten.latest, Some(0));
+    }
+
+    #[test]
+    fn a_timestamp_that_returns_continues_its_count() {
+        let mut repeats = Repeats::new(9);
+        let times = [5000, 6000, 5000, 4000, 6000, 4000, 5000, 7001, 7001].map(|written| repeats.next(written));
+        assert_eq!(times, [5000, 6000, 5001, 4000, 6001, 4001, 5002, 7001, 7002]);
+        assert_eq!((repeats.reserve(5000, 5010, 3), repeats.next(5000)), (5010, 5013));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_time_is_given_twice_whatever_is_forgotten(micros in proptest::collection::vec(0..30i64, 0..200)) {
+            let (mut repeats, mut given) = (Repeats::new(4), std::collections::BTreeSet::new());
+            for micros in micros {
+                let time = repeats.next(micros * 1000);
+                assert!(given.insert(time) && time / 1000 == micros, "{time}");
+                assert!(repeats.ascending.len() + repeats.late.len() <= 5);
+            }
+        }
     }
 }

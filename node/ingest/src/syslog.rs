@@ -8,8 +8,8 @@ use crate::accepted::Accepted;
 use crate::body::BodyError;
 use crate::entries::{Arrival, Entries, Entry};
 use crate::limits::Limits;
+use crate::text;
 use crate::timestamps::{TimestampFormat, TimestampReader};
-use crate::wire::text;
 
 /// Decodes messages, each with the address of its sender. The address is the label `host` if the message names no
 /// host. `zone` applies to timestamps without an offset.
@@ -23,7 +23,7 @@ pub fn decode<'m>(
     let parser = Parser { limits: arrival.limits, times };
     let mut entries = Entries::new(arrival, "syslog");
     for (sender, message) in messages {
-        let mut entry = parser.message(text(message).trim_end_matches(['\r', '\n', '\0']));
+        let mut entry = parser.message(text::message(message).trim_end_matches(['\r', '\n', '\0']));
         entry.try_label(arrival.limits, "host", &sender.to_string());
         entries.push_adapted(entry)?;
     }

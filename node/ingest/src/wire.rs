@@ -111,13 +111,10 @@ impl<'a> Scalar<'a> {
     }
 }
 
-/// Returns `bytes` as text. Copies them only if they contain invalid UTF-8, which becomes U+FFFD.
+/// Returns `bytes` as text. Copies them only if they are not UTF-8.
 #[inline]
 pub(crate) fn text(bytes: &[u8]) -> Cow<'_, str> {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => Cow::Borrowed(text),
-        Err(_) => String::from_utf8_lossy(bytes),
-    }
+    crate::text::guess(bytes).0
 }
 
 /// Why a protobuf message is invalid.

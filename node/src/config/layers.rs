@@ -45,8 +45,7 @@ impl Loaded {
         let mut loaded = Self { config: Config::default(), sources: BTreeMap::new() };
         let named = typed.environment.get("LOGMESH_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
         if let Some(path) = typed.file.clone().or(named) {
-            let text = std::fs::read_to_string(&path)
-                .map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
+            let text = read_text(&path).map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
             for (setting, value) in read_file(&path, &text)? {
                 loaded.set(setting, &value, Source::File(path.clone()))?;
             }
@@ -169,6 +168,11 @@ fn is_other_variable(name: &str) -> bool {
         || ["SERVICE_HOST", "SERVICE_PORT", "_TCP", "_UDP"].iter().any(|part| name.contains(part))
 }
 
+/// Reads a file in any encoding in which editors save it.
+fn read_text(path: &Path) -> std::io::Result<String> {
+    std::fs::read(path).map(|bytes| logmesh_ingest::text::decode(&bytes))
+}
+
 fn read_file(path: &Path, text: &str) -> Result<Vec<(&'static Setting, String)>, ConfigError> {
     let syntax = |error: toml::de::Error| ConfigError::Syntax { path: path.to_owned(), why: error.to_string() };
     let table: toml::Table = text.parse().map_err(syntax)?;
@@ -217,8 +221,7 @@ fn unknown_section(path: &Path, section: &str) -> ConfigError {
 }
 
 fn read_secrets(path: &Path) -> Result<Vec<Secret>, ConfigError> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|source| ConfigError::SecretUnreadable { path: path.to_owned(), source })?;
+    let text = read_text(path).map_err(|source| ConfigError::SecretUnreadable { path: path.to_owned(), source })?;
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let secrets: Result<Vec<Secret>, _> = lines.map(str::parse).collect();
     let bad = |why: String| ConfigError::BadSecret { path: path.to_owned(), why };

@@ -59,7 +59,13 @@ pub(super) async fn otlp_logs(State(app): State<SharedApp>, request: Request) ->
 pub(super) async fn plain_lines(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
     let labels = Params::read(request.uri(), &Bytes::new()).others(&["copies", "strict"]);
     let push = Push::read(&app, request, "lines").await?;
-    let received = push.store(move |arrival, body| lines::decode(body, &labels, arrival.limits, arrival.now)).await?;
+    let value = |name: &str| push.headers.get(name).and_then(|value| value.to_str().ok());
+    let reading =
+        lines::Reading::parse(value("content-type"), value("logmesh-time-format"), value("logmesh-time-zone"));
+    let decode = move |arrival: Arrival<'_>, body: &[u8]| {
+        lines::decode_as(reading.as_ref().map_err(Clone::clone)?, body, &labels, arrival.limits, arrival.now)
+    };
+    let received = push.store(decode).await?;
     Ok(received.answer_as_loki())
 }
 

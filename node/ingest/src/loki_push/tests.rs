@@ -338,7 +338,7 @@ fn unusual_protobuf_timestamps_and_labels_are_handled() {
 }
 
 #[test]
-fn invalid_utf8_in_a_line_is_replaced() {
+fn invalid_utf8_in_a_line_is_latin1_or_replaced() {
     let request = PushRequest {
         streams: vec![Stream {
             labels: "{a=\"b\"}".into(),
@@ -350,9 +350,11 @@ fn invalid_utf8_in_a_line_is_replaced() {
             hash: 0,
         }],
     };
-    let raw: Vec<u8> = request.encode_to_vec().into_iter().map(|byte| if byte == b'@' { 0xe9 } else { byte }).collect();
-    let body = snap::raw::Encoder::new().compress_vec(&raw).unwrap();
-    assert_eq!(rows(&decode_protobuf(&body, &plain_limits(), NOW).unwrap())[0].3, "caf\u{fffd}");
+    for (invalid, expected) in [(0xe9, "café"), (0xc3, "caf\u{fffd}")] {
+        let raw = request.encode_to_vec().into_iter().map(|byte| if byte == b'@' { invalid } else { byte });
+        let body = snap::raw::Encoder::new().compress_vec(&raw.collect::<Vec<u8>>()).unwrap();
+        assert_eq!(rows(&decode_protobuf(&body, &plain_limits(), NOW).unwrap())[0].3, expected);
+    }
 }
 
 #[test]

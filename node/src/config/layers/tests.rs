@@ -22,6 +22,20 @@ fn refusal(typed: &Typed) -> String {
 }
 
 #[test]
+fn a_file_may_have_any_encoding_and_line_end() {
+    let (text, file) = ("# für alle\n[node]\nzone = \"here\"\n", file(""));
+    for bytes in [
+        format!("\u{feff}{text}").into_bytes(),
+        text.replace('\n', "\r").into_bytes(),
+        text.chars().map(|character| character as u8).collect(),
+        format!("\u{feff}{}", text.replace('\n', "\r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect(),
+    ] {
+        std::fs::write(file.path(), bytes).unwrap();
+        assert_eq!(Loaded::load(&typed(Some(file.path()), &[], &[])).unwrap().config.own.zone, "here");
+    }
+}
+
+#[test]
 fn flags_beat_environment_beats_file_beats_default() {
     let file = file("[mesh]\ncopies = 2\nretention = \"7d\"\n[node]\nzone = \"file\"\nseeds = [\"a:1\", \"b:2\"]\n");
     let environment = [("LOGMESH_COPIES", "4"), ("LOGMESH_ZONE", "env"), ("LOGMESH_NAME", "")];

@@ -1,0 +1,86 @@
+//! Recognises the encoding of text that does not name one.
+
+use std::borrow::Cow;
+
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
+
+/// Returns the encoding with a name from the WHATWG Encoding Standard, or `None` for `auto` and the empty name.
+pub fn parse_encoding(name: &str) -> Result<Option<&'static Encoding>, String> {
+    if name.is_empty() || name == "auto" {
+        return Ok(None);
+    }
+    let find = |name: &str| Encoding::for_label_no_replacement(name.as_bytes());
+    // Python and iconv also write `latin-1`, `utf_8` and `utf-16-le`.
+    let found =
+        [name, &name.replace('_', "-"), &name.replace('-', ""), &name.replace("16-", "16")].into_iter().find_map(find);
+    found.map(Some).ok_or_else(|| format!("{name:?} is not an encoding such as utf-8, utf-16le, latin1 or shift_jis"))
+}
+
+/// Returns the cause for a warning about lines that are not valid in the named encoding, or in UTF-8 without one.
+pub fn describe_misencoded(named: Option<&'static Encoding>) -> String {
+    match named {
+        Some(encoding) => format!("the encoding is not {}", encoding.name()),
+        None => "the encoding is not UTF-8, so Latin-1 (Windows-1252) is assumed".to_owned(),
+    }
+}
+
+/// Returns whether a file that begins with `head` is text. Text has zero bytes only in UTF-16, or as a hole that a
+/// truncation or a crash has left.
+pub fn is_text(head: &[u8]) -> bool {
+    let text = &head[zeros(head)..];
+    let Some(hole) = memchr::memchr(0, text).filter(|_| utf16_of(head).is_none()) else { return true };
+    text[..hole].contains(&b'\n') && text.iter().all(|byte| *byte >= b' ' || b"\0\x07\x08\t\n\x0c\r\x1b".contains(byte))
+}
+
+/// Returns the byte order of text in UTF-16, from its mark or from the zero bytes of its ASCII characters.
+pub(crate) fn utf16_of(head: &[u8]) -> Option<&'static Encoding> {
+    let text = &head[zeros(head) & !1..];
+    if let Some((encoding, _)) = Encoding::for_bom(text) {
+        return is_utf16(encoding).then_some(encoding);
+    }
+    let units = text.chunks_exact(2).take(SAMPLE_UNITS);
+    let is_common = |zero: usize| {
+        let is_ascii = |unit: &&[u8]| unit[zero] == 0 && matches!(unit[1 - zero], b'\t' | b'\n' | b'\r' | b' '..=b'~');
+        let ascii = units.clone().filter(is_ascii).count();
+        // Even a log in Chinese has times, spaces and line ends in ASCII.
+        (ascii >= 2 && ascii == units.len()) || (ascii >= 4 && 5 * ascii >= units.len())
+    };
+    if is_common(1) { Some(UTF_16LE) } else { is_common(0).then_some(UTF_16BE) }
+}
+
+pub(super) fn is_utf16(encoding: &'static Encoding) -> bool {
+    encoding == UTF_16LE || encoding == UTF_16BE
+}
+
+/// Decodes UTF-8 or, if the bytes are not meant as UTF-8, Windows-1252, which includes Latin-1. Also returns whether they
+/// were not UTF-8. Each line is judged alone, because several programs can write to one file.
+#[inline]
+pub(crate) fn guess(bytes: &[u8]) -> (Cow<'_, str>, bool) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => (Cow::Borrowed(text), false),
+        Err(_) if is_damaged_utf8(bytes) => (String::from_utf8_lossy(bytes), true),
+        Err(_) => (WINDOWS_1252.decode_without_bom_handling(bytes).0, true),
+    }
+}
+
+/// Returns whether bytes are mostly UTF-8, end within a character of UTF-8, or are no text in Windows-1252 either.
+fn is_damaged_utf8(bytes: &[u8]) -> bool {
+    let (mut valid, mut invalid) = (0, 0);
+    for chunk in bytes.utf8_chunks() {
+        valid += chunk.valid().chars().filter(|character| !character.is_ascii()).count();
+        invalid += usize::from(!chunk.invalid().is_empty());
+        if matches!(chunk.invalid(), [0x81 | 0x8d | 0x8f | 0x90 | 0x9d | 0xff]) {
+            return true;
+        }
+    }
+    valid >= invalid || (invalid == 1 && matches!(bytes, [.., 0xc2 | 0xc3] | [.., 0xe2, 0x80..=0x82]))
+}
+
+/// Returns the number of zero bytes at the beginning.
+pub(super) fn zeros(bytes: &[u8]) -> usize {
+    bytes.iter().take_while(|byte| **byte == 0).count()
+}
+
+pub(super) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+/// Number of units of two bytes by which UTF-16 is recognised.
+const SAMPLE_UNITS: usize = 512;

@@ -1,0 +1,192 @@
+//! Text as programs, editors and consoles write it.
+
+use proptest::collection::vec;
+use proptest::prelude::{any, prop_assert_eq, prop_oneof, proptest};
+use proptest::sample::select;
+
+use super::*;
+
+/// Returns the lines that are not empty, if the bytes arrive in pieces.
+fn split(encoding: &str, bytes: &[u8], piece_bytes: usize, line_bytes_max: usize) -> Vec<String> {
+    let mut splitter = Splitter::new(parse_encoding(encoding).unwrap(), line_bytes_max);
+    let (mut pending, mut lines) = (Vec::new(), Vec::new());
+    for piece in bytes.chunks(piece_bytes).chain([&[][..]]) {
+        pending.extend_from_slice(piece);
+        let mut taken = 0;
+        for line in splitter.lines(&pending, piece.is_empty()) {
+            taken += line.length;
+            lines.extend((!line.text.is_empty()).then(|| line.text.into_owned()));
+        }
+        pending.drain(..taken);
+    }
+    assert_eq!(pending, b"");
+    lines
+}
+
+fn check(bytes: &[u8], expected: &[&str]) {
+    for piece_bytes in [1, 2, 7, 1 << 20] {
+        assert_eq!(split("", bytes, piece_bytes, 1 << 20), expected, "{piece_bytes}: {}", bytes.escape_ascii());
+    }
+}
+
+/// Returns text in each encoding that is detected, with and without a mark.
+fn encodings(text: &str) -> Vec<Vec<u8>> {
+    let mut all = vec![encoding_rs::WINDOWS_1252.encode(text).0.into_owned()];
+    for text in [text.to_owned(), format!("\u{feff}{text}")] {
+        all.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+        all.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
+        all.push(text.into_bytes());
+    }
+    all
+}
+
+/// Checks text with each line end, in each encoding, and after a hole.
+fn check_variants(text: &str, expected: &[&str]) {
+    for end in ["\n", "\r\n", "\r"] {
+        for bytes in encodings(&text.replace('\n', end)) {
+            check(&bytes, expected);
+            check(&[&[0; 6][..], &bytes].concat(), expected);
+        }
+    }
+}
+
+#[test]
+fn the_variants_of_a_text_log_have_the_same_lines() {
+    let lines = ["10:00 Größe: 5 €", "10:01 café", "  “at” main"];
+    check_variants(&lines.join("\n"), &lines);
+    check_variants(&format!("{}\n\n", lines.join("\n\n")), &lines);
+}
+
+#[test]
+fn each_object_of_an_export_is_a_line() {
+    let objects = [r#"{"a":"é } \" \\","b":[{"c":1}]}"#, r#"{"d":null}"#];
+    let values = objects.map(|object| serde_json::from_str::<serde_json::Value>(object).unwrap());
+    let pretty = values.each_ref().map(|value| format!("{value:#}"));
+    for export in [
+        objects.join("\n"),
+        format!("[{}]", objects.join(",")),
+        format!("[\n{}\n]\n", objects.join(",\n")),
+        format!("[{}]\n[{}]\n", objects[0], objects[1]),
+        format!("[{}", pretty.join(", ")),
+        serde_json::to_string_pretty(&values).unwrap(),
+        pretty.join("\n"),
+        pretty.join("\n\n"),
+        pretty.concat(),
+    ] {
+        check_variants(&export, &objects);
+    }
+    assert_eq!(split("", objects.concat().as_bytes(), 999, 999), objects);
+}
+
+#[test]
+fn other_text_stays_as_it_is() {
+    for lines in [
+        &["[2026-12-25 10:00:00] a", "]"][..],
+        &["[{main}] INFO a", "[", ","],
+        &["[1,2]", "[3]"],
+        &["[]"],
+        &["["],
+        &["{\"a\": 1} and text", " {\"b\": 2} x"],
+        &["config:", "{", "  \"a\": 1", "}"],
+        &["{", "  \"cut\": [", "    1,"],
+        &["start", "\r 10%\r 50%\r100%", "end"],
+        &["\x1b[31mERROR\x1b[0m a", "   ", "a\0b"],
+    ] {
+        check(lines.join("\n").as_bytes(), lines);
+    }
+    assert_eq!(split("", b"[{\"a\":1}] text\n10%\r100%\n", 99, 99), ["[{\"a\":1}] text", "10%\r100%"]);
+    check(
+        b"{\n \"cut\": 1,\n{\n \"a\": 1\n}\npanic: x\n{\n \"b\": 2\n}",
+        &["{", " \"cut\": 1,", "{\"a\":1}", "panic: x", "{\"b\":2}"],
+    );
+}
+
+#[test]
+fn each_line_has_its_own_encoding_and_mark() {
+    check(b"gr\xfcn\ngr\xc3\xbcn\r\r\n\xef\xbb\xbfb\n\0\0\0c\0\0\n", &["grün", "grün", "b", "c"]);
+    check(b"\0\0\0\0\0odd hole\n", &["odd hole"]);
+    check(b"gr\xc3\xbcn \xe4\ncut \xc3\nno text \xff", &["grün \u{fffd}", "cut \u{fffd}", "no text \u{fffd}"]);
+    let chinese = "10:00 连接数据库失败，正在重新尝试连接";
+    check(&chinese.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), &[chinese]);
+}
+
+#[test]
+fn a_named_encoding_applies_unless_there_is_a_mark() {
+    for (encoding, bytes, expected, is_misencoded) in [
+        ("cp1251", &b"\xe4\xe0"[..], "да", false),
+        ("latin-1", b"\xc3\xbc", "Ã¼", false),
+        ("latin1", b"\xef\xbb\xbf\xc3\xbc", "ü", false),
+        ("utf-16-le", b"\x0a\x4e", "上", false),
+        ("utf_8", b"gr\xfcn", "gr\u{fffd}n", true),
+        ("auto", b"gr\xfcn", "grün", true),
+    ] {
+        let line = Splitter::new(parse_encoding(encoding).unwrap(), 99).lines(bytes, true).next().unwrap();
+        assert_eq!((&*line.text, line.is_misencoded), (expected, is_misencoded), "{encoding}");
+    }
+    assert!(parse_encoding("klingon").is_err());
+}
+
+#[test]
+fn a_long_line_is_cut_between_characters() {
+    let line = "ab😀€".repeat(30);
+    for bytes in &encodings(&line)[4..] {
+        let pieces = split("", bytes, 5, 16);
+        assert!(pieces.len() > 9 && pieces.concat() == line, "{pieces:?}");
+    }
+}
+
+#[test]
+fn an_export_can_be_larger_than_a_line_and_continues_after_any_object() {
+    let export = format!("[{}]", [r#"{"a":1}"#; 99].join(","));
+    assert_eq!(split("", export.as_bytes(), 10, 30), [r#"{"a":1}"#; 99]);
+    let mut splitter = Splitter::new(None, 999);
+    splitter.set_head(&export.as_bytes()[..20]);
+    assert_eq!(splitter.lines(&export.as_bytes()[9..], true).filter(|line| line.text == r#"{"a":1}"#).count(), 98);
+}
+
+#[test]
+fn a_whole_file_is_decoded() {
+    for end in ["\n", "\r"] {
+        for bytes in encodings(&"[node]\nname = \"é\"\n".replace('\n', end)) {
+            assert_eq!(decode(&bytes), "[node]\nname = \"é\"\n");
+        }
+    }
+}
+
+#[test]
+fn binary_files_are_not_text() {
+    assert!(encodings("one\ntwo\n").iter().all(|bytes| is_text(bytes)));
+    for (head, expected) in [
+        (&b"\0\0\0after a truncation\n"[..], true),
+        (b"before\n\0\0\0after a crash\n", true),
+        (b"SQLite format 3\0\x10\0\x01\x01", false),
+        (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", false),
+        (b"\0\0\0\x18ftypmp42\0\0\0\0", false),
+    ] {
+        assert_eq!(is_text(head), expected, "{}", head.escape_ascii());
+    }
+}
+
+#[test]
+fn colours_are_removed() {
+    for (line, plain) in [("\x1b[1;31mERROR\x1b[0m a", "ERROR a"), ("a\x1b(B\x1b[m\x1b[K", "a"), ("a\x1b[3", "a")] {
+        assert_eq!(without_colours(line.as_bytes()), plain.as_bytes());
+    }
+}
+
+proptest! {
+    #[test]
+    fn every_byte_is_consumed(
+        start in select(vec![&b""[..], b"\xff\xfe", b"[{\"", b"{\n\""]),
+        rest in vec(prop_oneof![1 => any::<u8>(), 9 => select(&b"[]{}\"\":,1\n\r\0\0"[..])], 0..60),
+        piece_bytes in 1..30usize,
+    ) {
+        split("", &[start, &rest].concat(), piece_bytes, 16);
+    }
+
+    #[test]
+    fn lines_survive_a_round_trip(lines in vec("[^\r\n\0\u{feff}]{1,20}", 0..9), piece_bytes in 1..30usize) {
+        let text = format!("first\n{}", lines.join("\n"));
+        prop_assert_eq!(&split("", text.as_bytes(), piece_bytes, 999)[1..], &lines[..]);
+    }
+}
