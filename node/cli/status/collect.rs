@@ -14,6 +14,10 @@ pub(super) fn show(status: &Status) -> String {
     let mut rows = vec![["SOURCE", "FILES", "RECORDS", "LAG", "NOTES"].map(str::to_owned).to_vec()];
     rows.extend(status.sources.iter().map(row));
     let mut text = format!("\n{}", table(&rows));
+    for source in &status.sources {
+        let lines = source.warnings.iter().map(|warning| format!("warning   source {}: {warning}", source.name));
+        text.extend(lines.map(|line| printable(&line) + "\n"));
+    }
     if status.too_old > 0 {
         text.push_str(&format!("skipped   records older than the retention: {}\n", human_count(status.too_old)));
     }

@@ -2,6 +2,7 @@
 
 mod candidate;
 mod content;
+mod dating;
 mod lines;
 mod listing;
 mod position;

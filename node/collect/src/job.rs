@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use encoding_rs::{Encoding, UTF_8};
 use glob::Pattern;
 use jiff::SignedDuration;
 use jiff::tz::TimeZone;
+use logmesh_ingest::text::{Encoding, parse_encoding};
 use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
 use logmesh_protocol::time::Timestamp;
 use regex::RegexSet;
@@ -26,7 +26,8 @@ pub(crate) struct Job {
     pub(crate) exclude: Vec<Pattern>,
     pub(crate) labels: Labels,
     pub(crate) format: Format,
-    pub(crate) encoding: &'static Encoding,
+    /// `None` if the encoding is detected.
+    pub(crate) encoding: Option<&'static Encoding>,
     pub(crate) multiline: Option<Multiline>,
     pub(crate) multiline_timeout: Duration,
     pub(crate) extract: Extract,
@@ -48,7 +49,7 @@ impl Job {
             exclude: job.exclude.iter().chain(&all.exclude).map(|path| exclusion(path)).collect::<Result<_, _>>()?,
             labels: all.labels.clone().into_iter().chain(job.labels.clone()).collect(),
             format: job.format,
-            encoding: encoding(&job.encoding)?,
+            encoding: parse_encoding(&job.encoding)?,
             multiline: Multiline::parse(if job.multiline.is_empty() { &all.multiline } else { &job.multiline })?,
             multiline_timeout: timeout(&job.multiline_timeout)?,
             extract: Extract::new(job)?,
@@ -126,11 +127,6 @@ fn components(glob: &str) -> Result<Vec<Pattern>, String> {
 fn exclusion(glob: &str) -> Result<Pattern, String> {
     let prefix = if glob.starts_with('/') { "" } else { "/**/" };
     Pattern::new(&format!("{prefix}{glob}")).map_err(|error| format!("{glob:?} is not a valid glob: {error}"))
-}
-
-fn encoding(name: &str) -> Result<&'static Encoding, String> {
-    let found = if name.is_empty() { Some(UTF_8) } else { Encoding::for_label_no_replacement(name.as_bytes()) };
-    found.ok_or_else(|| format!("{name:?} is not an encoding such as utf-8, utf-16le, latin1 or shift_jis"))
 }
 
 fn timeout(typed: &str) -> Result<Duration, String> {

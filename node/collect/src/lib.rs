@@ -27,10 +27,11 @@ pub use collected::Collected;
 pub use collector::{Collector, POLL_INTERVAL, POSITION_PREFIX};
 pub use host::Host;
 pub use job::check_label_names;
+pub use multiline::{Joinable, Joiner, Multiline};
 pub use settings::{Format, JobSettings, Settings, SettingsError, SourceKind, Start};
 pub use stages::{
     Compile, DropStage, FailureAction, JsonStage, LogfmtStage, MatchAction, MatchStage, OutputStage, Pipeline,
     RegexStage, RelabelAction, RelabelStage, ReplaceStage, Stage, Staged, TemplateStage, TimestampStage,
 };
-pub use status::{SourceStatus, Status};
+pub use status::{SourceStatus, Status, Warning};
 pub use unknown::{UNKNOWN_LABELS, known_value};

@@ -1,90 +1,178 @@
-//! Decides whether a line continues the record before it, as the lines of a stack trace do.
+//! Joins the lines of a record, such as those of a stack trace. Collection and `logmesh push` share this module.
 
-use std::sync::LazyLock;
+#[cfg(test)]
+mod tests;
+mod traces;
 
-use regex::Regex;
+use std::collections::VecDeque;
+
+use logmesh_ingest::text::without_colours;
+use regex::bytes::Regex;
+
+use self::traces::{LANGUAGES, Language, Phase};
 
 /// A rule that joins lines.
-#[derive(Debug)]
-pub(crate) enum Multiline {
-    /// All four languages.
-    Auto,
-    Java,
-    Python,
-    Go,
-    Node,
+#[derive(Clone, Debug)]
+pub struct Multiline(Rule);
+
+#[derive(Clone, Debug)]
+enum Rule {
+    /// The stack traces of one language, or of all.
+    Traces(Option<Language>),
     /// A line that matches begins a record, and all others continue it.
     FirstLine(Regex),
 }
 
+/// A line, or several that are joined.
+pub trait Joinable {
+    /// Returns the text.
+    fn text(&self) -> &str;
+    /// Appends a line feed and `line`.
+    fn append(&mut self, line: Self);
+    /// Notes that this is only a part of a record.
+    fn mark_cut(&mut self) {}
+}
+
+/// Joins the lines of one stream. The result depends only on the lines since the beginning of the unfinished record.
+#[derive(Debug)]
+pub struct Joiner<T> {
+    record: Option<T>,
+    /// Lines that belong to the record only if a later line does, such as the rest of an exception's message.
+    held: Vec<T>,
+    phase: Phase,
+}
+
+/// The relation of a line to the record before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Continues,
+    /// A later line decides.
+    Open,
+    Begins,
+}
+
 impl Multiline {
     /// Reads the name of a preset or a regular expression. Returns `None` if lines are not joined.
-    pub(crate) fn parse(typed: &str) -> Result<Option<Self>, String> {
-        Ok(Some(match typed {
+    pub fn parse(typed: &str) -> Result<Option<Self>, String> {
+        let language = LANGUAGES.iter().find(|(name, _)| *name == typed).map(|(_, language)| *language);
+        Ok(Some(Self(match typed {
             "" | "none" => return Ok(None),
-            "auto" => Self::Auto,
-            "java" => Self::Java,
-            "python" => Self::Python,
-            "go" => Self::Go,
-            "node" => Self::Node,
+            name if name == "auto" || language.is_some() => Rule::Traces(language),
             word if word.chars().all(char::is_alphabetic) => {
+                let names = LANGUAGES.map(|(name, _)| name).join(", ");
                 return Err(format!(
-                    "{word:?} is not none, auto, java, python, go or node; write a regular expression as \"^{word}\""
+                    "{word:?} is not none, auto or one of {names}; write a regular expression as \"^{word}\""
                 ));
             }
-            pattern => Self::FirstLine(Regex::new(pattern).map_err(|error| error.to_string())?),
-        }))
+            pattern => Rule::FirstLine(Regex::new(pattern).map_err(|error| error.to_string())?),
+        })))
     }
 
-    /// Returns whether `line` belongs to `record`.
-    pub(crate) fn continues(&self, record: &str, line: &str) -> bool {
-        match self {
-            Self::Auto => [java, python, go, node].iter().any(|continues| continues(record, line)),
-            Self::Java => java(record, line),
-            Self::Python => python(record, line),
-            Self::Go => go(record, line),
-            Self::Node => node(record, line),
-            Self::FirstLine(first) => !first.is_match(line),
+    /// Returns the verdict on a line that is not empty, and the phase after the line.
+    fn judge(&self, before: traces::Before<'_>, line: &str) -> (Verdict, Phase) {
+        let plain = without_colours(line.as_bytes());
+        match &self.0 {
+            Rule::Traces(language) => traces::judge(*language, before, &plain),
+            Rule::FirstLine(first) => {
+                let begins = first.is_match(&plain) || (plain.len() < line.len() && first.is_match(line.as_bytes()));
+                (if begins { Verdict::Begins } else { Verdict::Continues }, Phase::Text)
+            }
         }
     }
 }
 
-fn java(_: &str, line: &str) -> bool {
-    static PART: LazyLock<Regex> =
-        LazyLock::new(|| compile(r"^(Caused by: |([a-z0-9_]+\.)+[A-Za-z0-9$]*(Exception|Error|Throwable)(:|$))"));
-    is_indented(line) || PART.is_match(line)
-}
-
-fn python(record: &str, line: &str) -> bool {
-    const TRACEBACK: &str = "Traceback (most recent call last):";
-    const CHAINS: [&str; 2] = ["During handling of the above exception", "The above exception was the direct cause"];
-    if is_indented(line) || line == TRACEBACK {
-        return true;
+impl<T: Joinable> Joiner<T> {
+    /// Adds a line, and appends the records that it finishes to `finished`. Empty lines are kept only within a record.
+    pub fn add(&mut self, rule: &Multiline, line: T, finished: &mut Vec<T>) {
+        let mut again = self.step(rule, line, finished);
+        while let Some(line) = again.pop_front() {
+            let earlier = self.step(rule, line, finished);
+            earlier.into_iter().rev().for_each(|line| again.push_front(line));
+        }
     }
-    // The line with the exception follows the indented frames.
-    let may_belong = line.is_empty() || ends_indented(record) || CHAINS.iter().any(|chain| line.starts_with(chain));
-    may_belong && record.contains(TRACEBACK)
+
+    /// Appends all unfinished records to `finished`.
+    pub fn finish(&mut self, rule: &Multiline, finished: &mut Vec<T>) {
+        while self.record.is_some() {
+            self.close(finished).into_iter().for_each(|line| self.add(rule, line, finished));
+        }
+    }
+
+    /// Returns the unfinished record and the lines after it, in order.
+    pub(crate) fn parts(&self) -> impl DoubleEndedIterator<Item = &T> {
+        self.record.iter().chain(&self.held)
+    }
+
+    pub(crate) fn parts_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.record.iter_mut().chain(&mut self.held)
+    }
+
+    /// Handles one line. Returns the lines that must be judged again, because they have proved not to be in the record.
+    fn step(&mut self, rule: &Multiline, line: T, finished: &mut Vec<T>) -> VecDeque<T> {
+        let record = self.record.as_ref().map_or("", T::text);
+        let has_held_text = self.held.iter().any(|held| !held.text().is_empty());
+        let (verdict, phase) = match line.text() {
+            "" if self.record.is_none() => return VecDeque::new(),
+            "" => (Verdict::Open, self.phase),
+            text => rule.judge(traces::Before { record, phase: self.phase, has_held_text }, text),
+        };
+        let has_room = || {
+            let bytes: usize = self.held.iter().map(|held| held.text().len()).sum();
+            self.held.len() < HELD_LINES_MAX && bytes + line.text().len() < RECORD_BYTES_MAX
+        };
+        match verdict {
+            _ if self.record.is_none() => (self.record, self.phase) = (Some(line), phase),
+            Verdict::Continues => {
+                for line in std::mem::take(&mut self.held).into_iter().chain([line]) {
+                    self.append(line, finished);
+                }
+                self.phase = phase;
+            }
+            Verdict::Open if has_room() => self.held.push(line),
+            Verdict::Begins if self.held.is_empty() => {
+                finished.extend(self.record.replace(line));
+                self.phase = phase;
+            }
+            Verdict::Open | Verdict::Begins => return self.close(finished).into_iter().chain([line]).collect(),
+        }
+        VecDeque::new()
+    }
+
+    /// Finishes the record, and returns the lines after it.
+    fn close(&mut self, finished: &mut Vec<T>) -> Vec<T> {
+        finished.extend(self.record.take());
+        self.phase = Phase::Text;
+        std::mem::take(&mut self.held)
+    }
+
+    fn append(&mut self, mut line: T, finished: &mut Vec<T>) {
+        let Some(record) = &mut self.record else { return };
+        if record.text().len() + line.text().len() < RECORD_BYTES_MAX {
+            return record.append(line);
+        }
+        record.mark_cut();
+        line.mark_cut();
+        finished.extend(self.record.replace(line));
+    }
 }
 
-fn go(record: &str, line: &str) -> bool {
-    static PART: LazyLock<Regex> =
-        LazyLock::new(|| compile(r"^($|goroutine [0-9]+ |created by |\[signal |exit status |[^ ]+\(.*\)$)"));
-    is_indented(line) || (PART.is_match(line) && (record.contains("panic") || record.starts_with("fatal error: ")))
+impl<T> Default for Joiner<T> {
+    fn default() -> Self {
+        Self { record: None, held: Vec::new(), phase: Phase::Text }
+    }
 }
 
-fn node(record: &str, line: &str) -> bool {
-    // The properties of an error follow its frames, in braces.
-    is_indented(line) || (line == "}" && ends_indented(record))
+impl Joinable for String {
+    fn text(&self) -> &str {
+        self
+    }
+
+    fn append(&mut self, line: Self) {
+        self.extend(["\n", &line]);
+    }
 }
 
-fn is_indented(line: &str) -> bool {
-    line.starts_with([' ', '\t'])
-}
-
-fn ends_indented(record: &str) -> bool {
-    record.rsplit('\n').next().is_some_and(is_indented)
-}
-
-fn compile(pattern: &str) -> Regex {
-    Regex::new(pattern).expect("the pattern is valid")
-}
+/// The size at which a record ends. The next line begins a new one.
+const RECORD_BYTES_MAX: usize = 128 << 10;
+/// Maximum lines that wait for a later line to decide about them. A guess: enough for a statement of SQL in a message.
+const HELD_LINES_MAX: usize = 100;

@@ -1,5 +1,7 @@
 //! The state of a source, for `logmesh status` and the metrics.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 /// The state of collection on a host.
@@ -49,4 +51,40 @@ pub struct SourceStatus {
     pub unread_times: u64,
     /// The reason why a part of the source cannot be read now.
     pub problem: Option<String>,
+    /// The reasons why records may have been misread. They were stored nevertheless.
+    pub warnings: Vec<Warning>,
+}
+
+/// A reason why records may have a wrong time or wrong characters.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Warning {
+    /// The reason. It quotes no record, so a source has only a few.
+    pub cause: String,
+    /// The key of a job that removes the cause.
+    pub setting: String,
+    /// Number of lines.
+    pub lines: u64,
+    /// The last file with such a line.
+    pub file: String,
+}
+
+impl SourceStatus {
+    /// Counts lines of a file that may have been misread.
+    pub(crate) fn warn(&mut self, cause: String, setting: &str, file: &str, lines: u64) {
+        let at = self.warnings.iter().position(|known| known.cause == cause).unwrap_or_else(|| {
+            self.warnings.push(Warning { cause, setting: setting.to_owned(), ..Warning::default() });
+            self.warnings.len() - 1
+        });
+        self.warnings[at].lines += lines;
+        file.clone_into(&mut self.warnings[at].file);
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cause, setting, lines, file } = self;
+        let noun = if *lines == 1 { "line" } else { "lines" };
+        write!(f, "{cause} ({lines} {noun}, last in {file}); set `{setting}` in a job of collect.jobs")
+    }
 }

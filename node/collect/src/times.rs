@@ -41,12 +41,16 @@ impl Times {
     /// Returns the time of a record without a timestamp: after the previous record, and not before `earliest`.
     pub(crate) fn after(&mut self, earliest: Timestamp, bytes: usize) -> Timestamp {
         let time = self.next.max(earliest.as_nanos());
-        // A long line may be cut into pieces, each of which needs a time.
-        let step = 1 + (bytes / 1024) as i64;
+        let step = i64::from(width(bytes));
         self.next = time.saturating_add(step);
         self.order = self.order.saturating_add(step);
         Timestamp::from_nanos(time)
     }
+}
+
+/// Returns the nanoseconds that a line of `bytes` takes. A long line may be cut into pieces, each of which needs a time.
+pub(crate) fn width(bytes: usize) -> u32 {
+    1 + (bytes / 1024) as u32
 }
 
 /// Returns the distance between two times. A clock that is set back therefore ends a wait instead of extending it.

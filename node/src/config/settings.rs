@@ -254,8 +254,8 @@ settings! {
     "collect.labels": collect.labels as pairs;
     /// Labels for the records from the journal, each as NAME=VALUE.
     "collect.journal_labels": collect.journal_labels as pairs;
-    /// Joins stack traces in files and containers: none, java, python, go, node, auto for all four, or a regular
-    /// expression that matches the first line of each record.
+    /// Joins stack traces in files and containers: none, java, python, go, node, dotnet, ruby, php, rust, auto for all
+    /// of them, or a regular expression that matches the first line of each record.
     "collect.multiline": collect.multiline as text;
     /// Where a source starts when it runs for the first time: beginning, or end to skip its existing logs.
     "collect.start": collect.start as choice;

@@ -129,6 +129,8 @@ fn collection(app: &App, grant: &Grant) -> Option<logmesh_collect::Status> {
     let mut status = app.metrics.collection.status()?;
     let is_reader = grant.covers(&app.config.collect.tenant) && grant.selector.is_none();
     if !is_reader {
+        let warnings = status.sources.iter_mut().flat_map(|source| &mut source.warnings);
+        warnings.for_each(|warning| "a file".clone_into(&mut warning.file));
         let problems = status.sources.iter_mut().map(|source| &mut source.problem);
         for message in problems.chain([&mut status.last_rejection, &mut status.blocked]).flatten() {
             "the details need a token that can read all collected logs".clone_into(message);

@@ -134,7 +134,7 @@ impl Driver {
         });
     }
 
-    /// Publishes the state, and logs new sources and new problems.
+    /// Publishes the state, and logs new sources, problems and warnings.
     fn report(&self, blocked: Option<String>) {
         self.app.metrics.collection.set_active(Some(Instant::now()));
         let sources = self.collector.status(Clock::timestamp());
@@ -147,6 +147,9 @@ impl Driver {
             if let Some(problem) = source.problem.as_ref().filter(|_| known.is_none_or(|known| known.problem.is_none()))
             {
                 warn!(source = source.name, "{problem}");
+            }
+            for warning in source.warnings.iter().skip(known.map_or(0, |known| known.warnings.len())) {
+                warn!(source = source.name, "{warning}");
             }
         }
         self.app.metrics.collection.update(|status| (status.sources, status.blocked) = (sources, blocked));

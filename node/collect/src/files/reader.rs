@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use encoding_rs::Encoding;
-use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
+use logmesh_ingest::text::describe_misencoded;
 use logmesh_protocol::time::Timestamp;
 
 use super::content::Content;
+use super::dating::{Bounds, Dating};
 use super::lines::{LINE_TIMEOUT, Lines, RECORD_BYTES_MAX};
 use super::listing::Kind;
 use super::position::{HEAD_BYTES, Likeness, Position, Stamp};
@@ -39,8 +39,7 @@ pub(super) struct Reader {
     opened_at: Timestamp,
     /// The time at which the last write, rename or deletion was noticed.
     pub(super) changed_at: Timestamp,
-    /// The last timestamp since the reader was at the end. Lines without one follow its line.
-    dated: Option<Timestamp>,
+    dating: Dating,
 }
 
 /// The next step of a reader.
@@ -71,7 +70,7 @@ impl Reader {
     pub(super) fn new(job: &Job, now: Timestamp, content: Content, position: &Position) -> Self {
         Self {
             content,
-            lines: Lines::new(position.offsets, job.encoding),
+            lines: Lines::new(job, position.offsets),
             labels: None,
             lacks_labels: true,
             is_own: false,
@@ -79,7 +78,7 @@ impl Reader {
             is_deleted: false,
             opened_at: now,
             changed_at: now,
-            dated: None,
+            dating: Dating::new(),
         }
     }
 
@@ -113,10 +112,10 @@ impl Reader {
         Ok(true)
     }
 
-    /// Notes the first bytes of the file. A byte order mark overrides the encoding of the job.
+    /// Notes the first bytes of the file.
     pub(super) fn set_head(&mut self, position: &mut Position, head: &[u8]) {
         position.fingerprint.set_head(head);
-        self.lines.encoding = Encoding::for_bom(head).map_or(self.lines.encoding, |(encoding, _)| encoding);
+        self.lines.set_head(head);
     }
 
     /// Returns why the rest of a compressed file cannot be read.
@@ -159,14 +158,18 @@ impl Reader {
             }
             outcome = self.read_lines(context, position, is_final);
         }
-        self.lines.finish_inherited();
+        self.lines.finish_inherited(context.job);
         let is_complete = is_over && !self.is_being_compressed(context.now, position);
         if self.state != State::Behind {
             self.lines.expire(context.job, context.now, is_complete || self.state == State::Truncated);
         }
         self.emit(context, position);
+        self.dating.report(&position.log, context.status);
+        if let lines @ 1.. = std::mem::take(&mut self.lines.misencoded) {
+            context.status.warn(describe_misencoded(context.job.encoding), "encoding", &position.log, lines);
+        }
         if self.state == State::AtEnd && !self.content.is_gzip() {
-            self.dated = None;
+            self.dating.handle_end();
             position.written_after = position.written_after.max(position.stamp.modified).min(context.now);
         }
         context.collected.has_more |= outcome.is_ok() && self.state == State::Behind;
@@ -195,12 +198,16 @@ impl Reader {
         let known = if self.content.is_gzip() { u64::MAX } else { position.stamp.bytes.saturating_sub(offset) };
         let mut length = READ_BYTES;
         let mut bytes = self.content.read(offset, known.min(length as u64) as usize)?;
-        if bytes.len() == length && self.lines.line_length(&bytes).is_none() {
+        if bytes.len() == length && !self.lines.has_line(&bytes) {
             length = RECORD_BYTES_MAX;
             bytes = self.content.read(offset, known.min(length as u64) as usize)?;
         }
         // Verify after reading. Otherwise the file could be truncated and filled again between the two.
         if !self.verify(position)? {
+            return Ok(());
+        }
+        if self.lines.offset != offset {
+            // The first bytes have shown another encoding, in which no line begins here.
             return Ok(());
         }
         self.state = if bytes.len() < length { State::AtEnd } else { State::Behind };
@@ -222,7 +229,8 @@ impl Reader {
         for text in std::mem::take(&mut self.lines.finished) {
             let (line, fields) = (&text.text, job.extract.fields(&text.text));
             let earliest = if text.offset >= Some(position.history_bytes) { appended } else { Timestamp::MIN };
-            let find = || find_timestamp(timestamps.as_ref()?, job.extract.timestamp(&fields), line, earliest);
+            let (field, bounds) = (job.extract.timestamp(&fields), Bounds { earliest, latest });
+            let find = || self.dating.find(timestamps.as_ref()?, field, line, bounds);
             let mut written = text.time.or_else(find);
             let is_dropped = !job.drop.is_empty() && job.drop.is_match(line);
             let (labels, bytes) = (labels[text.stream].clone(), line.len());
@@ -232,12 +240,7 @@ impl Reader {
             job.extract.apply(fields, &mut record);
             let is_kept = !is_dropped && job.stages.apply(&mut record, &mut written, context.now, context.status);
             let (written, bytes) = (written.filter(|written| *written <= latest), bytes.max(record.line.len()));
-            self.dated = written.or(self.dated);
-            record.time = match written {
-                Some(written) => position.times.at(written, bytes),
-                None if self.dated >= Some(earliest) => position.times.after(Timestamp::MIN, bytes),
-                None => position.times.after(undated.max(earliest), bytes),
-            };
+            record.time = self.dating.time(&mut position.times, written, (earliest, undated), bytes);
             context.status.records += 1;
             if !is_kept || (self.is_own && !context.own.admits(record.time)) {
                 context.status.dropped += 1;
@@ -282,13 +285,6 @@ impl Reader {
         });
         true
     }
-}
-
-/// Returns the timestamp of a line. Ignores a guess before `earliest`, because such a date is a part of the message and would
-/// hide or expire the line. A timestamp is not a guess if the job names its format or its `field`.
-fn find_timestamp(reader: &TimestampReader, field: Option<&str>, line: &str, earliest: Timestamp) -> Option<Timestamp> {
-    let time = Timestamp::from_nanos(reader.find(field.unwrap_or(line).as_bytes())?.nanos);
-    (time >= earliest || field.is_some() || reader.format != TimestampFormat::Common).then_some(time)
 }
 
 /// Bytes that are read from one file before it is the turn of the next.

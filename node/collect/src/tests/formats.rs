@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use logmesh_ingest::Limits;
 
 use super::{START, World};
-use crate::collected::{Collected, labels_of};
+use crate::collected::{Collected, Record, labels_of};
 
 #[test]
 fn stack_traces_stay_whole_although_the_node_is_killed_after_each_line() {
@@ -89,6 +89,53 @@ fn encodings_are_decoded_even_if_the_bytes_arrive_one_by_one() {
 }
 
 #[test]
+fn the_variants_of_a_file_have_the_same_records_although_the_node_is_killed() {
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let objects = [r#"{"a":"grün"}"#, r#"{"b":[2]}"#];
+    for bytes in [
+        format!("{}\n", objects.join("\n\n")).into_bytes(),
+        format!("{}\r", objects.join("\r")).into_bytes(),
+        format!("\0\0\0\0{}\n", objects.join("\n")).into_bytes(),
+        format!("[{}]", objects.join(",")).into_bytes(),
+        format!("{}\n", objects.join("\n")).chars().map(|character| character as u8).collect(),
+        utf16(&format!("{}\r\n", objects.join("\r\n"))),
+        utf16("\u{feff}[\r\n {\r\n  \"a\": \"grün\"\r\n },\r\n {\r\n  \"b\": [2]\r\n }\r\n]\r\n"),
+    ] {
+        let mut world = World::new();
+        for piece in bytes.chunks(3) {
+            world.append("a.log", piece);
+            world.kill();
+            world.poll(1);
+        }
+        assert_eq!(world.lines(), objects, "{}", bytes.escape_ascii());
+    }
+}
+
+#[test]
+fn a_large_export_and_a_long_hole_are_read() {
+    let objects: Vec<String> = (0..3000).map(|number| format!(r#"{{"n":"{number:500}"}}"#)).collect();
+    let mut world = World::new();
+    world.append("a.log", format!("[{}]", objects.join(",")));
+    world.append("b.log", [vec![0; 3 << 19], b"t\0e\0x\0t\0\n\0".to_vec()].concat());
+    world.settle();
+    let (text, json): (Vec<&str>, Vec<&str>) = world.lines().into_iter().partition(|line| *line == "text");
+    assert!(text.len() == 1 && json == objects);
+}
+
+#[test]
+fn a_position_from_reading_utf16_as_utf8_is_kept() {
+    let mut world = World::new();
+    world.settings.jobs[0].encoding = "utf-8".into();
+    world.append("a.log", b"o\0l\0d\0\n\0");
+    world.poll(1);
+    world.kill();
+    world.settings.jobs[0].encoding = String::new();
+    world.append("a.log", b"n\0e\0w\0\n\0");
+    world.settle();
+    assert_eq!(world.lines()[1..], ["new"]);
+}
+
+#[test]
 fn a_long_line_is_cut_and_marked_and_no_byte_is_dropped() {
     let (mut world, line) = (World::new(), "€".repeat(500_000));
     world.append("a.log", format!("{line}\n"));
@@ -113,6 +160,19 @@ fn equal_lines_of_one_second_get_different_times() {
         }
     }
     assert_eq!(world.records.iter().map(|record| record.time).collect::<BTreeSet<_>>().len(), 8);
+}
+
+#[test]
+fn a_fine_timestamp_that_returns_gets_a_new_time_at_any_distance() {
+    let line = |micros: usize| format!("2027-01-15T07:00:00.{micros:06}Z tick\n  more\n");
+    for distance in [1, 999, 2500] {
+        let mut world = World::new();
+        world.append("a.log", (7..8 + distance).chain([7, 7]).map(line).collect::<String>());
+        world.settle();
+        let micros = |record: &Record| (record.time.as_nanos() % 1_000_000_000) as usize / 1000;
+        assert!(world.records.iter().step_by(2).all(|record| line(micros(record)).starts_with(&record.line)));
+        assert_eq!(world.records.iter().map(|record| record.time).collect::<BTreeSet<_>>().len(), 2 * distance + 6);
+    }
 }
 
 #[test]

@@ -77,6 +77,30 @@ fn a_job_can_choose_the_timestamp_or_the_time_of_reading() {
     }
 }
 
+#[test]
+fn the_status_names_the_setting_for_lines_that_may_be_misread() {
+    for (history, appended, expected) in [
+        (&b"A header\n2027-01-15 07:00:00 a\n  more\n"[..], "2027-01-15 08:00:00 b\nplain\n", None),
+        (b"", "no time\n", None),
+        (b"no time\n", "", Some("timestamp")),
+        (b"2027-01-15 07:00:00 a\n2027|015|07:00 b\n", "", Some("timestamp")),
+        (b"2027-01-15 07:00:00 gr\xfcn\n", "", Some("encoding")),
+        (b"", "2027-01-15 09:00:00 an hour ahead\n", Some("timezone")),
+        (b"", "2027-01-15 03:00:00 five hours behind\n", Some("timezone")),
+        (b"", "2026-01-15T03:00:00Z a backfill\n", Some("timestamp")),
+    ] {
+        let mut world = World::new();
+        world.append("a.log", history);
+        world.poll(1);
+        world.append("a.log", appended);
+        world.poll(1);
+        let status = world.status();
+        let found: Vec<_> = status.warnings.iter().map(|warning| (warning.setting.as_str(), warning.lines)).collect();
+        assert_eq!(found, Vec::from_iter(expected.map(|setting| (setting, 1))), "{status:?}");
+        assert_eq!(status.problem, None);
+    }
+}
+
 fn time(text: &str) -> Timestamp {
     Timestamp::from_nanos(text.parse::<jiff::Timestamp>().unwrap().as_nanosecond() as i64)
 }

@@ -1,0 +1,126 @@
+//! Gives the records of an open file their times, and counts the reasons why these may be wrong.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use logmesh_ingest::Repeats;
+use logmesh_ingest::timestamps::{Doubt, TimestampFormat, TimestampReader};
+use logmesh_protocol::time::Timestamp;
+
+use crate::status::SourceStatus;
+use crate::times::{Times, between, width};
+
+/// The state that is not part of a position.
+pub(super) struct Dating {
+    /// The last timestamp since the reader was at the end. Lines without one follow its line.
+    dated: Option<Timestamp>,
+    repeats: Repeats,
+    /// Number of records for each cause, until they are reported.
+    causes: BTreeMap<Cause, u64>,
+}
+
+/// The times between which a line can have been written.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bounds {
+    /// [`Timestamp::MIN`] for a line that was there before the node watched its file.
+    pub(super) earliest: Timestamp,
+    pub(super) latest: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    Doubt(Doubt),
+    /// A line of unknown age, or of a job that names a format, neither has a timestamp nor follows one.
+    Missing,
+    Future,
+    /// A time without a zone is some hours before its line was written.
+    Shifted,
+    Old,
+}
+
+impl Dating {
+    pub(super) fn new() -> Self {
+        Self { dated: None, repeats: Repeats::new(TIMESTAMPS_MAX), causes: BTreeMap::new() }
+    }
+
+    /// Returns the timestamp of a line. Ignores a guess before the bounds, because such a date is a part of the message and
+    /// would hide or expire the line. A timestamp is not a guess if the job names its format or its `field`.
+    pub(super) fn find(
+        &mut self,
+        reader: &TimestampReader,
+        field: Option<&str>,
+        line: &str,
+        bounds: Bounds,
+    ) -> Option<Timestamp> {
+        let finding = reader.read(field.unwrap_or(line).as_bytes());
+        let is_guess = field.is_none() && reader.format == TimestampFormat::Common;
+        let is_local = finding.found.is_some_and(|found| found.is_local);
+        let time = finding.nanos().map(Timestamp::from_nanos);
+        let ignored = match time {
+            Some(time) if time > bounds.latest => {
+                Some(if is_local { Cause::Doubt(Doubt::Future) } else { Cause::Future })
+            }
+            Some(time) if time >= bounds.earliest || !is_guess => None,
+            Some(time) if is_local && between(time, bounds.earliest) < ZONES_APART_MAX => Some(Cause::Shifted),
+            Some(_) => Some(Cause::Old),
+            None => None,
+        };
+        if time.is_some() {
+            // The lines before the first timestamp are a header.
+            self.causes.remove(&Cause::Missing);
+        }
+        let is_needed = !is_guess || bounds.earliest == Timestamp::MIN;
+        let is_missing = time.is_none() && self.dated.is_none() && is_needed && !line.starts_with([' ', '\t']);
+        if let Some(cause) = finding.doubt.map(Cause::Doubt).or(ignored).or(is_missing.then_some(Cause::Missing)) {
+            *self.causes.entry(cause).or_default() += 1;
+        }
+        time.filter(|_| ignored.is_none())
+    }
+
+    /// Returns the time of a record with `bytes`. Without a timestamp, it follows the last one if that is at least
+    /// `earliest`. Otherwise it gets the time `undated`.
+    pub(super) fn time(
+        &mut self,
+        times: &mut Times,
+        written: Option<Timestamp>,
+        (earliest, undated): (Timestamp, Timestamp),
+        bytes: usize,
+    ) -> Timestamp {
+        self.dated = written.or(self.dated);
+        let (dated, time) = match (written, self.dated) {
+            (Some(written), _) => (written, times.at(written, bytes)),
+            (None, Some(dated)) if dated >= earliest => (dated, times.after(Timestamp::MIN, bytes)),
+            (None, _) => return times.after(undated.max(earliest), bytes),
+        };
+        // A position knows only the last timestamp, but an earlier one can return.
+        Timestamp::from_nanos(self.repeats.reserve(dated.as_nanos(), time.as_nanos(), width(bytes)))
+    }
+
+    /// Notes that the reader is at the end, so that the next line can be much later than the last.
+    pub(super) fn handle_end(&mut self) {
+        self.dated = None;
+    }
+
+    /// Moves the counts to the status of the source.
+    pub(super) fn report(&mut self, file: &str, status: &mut SourceStatus) {
+        for (cause, lines) in std::mem::take(&mut self.causes) {
+            let (setting, cause) = match cause {
+                Cause::Doubt(doubt) => {
+                    (if doubt.is_about_zone() { "timezone" } else { "timestamp" }, doubt.to_string())
+                }
+                Cause::Missing => ("timestamp", "no time is recognised, so that of the file applies".to_owned()),
+                Cause::Future => ("timestamp", "the time is in the future, and is ignored".to_owned()),
+                Cause::Shifted => {
+                    ("timezone", "a new line has an old time without a zone, which is ignored".to_owned())
+                }
+                Cause::Old => ("timestamp", "a new line has an old time, which is ignored".to_owned()),
+            };
+            status.warn(cause, setting, file, lines);
+        }
+    }
+}
+
+/// Maximum timestamps that an open file remembers, in about 16 KiB.
+const TIMESTAMPS_MAX: usize = 1000;
+/// Maximum difference between two time zones.
+const ZONES_APART_MAX: Duration = Duration::from_secs(26 * 3600);
