@@ -66,6 +66,23 @@ fn lines_keep_their_own_time_and_sending_them_again_adds_nothing() {
 }
 
 #[test]
+fn every_line_of_a_file_is_kept_once_although_it_is_sent_again_and_grows() {
+    let _turn = one_at_a_time();
+    let user = User::new();
+    let (a, b) = (format!("{} host cron: é\n", syslog_time(9)), format!("{} host cron: b\n", syslog_time(8)));
+    let utf16 = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let (first, grown) = (format!("{a}{b}{a}"), format!("{a}{b}{a}{b}{a}"));
+    for (bytes, count) in [(first.clone().into_bytes(), 3), (utf16(&first), 3), (grown.clone().into_bytes(), 5)] {
+        let (code, _, errors) = user.run(&["push", &user.write("a.log", &bytes), "--time-zone", "UTC"]);
+        assert_eq!((code, errors.as_str()), (Some(0), ""));
+        assert_eq!(user.run(&["query", r#"{job="push"}"#, "--output", "raw"]).1.lines().count(), count);
+    }
+    let reply = user.mesh.client(0).post("/logmesh/v1/lines?job=push", &[("logmesh-time-zone", "UTC")], &utf16(&grown));
+    assert_eq!(reply.unwrap().status, 204);
+    assert_eq!(user.run(&["query", r#"{job="push"}"#, "--output", "raw"]).1, format!("{b}{b}{a}{a}{a}"));
+}
+
+#[test]
 fn a_header_counts_the_stored_and_the_rejected_records() {
     let _turn = one_at_a_time();
     let user = User::new();

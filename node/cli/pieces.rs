@@ -1,31 +1,42 @@
-//! Reads a source in pieces of whole lines, which limits the memory needed. If lines arrive slowly, a piece is returned
+//! Reads a source in pieces of whole records, which limits the memory needed. If lines arrive slowly, a piece is returned
 //! before it is full, as in `tail -f | logmesh push`.
 
 use std::io::{self, Read};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Whole lines, as they were read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Piece {
-    /// The lines with their line endings. The last line of a source may have none.
-    pub(super) bytes: Vec<u8>,
+use logmesh_collect::{Joiner, Multiline};
+use logmesh_ingest::text::{Encoding, Splitter};
+
+/// The way in which a source is read.
+#[derive(Clone, Debug)]
+pub(super) struct Reading {
+    /// `None` if the encoding is detected.
+    pub(super) encoding: Option<&'static Encoding>,
+    pub(super) multiline: Option<Multiline>,
+    /// If no bytes arrive for this time, the next piece has the records so far. `None` waits for a full piece.
+    pub(super) quiet: Option<Duration>,
 }
 
-impl Piece {
-    /// Returns the lines that are not empty, without their line endings.
-    pub(super) fn lines(&self) -> impl Iterator<Item = &[u8]> {
-        let lines = self.bytes.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-        lines.filter(|line| !line.is_empty())
-    }
+/// The records that were read together.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Piece {
+    /// The records. None is empty.
+    pub(super) records: Vec<String>,
+    /// Number of lines that are not valid in the encoding.
+    pub(super) misencoded: u64,
 }
 
 /// The pieces of one source, which a separate thread reads.
 pub(super) struct Pieces {
     reads: Receiver<io::Result<Vec<u8>>>,
+    reading: Reading,
     pending: Vec<u8>,
-    quiet: Duration,
+    /// The size of `pending` at which it is split. It grows with an unfinished line, which keeps the work linear.
+    full_bytes: usize,
+    splitter: Splitter,
+    joiner: Joiner<String>,
     /// Number of lines longer than [`LINE_BYTES_MAX`], which are skipped.
     pub(super) lines_left_out: u64,
     leaving_out: bool,
@@ -33,63 +44,69 @@ pub(super) struct Pieces {
 }
 
 impl Pieces {
-    /// Starts to read `source`. If no bytes arrive for the duration `quiet`, the next piece contains only the lines
-    /// read so far.
-    pub(super) fn read(source: impl Read + Send + 'static, quiet: Duration) -> Self {
+    /// Starts to read `source`.
+    pub(super) fn read(source: impl Read + Send + 'static, reading: Reading) -> Self {
         let (sender, reads) = sync_channel(READS_WAITING_MAX);
         thread::spawn(move || read_all(source, |read| sender.send(read).is_ok()));
-        Self { reads, pending: Vec::new(), quiet, lines_left_out: 0, leaving_out: false, ended: false }
+        Self {
+            reads,
+            splitter: Splitter::new(reading.encoding, LINE_BYTES_MAX),
+            reading,
+            pending: Vec::new(),
+            full_bytes: PIECE_BYTES,
+            joiner: Joiner::default(),
+            lines_left_out: 0,
+            leaving_out: false,
+            ended: false,
+        }
     }
 
     /// Returns the next piece, or `None` at the end of the source.
     pub(super) fn next(&mut self) -> io::Result<Option<Piece>> {
-        loop {
-            if self.pending.len() >= PIECE_BYTES || self.ended {
-                if let Some(piece) = self.cut() {
+        let mut since = Instant::now();
+        while !self.ended {
+            let mut is_quiet = false;
+            match self.reads.recv_timeout(self.reading.quiet.unwrap_or(Duration::MAX)) {
+                Ok(read) => self.pending.extend_from_slice(&read?),
+                Err(RecvTimeoutError::Disconnected) => self.ended = true,
+                Err(RecvTimeoutError::Timeout) => is_quiet = true,
+            }
+            // A source that writes a little all the time is never quiet.
+            let is_due = self.reading.quiet.is_some_and(|quiet| since.elapsed() >= 2 * quiet);
+            if self.ended || is_quiet || is_due || self.pending.len() >= self.full_bytes {
+                let piece = self.cut(is_quiet);
+                if piece != Piece::default() {
                     return Ok(Some(piece));
                 }
-                if self.ended {
-                    return Ok(None);
-                }
-            }
-            match self.reads.recv_timeout(self.quiet) {
-                Ok(read) => self.add(&read?),
-                Err(RecvTimeoutError::Disconnected) => self.ended = true,
-                Err(RecvTimeoutError::Timeout) => {
-                    if let Some(piece) = self.cut() {
-                        return Ok(Some(piece));
-                    }
-                }
+                since = Instant::now();
             }
         }
+        Ok(None)
     }
 
-    fn add(&mut self, mut read: &[u8]) {
-        if self.leaving_out {
-            let Some(end) = read.iter().position(|byte| *byte == b'\n') else { return };
-            self.leaving_out = false;
-            read = &read[end + 1..];
+    /// Removes all whole lines from `pending`. At the end of the source, this includes a last line without a line end.
+    fn cut(&mut self, is_quiet: bool) -> Piece {
+        let (mut piece, mut taken) = (Piece::default(), 0);
+        for line in self.splitter.lines(&self.pending, self.ended) {
+            taken += line.length;
+            let is_rest = std::mem::replace(&mut self.leaving_out, line.is_unfinished);
+            if is_rest || line.is_unfinished || line.text.len() > LINE_BYTES_MAX {
+                self.lines_left_out += u64::from(!is_rest);
+                continue;
+            }
+            piece.misencoded += u64::from(line.is_misencoded);
+            match &self.reading.multiline {
+                Some(multiline) => self.joiner.add(multiline, line.text.into_owned(), &mut piece.records),
+                None if line.text.is_empty() => {}
+                None => piece.records.push(line.text.into_owned()),
+            }
         }
-        self.pending.extend_from_slice(read);
-        let tail = self.pending.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-        if self.pending.len() - tail > LINE_BYTES_MAX {
-            self.pending.truncate(tail);
-            self.leaving_out = true;
-            self.lines_left_out += 1;
+        if let Some(multiline) = self.reading.multiline.as_ref().filter(|_| self.ended || is_quiet) {
+            self.joiner.finish(multiline, &mut piece.records);
         }
-    }
-
-    /// Removes all whole lines from `pending` and returns them. At the end of the source, this includes a last line
-    /// without a line ending.
-    fn cut(&mut self) -> Option<Piece> {
-        let end = match self.pending.iter().rposition(|byte| *byte == b'\n') {
-            _ if self.ended => self.pending.len(),
-            Some(end) => end + 1,
-            None => return None,
-        };
-        let rest = self.pending.split_off(end);
-        let bytes = std::mem::replace(&mut self.pending, rest);
-        (!bytes.is_empty()).then_some(Piece { bytes })
+        self.pending.drain(..taken);
+        self.full_bytes = (2 * self.pending.len()).clamp(PIECE_BYTES, LINE_BYTES_MAX);
+        piece
     }
 }
 
@@ -128,53 +145,51 @@ const READS_WAITING_MAX: usize = 4;
 mod tests {
     use super::*;
 
-    fn pieces_of(source: impl Read + Send + 'static) -> (Vec<Piece>, u64) {
-        let mut pieces = Pieces::read(source, Duration::from_secs(3600));
-        let mut all = Vec::new();
-        while let Some(piece) = pieces.next().unwrap() {
-            all.push(piece);
-        }
+    const PLAIN: Reading = Reading { encoding: None, multiline: None, quiet: None };
+
+    fn pieces_of(source: impl Read + Send + 'static) -> (Vec<Vec<String>>, u64) {
+        let mut pieces = Pieces::read(source, PLAIN);
+        let all = std::iter::from_fn(|| pieces.next().unwrap()).map(|piece| piece.records).collect();
         (all, pieces.lines_left_out)
     }
 
     #[test]
     fn pieces_are_whole_lines_and_nothing_is_lost() {
-        let text: Vec<u8> = (0..200_000).flat_map(|n| format!("line {n}\n").into_bytes()).collect();
-        let (pieces, left_out) = pieces_of(io::Cursor::new(text.clone()));
-        assert!(pieces.len() >= 2, "{} bytes in one piece", text.len());
-        assert!(pieces.iter().all(|piece| piece.bytes.ends_with(b"\n")));
-        assert_eq!(pieces.iter().map(|piece| piece.lines().count()).sum::<usize>(), 200_000);
-        assert_eq!(pieces.concat_bytes(), text);
-        assert_eq!(left_out, 0);
+        let lines: Vec<String> = (0..30_000).map(|n| format!(r#"{{"line":"{n:60}"}}"#)).collect();
+        for text in [lines.join("\n"), lines.join("\r"), format!("[{}]", lines.join(","))] {
+            let (pieces, left_out) = pieces_of(io::Cursor::new(text));
+            assert!(pieces.len() >= 2 && pieces.concat() == lines && left_out == 0);
+        }
     }
 
     #[test]
     fn a_last_line_needs_no_end_and_empty_lines_are_no_records() {
-        let (pieces, _) = pieces_of(&b"a\n\n\r\nb"[..]);
-        assert_eq!(pieces.concat_bytes(), b"a\n\n\r\nb");
-        assert_eq!(pieces[0].lines().collect::<Vec<_>>(), [b"a", b"b"]);
-        assert_eq!(pieces_of(&b""[..]).0, []);
+        assert_eq!(pieces_of(&b"a\n\n\r\nb"[..]).0, [["a", "b"]]);
+        assert!(pieces_of(&b""[..]).0.is_empty());
     }
 
     #[test]
     fn an_endless_line_is_left_out_and_its_neighbours_are_kept() {
         let long = io::repeat(b'x').take(40 << 20);
         let (pieces, left_out) = pieces_of((&b"before\n"[..]).chain(long).chain(&b"\nafter\n"[..]));
-        assert_eq!(pieces.concat_bytes(), b"before\nafter\n");
+        assert_eq!(pieces.concat(), ["before", "after"]);
         assert_eq!(left_out, 1);
     }
 
     #[test]
     fn what_comes_slowly_is_not_held_back() {
-        let (reader, mut writer) = io::pipe().unwrap();
-        let mut pieces = Pieces::read(reader, Duration::from_millis(1));
-        io::Write::write_all(&mut writer, b"whole\nhal").unwrap();
-        // The pipe stays open, so the piece is returned only because no more bytes arrive.
-        assert_eq!(pieces.next().unwrap().unwrap().bytes, b"whole\n");
-        io::Write::write_all(&mut writer, b"f\n").unwrap();
-        assert_eq!(pieces.next().unwrap().unwrap().bytes, b"half\n");
-        drop(writer);
-        assert_eq!(pieces.next().unwrap(), None);
+        for multiline in [None, Multiline::parse("^[a-z]").unwrap()] {
+            let (reader, mut writer) = io::pipe().unwrap();
+            let mut pieces =
+                Pieces::read(reader, Reading { multiline, quiet: Some(Duration::from_millis(1)), ..PLAIN });
+            io::Write::write_all(&mut writer, b"whole\nhal").unwrap();
+            // The pipe stays open, so the piece is returned only because no more bytes arrive.
+            assert_eq!(pieces.next().unwrap().unwrap().records, ["whole"]);
+            io::Write::write_all(&mut writer, b"f\n").unwrap();
+            assert_eq!(pieces.next().unwrap().unwrap().records, ["half"]);
+            drop(writer);
+            assert_eq!(pieces.next().unwrap(), None);
+        }
     }
 
     #[test]
@@ -185,17 +200,6 @@ mod tests {
                 Err(io::Error::other("broken"))
             }
         }
-        let mut pieces = Pieces::read((&b"a\n"[..]).chain(Broken), Duration::from_secs(3600));
-        assert!(pieces.next().is_err());
-    }
-
-    trait ConcatBytes {
-        fn concat_bytes(&self) -> Vec<u8>;
-    }
-
-    impl ConcatBytes for Vec<Piece> {
-        fn concat_bytes(&self) -> Vec<u8> {
-            self.iter().flat_map(|piece| piece.bytes.clone()).collect()
-        }
+        assert!(Pieces::read((&b"a\n"[..]).chain(Broken), PLAIN).next().is_err());
     }
 }

@@ -4,6 +4,7 @@ mod request;
 mod sending;
 mod source;
 mod times;
+mod warnings;
 
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -13,6 +14,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use jiff::tz::TimeZone;
 use logmesh::config::parse_duration;
+use logmesh_collect::Multiline;
+use logmesh_ingest::text::{Encoding, parse_encoding};
 use logmesh_ingest::timestamps::TimestampFormat;
 
 use self::sending::{Sending, Tally, sentence};
@@ -26,8 +29,8 @@ use super::{Exit, Failure};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Push {
-    /// The files to send. They can be compressed with gzip or zstd. Without files, or for the name `-`, reads the
-    /// standard input
+    /// The files to send. They can be compressed with gzip or zstd. In a JSON array, each object is a line. Without
+    /// files, or for the name `-`, reads the standard input
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// A label for all lines, such as app=web. Queries select lines by their labels. Can be repeated [default:
@@ -42,6 +45,13 @@ pub(super) struct Push {
     /// machine]
     #[arg(long, value_name = "ZONE", value_parser = parse_time_zone)]
     time_zone: Option<TimeZone>,
+    /// The encoding of the files: auto (UTF-8, UTF-16 or Latin-1), or a name such as utf-16le, windows-1251 or shift_jis
+    #[arg(long, value_name = "NAME", default_value = "auto", value_parser = parse_text_encoding)]
+    encoding: TextEncoding,
+    /// Join the lines of stack traces: none, java, python, go, node, dotnet, ruby, php, rust, auto (all of them), or a
+    /// regular expression that matches the first line of each record
+    #[arg(long, value_name = "RULE", default_value = "none", value_parser = parse_joining)]
+    multiline: Joining,
     /// The HTTP address of the node to send to
     #[arg(long, visible_alias = "node", env = "LOGMESH_URL", default_value = DEFAULT_URL, value_name = "URL")]
     to: String,
@@ -69,6 +79,14 @@ pub(super) struct Push {
 /// How to find the time of a line. With `None`, all lines get the current time.
 #[derive(Clone, Debug)]
 struct TimeFormat(Option<TimestampFormat>);
+
+/// The encoding of the files. With `None`, it is detected.
+#[derive(Clone, Debug)]
+struct TextEncoding(Option<&'static Encoding>);
+
+/// The rule that joins lines. With `None`, each line is a record.
+#[derive(Clone, Debug)]
+struct Joining(Option<Multiline>);
 
 impl Push {
     /// Sends everything and prints the result.
@@ -161,6 +179,9 @@ impl Push {
             String::new()
         };
         writeln!(out, "timestamps: {}{zone}", layouts.join(", "))?;
+        if times.without > 0 {
+            writeln!(out, "lines without one, which get the time of a neighbour: {}", human_count(times.without))?;
+        }
         let of = if tally.rejected > 0 { "all lines, stored or not: " } else { "" };
         writeln!(out, "{of}from {} to {}", local_time(first), local_time(last))?;
         if last < now_nanos() - HOUR_NANOS {
@@ -184,6 +205,7 @@ fn json(tally: &Tally, elapsed: Duration) -> serde_json::Value {
         "megabytes_per_second": megabytes_per_second(tally, elapsed),
         "copies": tally.copies,
         "without_timestamp": tally.times.without,
+        "warnings": tally.warnings,
         "from": tally.times.range.map(|(first, _)| local_time(first)),
         "to": tally.times.range.map(|(_, last)| local_time(last)),
     })
@@ -214,6 +236,14 @@ fn parse_time_format(typed: &str) -> Result<TimeFormat, String> {
     if typed == "none" { Ok(TimeFormat(None)) } else { typed.parse().map(|format| TimeFormat(Some(format))) }
 }
 
+fn parse_text_encoding(typed: &str) -> Result<TextEncoding, String> {
+    parse_encoding(typed).map(TextEncoding)
+}
+
+fn parse_joining(typed: &str) -> Result<Joining, String> {
+    Multiline::parse(typed).map(Joining)
+}
+
 fn parse_time_zone(typed: &str) -> Result<TimeZone, String> {
     TimeZone::get(typed).map_err(|_| "unknown time zone; write it like UTC or Europe/Berlin".to_owned())
 }
@@ -223,6 +253,7 @@ Examples:
   logmesh push /var/log/syslog /var/log/syslog.2.gz --label job=syslog
   journalctl --follow -o short-iso | logmesh push --label job=journal
   logmesh push access.log --label app=web --time-format '%d/%m/%Y %H:%M:%S' --time-zone UTC
+  logmesh push shop.log --label app=shop --multiline java
 
 Each line is stored with its own timestamp. If you send a file again, queries still
 show each line once, provided that the lines have timestamps.";

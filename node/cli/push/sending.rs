@@ -12,13 +12,14 @@ use logmesh_ingest::timestamps::TimestampReader;
 use super::super::client::{Answer, Client, ClientError};
 use super::super::loki_push::Rejections;
 use super::super::output::{human_count, warn};
-use super::super::pieces::Pieces;
+use super::super::pieces::{Piece, Pieces, Reading};
 use super::super::retry::{self, Retry};
 use super::super::{Exit, Failure};
 use super::Push;
 use super::request::{Request, requests};
 use super::source::Source;
 use super::times::{LineTimes, SeenTimes};
+use super::warnings::{self, Warning};
 
 /// What the sending threads share.
 pub(super) struct Sending<'a> {
@@ -45,6 +46,8 @@ pub(super) struct Tally {
     pub(super) times: SeenTimes,
     /// Sources in which no timestamp was recognised.
     pub(super) timeless: Vec<String>,
+    /// The reasons why lines may have been misread.
+    pub(super) warnings: Vec<Warning>,
     /// Whether the user was told that requests are being sent again.
     pub(super) told_of_retries: bool,
 }
@@ -79,14 +82,17 @@ impl Sending<'_> {
         // Lines from a pipe do not need timestamps: they arrive as they are written, so the current time is correct.
         let needs_timestamps = reader.is_some() && modified.is_some();
         let mut times = LineTimes::new(reader, modified.is_none());
-        let text = match source.text(&self.bar) {
+        let text = match source.text(&self.bar, self.push.encoding.0.is_some()) {
             Ok(text) => text,
             Err(error) => {
                 self.tally(|tally| tally.complaints.push(sentence(&error)));
                 return Ok(());
             }
         };
-        let (mut pieces, mut rejections) = (Pieces::read(text, QUIET), Rejections::default());
+        // The records of a file must not depend on the speed of its disk.
+        let quiet = modified.is_none().then_some(QUIET);
+        let reading = Reading { encoding: self.push.encoding.0, multiline: self.push.multiline.0.clone(), quiet };
+        let (mut pieces, mut rejections) = (Pieces::read(text, reading), Rejections::default());
         let broken = |source| Failure::File { what: format!("cannot read {name}"), source };
         let outcome = loop {
             let piece = match pieces.next().map_err(broken) {
@@ -94,8 +100,9 @@ impl Sending<'_> {
                 Ok(None) => break Ok(()),
                 Err(error) => break Err(error),
             };
-            let lines: Vec<&[u8]> = piece.lines().collect();
+            let lines: Vec<&[u8]> = piece.records.iter().map(String::as_bytes).collect();
             let given = times.of(&lines);
+            self.warn_of(&name, &piece, &times);
             let sent = requests(&self.push.labels(), &lines, &given);
             if let Err(error) = sent.iter().try_for_each(|request| self.send(request, &mut rejections)) {
                 break Err(error);
@@ -113,6 +120,15 @@ impl Sending<'_> {
             tally.add_rejections(&name, &Rejections { count: left_out, reasons: too_long, too_old: false });
         });
         outcome
+    }
+
+    /// Counts the lines that may be misread. Prints each cause when it first occurs, because a pipe may never end.
+    fn warn_of(&self, name: &str, piece: &Piece, times: &LineTimes) {
+        for warning in warnings::of(name, piece, &times.doubts, self.push.encoding.0) {
+            if let Some(text) = self.tally(|tally| warning.add_to(&mut tally.warnings)) {
+                self.bar.suspend(|| warn(&text));
+            }
+        }
     }
 
     /// Sends one request. Repeats it for up to `--retry-for` while the node cannot accept it.

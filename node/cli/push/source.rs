@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use flate2::read::MultiGzDecoder;
 use indicatif::ProgressBar;
+use logmesh_ingest::text::is_text;
 use thiserror::Error;
 
 use super::super::output::printable;
@@ -77,10 +78,11 @@ impl Source {
         Self { name, bytes: is_file.then_some(metadata.len()), modified: modified.filter(|_| is_file), file }
     }
 
-    /// Returns the decompressed text. Reading it advances the progress bar.
-    pub(super) fn text(self, bar: &ProgressBar) -> Result<Box<dyn Read + Send>, SourceError> {
+    /// Returns the decompressed text. Reading it advances the progress bar. Zero bytes are no reason to refuse a source
+    /// that `has_encoding`.
+    pub(super) fn text(self, bar: &ProgressBar, has_encoding: bool) -> Result<Box<dyn Read + Send>, SourceError> {
         let name = self.name;
-        text_of(bar.wrap_read(self.file)).map_err(|error| match error {
+        text_of(bar.wrap_read(self.file), has_encoding).map_err(|error| match error {
             NoText::Unreadable(source) => SourceError::Unreadable { name, source },
             NoText::Is(what) => SourceError::NotText { name, what },
         })
@@ -93,7 +95,7 @@ enum NoText {
     Is(&'static str),
 }
 
-fn text_of(reader: impl Read + Send + 'static) -> Result<Box<dyn Read + Send>, NoText> {
+fn text_of(reader: impl Read + Send + 'static, has_encoding: bool) -> Result<Box<dyn Read + Send>, NoText> {
     let (begin, reader) = peek(reader)?;
     let (begin, reader): (Vec<u8>, Box<dyn Read + Send>) = if begin.starts_with(GZIP) {
         peek(MultiGzDecoder::new(reader))?
@@ -106,18 +108,22 @@ fn text_of(reader: impl Read + Send + 'static) -> Result<Box<dyn Read + Send>, N
     if let Some((_, what)) = KNOWN.iter().find(|(magic, _)| begin.starts_with(magic)) {
         return Err(NoText::Is(what));
     }
-    if begin.contains(&0) {
-        return Err(NoText::Is("not a text file"));
+    if !has_encoding && !is_text(&begin) {
+        return Err(NoText::Is("not a text file; if it is, name its encoding with --encoding"));
     }
     Ok(reader)
 }
 
-/// Returns the first bytes, and a reader for the whole source, including these bytes.
+/// Returns the first bytes, and a reader for the whole source, including these bytes. Skips a hole of zeros at the
+/// beginning, which `copytruncate` leaves.
 fn peek(mut reader: impl Read + Send + 'static) -> Result<(Vec<u8>, Box<dyn Read + Send>), NoText> {
     let mut begin = vec![0; PEEK_BYTES];
     let mut length = 0;
     // Read until the kind of file is certain, because a read from a pipe can return a single byte.
-    while length == 0 || is_undecided(&begin[..length]) {
+    while is_undecided(&begin[..length]) {
+        if begin[..length].iter().all(|byte| *byte == 0) {
+            length %= 2;
+        }
         match reader.read(&mut begin[length..]) {
             Ok(0) => break,
             Ok(read) => length += read,
@@ -133,7 +139,9 @@ fn peek(mut reader: impl Read + Send + 'static) -> Result<(Vec<u8>, Box<dyn Read
 /// Returns whether more bytes are needed to recognise the kind of file.
 fn is_undecided(begin: &[u8]) -> bool {
     let magics = KNOWN.iter().map(|(magic, _)| *magic).chain([GZIP, ZSTD]);
-    magics.into_iter().any(|magic| magic.len() > begin.len() && magic.starts_with(begin))
+    let is_hole = begin.iter().all(|byte| *byte == 0);
+    let may_be_utf16 = begin.len() < 4 && begin.contains(&0);
+    is_hole || may_be_utf16 || magics.into_iter().any(|magic| magic.len() > begin.len() && magic.starts_with(begin))
 }
 
 /// Returns the sources that can be opened, and the errors of the others.
@@ -158,11 +166,11 @@ const KNOWN: [(&[u8], &str); 7] = [
     (b"BZh", "compressed with bzip2; send it with `bzip2 -dc FILE | logmesh push`"),
     (b"PK\x03\x04", "a zip archive; send its files with `unzip -p FILE | logmesh push`"),
     (b"LPKSHHRH", "a journal of systemd; send it with `journalctl --file FILE -o short-iso | logmesh push`"),
-    (b"\xff\xfe", "UTF-16 text; convert it with `iconv -f UTF-16 -t UTF-8 FILE | logmesh push`"),
-    (b"\xfe\xff", "UTF-16 text; convert it with `iconv -f UTF-16 -t UTF-8 FILE | logmesh push`"),
+    (b"\xff\xfe\0\0", "UTF-32 text; convert it with `iconv -f UTF-32 -t UTF-8 FILE | logmesh push`"),
+    (b"ElfFile\0", "an event log of Windows; export it with `Get-WinEvent -Path FILE | ConvertTo-Json`"),
     (b"\x7fELF", "a program, not a text file"),
 ];
-/// Maximum number of bytes to check for a zero byte, which text does not contain. git checks the same number.
+/// Maximum number of bytes that decide whether a file is text. git checks the same number.
 const PEEK_BYTES: usize = 8000;
 
 #[cfg(test)]
@@ -173,7 +181,7 @@ mod tests {
 
     fn read(bytes: Vec<u8>) -> Result<String, NoText> {
         let mut text = String::new();
-        text_of(Cursor::new(bytes))?.read_to_string(&mut text).map_err(NoText::Unreadable)?;
+        text_of(Cursor::new(bytes), false)?.read_to_string(&mut text).map_err(NoText::Unreadable)?;
         Ok(text)
     }
 
@@ -192,6 +200,13 @@ mod tests {
         assert_eq!(read(zstd::encode_all(text.as_bytes(), 1).unwrap()).unwrap(), text);
         assert_eq!(read(Vec::new()).unwrap(), "");
         assert_eq!(read(b"B".to_vec()).unwrap(), "B");
+    }
+
+    #[test]
+    fn a_hole_is_skipped_however_long_it_is() {
+        let after_hole = |rest: &[u8]| read([&[0; 3 * PEEK_BYTES][..], rest].concat());
+        assert_eq!(after_hole(b"text\n").unwrap(), "text\n");
+        assert!(matches!(after_hole(b"disk\0image"), Err(NoText::Is(_))));
     }
 
     #[test]

@@ -21,7 +21,7 @@ struct Line {
 type Pushed = (Result<Exit, Failure>, String, Vec<Seen>);
 
 /// Pushes `text` as one file to a fake node that gives `answers` in order, each on its own connection.
-fn push(arguments: &[&str], text: &str, answers: &'static [&'static str]) -> Pushed {
+fn push(arguments: &[&str], text: impl AsRef<[u8]>, answers: &'static [&'static str]) -> Pushed {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let node = thread::spawn(move || answers.iter().map(|answer| serve(&listener, answer)).collect());
@@ -54,6 +54,40 @@ fn lines_are_sent_with_their_labels_and_times() {
 fn a_file_has_the_same_times_whenever_it_is_sent() {
     let push_once = || push(&["--time-zone", "UTC"], "Dec  7 01:46:40 a b: c\nx\n", &["204 Ok"]).2;
     assert_eq!(push_once(), push_once());
+}
+
+#[test]
+fn the_variants_of_a_file_are_sent_like_the_clean_file() {
+    let clean = "2001-09-09 01:46:40 Größe\njava.io.IOException\n\tat A.b\n2001-09-09 01:46:41 b\n";
+    let sent = |text: &[u8]| push(&["--time-zone", "UTC", "--multiline", "java"], text, &["204 Ok"]);
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let (_, said, expected) = sent(clean.as_bytes());
+    assert!(said.starts_with("2 lines stored"), "{said}");
+    for variant in [
+        format!("\u{feff}{clean}\n\n").into_bytes(),
+        format!("\0\0\0\0\0{clean}").into_bytes(),
+        clean.replace('\n', "\r").into_bytes(),
+        clean.chars().map(|character| character as u8).collect(),
+        utf16(clean),
+        utf16(&format!("\u{feff}{}", clean.replace('\n', "\r\n"))),
+    ] {
+        assert_eq!(sent(&variant).2, expected, "{}", variant.escape_ascii());
+    }
+}
+
+#[test]
+fn lines_that_may_be_misread_are_reported_with_the_flag() {
+    for (flags, text, expected) in [
+        (&[][..], &b"2001-09-09 01:46:40 gr\xfcn\n"[..], Some("--encoding")),
+        (&["--encoding", "latin1"], b"2001-09-09 01:46:40 gr\xfcn\n", None),
+        (&[], b"2001-09-09 01:46:40 a\n2001|252|01:46 b\n", Some("--time-format")),
+        (&[], b"2201-09-09 01:46:40 a\n", Some("--time-zone")),
+    ] {
+        let (outcome, said, _) = push(&[flags, &["--json"]].concat(), text, &["204 Ok"]);
+        assert!(matches!(outcome, Ok(Exit::Done)), "{outcome:?}");
+        let said: serde_json::Value = serde_json::from_str(&said).unwrap();
+        assert_eq!(said["warnings"][0]["flag"].as_str(), expected, "{said}");
+    }
 }
 
 #[test]

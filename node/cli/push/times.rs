@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use logmesh_ingest::timestamps::{FoundTimestamp, Layout, TimestampReader};
+use logmesh_ingest::Repeats;
+use logmesh_ingest::timestamps::{Doubt, Finding, FoundTimestamp, Layout, TimestampReader};
 
 /// The times of the lines of one source.
 ///
 /// A line without a timestamp, such as a line of a stack trace, gets the time of the line before it plus one
-/// nanosecond. A line with the same timestamp as the line before it also gets one nanosecond more. This keeps the lines
+/// nanosecond. A line with the same timestamp as any earlier line also gets one nanosecond more. This keeps the lines
 /// in order, and identical lines remain separate records.
 #[derive(Debug)]
 pub(super) struct LineTimes {
@@ -19,6 +20,9 @@ pub(super) struct LineTimes {
     /// lines without a timestamp.
     is_live: bool,
     last: Option<Last>,
+    repeats: Repeats,
+    /// The doubts about the lines of the last call, each with the index of its first line and the number of lines.
+    pub(super) doubts: BTreeMap<Doubt, (usize, u64)>,
     seen: SeenTimes,
 }
 
@@ -47,7 +51,8 @@ pub(super) struct SeenTimes {
 impl LineTimes {
     /// Returns the times of a source. Without a reader, all lines get the current time.
     pub(super) fn new(reader: Option<TimestampReader>, is_live: bool) -> Self {
-        Self { reader, is_live, last: None, seen: SeenTimes::default() }
+        let repeats = Repeats::new(TIMESTAMPS_MAX);
+        Self { reader, is_live, last: None, repeats, doubts: BTreeMap::new(), seen: SeenTimes::default() }
     }
 
     /// Returns the time of each line, in nanoseconds since 1970.
@@ -56,8 +61,14 @@ impl LineTimes {
             reader.latest = jiff::Timestamp::now();
         }
         let mut times = Vec::with_capacity(lines.len());
+        let future = now_nanos().saturating_add(FUTURE_NANOS_MAX);
+        self.doubts.clear();
         for line in lines {
-            let found = self.reader.as_ref().and_then(|reader| reader.find(line));
+            let Finding { found, doubt } = self.reader.as_ref().map(|reader| reader.read(line)).unwrap_or_default();
+            let is_future = found.is_some_and(|found| found.is_local && found.nanos > future);
+            if let Some(doubt) = doubt.or(is_future.then_some(Doubt::Future)) {
+                self.doubts.entry(doubt).or_insert((times.len(), 0)).1 += 1;
+            }
             if let (Some(found), None) = (found, self.last) {
                 // The lines before the first timestamp get times just before it.
                 let count = i64::try_from(times.len()).unwrap_or(i64::MAX);
@@ -83,7 +94,7 @@ impl LineTimes {
         let Some(found) = found else {
             self.seen.without += 1;
             let Some(last) = &mut self.last else { return 0 };
-            last.line_nanos = last.line_nanos.saturating_add(1);
+            last.line_nanos = last.line_nanos.saturating_add(1).max(self.repeats.next(last.found_nanos));
             let passed = last.at.elapsed();
             if self.is_live && passed > SAME_MOMENT {
                 let passed = i64::try_from(passed.as_nanos()).unwrap_or(i64::MAX);
@@ -93,10 +104,7 @@ impl LineTimes {
         };
         *self.seen.layouts.entry(found.layout).or_default() += 1;
         self.seen.has_local |= found.is_local;
-        let line_nanos = match self.last {
-            Some(last) if last.found_nanos == found.nanos => last.line_nanos.saturating_add(1),
-            _ => found.nanos,
-        };
+        let line_nanos = self.repeats.next(found.nanos);
         self.last = Some(Last { found_nanos: found.nanos, line_nanos, at: Instant::now() });
         line_nanos
     }
@@ -129,6 +137,10 @@ pub(super) fn now_nanos() -> i64 {
 /// Lines without a timestamp that arrive within this duration were probably written together with the last timestamp.
 /// If such a line arrives later from a pipe, the elapsed time is added to the timestamp.
 const SAME_MOMENT: Duration = Duration::from_secs(1);
+/// Maximum timestamps that a source remembers, in up to 8 MiB.
+const TIMESTAMPS_MAX: usize = 250_000;
+/// A later time without a zone is reported. It is the default of `limits.future_max`.
+const FUTURE_NANOS_MAX: i64 = 600_000_000_000;
 
 #[cfg(test)]
 mod tests {
@@ -164,6 +176,16 @@ mod tests {
         assert_eq!((seen.layouts.get(&Layout::YearFirst), seen.without, seen.has_local), (Some(&4), 2, true));
         assert_eq!(seen.range, Some((from - SECOND, from + SECOND)));
         assert_eq!(times(&lines).0, given);
+    }
+
+    #[test]
+    fn a_timestamp_that_returns_gets_a_new_time_which_further_lines_do_not_change() {
+        let (a, b) = ("2001-09-09 01:46:40 A", "2001-09-09 01:46:41 B");
+        let lines = [a, "  at main", b, a, "  at main", b];
+        let given = times(&lines).0;
+        let since: Vec<i64> = given.iter().map(|time| time - 1_000_000_000 * SECOND).collect();
+        assert_eq!(since, [0, 1, SECOND, 2, 3, SECOND + 1]);
+        assert_eq!(times(&lines[..4]).0, given[..4]);
     }
 
     #[test]

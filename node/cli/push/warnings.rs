@@ -1,0 +1,58 @@
+//! The reasons why lines may have been misread, each with the flag that removes it.
+
+use std::collections::BTreeMap;
+
+use logmesh_ingest::text::{Encoding, describe_misencoded, without_colours};
+use logmesh_ingest::timestamps::Doubt;
+use serde::Serialize;
+
+use super::super::output::printable;
+use super::super::pieces::Piece;
+
+/// A cause, and the lines that it concerns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Warning {
+    cause: String,
+    flag: &'static str,
+    lines: u64,
+    /// The first source with such a line.
+    file: String,
+    /// The beginning of the first such line.
+    #[serde(skip)]
+    example: Option<String>,
+}
+
+/// Returns the warnings about a piece. Each doubt has the index of its first record and the number of records.
+pub(super) fn of(
+    file: &str,
+    piece: &Piece,
+    doubts: &BTreeMap<Doubt, (usize, u64)>,
+    encoding: Option<&'static Encoding>,
+) -> Vec<Warning> {
+    let warning = |cause, flag, lines, example| Warning { cause, flag, lines, file: file.to_owned(), example };
+    let of_time = |(doubt, (at, lines)): (&Doubt, &(usize, u64))| {
+        let line = without_colours(piece.records[*at].as_bytes());
+        let example: String = String::from_utf8_lossy(&line).chars().take(EXAMPLE_CHARACTERS_MAX).collect();
+        let flag = if doubt.is_about_zone() { "--time-zone" } else { "--time-format" };
+        warning(doubt.to_string(), flag, *lines, Some(printable(&example)))
+    };
+    let of_encoding = || warning(describe_misencoded(encoding), "--encoding", piece.misencoded, None);
+    doubts.iter().map(of_time).chain((piece.misencoded > 0).then(of_encoding)).collect()
+}
+
+impl Warning {
+    /// Adds this to the warnings so far. Returns the text for the user if the cause is new.
+    pub(super) fn add_to(self, all: &mut Vec<Self>) -> Option<String> {
+        if let Some(known) = all.iter_mut().find(|known| known.cause == self.cause) {
+            known.lines += self.lines;
+            return None;
+        }
+        let example = self.example.as_ref().map_or_else(String::new, |line| format!(", as in `{line}`"));
+        let text = format!("{}: {}{example}; name the right one with {}", self.file, self.cause, self.flag);
+        all.push(self);
+        Some(text)
+    }
+}
+
+/// Maximum characters of a line that a warning quotes.
+const EXAMPLE_CHARACTERS_MAX: usize = 60;
