@@ -95,16 +95,23 @@ fn the_status_quotes_collected_records_only_to_their_readers() {
         "logmesh.toml",
         &format!("{job}labels = {{ a = 'classified', b = 'c', d = 'e' }}\n[limits]\nlabel_names_max = 2\n"),
     );
-    host.append("shop/a.log", "rejected\n");
+    host.append("shop/classified.log", "a line with too many labels and no time\n");
     let plan = host.plan().set("LOGMESH_CONFIG", &host.path("logmesh.toml")).set("LOGMESH_HTTP_AUTH", "tokens");
     let mut node = plan.start();
     node.wait_ready();
     for (scope, is_shown) in [("--tenant default", true), ("--tenant bank", false), ("--selector {a=`b`}", false)] {
         let client = node.client().with_token(&crate::tokens::create(&node, &format!("--right read {scope}")));
-        let status = eventually(LONG_TIMEOUT, "the record is rejected", || {
-            Some(client.json("/logmesh/v1/status")).filter(|status| status["collect"]["rejected"] == 1)
+        let status = eventually(LONG_TIMEOUT, "the record has a warning", || {
+            let status = client.json("/logmesh/v1/status");
+            status["collect"].to_string().contains(r#""setting":"timestamp""#).then_some(status)
         });
         assert_eq!(status.to_string().contains("classified"), is_shown, "{scope}: {status}");
+        assert_eq!(status["collect"]["rejected"], 0, "{status}");
+        if is_shown {
+            let query = [("query", r#"{job="shop"} | a="classified" | d="e""#)];
+            let found = client.get_with("/loki/api/v1/query_range", &query).unwrap().text();
+            assert!(found.contains("too many labels"), "{found}");
+        }
     }
 }
 

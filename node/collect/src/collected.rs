@@ -49,7 +49,7 @@ impl Collected {
     }
 
     /// Encodes the records. No sender could correct a rejected record, so records are made to fit the limits: a long
-    /// line becomes several records, and a time in the future becomes the present.
+    /// line becomes several records, surplus labels become metadata, and a time in the future becomes the present.
     pub fn encode(&self, limits: &Limits, now: Timestamp) -> Result<Accepted, BodyError> {
         // The size of a poll already bounds these three.
         let limits =
@@ -57,11 +57,9 @@ impl Collected {
         let mut encoded = Records::new(&limits, now);
         let (latest, mut present) = (now.saturating_add(limits.future_max), now);
         for records in self.records.chunk_by(|one, next| one.labels == next.labels) {
-            let labels =
-                records[0].labels.iter().map(|(name, value)| (name, prefix(value, limits.label_value_bytes_max)));
-            let stream = encoded.stream(&labels.collect::<Vec<_>>());
+            let stream = encoded.stream(&records[0].labels.iter().collect::<Vec<_>>());
             for record in records {
-                let (metadata, mut own_time) = (record.metadata_within(&limits), record.time);
+                let (metadata, mut own_time) = (record.marked_metadata(&limits), record.time);
                 let time = if record.time > latest { &mut present } else { &mut own_time };
                 for piece in pieces(&record.line, limits.line_bytes_max) {
                     encoded.push(stream, *time, &metadata, piece)?;
@@ -85,19 +83,13 @@ impl Collected {
 }
 
 impl Record {
-    /// Returns the metadata that fits, and the mark of a record that is not whole.
-    fn metadata_within(&self, limits: &Limits) -> Vec<(&str, &str)> {
-        let mut free_bytes = limits.metadata_bytes_max.saturating_sub(CUT.0.len() + CUT.1.len());
-        let mut kept = Vec::new();
-        for (name, value) in &self.metadata {
-            if name.len() + value.len() <= free_bytes && kept.len() + 1 < limits.metadata_entries_max {
-                free_bytes -= name.len() + value.len();
-                kept.push((name.as_str(), value.as_str()));
-            }
-        }
-        let is_cut = self.is_cut || kept.len() < self.metadata.len() || self.line.len() > limits.line_bytes_max;
-        kept.extend((is_cut && limits.metadata_entries_max > 0).then_some(CUT));
-        kept
+    /// Returns the metadata, after the mark of a record that is not whole. The encoder shortens what does not fit.
+    fn marked_metadata(&self, limits: &Limits) -> Vec<(&str, &str)> {
+        let pairs = self.metadata.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let bytes: usize = pairs.clone().map(|(name, value)| name.len() + value.len()).sum();
+        let has_surplus = bytes > limits.metadata_bytes_max || self.metadata.len() > limits.metadata_entries_max;
+        let is_cut = self.is_cut || has_surplus || self.line.len() > limits.line_bytes_max;
+        is_cut.then_some(CUT).into_iter().chain(pairs).collect()
     }
 }
 

@@ -5,7 +5,6 @@ use logmesh_protocol::time::Timestamp;
 use crate::accepted::Accepted;
 use crate::body::BodyError;
 use crate::collector::{RecordCollector, StreamAt};
-use crate::labels;
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 
@@ -25,14 +24,13 @@ impl<'a> Records<'a> {
         Self { collector: RecordCollector::new(limits, now), metadata: Metadata::new(limits) }
     }
 
-    /// Returns the stream with these labels. Empty values count as absent. If the labels are invalid, all records of
-    /// the stream are rejected with the reason.
+    /// Returns the stream with these labels. Empty values count as absent. Invalid names are changed, and labels
+    /// beyond the limits become metadata of each record.
     pub fn stream<N: AsRef<str>, V: AsRef<str>>(&mut self, labels: &[(N, V)]) -> Stream {
         let pairs = || labels.iter().map(|(name, value)| (name.as_ref(), value.as_ref()));
         let spelling: Vec<_> = pairs().map(|(name, value)| format!("{}={value:?}", name.escape_debug())).collect();
-        let limits = self.collector.limits();
-        let read = || labels::check(pairs().map(|(name, value)| (name.into(), value.into())).collect(), limits);
-        Stream(self.collector.stream(format!("{{{}}}", spelling.join(", ")).into_bytes(), read))
+        let read = || Ok(pairs().map(|(name, value)| (name.into(), value.into())).collect());
+        Stream(self.collector.stream_of(format!("{{{}}}", spelling.join(", ")).into_bytes(), read))
     }
 
     /// Accepts a record, or counts it as rejected. Invalid characters in the names of the metadata become `_`. Fails
@@ -63,16 +61,21 @@ mod tests {
     use crate::sample::{NOW, plain_limits, rows};
 
     #[test]
-    fn records_with_invalid_labels_are_rejected_and_the_others_kept() {
-        let limits = plain_limits();
-        let mut records = Records::new(&limits, NOW);
-        let (good, bad) = (records.stream(&[("app", "web"), ("host", "")]), records.stream(&[("1", "x")]));
-        assert_eq!(good, records.stream(&[("app", "web"), ("host", "")]));
-        records.push(good, NOW, &[("trace.id", "7")], "kept").unwrap();
-        records.push(bad, NOW, &[("trace.id", "8")], "rejected").unwrap();
-        let accepted = records.finish();
-        let metadata = vec![("trace_id".into(), "7".into())];
-        assert_eq!(rows(&accepted), [(r#"{app="web"}"#.into(), NOW.as_nanos(), metadata, "kept".into())]);
-        assert!(accepted.rejected.first[0].starts_with(r#"stream {1="x"}: "1" is not a label name"#));
+    fn no_record_is_rejected_for_its_labels() {
+        let limits = Limits { label_names_max: 2, label_value_bytes_max: 4, ..plain_limits() };
+        for (labels, stream, moved) in [
+            (&[("app", "web"), ("host", "")][..], r#"{app="web"}"#, None),
+            (&[("1", "x")], r#"{key_1="x"}"#, None),
+            (&[("a", "1"), ("b", "2"), ("namespace", "n")], r#"{a="1", namespace="n"}"#, Some(("b", "2"))),
+            (&[("a", "12345")], r#"{service_name="unknown_service"}"#, Some(("a", "12345"))),
+        ] {
+            let mut records = Records::new(&limits, NOW);
+            let at = records.stream(labels);
+            assert_eq!(at, records.stream(labels));
+            records.push(at, NOW, &[("trace.id", "7")], "kept").unwrap();
+            let metadata =
+                [("trace_id", "7")].into_iter().chain(moved).map(|(name, value)| (name.into(), value.into()));
+            assert_eq!(rows(&records.finish()), [(stream.into(), NOW.as_nanos(), metadata.collect(), "kept".into())]);
+        }
     }
 }

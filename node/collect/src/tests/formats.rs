@@ -148,6 +148,24 @@ fn a_long_line_is_cut_and_marked_and_no_byte_is_dropped() {
 }
 
 #[test]
+fn no_limit_for_labels_or_metadata_skips_a_line() {
+    let mut world = World::new();
+    let job = &mut world.settings.jobs[0];
+    job.labels = (0..30).map(|number| (format!("label{number}"), "x".to_owned())).collect();
+    job.regex = "(?P<all>.*)".into();
+    (job.labels_from, job.metadata_from) = (labels_of([("long", "all")]), labels_of([("1st", "all"), ("", "all")]));
+    world.append("a.log", format!("short\n{}\n", "x".repeat(100_000)));
+    world.settle();
+    let mut collected = Collected::default();
+    world.records.into_iter().for_each(|record| collected.push(record));
+    let least = Limits { label_name_bytes_max: 1, metadata_entries_max: 0, metadata_bytes_max: 0, ..Limits::default() };
+    for limits in [Limits::default(), least] {
+        let accepted = collected.encode(&limits, world.now).unwrap();
+        assert_eq!((accepted.record_count, accepted.lines_bytes, accepted.rejected.count), (2, 100_005, 0));
+    }
+}
+
+#[test]
 fn equal_lines_of_one_second_get_different_times() {
     let mut world = World::new();
     for (at, second) in [0, 0, 1, 0, 1, 1, 0, 0].into_iter().enumerate() {
