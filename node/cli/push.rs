@@ -37,8 +37,8 @@ pub(super) struct Push {
     /// job=push]
     #[arg(long = "label", short, value_name = "NAME=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
-    /// The format of the timestamps in the lines: auto (detect it), iso, syslog, access-log, ctime, epoch, or a pattern
-    /// such as '%d/%m/%Y %H:%M:%S'. Use the word none to give all lines the current time
+    /// The format of the timestamps in the lines: auto (detect it), iso, syslog, access-log, ctime, epoch, dmy, mdy, ymd,
+    /// or a pattern such as '%d/%m/%Y %H:%M:%S'. Use the word none to give all lines the current time
     #[arg(long, value_name = "FORMAT", default_value = "auto", value_parser = parse_time_format)]
     time_format: TimeFormat,
     /// The time zone of timestamps that do not include one, such as UTC or Europe/Berlin [default: that of this

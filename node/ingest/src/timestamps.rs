@@ -2,25 +2,32 @@
 //!
 //! A timestamp must be at the beginning of the line, or after words that programs write before it, such as a level, a
 //! process id or `time=`. Other dates are part of the message. An indented line usually continues the previous line, so
-//! its timestamp must directly follow the indentation.
+//! its timestamp must directly follow the indentation. In JSON and among `key=value` pairs, the rank of the field
+//! decides. A time that may be wrong comes with a [`Doubt`].
 
+mod cursor;
 mod doubt;
 mod fields;
 mod head;
 mod layout;
+mod lookalike;
 mod object;
+mod pairs;
+mod pattern;
+mod resolve;
 mod unix;
+mod zones;
 
 use std::str::FromStr;
 
-use jiff::civil::DateTime;
-use jiff::fmt::strtime::BrokenDownTime;
 use jiff::tz::TimeZone;
 use logmesh_protocol::time::Timestamp;
+use memchr::memchr;
 
 pub use self::doubt::Doubt;
 pub use self::fields::field_rank;
-use self::layout::Reading;
+use self::zones::Zone;
+use crate::text::without_colours;
 
 /// Reads the timestamps of lines that come from one source.
 #[derive(Clone, Debug)]
@@ -38,10 +45,23 @@ pub struct TimestampReader {
 pub enum TimestampFormat {
     /// The formats of common programs.
     Common,
+    /// The formats of common programs, with this order for dates such as `03/04/26`.
+    Ordered(DateOrder),
     /// The first timestamp of this layout in the line.
     Only(Layout),
     /// The first match of a `strftime` pattern, such as `%d/%m/%Y %H:%M:%S`.
     Pattern(String),
+}
+
+/// The order of the numbers in a date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DateOrder {
+    /// `26/12/17`.
+    YearFirst,
+    /// `17/12/2026`.
+    DayFirst,
+    /// `12/17/2026`.
+    MonthFirst,
 }
 
 /// The result of reading the time of a line or a field. A doubt can come with or without a timestamp.
@@ -58,17 +78,20 @@ impl Finding {
     pub fn nanos(self) -> Option<i64> {
         self.found.map(|found| found.nanos)
     }
+
+    fn missing(doubt: Doubt) -> Self {
+        Self { found: None, doubt: Some(doubt) }
+    }
+
+    fn of_unix(nanos: i64) -> Self {
+        Self { found: Some(FoundTimestamp { nanos, layout: Layout::Epoch, is_local: false }), doubt: None }
+    }
 }
 
 /// Reads the value of a time field: a timestamp in any layout, or a Unix time such as `1.79e+09`. `zone` applies if the
 /// value states none, and `now` supplies a missing year.
 pub fn read_value(value: &str, zone: &TimeZone, now: Timestamp) -> Finding {
-    if let Some(nanos) = unix::nanos(value.as_bytes()) {
-        return Finding { found: Some(FoundTimestamp { nanos, layout: Layout::Epoch, is_local: false }), doubt: None };
-    }
-    let latest = jiff::Timestamp::from_nanosecond(now.as_nanos().into()).unwrap_or_default();
-    let found = TimestampReader { format: TimestampFormat::Common, zone: zone.clone(), latest }.find(value.as_bytes());
-    Finding { found, doubt: (found.is_none() && value.contains(':')).then_some(Doubt::Unrecognised) }
+    TimestampReader::at(now, zone, TimestampFormat::Common).read_value(value.as_bytes())
 }
 
 /// A timestamp that was found in a line.
@@ -95,6 +118,10 @@ pub enum Layout {
     Ctime,
     /// `17 Dec 2026 11:51:57` or `17.12.2026 11:51:57`: Redis, Tomcat, BIND.
     DayFirst,
+    /// `12/17/2026 11:51:57 AM`, `26/12/17 11:51:57` or `12-17 11:51:57.123`: Windows, .NET, Spark, Android.
+    Numbers,
+    /// `261217 115157` or `20261217115157`: Hadoop, MySQL 5.
+    Compact,
     /// `Dec 17, 2026 11:51:57 AM`, the default of `java.util.logging`.
     JavaUtil,
     /// `I1217 11:51:57.000001`, as Kubernetes writes it.
@@ -116,6 +143,8 @@ impl Layout {
             Self::AccessLog => "access log (17/Dec/2026:11:51:57)",
             Self::Ctime => "ctime (Thu Dec 17 11:51:57 2026)",
             Self::DayFirst => "day first (17 Dec 2026 11:51:57)",
+            Self::Numbers => "numeric date (12/17/2026 11:51:57)",
+            Self::Compact => "compact (261217 115157)",
             Self::JavaUtil => "java.util.logging (Dec 17, 2026 11:51:57 AM)",
             Self::Klog => "klog (I1217 11:51:57)",
             Self::Epoch => "Unix time (1797508317)",
@@ -126,12 +155,23 @@ impl Layout {
 }
 
 impl TimestampReader {
-    /// Returns the timestamp of a line and the doubt about it.
+    /// Returns a reader for lines that arrive at `now`.
+    pub(crate) fn at(now: Timestamp, zone: &TimeZone, format: TimestampFormat) -> Self {
+        let latest = jiff::Timestamp::from_nanosecond(now.as_nanos().into()).unwrap_or_default();
+        Self { format, zone: zone.clone(), latest }
+    }
+
+    /// Returns the timestamp of a line and the doubt about it. Colours do not matter.
     pub fn read(&self, line: &[u8]) -> Finding {
-        let found = self.find(line);
-        let is_dated =
-            || line.first().is_some_and(u8::is_ascii_digit) && line.iter().take(20).any(|byte| *byte == b':');
-        Finding { found, doubt: (found.is_none() && is_dated()).then_some(Doubt::Unrecognised) }
+        match memchr(ESCAPE, &line[..line.len().min(HEAD_BYTES_MAX)]) {
+            Some(_) => self.read_plain(&without_colours(line)),
+            None => self.read_plain(line),
+        }
+    }
+
+    /// Returns the timestamp of a line, if it has one.
+    pub fn find(&self, line: &[u8]) -> Option<FoundTimestamp> {
+        self.read(line).found
     }
 
     /// Returns the doubt about the time of a line. [`Self::read`] returns the time as well.
@@ -139,64 +179,58 @@ impl TimestampReader {
         self.read(line).doubt
     }
 
-    /// Returns the timestamp of a line, if it has one.
-    pub fn find(&self, line: &[u8]) -> Option<FoundTimestamp> {
-        match &self.format {
-            TimestampFormat::Pattern(pattern) => self.find_pattern(pattern, line),
+    /// Reads the timestamp with which a text begins. Returns it with its length.
+    pub(crate) fn read_start(&self, text: &[u8]) -> Option<(Finding, usize)> {
+        if let TimestampFormat::Pattern(pattern) = &self.format {
+            return pattern::read(self, pattern, text);
+        }
+        layout::read(text, 0, true).map(|reading| (self.resolve(&reading), reading.end))
+    }
+
+    fn read_plain(&self, line: &[u8]) -> Finding {
+        let chosen = match &self.format {
+            TimestampFormat::Common | TimestampFormat::Ordered(_) => return self.read_common(line),
+            TimestampFormat::Pattern(pattern) => {
+                starts(line).find_map(|at| pattern::read(self, pattern, &line[at..])).map(|(finding, _)| finding)
+            }
             TimestampFormat::Only(layout) => {
-                let readings = starts(line).filter_map(|at| layout::read(line, at, true));
-                self.resolve(&readings.into_iter().find(|reading| reading.layout == *layout)?)
+                let mut readings = starts(line).filter_map(|at| layout::read(line, at, true));
+                readings.find(|reading| reading.layout == *layout).map(|reading| self.resolve(&reading))
             }
-            TimestampFormat::Common if line.first() == Some(&b'{') => {
-                object::read(line, &mut |text| self.resolve(&layout::read(text.as_bytes(), 0, true)?))
-            }
-            TimestampFormat::Common => self.resolve(&head::read(line)?),
-        }
+        };
+        // A time in another format shows that the chosen one may be wrong.
+        let has_other = || self.read_common(line) != Finding::default();
+        chosen.unwrap_or_else(|| Finding { found: None, doubt: has_other().then_some(Doubt::Unrecognised) })
     }
 
-    fn find_pattern(&self, pattern: &str, line: &[u8]) -> Option<FoundTimestamp> {
-        let (time, _) = starts(line).find_map(|at| BrokenDownTime::parse_prefix(pattern, &line[at..]).ok())?;
-        if let Some(timestamp) = time.timestamp() {
-            let nanos = i64::try_from(timestamp.as_nanosecond()).ok()?;
-            return Some(FoundTimestamp { nanos, layout: Layout::Pattern, is_local: false });
+    fn read_common(&self, line: &[u8]) -> Finding {
+        let head = &line[..line.len().min(HEAD_BYTES_MAX)];
+        self.read_leading(line)
+            .or_else(|| self.read_leading(head::without_container(line)?))
+            .or_else(|| head::in_brackets(head).map(|reading| self.resolve(&reading)))
+            .unwrap_or_else(|| Finding { found: None, doubt: lookalike::in_line(head) })
+    }
+
+    /// Reads the time of a JSON object, or the timestamp or the time field near the beginning of a text.
+    fn read_leading(&self, line: &[u8]) -> Option<Finding> {
+        if line.trim_ascii_start().starts_with(b"{") {
+            return Some(object::read(self, line));
         }
-        let clock = time.to_time().ok()?;
-        self.resolve(&Reading {
-            year: time.year(),
-            month: time.month()?,
-            day: time.day()?,
-            time: clock,
-            offset_seconds: time.offset().map(|offset| offset.seconds()),
-            layout: Layout::Pattern,
+        let (head, mut has_read_pairs) = (&line[..line.len().min(HEAD_BYTES_MAX)], false);
+        head::spots(head).find_map(|spot| {
+            let finding = match spot.read(head) {
+                Some(reading) if reading.zone == Zone::Unstated && head::is_w3c(line, reading.end) => {
+                    self.resolve(&layout::Reading { zone: Zone::Offset(0), ..reading })
+                }
+                Some(reading) => self.resolve(&reading),
+                None if !has_read_pairs && spot.is_pair(head) => {
+                    has_read_pairs = true;
+                    pairs::read(self, &line[spot.word..])
+                }
+                None => return None,
+            };
+            (finding != Finding::default()).then_some(finding)
         })
-    }
-
-    /// Combines the parts of a timestamp. If the time zone is missing, uses `self.zone`. If the year is missing,
-    /// chooses the latest year for which the timestamp is at most a day after `self.latest`.
-    fn resolve(&self, reading: &Reading) -> Option<FoundTimestamp> {
-        let latest = self.latest.as_nanosecond() + DAY_NANOS;
-        let nanos = match reading.year {
-            Some(year) => self.nanos_in(year, reading)?,
-            None => {
-                let year = self.latest.to_zoned(self.zone.clone()).year();
-                let years = (year - LEAP_YEARS..=year + 1).rev();
-                years.filter_map(|year| self.nanos_in(year, reading)).find(|nanos| i128::from(*nanos) <= latest)?
-            }
-        };
-        // A plain number that stands for a time in the future is probably not a timestamp.
-        let is_sound = reading.layout != Layout::Epoch || i128::from(nanos) <= latest;
-        let is_local = reading.offset_seconds.is_none();
-        is_sound.then_some(FoundTimestamp { nanos, layout: reading.layout, is_local })
-    }
-
-    fn nanos_in(&self, year: i16, reading: &Reading) -> Option<i64> {
-        let date = jiff::civil::Date::new(year, reading.month, reading.day).ok()?;
-        let at = DateTime::from_parts(date, reading.time);
-        let timestamp = match reading.offset_seconds {
-            Some(seconds) => jiff::tz::Offset::from_seconds(seconds).ok()?.to_timestamp(at).ok()?,
-            None => self.zone.to_timestamp(at).ok()?,
-        };
-        i64::try_from(timestamp.as_nanosecond()).ok()
     }
 }
 
@@ -208,16 +242,20 @@ fn starts(line: &[u8]) -> impl Iterator<Item = usize> {
 impl FromStr for TimestampFormat {
     type Err = String;
 
-    /// Reads `auto`, the name of a layout, or a pattern.
+    /// Reads `auto`, the order of dates, the name of a layout, or a pattern.
     fn from_str(typed: &str) -> Result<Self, String> {
         if typed == "auto" {
             return Ok(Self::Common);
+        }
+        if let Some((_, order)) = NAMED_ORDERS.iter().find(|(name, _)| *name == typed) {
+            return Ok(Self::Ordered(*order));
         }
         if let Some((_, layout)) = NAMED_LAYOUTS.iter().find(|(name, _)| *name == typed) {
             return Ok(Self::Only(*layout));
         }
         if !typed.contains('%') {
-            let names = NAMED_LAYOUTS.map(|(name, _)| name).join(", ");
+            let names =
+                [&NAMED_LAYOUTS.map(|(name, _)| name)[..], &NAMED_ORDERS.map(|(name, _)| name)].concat().join(", ");
             return Err(format!("it is neither auto nor one of {names} nor a pattern such as '%d/%m/%Y %H:%M:%S'"));
         }
         // Formatting a time and parsing the result detects unknown directives and patterns without a date.
@@ -235,6 +273,9 @@ impl FromStr for TimestampFormat {
     }
 }
 
+/// The orders of dates that can be chosen by name.
+const NAMED_ORDERS: [(&str, DateOrder); 3] =
+    [("dmy", DateOrder::DayFirst), ("mdy", DateOrder::MonthFirst), ("ymd", DateOrder::YearFirst)];
 /// The layouts that can be chosen by name.
 const NAMED_LAYOUTS: [(&str, Layout); 5] = [
     ("iso", Layout::YearFirst),
@@ -246,11 +287,8 @@ const NAMED_LAYOUTS: [(&str, Layout); 5] = [
 /// Number of bytes at the beginning of a line that are searched for a timestamp. In access logs, the fields before it
 /// can be long.
 const HEAD_BYTES_MAX: usize = 512;
-/// Timestamps may be up to a day later than `TimestampReader::latest`, because the time zone may be wrong.
-const DAY_NANOS: i128 = 86_400_000_000_000;
-/// Number of past years to try for a timestamp without a year. The last 29 February can be eight years ago, as in 1904,
-/// because 1900 was not a leap year.
-const LEAP_YEARS: i16 = 8;
+/// The byte that begins a colour code.
+const ESCAPE: u8 = 0x1b;
 
 #[cfg(test)]
 mod tests;

@@ -1,53 +1,117 @@
-//! Finds the timestamp near the beginning of a line, and decides which words may precede it.
+//! Finds the places near the beginning of a line where its timestamp can stand, by the words that may precede it.
 
 use memchr::memchr_iter;
 
+use super::Layout;
+use super::cursor::Cursor;
 use super::layout::{self, Reading};
-use super::{HEAD_BYTES_MAX, Layout};
 
-/// Returns the timestamp of a line that is not JSON.
-pub(super) fn read(line: &[u8]) -> Option<Reading> {
-    let line = &line[..line.len().min(HEAD_BYTES_MAX)];
-    after_known_words(line).or_else(|| after_known_words(without_container(line)?)).or_else(|| in_brackets(line))
+/// A word of a line before which there are only words that programs write before a timestamp.
+#[derive(Clone, Copy)]
+pub(super) struct Spot {
+    /// The position of the word.
+    pub(super) word: usize,
+    is_first: bool,
 }
 
-/// Returns the timestamp at the beginning of a line or after words that programs write before it.
-fn after_known_words(line: &[u8]) -> Option<Reading> {
-    let indent = spaces(line, 0);
-    let mut at = indent;
-    for word in 0..WORDS_MAX {
-        let begin = at + usize::from(matches!(line.get(at), Some(b'[' | b'(' | b'"' | b'\'')));
-        if let Some(reading) = layout::read(line, begin, word == 0) {
-            return Some(reading);
-        }
-        if indent > 0 {
-            return None;
-        }
-        let end = end_of_word(line, at);
-        if let Some(reading) = in_field(line, at, end) {
-            return Some(reading);
-        }
-        // The first word can be the name of a program: `update-alternatives 2026-12-17 11:51:57: run with …`
-        let is_program = word == 0 && line.get(end + 1).is_some_and(u8::is_ascii_digit);
-        at = skip_known_word(line, at, end).or(is_program.then_some(end))?;
-        at += spaces(line, at);
+impl Spot {
+    /// Parses the timestamp in this word, after any opening brackets or quotes.
+    pub(super) fn read(self, line: &[u8]) -> Option<Reading<'_>> {
+        let at = skip_ids(line, self.word + opening(&line[self.word..]));
+        layout::read(line, at, self.is_first || is_number_before_date(&line[at..]))
     }
-    None
-}
 
-/// Reads the timestamp of the word `time="…"` or `msg=audit(…)`.
-fn in_field(line: &[u8], at: usize, end: usize) -> Option<Reading> {
-    let equals = at + line[at..end].iter().position(|byte| *byte == b'=')?;
-    let value = &line[equals + 1..];
-    if value.starts_with(AUDIT) {
-        return layout::read(line, equals + 1 + AUDIT.len(), true);
+    /// Returns whether the word begins with `key=`.
+    pub(super) fn is_pair(self, line: &[u8]) -> bool {
+        line[self.word..].iter().find(|byte| !byte.is_ascii_alphanumeric() && !b"_.@-".contains(byte)) == Some(&b'=')
     }
-    let key = std::str::from_utf8(&line[at..equals]).ok()?;
-    let quote = usize::from(value.first() == Some(&b'"'));
-    if TIME_KEYS.contains(&key) { layout::read(line, equals + 1 + quote, true) } else { None }
 }
 
-/// Returns the end of the word or bracketed text at `at`, if it may precede a timestamp.
+/// Returns the places where the timestamp of a line can stand. An indented line has only one.
+pub(super) fn spots(line: &[u8]) -> impl Iterator<Item = Spot> {
+    let (indent, mut last) = (spaces(line, 0), None::<Spot>);
+    let all = std::iter::from_fn(move || {
+        let word = match last {
+            None => indent,
+            Some(last) => skip_word(line, last).map(|end| end + spaces(line, end))?,
+        };
+        last = Some(Spot { word, is_first: last.is_none() });
+        last
+    });
+    all.take(if indent > 0 { 1 } else { WORDS_MAX })
+}
+
+/// Removes the name that `docker compose logs` and pm2 write before each line: `web-1  | `.
+pub(super) fn without_container(line: &[u8]) -> Option<&[u8]> {
+    let end = end_of_word(line, 0);
+    let bar = end + spaces(line, end);
+    let is_bar = end > 0 && line[bar..].starts_with(b"| ");
+    is_bar.then(|| &line[bar + 2..])
+}
+
+/// Reads `[17/Dec/2026:11:51:57 +0000]` and `[Thu Dec 17 11:51:57 2026]`, which may follow any text.
+pub(super) fn in_brackets(line: &[u8]) -> Option<Reading<'_>> {
+    memchr_iter(b'[', line).find_map(|at| {
+        let reading = layout::read(line, at + 1, false)?;
+        let before = line[..at].trim_ascii_end().rsplit(|byte| *byte == b' ').next()?;
+        (matches!(reading.layout, Layout::AccessLog | Layout::Ctime) && !introduces_date(before)).then_some(reading)
+    })
+}
+
+/// Returns whether a line whose time ends at `end` has the W3C's extended format, which is always in UTC. IIS and
+/// CloudFront write it: the time, at most three fields, an address, a method and many more fields.
+pub(super) fn is_w3c(line: &[u8], end: usize) -> bool {
+    if end != "2026-12-17 11:51:57".len() {
+        return line.starts_with(b"#Date: ");
+    }
+    let mut fields = line[end..].split(|byte| matches!(byte, b' ' | b'\t')).skip(1);
+    let is_address = |field: &[u8]| {
+        let address = field.split(|byte| *byte == b'%').next().unwrap_or(field);
+        (address.first().is_some_and(u8::is_ascii_digit) || address.contains(&b':'))
+            && std::str::from_utf8(address).is_ok_and(|address| address.parse::<std::net::IpAddr>().is_ok())
+    };
+    fields.by_ref().take(4).any(is_address)
+        && fields.next().is_some_and(|method| method.len() >= 3 && method.iter().all(u8::is_ascii_uppercase))
+        && fields.filter(|field| !field.starts_with(b"HTTP/")).nth(W3C_FIELDS_MIN - 1).is_some()
+}
+
+/// Returns whether a word announces a date of the message, as `until` and `Expires:` do.
+pub(super) fn introduces_date(word: &[u8]) -> bool {
+    let word = word.strip_suffix(b":").unwrap_or(word);
+    word.first().is_some_and(u8::is_ascii_alphabetic)
+        && INTRODUCTIONS.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(word))
+}
+
+/// Returns whether a word is a level, or a letter that may stand for one.
+pub(super) fn is_level(word: &[u8]) -> bool {
+    word.len() == 1 || LEVELS.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(word))
+}
+
+/// Returns the end of a word or a bracketed text, if it may precede a timestamp.
+fn skip_word(line: &[u8], Spot { word: at, is_first }: Spot) -> Option<usize> {
+    let end = end_of_word(line, at);
+    if introduces_date(&line[at..end]) {
+        return None;
+    }
+    // The first word can be the name of a program: `update-alternatives 2026-12-17 11:51:57: run with …`
+    let is_program = is_first && line.get(end + 1).is_some_and(u8::is_ascii_digit);
+    skip_column(line, at).or_else(|| skip_known_word(line, at, end)).or(is_program.then_some(end))
+}
+
+/// Skips a level or a number that no space follows: `INFO[`, `INFO:` or `17,`.
+fn skip_column(line: &[u8], at: usize) -> Option<usize> {
+    let end = at + line[at..].iter().take_while(|byte| byte.is_ascii_alphanumeric()).count();
+    let [separator, b'0'..=b'9' | b'"', ..] = line[end..] else { return None };
+    let is_number = line[at..end].iter().all(u8::is_ascii_digit);
+    match separator {
+        b',' | b';' | b'|' if is_number => Some(end + 1),
+        b',' | b';' | b'|' | b':' | b'[' if !is_number && is_level(&line[at..end]) => {
+            Some(end + usize::from(separator != b'['))
+        }
+        _ => None,
+    }
+}
+
 fn skip_known_word(line: &[u8], at: usize, end: usize) -> Option<usize> {
     let close = match line.get(at)? {
         b'[' => Some(b']'),
@@ -68,29 +132,36 @@ fn skip_known_word(line: &[u8], at: usize, end: usize) -> Option<usize> {
     let is_label = bare.last().is_some_and(|last| b":,|;".contains(last)) || bare.contains(&b'=');
     let is_number = bare.first().is_some_and(|first| first.is_ascii_digit() || *first == b'#');
     let is_mark = bare.iter().all(u8::is_ascii_punctuation);
-    let is_known = is_label || is_number || is_mark || is_level_or_weekday(bare);
+    let is_known = is_label || is_number || is_mark || is_level(bare);
     (is_known && !bare.is_empty()).then_some(end)
 }
 
-fn is_level_or_weekday(word: &[u8]) -> bool {
-    word.len() == 1 || WORDS.iter().any(|known| known.eq_ignore_ascii_case(word))
+/// Returns the length of the marks before a timestamp: a bracket, a quote, WebLogic's `####<` or Cisco's `*`.
+fn opening(word: &[u8]) -> usize {
+    match word {
+        [b'#', b'#', b'#', b'#', b'<', ..] => 5,
+        [b'[' | b'(' | b'"' | b'\'' | b'<' | b'*' | b'|', ..] => 1,
+        _ => 0,
+    }
 }
 
-/// Removes the name that `docker compose logs` and pm2 write before each line: `web-1  | `.
-fn without_container(line: &[u8]) -> Option<&[u8]> {
-    let end = end_of_word(line, 0);
-    let bar = end + spaces(line, end);
-    let is_bar = end > 0 && line[bar..].starts_with(b"| ");
-    is_bar.then(|| &line[bar + 2..])
+/// Skips the ids of the process and the thread in `12:20261217:115157` (Zabbix) and `12:34:1217/115157` (Chromium).
+fn skip_ids(line: &[u8], at: usize) -> usize {
+    let mut cursor = Cursor { text: line, at };
+    for ids in 0..=2 {
+        let digits = cursor.digits();
+        match (digits, cursor.peek(digits)) {
+            (8, b':') | (4, b'/') if ids > 0 => return cursor.at,
+            (1.., b':') => cursor.at += digits + 1,
+            _ => break,
+        }
+    }
+    at
 }
 
-/// Reads `[17/Dec/2026:11:51:57 +0000]` and `[Thu Dec 17 11:51:57 2026]`, which may follow any text.
-fn in_brackets(line: &[u8]) -> Option<Reading> {
-    memchr_iter(b'[', line).find_map(|at| {
-        let weekday = if line.get(at + 4) == Some(&b' ') { 4 } else { 0 };
-        let reading = layout::read(line, at + 1 + weekday, false)?;
-        matches!(reading.layout, Layout::AccessLog | Layout::Ctime).then_some(reading)
-    })
+/// Returns whether a text begins like `1797508317 2026.12.17`, where the date shows that the number is a time.
+fn is_number_before_date(text: &[u8]) -> bool {
+    matches!(text.get(10..), Some([b' ', b'2', b'0', _, _, b'.', _, _, b'.', ..]))
 }
 
 fn spaces(line: &[u8], at: usize) -> usize {
@@ -101,46 +172,67 @@ fn end_of_word(line: &[u8], at: usize) -> usize {
     at + line[at..].iter().take_while(|byte| !matches!(byte, b' ' | b'\t')).count()
 }
 
-/// Levels and days of the week.
-const WORDS: [&[u8]; 34] = [
-    b"trace",
-    b"debug",
-    b"info",
-    b"notice",
-    b"warn",
-    b"warning",
-    b"error",
-    b"err",
-    b"critical",
-    b"crit",
-    b"fatal",
-    b"alert",
-    b"emerg",
-    b"panic",
-    b"severe",
-    b"config",
-    b"fine",
-    b"finer",
-    b"finest",
-    b"log",
-    b"Mon",
-    b"Tue",
-    b"Wed",
-    b"Thu",
-    b"Fri",
-    b"Sat",
-    b"Sun",
-    b"Monday",
-    b"Tuesday",
-    b"Wednesday",
-    b"Thursday",
-    b"Friday",
-    b"Saturday",
-    b"Sunday",
+const LEVELS: [&str; 29] = [
+    "trace",
+    "debug",
+    "info",
+    "notice",
+    "warn",
+    "warning",
+    "error",
+    "err",
+    "critical",
+    "crit",
+    "fatal",
+    "alert",
+    "emerg",
+    "panic",
+    "severe",
+    "config",
+    "fine",
+    "finer",
+    "finest",
+    "log",
+    "verbose",
+    "information",
+    "inf",
+    "wrn",
+    "dbg",
+    "trac",
+    "debu",
+    "erro",
+    "fata",
 ];
-/// Logfmt keys whose value is the time of a line.
-const TIME_KEYS: [&str; 8] = ["time", "ts", "timestamp", "t", "@timestamp", "date", "datetime", "at"];
-const AUDIT: &[u8] = b"audit(";
+const INTRODUCTIONS: [&str; 26] = [
+    "after",
+    "at",
+    "before",
+    "between",
+    "by",
+    "created",
+    "deadline",
+    "due",
+    "expiration",
+    "expired",
+    "expires",
+    "expiry",
+    "for",
+    "from",
+    "is",
+    "last-modified",
+    "modified",
+    "next",
+    "of",
+    "on",
+    "scheduled",
+    "since",
+    "to",
+    "until",
+    "updated",
+    "was",
+];
 const WORDS_MAX: usize = 16;
 /// Maximum length in bytes of a text in brackets that may precede a timestamp, such as the name of a thread.
 const GROUP_BYTES_MAX: usize = 100;
+/// Minimum number of fields after the method in the W3C's format. IIS writes at least ten by default.
+const W3C_FIELDS_MIN: usize = 8;

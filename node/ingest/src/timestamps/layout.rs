@@ -2,266 +2,286 @@
 
 use jiff::civil::Time;
 
-use super::Layout;
+use super::cursor::Cursor;
+use super::zones::{self, Zone};
+use super::{DateOrder, Layout, unix};
 
 /// The parts of a timestamp as they were written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reading {
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reading<'a> {
+    pub(super) date: Date,
+    pub(super) time: Time,
+    pub(super) zone: Zone<'a>,
+    pub(super) layout: Layout,
+    /// The position after the timestamp.
+    pub(super) end: usize,
+}
+
+/// A date as it was written.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Date {
+    Sure(Day),
+    /// Numbers such as `03/04/26`.
+    Numbers {
+        /// The day that each [`DateOrder`] gives, if the lengths of the numbers allow that order.
+        days: [Option<Day>; 3],
+        /// The order of the programs that write this form.
+        usual: Option<DateOrder>,
+    },
+}
+
+/// A day that may not exist.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Day {
     pub(super) year: Option<i16>,
     pub(super) month: i8,
     pub(super) day: i8,
-    pub(super) time: Time,
-    /// Seconds east of UTC.
-    pub(super) offset_seconds: Option<i32>,
-    pub(super) layout: Layout,
 }
 
 /// Parses the timestamp that begins at `at`. A plain number is read as a Unix time only if `may_be_epoch` is true.
-pub(super) fn read(text: &[u8], at: usize, may_be_epoch: bool) -> Option<Reading> {
-    let mut cursor = Cursor { text, at };
+pub(super) fn read(text: &[u8], at: usize, may_be_epoch: bool) -> Option<Reading<'_>> {
+    let cursor = &mut Cursor { text, at };
     match (text.get(at)?, cursor.digits()) {
-        (_, 4) => year_first(&mut cursor),
-        (_, 8) => compact(&mut cursor),
-        (_, 1 | 2) => day_first(&mut cursor),
-        (_, 10 | 13 | 16 | 19) if may_be_epoch => epoch(&mut cursor),
-        (b'I' | b'W' | b'E' | b'F', 0) if at == 0 && text.get(1).is_some_and(u8::is_ascii_digit) => klog(&mut cursor),
-        (b'A'..=b'Z', 0) => month_first(&mut cursor),
+        (_, 4) => cursor.attempt(year_first).or_else(|| chromium(cursor)),
+        (_, 1 | 2) => cursor
+            .attempt(day_first)
+            .or_else(|| cursor.attempt(numbers))
+            .or_else(|| may_be_epoch.then(|| epoch(cursor))?),
+        (_, 6 | 8 | 14) => compact(cursor),
+        (_, 10 | 13 | 16 | 19) if may_be_epoch => epoch(cursor),
+        (b'I' | b'W' | b'E' | b'F', 0) if at == 0 && cursor.peek(1).is_ascii_digit() => klog(cursor),
+        (b'A'..=b'Z' | b'a'..=b'z', 0) => cursor.attempt(month_first).or_else(|| after_weekday(cursor)),
         _ => None,
     }
 }
 
-/// Parses `2026-12-17T11:51:57.123456Z`, `2026-12-17 11:51:57,123` or `2026/12/17 11:51:57`.
-fn year_first(cursor: &mut Cursor<'_>) -> Option<Reading> {
-    let year = cursor.number(4, 4)?;
-    let mark = cursor.one_of(b"-/.")?;
-    let month = cursor.number(1, 2)?;
-    cursor.one_of(&[mark])?;
-    let day = cursor.number(1, 2)?;
-    let separator = cursor.one_of(b"Tt _-,")?;
-    while separator == b' ' && cursor.one_of(b" ").is_some() {}
-    let time = cursor.time()?;
-    Some(Reading {
-        year: Some(year),
-        month: month as i8,
-        day: day as i8,
-        time,
-        offset_seconds: cursor.offset(),
-        layout: Layout::YearFirst,
-    })
-}
-
-/// Parses `20261217T115157Z` or `20261217 11:51:57`.
-fn compact(cursor: &mut Cursor<'_>) -> Option<Reading> {
-    let (year, month, day) = (cursor.number(4, 4)?, cursor.number(2, 2)?, cursor.number(2, 2)?);
-    cursor.one_of(b"T -")?;
-    let time = if cursor.digits() == 6 {
-        let (hour, minute, second) = (cursor.number(2, 2)?, cursor.number(2, 2)?, cursor.number(2, 2)?);
-        Time::new(hour as i8, minute as i8, second.min(59) as i8, cursor.fraction()).ok()?
-    } else {
-        cursor.time()?
-    };
-    let offset_seconds = cursor.offset();
-    let (year, month, day) = (Some(year), month as i8, day as i8);
-    Some(Reading { year, month, day, time, offset_seconds, layout: Layout::YearFirst })
-}
-
-/// Parses `17/Dec/2026:11:51:57 +0000`, `17 Dec 2026 11:51:57.123`, `17-Dec-2026 11:51:57` or `17.12.2026 11:51:57`.
-/// The month may be a number only between dots, because `3/4/2026` could be in March or in April.
-fn day_first(cursor: &mut Cursor<'_>) -> Option<Reading> {
-    let day = cursor.number(1, 2)? as i8;
-    let mark = cursor.one_of(b"/ -.")?;
-    let month = if mark == b'.' { cursor.number(1, 2)? as i8 } else { cursor.month()? };
-    cursor.one_of(&[mark])?;
+/// Parses `2026-12-17T11:51:57.123456Z`, `2026/12/17 - 11:51:57`, `2026 Dec 17 11:51:57` or `2026年12月17日 11:51:57`.
+fn year_first<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
     let year = Some(cursor.number(4, 4)?);
-    let separator = cursor.one_of(b": ,")?;
-    while separator != b':' && cursor.one_of(b" ").is_some() {}
-    let time = cursor.time()?;
-    let layout = if mark == b'/' { Layout::AccessLog } else { Layout::DayFirst };
-    Some(Reading { year, month, day, time, offset_seconds: cursor.offset(), layout })
+    let (month, day);
+    if cursor.take("年") {
+        month = cursor.small(1).filter(|_| cursor.take("月"))?;
+        day = cursor.small(1).filter(|_| cursor.take("日"))?;
+    } else {
+        let mark = cursor.one_of(b"-/.: ")?;
+        month = if mark != b' ' && cursor.digits() > 0 { cursor.small(1)? } else { cursor.month()? };
+        if mark == b' ' {
+            cursor.spaces()?
+        } else {
+            cursor.one_of(&[mark]).map(drop)?
+        }
+        // An IPv6 address has colons, too.
+        day = cursor.small(1).filter(|_| mark != b':' || cursor.peek(0) != b':')?;
+    }
+    before_time(cursor)?;
+    let time = cursor
+        .attempt(Cursor::time)
+        .or_else(|| (cursor.text[cursor.at - 1] == b'T').then(|| cursor.compact_time())?)?;
+    Some(with_zone(cursor, Date::Sure(Day { year, month, day }), time, Layout::YearFirst))
 }
 
-/// Parses `Dec 17 11:51:57`, `Dec  7 11:51:57.123 2026`, `Dec 17 2026 11:51:57` or `Dec 17, 2026 11:51:57 AM`.
-fn month_first(cursor: &mut Cursor<'_>) -> Option<Reading> {
+/// Parses `20261217T115157Z`, `20261217-11:51:57`, `20261217115157`, `261217 115157` (Hadoop) or `261217  9:51:57`
+/// (MySQL).
+fn compact<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    let digits = cursor.digits();
+    let year = if digits == 6 { 2000 + cursor.number(2, 2)? } else { cursor.number(4, 4)? };
+    let day = Day { year: Some(year), month: cursor.small(2)?, day: cursor.small(2)? };
+    match digits {
+        6 => cursor.spaces()?,
+        8 => before_time(cursor)?,
+        _ => {}
+    }
+    let time = cursor.attempt(Cursor::compact_time).or_else(|| cursor.time())?;
+    // Other numbers have these lengths, too.
+    let is_date = YEARS.contains(&year) && jiff::civil::Date::new(year, day.month, day.day).is_ok();
+    let layout = if digits == 8 { Layout::YearFirst } else { Layout::Compact };
+    is_date.then(|| with_zone(cursor, Date::Sure(day), time, layout))
+}
+
+/// Parses `1217/115157.123456`.
+fn chromium<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    let day = Day { year: None, month: cursor.small(2)?, day: cursor.small(2)? };
+    cursor.one_of(b"/")?;
+    let time = cursor.compact_time().filter(|_| cursor.peek(0) == b':')?;
+    Some(with_zone(cursor, Date::Sure(day), time, Layout::Klog))
+}
+
+/// Parses `17/Dec/2026:11:51:57 +0000`, `17 December 2026 11:51:57`, `17-DEC-26 11.51.57`, `17Dec2026 11:51:57` or
+/// `17 Dec 11:51:57`.
+fn day_first<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    let day = cursor.small(1)?;
+    let mark = if cursor.take(". ") { Some(b' ') } else { cursor.one_of(b"/ -.") };
     let month = cursor.month()?;
-    cursor.one_of(b" ")?;
-    while cursor.one_of(b" ").is_some() {}
-    let day = cursor.number(1, 2)? as i8;
-    let has_comma = cursor.one_of(b",").is_some();
-    cursor.one_of(b" ")?;
-    let mut year = if cursor.digits() == 4 { Some(cursor.number(4, 4)?) } else { None };
-    if year.is_some() {
-        cursor.one_of(b" ")?;
-    }
-    let time = cursor.time()?;
-    let mut offset_seconds = cursor.offset();
-    let layout = match year {
-        Some(_) if has_comma => Layout::JavaUtil,
-        Some(_) => Layout::Syslog,
-        None => {
-            year = cursor.trailing_year();
-            if year.is_some() { Layout::Ctime } else { Layout::Syslog }
+    let with_year = cursor.attempt(|cursor| {
+        if let Some(mark) = mark {
+            cursor.one_of(&[mark])?;
         }
+        let year = year(cursor).filter(|_| mark != Some(b' ') || cursor.peek(0) != b':')?;
+        before_time(cursor)?;
+        Some((Some(year), cursor.time()?))
+    });
+    let (year, time) = with_year.or_else(|| Some((cursor.spaces().map(|()| None)?, cursor.time()?)))?;
+    let layout = if mark == Some(b'/') { Layout::AccessLog } else { Layout::DayFirst };
+    Some(with_zone(cursor, Date::Sure(Day { year, month, day }), time, layout))
+}
+
+/// Parses `12/17/2026 11:51:57 AM`, `17.12.2026 11:51:57`, `26/12/17 11:51:57` or `12-17 11:51:57.123`.
+fn numbers<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    let start = cursor.at;
+    let (first, mark, second) = (cursor.small(1)?, cursor.one_of(b"/.-")?, cursor.small(1)?);
+    let is_padded = cursor.at - start == "12/17".len();
+    let has_year = cursor.one_of(&[mark]).is_some();
+    let may_begin_with_year = has_year && is_padded && cursor.digits() == 2;
+    let year = if has_year { Some(year(cursor)?) } else { None };
+    before_time(cursor)?;
+    let time_start = cursor.at;
+    let time = cursor.time()?;
+    let clock = &cursor.text[time_start..cursor.at];
+    // Versions, addresses and ratios resemble the shorter forms.
+    let is_full_clock = clock.len() >= "1:51:57".len() && clock.contains(&b':');
+    if !(is_full_clock && (has_year || is_padded) || has_year && (mark != b'.' || !may_begin_with_year)) {
+        return None;
+    }
+    let year_first = year.filter(|_| may_begin_with_year).map(|last| Day {
+        year: Some(full_year(first.into())),
+        month: second,
+        day: (last % 100) as i8,
+    });
+    let (day_first, month_first) = (Day { year, month: second, day: first }, Day { year, month: first, day: second });
+    let usual = match mark {
+        b'.' if has_year => Some(DateOrder::DayFirst),
+        b'/' if may_begin_with_year && is_spark(cursor.rest()) => Some(DateOrder::YearFirst),
+        _ => None,
     };
-    offset_seconds = offset_seconds.or_else(|| cursor.offset());
-    Some(Reading { year, month, day, time, offset_seconds, layout })
+    let date = match mark {
+        // Android and go-ethereum.
+        b'-' if !has_year && first <= 12 && clock.contains(&b'.') => Date::Sure(month_first),
+        _ => Date::Numbers { days: [year_first, Some(day_first), Some(month_first)], usual },
+    };
+    Some(with_zone(cursor, date, time, if mark == b'.' && has_year { Layout::DayFirst } else { Layout::Numbers }))
 }
 
-/// Parses `I1217 11:51:57.000001`: the level, the month and day, and the time.
-fn klog(cursor: &mut Cursor<'_>) -> Option<Reading> {
-    cursor.at += 1;
-    if cursor.digits() != 4 {
-        return None;
-    }
-    let (month, day) = (cursor.number(2, 2)? as i8, cursor.number(2, 2)? as i8);
-    cursor.one_of(b" ")?;
+/// Returns whether the text after a time is ` INFO Logger: `, as Spark and Hadoop's commands write it.
+fn is_spark(rest: &[u8]) -> bool {
+    let mut words = rest.split(|byte| *byte == b' ').skip(1);
+    matches!(words.next(), Some(b"TRACE" | b"DEBUG" | b"INFO" | b"WARN" | b"ERROR" | b"FATAL"))
+        && words.next().is_some_and(|logger| logger.ends_with(b":"))
+}
+
+/// Parses `Dec 17 11:51:57`, `Dec  7 11:51:57.123 CET 2026`, `Dec 17 2026 11:51:57`, `Dec 17, 2026 11:51:57 AM` or
+/// `dec/17/2026 11:51:57`.
+fn month_first<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    let month = cursor.month()?;
+    cursor.take(".");
+    let mark = cursor.one_of(b"/-").or_else(|| cursor.spaces().map(|()| b' '))?;
+    let day = cursor.small(1)?;
+    _ = ["st", "nd", "rd", "th"].iter().any(|suffix| cursor.take(suffix));
+    let has_comma = cursor.take(",");
+    let year = cursor.attempt(|cursor| cursor.one_of(&[mark]).and_then(|_| cursor.number(4, 4)));
+    before_time(cursor)?;
     let time = cursor.time()?;
-    Some(Reading { year: None, month, day, time, offset_seconds: None, layout: Layout::Klog })
+    let layout = if has_comma && year.is_some() { Layout::JavaUtil } else { Layout::Syslog };
+    let reading = with_zone(cursor, Date::Sure(Day { year, month, day }), time, layout);
+    if year.is_some() {
+        return Some(reading);
+    }
+    let Some((zone, year)) = cursor.attempt(|cursor| trailing_year(cursor, reading.zone)) else { return Some(reading) };
+    let date = Date::Sure(Day { year: Some(year), month, day });
+    Some(Reading { date, time, zone, layout: Layout::Ctime, end: cursor.at })
 }
 
-/// Parses a Unix time, with or without decimals.
-fn epoch(cursor: &mut Cursor<'_>) -> Option<Reading> {
-    let end = cursor.text[cursor.at..].iter().position(|byte| !byte.is_ascii_digit() && *byte != b'.');
-    let number = &cursor.text[cursor.at..end.map_or(cursor.text.len(), |end| cursor.at + end)];
-    let number = std::str::from_utf8(number).ok()?.trim_end_matches('.');
-    let nanos = crate::lines::nanos_of_count(number)?;
-    let timestamp = jiff::Timestamp::from_nanosecond(i128::from(nanos)).ok()?;
-    // A number that stands for a time before 2000 is probably not a timestamp.
-    if timestamp.as_second() < EPOCH_SECONDS_MIN {
+/// Reads ` 2026`, ` XYZT 2026` or ` 2026 CET` after a time and its `zone`. Returns the zone and the year.
+fn trailing_year<'a>(cursor: &mut Cursor<'a>, mut zone: Zone<'a>) -> Option<(Zone<'a>, i16)> {
+    cursor.spaces()?;
+    let letters = cursor.letters();
+    let is_abbreviation = matches!(letters, [_, _, .., b'T']) && letters.iter().all(u8::is_ascii_uppercase);
+    if zone == Zone::Unstated && is_abbreviation {
+        cursor.at += letters.len();
+        cursor.spaces()?;
+        zone = Zone::Unknown;
+    }
+    let year = cursor.number(4, 4).filter(|year| YEARS.contains(year) && cursor.is_end_of_name())?;
+    // `2001:db8::1` is a host.
+    if cursor.peek(0) == b':' && (cursor.peek(1).is_ascii_hexdigit() || cursor.peek(1) == b':') {
         return None;
     }
-    let at = jiff::tz::Offset::UTC.to_datetime(timestamp);
-    let (year, month, day) = (Some(at.year()), at.month(), at.day());
-    Some(Reading { year, month, day, time: at.time(), offset_seconds: Some(0), layout: Layout::Epoch })
+    Some((if zone == Zone::Unstated { zones::read(cursor, true) } else { zone }, year))
 }
 
-/// A position in a line. The methods advance it past the text that they parse.
-struct Cursor<'a> {
-    text: &'a [u8],
-    at: usize,
+/// Parses a weekday and the timestamp after it.
+fn after_weekday<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    cursor.weekday()?;
+    cursor.one_of(b",.");
+    cursor.spaces()?;
+    if cursor.digits() > 0 { read(cursor.text, cursor.at, false) } else { month_first(cursor) }
 }
 
-impl Cursor<'_> {
-    /// Returns the number of digits that follow.
-    fn digits(&self) -> usize {
-        self.text[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count()
-    }
+/// Parses `I1217 11:51:57.000001`: the level, the date and the time. glog can add the year, and CockroachDB adds two of
+/// its digits and uses UTC.
+fn klog<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    cursor.at += 1;
+    let (year, zone) = match cursor.digits() {
+        4 => (None, Zone::Unstated),
+        6 => (Some(full_year(cursor.number(2, 2)?)), Zone::Offset(0)),
+        8 => (Some(cursor.number(4, 4)?), Zone::Unstated),
+        _ => return None,
+    };
+    let date = Date::Sure(Day { year, month: cursor.small(2)?, day: cursor.small(2)? });
+    cursor.one_of(b" ")?;
+    let reading = cursor.time().map(|time| with_zone(cursor, date, time, Layout::Klog))?;
+    Some(if reading.zone == Zone::Unstated { Reading { zone, ..reading } } else { reading })
+}
 
-    fn number(&mut self, digits_min: usize, digits_max: usize) -> Option<i16> {
-        let digits = self.digits().min(digits_max);
-        if digits < digits_min {
-            return None;
+/// Parses a Unix time, with or without decimals and an exponent.
+fn epoch<'a>(cursor: &mut Cursor<'a>) -> Option<Reading<'a>> {
+    let start = cursor.at;
+    cursor.at += cursor.digits();
+    if cursor.peek(0) == b'.' && cursor.peek(1).is_ascii_digit() {
+        cursor.at += 1;
+        cursor.at += cursor.digits();
+        if cursor.take("e+") || cursor.take("E") {
+            cursor.at += cursor.digits();
         }
-        let number =
-            self.text[self.at..self.at + digits].iter().fold(0, |sum, digit| sum * 10 + i16::from(digit - b'0'));
-        self.at += digits;
-        Some(number)
     }
-
-    fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
-        let byte = *self.text.get(self.at).filter(|byte| bytes.contains(byte))?;
-        self.at += 1;
-        Some(byte)
+    if cursor.peek(0).is_ascii_alphabetic() {
+        return None;
     }
+    let nanos = unix::nanos(&cursor.text[start..cursor.at]).filter(|nanos| *nanos >= unix::LIKELY_NANOS_MIN)?;
+    let at = jiff::tz::Offset::UTC.to_datetime(jiff::Timestamp::from_nanosecond(nanos.into()).ok()?);
+    let date = Date::Sure(Day { year: Some(at.year()), month: at.month(), day: at.day() });
+    Some(Reading { date, time: at.time(), zone: Zone::Offset(0), layout: Layout::Epoch, end: cursor.at })
+}
 
-    fn month(&mut self) -> Option<i8> {
-        let name = self.text.get(self.at..self.at + 3)?;
-        let month = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(name))?;
-        self.at += 3;
-        i8::try_from(month + 1).ok()
+/// Reads the text between a date and its time.
+fn before_time(cursor: &mut Cursor<'_>) -> Option<()> {
+    if cursor.peek(1).is_ascii_digit() {
+        return cursor.one_of(b"Tt _-,:;|\t@").map(drop);
     }
+    LONG_SEPARATORS.iter().find(|separator| cursor.take(separator)).map(drop).or_else(|| cursor.spaces())?;
+    cursor.spaces();
+    Some(())
+}
 
-    /// Reads `11:51:57.123`, `11:51:57,123`, `11:51` or `11:51:57 PM`.
-    fn time(&mut self) -> Option<Time> {
-        let hour = self.number(1, 2)? as i8;
-        self.one_of(b":")?;
-        let minute = self.number(2, 2)? as i8;
-        let has_seconds = self.one_of(b":").is_some();
-        let second = if has_seconds { self.number(2, 2)? } else { 0 };
-        let nanos = if has_seconds { self.fraction() } else { 0 };
-        if self.digits() > 0 {
-            return None;
-        }
-        // 60 is a leap second.
-        Time::new(self.half_day(hour)?, minute, second.min(59) as i8, nanos).ok()
-    }
-
-    /// Reads up to nine decimals as nanoseconds and skips the others.
-    fn fraction(&mut self) -> i32 {
-        let has_decimals = self.text.get(self.at + 1).is_some_and(u8::is_ascii_digit);
-        if !has_decimals || self.one_of(b".,:").is_none() {
-            return 0;
-        }
-        let digits = self.digits();
-        let decimals = &self.text[self.at..self.at + digits];
-        self.at += digits;
-        (0..9).fold(0, |sum, at| sum * 10 + decimals.get(at).map_or(0, |digit| i32::from(digit - b'0')))
-    }
-
-    /// Reads `AM` or `PM` if it comes next, and returns the hour on the 24-hour clock.
-    fn half_day(&mut self, hour: i8) -> Option<i8> {
-        let rest = &self.text[self.at..];
-        let word = rest.strip_prefix(b" ").unwrap_or(rest);
-        let shift = match word.get(..2) {
-            Some(b"AM" | b"am") => 0,
-            Some(b"PM" | b"pm") => 12,
-            _ => return Some(hour),
-        };
-        if word.get(2).is_some_and(u8::is_ascii_alphanumeric) || !(1..=12).contains(&hour) {
-            return Some(hour);
-        }
-        self.at += rest.len() - word.len() + 2;
-        Some(hour % 12 + shift)
-    }
-
-    /// Reads `Z`, `+01:00`, `+0100`, `+01`, ` +0100` or ` UTC`. Other zone names are ignored, because they are
-    /// ambiguous.
-    fn offset(&mut self) -> Option<i32> {
-        let start = self.at;
-        let has_space = self.one_of(b" ").is_some();
-        let offset =
-            self.bare_offset(has_space).filter(|_| !self.text.get(self.at).is_some_and(u8::is_ascii_alphanumeric));
-        if offset.is_none() {
-            self.at = start;
-        }
-        offset
-    }
-
-    fn bare_offset(&mut self, has_space: bool) -> Option<i32> {
-        let rest = &self.text[self.at..];
-        for name in [&b"UTC"[..], b"GMT", b"Z"] {
-            if rest.starts_with(name) {
-                self.at += name.len();
-                return Some(0);
-            }
-        }
-        let sign = if self.one_of(b"+-")? == b'-' { -1 } else { 1 };
-        let hours = i32::from(self.number(2, 2)?);
-        let has_minutes = self.one_of(b":").is_some() || self.digits() > 0;
-        // After a space, the minutes are required, because a number such as `+01` could be something else.
-        let minutes = if has_minutes || has_space { i32::from(self.number(2, 2)?) } else { 0 };
-        (hours <= 14 && minutes < 60).then_some(sign * (hours * 3600 + minutes * 60))
-    }
-
-    /// Reads ` 2026` or ` CET 2026`, and returns the year.
-    fn trailing_year(&mut self) -> Option<i16> {
-        let start = self.at;
-        let year = self.one_of(b" ").and_then(|_| {
-            let letters = self.text[self.at..].iter().take_while(|byte| byte.is_ascii_uppercase()).count();
-            if (3..=5).contains(&letters) {
-                self.at += letters;
-                self.one_of(b" ")?;
-            }
-            if self.digits() == 4 { self.number(4, 4) } else { None }
-        });
-        let year = year.filter(|year| (1970..2200).contains(year));
-        if year.is_none() {
-            self.at = start;
-        }
-        year
+/// Reads a year of two or four digits.
+fn year(cursor: &mut Cursor<'_>) -> Option<i16> {
+    match cursor.digits() {
+        2 => cursor.number(2, 2).map(full_year),
+        4 => cursor.number(4, 4),
+        _ => None,
     }
 }
 
-const MONTHS: [&[u8]; 12] =
-    [b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec"];
-/// The year 2000.
-const EPOCH_SECONDS_MIN: i64 = 946_684_800;
+/// Adds the century to a year of two digits.
+fn full_year(year: i16) -> i16 {
+    if year < 70 { 2000 + year } else { 1900 + year }
+}
+
+/// Reads the zone after a time, and returns the whole timestamp.
+fn with_zone<'a>(cursor: &mut Cursor<'a>, date: Date, time: Time, layout: Layout) -> Reading<'a> {
+    let zone = zones::read(cursor, layout == Layout::Syslog);
+    Reading { date, time, zone, layout, end: cursor.at }
+}
+
+const LONG_SEPARATORS: [&str; 11] = [", ", " - ", " -- ", " @ ", " at ", " | ", "::", "][", "] [", "\",\"", " T "];
+/// The numbers that count as a year where other numbers can stand, too.
+const YEARS: std::ops::Range<i16> = 1970..2100;

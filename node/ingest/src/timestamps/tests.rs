@@ -1,5 +1,8 @@
 //! Lines as real programs write them.
 
+mod doubts;
+mod formats;
+
 use super::*;
 
 /// Returns a reader for lines written in Berlin until 17 December 2026. Berlin is one hour ahead of UTC, and two in
@@ -86,7 +89,11 @@ fn dates_within_a_message_are_not_the_time_of_the_line() {
         "    at 2026-12-17 11:51:57",
         "    Not Before: Dec 17 11:51:57 2026 GMT",
         "2026-12-17 report",
-        "12/17/2026 11:51:57 could be the 12th month or the 12th day",
+        "Expires: 2026-12-01 11:51:57",
+        "WARN until 2026-12-01 11:51:57",
+        "The job has not run since [Tue Dec 01 11:51:57 2026]",
+        "1234567890abcdef is a hash",
+        r#"level=info msg="time=2026-12-01T11:51:57Z""#,
         "4155550123 a telephone number",
         "192.168.100.200 - -",
         "[   12.345678] usb 1-1: new device",
@@ -117,6 +124,11 @@ fn a_format_can_be_chosen() {
     check("%s", "id x, 1797508317", "2026-12-17T11:51:57Z");
     check("syslog", "2020-01-01 00:00:00 relayed from Dec 17 11:51:57", "2026-12-17T10:51:57Z");
     check("epoch", "at 1797508317", "2026-12-17T11:51:57Z");
+    check("%d/%m/%Y %H:%M:%S", "3/12/2026 11:51:57 -0300 y", "2026-12-03T14:51:57Z");
+    check("%Y.%j %T", "2026.351 11:51:57", "2026-12-17T10:51:57Z");
+    check("dmy", "03/04/26 11:51:57", "2026-04-03T09:51:57Z");
+    check("mdy", "03/04/26 11:51:57", "2026-03-04T10:51:57Z");
+    check("ymd", "03/04/26 11:51:57", "2003-04-26T09:51:57Z");
     check("iso", "Dec 17 11:51:57", "none");
     for bad in ["soon", "%H:%M", "%Q1%!", "%", ""] {
         assert!(bad.parse::<TimestampFormat>().is_err(), "{bad}");
@@ -137,6 +149,9 @@ fn the_value_of_a_field_can_have_any_layout() {
     for value in ["1.7975083175E9", "1.7975083175e+09", "1797508317500", "2026-12-17T11:51:57.5"] {
         let finding = read_value(value, &TimeZone::UTC, Timestamp::from_nanos(0));
         assert_eq!((finding.nanos(), finding.doubt), (Some(1_797_508_317_500_000_000), None), "{value}");
+    }
+    for value in ["1.7e-9", "1.7e999", "e9", "12.5", ""] {
+        assert_eq!(read_value(value, &TimeZone::UTC, Timestamp::from_nanos(0)), Finding::default(), "{value}");
     }
     assert!(["@timestamp", "timestamp", "time", "ts", "date"].map(|name| field_rank(name).unwrap()).is_sorted());
 }

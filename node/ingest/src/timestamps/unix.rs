@@ -28,5 +28,7 @@ pub(super) fn nanos(number: &[u8]) -> Option<i64> {
     }
 }
 
+/// The year 2000. A number in a line that stands for an earlier time is probably not a timestamp.
+pub(super) const LIKELY_NANOS_MIN: i64 = 946_684_800_000_000_000;
 /// March 1973 in seconds. Smaller numbers are usually uptimes, durations or counters.
 const COUNT_MIN: i64 = 100_000_000;
