@@ -4,6 +4,7 @@ mod collect;
 mod jobs;
 mod problems;
 mod rules;
+mod times;
 
 use std::io::{self, Write};
 use std::thread;
@@ -91,6 +92,7 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
     text.push_str(&format!("\nsegments  {} with {} batches, {under}\n", human_count(count), human_count(batches)));
     text.push_str(&format!("repair    {}\n", show_repair(&mesh.repair, paint)));
     text.push_str(&rules::show(mesh));
+    text.extend(mesh.doubtful_times.iter().map(|times| times::show(times, paint)));
     text.extend(mesh.collect.iter().map(collect::show));
     text
 }

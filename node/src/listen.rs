@@ -82,7 +82,7 @@ impl Sockets {
             let name = format!("listen {}", name(&endpoint));
             let sink = Sink {
                 endpoint,
-                timezone: self.settings.timezone(),
+                clocks: self.settings.clocks(),
                 settings: self.settings.clone(),
                 intake: intake.clone(),
                 metrics: metrics.clone(),

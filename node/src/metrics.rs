@@ -2,6 +2,7 @@
 
 mod auth;
 mod collection;
+mod doubts;
 mod health;
 mod jobs;
 mod latencies;
@@ -23,6 +24,7 @@ use prometheus_client::registry::Registry;
 use tracing::{info, warn};
 
 use self::auth::AuthMetrics;
+use self::doubts::DoubtCounters;
 use self::health::Health;
 use self::latencies::Latencies;
 use self::limits::LimitCounters;
@@ -36,6 +38,7 @@ pub(crate) struct Metrics {
     pub(crate) auth: AuthMetrics,
     pub(crate) collection: collection::Collection,
     pub(crate) retention: RetentionMetrics,
+    pub(crate) doubts: DoubtCounters,
     pub(crate) health: Health,
     pub(crate) listeners: Listeners,
     pub(crate) latencies: Latencies,
@@ -113,6 +116,7 @@ impl Metrics {
             auth: AuthMetrics::register(&mut registry),
             collection: collection::Collection::register(&mut registry),
             retention: RetentionMetrics::register(&mut registry),
+            doubts: DoubtCounters::register(&mut registry),
             health: Health::register(&mut registry),
             listeners: Listeners::register(&mut registry),
             latencies: Latencies::register(&mut registry),
@@ -281,6 +285,7 @@ impl Metrics {
         self.lines_bytes.get_or_create(&key).inc_by(accepted.lines_bytes);
         self.rejected_records.get_or_create(&key).inc_by(accepted.rejected.count);
         self.adapted_records.get_or_create(&key).inc_by(accepted.adapted.count);
+        self.doubts.add(protocol, &accepted.doubts);
         self.all_records.inc_by(accepted.record_count);
         self.all_lines_bytes.inc_by(accepted.lines_bytes);
     }

@@ -63,6 +63,7 @@ fn start_busy_node(mesh: &Mesh) -> Node {
     };
     for (target, body) in [
         ("rules?name=noise&action=drop&regex=noise", ""),
+        ("lines?app=a", r#"{"time":"25 dic 2026 10:00:00"}"#),
         ("limits?name=label_values_max&value=1", ""),
         ("limits?name=line_bytes_max&value=16B", ""),
         ("lines?app=a&id=1", "noise\nfirst value"),

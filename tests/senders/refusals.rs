@@ -26,6 +26,27 @@ fn equal_lines_of_one_second_survive_a_stop_and_stay_apart() {
 }
 
 #[test]
+fn the_status_names_the_setting_for_times_in_doubt() {
+    let _turn = one_at_a_time();
+    let (_directory, node, address) = start(&["syslog+tcp"], |plan| plan.set("LOGMESH_LISTEN_SYSLOG_TIMEZONE", "UTC"));
+    let time = jiff::Timestamp::now().strftime("%b %e %T");
+    let lines = format!("<13>{time} CST sw-9 a: 1\n<13>{time} CST sw-9 a: 2\n<13>dic 25 10:00:00 sw-9 a: 3\n");
+    send_and_wait(address, lines.as_bytes());
+    let rows = eventually(LONG_TIMEOUT, "both doubts are counted", || {
+        let status: serde_json::Value =
+            serde_json::from_str(&node.client().get("/logmesh/v1/status").ok()?.text()).ok()?;
+        status["doubtful_times"].as_array().filter(|rows| rows.len() == 2).cloned()
+    });
+    let shown: Vec<_> =
+        rows.iter().map(|row| format!("{} {} {}", row["records"], row["cause"], row["setting"])).collect();
+    let expected = [
+        r#"2 "the time zone CST is ambiguous" "listen.syslog_timezone""#,
+        r#"1 "the format of the time is not recognised" "listen.syslog_time_format""#,
+    ];
+    assert_eq!(shown, expected);
+}
+
+#[test]
 fn only_allowed_networks_can_write_and_only_to_the_tenant_of_the_endpoint() {
     let _turn = one_at_a_time();
     let (_directory, node, address) = start(&["syslog+tcp", "syslog+udp"], |mut plan| {

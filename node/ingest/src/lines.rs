@@ -5,16 +5,12 @@
 //! format, because the node does not know the sender's zone. Without one, they get the current time, plus one nanosecond
 //! for each preceding line to preserve their order.
 
-mod time;
-
-pub(crate) use time::of_count as nanos_of_count;
-
 use std::ops::RangeInclusive;
 
 use jiff::tz::TimeZone;
 use logmesh_protocol::time::Timestamp;
 
-use crate::accepted::Accepted;
+use crate::accepted::{Accepted, Doubts};
 use crate::body::BodyError;
 use crate::collector::RecordCollector;
 use crate::labels;
@@ -82,7 +78,7 @@ pub fn decode_as(
     for line in Splitter::new(encoding, usize::MAX).lines(body, true).filter(|line| !line.text.is_empty()) {
         collector.push(stream, times.of(&line.text), &metadata, &line.text)?;
     }
-    Ok(collector.finish())
+    Ok(Accepted { doubts: times.doubts, ..collector.finish() })
 }
 
 /// The times of the lines of one request.
@@ -98,6 +94,7 @@ struct Times {
     last: Option<i64>,
     objects: Order,
     repeats: Repeats,
+    doubts: Doubts,
 }
 
 impl Times {
@@ -115,6 +112,7 @@ impl Times {
             last: None,
             objects: Order::default(),
             repeats: Repeats::new(TIMESTAMPS_MAX),
+            doubts: Doubts::default(),
         }
     }
 
@@ -125,7 +123,10 @@ impl Times {
         if !self.has_format && !line.starts_with('{') {
             return arrival;
         }
-        let Finding { found, .. } = self.reader.read(line.as_bytes());
+        let Finding { found, doubt } = self.reader.read(line.as_bytes());
+        if let Some(doubt) = doubt {
+            self.doubts.add(doubt);
+        }
         if self.has_format {
             self.last = found.map(|found| found.nanos).or(self.last);
             return self.last.map_or(arrival, |last| self.repeats.next(last));

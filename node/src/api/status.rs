@@ -41,6 +41,8 @@ pub struct Status {
     pub drops: Vec<super::rules::Drops>,
     /// The logs that the node collects on its host. `None` if it collects none.
     pub collect: Option<logmesh_collect::Status>,
+    /// The received records whose times may be wrong, since the start of the node.
+    pub doubtful_times: Vec<DoubtfulTimes>,
     /// What decides when records expire.
     pub expiry: Expiry,
     /// The retention classes whose disk budgets this node exceeds by much.
@@ -135,6 +137,22 @@ pub struct JobFailure {
     pub reason: String,
     /// The time since the failure.
     pub seconds_ago: f64,
+}
+
+/// The records of one protocol whose times may be wrong for the same cause.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DoubtfulTimes {
+    /// The protocol, as metrics name it.
+    pub protocol: String,
+    /// Why the times may be wrong.
+    pub cause: String,
+    /// The setting that removes the doubt. `None` if only the sender can.
+    pub setting: Option<String>,
+    /// Number of records.
+    pub records: u64,
+    /// The time since the last of them arrived.
+    pub last_seconds_ago: f64,
 }
 
 /// The clock and the retention of a node.

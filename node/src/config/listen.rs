@@ -7,6 +7,8 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 use jiff::tz::TimeZone;
+use logmesh_ingest::syslog::Clocks;
+use logmesh_ingest::timestamps::{Doubt, TimestampFormat};
 
 use super::check::Problem;
 use super::{Own, TlsFiles, check_tenant};
@@ -23,6 +25,8 @@ pub(crate) struct Listen {
     pub(crate) message_bytes_max: usize,
     /// The name of a time zone. Empty means that of the host.
     pub(crate) syslog_timezone: String,
+    /// A [`TimestampFormat`], or `none`.
+    pub(crate) syslog_time_format: String,
 }
 
 /// A socket that receives logs, written like `syslog+udp://0.0.0.0:514/tenant`.
@@ -70,9 +74,14 @@ impl Listen {
         self.connections_max * self.endpoints.iter().filter(|endpoint| endpoint.transport != Transport::Udp).count()
     }
 
-    /// Returns the zone for syslog timestamps without one.
-    pub(crate) fn timezone(&self) -> TimeZone {
-        TimeZone::get(&self.syslog_timezone).unwrap_or_else(|_| TimeZone::system())
+    /// Returns how the times of syslog messages are read.
+    pub(crate) fn clocks(&self) -> Clocks {
+        let zone = TimeZone::get(&self.syslog_timezone).unwrap_or_else(|_| TimeZone::system());
+        Clocks { zone, format: self.time_format().expect("the settings were checked") }
+    }
+
+    fn time_format(&self) -> Result<Option<TimestampFormat>, String> {
+        if self.syslog_time_format == "none" { Ok(None) } else { self.syslog_time_format.parse().map(Some) }
     }
 
     /// Checks that each endpoint can work, and that the operator has decided who may send to it.
@@ -81,6 +90,7 @@ impl Listen {
             let why = format!("this host knows no time zone {:?}; write it like Europe/Berlin", self.syslog_timezone);
             return Err(Problem { key: "listen.syslog_timezone", why });
         }
+        self.time_format().map_err(|why| Problem { key: "listen.syslog_time_format", why })?;
         let refuse = |why| Err(Problem { key: "listen.endpoints", why });
         if self.endpoints.len() > ENDPOINTS_MAX {
             return refuse(format!("at most {ENDPOINTS_MAX} are allowed"));
@@ -104,6 +114,16 @@ impl Listen {
     }
 }
 
+/// Returns the setting or header that removes a doubt about the times of a protocol, if it has one.
+pub(crate) fn setting_against(protocol: &str, doubt: Doubt) -> Option<&'static str> {
+    let (zone, format) = match protocol.split('+').next()? {
+        "syslog" => ("listen.syslog_timezone", "listen.syslog_time_format"),
+        "lines" => ("the header Logmesh-Time-Zone", "the header Logmesh-Time-Format"),
+        _ => return None,
+    };
+    Some(if doubt.is_about_zone() { zone } else { format })
+}
+
 impl Default for Listen {
     fn default() -> Self {
         Self {
@@ -115,6 +135,7 @@ impl Default for Listen {
             // Twice the default size of Fluentd's chunks in memory.
             message_bytes_max: 16 << 20,
             syslog_timezone: String::new(),
+            syslog_time_format: "auto".to_owned(),
         }
     }
 }
@@ -195,6 +216,15 @@ mod tests {
             let tls = TlsFiles { cert: file("cert"), ..TlsFiles::default() };
             let own = Own { insecure: decisions == "insecure", tls, ..Own::default() };
             assert_eq!(listen.check(&own).is_ok(), is_allowed, "{endpoint} {decisions}");
+        }
+    }
+
+    #[test]
+    fn the_format_of_times_is_checked() {
+        for (format, is_valid) in [("auto", true), ("none", true), ("dmy", true), ("%d.%m. %T", true), ("soon", false)]
+        {
+            let listen = Listen { syslog_time_format: format.to_owned(), ..Listen::default() };
+            assert_eq!(listen.check(&Own::default()).is_ok(), is_valid, "{format}");
         }
     }
 

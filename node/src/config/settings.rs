@@ -229,6 +229,8 @@ settings! {
     "listen.message_bytes_max": listen.message_bytes_max as size in "64KiB"..="256MiB";
     /// Time zone of syslog timestamps that have none, such as Europe/Berlin. That of this host if empty.
     "listen.syslog_timezone": listen.syslog_timezone as text;
+    /// Format of syslog timestamps: auto, dmy, mdy, ymd, a pattern such as %d.%m. %T, or none for the time of arrival.
+    "listen.syslog_time_format": listen.syslog_time_format as text;
     /// Number of nodes that store each record; must be equal on all nodes.
     "mesh.copies": mesh.copies as count in 1..=9, --"copies N";
     /// How long records are kept. Their own time counts, not the time at which they arrived.

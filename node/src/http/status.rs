@@ -12,13 +12,14 @@ use logmesh_store::Stats;
 use super::{retention, settings};
 use crate::api::rules::Drops;
 use crate::api::status::{
-    Disk, DiskState, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer, Repair, Segment,
-    SegmentTotals, ShorterRetention, Status, Store, Usage,
+    Disk, DiskState, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer,
+    Repair, Segment, SegmentTotals, ShorterRetention, Status, Store, Usage,
 };
 use crate::app::App;
 use crate::auth::Grant;
 use crate::changes::HISTORY_PREFIX;
 use crate::clock::rfc3339;
+use crate::config::listen::setting_against;
 use crate::handles::{self, PeerRefusal, facts};
 use crate::jobs::Phase;
 
@@ -58,6 +59,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         drop_rules: drop_rules.iter().map(|rule| rule.name.clone()).collect(),
         drops,
         collect: collection(app, grant),
+        doubtful_times: doubtful_times(app),
         expiry,
         exceeded_budgets: exceeded.map(retention::show).collect(),
         members,
@@ -137,6 +139,17 @@ fn collection(app: &App, grant: &Grant) -> Option<logmesh_collect::Status> {
         }
     }
     Some(status)
+}
+
+fn doubtful_times(app: &App) -> Vec<DoubtfulTimes> {
+    let rows = app.metrics.doubts.seen().into_iter().map(|((protocol, doubt), seen)| DoubtfulTimes {
+        protocol: protocol.to_owned(),
+        cause: doubt.to_string(),
+        setting: setting_against(protocol, doubt).map(str::to_owned),
+        records: seen.records,
+        last_seconds_ago: seen.last.elapsed().as_secs_f64(),
+    });
+    rows.collect()
 }
 
 fn jobs(app: &App) -> Vec<Job> {

@@ -8,7 +8,6 @@ use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use jiff::tz::TimeZone;
 use logmesh_ingest::{Accepted, Arrival, BodyError, gelf, syslog};
 use parking_lot::Mutex;
 use tracing::warn;
@@ -22,7 +21,7 @@ use crate::metrics::Metrics;
 pub(super) struct Sink {
     pub(super) endpoint: Endpoint,
     pub(super) settings: Listen,
-    pub(super) timezone: TimeZone,
+    pub(super) clocks: syslog::Clocks,
     pub(super) intake: Arc<Intake>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) stop: Stop,
@@ -56,11 +55,11 @@ impl Sink {
     pub(super) async fn store(&self, messages: Vec<Message>, session: &mut Session<'_>) -> Vec<u8> {
         let (count, bytes) = (messages.len(), messages.iter().map(|message| message.bytes.len()).sum());
         self.metrics.on_body(self.endpoint.scheme, bytes);
-        let (batch, zone) = (Batch { count, bytes, is_acknowledged: false }, self.timezone.clone());
+        let (batch, clocks) = (Batch { count, bytes, is_acknowledged: false }, self.clocks.clone());
         match self.endpoint.protocol {
             Protocol::Syslog => {
                 self.deliver(batch, move |arrival| {
-                    syslog::decode(arrival, messages.iter().map(|message| (message.sender, &*message.bytes)), &zone)
+                    syslog::decode(arrival, messages.iter().map(|message| (message.sender, &*message.bytes)), &clocks)
                 })
                 .await
             }

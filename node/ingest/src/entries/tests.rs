@@ -11,7 +11,8 @@ use crate::{Accepted, Arrival, BodyError, Limits, Order, cloudevents, elasticsea
 
 type Decoder = fn(Arrival<'_>, &[u8]) -> Result<Accepted, BodyError>;
 
-const SYSLOG: Decoder = |arrival, input| syslog::decode(arrival, [(SENDER, input)], &TimeZone::fixed(offset(1)));
+const SYSLOG: Decoder =
+    |arrival, input| syslog::decode(arrival, [(SENDER, input)], &syslog::Clocks::in_zone(TimeZone::fixed(offset(1))));
 const GELF: Decoder = |arrival, input| gelf::decode(arrival, [input]);
 const BULK: Decoder = |arrival, input| Ok(elasticsearch::decode(arrival, input, "default")?.0);
 const FORWARD: Decoder = |arrival, input| forward(arrival, input, 1 << 20);
