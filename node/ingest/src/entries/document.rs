@@ -88,6 +88,9 @@ impl<'a> Reader<'a> {
     fn on_field(&mut self, value: Cow<'a, str>) {
         let limits = self.arrival.limits;
         let Some((role, rank, time)) = self.role(&value) else {
+            if self.entry.nanos.is_none() && is_time_field(&self.name) {
+                self.entry.doubt = self.entry.doubt.or(read_value(&value, &TimeZone::UTC, self.arrival.now).doubt);
+            }
             return self.entry.sent_field(limits, &self.name, &self.path, &value);
         };
         let (name, path) = (self.name.clone(), self.path.clone());

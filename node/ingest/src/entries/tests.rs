@@ -128,6 +128,13 @@ const CASES: &[(Decoder, &[u8], &[&str])] = &[
 ];
 
 #[test]
+fn a_time_that_is_not_recognised_is_counted() {
+    let message = br#"{"short_message":"m","timestamp":"14 dic 2023 22:13:20"}"#;
+    let accepted = with_arrival(|arrival| GELF(arrival, message)).unwrap();
+    assert_eq!(accepted.doubts.iter().collect::<Vec<_>>(), [(crate::timestamps::Doubt::Unrecognised, 1)]);
+}
+
+#[test]
 fn messages_become_records() {
     for (decoder, input, expected) in CASES {
         check(*decoder, input, expected);

@@ -1,11 +1,14 @@
 //! Messages that begin with a version: those of RFC 5424, and those that only begin like them.
 
-use super::{Parts, Times, first_word, hosts, is_number, is_word};
+use super::{Parts, Times, devices, first_word, hosts, is_number, is_word};
 use crate::timestamps::{Doubt, Finding, Layout};
 
 /// Parses a message that begins with `1 ` and a time.
 pub(super) fn parse<'t>(times: &Times, text: &'t str) -> Option<Parts<'t>> {
-    let after_version = text.strip_prefix("1 ")?;
+    let start = text.trim_start_matches(' ');
+    // Some of Meraki's devices omit the version before their Unix time.
+    let has_seconds = || start.get(..11).and_then(|seconds| seconds.strip_suffix('.')).is_some_and(is_number);
+    let after_version = start.strip_prefix("1 ").or_else(|| has_seconds().then_some(start))?;
     let (time, time_text, rest) = match times.at_start(after_version) {
         Some((time, written, rest)) if rest.starts_with(' ') => (Some(time), written, &rest[1..]),
         _ => {
@@ -20,7 +23,8 @@ pub(super) fn parse<'t>(times: &Times, text: &'t str) -> Option<Parts<'t>> {
     }
     // Meraki writes only the time and its name.
     let (name, after) = first_word(rest);
-    let host = if hosts::is_name(name) && !after.is_empty() && !time_text.is_empty() { name } else { "" };
+    let is_host = !time_text.is_empty() && !after.is_empty() && hosts::is_name(name) && !hosts::is_prose(name);
+    let host = if is_host { name } else { "" };
     Some(Parts { time: time?, host, line: text, ..Parts::default() })
 }
 
@@ -28,7 +32,7 @@ pub(super) fn parse<'t>(times: &Times, text: &'t str) -> Option<Parts<'t>> {
 /// structured data, so after a standard time, a process id or a dash is enough to show that the words are a header.
 fn rfc5424(text: &str, has_standard_time: bool) -> Option<Parts<'_>> {
     let mut words = text.splitn(5, ' ');
-    let mut next = || words.next().filter(|word| !word.contains(['=', '"']));
+    let mut next = || words.next().filter(|word| !word.contains(['=', '"']) && !devices::is_event(word));
     let (host, app, pid, msgid) = (next()?, next()?, next()?, next()?);
     let rest = words.next().unwrap_or_default();
     let is_header = match has_standard_time {

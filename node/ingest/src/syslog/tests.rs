@@ -57,6 +57,7 @@ fn cisco_names_its_host_and_time_in_many_ways() {
             ("-", "^:Dec 25 10:00:00 UTC: %ASA-session-6-302013: Built inbound TCP connection"),
             ("ftd-1", "2026-12-25T10:00:00Z ftd-1 : ^%FTD-6-430002: EventPriority: Low"),
             ("Shop_MX", "^1 1798192800.000 Shop_MX flows src=192.0.2.4 dst=198.51.100.9 protocol=tcp"),
+            ("MR18", "^1798192800.000000000 MR18 urls src=192.0.2.4:1 request: GET https://example.org"),
             ("MS220", "^1 1798192800.0 MS220 events port 3 status changed from down to up"),
         ],
     );
@@ -126,6 +127,7 @@ fn other_vendors_have_their_host_and_time() {
             // CEF and LEEF
             ("ids-1", "Dec 25 11:00:00 ids-1 ^CEF:0|Acme|IDS|1.0|100|worm stopped|10|src=10.1.0.7"),
             ("ids-1", "Dec 25 11:00:00 ids-1 ^CEF: 0|Acme|IDS|1.0|100|worm stopped|10|src=10.1.0.7"),
+            ("ids-1", "^1 2026-12-25T10:00:00Z ids-1 CEF:0|Acme|IDS 2 - Pro|1.0|100|a|10|src=10.1.0.7"),
             ("ids-1", "^CEF:0|Acme|IDS|1.0|100|worm stopped|10|rt=1798192800000 dvchost=ids-1 dhost=pc-7"),
             ("-", "Dec 25 05:00:00 ^CEF:0|Acme|IDS|1.0|100|a|10|rt=Dec 25 2026 05:00:00 EST start=1"),
             ("-", "^LEEF:1.0|Acme|IDS|1.0|100|src=10.1.0.7\tdevTime=Dec 25 2026 10:00:00 GMT\tsev=5"),
