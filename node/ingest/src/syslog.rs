@@ -132,7 +132,7 @@ impl Parser<'_> {
             entry.nanos = parts.time.nanos();
             entry.doubt = match (found, doubt) {
                 // A message is sent when it is written, so its arrival confirms a date.
-                (Some(found), Some(Doubt::DayOrMonth)) if self.times.is_today(found.nanos) => None,
+                (Some(found), Some(Doubt::DayOrMonth)) if self.times.is_within(1, found.nanos) => None,
                 (Some(found), None) if found.is_local && is_future(found.nanos) => Some(Doubt::Future),
                 _ => doubt,
             };
@@ -167,9 +167,9 @@ impl Times {
         chosen.filter(|time| time.found.is_some()).unwrap_or_else(|| self.common.read(text.as_bytes()))
     }
 
-    /// Returns whether a time is at most a day from the arrival.
-    fn is_today(&self, nanos: i64) -> bool {
-        (self.common.latest.as_nanosecond() - i128::from(nanos)).abs() <= DAY_NANOS
+    /// Returns whether a time is at most `days` from the arrival.
+    fn is_within(&self, days: u8, nanos: i64) -> bool {
+        (self.common.latest.as_nanosecond() - i128::from(nanos)).abs() <= i128::from(days) * DAY_NANOS
     }
 
     fn readers(&self) -> impl Iterator<Item = &TimestampReader> {

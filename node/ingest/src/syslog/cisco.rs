@@ -60,7 +60,7 @@ fn time<'t>(times: &Times, text: &'t str) -> Option<(Finding, &'t str)> {
         time.doubt = Some(Doubt::UnknownZone);
     }
     // A star marks a clock that was never synchronised.
-    let is_unset = text.starts_with('*') && !times.is_today(found.nanos);
+    let is_unset = text.starts_with('*') && !times.is_within(UNSYNCHRONISED_DAYS_MAX, found.nanos);
     Some((if is_unset { Finding::default() } else { time }, after))
 }
 
@@ -76,5 +76,7 @@ fn is_uptime(word: &str) -> bool {
     has_unit && numbers.all(is_number)
 }
 
+/// Maximum days by which a clock that is not synchronised may be wrong. Beyond them, it was never set. A guess.
+const UNSYNCHRONISED_DAYS_MAX: u8 = 7;
 /// Maximum parts of a header: two counters, a name, a card or a task, an uptime and the time or the code.
 const PARTS_MAX: usize = 6;

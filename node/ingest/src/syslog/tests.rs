@@ -65,7 +65,7 @@ fn cisco_names_its_host_and_time_in_many_ways() {
         ARRIVED,
         &[
             ("asr", "^7433: asr: 007439: 2y10w: %SEC_LOGIN-5-LOGIN_SUCCESS: Login Success"),
-            ("-", "^83: *Dec 20 00:20:10: %SYS-5-CONFIG_I: Configured"),
+            ("-", "^83: *Dec 10 00:20:10: %SYS-5-CONFIG_I: Configured"),
             ("-", "^82: 00:20:10: %SYS-5-CONFIG_I: Configured"),
             ("-", "^%ASA-4-106023: Deny tcp src outside:192.0.2.4/1"),
             ("asa-1", "^asa-1 %ASA-4-106023: Deny tcp src outside:192.0.2.4/1"),

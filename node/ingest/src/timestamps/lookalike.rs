@@ -10,7 +10,7 @@ pub(super) fn in_line(line: &[u8]) -> Option<Doubt> {
         return None;
     }
     let head = &line[..line.len().min(HEAD_BYTES_MAX)];
-    if begins_with_date(head) || has_column_of_seconds(line) {
+    if begins_with_date(head) || begins_with_year_and_clock(head) || has_column_of_seconds(line) {
         return Some(Doubt::Unrecognised);
     }
     let (start, end) = (0..head.len()).find_map(|at| Some((at, end_of_clock(head, at)?)))?;
@@ -70,6 +70,14 @@ fn begins_with_date(text: &[u8]) -> bool {
         (second <= 31 && cursor.digits() == 0).then_some((first, third))
     });
     numbers.is_some_and(|(first, third)| is_year(first) && third <= 31 || first <= 31 && is_year(third))
+}
+
+/// Returns whether the first word is like `2026|351|11:51`: a year, a mark, and further numbers with a colon.
+fn begins_with_year_and_clock(line: &[u8]) -> bool {
+    let word = line.split(|byte| *byte == b' ').next().unwrap_or(line);
+    let [b'2', b'0', b'0'..=b'9', b'0'..=b'9', mark, rest @ ..] = word else { return false };
+    let has_clock = rest.windows(4).any(|part| matches!(part, [b'0'..=b'9', b':', b'0'..=b'5', b'0'..=b'9']));
+    mark.is_ascii_punctuation() && *mark != b':' && has_clock
 }
 
 /// Returns whether the words before a time of day end with a date, such as `dic 25`, `25 déc. 2026` or `2026-W52-5`.
