@@ -204,7 +204,7 @@ impl Metadata {
     }
 
     /// Returns whether further entries are ignored.
-    pub(crate) fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         self.slots.len() >= self.entries_max.saturating_add(SURPLUS_ENTRIES_MAX)
     }
 

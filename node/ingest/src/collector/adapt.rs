@@ -81,6 +81,11 @@ impl<'a> RecordCollector<'a> {
         metadata: &Metadata,
         line: &str,
     ) -> Result<(), BodyError> {
+        let untimely = self.check_time(timestamp);
+        if untimely.is_some() && !self.restamps(timestamp) {
+            // This rejects the record, so adapting it would be wasted.
+            return self.write(stream, timestamp, metadata, line);
+        }
         let mut metadata = metadata.clone();
         if let Some(moved) = self.moved.get(&stream) {
             metadata.put_shared(&moved.metadata, |_| "label_");
@@ -92,7 +97,7 @@ impl<'a> RecordCollector<'a> {
         if !errors.is_empty() {
             metadata = metadata.marked(TRUNCATED);
         }
-        if let Some(error) = self.check_time(timestamp).filter(|_| self.restamps(timestamp)) {
+        if let Some(error) = untimely {
             let sent = jiff::Timestamp::from_nanosecond(timestamp.into()).unwrap_or_default();
             metadata = metadata.marked(("original_timestamp", &sent.to_string()));
             timestamp = self.time_of_arrival();
