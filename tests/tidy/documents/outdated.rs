@@ -124,7 +124,9 @@ impl Search<'_> {
         let wanted: Vec<&str> = groups[1].split('/').filter(|segment| !segment.is_empty()).collect();
         let serves = |route: &String| {
             let mut segments = route.split('/').skip(1);
-            wanted.iter().all(|wanted| segments.next().is_some_and(|own| own == *wanted || own.starts_with('{')))
+            // Every path with one segment is a prefix of a route that begins with a parameter.
+            (wanted.len() > 1 || !route.starts_with("/{"))
+                && wanted.iter().all(|wanted| segments.next().is_some_and(|own| own == *wanted || own.starts_with('{')))
         };
         if !wanted.first().is_some_and(|first| FILE_SYSTEM.contains(first)) {
             self.expect("route", &groups[1], self.names.routes.iter().any(serves));
