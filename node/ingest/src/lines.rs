@@ -13,7 +13,7 @@ use logmesh_protocol::time::Timestamp;
 use crate::accepted::{Accepted, Doubts};
 use crate::body::BodyError;
 use crate::collector::RecordCollector;
-use crate::labels;
+use crate::labels::LabelError;
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 use crate::order::{Order, Repeats};
@@ -56,7 +56,7 @@ pub fn decode(
     decode_as(&Reading::default(), body, labels, limits, now)
 }
 
-/// Decodes lines into records of the stream `labels`. If the labels are invalid, the whole body is rejected.
+/// Decodes lines into records of the stream `labels`. Without any label, the whole body is rejected.
 pub fn decode_as(
     reading: &Reading,
     body: &[u8],
@@ -67,11 +67,14 @@ pub fn decode_as(
     if body.len() > limits.body_bytes_max {
         return Err(BodyError::too_large(limits));
     }
-    let labels = labels::check(labels.to_vec(), limits).map_err(|error| {
-        BodyError::Malformed(format!("the labels in the query parameters (?app=web&…) are invalid: {error}"))
-    })?;
+    if labels.iter().all(|(_, value)| value.is_empty()) {
+        let error = LabelError::None;
+        return Err(BodyError::Malformed(format!(
+            "the labels in the query parameters (?app=web&…) are invalid: {error}"
+        )));
+    }
     let mut collector = RecordCollector::new(limits, now).expecting(body.len());
-    let stream = collector.stream(b"", || Ok(labels));
+    let stream = collector.stream_of(b"", || Ok(labels.to_vec()));
     // Some clients name Latin-1 whatever they send.
     let encoding = reading.encoding.filter(|_| body.contains(&0) || std::str::from_utf8(body).is_err());
     let (metadata, mut times) = (Metadata::new(limits), Times::new(reading, limits, now));
@@ -190,7 +193,8 @@ mod tests {
         assert_eq!(decode(&[b'x'; 13], &labels(), &limits, NOW).unwrap_err().status(), 413);
         assert_eq!(decode(b"x", &[], &limits, NOW).unwrap_err().status(), 400);
         let bad = [("a b".to_owned(), "c".to_owned())];
-        assert_eq!(decode(b"x", &bad, &limits, NOW).unwrap_err().status(), 400);
+        let adapted = decode(b"x", &bad, &limits, NOW).unwrap();
+        assert_eq!((rows(&adapted)[0].0.as_str(), adapted.adapted.count), (r#"{a_b="c"}"#, 1));
     }
 
     fn of_object(line: &[u8]) -> Option<i64> {
