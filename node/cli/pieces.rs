@@ -97,7 +97,7 @@ impl Pieces {
             piece.misencoded += u64::from(line.is_misencoded);
             match &self.reading.multiline {
                 Some(multiline) => self.joiner.add(multiline, line.text.into_owned(), &mut piece.records),
-                None if line.text.is_empty() => {}
+                None if line.is_blank() => {}
                 None => piece.records.push(line.text.into_owned()),
             }
         }
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_last_line_needs_no_end_and_empty_lines_are_no_records() {
-        assert_eq!(pieces_of(&b"a\n\n\r\nb"[..]).0, [["a", "b"]]);
+        assert_eq!(pieces_of(&b"a\n\n\r\n  \nb"[..]).0, [["a", "b"]]);
         assert!(pieces_of(&b""[..]).0.is_empty());
     }
 

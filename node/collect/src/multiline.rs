@@ -68,7 +68,7 @@ impl Multiline {
         })))
     }
 
-    /// Returns the verdict on a line that is not empty, and the phase after the line.
+    /// Returns the verdict on a line that is not blank, and the phase after the line.
     fn judge(&self, before: traces::Before<'_>, line: &str) -> (Verdict, Phase) {
         let plain = without_colours(line.as_bytes());
         match &self.0 {
@@ -82,7 +82,7 @@ impl Multiline {
 }
 
 impl<T: Joinable> Joiner<T> {
-    /// Adds a line, and appends the records that it finishes to `finished`. Empty lines are kept only within a record.
+    /// Adds a line, and appends the records that it finishes to `finished`. Blank lines are kept only within a record.
     pub fn add(&mut self, rule: &Multiline, line: T, finished: &mut Vec<T>) {
         let mut again = self.step(rule, line, finished);
         while let Some(line) = again.pop_front() {
@@ -110,11 +110,11 @@ impl<T: Joinable> Joiner<T> {
     /// Handles one line. Returns the lines that must be judged again, because they have proved not to be in the record.
     fn step(&mut self, rule: &Multiline, line: T, finished: &mut Vec<T>) -> VecDeque<T> {
         let record = self.record.as_ref().map_or("", T::text);
-        let has_held_text = self.held.iter().any(|held| !held.text().is_empty());
-        let (verdict, phase) = match line.text() {
+        let has_held_text = self.held.iter().any(|held| !held.text().trim_ascii_start().is_empty());
+        let (verdict, phase) = match line.text().trim_ascii_start() {
             "" if self.record.is_none() => return VecDeque::new(),
             "" => (Verdict::Open, self.phase),
-            text => rule.judge(traces::Before { record, phase: self.phase, has_held_text }, text),
+            _ => rule.judge(traces::Before { record, phase: self.phase, has_held_text }, line.text()),
         };
         let has_room = || {
             let bytes: usize = self.held.iter().map(|held| held.text().len()).sum();

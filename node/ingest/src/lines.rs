@@ -1,6 +1,6 @@
 //! Plain text, `POST /logmesh/v1/lines?label=value…`: one record per line, all of one stream.
 //!
-//! [`Splitter`] finds the lines, and empty ones are skipped. A JSON object gets the time in its fields, as in `logmesh push`,
+//! [`Splitter`] finds the lines, and blank ones are skipped. A JSON object gets the time in its fields, as in `logmesh push`,
 //! and equal objects are moved apart by one nanosecond each. Other lines get their own time only if the sender names a
 //! format, because the node does not know the sender's zone. Without one, they get the current time, plus one nanosecond
 //! for each preceding line to preserve their order.
@@ -78,7 +78,7 @@ pub fn decode_as(
     // Some clients name Latin-1 whatever they send.
     let encoding = reading.encoding.filter(|_| body.contains(&0) || std::str::from_utf8(body).is_err());
     let (metadata, mut times) = (Metadata::new(limits), Times::new(reading, limits, now));
-    for line in Splitter::new(encoding, usize::MAX).lines(body, true).filter(|line| !line.text.is_empty()) {
+    for line in Splitter::new(encoding, usize::MAX).lines(body, true).filter(|line| !line.is_blank()) {
         collector.push(stream, times.of(&line.text), &metadata, &line.text)?;
     }
     Ok(Accepted { doubts: times.doubts, ..collector.finish() })
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn each_line_becomes_a_record_in_order() {
-        let accepted = decode(b"one\r\n\n two \r\n\r\nthree", &labels(), &plain_limits(), NOW).unwrap();
+        let accepted = decode(b"one\r\n\n two \r\n\r\n \t\nthree", &labels(), &plain_limits(), NOW).unwrap();
         let read: Vec<_> = rows(&accepted).into_iter().map(|row| (row.0, row.1 - NOW.as_nanos(), row.3)).collect();
         let wanted = [(0, "one"), (1, " two "), (2, "three")];
         let app = r#"{app="web"}"#;
@@ -293,7 +293,7 @@ mod tests {
             let lines = [vec!["first".to_owned()], lines].concat();
             let accepted = decode(lines.join("\n").as_bytes(), &labels(), &plain_limits(), NOW).unwrap();
             let read: Vec<String> = rows(&accepted).into_iter().map(|row| row.3).collect();
-            prop_assert_eq!(read, lines);
+            prop_assert_eq!(read, Vec::from_iter(lines.into_iter().filter(|line| !line.trim_ascii().is_empty())));
         }
 
         #[test]

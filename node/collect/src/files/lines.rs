@@ -123,8 +123,8 @@ impl Lines {
         self.offset += line.length as u64;
         self.misencoded += u64::from(line.is_misencoded);
         let is_cut = std::mem::replace(&mut self.is_within_line, line.is_unfinished) || line.is_unfinished;
-        // An empty line of a plain file counts only within a stack trace. A container's empty line has a prefix.
-        if line.text.is_empty() && (job.multiline.is_none() || job.format != Format::Plain) {
+        // A blank line of a plain file counts only within a stack trace. A container's empty line has a prefix.
+        if line.is_blank() && (job.multiline.is_none() || job.format != Format::Plain) {
             return;
         }
         let fragment = containers::decode(job.format, &line.text);

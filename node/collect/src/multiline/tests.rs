@@ -30,7 +30,7 @@ const TRACES: [(&str, &str); 8] = [
 fn each_trace_is_one_record() {
     for (preset, sample) in TRACES {
         let records: Vec<&str> = sample.trim_end().split("\n==\n").collect();
-        for (rule, between) in [(preset, "\n"), ("auto", "\n"), (preset, "\n\n")] {
+        for (rule, between) in [(preset, "\n"), ("auto", "\n"), (preset, "\n\n  \n")] {
             let found = join(rule, &records.join(between));
             found.iter().zip(&records).for_each(|(found, record)| assert_eq!(found, record, "{rule}"));
             assert_eq!(found.len(), records.len(), "{rule}");

@@ -93,7 +93,7 @@ fn the_variants_of_a_file_have_the_same_records_although_the_node_is_killed() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let objects = [r#"{"a":"grün"}"#, r#"{"b":[2]}"#];
     for bytes in [
-        format!("{}\n", objects.join("\n\n")).into_bytes(),
+        format!("{}\n", objects.join("\n\n  \n")).into_bytes(),
         format!("{}\r", objects.join("\r")).into_bytes(),
         format!("\0\0\0\0{}\n", objects.join("\n")).into_bytes(),
         format!("[{}]", objects.join(",")).into_bytes(),

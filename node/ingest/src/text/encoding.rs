@@ -24,12 +24,15 @@ pub fn describe_misencoded(named: Option<&'static Encoding>) -> String {
     }
 }
 
-/// Returns whether a file that begins with `head` is text. Text has zero bytes only in UTF-16, or as a hole that a
+/// Returns whether a file that begins with `head` is text. Text has zero bytes only in UTF-16, singly, or as a hole that a
 /// truncation or a crash has left.
 pub fn is_text(head: &[u8]) -> bool {
     let text = &head[zeros(head)..];
     let Some(hole) = memchr::memchr(0, text).filter(|_| utf16_of(head).is_none()) else { return true };
-    text[..hole].contains(&b'\n') && text.iter().all(|byte| *byte >= b' ' || b"\0\x07\x08\t\n\x0c\r\x1b".contains(byte))
+    // A program in C may write the zero that ends its string. Archives pad their first name with many.
+    let is_stray = zeros(&text[hole..]) == 1 && text.contains(&b'\n');
+    let is_printable = |byte: &u8| *byte >= b' ' || b"\0\x07\x08\t\n\x0c\r\x1b".contains(byte);
+    (is_stray || text[..hole].contains(&b'\n')) && text.iter().all(is_printable)
 }
 
 /// Returns the byte order of text in UTF-16, from its mark or from the zero bytes of its ASCII characters.

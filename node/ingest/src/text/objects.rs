@@ -19,7 +19,11 @@ pub(super) enum Next {
 
 /// Returns whether a source that begins with `head` is an export. Returns `None` if more bytes are needed.
 pub(super) fn is_export(head: &[u8]) -> Option<bool> {
-    let head = head.trim_ascii_start();
+    let mut head = head.trim_ascii_start();
+    while COMMENTS.iter().any(|comment| head.starts_with(comment)) {
+        let Some(end) = memchr::memchr2(b'\n', b'\r', head) else { return Some(false) };
+        head = head[end..].trim_ascii_start();
+    }
     let in_array = head.strip_prefix(b"[").map(<[u8]>::trim_ascii_start);
     let members = match in_array.unwrap_or(head) {
         [] if in_array.is_some() => return None,
@@ -80,3 +84,6 @@ pub(super) fn compact(json: &str) -> String {
     };
     json.chars().filter(is_kept).collect()
 }
+
+/// The beginnings of lines that people put above an export.
+const COMMENTS: [&[u8]; 3] = [b"//", b"#", b"```"];

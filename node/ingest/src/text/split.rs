@@ -57,6 +57,14 @@ pub struct Lines<'s, 'b> {
     is_final: bool,
 }
 
+impl Line<'_> {
+    /// Returns whether the line has only white space. Such a line is no record.
+    #[inline]
+    pub fn is_blank(&self) -> bool {
+        self.text.trim_ascii_start().is_empty()
+    }
+}
+
 impl Splitter {
     /// Returns a splitter for a source in `encoding`, which is detected if it is `None`. A byte order mark overrides it.
     /// A line that has no end within `line_bytes_max` is cut.

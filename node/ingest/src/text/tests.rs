@@ -75,6 +75,8 @@ fn each_object_of_an_export_is_a_line() {
     ] {
         check_variants(&export, &objects);
     }
+    let commented = format!("// exported\n[{}]", pretty.join(","));
+    assert_eq!(split("", commented.as_bytes(), 999, 999), ["// exported", objects[0], objects[1]]);
     assert_eq!(split("", objects.concat().as_bytes(), 999, 999), objects);
 }
 
@@ -159,6 +161,8 @@ fn binary_files_are_not_text() {
     for (head, expected) in [
         (&b"\0\0\0after a truncation\n"[..], true),
         (b"before\n\0\0\0after a crash\n", true),
+        (b"a string of C\0\n", true),
+        (b"app.log\0\0\0\0ustar a line\n", false),
         (b"SQLite format 3\0\x10\0\x01\x01", false),
         (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", false),
         (b"\0\0\0\x18ftypmp42\0\0\0\0", false),
