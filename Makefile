@@ -57,6 +57,13 @@ soak-examples: $(if $(BINARY),,build)
 	@bash deploy/setup.sh example-tests
 	for test in docker collector; do bash tests/packages/$$test.sh "$(or $(BINARY),$(LOGMESH))" || exit; done
 
+# Runs the real programs of deploy/manual/formats.md. Needs root, and Go 1.21 or later.
+.PHONY: soak-formats
+soak: soak-formats
+soak-formats: setup-tests
+	@bash deploy/setup.sh format-tests
+	cargo test --workspace --test e2e formats:: -- --ignored
+
 demo: build
 	@LOGMESH=$(abspath $(LOGMESH)) bash deploy/demo/run.sh
 

@@ -63,6 +63,22 @@ if [[ ${1:-} == example-tests ]]; then
     need pgrep procps
     need runc runc
 fi
+# `make soak-formats` runs these programs. Debian also starts the servers as services, so prefer a container.
+if [[ ${1:-} == format-tests ]]; then
+    need /usr/sbin/nginx nginx
+    need /usr/sbin/apache2 apache2-bin
+    need /usr/sbin/haproxy haproxy
+    need /usr/sbin/mariadbd mariadb-server-core
+    need /usr/sbin/sshd openssh-server
+    need redis-server redis-server
+    compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
+    need javac default-jdk-headless
+    need mvn maven
+    need go golang-go
+    need ruby ruby
+    need php php-cli
+    [[ -d /usr/share/php/Monolog ]] || missing+=(php-monolog)
+fi
 # The build generates RocksDB's bindings with libclang (not libclang-cpp).
 compgen -G '/usr/lib/llvm-*/lib/libclang.so*' >/dev/null ||
     compgen -G '/usr/lib/*/libclang-[0-9]*.so*' >/dev/null ||

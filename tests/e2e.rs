@@ -19,6 +19,7 @@ mod delete;
 mod departures;
 mod disk;
 mod first_hour;
+mod formats;
 mod grafana;
 mod identity;
 mod joining;
