@@ -64,8 +64,10 @@ fn after_method(rest: &[u8]) -> Option<Level> {
 
 /// Reads a status that is the first field of `text`.
 pub(super) fn status_at(text: &[u8]) -> Option<Level> {
-    match text.trim_ascii_start().split_at_checked(3)? {
-        (status, [] | [b' ' | b'\t' | b',' | b'\n' | b'\r', ..]) => of_status(status),
+    match text.trim_ascii_start() {
+        [a, b, c] | [a, b, c, b' ' | b'\t' | b',' | b'\n' | b'\r', ..] | [b'"', a, b, c, b'"', ..] => {
+            of_status(&[*a, *b, *c])
+        }
         _ => None,
     }
 }

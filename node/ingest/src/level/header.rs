@@ -255,7 +255,7 @@ impl<'l> Reader<'l> {
             _ if place == Place::Capitals => (is_enclosed && word == b"Note").then_some(level),
             _ if is_enclosed => Some(level),
             [b':', b' ' | b'\t', ..] | [b'\t', ..] | [b' ', b' ', ..] if !before.ends_with(b"[") => Some(level),
-            [b' ', ..] if place == Place::Text || matches!(word, b"notice" | b"verbose") => {
+            [b' ', ..] if place == Place::Text || matches!(word, b"trace" | b"notice" | b"verbose") => {
                 self.likely = self.likely.or(Some(level));
                 None
             }
@@ -311,6 +311,7 @@ fn of_other_word(before: &[u8], word: &[u8], after: &[u8]) -> Option<Level> {
         // PostgreSQL adds these to a message of any level. They quote the text of users.
         (b"DETAIL" | b"HINT" | b"STATEMENT" | b"CONTEXT" | b"QUERY", [b':', b' ', b' ', ..]) => Some(Level::Unknown),
         (b"Traceback", _) if after.starts_with(b" (most recent") => Some(Level::Error),
+        (b"Caused", _) if before.is_empty() && after.starts_with(b" by: ") => Some(Level::Error),
         (b"Unhandled", _) if after.starts_with(b" exception") => Some(Level::Error),
         _ => None,
     }

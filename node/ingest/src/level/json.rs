@@ -53,7 +53,7 @@ struct Clues<'l> {
     small_number: Option<Level>,
     is_gelf: bool,
     is_mongodb: bool,
-    /// The level of the field `status`. It counts only with a field of a request.
+    /// The level of the field `status`. It beats the message only with a field of a request.
     status: Option<Level>,
     is_request: bool,
     /// The message, and whether it is a whole line of another program.
@@ -108,22 +108,17 @@ impl<'l> Clues<'l> {
 
     /// Reads the nested objects in which known formats have their level.
     fn on_object(&mut self, name: &[u8], object: &'l [u8]) {
-        let path: &[&[u8]] = match name {
+        let nested = |path: &[&[u8]]| scalar_at(object, path);
+        match name {
             // Elastic Common Schema
-            b"log" => &[b"level"],
+            b"log" => self.note(Rank::Name, nested(&[b"level"]).and_then(of_name)),
+            b"http" => self.status = self.status.or(nested(&[b"response", b"status_code"]).and_then(access::of_status)),
             // Loguru
-            b"record" => &[b"level", b"name"],
-            // log4js
-            b"level" => &[b"levelStr"],
-            b"t" => return self.is_mongodb = true,
-            _ => return,
-        };
-        let found = path.iter().try_fold(Value::Object(object), |value, wanted| match value {
-            Value::Object(rest) => Fields { rest }.find(|(name, _)| name == wanted).map(|(_, value)| value),
-            Value::Text(_) | Value::Other(_) => None,
-        });
-        if let Some(Value::Text(text)) = found {
-            self.note(Rank::Name, of_name(text));
+            b"record" => self.note(Rank::Name, nested(&[b"level", b"name"]).and_then(of_name)),
+            // log4js writes `levelStr`.
+            b"level" => self.note(Rank::Name, nested(&[b"levelStr"]).or_else(|| nested(&[b"name"])).and_then(of_name)),
+            b"t" => self.is_mongodb = true,
+            _ => {}
         }
     }
 
@@ -137,13 +132,23 @@ impl<'l> Clues<'l> {
 
     fn level(self, of_text: impl Fn(&[u8], bool) -> Option<Level>) -> Option<Level> {
         let stated = self.best.map(|(_, level)| level).or(self.small_number.filter(|_| self.is_gelf));
-        stated.or(self.status.filter(|_| self.is_request)).or_else(|| match self.message {
+        let of_words = || match self.message {
             Some((line, true)) => of_text(&unescaped(line), true),
             Some((message, false)) => {
                 of_text(&unescaped(&message[..message.len().min(2 * LEVEL_SCAN_BYTES)]), false).or(self.word)
             }
             None => self.word,
-        })
+        };
+        stated.or(self.status.filter(|_| self.is_request)).or_else(of_words).or(self.status)
+    }
+}
+
+/// Returns the string or number at a path. `object` begins after its opening brace.
+fn scalar_at<'l>(object: &'l [u8], path: &[&[u8]]) -> Option<&'l [u8]> {
+    let (wanted, below) = path.split_first()?;
+    match (Fields { rest: object }).find(|(name, _)| name == wanted)?.1 {
+        Value::Object(inner) => scalar_at(inner, below),
+        Value::Text(scalar) | Value::Other(scalar) => below.is_empty().then_some(scalar),
     }
 }
 

@@ -37,7 +37,7 @@ impl Key {
 
     /// Converts the value of this field.
     pub(super) fn level(self, value: &[u8]) -> Option<Level> {
-        of_value(value).or_else(|| self.level_of_number(number(value)?))
+        of_value(value).or_else(|| self.level_of_number(number(value.strip_suffix(b".0").unwrap_or(value))?))
     }
 
     /// Converts the value with which `text` begins, as in `warn msg=…` or `"warn"`.
@@ -76,6 +76,8 @@ pub(super) fn of_value(value: &[u8]) -> Option<Level> {
     match word {
         [letter] => of_letter(letter.to_ascii_uppercase()),
         _ if word.eq_ignore_ascii_case(b"unknown") => Some(Level::Unknown),
+        // The level of winston and npm for requests.
+        b"http" => Some(Level::Info),
         _ => spelled(word).map(|(level, _)| level),
     }
 }
@@ -185,7 +187,7 @@ pub(super) fn is_nothing(text: &[u8]) -> bool {
 
 /// The names of levels in lower case.
 const NAMES: &[(&str, Level, Place)] = &[
-    ("trace", Level::Trace, Place::Text),
+    ("trace", Level::Trace, Place::Header),
     ("trc", Level::Trace, Place::Header),
     ("trce", Level::Trace, Place::Header),
     ("trac", Level::Trace, Place::Header),

@@ -232,10 +232,10 @@ const NAME_BYTES_MAX: usize = 16;
 /// Parts of keys and words, each with whether it belongs to a key. The vectorised search is fastest with at most 32 patterns
 /// of at least four bytes. It deals them in turn to eight groups, but keeps those together that differ only in case. So the
 /// distinct ones come first.
-const PATTERNS: [(&str, bool); 28] = [
+const PATTERNS: [(&str, bool); 27] = [
     ("evel", true),
     ("everity", true),
-    ("race", false),
+    ("RACE", false),
     ("ebug", false),
     ("info", false),
     ("warn", false),
@@ -248,7 +248,6 @@ const PATTERNS: [(&str, bool); 28] = [
     ("EVEL", true),
     ("EVERITY", true),
     ("EVERE", false),
-    ("RACE", false),
     ("EBUG", false),
     ("Info", false),
     ("INFO", false),
