@@ -26,6 +26,7 @@ use logmesh_protocol::record::put_metadata;
 use self::header::Header;
 use self::names::Key;
 use self::search::Text;
+use crate::text::without_colours;
 
 /// Number of bytes at the beginning of a line in which a word can be the level. A field counts anywhere.
 pub const LEVEL_SCAN_BYTES: usize = 256;
@@ -101,22 +102,6 @@ fn of_object(object: &[u8], text: Text) -> Option<Level> {
     // A line is unwrapped only once, which bounds the recursion.
     let wrapped = if text == Text::Line { Text::Wrapped } else { Text::Message };
     json::level(object, |inner, is_line| detect(inner, if is_line { wrapped } else { Text::Message }))
-}
-
-/// Removes sequences such as `ESC[31m`, and every other escape character.
-fn without_colours(line: &[u8]) -> Vec<u8> {
-    let mut plain = Vec::with_capacity(line.len());
-    let mut rest = line;
-    while let Some(escape) = memchr::memchr(ESCAPE, rest) {
-        plain.extend_from_slice(&rest[..escape]);
-        rest = &rest[escape + 1..];
-        if let Some(sequence) = rest.strip_prefix(b"[") {
-            let parameters = sequence.iter().take_while(|byte| (b'0'..=b'?').contains(byte)).count();
-            rest = sequence.get(parameters + 1..).unwrap_or_default();
-        }
-    }
-    plain.extend_from_slice(rest);
-    plain
 }
 
 const ESCAPE: u8 = 0x1b;

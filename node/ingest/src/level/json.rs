@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use super::bytes::{quoted_len, split_while};
 use super::names::{self, Key, Place};
-use super::{LEVEL_SCAN_BYTES, Level, access, without_colours};
+use super::{LEVEL_SCAN_BYTES, Level, access};
+use crate::text::without_colours;
 
 /// Returns whether `text` begins like an object with a field.
 #[inline]

@@ -7,7 +7,8 @@ use aho_corasick::{AhoCorasick, Input, Match, MatchKind, Span};
 
 use super::bytes::{quoted_len, split_word};
 use super::names::{self, Key, Place};
-use super::{ESCAPE, LEVEL_SCAN_BYTES, Level, access, without_colours};
+use super::{ESCAPE, LEVEL_SCAN_BYTES, Level, access};
+use crate::text::without_colours;
 
 /// The role of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
