@@ -87,9 +87,10 @@ record-release: setup-tests
 		cargo test --workspace --test e2e record_a_release -- --ignored --nocapture
 
 # Runs all tests. The simulator's planted bugs are tested in a separate build, so that no node binary contains them.
+# It selects the whole workspace to reuse the dependencies, but compiles only the protocol and the simulator.
 test: setup-tests
-	cargo test --workspace
-	cargo test -p logmesh-sim --features planted --test planted
+	cargo test --workspace --no-fail-fast
+	cargo test --workspace --features logmesh-sim/planted --test planted
 
 # The size of each kind of log in GB, and the number of nodes.
 GB := 1
@@ -122,11 +123,14 @@ soak: setup-tests
 	LOGMESH_TEST_IDENTITY_CASES=300 $(E2E) identity::
 	LOGMESH_BENCH_LIVE_SECONDS=600 $(MAKE) bench-page
 
+# The features of the tests let the documentation reuse the dependencies that clippy has checked.
+DOC := RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --features tokio/test-util,logmesh-store/damage
+
 lint: setup
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --bin logmesh
+	$(DOC) --document-private-items
+	$(DOC) --bin logmesh
 
 # ShellCheck, Ruff, mypy, ESLint and tsc, for all files that .ci/lint/exempt.txt does not list.
 lint-scripts:

@@ -59,7 +59,8 @@ fn flags() -> Vec<&'static str> {
 /// Returns a directory next to those of the profiles. Its name depends on the version of RocksDB and on the flags.
 fn library_directory(sources: &Path, flags: &[&str]) -> PathBuf {
     let mut hasher = DefaultHasher::new();
-    (sources.file_name(), flags, variable("TARGET"), env::var_os("CXX"), env::var_os("CXXFLAGS")).hash(&mut hasher);
+    (sources.file_name(), flags, COLD, variable("TARGET")).hash(&mut hasher);
+    ["CXX", "CXXFLAGS"].map(env::var_os).hash(&mut hasher);
     let out = PathBuf::from(variable("OUT_DIR"));
     let profile = out.ancestors().find(|path| path.ends_with("build")).and_then(Path::parent);
     profile.and_then(Path::parent).unwrap_or(&out).join(format!("rocksdb/{:016x}", hasher.finish()))
@@ -68,21 +69,28 @@ fn library_directory(sources: &Path, flags: &[&str]) -> PathBuf {
 fn compile(sources: &Path, flags: &[&str], objects: &Path) -> io::Result<()> {
     let list = fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
     // The crate has a generated version of this file.
-    let files: Vec<&str> = list.split_whitespace().filter(|file| *file != "util/build_version.cc").collect();
+    let files = list.split_whitespace().filter(|file| *file != "util/build_version.cc");
+    let (cold, hot): (Vec<&str>, _) = files.partition(|file| COLD.iter().any(|directory| file.starts_with(directory)));
     let mut build = cc::Build::new();
-    build.file(sources.join("build_version.cc"));
-    for (number, files) in files.chunks(FILES_PER_UNIT).enumerate() {
-        let unit = objects.join(format!("unit-{number}.cc"));
-        fs::write(&unit, files.iter().map(|file| format!("#include \"{file}\"\n")).collect::<String>())?;
-        build.file(unit);
-    }
     for include in ["rocksdb/include", "rocksdb", "rocksdb/third-party/gtest-1.8.1/fused-src"] {
         build.include(sources.join(include));
     }
     build.include(variable("DEP_LZ4_INCLUDE")).includes(variable("DEP_ZSTD_INCLUDE").split(';'));
-    build.cpp(true).opt_level(2).debug(false).flags(flags).warnings(false);
-    build.cargo_metadata(false).out_dir(objects).compile("rocksdb");
+    build.cpp(true).debug(false).flags(flags).warnings(false).cargo_metadata(false).out_dir(objects);
+    let cold = build.clone().opt_level(0).files(write_units(objects, "cold", &cold)?).compile_intermediates();
+    build.opt_level(2).file(sources.join("build_version.cc")).files(write_units(objects, "hot", &hot)?);
+    // The linker keeps the first copy of an inline function. The added objects come last, so that copy is optimised.
+    build.objects(cold).compile("rocksdb");
     Ok(())
+}
+
+/// Writes files that include `files`, and returns their paths.
+fn write_units(directory: &Path, name: &str, files: &[&str]) -> io::Result<Vec<PathBuf>> {
+    let write = |(number, files): (usize, &[&str])| {
+        let unit = directory.join(format!("{name}-{number}.cc"));
+        fs::write(&unit, files.iter().map(|file| format!("#include \"{file}\"\n")).collect::<String>()).map(|()| unit)
+    };
+    files.chunks(FILES_PER_UNIT).enumerate().map(write).collect()
 }
 
 fn variable(name: &str) -> String {
@@ -92,7 +100,22 @@ fn variable(name: &str) -> String {
 const LIBRARY: &str = "librocksdb.a";
 
 /// Larger units save more time, but the compiler needs more memory.
-const FILES_PER_UNIT: usize = 29;
+const FILES_PER_UNIT: usize = 31;
+
+/// Directories with features that the store does not use, or only while it opens. Without optimisation, they compile in
+/// half the time.
+const COLD: &[&str] = &[
+    "db/blob/",
+    "db/wide/",
+    "options/",
+    "table/adaptive/",
+    "table/cuckoo/",
+    "table/plain/",
+    "test_util/",
+    "tools/",
+    "trace_replay/",
+    "utilities/",
+];
 
 /// The flags that `librocksdb-sys` uses on Linux, with the features `lz4` and `zstd`.
 const FLAGS: &[&str] = &[
