@@ -42,6 +42,8 @@ enum Rank {
     Name,
     Severity,
     Number,
+    /// The name of a level in the field `status`.
+    Status,
     /// The level that a format leaves out.
     Default,
 }
@@ -89,6 +91,8 @@ impl<'l> Clues<'l> {
             }
             // All output of a service has priority 6 in the journal, so its message is the better source.
             b"PRIORITY" if value != b"6" => self.note(Rank::Number, Key::Severity.level(value)),
+            // Datadog
+            b"status" if is_text && of_word(value).is_some() => self.note(Rank::Status, of_word(value)),
             b"status" | b"status_code" | b"statusCode" | b"response_code" | b"DownstreamStatus" | b"http_status"
                 if value.len() == 3 =>
             {
@@ -100,8 +104,7 @@ impl<'l> Clues<'l> {
                 self.message = self.message.or(Some((value, false)));
             }
             _ if is_text => {
-                let word = names::spelled(value).filter(|(_, place)| *place == Place::Text);
-                self.word = self.word.max(word.map(|(level, _)| level));
+                self.word = self.word.max(of_word(value));
             }
             _ => {}
         }
@@ -157,6 +160,11 @@ fn scalar_at<'l>(object: &'l [u8], path: &[&[u8]]) -> Option<&'l [u8]> {
 #[inline]
 fn of_name(value: &[u8]) -> Option<Level> {
     if value.starts_with(b"\\") { names::of_value(&without_colours(&unescaped(value))) } else { names::of_value(value) }
+}
+
+/// Converts a word that names a level wherever it stands.
+fn of_word(value: &[u8]) -> Option<Level> {
+    names::spelled(value).filter(|(_, place)| *place == Place::Text).map(|(level, _)| level)
 }
 
 fn is_part_of_request(name: &[u8]) -> bool {

@@ -23,17 +23,23 @@ pub(super) fn is_host(word: &str, after: &str, evidence: Evidence) -> bool {
         return false;
     }
     let next = first_word(after).0;
+    let is_capitalised = matches!(word.as_bytes(), [b'A'..=b'Z', rest @ ..] if rest.iter().all(u8::is_ascii_lowercase));
     match evidence {
         Evidence::Program => true,
-        Evidence::Tag => !(continues_sentence(next.trim_end_matches(':')) && is_prose(word)),
-        Evidence::None if !word.bytes().all(|byte| byte.is_ascii_alphabetic()) => !is_interface(word) && !is_verb(next),
+        Evidence::Tag => {
+            let tag = next.trim_end_matches(':');
+            let is_sentence =
+                continues_sentence(tag) || is_interface(tag) || is_capitalised && !contains(&PROGRAMS, tag);
+            !(is_sentence && is_prose(word))
+        }
+        Evidence::None if !word.bytes().all(|byte| byte.is_ascii_alphabetic()) => {
+            !is_interface(word) && !is_protocol(word) && !is_verb(next)
+        }
         Evidence::None => {
             let is_plain = next
                 .trim_end_matches([',', '.', ':'])
                 .bytes()
                 .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-            let is_capitalised =
-                word.starts_with(char::is_uppercase) && word[1..].bytes().all(|byte| byte.is_ascii_lowercase());
             let is_brand = word.contains(char::is_lowercase) && word[1..].contains(char::is_uppercase);
             !is_prose(word) && (is_brand || !(continues_sentence(next) || is_capitalised && is_plain))
         }
@@ -47,8 +53,9 @@ pub(super) fn is_name(word: &str) -> bool {
     }
     let has_letter = word.contains(|character: char| character.is_ascii_alphabetic());
     // Docker names containers with twelve hexadecimal digits, which can all be decimal.
+    // Netgear appends the number of the unit to the address.
     let is_address =
-        || word.split('.').count() == 4 && word.split('.').all(is_number) || word.len() == 12 && is_number(word);
+        || word.split('.').count() == 4 && word.split(['.', '-']).all(is_number) || word.len() == 12 && is_number(word);
     is_word(word, b".-_@")
         && word.starts_with(char::is_alphanumeric)
         && word.ends_with(char::is_alphanumeric)
@@ -84,6 +91,11 @@ fn is_interface(word: &str) -> bool {
     contains(&INTERFACES, word.trim_end_matches(|character: char| character.is_ascii_digit() || character == '.'))
 }
 
+/// Recognises names such as `IPv6` and `SNMPv3`.
+fn is_protocol(word: &str) -> bool {
+    matches!(word.as_bytes(), [name @ .., b'v', b'0'..=b'9'] if name.len() > 1 && name.iter().all(u8::is_ascii_uppercase))
+}
+
 fn contains(words: &[&str], word: &str) -> bool {
     words.iter().any(|known| known.eq_ignore_ascii_case(word))
 }
@@ -94,6 +106,9 @@ const LEVELS: [&str; 15] = [
 ];
 const INTERFACES: [&str; 13] =
     ["eth", "ether", "ens", "eno", "wlan", "vlan", "br", "bond", "port", "tun", "ppp", "sfp", "wg"];
+/// Programs that write their tag without a process id.
+const PROGRAMS: [&str; 12] =
+    ["kernel", "sudo", "su", "root", "cron", "sshd", "systemd", "syslogd", "rsyslogd", "dhcpd", "hostapd", "logger"];
 const ENDINGS: [&str; 5] = ["ed", "ing", "tion", "sion", "ly"];
 const SECOND_WORDS: [&str; 19] = [
     "not", "of", "to", "from", "for", "on", "in", "at", "by", "with", "up", "down", "error", "failure", "timeout",
