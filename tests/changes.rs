@@ -198,7 +198,10 @@ fn release_d5ca4a2_works_next_to_the_history() {
     mesh.nodes[1].plan.binary = Some(release_binary("d5ca4a2"));
     mesh.nodes[1].restart();
     mesh.wait_met();
-    let (new, old, before) = (&mesh.nodes[0], &mesh.nodes[1], state(&mesh.client(0)));
+    let (new, old) = (&mesh.nodes[0], &mesh.nodes[1]);
+    // The releases have different default limits, so each node is compared with itself.
+    let states = || [new, old].map(|node| state(&node.client()));
+    let before = states();
     run(new, "rules add passwords --redact --preset password").unwrap();
     eventually(SHORT_TIMEOUT, "the rule arrives", || {
         run(old, "rules list").unwrap().contains("passwords").then_some(())
@@ -214,7 +217,7 @@ fn release_d5ca4a2_works_next_to_the_history() {
     let said = run(new, "undo").unwrap();
     assert!(said.contains("has altered limits.burst") && said.contains("b runs an older release"), "{said}");
     run(new, "undo").unwrap();
-    eventually(SHORT_TIMEOUT, "all is undone", || (state(&old.client()) == before).then_some(()));
+    eventually(SHORT_TIMEOUT, "all is undone", || (states() == before).then_some(()));
 }
 
 /// Returns everything that a command prints, as an error if it fails.
