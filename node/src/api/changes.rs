@@ -26,7 +26,7 @@ pub struct PastChange {
     pub address: String,
     /// The name of the node that received the change.
     pub node: String,
-    /// What has changed.
+    /// The subject of the change.
     #[serde(flatten)]
     pub difference: Difference,
     /// The id of the change that this one has taken back.
@@ -74,7 +74,7 @@ pub struct Effect {
 pub struct Impact {
     /// The records that were counted, such as `records of the last 1h`.
     pub scope: String,
-    /// What happens to the affected ones, such as `would have been dropped`.
+    /// The effect on the affected records, such as `would have been dropped`.
     pub outcome: String,
     /// The tenants that have such records.
     pub tenants: Vec<TenantImpact>,

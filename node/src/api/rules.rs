@@ -35,7 +35,7 @@ impl Drops {
         self.rules.values().fold(0, |sum, records| sum.saturating_add(*records))
     }
 
-    /// Tells whether so many records were dropped that a rule is probably wrong.
+    /// Tells whether nearly all records were dropped, which suggests a wrong rule.
     pub fn is_nearly_all(&self) -> bool {
         let dropped = u128::from(self.dropped());
         dropped > 0 && 100 * dropped >= NEARLY_ALL_PERCENT * (dropped + u128::from(self.passed))

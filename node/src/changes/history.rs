@@ -1,6 +1,6 @@
 //! The latest changes, as rows of the policies. Releases without a history pass these rows on unchanged.
 //!
-//! The table keeps removed keys for ever, so keys are used again. Each node writes to keys of its own, so that concurrent
+//! The table never forgets a removed key, so keys are reused. Each node writes to keys of its own, so that concurrent
 //! changes do not overwrite each other's records.
 
 use logmesh_protocol::id::NodeId;

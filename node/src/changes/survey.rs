@@ -20,7 +20,7 @@ use crate::query::{Grouping, QueryError, Scope, VolumeCell, VolumeQuery};
 
 /// A question about stored records.
 pub(super) struct Survey {
-    /// What happens to the records that meet the criterion.
+    /// The effect on the records that meet the criterion.
     pub(super) outcome: &'static str,
     /// `None` for all tenants of clients.
     pub(super) tenant: Option<String>,

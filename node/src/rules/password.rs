@@ -10,7 +10,7 @@ pub(super) static PASSWORD: LazyLock<String> = LazyLock::new(|| {
     format!("(?i){}", FORMS.join("|").replace("NAME", "pass(?:word|wd|phrase)(?:[_-]?confirm[a-z]*|[0-9])?"))
 });
 
-/// Of two forms that begin at the same position, the earlier one wins.
+/// If two forms match at the same position, the first in this list wins.
 const FORMS: [&str; 11] = [
     // A label or a metadata field, whose value can contain spaces.
     r#"^[a-z0-9_.-]*NAME=(?P<secret>[^="'\\]+)$"#,

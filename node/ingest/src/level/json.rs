@@ -56,7 +56,7 @@ struct Clues<'l> {
     small_number: Option<Level>,
     is_gelf: bool,
     is_mongodb: bool,
-    /// The level of the field `status`. It beats the message only with a field of a request.
+    /// The level of an HTTP status code. It beats the message only with a field of a request.
     status: Option<Level>,
     is_request: bool,
     /// The message, and whether it is a whole line of another program.
