@@ -26,6 +26,7 @@ use memchr::memchr;
 
 pub use self::doubt::Doubt;
 pub use self::fields::field_rank;
+pub(crate) use self::fields::is_zone_field;
 use self::zones::Zone;
 use crate::text::without_colours;
 

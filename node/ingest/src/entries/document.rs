@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use super::{Arrival, Entry};
 use crate::json::{Json, JsonError};
 use crate::metadata::PATH_BYTES_MAX;
-use crate::timestamps::{Finding, field_rank, read_value};
+use crate::timestamps::{Finding, field_rank, is_zone_field, read_value};
 use crate::wire::text;
 
 impl Entry {
@@ -127,8 +127,13 @@ impl<'a> Reader<'a> {
     }
 
     fn finish(self) -> Entry {
-        let Self { arrival: Arrival { limits, .. }, mut entry, best: [labels @ .., message, time_field], time, .. } =
-            self;
+        let Self {
+            arrival: Arrival { limits, now, .. },
+            mut entry,
+            best: [labels @ .., message, time_field],
+            time,
+            ..
+        } = self;
         for ((label, _), best) in LABEL_FIELDS.into_iter().zip(labels) {
             let Some(Candidate { value, .. }) = best else { continue };
             // Docker begins the names of containers with a slash.
@@ -138,6 +143,9 @@ impl<'a> Reader<'a> {
             entry.line = value.trim_end_matches(['\r', '\n']).to_owned();
         }
         if let Some(Candidate { name, path, value, .. }) = time_field {
+            let is_local = time.found.is_some_and(|found| found.is_local);
+            let zone = is_local.then(|| entry.sent.iter().find(|field| is_zone_field(&field.name))).flatten();
+            let time = zone.map_or(time, |zone| read_value(&format!("{value} {}", zone.value), &TimeZone::UTC, now));
             (entry.nanos, entry.doubt) = (time.nanos(), time.doubt);
             if !is_time_field(&name) || time.doubt.is_some() {
                 entry.sent_field(limits, &name, &path, &value);

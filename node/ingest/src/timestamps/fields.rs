@@ -49,6 +49,11 @@ pub fn field_rank(name: &str) -> Option<u8> {
     })
 }
 
+/// Returns whether a field names the zone of those times in its line or document that state none.
+pub(crate) fn is_zone_field(name: &str) -> bool {
+    matches!(name, "tz" | "timezone" | "time_zone" | "timeZone" | "TimeZone")
+}
+
 /// The time fields of one line or object.
 pub(super) struct Fields<'a> {
     reader: &'a TimestampReader,
@@ -59,6 +64,8 @@ pub(super) struct Fields<'a> {
     date: Option<Cow<'a, [u8]>>,
     clock: Option<Cow<'a, [u8]>>,
     zone: Option<Cow<'a, [u8]>>,
+    /// The best field that is a time without a zone, and its rank.
+    local: Option<(u8, Cow<'a, [u8]>)>,
 }
 
 /// The meaning of a field's name.
@@ -72,7 +79,7 @@ pub(super) enum Role {
 impl Role {
     pub(super) fn of(name: &str) -> Option<Self> {
         match name {
-            "tz" | "timezone" => Some(Self::Zone),
+            _ if is_zone_field(name) => Some(Self::Zone),
             _ => field_rank(name).map(Self::Time),
         }
     }
@@ -80,7 +87,7 @@ impl Role {
 
 impl<'a> Fields<'a> {
     pub(super) fn new(reader: &'a TimestampReader) -> Self {
-        Self { reader, best: None, unread: None, date: None, clock: None, zone: None }
+        Self { reader, best: None, unread: None, date: None, clock: None, zone: None, local: None }
     }
 
     /// Considers the value of a field.
@@ -96,7 +103,12 @@ impl<'a> Fields<'a> {
             _ if rank == DATE_RANK && finding.found.is_none() && !value.contains(&b':') => {
                 self.date.get_or_insert(value);
             }
-            _ => self.offer_finding(rank, finding),
+            _ => {
+                if is_local(finding) && self.best.is_none_or(|(best, _)| rank < best) {
+                    self.local = Some((rank, value));
+                }
+                self.offer_finding(rank, finding);
+            }
         }
     }
 
@@ -114,7 +126,10 @@ impl<'a> Fields<'a> {
     pub(super) fn is_decided(&self, rest: &[u8]) -> bool {
         static TIME: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("time"));
         static AT: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("@t"));
+        static ZONE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("one"));
+        static TZ: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("tz"));
         match self.best {
+            Some((_, best)) if is_local(best) && (ZONE.find(rest).is_some() || TZ.find(rest).is_some()) => false,
             Some((0, _)) => true,
             Some((1..TIME_RANK, _)) => AT.find(rest).is_none(),
             Some((TIME_RANK..=COMMON_RANK_MAX, _)) => TIME.find(rest).is_none() && AT.find(rest).is_none(),
@@ -124,6 +139,11 @@ impl<'a> Fields<'a> {
 
     /// Returns the best time. It is in doubt if a better field was not read.
     pub(super) fn finish(mut self) -> Finding {
+        if let (Some((best, _)), Some((rank, local)), Some(_)) = (self.best, &self.local, &self.zone)
+            && best == *rank
+        {
+            self.best = Some((best, self.read_parts(&[local])));
+        }
         match (self.date.take(), self.clock.take()) {
             (Some(date), Some(clock)) => {
                 let finding = self.read_parts(&[&date, &clock]);
@@ -179,6 +199,10 @@ impl TimestampReader {
             _ => finding,
         }
     }
+}
+
+fn is_local(finding: Finding) -> bool {
+    finding.found.is_some_and(|found| found.is_local)
 }
 
 const TIME_RANK: u8 = 3;

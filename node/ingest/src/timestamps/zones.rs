@@ -1,5 +1,7 @@
 //! Reads the time zone that a timestamp states: an offset, an abbreviation or a name of the IANA database.
 
+mod long_names;
+
 use super::cursor::Cursor;
 
 /// A time zone as it was written.
@@ -21,11 +23,12 @@ pub(super) fn read<'a>(cursor: &mut Cursor<'a>, may_be_host: bool) -> Zone<'a> {
     let zone = cursor.attempt(|cursor| {
         let has_space = cursor.take(" ");
         match cursor.peek(0) {
-            b'+' | b'-' => bare_offset(cursor, has_space).map(Zone::Offset),
+            b'+' | b'-' | 0xe2 => bare_offset(cursor, has_space).map(Zone::Offset),
             b'A'..=b'Z' => named(cursor, has_space, may_be_host),
             b'z' if !has_space && !cursor.peek(1).is_ascii_alphanumeric() => {
                 cursor.take("z").then_some(Zone::Offset(0))
             }
+            b'a'..=b'z' if has_space && !may_be_host => lower_case(cursor),
             b'(' | b'[' => enclosed(cursor),
             _ => None,
         }
@@ -33,16 +36,36 @@ pub(super) fn read<'a>(cursor: &mut Cursor<'a>, may_be_host: bool) -> Zone<'a> {
     zone.unwrap_or(Zone::Unstated)
 }
 
-/// Reads `(CET)` or `[Europe/Berlin]`. An abbreviation in square brackets is more likely the name of a component.
+/// Reads `(CET)`, `[CET]` or `[Europe/Berlin]`. A word in square brackets is more likely the name of a component.
 fn enclosed<'a>(cursor: &mut Cursor<'a>) -> Option<Zone<'a>> {
     let close = if cursor.one_of(b"([")? == b'(' { b")" } else { b"]" };
     let zone = named(cursor, true, false)?;
     cursor.one_of(close)?;
-    (close == b")" || !matches!(zone, Zone::Abbreviation(..))).then_some(zone)
+    (close == b")" || !matches!(zone, Zone::Abbreviation(name, _) if WORDS.contains(&name))).then_some(zone)
+}
+
+/// Reads `utc` or `cet`. Before another word, it may begin the message, so it is a doubt.
+fn lower_case<'a>(cursor: &mut Cursor<'a>) -> Option<Zone<'a>> {
+    let letters = Some(cursor.letters()).filter(|letters| matches!(letters.len(), 3 | 4))?;
+    cursor.at += letters.len();
+    if !matches!(cursor.peek(0), 0 | b' ' | b'\t' | b']' | b',' | b'"') {
+        return None;
+    }
+    if matches!(letters, b"utc" | b"gmt") {
+        return Some(Zone::Offset(0));
+    }
+    let capitals = letters.iter().map(u8::to_ascii_uppercase);
+    let index = ABBREVIATIONS.binary_search_by(|(name, _)| name.bytes().cmp(capitals.clone())).ok()?;
+    let (name, minutes) = Some(ABBREVIATIONS[index]).filter(|(name, _)| !WORDS.contains(name))?;
+    let zone = Zone::Abbreviation(name, minutes.map(|minutes| i32::from(minutes) * 60));
+    Some(if begins_with_word(cursor.rest()) { Zone::Unknown } else { zone })
 }
 
 /// Reads `Z`, `UTC`, `GMT+2`, `CET` or `Europe/Berlin`.
 fn named<'a>(cursor: &mut Cursor<'a>, has_space: bool, may_be_host: bool) -> Option<Zone<'a>> {
+    if has_space && let Some(zone) = cursor.attempt(long_names::read) {
+        return Some(zone);
+    }
     let (start, letters) = (cursor.at, cursor.letters());
     cursor.at += letters.len();
     let zone = match letters {
@@ -94,7 +117,7 @@ fn bare_offset(cursor: &mut Cursor<'_>, has_space: bool) -> Option<i32> {
 /// Reads `+2`, `+02`, `+0200`, `+5:30` or `+02:00`, or the minutes that Db2 writes, `+060`. Returns the seconds and the
 /// number of digits.
 fn offset(cursor: &mut Cursor<'_>) -> Option<(i32, usize)> {
-    let sign = if cursor.one_of(b"+-")? == b'-' { -1 } else { 1 };
+    let sign = if cursor.take("\u{2212}") || cursor.one_of(b"+-")? == b'-' { -1 } else { 1 };
     let is_db2 = cursor.at > 14 && cursor.text[cursor.at - 8] == b'.' && cursor.text[cursor.at - 11] == b'.';
     let mut digits = cursor.digits();
     let number = i32::from(cursor.number(1, 4)?);

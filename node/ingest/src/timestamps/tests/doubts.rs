@@ -36,6 +36,8 @@ fn a_chosen_time_comes_with_its_doubt() {
         ("04/04/2026 12:00:00 a", "2026-04-04T10:00:00Z", None),
         ("03.04.2026 12:00:00 a", "2026-04-03T10:00:00Z", None),
         ("03-04 12:00:00.000 1 1 I a: b", "2026-03-04T11:00:00Z", None),
+        ("2026-12-16 12:00:00 Nepal Standard Time a", "2026-12-16T11:00:00Z", Some(Doubt::UnknownZone)),
+        ("2026-12-16 12:00:00 jst started", "2026-12-16T11:00:00Z", Some(Doubt::UnknownZone)),
         ("Wed Dec 16 12:00:00 AQTT 2026", "2026-12-16T11:00:00Z", Some(Doubt::UnknownZone)),
         (r#"{"time":"2026-12-16 12:00:00 Eastern"}"#, "2026-12-16T11:00:00Z", Some(Doubt::UnknownZone)),
         (
