@@ -124,6 +124,7 @@ impl<'l> Reader<'l> {
             [] | [..b' ', ..] => Step::Message,
             [b'"', request @ ..] => access::of_quoted_request(before, request).map_or(Step::Message, decided),
             [b'{', ..] if json::is_object(rest) => self.on_object(rest),
+            [b'{', b'\'', ..] => Step::Message,
             [b'<', b'0'..=b'9', ..] if before.is_empty() => {
                 marks::of_priority(&rest[1..]).map_or(Step::Message, decided)
             }
@@ -253,7 +254,7 @@ impl<'l> Reader<'l> {
             }
             _ if word == b"Exception" && after.starts_with(b" in thread") => Some(level),
             _ if place == Place::Capitals => (is_enclosed && word == b"Note").then_some(level),
-            _ if is_enclosed => Some(level),
+            _ if is_enclosed => (!is_thread(after)).then_some(level),
             [b':', b' ' | b'\t', ..] | [b'\t', ..] | [b' ', b' ', ..] if !before.ends_with(b"[") => Some(level),
             [b' ', ..] if place == Place::Text || matches!(word, b"trace" | b"notice" | b"verbose") => {
                 self.likely = self.likely.or(Some(level));
@@ -324,6 +325,14 @@ fn is_enclosed(before: &[u8], after: &[u8]) -> bool {
         ([.., b'['], [b']', ..]) | ([.., b'<'], [b'>', ..]) | ([.., b'|'], [b'|', ..]) => true,
         _ => false,
     }
+}
+
+/// Returns whether a word in brackets names a thread, because `] LEVEL logger - ` follows, as Logback and Log4j write it.
+fn is_thread(after: &[u8]) -> bool {
+    let [b']', b' ', b'A'..=b'Z', b'A'..=b'Z', ..] = after else { return false };
+    let (name, _, rest) = names::name_at(&after[2..]);
+    let rest_of_logger = split_at_space(rest.trim_ascii_start()).1.trim_ascii_start();
+    name.is_some() && rest.starts_with(b" ") && matches!(rest_of_logger, [b'-' | b':', b' ', ..])
 }
 
 /// Returns whether a name is that of an exception, with which a runtime begins a stack trace.

@@ -55,6 +55,8 @@ struct Clues<'l> {
     /// The field `level` with a number of syslog. It counts only in GELF, because games and trees have levels, too.
     small_number: Option<Level>,
     is_gelf: bool,
+    /// The field `s`, which counts only in the format of MongoDB.
+    initial: Option<Level>,
     is_mongodb: bool,
     /// The level of an HTTP status code. It beats the message only with a field of a request.
     status: Option<Level>,
@@ -81,7 +83,9 @@ impl<'l> Clues<'l> {
 
     fn on_scalar(&mut self, name: &[u8], value: &'l [u8], is_text: bool) {
         match name {
-            b"s" if self.is_mongodb => self.note(Rank::Name, names::of_value(value)),
+            // MongoDB
+            b"s" => self.initial = names::of_value(value),
+            b"ctx" => self.is_mongodb = true,
             // zap in development
             b"L" if value.len() > 1 => self.note(Rank::Name, of_name(value)),
             // Serilog
@@ -135,7 +139,8 @@ impl<'l> Clues<'l> {
     }
 
     fn level(self, of_text: impl Fn(&[u8], bool) -> Option<Level>) -> Option<Level> {
-        let stated = self.best.map(|(_, level)| level).or(self.small_number.filter(|_| self.is_gelf));
+        let stated = self.initial.filter(|_| self.is_mongodb).or(self.best.map(|(_, level)| level));
+        let stated = stated.or(self.small_number.filter(|_| self.is_gelf));
         let of_words = || match self.message {
             Some((line, true)) => of_text(&unescaped(line), true),
             Some((message, false)) => {

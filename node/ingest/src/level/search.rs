@@ -102,7 +102,10 @@ impl Scan<'_> {
                 (!self.is_quoted(start)).then_some(found)
             }
             ([.., b'"' | b'\''], [b'"' | b'\'', b':', value @ ..]) | (_, [b':', value @ ..]) => {
-                Some((Evidence::Marked, Key::of(name)?.level_at(value.trim_ascii_start())?))
+                let key = Key::of(name)?;
+                let evidence =
+                    if key == Key::Level && self.is_dictionary() { Evidence::Certain } else { Evidence::Marked };
+                Some((evidence, key.level_at(value.trim_ascii_start())?))
             }
             _ => None,
         }
@@ -123,11 +126,16 @@ impl Scan<'_> {
         }
         let is_marked = is_capitals || matches!((before, after), ([.., b' ' | b']', b'['], [b']', ..]));
         let evidence = match is_marked {
-            true if is_quoted || follows_word(before) => Evidence::Marked,
+            true if is_quoted || follows_word(before) || self.is_dictionary() => Evidence::Marked,
             true => Evidence::Certain,
             false => Evidence::Word,
         };
         Some((evidence, level))
+    }
+
+    /// Returns whether the line is a dictionary as Python prints it.
+    fn is_dictionary(&self) -> bool {
+        self.text != Text::Message && self.line.starts_with(b"{'")
     }
 
     fn has_method(&mut self) -> bool {
