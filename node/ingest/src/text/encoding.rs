@@ -20,7 +20,7 @@ pub fn parse_encoding(name: &str) -> Result<Option<&'static Encoding>, String> {
 pub fn describe_misencoded(named: Option<&'static Encoding>) -> String {
     match named {
         Some(encoding) => format!("the encoding is not {}", encoding.name()),
-        None => "the encoding is not UTF-8, so Latin-1 (Windows-1252) is assumed".to_owned(),
+        None => "the encoding is not UTF-8 throughout, so Latin-1 (Windows-1252) or UTF-16 is assumed".to_owned(),
     }
 }
 
@@ -66,6 +66,34 @@ pub(crate) fn guess(bytes: &[u8]) -> (Cow<'_, str>, bool) {
     }
 }
 
+/// Decodes a line in UTF-16 within a source in another encoding, as PowerShell appends it. The line has lost the zero
+/// bytes at both ends. Returns `None` for other lines.
+#[inline]
+pub(super) fn stray_utf16(line: &[u8]) -> Option<String> {
+    let text = match line {
+        [0xff, 0xfe, text @ ..] | [0xfe, 0xff, 0, text @ ..] => text,
+        [_, 0, _, 0, ..] => line,
+        _ => return None,
+    };
+    let padded = [text, &[0][..text.len() % 2]].concat();
+    Some(UTF_16LE.decode_without_bom_handling(&padded).0.into_owned())
+}
+
+/// Decodes a line of a source in UTF-16 to which a program has appended lines with one byte for each character. Returns
+/// `None` for other lines.
+pub(super) fn stray_bytes(line: &[u8]) -> Option<String> {
+    let ends_text = |at: usize| {
+        let text = line[..at].rsplit(|byte| *byte < b' ' && !b"\r\t\x1b".contains(byte)).next().unwrap_or_default();
+        // The bytes of Chinese and Japanese in UTF-16 are often printable, but hardly ever a word.
+        let is_word = |bytes: &[u8]| b" \"".contains(&bytes[0]) && bytes[1..].iter().all(u8::is_ascii_alphabetic);
+        text.len() >= STRAY_BYTES_MIN && str::from_utf8(text).is_ok() && text.windows(5).any(is_word)
+    };
+    memchr::memchr_iter(b'\n', line).any(ends_text).then(|| {
+        let bytes: Vec<u8> = line.iter().copied().filter(|byte| !matches!(byte, 0 | b'\r')).collect();
+        guess(bytes.trim_ascii_end()).0.into_owned()
+    })
+}
+
 /// Returns whether bytes are mostly UTF-8, end within a character of UTF-8, or are no text in Windows-1252 either.
 fn is_damaged_utf8(bytes: &[u8]) -> bool {
     let (mut valid, mut invalid) = (0, 0);
@@ -85,5 +113,7 @@ pub(super) fn zeros(bytes: &[u8]) -> usize {
 }
 
 pub(super) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+/// Minimum printable bytes before a line feed that are taken for text in another encoding than UTF-16.
+const STRAY_BYTES_MIN: usize = 12;
 /// Number of units of two bytes by which UTF-16 is recognised.
 const SAMPLE_UNITS: usize = 512;

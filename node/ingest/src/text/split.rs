@@ -6,7 +6,7 @@ use std::ops::Range;
 use encoding_rs::{Encoding, UTF_8, UTF_16LE};
 use memchr::{memchr, memchr2};
 
-use super::encoding::{UTF8_MARK, guess, is_utf16, utf16_of, zeros};
+use super::encoding::{UTF8_MARK, guess, is_utf16, stray_bytes, stray_utf16, utf16_of, zeros};
 use super::objects::{self, Next};
 
 /// Splits one source into lines. It needs only the first bytes of the source to continue after any line.
@@ -195,9 +195,11 @@ impl<'b> Lines<'_, 'b> {
         let end = text.end - units[start..].iter().rev().take_while(|byte| matches!(byte, b'\r' | 0)).count();
         let offset = |units: usize| ((self.at + units) * self.unit_bytes).min(self.bytes.len());
         let (bytes, taken) = (&self.bytes[offset(start)..offset(end)], offset(length) - offset(0));
-        let (text, is_misencoded) = match self.splitter.encoding {
-            Some(encoding) => encoding.decode_without_bom_handling(bytes),
-            None => guess(bytes),
+        let stray = if self.unit_bytes == 1 { stray_utf16(bytes) } else { stray_bytes(bytes) };
+        let (text, is_misencoded) = match (stray, self.splitter.encoding) {
+            (Some(text), _) => (text.into(), true),
+            (None, Some(encoding)) => encoding.decode_without_bom_handling(bytes),
+            (None, None) => guess(bytes),
         };
         self.splitter.has_head = true;
         Line { text, length: taken, is_misencoded, ..self.skip(length) }

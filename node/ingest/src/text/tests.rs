@@ -108,8 +108,25 @@ fn each_line_has_its_own_encoding_and_mark() {
     check(b"gr\xfcn\ngr\xc3\xbcn\r\r\n\xef\xbb\xbfb\n\0\0\0c\0\0\n", &["grün", "grün", "b", "c"]);
     check(b"\0\0\0\0\0odd hole\n", &["odd hole"]);
     check(b"gr\xc3\xbcn \xe4\ncut \xc3\nno text \xff", &["grün \u{fffd}", "cut \u{fffd}", "no text \u{fffd}"]);
-    let chinese = "10:00 连接数据库失败，正在重新尝试连接";
-    check(&chinese.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), &[chinese]);
+    for line in ["10:00 连接数据库失败，正在重新尝试连接", "10:00:01 そうですね……それでは上へ"]
+    {
+        check(&line.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), &[line]);
+    }
+}
+
+#[test]
+fn lines_that_are_appended_in_another_encoding_stay_readable_and_are_reported() {
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let long = "10:00 a line in UTF-8\n".repeat(60);
+    for (bytes, last) in [
+        ([long.as_bytes(), &utf16("10:01 first\r\n10:02 Größe 5 €\r\n")].concat(), "10:02 Größe 5 €"),
+        ([long.as_bytes(), &utf16("\u{feff}10:01 appended\r\n")].concat(), "10:01 appended"),
+        ([&utf16("\u{feff}10:00 first\r\n"), "10:01 grün appended\n".as_bytes()].concat(), "10:01 grün appended"),
+    ] {
+        let mut splitter = Splitter::new(None, 999);
+        let line = splitter.lines(&bytes, true).filter(|line| !line.is_blank()).last().unwrap();
+        assert_eq!((&*line.text, line.is_misencoded), (last, true));
+    }
 }
 
 #[test]
