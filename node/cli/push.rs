@@ -2,6 +2,7 @@
 
 mod request;
 mod sending;
+mod shared;
 mod source;
 mod times;
 mod warnings;
@@ -110,7 +111,8 @@ impl Push {
         let tally = Tally { complaints: errors.iter().map(|error| sentence(error)).collect(), ..Tally::default() };
         let bar = progress_bar(sources.iter().map(|source| source.bytes).sum());
         let client = Target::at(&self.to, &self.credentials).client(ANSWER_TIMEOUT)?;
-        let sending = Sending { push: &self, client, tally: Mutex::new(tally), bar };
+        let shared = (sources.len() > 1).then(Default::default);
+        let sending = Sending { push: &self, client, tally: Mutex::new(tally), bar, shared };
         let outcome = sending.send_all(sources);
         sending.bar.finish_and_clear();
         let tally = sending.tally.into_inner().unwrap_or_else(PoisonError::into_inner);

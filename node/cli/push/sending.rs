@@ -17,6 +17,7 @@ use super::super::retry::{self, Retry};
 use super::super::{Exit, Failure};
 use super::Push;
 use super::request::{Request, requests};
+use super::shared::SharedLines;
 use super::source::Source;
 use super::times::{LineTimes, SeenTimes};
 use super::warnings::{self, Warning};
@@ -27,6 +28,8 @@ pub(super) struct Sending<'a> {
     pub(super) client: Client,
     pub(super) tally: Mutex<Tally>,
     pub(super) bar: ProgressBar,
+    /// `None` if there is only one source.
+    pub(super) shared: Option<SharedLines>,
 }
 
 /// The results for all lines so far.
@@ -101,7 +104,8 @@ impl Sending<'_> {
                 Err(error) => break Err(error),
             };
             let lines: Vec<&[u8]> = piece.records.iter().map(String::as_bytes).collect();
-            let given = times.of(&lines);
+            let mut given = times.of(&lines);
+            self.shared.iter().for_each(|shared| shared.separate(&lines, &mut given));
             self.warn_of(&name, &piece, &times);
             let sent = requests(&self.push.labels(), &lines, &given);
             if let Err(error) = sent.iter().try_for_each(|request| self.send(request, &mut rejections)) {

@@ -1,8 +1,10 @@
 //! Opens the files to send, or the standard input. Decompresses gzip and zstd, and refuses anything but text.
 
+use std::collections::HashSet;
 use std::fs::{File, Metadata};
 use std::io::{self, BufReader, Cursor, Read};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use flate2::read::MultiGzDecoder;
@@ -19,6 +21,8 @@ pub(super) struct Source {
     pub(super) bytes: Option<u64>,
     /// When the file was last written. None for a pipe or anything else that is not a file.
     pub(super) modified: Option<jiff::Timestamp>,
+    /// The numbers of the device and the inode.
+    id: (u64, u64),
     file: File,
 }
 
@@ -75,7 +79,13 @@ impl Source {
     fn new(name: String, file: File, metadata: &Metadata) -> Self {
         let modified = metadata.modified().ok().and_then(|time| jiff::Timestamp::try_from(time).ok());
         let is_file = metadata.is_file();
-        Self { name, bytes: is_file.then_some(metadata.len()), modified: modified.filter(|_| is_file), file }
+        Self {
+            name,
+            bytes: is_file.then_some(metadata.len()),
+            modified: modified.filter(|_| is_file),
+            id: (metadata.dev(), metadata.ino()),
+            file,
+        }
     }
 
     /// Returns the decompressed text. Reading it advances the progress bar. Zero bytes are no reason to refuse a source
@@ -148,9 +158,11 @@ fn is_undecided(begin: &[u8]) -> bool {
 pub(super) fn open_all(paths: &[PathBuf]) -> (Vec<Source>, Vec<SourceError>) {
     let opened: Vec<_> =
         if paths.is_empty() { vec![Source::input()] } else { paths.iter().map(|path| Source::open(path)).collect() };
-    let (mut sources, mut errors) = (Vec::new(), Vec::new());
+    let (mut sources, mut errors, mut ids) = (Vec::new(), Vec::new(), HashSet::new());
     for outcome in opened {
         match outcome {
+            // A link such as `current` names a file a second time.
+            Ok(source) if !ids.insert(source.id) => {}
             Ok(source) => sources.push(source),
             Err(error) => errors.push(error),
         }
