@@ -21,7 +21,7 @@ use crate::body::{BodyError, shortened};
 use crate::labels::LabelError;
 use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
-use crate::metadata::Metadata;
+use crate::metadata::{EXTRACTED, Metadata};
 
 /// The records of one request during decoding. `'a` is the lifetime of the body. A stream is identified by the bytes of
 /// its labels in the body.
@@ -108,7 +108,10 @@ impl<'a> RecordCollector<'a> {
         }
         let at = StreamAt(self.streams.len());
         self.streams.push(match read() {
-            Ok(labels) => Stream::Good { labels: labels.to_bytes(), level: StreamLevel::of(&labels) },
+            Ok(labels) => {
+                let has_suffix = labels.iter().any(|(name, _)| name.ends_with(EXTRACTED));
+                Stream::Good { labels: labels.to_bytes(), level: StreamLevel::of(&labels), has_suffix }
+            }
             Err(error) => Stream::Bad { error, spelling: Some(shortened(&String::from_utf8_lossy(&spelling))) },
         });
         self.seen.insert(spelling, at);
@@ -133,7 +136,7 @@ impl<'a> RecordCollector<'a> {
 
     /// Accepts or rejects a record whose line and metadata fit the limits.
     fn write(&mut self, stream: StreamAt, timestamp: i64, metadata: &Metadata, line: &str) -> Result<(), BodyError> {
-        let Stream::Good { labels, level } = &self.streams[stream.0] else {
+        let Stream::Good { labels, level, .. } = &self.streams[stream.0] else {
             self.reject(stream, &RecordError::Stream);
             return Ok(());
         };
@@ -154,7 +157,13 @@ impl<'a> RecordCollector<'a> {
                 return Ok(());
             }
         };
-        let level = if self.limits.detect_levels { level.of_record(metadata, line) } else { None };
+        // Queries ignore the first detected level when they compare entries, because a node may have added it. A level
+        // that only the sender can have chosen is therefore stored twice. Queries show it once.
+        let level = match metadata.detected_level() {
+            Some(sent) => Level::named(sent).filter(|sent| level.of_record(metadata, line) != Some(*sent)),
+            None if self.limits.detect_levels => level.of_record(metadata, line),
+            None => None,
+        };
         let metadata = match level {
             None => metadata.bytes(),
             Some(level) if metadata.bytes().is_empty() => level.metadata(),
@@ -219,8 +228,16 @@ impl<'a> RecordCollector<'a> {
 
 /// The canonical labels of a stream, or the reason why they are invalid.
 enum Stream {
-    Good { labels: Vec<u8>, level: StreamLevel },
-    Bad { error: LabelError, spelling: Option<String> },
+    Good {
+        labels: Vec<u8>,
+        level: StreamLevel,
+        /// Whether the name of a label ends with [`EXTRACTED`].
+        has_suffix: bool,
+    },
+    Bad {
+        error: LabelError,
+        spelling: Option<String>,
+    },
     Told,
 }
 
@@ -243,11 +260,10 @@ impl StreamLevel {
         labels.iter().find_map(|(name, value)| Level::of_field(name, value)).map_or(StreamLevel::Open, StreamLevel::Is)
     }
 
-    /// Returns the detected level to add to a record, or `None` if the sender has already added it.
+    /// Returns the level that this node detects in a record, or `None` if its stream has one already.
     fn of_record(self, metadata: &Metadata, line: &str) -> Option<Level> {
         match self {
             StreamLevel::Detected => None,
-            _ if metadata.has_detected_level() => None,
             StreamLevel::Is(level) => Some(metadata.level().unwrap_or(level)),
             StreamLevel::Open => Some(metadata.level().unwrap_or_else(|| Level::of_line(line.as_bytes()))),
         }

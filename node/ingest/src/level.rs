@@ -60,6 +60,12 @@ impl Level {
         }
     }
 
+    /// Returns the level with exactly this [`Level::name`].
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        use Level::{Critical, Debug, Error, Fatal, Info, Trace, Unknown, Warn};
+        [Info, Unknown, Debug, Warn, Error, Trace, Critical, Fatal].into_iter().find(|level| level.name() == name)
+    }
+
     /// Returns the level that a label or a metadata entry states.
     pub(crate) fn of_field(name: &str, value: &str) -> Option<Self> {
         Key::of(name.as_bytes())?.level(value.as_bytes())

@@ -3,7 +3,7 @@
 mod names;
 mod shrink;
 
-use logmesh_protocol::record::{metadata_pairs, put_metadata};
+use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
 
 pub(crate) use self::names::{Field, make_distinct, sanitised};
 use crate::collector::RecordError;
@@ -26,8 +26,10 @@ pub(crate) struct Metadata {
     is_unfit: bool,
     /// The first limit that the record has exceeded.
     excess: Option<RecordError>,
-    /// The level from the first entry whose name is a level key.
+    /// The level from the first entry whose name is a level key. An entry of the protocol wins.
     level: Option<Level>,
+    /// Whether a name ends with [`EXTRACTED`].
+    has_suffix: bool,
     /// The level from OpenTelemetry's severity number.
     severity: Option<Level>,
     /// Whether the sender has already detected the level.
@@ -57,7 +59,7 @@ impl Metadata {
         self.slots.clear();
         self.sent_names.clear();
         (self.name_bits, self.text_bytes, self.is_unfit, self.excess) = (0, 0, false, None);
-        (self.level, self.severity, self.detected) = (None, None, false);
+        (self.level, self.severity, self.detected, self.has_suffix) = (None, None, false, false);
     }
 
     /// Appends an entry that the sender has named. The name is [`sanitised`].
@@ -90,7 +92,7 @@ impl Metadata {
         }
         self.is_unfit = self.is_unfit || self.has(name.as_bytes());
         self.append(name, value, slot);
-        self.note_level(name, value);
+        self.note_level(name, value, slot.is_own);
     }
 
     /// Keeps as much of an entry beyond the limits as [`Metadata::fitted`] can use.
@@ -114,12 +116,13 @@ impl Metadata {
         let name_end = self.bytes.len() - value.len() - varint_bytes(value.len());
         self.slots.push(Slot { name: ((name_end - name.len()) as u32, name_end as u32), ..slot });
         self.name_bits |= name_bit(name.as_bytes());
+        self.has_suffix |= name.ends_with(EXTRACTED);
         self.text_bytes += name.len() + value.len();
     }
 
-    fn note_level(&mut self, name: &str, value: &str) {
+    fn note_level(&mut self, name: &str, value: &str, is_own: bool) {
         if let Some(level) = Level::of_field(name, value) {
-            self.level = self.level.or(Some(level));
+            self.level = self.level.filter(|_| !(is_own && name == LEVEL)).or(Some(level));
         } else if name == SEVERITY_NUMBER {
             self.severity = self.severity.or_else(|| Level::of_severity_number(value));
         } else if name == DETECTED_LEVEL {
@@ -132,9 +135,30 @@ impl Metadata {
         self.level.or(self.severity)
     }
 
-    /// Returns whether the sender has already detected the level.
-    pub(crate) fn has_detected_level(&self) -> bool {
-        self.detected
+    /// Returns the level that the sender has already detected.
+    #[inline]
+    pub(crate) fn detected_level(&self) -> Option<&str> {
+        let find = || metadata_pairs(&self.bytes).into_iter().find(|(name, _)| *name == DETECTED_LEVEL);
+        self.detected.then(find).flatten().map(|(_, value)| value)
+    }
+
+    /// Returns whether a name ends like those that queries give to metadata with the name of a label.
+    pub(crate) fn has_suffix(&self) -> bool {
+        self.has_suffix
+    }
+
+    /// Renames the entries that queries would hide. They show an entry with the name of a label as `NAME_extracted`, so
+    /// this name must be free.
+    pub(crate) fn beside(self, labels: &Labels) -> Self {
+        let is_taken = |name: &str| labels.value(name).is_some() || self.has(name.as_bytes());
+        let mut renamed = Self { bytes: Vec::new(), slots: Vec::new(), name_bits: 0, text_bytes: 0, ..self.clone() };
+        for (name, value) in metadata_pairs(&self.bytes) {
+            let is_hidden = labels.value(name).is_some() && is_taken(&format!("{name}{EXTRACTED}"));
+            let free = is_hidden
+                .then(|| (2..).map(|number: u64| format!("repeat{number}_{name}")).find(|name| !is_taken(name)));
+            renamed.append(free.flatten().as_deref().unwrap_or(name), value, Slot::default());
+        }
+        renamed
     }
 
     /// Appends all entries of `shared`, which must be fitted. If a name already exists, the entry gets the prefix that
@@ -152,6 +176,7 @@ impl Metadata {
             self.level = self.level.or(shared.level);
             self.severity = self.severity.or(shared.severity);
             self.detected |= shared.detected;
+            self.has_suffix |= shared.has_suffix;
             return;
         }
         for (at, (name, value)) in metadata_pairs(&shared.bytes).into_iter().enumerate() {
@@ -172,7 +197,7 @@ impl Metadata {
         let mut fitted = Self { entries_max, bytes_max, excess: self.excess.clone(), ..Self::default() };
         let mut fields = self.fields();
         make_distinct(&mut fields);
-        fields.iter().for_each(|field| fitted.note_level(&field.name, &field.value));
+        fields.iter().for_each(|field| fitted.note_level(&field.name, &field.value, field.is_own));
         if !fitted.fits(fields.len(), fields.iter().map(|field| field.name.len() + field.value.len()).sum()) {
             fitted.note_excess(RecordError::MetadataBytes { max: bytes_max });
             let mark_bytes = TRUNCATED.0.len() + TRUNCATED.1.len();
@@ -269,6 +294,10 @@ pub(crate) const PATH_BYTES_MAX: usize = 1024;
 const SURPLUS_TEXT_BYTES_MAX: usize = 1024;
 /// Maximum values that are kept at the length of the whole limit until the metadata is fitted.
 const LONG_VALUES_MAX: usize = 8;
+/// The suffix that queries add to metadata with the name of a label.
+pub(crate) const EXTRACTED: &str = "_extracted";
+/// The entry in which protocols with a severity state the level.
+const LEVEL: &str = "level";
 /// The entry with OpenTelemetry's severity number.
 const SEVERITY_NUMBER: &str = "severity_number";
 

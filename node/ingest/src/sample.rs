@@ -40,7 +40,8 @@ pub(crate) fn levels(accepted: &Accepted) -> Vec<Option<String>> {
     rows_with_levels(accepted).into_iter().map(level).collect()
 }
 
-fn rows_with_levels(accepted: &Accepted) -> Vec<Row> {
+/// Decodes all chunks like [`rows`], with all their metadata.
+pub(crate) fn rows_with_levels(accepted: &Accepted) -> Vec<Row> {
     let mut rows = Vec::new();
     for group in &accepted.groups {
         let before = rows.len();

@@ -33,7 +33,9 @@ impl Fingerprint {
     }
 
     fn of_pairs<'a>(pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Self {
-        let sent = pairs.filter(|(name, value)| !is_derived(name, value));
+        // A node stores a level twice if only the sender can have chosen it.
+        let mut has_level = false;
+        let sent = pairs.filter(|(name, value)| !is_derived(name, value) || std::mem::replace(&mut has_level, true));
         let hashes = sent.map(|(name, value)| XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot(name), value));
         Self(hashes.fold(0, u64::wrapping_add))
     }
@@ -88,6 +90,8 @@ mod tests {
             ("truncated=true", "", false),
             ("detected_level=audit", "detected_level=notice", false),
             ("detected_level=audit", "detected_level=info", false),
+            ("detected_level=warn detected_level=warn", "detected_level=info", false),
+            ("detected_level=warn detected_level=warn", "detected_level=info detected_level=info", false),
         ] {
             assert_eq!(of(one) == of(other), are_equal, "{one:?} and {other:?}");
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 
-use super::{RecordCollector, RecordError, StreamAt};
+use super::{RecordCollector, RecordError, Stream, StreamAt};
 use crate::body::{BodyError, shortened};
 use crate::labels::{self, LabelError, SERVICE_NAME, UNKNOWN_SERVICE, with_service_name};
 use crate::limits::Limits;
@@ -68,9 +68,16 @@ impl<'a> RecordCollector<'a> {
     #[inline]
     pub(super) fn is_plain(&self, stream: StreamAt, timestamp: i64, metadata: &Metadata, line: &str) -> bool {
         metadata.is_plain()
+            && !self.may_clash(stream, metadata)
             && line.len() <= self.limits.line_bytes_max
             && (self.oldest..=self.newest).contains(&timestamp)
             && (self.moved.is_empty() || !self.moved.contains_key(&stream))
+    }
+
+    /// Returns whether queries might give an entry of the metadata a name that is in use.
+    #[inline]
+    fn may_clash(&self, stream: StreamAt, metadata: &Metadata) -> bool {
+        metadata.has_suffix() || matches!(self.streams[stream.0], Stream::Good { has_suffix: true, .. })
     }
 
     #[cold]
@@ -102,6 +109,11 @@ impl<'a> RecordCollector<'a> {
             metadata = metadata.marked(("original_timestamp", &sent.to_string()));
             timestamp = self.time_of_arrival();
             errors.push(error);
+        }
+        if self.may_clash(stream, &metadata)
+            && let Stream::Good { labels, .. } = &self.streams[stream.0]
+        {
+            metadata = metadata.beside(&Labels::from_bytes(labels).unwrap_or_default());
         }
         let stored_before = self.accepted.record_count;
         self.write(stream, timestamp, &metadata, prefix(line, max))?;

@@ -60,6 +60,8 @@ const CASES: &[(Decoder, &[u8], &[&str])] = &[
     (SYSLOG, b"<6>1 - h - - - [a][b][c][d][e] m", &["{host=h, job=syslog} 0 | <6>1 - h - - - [a][b][c][d][e] m"]),
     (GELF, br#"{"version":"1.1","host":"h","short_message":"m","timestamp":1700000000.25,"level":4,"_user":9}"#,
         &["{host=h, job=gelf} 250000000 user=9 level=warn severity=warning | m"]),
+    (GELF, br#"{"short_message":"m","time":"2023-11-15 07:13:21","_timezone":"Asia/Tokyo"}"#,
+        &["{job=gelf} 1000000000 timezone=Asia/Tokyo | m"]),
     (GELF, b"no JSON", &["{job=gelf} 0 | no JSON"]),
     (gelf::decode_body, b"{\"short_message\":\"m\"}\n{\"short_message\":\"m\"}", &["{job=gelf} 0 | m", "{job=gelf} 1 | m"]),
     (BULK, br#"{"create":{"_index":"i"}}
@@ -230,4 +232,11 @@ proptest! {
     fn syslog_keeps_every_message(message in r#"<[0-9]{1,3}>(1 |Nov 14 23:13:21 )?(- |[a:ü@ \[\]\\"]|="){0,80}"#) {
         assert_eq!(with_arrival(|arrival| SYSLOG(arrival, message.as_bytes())).unwrap().record_count, 1);
     }
+}
+
+#[test]
+fn the_level_of_the_protocol_wins() {
+    let message = br#"{"short_message":"m","_level":"debug","_log_level":"info","level":3}"#;
+    let accepted = with_arrival(|arrival| GELF(arrival, message)).unwrap();
+    assert_eq!(crate::sample::levels(&accepted), [Some("error".to_owned())]);
 }

@@ -438,3 +438,32 @@ fn both_formats_add_a_service_name() {
         assert_eq!(rows(&accepted.unwrap())[0].0, r#"{job="j", service_name="j"}"#);
     }
 }
+
+/// Returns the stored metadata of a record with the line "an error".
+fn stored_metadata(labels: Value, metadata: Value) -> String {
+    let body = json!({"streams": [{"stream": labels, "values": [["1700000000000000000", "an error", metadata]]}]});
+    let accepted = decode(&body).unwrap();
+    assert_eq!(accepted.adapted, Default::default());
+    let (_, _, pairs, _) = crate::sample::rows_with_levels(&accepted).remove(0);
+    pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_level_that_only_the_sender_detects_is_stored_twice() {
+    let stored = |level: &str| stored_metadata(json!({"a": "b"}), json!({"detected_level": level}));
+    assert_eq!(stored("error"), "detected_level=error");
+    assert_eq!(stored("info"), "detected_level=info detected_level=info");
+    assert_eq!(stored("audit"), "detected_level=audit");
+}
+
+#[test]
+fn metadata_that_queries_would_hide_is_renamed() {
+    for (labels, metadata, wanted) in [
+        (json!({"job": "a"}), json!({"job": "b", "job_extracted": "c"}), "repeat2_job=b job_extracted=c"),
+        (json!({"job": "a", "job_extracted": "c"}), json!({"job": "b"}), "repeat2_job=b"),
+        (json!({"app": "a"}), json!({"job": "b", "job_extracted": "c"}), "job=b job_extracted=c"),
+        (json!({"job": "a"}), json!({"job": "b"}), "job=b"),
+    ] {
+        assert_eq!(stored_metadata(labels, metadata), format!("{wanted} detected_level=error"));
+    }
+}
