@@ -2,12 +2,15 @@
 //! fast it accepts them.
 
 mod batches;
+mod files;
 mod load;
+mod otlp;
 mod rate;
 mod report;
 mod stop;
 
 use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -15,7 +18,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use logmesh::config::{parse_duration, parse_size};
 use logmesh_generate::{Generator, Kind};
 
-use self::batches::Batches;
+use self::batches::{Batch, Batches};
+use self::files::PushFiles;
 use self::load::Load;
 use self::rate::{Rate, parse_rate};
 use self::report::Report;
@@ -28,7 +32,7 @@ use super::{Exit, Failure};
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Generate {
-    /// The format of the logs
+    /// The format of the logs. With --to, otlp is sent as OpenTelemetry, and the others as pushes of Loki
     #[arg(long, value_name = "KIND", default_value = "json", value_parser = kind_parser())]
     kind: Kind,
     /// How much to generate, such as 500MB or 10GB [default: 100MB, or no limit with --duration]
@@ -48,6 +52,10 @@ pub(super) struct Generate {
     /// Send the logs to this node or Loki instead of printing them, such as http://127.0.0.1:3100
     #[arg(long, visible_alias = "node", value_name = "URL")]
     to: Option<String>,
+    /// Write the logs of four hosts into this directory instead of printing them, to give several systems the same logs.
+    /// Each push becomes two files: NUMBER.push has the body of the request, and NUMBER.ndjson the same records as JSON
+    #[arg(long, value_name = "DIR", conflicts_with = "to")]
+    pushes: Option<PathBuf>,
     /// Send at most this much per second, such as 5MB or 200lines [default: no limit]
     #[arg(long, value_parser = parse_rate, requires = "to")]
     rate: Option<Rate>,
@@ -71,24 +79,38 @@ pub(super) struct Generate {
 impl Generate {
     /// Prints or sends the logs.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        match self.to.clone() {
-            None => self.print(&mut io::stdout().lock()),
-            Some(url) => self.send(&url, &mut io::stdout()),
+        match (self.to.clone(), self.pushes.clone()) {
+            (Some(url), _) => self.send(&url, &mut io::stdout()),
+            (None, Some(directory)) => self.write_pushes(&directory),
+            (None, None) => self.print(&mut io::stdout().lock()),
         }
     }
 
     fn print(self, out: &mut impl Write) -> Result<Exit, Failure> {
+        self.each_batch(1, |batch| out.write_all(batch.text.as_bytes()))?;
+        Ok(Exit::Done)
+    }
+
+    fn write_pushes(self, directory: &Path) -> Result<Exit, Failure> {
+        let written = PushFiles::create(directory, self.kind)
+            .and_then(|mut files| self.each_batch(self.clients, |batch| files.add(batch)));
+        written.map_err(|error| Failure::NotDone(format!("cannot write to {}: {error}", directory.display())))?;
+        Ok(Exit::Done)
+    }
+
+    /// Generates all logs, and passes them to `take`. Each batch has entries of all `hosts`.
+    fn each_batch(&self, hosts: u16, mut take: impl FnMut(&Batch) -> io::Result<()>) -> io::Result<()> {
         let size = self.size().unwrap_or(u64::MAX);
-        let mut batches = Batches::new(self.generator(0));
+        let mut batches = Batches::new((0..hosts).map(|host| self.generator(host)).collect());
         let mut written = 0;
         while written < size {
             let mut limit = Rate::batch_limit(None);
             limit.bytes = limit.bytes.min(size - written);
             let batch = batches.next(limit, |bytes| self.time(written + bytes, Duration::ZERO));
-            out.write_all(batch.text.as_bytes())?;
+            take(&batch)?;
             written += batch.bytes();
         }
-        Ok(Exit::Done)
+        Ok(())
     }
 
     fn send(self, url: &str, out: &mut impl Write) -> Result<Exit, Failure> {
@@ -165,7 +187,7 @@ Examples:
   # a steady load for an hour, or until Ctrl-C
   logmesh generate --to http://127.0.0.1:3100 --rate 2MB --duration 1h
 
-The logs that it sends have the label job=\"generate\":
+The logs that it sends have the label job=\"generate\", or with --kind otlp service_namespace=\"generate\":
   logmesh query '{job=\"generate\", level=\"error\"}'
   logmesh delete '{job=\"generate\"}' --since 30d";
 

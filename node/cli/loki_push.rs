@@ -88,12 +88,14 @@ fn quoted(value: &str) -> String {
     text + "\""
 }
 
-fn put_number(out: &mut Vec<u8>, field: u8, number: u64) {
+/// Appends a protobuf field with a whole number.
+pub(super) fn put_number(out: &mut Vec<u8>, field: u8, number: u64) {
     out.push(field << 3);
     put_varint(out, number);
 }
 
-fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
+/// Appends a protobuf field with a text or a message.
+pub(super) fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     out.push(field << 3 | 2);
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_generate::{Generator, Stream};
+use logmesh_generate::{Generator, Kind, Stream};
 
 use super::super::loki_push::{self, StreamBody};
+use super::otlp;
 
-/// The logs of one host.
+/// The logs of some hosts, which take turns.
 #[derive(Debug)]
 pub(super) struct Batches {
-    generator: Generator,
+    generators: Vec<Generator>,
     /// The time of the last entry.
     last_nanos: i64,
 }
@@ -38,8 +39,8 @@ struct Entry {
 }
 
 impl Batches {
-    pub(super) fn new(generator: Generator) -> Self {
-        Self { generator, last_nanos: i64::MIN }
+    pub(super) fn new(generators: Vec<Generator>) -> Self {
+        Self { generators, last_nanos: i64::MIN }
     }
 
     /// Generates the next entries. `time` returns the time for an entry after this number of bytes. No two entries get the
@@ -48,7 +49,8 @@ impl Batches {
         let mut batch = Batch::default();
         while batch.bytes() < limit.bytes && batch.len() < limit.entries {
             let nanos = time(batch.bytes()).max(self.last_nanos.saturating_add(1));
-            let stream = self.generator.next_entry(nanos, &mut batch.text);
+            let turn = batch.entries.len() % self.generators.len();
+            let stream = self.generators[turn].next_entry(nanos, &mut batch.text);
             batch.entries.push(Entry { stream, nanos, end: batch.text.len() });
             batch.text.push('\n');
             self.last_nanos = nanos;
@@ -68,19 +70,32 @@ impl Batch {
         self.text.len() as u64
     }
 
-    /// Returns the body of a push.
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// Returns the stream, the time in nanoseconds since 1970, and the text of each entry.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (Stream, i64, &str)> {
+        let mut next = 0;
+        self.entries.iter().map(move |Entry { stream, nanos, end }| {
+            let start = std::mem::replace(&mut next, end + 1);
+            (*stream, *nanos, &self.text[start..*end])
+        })
+    }
+
+    /// Returns the body of a push, in the protocol for this kind of log.
+    pub(super) fn encode(&self, kind: Kind) -> Vec<u8> {
+        if kind == Kind::Otlp {
+            return otlp::body(self.entries());
+        }
         let mut streams: BTreeMap<Stream, StreamBody> = BTreeMap::new();
-        let mut start = 0;
-        for Entry { stream, nanos, end } in &self.entries {
-            let body = streams.entry(*stream).or_insert_with(|| {
-                let mut labels = stream.labels();
-                labels.push(("job", "generate".to_owned()));
-                StreamBody::new(&labels)
-            });
-            body.add(*nanos, &self.text.as_bytes()[start..*end]);
-            start = end + 1;
+        for (stream, nanos, line) in self.entries() {
+            let body = streams.entry(stream).or_insert_with(|| StreamBody::new(&labels(stream)));
+            body.add(nanos, line.as_bytes());
         }
         loki_push::body(streams.values())
     }
+}
+
+/// Returns the labels with which a stream is pushed.
+pub(super) fn labels(stream: Stream) -> Vec<(&'static str, String)> {
+    let mut labels = stream.labels();
+    labels.push(("job", "generate".to_owned()));
+    labels
 }

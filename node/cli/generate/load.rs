@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use indicatif::ProgressBar;
 use logmesh::wait_for_signal;
+use logmesh_generate::Kind;
 use tokio::task::spawn_blocking;
 
 use super::super::client::{Answer, Client, ClientError, Target};
@@ -42,8 +43,9 @@ impl Load {
     pub(super) fn new(generate: Generate, url: &str) -> Result<Self, ClientError> {
         let begun = Instant::now();
         let url = url.trim_end_matches('/');
+        let base = url.strip_suffix(PATH).or(url.strip_suffix(OTLP_PATH)).unwrap_or(url);
         Ok(Self {
-            client: Target::at(url.strip_suffix(PATH).unwrap_or(url), &generate.credentials).client(ANSWER_TIMEOUT)?,
+            client: Target::at(base, &generate.credentials).client(ANSWER_TIMEOUT)?,
             begun,
             progress: Mutex::new(Progress { bytes: 0, next_at: begun }),
             report: Mutex::default(),
@@ -79,7 +81,7 @@ impl Load {
 
     /// Sends the logs of one host until the run is over. An error ends the whole run.
     fn run_client(&self, client: u16) -> Result<(), ClientError> {
-        let mut batches = Batches::new(self.generate.generator(client));
+        let mut batches = Batches::new(vec![self.generate.generator(client)]);
         while let Some(batch) = self.next_batch(&mut batches) {
             self.send(&batch).inspect_err(|_| self.stop.stop())?;
         }
@@ -108,13 +110,14 @@ impl Load {
 
     /// Sends a batch, again if the target cannot accept it yet. Fails if the following batches would fail, too.
     fn send(&self, batch: &Batch) -> Result<(), ClientError> {
-        let body = batch.encode();
+        let body = batch.encode(self.generate.kind);
+        let path = if self.generate.kind == Kind::Otlp { OTLP_PATH } else { PATH };
         let mut headers = vec![("Content-Type", "application/x-protobuf")];
         headers.extend(self.generate.tenant.as_deref().map(|tenant| ("X-Scope-OrgID", tenant)));
         let mut retry = Retry::new(RETRY_FOR);
         loop {
             let begun = Instant::now();
-            let outcome = self.client.post(PATH, &[], &headers, &body);
+            let outcome = self.client.post(path, &[], &headers, &body);
             let latency = begun.elapsed();
             let pause = retry.pause_after(&outcome).filter(|_| !self.stop.is_over());
             let Some(pause) = pause else { return self.settle(batch, outcome, latency) };
@@ -169,6 +172,7 @@ fn shortened(error: &str) -> String {
 }
 
 const PATH: &str = "/loki/api/v1/push";
+const OTLP_PATH: &str = "/otlp/v1/logs";
 /// Maximum time to wait for an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const ERROR_CHARS_MAX: usize = 300;

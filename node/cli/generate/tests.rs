@@ -49,6 +49,31 @@ fn the_same_seed_and_end_give_the_same_output() {
 }
 
 #[test]
+fn the_two_files_of_a_push_have_the_same_records() {
+    for kind in ["java", "application", "otlp"] {
+        let directory = tempfile::tempdir().unwrap();
+        let write = || parse(&["--kind", kind, "--size", "50KB"]).write_pushes(directory.path());
+        assert!(matches!(write(), Ok(Exit::Done)));
+        assert!(write().unwrap_err().to_string().contains("not empty"));
+        let read = |extension: &str| std::fs::read(directory.path().join(format!("00000000.{extension}"))).unwrap();
+        let (limits, now) = (logmesh_ingest::Limits::default(), now());
+        let decode = if kind == "otlp" {
+            logmesh_ingest::otlp::decode_protobuf
+        } else {
+            logmesh_ingest::loki_push::decode_protobuf
+        };
+        let accepted = decode(&read("push"), &limits, now).unwrap().record_count;
+        let records = String::from_utf8(read("ndjson")).unwrap();
+        let records: Vec<serde_json::Value> = records.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        assert_eq!(accepted, records.len() as u64, "{kind}");
+        let hosts =
+            records.iter().map(|record| record["labels"][if kind == "otlp" { "host.name" } else { "host" }].as_str());
+        assert_eq!(hosts.collect::<std::collections::BTreeSet<_>>().len(), 4, "{kind}");
+        assert!(records.iter().all(|record| record["log"].is_object() == (kind != "java")), "{kind}");
+    }
+}
+
+#[test]
 fn runs_with_different_seeds_send_different_streams() {
     let hosts = |seed: &str| {
         let generate = parse(&["--seed", seed, "--to", "x"]);

@@ -1,8 +1,14 @@
 //! One module for each kind of log. Each appends one entry and returns its stream.
 
 pub(crate) mod access;
+pub(crate) mod application;
+pub(crate) mod audit;
+pub(crate) mod flat;
+pub(crate) mod ids;
 pub(crate) mod java;
 pub(crate) mod json;
 pub(crate) mod kubernetes;
 pub(crate) mod logfmt;
+pub(crate) mod otlp;
 pub(crate) mod syslog;
+pub(crate) mod systems;

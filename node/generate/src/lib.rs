@@ -8,10 +8,12 @@ mod reference;
 mod request;
 mod stream;
 mod template;
+mod words;
 
 use clock::Clock;
 use random::Random;
 
+pub use kinds::otlp::{Value, fields as otlp_fields};
 pub use reference::{ReferenceKind, ReferenceLines};
 pub use stream::Stream;
 
@@ -30,6 +32,20 @@ pub enum Kind {
     Kubernetes,
     /// `/var/log/syslog` of a Linux host.
     Syslog,
+    /// Plain text of 16 systems, each with its own layout.
+    Systems,
+    /// Short JSON lines with fixed keys, 50,000 users and 262,144 addresses.
+    Flat,
+    /// JSON with nested objects, optional keys, arrays and escapes, partly with keys in a random order.
+    Application,
+    /// The lines of [`Self::Application`] without the optional keys, and always in the same order.
+    Nested,
+    /// OpenTelemetry records with many attributes. An entry is a JSON object that [`otlp_fields`] takes apart.
+    Otlp,
+    /// Audit events in JSON, with hundreds of paths.
+    Audit,
+    /// JSON in which ids are keys.
+    Ids,
 }
 
 /// Generates the logs of one host.
@@ -43,7 +59,21 @@ pub struct Generator {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 6] = [Self::Access, Self::Json, Self::Logfmt, Self::Java, Self::Kubernetes, Self::Syslog];
+    pub const ALL: [Self; 13] = [
+        Self::Access,
+        Self::Json,
+        Self::Logfmt,
+        Self::Java,
+        Self::Kubernetes,
+        Self::Syslog,
+        Self::Systems,
+        Self::Flat,
+        Self::Application,
+        Self::Nested,
+        Self::Otlp,
+        Self::Audit,
+        Self::Ids,
+    ];
 
     /// Returns the name, as users type it.
     pub fn name(self) -> &'static str {
@@ -54,6 +84,13 @@ impl Kind {
             Self::Java => "java",
             Self::Kubernetes => "kubernetes",
             Self::Syslog => "syslog",
+            Self::Systems => "systems",
+            Self::Flat => "flat",
+            Self::Application => "application",
+            Self::Nested => "nested",
+            Self::Otlp => "otlp",
+            Self::Audit => "audit",
+            Self::Ids => "ids",
         }
     }
 }
@@ -64,10 +101,18 @@ impl Generator {
         let random = Random::new(seed.rotate_left(32) ^ u64::from(host));
         let clock = Clock::new(match kind {
             Kind::Access => "%d/%b/%Y:%H:%M:%S +0000",
-            Kind::Json | Kind::Logfmt => "%Y-%m-%dT%H:%M:%S",
+            Kind::Json
+            | Kind::Logfmt
+            | Kind::Flat
+            | Kind::Application
+            | Kind::Nested
+            | Kind::Otlp
+            | Kind::Audit
+            | Kind::Ids => "%Y-%m-%dT%H:%M:%S",
             Kind::Java => "%Y-%m-%d %H:%M:%S",
             Kind::Kubernetes => "%m%d %H:%M:%S",
             Kind::Syslog => "%b %e %H:%M:%S",
+            Kind::Systems => kinds::systems::TIME_FORMAT,
         });
         Self { kind, host, random, clock }
     }
@@ -85,6 +130,13 @@ impl Generator {
             Kind::Java => kinds::java::write(out, time, random, host),
             Kind::Kubernetes => kinds::kubernetes::write(out, time, random, host),
             Kind::Syslog => kinds::syslog::write(out, time, random, host),
+            Kind::Systems => kinds::systems::write(out, time, random, host),
+            Kind::Flat => kinds::flat::write(out, time, random, host),
+            Kind::Application => kinds::application::write(out, time, random, host),
+            Kind::Nested => kinds::application::write_fixed(out, time, random, host),
+            Kind::Otlp => kinds::otlp::write(out, random, host),
+            Kind::Audit => kinds::audit::write(out, time, random, host),
+            Kind::Ids => kinds::ids::write(out, time, random, host),
         }
     }
 }

@@ -24,6 +24,20 @@ impl Stream {
         }
         labels
     }
+
+    /// Returns the attributes of the OpenTelemetry resource that writes this stream.
+    pub fn resource(&self) -> Vec<(&'static str, String)> {
+        let mut attributes = vec![
+            ("service.name", self.service.to_owned()),
+            ("service.version", format!("2.{}.0", self.service.len())),
+            ("host.name", host_name(self.host)),
+            ("k8s.pod.name", pod_name(self.service, self.host)),
+            ("telemetry.sdk.name", "opentelemetry".to_owned()),
+            ("telemetry.sdk.language", "python".to_owned()),
+        ];
+        attributes.extend(self.namespace.map(|namespace| ("k8s.namespace.name", namespace.to_owned())));
+        attributes
+    }
 }
 
 pub(crate) fn host_name(host: u16) -> String {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use regex::Regex;
+use serde_json::Value as Json;
 
 use super::*;
 
@@ -90,6 +91,70 @@ fn a_host_has_few_streams_with_known_labels() {
             assert!(labels.iter().all(|(_, value)| !value.is_empty()), "{labels:?}");
         }
     }
+}
+
+#[test]
+fn applications_vary_their_keys_and_the_order() {
+    let lines = entries(Kind::Application, 1, 1);
+    let keys = |line: &str| parse(line).as_object().unwrap().keys().cloned().collect::<Vec<_>>();
+    let sets: BTreeSet<Vec<String>> = lines.iter().map(|(_, line)| keys(line)).collect();
+    assert!(sets.len() > 300, "{} sets of keys", sets.len());
+    let is_ordered = |line: &str| line.starts_with(r#"{"ts":"#) && line[33..].starts_with(r#""level":"#);
+    let shuffled = lines.iter().filter(|(_, line)| !is_ordered(line)).count() as i64;
+    assert!((COUNT / 5..COUNT * 3 / 10).contains(&shuffled), "{shuffled} lines in another order");
+    assert!([r#"\""#, r"\n", r"\u00", r"\\"].iter().all(|escape| lines.iter().any(|(_, line)| line.contains(escape))));
+}
+
+#[test]
+fn kinds_of_json_differ_in_their_number_of_paths() {
+    fn add_paths(paths: &mut BTreeSet<String>, path: String, json: &Json) {
+        match json.as_object() {
+            Some(members) => members.iter().for_each(|(key, value)| add_paths(paths, format!("{path}.{key}"), value)),
+            None => _ = paths.insert(path),
+        }
+    }
+    for (kind, wanted) in [
+        (Kind::Flat, 8..9),
+        (Kind::Nested, 12..13),
+        (Kind::Application, 23..24),
+        (Kind::Audit, 400..1_000),
+        (Kind::Ids, 80_000..200_000),
+    ] {
+        let mut paths = BTreeSet::new();
+        entries(kind, 1, 1).iter().for_each(|(_, line)| add_paths(&mut paths, String::new(), &parse(line)));
+        assert!(wanted.contains(&paths.len()), "{kind:?}: {} paths", paths.len());
+    }
+}
+
+#[test]
+fn the_fields_of_an_otlp_entry_are_its_members() {
+    let member = |(name, value): (&str, Value<'_>)| {
+        let value: Json = match value {
+            Value::Text(text) => text.into(),
+            Value::Integer(number) => number.into(),
+            Value::Float(number) => number.into(),
+            Value::Boolean(boolean) => boolean.into(),
+        };
+        (name.to_owned(), value)
+    };
+    for (_, entry) in entries(Kind::Otlp, 1, 1).iter().take(2_000) {
+        assert_eq!(Json::Object(otlp_fields(entry).map(member).collect()), parse(entry));
+        assert!(otlp_fields(entry).count() >= 19, "{entry}");
+    }
+}
+
+#[test]
+fn sixteen_systems_write_lines_without_placeholders() {
+    let entries = entries(Kind::Systems, 1, 1);
+    assert_eq!(entries.iter().map(|(stream, _)| stream.service).collect::<BTreeSet<_>>().len(), 16);
+    let time = Regex::new(r"0[34]:\d\d:\d\d").unwrap();
+    for (_, line) in entries {
+        assert!(time.is_match(&line) && !line.contains(['{', '}', '\n']), "{line}");
+    }
+}
+
+fn parse(line: &str) -> Json {
+    serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))
 }
 
 #[test]
