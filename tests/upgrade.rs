@@ -53,7 +53,7 @@ fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer()
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(directory.path(), "a") }.start();
     node.wait_unready("looking for the other nodes");
-    assert_eq!(disk_format(&node), "logmesh store 5\n");
+    assert_eq!(disk_format(&node), "logmesh store 6\n");
 }
 
 /// Returns a mesh in which only node c runs `previous`, and the number of records in it.

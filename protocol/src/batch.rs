@@ -3,12 +3,18 @@
 //!
 //! Canonical bytes: version, segment (56 bytes), seq, tenant, number of chunks, and each chunk prefixed with its
 //! length. They include the segment and the number, so the id of a batch also proves where the batch belongs.
+//! On disks and in frames, [`Notes`] may precede these bytes.
+
+mod erase;
+mod notes;
 
 use std::ops::Deref;
 
 use bytes::Bytes;
 use thiserror::Error;
 
+pub use self::erase::{Covers, erase};
+pub use self::notes::{Erased, Notes, id_of};
 use crate::id::BatchId;
 use crate::record::{Chunk, ChunkError, ChunkWriter};
 use crate::segment::SegmentId;
@@ -16,18 +22,30 @@ use crate::varint::{VarintError, put_bytes, put_u64, take_bytes, take_str, take_
 
 /// Returns the canonical bytes of the batch `seq` of `segment`, made of `chunks` (each from a [`ChunkWriter`]).
 pub fn encode(segment: &SegmentId, seq: u32, tenant: &str, chunks: &[Bytes]) -> Vec<u8> {
-    join(segment, seq, tenant, &Vec::from_iter(chunks.iter().map(|chunk| [&chunk[..], &[]])))
+    encode_with(&Notes::default(), segment, seq, tenant, chunks)
 }
 
-/// Returns the same bytes as [`encode`] for the finished chunks, but copies the records only once.
-pub fn encode_written(segment: &SegmentId, seq: u32, tenant: &str, chunks: Vec<ChunkWriter>) -> Vec<u8> {
-    join(segment, seq, tenant, &Vec::from_iter(chunks.into_iter().map(ChunkWriter::into_parts)))
+/// Returns the result of [`encode`], preceded by the notes.
+pub fn encode_with(notes: &Notes, segment: &SegmentId, seq: u32, tenant: &str, chunks: &[Bytes]) -> Vec<u8> {
+    join(notes, segment, seq, tenant, &Vec::from_iter(chunks.iter().map(|chunk| [&chunk[..], &[]])))
 }
 
-/// Returns the canonical bytes of a batch whose chunks have two parts each.
-fn join(segment: &SegmentId, seq: u32, tenant: &str, chunks: &[[impl Deref<Target = [u8]>; 2]]) -> Vec<u8> {
+/// Returns the same bytes as [`encode_with`] for the finished chunks, but copies the records only once.
+pub fn encode_written(notes: &Notes, segment: &SegmentId, seq: u32, tenant: &str, chunks: Vec<ChunkWriter>) -> Vec<u8> {
+    join(notes, segment, seq, tenant, &Vec::from_iter(chunks.into_iter().map(ChunkWriter::into_parts)))
+}
+
+/// Returns the notes and the canonical bytes of a batch whose chunks have two parts each.
+fn join(
+    notes: &Notes,
+    segment: &SegmentId,
+    seq: u32,
+    tenant: &str,
+    chunks: &[[impl Deref<Target = [u8]>; 2]],
+) -> Vec<u8> {
     let bytes: usize = chunks.iter().map(|[head, rest]| head.len() + rest.len() + 5).sum();
-    let mut out = Vec::with_capacity(1 + SegmentId::BYTES + 16 + tenant.len() + bytes);
+    let mut out = notes.prefix();
+    out.reserve_exact(1 + SegmentId::BYTES + 16 + tenant.len() + bytes);
     out.push(VERSION);
     out.extend_from_slice(&segment.to_bytes());
     put_u64(&mut out, u64::from(seq));
@@ -52,11 +70,14 @@ pub struct Batch<'a> {
     pub tenant: &'a str,
     /// The chunks, one for each request, in order.
     pub chunks: Vec<Chunk<'a>>,
+    /// The notes.
+    pub notes: Notes,
 }
 
 impl<'a> Batch<'a> {
-    /// Decodes canonical bytes. The records themselves are checked when they are read.
-    pub fn decode(mut input: &'a [u8]) -> Result<Self, BatchError> {
+    /// Decodes a stored batch. The records themselves are checked when they are read.
+    pub fn decode(stored: &'a [u8]) -> Result<Self, BatchError> {
+        let (notes, mut input) = Notes::split(stored)?;
         let (version, rest) = input.split_first().ok_or(VarintError::Truncated)?;
         if *version != VERSION {
             return Err(BatchError::Version(*version));
@@ -77,7 +98,7 @@ impl<'a> Batch<'a> {
         if !input.is_empty() {
             return Err(BatchError::Trailing);
         }
-        Ok(Self { segment, seq, tenant, chunks })
+        Ok(Self { segment, seq, tenant, chunks, notes })
     }
 
     /// Returns how many records the batch has.
@@ -86,8 +107,8 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// A batch as it is stored in the tail and sent to peers: its segment, its number, its id, and its canonical bytes
-/// compressed with lz4.
+/// A batch as it is stored in the tail and sent to peers: its segment, its number, its id, and its notes and
+/// canonical bytes compressed with lz4.
 ///
 /// The body is the uncompressed length (u32, little endian) and an LZ4 block. A node that reads a frame from a peer or
 /// a disk checks that the content matches the id.
@@ -97,9 +118,9 @@ pub struct BatchFrame {
     pub segment: SegmentId,
     /// The number within the segment.
     pub seq: u32,
-    /// The hash of the canonical bytes.
+    /// The id, see [`id_of`].
     pub id: BatchId,
-    /// The canonical bytes under lz4.
+    /// The notes and the canonical bytes under lz4.
     pub body: Bytes,
 }
 
@@ -118,9 +139,12 @@ pub enum BatchError {
     /// Bytes follow the last chunk.
     #[error("bytes follow the last chunk")]
     Trailing,
+    /// The notes are invalid or do not match their checksum.
+    #[error("invalid notes")]
+    Notes,
 }
 
-/// Maximum canonical bytes of a batch. Larger appends are split into several batches. A body that claims a greater
+/// Maximum size of a batch with its notes. Larger appends are split into several batches. A body that claims a greater
 /// length is rejected before memory is allocated.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 
@@ -131,6 +155,7 @@ mod tests {
     use proptest::prelude::{prop_assert_eq, proptest};
 
     use super::*;
+    use crate::deletion::DeletionId;
     use crate::id::{Boot, JournalId, NodeId};
     use crate::record::{ChunkWriter, Labels};
     use crate::segment::Window;
@@ -160,7 +185,60 @@ mod tests {
         assert_ne!(id(0), id(1));
     }
 
+    fn accepted() -> Notes {
+        Notes { accepted: Some(Timestamp::from_nanos(1_700_000_000_000_000_007)), erased: None }
+    }
+
+    /// Erases the lines that contain `letter`.
+    fn without(stored: &[u8], letter: u8) -> Vec<u8> {
+        let erased = erase(stored, &|_, _, record| record.line.contains(&letter).then_some(DeletionId([letter; 16])));
+        erased.unwrap().unwrap_or_else(|| stored.to_vec())
+    }
+
+    #[test]
+    fn the_bytes_of_notes_do_not_change() {
+        let plain = encode(&segment(), 6, "default", &[chunk("a"), chunk("b")]);
+        let stored = without(&encode_with(&accepted(), &segment(), 6, "default", &[chunk("a"), chunk("b")]), b'a');
+        let remaining = encode(&segment(), 6, "default", &[chunk("b")]);
+        let mut expected = vec![2, 3];
+        crate::varint::put_i64(&mut expected, 1_700_000_000_000_000_007);
+        expected.extend([*BatchId::of(&plain).as_bytes(), *BatchId::of(&remaining).as_bytes()].as_flattened());
+        expected.extend([&[1][..], &[b'a'; 16]].concat());
+        let checksum = BatchId::of(&expected);
+        assert_eq!(stored, [&expected[..], &checksum.as_bytes()[..8], &remaining].concat());
+    }
+
+    #[test]
+    fn notes_keep_the_id_and_every_flipped_bit_changes_it() {
+        let chunks = [chunk("a"), chunk("b")];
+        let id = Some(BatchId::of(&encode(&segment(), 6, "default", &chunks)));
+        let whole = encode_with(&accepted(), &segment(), 6, "default", &chunks);
+        let (erased, empty) = (without(&whole, b'a'), without(&without(&whole, b'a'), b'b'));
+        for (mut stored, records) in [(whole, 2), (erased, 1), (empty, 0)] {
+            let batch = Batch::decode(&stored).unwrap();
+            assert_eq!(
+                (id_of(&stored), batch.record_count(), batch.notes.accepted),
+                (id, records, accepted().accepted)
+            );
+            for bit in 0..8 * stored.len() {
+                stored[bit / 8] ^= 1 << (bit % 8);
+                assert_ne!(id_of(&stored), id, "bit {bit}");
+                stored[bit / 8] ^= 1 << (bit % 8);
+            }
+        }
+    }
+
     proptest! {
+        #[test]
+        fn erasures_commute_and_are_idempotent(lines in proptest::collection::vec("[abc]{0,2}", 0..6)) {
+            let stored = encode(&segment(), 6, "default", &Vec::from_iter(lines.iter().map(|line| chunk(line))));
+            let (one, other) = (without(&without(&stored, b'a'), b'b'), without(&without(&stored, b'b'), b'a'));
+            prop_assert_eq!(Notes::split(&one).unwrap().1, Notes::split(&other).unwrap().1);
+            let kept = lines.iter().filter(|line| !line.contains(['a', 'b'])).map(|line| chunk(line));
+            prop_assert_eq!(Notes::split(&one).unwrap().1, &encode(&segment(), 6, "default", &Vec::from_iter(kept))[..]);
+            prop_assert_eq!(without(&one, b'a'), one);
+        }
+
         #[test]
         fn what_is_encoded_is_decoded(seq: u32, tenant in "[a-z]{0,8}", lines in proptest::collection::vec(".{0,9}", 0..4)) {
             let chunks: Vec<Bytes> = lines.iter().map(|line| chunk(line)).collect();
@@ -173,6 +251,7 @@ mod tests {
         #[test]
         fn noise_never_panics(bytes: Vec<u8>) {
             let _ = Batch::decode(&[&[VERSION], &bytes[..]].concat());
+            let _ = Batch::decode(&[&[2, 3], &bytes[..]].concat());
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::time::{TimeRange, Timestamp};
 
 /// Identifies a deletion: the first 16 bytes of the BLAKE3 hash of everything in it that cannot change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct DeletionId([u8; 16]);
+pub struct DeletionId(pub(crate) [u8; 16]);
 
 impl fmt::Display for DeletionId {
     /// Prints 32 hexadecimal digits.

@@ -19,7 +19,7 @@ pub struct Versions {
 impl Versions {
     /// The versions of this release. `least` is at most the `most` of the previous release, so that a mesh can be
     /// upgraded one node at a time.
-    pub const PRESENT: Self = Self { least: 3, most: 5 };
+    pub const PRESENT: Self = Self { least: 3, most: 6 };
 
     /// The versions of a node that does not announce any. Such a node runs an old release, which supports only version
     /// 3.
@@ -41,10 +41,18 @@ impl Versions {
         (version >= self.least.max(other.least)).then_some(version)
     }
 
-    /// Tells whether a node with these versions reads sealed data in all formats of this release. Older releases cannot
-    /// read searchable blocks, or not their headers.
+    /// Returns the newest disk format that a node with these versions reads.
+    pub fn format(self) -> DiskFormat {
+        match self.most {
+            ..5 => DiskFormat::Two,
+            5 => DiskFormat::Five,
+            6.. => DiskFormat::Six,
+        }
+    }
+
+    /// Tells whether a node with these versions reads sealed data in all formats of this release.
     pub fn read_all_extents(self) -> bool {
-        self.most >= 5
+        self.format() == DiskFormat::PRESENT
     }
 
     /// Tells whether a node with these versions shares policies, and keeps segments according to their retention class.
@@ -86,6 +94,28 @@ impl FromStr for Versions {
     }
 }
 
+/// A disk format that this release can write. Nodes exchange batches and extents as they store them, so each format has a
+/// message version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskFormat {
+    /// The format of release d39dcb6.
+    Two = 2,
+    /// The format of release d5ca4a2, which has searchable blocks, packs and retention classes.
+    Five = 5,
+    /// The format whose headers have sections, and whose batches have [`Notes`](crate::batch::Notes).
+    Six = 6,
+}
+
+impl DiskFormat {
+    /// The newest format.
+    pub const PRESENT: Self = Self::Six;
+
+    /// Returns the format with this number, if this release can write it.
+    pub fn of_number(number: u32) -> Option<Self> {
+        [Self::Two, Self::Five, Self::Six].into_iter().find(|format| *format as u32 == number)
+    }
+}
+
 /// Text or numbers that are not a range of versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("not a range of message versions such as 3-4")]
@@ -117,6 +147,12 @@ mod tests {
     #[test]
     fn this_release_speaks_with_the_previous_one() {
         assert!(Versions::PRESENT.common(Versions::UNANNOUNCED).is_some());
+    }
+
+    #[test]
+    fn each_release_reads_its_own_format() {
+        let formats = [Versions::UNANNOUNCED, versions("3-5"), Versions::PRESENT].map(Versions::format);
+        assert_eq!(formats, [DiskFormat::Two, DiskFormat::Five, DiskFormat::PRESENT]);
     }
 
     #[test]

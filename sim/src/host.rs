@@ -391,7 +391,7 @@ impl Host {
     pub fn run_task(&mut self, work: DiskTask) -> DiskTaskResult {
         let DiskTask::Output(output) = work else { unreachable!("batches are written by `complete_write`") };
         match output {
-            Output::SendBatches { to, segment, seqs, purpose } => self.send_batches((to, purpose), segment, &seqs),
+            Output::SendBatches { to, segment, seqs, purpose, .. } => self.send_batches((to, purpose), segment, &seqs),
             Output::SendExtent { to, extent, purpose } => self.send_extent((to, purpose), extent),
             Output::Adopt { from, extent, bytes } => {
                 // A node with the previous release refuses extents, because it cannot read their blocks.

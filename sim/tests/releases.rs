@@ -23,9 +23,15 @@ fn the_previous_release_and_this_one_replicate_and_answer_together() {
 
 #[test]
 fn a_rolling_upgrade_refuses_no_push_and_leaves_no_answer_incomplete() {
-    let mut world = mesh(&[PREVIOUS; 4]);
+    check_upgrade(PREVIOUS);
+    check_upgrade(Versions::new(3, 5).unwrap());
+}
+
+/// Upgrades all nodes from a release, one at a time, and downgrades them again.
+fn check_upgrade(release: Versions) {
+    let mut world = mesh(&[release; 4]);
     write(&mut world, 5);
-    for versions in [Versions::PRESENT, PREVIOUS] {
+    for versions in [Versions::PRESENT, release] {
         for index in 0..4 {
             world.send_input(index, Input::Stop);
             world.run_for(secs(3));
@@ -46,7 +52,7 @@ fn a_rolling_upgrade_refuses_no_push_and_leaves_no_answer_incomplete() {
 
 #[test]
 fn nodes_without_a_common_version_refuse_each_other_and_say_so() {
-    let next = Versions::new(6, 7).unwrap();
+    let next = Versions::new(7, 8).unwrap();
     let mut world = mesh(&[Versions::PRESENT, Versions::PRESENT, Versions::PRESENT]);
     write(&mut world, 5);
     world.crash(2);

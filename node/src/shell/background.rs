@@ -32,7 +32,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("requests", tasks::Requests::new(requests, local), |requests| requests.answer().boxed());
     jobs.spawn("join", join, |join| join.run().boxed());
     jobs.spawn("tidy", app.clone(), |app| tasks::tidy_store(&app.store).boxed());
-    jobs.spawn("format", app.clone(), |app| tasks::allow_searchable(app).boxed());
+    jobs.spawn("format", app.clone(), |app| tasks::choose_format(app).boxed());
     jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
     jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());
     jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());

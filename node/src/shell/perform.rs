@@ -12,6 +12,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{Input, Output, Persistent, Purpose, StoreFailure, StoredBatch, Ticket};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::version::DiskFormat;
 use logmesh_store::{Append, Commit, CommitError, Committed, Done, SettingChanges, Store, Stored, Verified};
 use tokio::sync::{Semaphore, watch};
 use tracing::warn;
@@ -20,6 +21,7 @@ use super::group_commit::Payload;
 use super::recent::Recent;
 use super::remembered::key_of;
 use super::sender::Sender;
+use crate::clock::Clock;
 use crate::handles::announce::Announcer;
 use crate::handles::{Mesh, Policies};
 use crate::query::{Deleted, Feed, Masks};
@@ -113,12 +115,15 @@ impl Performer {
     /// Executes one output. The mesh task itself handles messages and answers to clients.
     pub(crate) fn perform(&mut self, output: Output) {
         match output {
-            Output::SendBatches { to, segment, seqs, purpose } => self.send_batches((to, purpose), segment, seqs),
+            Output::SendBatches { to, segment, seqs, purpose, format } => {
+                self.send_batches((to, purpose), segment, seqs, format)
+            }
             Output::SendExtent { to, extent, purpose } => self.send_extent((to, purpose), extent),
             Output::StoreAppend { ticket, segment, seq } => {
                 let payload = self.payloads.remove(&ticket).expect("the machine places an append once");
                 self.positions = self.positions.take().or(payload.positions);
-                self.group.push(Append { segment, seq, tenant: payload.tenant, chunks: payload.chunks });
+                let accepted = Some(Clock::timestamp());
+                self.group.push(Append { segment, seq, tenant: payload.tenant, chunks: payload.chunks, accepted });
             }
             Output::StoreFrames { from, frames } => self.store_frames(from, frames),
             Output::Adopt { from, extent, bytes } => self.adopt(from, extent, bytes),
@@ -155,12 +160,12 @@ impl Performer {
         });
     }
 
-    fn send_batches(&self, (to, purpose): (NodeId, Purpose), segment: SegmentId, seqs: SeqSet) {
+    fn send_batches(&self, (to, purpose): (NodeId, Purpose), segment: SegmentId, seqs: SeqSet, format: DiskFormat) {
         let (mesh, recent) = (self.mesh.clone(), self.recent.clone());
         self.beside(&self.reads, move |store, sender| {
             let nothing = Input::Sent { to, segment, seqs: SeqSet::new(), bytes: 0, purpose };
             if let Some(frames) = recent.frames(&segment, &seqs) {
-                return Some(send_frames(sender, (to, purpose), segment, frames));
+                return Some(send_frames(sender, (to, purpose), segment, store.convert_frames(frames, format)));
             }
             let read = match store.frames(&segment, &seqs, FRAMES_BYTES_MAX) {
                 Ok(read) => read,
@@ -175,7 +180,7 @@ impl Performer {
             if !read.damaged.is_empty() {
                 mesh.tell_blocking(Input::Verified { segment, damaged: read.damaged, whole: false });
             }
-            Some(send_frames(sender, (to, purpose), segment, read.frames))
+            Some(send_frames(sender, (to, purpose), segment, store.convert_frames(read.frames, format)))
         });
     }
 

@@ -12,7 +12,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::message;
 use logmesh_protocol::replica::{Input, Peer};
-use logmesh_store::{Disk, DiskState, Store};
+use logmesh_store::{Disk, DiskFormat, DiskState, Store};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -24,36 +24,40 @@ use crate::handles::{Join, PeerRefusal, Seen, announce};
 use crate::jobs::{Failure, Outcome};
 use crate::query::{Ask, Local, decode_ask, encode_answer, progress};
 
-/// Lets the store seal searchable blocks once all members can read them. If the store has older data, waits
-/// [`DOWNGRADE_TIME`] longer, because release d39dcb6 cannot open the directory afterwards. A new store, which starts
-/// with searchable blocks, gives them up until then if the mesh has a member of that release.
-pub(super) async fn allow_searchable(app: &App) -> Outcome {
+/// Lets the store write the newest format that all members can read. If the store has older data, waits [`DOWNGRADE_TIME`]
+/// longer, because the previous release cannot open the directory afterwards. A new store, which starts in the present
+/// format, gives it up until then if the mesh has a node of an older release.
+pub(super) async fn choose_format(app: &App) -> Outcome {
     let App { store, mesh, .. } = app;
     let has_data = mesh.ask(|replica, _| !replica.segments().is_empty()).await.ok_or_else(Failure::no_state_machine)?;
     app.join.clone().wait_for(|join| matches!(join, Join::Joined(_))).await?;
-    let has_old_peer = app.seen.borrow().view.peers.values().any(|peer| !peer.said.versions.read_all_extents());
-    if has_old_peer && let Err(error) = run_on(store, Store::prefer_old_format).await? {
-        warn!(%error, "cannot change the format of the store; older releases may refuse to open it");
-    }
-    if store.is_searchable() {
-        return Ok(());
-    }
     let wait = if has_data { DOWNGRADE_TIME } else { Duration::ZERO };
-    let mut since = Instant::now();
+    let (mut common, mut since) = (DiskFormat::Two, Instant::now());
     loop {
-        let can_all_read = mesh.ask(|replica, _| replica.can_all_read_extents()).await;
-        if !can_all_read.ok_or_else(Failure::no_state_machine)? {
-            since = Instant::now();
-        } else if since.elapsed() >= wait {
-            break;
+        let found = mesh.ask(|replica, _| replica.common_format()).await.ok_or_else(Failure::no_state_machine)?;
+        if found != common {
+            (common, since) = (found, Instant::now());
         }
-        sleep(FORMAT_CHECK_INTERVAL).await;
+        let oldest = app.seen.borrow().view.peers.values().map(|peer| peer.said.versions.format()).min();
+        let (is_reached, has_waited) = (app.join.borrow().cause().is_none(), since.elapsed() >= wait);
+        let change = move |store: &Store| {
+            store.lower_format(oldest.unwrap_or(DiskFormat::PRESENT))?;
+            // A new store commits to its format only when it knows the members.
+            let is_due = if found > store.format() { has_waited } else { is_reached };
+            if is_due { store.raise_format(found).map(|()| found == DiskFormat::PRESENT) } else { Ok(false) }
+        };
+        match run_on(store, change).await? {
+            Ok(false) => sleep(FORMAT_CHECK_INTERVAL).await,
+            Ok(true) => {
+                debug!("new records are stored in the present format");
+                return Ok(());
+            }
+            Err(error) => {
+                warn!(%error, "cannot change the format of the store; the next start tries again");
+                return Ok(());
+            }
+        }
     }
-    match run_on(store, Store::allow_searchable).await? {
-        Ok(()) => debug!("new records are sealed in the searchable format"),
-        Err(error) => warn!(%error, "cannot change the format of the store; the next start tries again"),
-    }
-    Ok(())
 }
 
 /// Lets the store merge files and free disk space.
@@ -253,7 +257,7 @@ const RESTART_PAUSE: Duration = Duration::from_secs(5);
 const DOWNGRADE_TIME: Duration = Duration::from_secs(60 * 60);
 /// How often the store is tidied.
 const TIDY_EVERY: Duration = Duration::from_secs(15);
-/// How often a node checks whether all members can read searchable blocks.
+/// How often a node checks which format all members can read.
 const FORMAT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of progress messages during a scan. Much shorter than the minimum of `query.silent_after`, so that a
 /// working node never counts as silent.

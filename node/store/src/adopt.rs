@@ -5,7 +5,7 @@
 //! and the extent is rejected if one differs from the ledger.
 
 use bytes::Bytes;
-use logmesh_protocol::id::BatchId;
+use logmesh_protocol::batch::{Notes, id_of};
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::ExtentId;
 use logmesh_protocol::seq_set::SeqSet;
@@ -16,6 +16,7 @@ use crate::commit::Stored;
 use crate::db::{Db, ReadError, WriteError};
 use crate::extent::{EXTENT_RAW_BYTES_MAX, Sealed, hash_of_ids};
 use crate::ledger::Held;
+use crate::notes;
 use crate::seal::{Change, SealError, entries_within};
 
 /// Stores the extent `id` from the `bytes` that a peer sent.
@@ -35,7 +36,12 @@ pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>
         return Err(AdoptError::Malformed);
     }
     let known = entries_within(&db.view().held_within(&id.segment, id.from..id.to)?, id);
-    let entries = match known {
+    let notes = notes::decode(&sealed.header).map_err(|_| AdoptError::Malformed)?;
+    if would_lose_times(db, id, &notes)? {
+        return Err(AdoptError::LacksTimes);
+    }
+    // Erased batches have the same ids as those in the ledger, but other sizes.
+    let entries = match known.filter(|_| notes.iter().all(|notes| notes.erased.is_none())) {
         Some(known) if sealed.header.batch_ids == Some(hash_of_ids(&known)) => known,
         Some(_) | None => rebuild(sealed.clone(), id)?,
     };
@@ -54,19 +60,37 @@ fn rebuild(sealed: Sealed, id: &ExtentId) -> Result<Vec<LedgerEntry>, AdoptError
     let (mut entries, mut raw_bytes, mut sound) = (Vec::new(), 0u64, true);
     let sizes = &opened.header.sizes;
     let rebuilt = opened.rebuild(&|_| true, &mut |seq, batch| {
-        let Some(canonical) = batch.filter(|canonical| sound && check(&id.segment, seq, canonical).is_ok()) else {
+        let batch = batch.filter(|canonical| sound && check(&id.segment, seq, canonical).is_ok());
+        let Some((batch_id, canonical)) = batch.and_then(|canonical| Some((id_of(&canonical)?, canonical))) else {
             sound = false;
             return;
         };
         raw_bytes += canonical.len() as u64;
         sound = raw_bytes <= EXTENT_RAW_BYTES_MAX;
         entries.push(LedgerEntry {
-            id: BatchId::of(&canonical),
+            id: batch_id,
             size_bytes: sizes[(seq - id.from) as usize],
             raw_bytes: u32::try_from(canonical.len()).unwrap_or(u32::MAX),
         });
     });
     if sound && rebuilt.is_ok() { Ok(entries) } else { Err(AdoptError::Malformed) }
+}
+
+/// Returns whether the store knows when a batch was accepted, and the extent `id` with these `notes` does not. Its batches
+/// have then passed through an older release.
+fn would_lose_times(db: &Db, id: &ExtentId, notes: &[Notes]) -> Result<bool, ReadError> {
+    let untimed: SeqSet =
+        (id.from..).zip(notes).filter(|(_, notes)| notes.accepted.is_none()).map(|(seq, _)| seq).collect();
+    if untimed.is_empty() || !db.format.allows_notes() {
+        return Ok(false);
+    }
+    let (view, mut is_known) = (db.view(), false);
+    for held in view.held_within(&id.segment, id.from..id.to)? {
+        view.held_batches(&id.segment, &held, &|seq| untimed.contains(seq), &mut |_, batch| {
+            is_known |= Notes::split(&batch).is_ok_and(|(notes, _)| notes.accepted.is_some());
+        })?;
+    }
+    Ok(is_known)
 }
 
 /// Returns the ledger entries of the batches in `id`, if a single existing extent contains all of them.
@@ -112,6 +136,9 @@ pub enum AdoptError {
     /// The ledger has different ids for these batches.
     #[error("batches differ from the ledger")]
     Differs(SeqSet),
+    /// The store knows when batches were accepted, and the extent does not.
+    #[error("the extent lacks the times at which its batches were accepted")]
+    LacksTimes,
     /// An existing extent overlaps one end of this one.
     #[error("an existing extent overlaps one end of this one")]
     Overlaps,

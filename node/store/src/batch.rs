@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{BATCH_BYTES_MAX, Batch, BatchError, BatchFrame};
+use logmesh_protocol::batch::{BATCH_BYTES_MAX, Batch, BatchError, BatchFrame, Notes, encode_with, id_of};
 use logmesh_protocol::id::BatchId;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::{ChunkError, Labels};
@@ -21,16 +21,19 @@ pub(crate) struct Packed {
     pub(crate) seq: u32,
     pub(crate) entry: LedgerEntry,
     pub(crate) body: Bytes,
+    /// Whether only format 6 can store the batch.
+    pub(crate) has_notes: bool,
 }
 
 impl Packed {
-    /// Encodes, hashes and compresses new records.
-    pub(crate) fn from_append(append: &Append) -> Result<Self, InvalidBatch> {
+    /// Encodes, hashes and compresses new records. Keeps the time of their acceptance only if `allows_notes`.
+    pub(crate) fn from_append(append: &Append, allows_notes: bool) -> Result<Self, InvalidBatch> {
         let bytes: usize = append.chunks.iter().map(Bytes::len).sum();
         if bytes > BATCH_BYTES_MAX {
             return Err(InvalidBatch::TooLarge);
         }
-        let canonical = logmesh_protocol::batch::encode(&append.segment, append.seq, &append.tenant, &append.chunks);
+        let notes = Notes { accepted: append.accepted.filter(|_| allows_notes), erased: None };
+        let canonical = encode_with(&notes, &append.segment, append.seq, &append.tenant, &append.chunks);
         Self::from_canonical(append.segment, append.seq, &canonical)
     }
 
@@ -40,17 +43,18 @@ impl Packed {
             return Err(InvalidBatch::TooLarge);
         }
         let body = pack(canonical);
-        let entry = entry_of(BatchId::of(canonical), &body, canonical);
-        Ok(Self { segment, seq, entry, body })
+        let entry = entry_of(id_of(canonical).ok_or(InvalidBatch::WrongId)?, &body, canonical);
+        Ok(Self { segment, seq, entry, body, has_notes: has_notes(canonical) })
     }
 
     /// Validates a batch from a peer. Its hash, segment and number must match, and it must be in canonical form,
     /// because only such a batch can be sealed and later rebuilt byte for byte.
     pub(crate) fn from_frame(frame: &BatchFrame) -> Result<Self, InvalidBatch> {
-        let entry = unpack(&frame.body, &frame.id, |canonical| {
-            check(&frame.segment, frame.seq, canonical).map(|()| entry_of(frame.id, &frame.body, canonical))
+        let (entry, has_notes) = unpack(&frame.body, &frame.id, |canonical| {
+            check(&frame.segment, frame.seq, canonical)
+                .map(|()| (entry_of(frame.id, &frame.body, canonical), has_notes(canonical)))
         })??;
-        Ok(Self { segment: frame.segment, seq: frame.seq, entry, body: frame.body.clone() })
+        Ok(Self { segment: frame.segment, seq: frame.seq, entry, body: frame.body.clone(), has_notes })
     }
 }
 
@@ -63,11 +67,11 @@ pub(crate) fn pack(canonical: &[u8]) -> Bytes {
     })
 }
 
-/// Decompresses `body` and passes the canonical bytes to `read` if their hash is `id`.
+/// Decompresses `body` and passes the canonical bytes to `read` if their id is `id`.
 pub(crate) fn unpack<T>(body: &[u8], id: &BatchId, read: impl FnOnce(&[u8]) -> T) -> Result<T, InvalidBatch> {
     with_scratch(unpacked_len(body)?, |canonical| {
         decompress(body, canonical)?;
-        if BatchId::of(canonical) == *id { Ok(read(canonical)) } else { Err(InvalidBatch::WrongId) }
+        if id_of(canonical) == Some(*id) { Ok(read(canonical)) } else { Err(InvalidBatch::WrongId) }
     })
 }
 
@@ -138,6 +142,10 @@ pub(crate) fn check_streams<'a>(segment: &SegmentId, seq: u32, canonical: &'a [u
         }
     }
     Ok(batch)
+}
+
+fn has_notes(stored: &[u8]) -> bool {
+    Notes::split(stored).is_ok_and(|(notes, _)| !notes.is_empty())
 }
 
 fn entry_of(id: BatchId, body: &[u8], canonical: &[u8]) -> LedgerEntry {

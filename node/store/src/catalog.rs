@@ -20,6 +20,7 @@ use twox_hash::XxHash3_64;
 use crate::db::ReadError;
 use crate::extent::{Filed, decoder, outline_of};
 use crate::header::BlockEntry;
+use crate::sections::Tag;
 
 /// The headers that queries have used recently.
 pub(crate) struct Catalog {
@@ -29,7 +30,7 @@ pub(crate) struct Catalog {
 
 /// A decoded header.
 pub(crate) struct Listed {
-    /// The header without its stored form, its streams and the sizes of its batches.
+    /// The header without its stored form, its streams and the sizes and notes of its batches.
     pub(crate) filed: Filed,
     /// The streams of each tenant.
     pub(crate) directories: Vec<Directory>,
@@ -127,6 +128,7 @@ impl State {
             directories.push(Directory { streams, index: OnceLock::new() });
         }
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
+        filed.header.sections.insert(Tag::Notes, Vec::new());
         Ok(Listed { filed, directories, filters: OnceLock::new(), value_counts: OnceLock::new() })
     }
 
@@ -171,9 +173,11 @@ impl Listed {
             2 * size_of::<BlockEntry>()
                 + block.stream_rows.len() * 2 * STREAM_BYTES
                 + size_of_val(&block.repeated[..])
+                + block.sections.size_bytes()
                 + tally
         };
         size_of::<Self>()
+            + self.filed.header.sections.size_bytes()
             + self.filters.get().map_or(0, Bytes::len)
             + self.value_counts.get().map_or(0, Bytes::len)
             + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()

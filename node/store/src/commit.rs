@@ -10,6 +10,7 @@ use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::id::BatchId;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::time::Timestamp;
 use parking_lot::{Condvar, Mutex};
 use thiserror::Error;
 
@@ -39,6 +40,8 @@ pub struct Append {
     pub tenant: String,
     /// The chunks, each from a [`ChunkWriter`](logmesh_protocol::record::ChunkWriter).
     pub chunks: Vec<Bytes>,
+    /// When the node accepted the records. Formats before 6 do not store this time.
+    pub accepted: Option<Timestamp>,
 }
 
 /// The outcome of a commit. Everything in `stored` is durable.
@@ -136,11 +139,19 @@ pub(crate) struct Job {
 
 impl Job {
     /// Encodes the batches of `commit`. Rejects malformed batches individually.
-    pub(crate) fn prepare(commit: &Commit, settings: SettingChanges, bytes: usize, done: Done) -> Self {
+    pub(crate) fn prepare(
+        commit: &Commit,
+        settings: SettingChanges,
+        bytes: usize,
+        done: Done,
+        allows_notes: bool,
+    ) -> Self {
         let mut job = Self { batches: Vec::new(), refused: Vec::new(), settings, bytes, done };
         match commit {
             Commit::Append(appends) => {
-                appends.iter().for_each(|append| job.take(append.segment, append.seq, Packed::from_append(append)));
+                appends
+                    .iter()
+                    .for_each(|append| job.take(append.segment, append.seq, Packed::from_append(append, allows_notes)));
             }
             Commit::Frames(frames) => {
                 frames.iter().for_each(|frame| job.take(frame.segment, frame.seq, Packed::from_frame(frame)));

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use logmesh_protocol::segment::{Class, SegmentId};
+use logmesh_protocol::version::DiskFormat;
 use parking_lot::Mutex;
 use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, Direction, ErrorKind, IngestExternalFileOptions, IteratorMode, Options,
@@ -68,26 +69,28 @@ impl Db {
         self.rocks.cf_handle(family.name()).expect("open() creates all families")
     }
 
-    /// Prepares a write of something that only the current format has.
-    pub(crate) fn raise_format(&self) -> Result<(), WriteError> {
-        self.format.raise().map_err(|error| WriteError::Format(error.kind()))
+    /// Prepares a write of something that formats before `format` lack.
+    pub(crate) fn raise_format(&self, format: DiskFormat) -> Result<(), WriteError> {
+        self.format.raise(format).map_err(|error| WriteError::Format(error.kind()))
     }
 
     /// Prepares a write of batches to `segment`. The caller must hold [`Db::changing`].
     pub(crate) fn prepare_write(&self, segment: &SegmentId) -> Result<(), WriteError> {
         // Older releases would delete the segment after `mesh.retention`, so they must refuse to open the store.
         if segment.class() != Class::DEFAULT {
-            self.raise_format()?;
+            self.raise_format(DiskFormat::Five)?;
         }
         self.finish_drop(segment)
     }
 
     /// Returns the format of the blocks in new extents.
     pub(crate) fn block_format(&self) -> BlockFormat {
-        if self.format.is_current() {
-            return BlockFormat::Searchable { block_bytes: self.settings.block_bytes.min(BLOCK_BYTES_MAX) };
+        match self.format.written() {
+            DiskFormat::Two => old::block_format(&self.settings),
+            format @ (DiskFormat::Five | DiskFormat::Six) => {
+                BlockFormat::Searchable { block_bytes: self.settings.block_bytes.min(BLOCK_BYTES_MAX), format }
+            }
         }
-        old::block_format(&self.settings)
     }
 
     /// Returns a snapshot.

@@ -3,23 +3,27 @@
 use std::cell::{Cell, RefCell};
 
 use bytes::{BufMut, Bytes};
-use logmesh_protocol::batch::Batch;
-use logmesh_protocol::id::BatchId;
+use logmesh_protocol::batch::{Batch, id_of};
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::version::DiskFormat;
 
 use crate::block::BlockRows;
 use crate::columns::{ColumnError, Decoder, Encoder};
 use crate::db::{ReadError, View};
 use crate::header::{BlockEntry, Header, Outline, Part, TenantStreams};
 use crate::keys::{Family, Home, LedgerKey, Place, extent_key, segment_bounds};
+use crate::notes;
 use crate::old;
 use crate::pieces::{StoredPart, pieces};
 use crate::row_order::RowOrder;
 use crate::searchable;
+use crate::sections::{Sections, Tag};
 use crate::settings::Compression;
 use crate::sort_rows::{Row, SortedRows, TenantRows};
+use crate::spans::spans_of;
+use crate::twins;
 use crate::value_counts::ValueCounts;
 
 /// An extent that the store holds.
@@ -66,6 +70,7 @@ impl Sealed {
                         (old::block::encode(sorted.iter(), compression, encoder)?, Vec::new())
                     }
                     BlockFormat::Searchable { .. } => {
+                        add_times(&mut entry, &sorted, format.disk());
                         let encoded = searchable::encode(&sorted, &mut entry, &mut searchable)?;
                         counts.push(searchable::value_counts(&encoded.bytes, &entry)?);
                         (encoded.bytes, encoded.filter)
@@ -78,8 +83,11 @@ impl Sealed {
         }
         filters.extend(ValueCounts::encode(&counts, encoder)?);
         let filters = matches!(format, BlockFormat::Searchable { .. }).then_some(Bytes::from(filters));
+        let mut sections = Sections::default();
+        sections.insert(Tag::Notes, notes::encode(batches));
         let header = Header {
             id,
+            format: format.disk(),
             first: entries.iter().map(|entry| entry.first).min().unwrap_or(i64::MAX),
             last: entries.iter().map(|entry| entry.last).max().unwrap_or(i64::MIN),
             row_order: Part::of(&row_order),
@@ -88,6 +96,7 @@ impl Sealed {
             sizes: ledger.iter().map(|entry| entry.size_bytes).collect(),
             tenants: sorted.tenants.iter().map(streams_of).collect(),
             blocks: entries,
+            sections,
         };
         let stored_header = header.encode(encoder)?.into();
         Ok(Self { header, stored_header, row_order: row_order.into(), blocks, filters })
@@ -325,7 +334,7 @@ impl View<'_> {
         };
         let rebuilt = opened.rebuild(&select, &mut |seq, batch| {
             let entry = &entries[(seq - id.from) as usize];
-            if let Some(canonical) = batch.filter(|canonical| BatchId::of(canonical) == entry.id) {
+            if let Some(canonical) = batch.filter(|canonical| id_of(canonical) == Some(entry.id)) {
                 lost.borrow_mut().remove(seq);
                 sink(seq, canonical);
             }
@@ -354,14 +363,22 @@ impl View<'_> {
 pub(crate) enum BlockFormat {
     /// The format of [`old::block`], which all releases read.
     Columns { block_bytes: usize, compression: Compression },
-    /// The format of `logmesh-blocks`.
-    Searchable { block_bytes: usize },
+    /// The format of `logmesh-blocks`, as a store of this format writes it.
+    Searchable { block_bytes: usize, format: DiskFormat },
 }
 
 impl BlockFormat {
+    /// Returns the format of the store that writes such blocks.
+    fn disk(self) -> DiskFormat {
+        match self {
+            Self::Columns { .. } => DiskFormat::Two,
+            Self::Searchable { format, .. } => format,
+        }
+    }
+
     fn block_bytes(self) -> usize {
         match self {
-            Self::Columns { block_bytes, .. } | Self::Searchable { block_bytes } => block_bytes,
+            Self::Columns { block_bytes, .. } | Self::Searchable { block_bytes, .. } => block_bytes,
         }
     }
 }
@@ -413,7 +430,9 @@ fn entry_of(tenant: u32, rows: &[Row<'_>]) -> BlockEntry {
         filter_bytes: 0,
         spans: None,
         repeated: Vec::new(),
+        has_identical_repeats: false,
         tally: None,
+        sections: Sections::default(),
     };
     for row in rows {
         entry.first = entry.first.min(row.timestamp);
@@ -424,6 +443,15 @@ fn entry_of(tenant: u32, rows: &[Row<'_>]) -> BlockEntry {
         entry.stream_rows[place] += 1;
     }
     entry
+}
+
+/// Adds the spans and the repeated rows of a block to its entry.
+fn add_times(entry: &mut BlockEntry, rows: &[Row<'_>], format: DiskFormat) {
+    let (spans, repeated) = spans_of(rows);
+    (entry.spans, entry.repeated) = (Some(spans), repeated);
+    if format >= DiskFormat::Six && !entry.repeated.is_empty() {
+        (entry.repeated, entry.has_identical_repeats) = twins::repeats(rows);
+    }
 }
 
 fn streams_of(rows: &TenantRows<'_>) -> TenantStreams {

@@ -3,8 +3,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::BatchFrame;
-use logmesh_protocol::id::BatchId;
+use logmesh_protocol::batch::{BatchFrame, id_of};
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
@@ -86,6 +85,26 @@ impl View<'_> {
         }
     }
 
+    /// Passes the batches of `held` that `wanted` selects to `sink`, each verified against its id. Returns the selected
+    /// batches that are missing or damaged.
+    pub(crate) fn held_batches(
+        &self,
+        segment: &SegmentId,
+        held: &Held,
+        wanted: &dyn Fn(u32) -> bool,
+        sink: &mut dyn FnMut(u32, Vec<u8>),
+    ) -> Result<SeqSet, ReadError> {
+        match held {
+            _ if !held.range().any(wanted) => {}
+            Held::Batch(seq, entry) => match self.tail_canonical(segment, *seq, entry)? {
+                Some(canonical) => sink(*seq, canonical),
+                None => return Ok(SeqSet::from_range(held.range())),
+            },
+            Held::Extent(id, entries) => return self.batches((id, entries), wanted, sink),
+        }
+        Ok(SeqSet::new())
+    }
+
     /// Returns the unverified body of a batch in the tail, or `None` if it is missing or damaged.
     fn tail_body(&self, segment: &SegmentId, seq: u32) -> Result<Option<Bytes>, ReadError> {
         let value = self.value_if_sound(Family::Tail, &batch_key(segment, seq))?;
@@ -102,7 +121,7 @@ impl View<'_> {
         seq: u32,
         entry: &LedgerEntry,
     ) -> Result<Option<Vec<u8>>, ReadError> {
-        Ok(self.tail_unverified(segment, seq)?.filter(|canonical| BatchId::of(canonical) == entry.id))
+        Ok(self.tail_unverified(segment, seq)?.filter(|canonical| id_of(canonical) == Some(entry.id)))
     }
 
     /// Returns the bytes of a batch in the tail without comparing them with its id, or `None` if they cannot be decoded.

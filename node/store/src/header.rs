@@ -9,9 +9,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_str};
+use logmesh_protocol::version::DiskFormat;
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
 use crate::old;
+use crate::sections::Sections;
 use crate::spans::Span;
 use crate::tally::Tally;
 
@@ -19,6 +21,8 @@ use crate::tally::Tally;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) id: ExtentId,
+    /// The oldest format of a store that can contain the extent.
+    pub(crate) format: DiskFormat,
     /// The time of the earliest record. Later than `last` if there are no records.
     pub(crate) first: i64,
     /// The time of the latest record.
@@ -34,6 +38,7 @@ pub(crate) struct Header {
     pub(crate) tenants: Vec<TenantStreams>,
     /// The blocks, grouped by tenant and sorted by stream and time.
     pub(crate) blocks: Vec<BlockEntry>,
+    pub(crate) sections: Sections,
 }
 
 /// A part of an extent: its row order, a block, or the filters.
@@ -67,15 +72,21 @@ pub(crate) struct BlockEntry {
     pub(crate) filter_bytes: u32,
     /// The times of each stream in this block. `None` if they were not recorded.
     pub(crate) spans: Option<Vec<Span>>,
-    /// The rows with the stream, time and line of an earlier row of the block, if `spans` is known. Their metadata may differ.
+    /// The rows that may be the same entry as an earlier row of the block, if `spans` is known. They have its stream, time and
+    /// line. Since format 6, their metadata is similar, too (see [`crate::twins`]).
     pub(crate) repeated: Vec<u32>,
+    /// Whether each repeated row is known to have the same metadata as the row that it repeats.
+    pub(crate) has_identical_repeats: bool,
     pub(crate) tally: Option<Tally>,
+    pub(crate) sections: Sections,
 }
 
 /// What a version of the header contains, and how the parts of its extent are stored.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
     pub(crate) version: u8,
+    /// Format 6 adds sections and [`BlockEntry::has_identical_repeats`].
+    pub(crate) format: DiskFormat,
     pub(crate) has_filters: bool,
     pub(crate) has_spans: bool,
     /// Whether the header has [`Header::batch_ids`], and its blocks can have a [`BlockEntry::tally`].
@@ -90,7 +101,8 @@ impl Layout {
     /// The layout of the current format. Its pieces are small enough to skip most of a block, and large enough that
     /// their keys cost little.
     pub(crate) const CURRENT: Self = Self {
-        version: 4,
+        version: 5,
+        format: DiskFormat::Six,
         has_filters: true,
         has_spans: true,
         has_tallies: true,
@@ -182,6 +194,10 @@ impl BlockEntry {
         if layout.has_tallies {
             Tally::put(self.tally.as_ref(), out);
         }
+        if layout.format >= DiskFormat::Six {
+            put_u64(out, u64::from(self.has_identical_repeats));
+            self.sections.put(out);
+        }
     }
 
     fn take(input: &mut &[u8], layout: Layout) -> Result<Self, ColumnError> {
@@ -211,6 +227,10 @@ impl BlockEntry {
             return Err(ColumnError::Index);
         }
         let tally = if layout.has_tallies { Tally::take(input, count)? } else { None };
+        let (has_identical_repeats, sections) = match layout.format >= DiskFormat::Six {
+            true => (take_u32(input)? == 1, Sections::take(input)?),
+            false => (false, Sections::default()),
+        };
         Ok(Self {
             part,
             lines_bytes,
@@ -222,7 +242,9 @@ impl BlockEntry {
             filter_bytes,
             spans,
             repeated,
+            has_identical_repeats,
             tally,
+            sections,
         })
     }
 }
@@ -246,6 +268,9 @@ impl Header {
         put_u64(&mut raw, self.blocks.len() as u64);
         let layout = self.layout();
         self.blocks.iter().for_each(|block| block.put(&mut raw, layout));
+        if layout.format >= DiskFormat::Six {
+            self.sections.put(&mut raw);
+        }
         let mut out = vec![layout.version];
         out.extend_from_slice(&[0; 32]);
         out.extend_from_slice(&self.first.to_be_bytes());
@@ -275,11 +300,13 @@ impl Header {
         let sizes = (0..batch_count).map(|_| take_u32(input)).collect::<Result<_, _>>()?;
         let tenants = (0..take_count(input)?).map(|_| take_tenant(&raw, input)).collect::<Result<_, _>>()?;
         let blocks = (0..take_count(input)?).map(|_| BlockEntry::take(input, layout)).collect::<Result<_, _>>()?;
+        let format = layout.format;
+        let sections = if format >= DiskFormat::Six { Sections::take(input)? } else { Sections::default() };
         if !input.is_empty() || !column.is_empty() {
             return Err(ColumnError::Length);
         }
         let Outline { first, last, .. } = outline;
-        let header = Self { id, first, last, row_order, filters, batch_ids, sizes, tenants, blocks };
+        let header = Self { id, format, first, last, row_order, filters, batch_ids, sizes, tenants, blocks, sections };
         header.check()?;
         Ok(header)
     }

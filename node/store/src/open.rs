@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use logmesh_protocol::version::DiskFormat;
 use parking_lot::Mutex;
 use rocksdb::statistics::StatsLevel;
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Options};
@@ -32,7 +33,7 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
     std::fs::create_dir_all(path).map_err(failed)?;
     let lock = lock(path)?;
-    let is_current = format::check(path)?;
+    let format = format::check(path)?;
     salvage::finish(path).map_err(failed)?;
     // After a salvage, the database is a new one, and the copies may not be restored yet.
     if !path.join(LOSS).exists() {
@@ -40,7 +41,7 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     }
     let cache = Cache::new_lru_cache(settings.block_cache_bytes);
     if !is_damaged(path) {
-        match open_database(path, &settings, &cache, is_current) {
+        match open_database(path, &settings, &cache, format) {
             Err(error) if is_damaged(path) => tracing::error!(%error, "the database is damaged"),
             opened => return opened.map(|(db, recovered)| (db, lock, recovered)),
         }
@@ -50,7 +51,7 @@ pub(crate) fn open(path: &Path, settings: Settings) -> Result<(Db, File, Recover
     mark(path, LOSS).map_err(failed)?;
     Salvage { path, settings: &settings, cache: &cache }.run()?;
     remove_mark(path, DAMAGED).map_err(failed)?;
-    let (db, recovered) = open_database(path, &settings, &cache, is_current)?;
+    let (db, recovered) = open_database(path, &settings, &cache, format)?;
     Ok((db, lock, recovered))
 }
 
@@ -59,7 +60,7 @@ fn open_database(
     path: &Path,
     settings: &Settings,
     cache: &Cache,
-    is_current: bool,
+    format: DiskFormat,
 ) -> Result<(Db, Recovered), OpenError> {
     let failed = |source| OpenError::Directory { path: path.to_owned(), source };
     let staging = staging(path);
@@ -97,7 +98,7 @@ fn open_database(
         bytes_at_last_shrink: AtomicU64::new(0),
         sealed_at_last_compaction: AtomicU64::new(0),
         background_errors: AtomicU64::new(0),
-        format: Format::new(path, is_current),
+        format: Format::new(path, format),
         copying: Mutex::new(()),
     };
     let unread = |source| OpenError::Ledger { path: path.to_owned(), source };
@@ -110,7 +111,6 @@ fn open_database(
     vital::refresh(&db).map_err(unread)?;
     let swept = sweep(&db).map_err(unread)?;
     let segments = recover(&db).map_err(unread)?;
-    db.format.on_recovered(&segments);
     tracing::info!(path = %path.display(), segments = segments.len(), swept, "store opened");
     Ok((db, Recovered { segments, has_lost_data }))
 }

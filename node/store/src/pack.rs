@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use logmesh_protocol::segment::{Class, ExtentId, SegmentId, Window};
+use logmesh_protocol::version::DiskFormat;
 use rocksdb::WriteBatch;
 
 use crate::db::{Db, ReadError, View, WriteError};
@@ -118,7 +119,7 @@ impl Db {
         if !self.disk.may_use_reserve(files.iter().map(|(_, bytes)| bytes).sum()) {
             return Err(WriteError::DiskFull);
         }
-        self.raise_format()?;
+        self.raise_format(DiskFormat::Five)?;
         let pack = Pack { window, number: self.next_generation() };
         let copied = self.copy(files, pack)?;
         let moved = self.redirect(&copied, pack);

@@ -1,6 +1,6 @@
 //! Rebuilds missing ledger entries after a salvage, from the headers of the extents and from the tail.
 
-use logmesh_protocol::id::BatchId;
+use logmesh_protocol::batch::id_of;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use rocksdb::WriteBatch;
@@ -143,9 +143,9 @@ fn list_tail(db: &Db) -> Result<usize, WriteError> {
         }
         let Some((&TAIL_VERSION, body)) = value.split_first() else { continue };
         let canonical = unpack_unknown(body).ok().filter(|canonical| check(&segment, seq, canonical).is_ok());
-        let Some(canonical) = canonical else { continue };
+        let Some((id, canonical)) = canonical.and_then(|bytes| Some((id_of(&bytes)?, bytes))) else { continue };
         let entry = LedgerEntry {
-            id: BatchId::of(&canonical),
+            id,
             size_bytes: u32::try_from(body.len()).expect("at most BATCH_BYTES_MAX"),
             raw_bytes: u32::try_from(canonical.len()).expect("at most BATCH_BYTES_MAX"),
         };

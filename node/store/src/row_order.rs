@@ -15,6 +15,7 @@ use logmesh_protocol::varint::{put_i64, put_u64, take_i64};
 use crate::block::BlockRows;
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
 use crate::header::Header;
+use crate::notes;
 use crate::sort_rows::{Row, Shape, SortedRows, TenantRows};
 
 /// The row order of an extent.
@@ -123,7 +124,7 @@ impl RowOrder {
         Ok(())
     }
 
-    /// Rebuilds the canonical bytes of the batches that `wanted` selects by index, and passes them to `sink` in order.
+    /// Rebuilds the batches that `wanted` selects by index, with their notes, and passes them to `sink` in order.
     /// Passes `None` for a batch that needs a missing block.
     pub(crate) fn rebuild(
         &self,
@@ -134,7 +135,7 @@ impl RowOrder {
     ) -> Result<(), ColumnError> {
         let mut threads: Vec<Thread<'_>> =
             (0..self.tenants.len()).map(|tenant| Thread::new(self, header, blocks, tenant)).collect();
-        for (place, shape) in self.shapes.iter().enumerate() {
+        for (place, (shape, notes)) in self.shapes.iter().zip(notes::decode(header)?).enumerate() {
             let thread = &mut threads[shape.tenant as usize];
             if !wanted(place) {
                 shape.chunks.iter().for_each(|count| thread.skip(*count));
@@ -143,7 +144,7 @@ impl RowOrder {
             let seq = header.id.from + u32::try_from(place).expect("places are seqs");
             let tenant = &header.tenants[shape.tenant as usize];
             let chunks = thread.take_chunks(&shape.chunks, &tenant.streams)?;
-            sink(place, chunks.map(|chunks| encode_written(&header.id.segment, seq, &tenant.tenant, chunks)));
+            sink(place, chunks.map(|chunks| encode_written(&notes, &header.id.segment, seq, &tenant.tenant, chunks)));
         }
         Ok(())
     }

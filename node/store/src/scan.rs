@@ -4,6 +4,7 @@
 //! before it reads blocks, and timestamps before it decompresses lines. All cores read blocks at the same time. A scan
 //! never returns rows with unverified bytes.
 
+mod accepted;
 mod combine;
 mod distinct;
 pub(crate) mod filter;
@@ -31,6 +32,8 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
 
 use crate::db::{Db, ReadError};
+pub use crate::scan::accepted::AcceptedSink;
+pub(crate) use crate::scan::accepted::scan_accepted;
 use crate::scan::filter::LineFilter;
 use crate::scan::in_order::in_order;
 pub(crate) use crate::scan::list::streams;
@@ -70,7 +73,8 @@ pub struct ScanRequest<'a> {
     /// combine rows (see [`Rows::counts`]).
     pub counting: Option<&'a dyn Counting>,
     /// Returns a hash of the metadata that distinguishes entries with the same stream, time and line, or 0 if there is no
-    /// such metadata. Only scans that count entries use it.
+    /// such metadata. It may ignore only the order of the pairs, and names that begin with `detected_level`. Only scans
+    /// that count entries use it.
     pub metadata_key: fn(&[u8]) -> u64,
     /// Returns whether to end the scan. Its rows are incomplete then.
     pub is_cancelled: &'a (dyn Fn() -> bool + Sync),

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::id::BatchId;
+use logmesh_protocol::batch::id_of;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
@@ -59,7 +59,7 @@ fn check(sealed: &Sealed, entries: &[LedgerEntry]) -> Result<(), SealError> {
     let copy = Sealed::from_bytes(&sealed.to_bytes()).and_then(Sealed::open).map_err(SealError::encoding)?;
     let (from, mut wrong) = (copy.header.id.from, None);
     let rebuilt = copy.rebuild(&|_| true, &mut |seq, batch| {
-        if batch.is_none_or(|canonical| BatchId::of(&canonical) != entries[(seq - from) as usize].id) {
+        if batch.is_none_or(|canonical| id_of(&canonical) != Some(entries[(seq - from) as usize].id)) {
             wrong.get_or_insert(seq);
         }
     });
@@ -86,7 +86,7 @@ impl Source {
         for held in held {
             match held {
                 Held::Batch(seq, entry) => match view.tail_unverified(&id.segment, seq)? {
-                    Some(canonical) if !verifies || BatchId::of(&canonical) == entry.id => batches.push(canonical),
+                    Some(canonical) if !verifies || id_of(&canonical) == Some(entry.id) => batches.push(canonical),
                     Some(_) | None => _ = damaged.insert(seq),
                 },
                 Held::Extent(inner, entries) => {
@@ -134,9 +134,7 @@ impl Change {
     /// data that it replaces. Fails if the range has changed in the meantime.
     pub(crate) fn write(&self, db: &Db, sealed: &Sealed) -> Result<(), SealError> {
         // An adopted extent can have a newer format than those that this store seals.
-        if sealed.header.is_searchable() {
-            db.raise_format()?;
-        }
+        db.raise_format(sealed.header.format)?;
         let place = self.place(db, sealed);
         let parts = sealed.entries(&place);
         let mut batch = WriteBatch::default();

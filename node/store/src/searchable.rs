@@ -10,13 +10,10 @@ use crate::block::BlockRows;
 use crate::columns::ColumnError;
 use crate::header::BlockEntry;
 use crate::sort_rows::Row;
-use crate::spans::spans_of;
 use crate::tally::Tally;
 
 /// Encodes the rows as a block. Adds to `entry` what only headers of searchable blocks contain.
 pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Encoder) -> Result<Encoded, ColumnError> {
-    let (spans, repeated) = spans_of(rows);
-    (entry.spans, entry.repeated) = (Some(spans), repeated);
     let mut text = Vec::with_capacity(entry.lines_bytes as usize);
     let (mut ends, mut timestamps) = (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
     for row in rows {

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
+use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
+use logmesh_protocol::version::DiskFormat;
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
@@ -24,10 +26,11 @@ use crate::disk::Disk;
 use crate::extent::{Extent, Filed, decoder};
 use crate::frames::Frames;
 use crate::keys::Family;
+use crate::notes::without_notes;
 use crate::open::{LOSS, OpenError, open, remove_mark};
 use crate::quarantine;
 use crate::recover::Recovered;
-use crate::scan::{ScanOutcome, ScanRequest, Scanned, scan, streams};
+use crate::scan::{AcceptedSink, ScanOutcome, ScanRequest, Scanned, scan, scan_accepted, streams};
 use crate::seal::{SealError, seal};
 use crate::settings::Settings;
 use crate::stats::{FsyncObserver, Stats};
@@ -87,7 +90,9 @@ impl Store {
     pub fn commit_with(&self, work: Commit, settings: SettingChanges, done: Done) {
         let bytes = bytes_of(&work) + settings.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         match self.inner.queue.reserve(bytes) {
-            Ok(()) => self.inner.queue.push(Job::prepare(&work, settings, bytes, done)),
+            Ok(()) => {
+                self.inner.queue.push(Job::prepare(&work, settings, bytes, done, self.db().format.allows_notes()))
+            }
             Err(error) => done(Err(error)),
         }
     }
@@ -102,6 +107,14 @@ impl Store {
     /// as many as fit into `bytes_max`. Skips batches that the store does not have.
     pub fn frames(&self, segment: &SegmentId, seqs: &SeqSet, bytes_max: usize) -> Result<Frames, ReadError> {
         self.db().view().frames(segment, seqs, bytes_max)
+    }
+
+    /// Converts frames of this store for a peer that reads at most `format`. Leaves out those that it cannot read.
+    pub fn convert_frames(&self, frames: Vec<BatchFrame>, format: DiskFormat) -> Vec<BatchFrame> {
+        if format >= DiskFormat::Six || !self.db().format.allows_notes() {
+            return frames;
+        }
+        frames.into_iter().filter_map(without_notes).collect()
     }
 
     /// Seals the batches `range` of `segment` into one extent, which replaces all extents within the range. The store
@@ -174,6 +187,16 @@ impl Store {
         scan(self.db(), request, Some(sink), &mut |scanned| sink(scanned.rows))
     }
 
+    /// Like [`Store::scan`], but passes the rows of each batch together with the time at which it was accepted. Returns whole
+    /// lines, and entries as often as they were sent. Reads on one thread, and skips only whole extents.
+    pub fn scan_accepted(
+        &self,
+        request: &ScanRequest<'_>,
+        sink: &mut AcceptedSink<'_>,
+    ) -> Result<ScanOutcome, ReadError> {
+        scan_accepted(self.db(), request, sink)
+    }
+
     /// Passes the streams of `tenant` that may have records in `range` to `sink`, each once, without reading sealed
     /// lines. In the outcome, only `damaged` and `unreadable` are set.
     pub fn streams(
@@ -229,21 +252,19 @@ impl Store {
         remove_mark(&self.db().path, LOSS)
     }
 
-    /// Returns whether new extents get searchable blocks.
-    pub fn is_searchable(&self) -> bool {
-        self.db().format.is_current()
+    /// Returns the format of new extents.
+    pub fn format(&self) -> DiskFormat {
+        self.db().format.written()
     }
 
-    /// Seals new extents with searchable blocks from now on, also after a restart. Older releases cannot read these
-    /// extents, and refuse to open the store.
-    pub fn allow_searchable(&self) -> std::io::Result<()> {
-        self.db().format.raise()
+    /// Writes at least this format from now on, also after a restart. Older releases then refuse to open the store.
+    pub fn raise_format(&self, format: DiskFormat) -> std::io::Result<()> {
+        self.db().format.raise(format)
     }
 
-    /// Makes a new store write format 2, which release d39dcb6 reads, until [`Store::allow_searchable`]. Does nothing if
-    /// the store may contain something that this format lacks.
-    pub fn prefer_old_format(&self) -> std::io::Result<()> {
-        self.db().format.lower()
+    /// Makes a new store write an older format until [`Store::raise_format`], as far as its contents allow it.
+    pub fn lower_format(&self, format: DiskFormat) -> std::io::Result<()> {
+        self.db().format.lower(format)
     }
 
     /// Saves disk space and files: frees the space of dropped extents, merges the files of small extents, and shrinks the
@@ -252,7 +273,7 @@ impl Store {
         self.db().catalog.tidy();
         self.db().shrink_if_idle()?;
         // Format 2 has no packs.
-        if self.is_searchable() {
+        if self.format() >= DiskFormat::Five {
             self.db().pack()?;
         }
         Ok(())

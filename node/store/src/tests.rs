@@ -6,6 +6,7 @@ mod damage;
 mod extents;
 mod formats;
 mod headers;
+mod notes;
 mod packs;
 mod salvage;
 mod scans;

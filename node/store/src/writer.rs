@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::version::DiskFormat;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;
@@ -142,6 +143,9 @@ impl<'a> Group<'a> {
     fn write(&self, db: &Db) -> Result<(), CommitError> {
         if self.new.is_empty() && self.settings.is_empty() {
             return Ok(());
+        }
+        if self.new.iter().any(|packed| packed.has_notes) {
+            db.raise_format(DiskFormat::Six)?;
         }
         let bytes = self.new.iter().map(|packed| packed.body.len() + 256).sum();
         db.write_built(&|| {

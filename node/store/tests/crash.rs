@@ -17,6 +17,7 @@ use logmesh_protocol::record::{ChunkWriter, Labels};
 use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_protocol::version::DiskFormat;
 use logmesh_store::damage::{Target, flip};
 use logmesh_store::{Append, Commit, Frames, ScanRequest, Settings, Store, Verified};
 
@@ -124,7 +125,7 @@ fn seal_extents(directory: &Path) {
     // Small blocks, so that the first block has only rows of the first batch.
     let settings = Settings { block_bytes: 500, ..settings(1) };
     let (peer, _) = Store::open(&directory.join("peer"), settings).unwrap();
-    peer.prefer_old_format().unwrap();
+    peer.lower_format(DiskFormat::Two).unwrap();
     let parts = 0..parts(CHANGE_ROUNDS.len() as u32).start;
     append(&peer, parts.clone(), &[0, 1, 2, 3]);
     for part in parts {
@@ -238,7 +239,7 @@ fn child_process() {
     };
     let (directory, round) = (PathBuf::from(directory), round.parse().unwrap());
     let (store, _) = Store::open(&directory.join("store"), settings(round)).unwrap();
-    store.prefer_old_format().unwrap();
+    store.lower_format(DiskFormat::Two).unwrap();
     // Begins a new line, because the test harness has already written to the current one.
     say("");
     match &work[..] {
@@ -273,8 +274,13 @@ fn change(store: &Store, part: u32, extent: Vec<u8>) {
 
 /// Stores the batches `seqs` of each segment durably.
 fn append(store: &Store, parts: Range<u32>, seqs: &[u32]) {
-    let batch =
-        |part, seq| Append { segment: segment(part), seq, tenant: "default".to_owned(), chunks: vec![chunk(seq)] };
+    let batch = |part, seq| Append {
+        segment: segment(part),
+        seq,
+        tenant: "default".to_owned(),
+        chunks: vec![chunk(seq)],
+        accepted: None,
+    };
     let batches = parts.flat_map(|part| seqs.iter().map(move |seq| batch(part, *seq))).collect();
     let (sender, answer) = mpsc::channel();
     store.commit(Commit::Append(batches), Box::new(move |result| sender.send(result).unwrap()));
@@ -291,7 +297,7 @@ fn say(line: &str) {
 /// Stores batches, seals them, and merges the files of extents.
 fn write_and_seal(store: &Store, round: u32) {
     if round > 3 {
-        store.allow_searchable().unwrap();
+        store.raise_format(DiskFormat::PRESENT).unwrap();
     }
     let seal = |part, range| {
         store.seal(&segment(part), range).unwrap();
@@ -309,7 +315,13 @@ fn write_and_seal(store: &Store, round: u32) {
 fn write(store: &Store, part: u32, seal: &mpsc::SyncSender<Range<u32>>) {
     let (sender, answers) = mpsc::channel();
     for seq in 0..60_000 {
-        let append = Append { segment: segment(part), seq, tenant: "default".to_owned(), chunks: vec![chunk(seq)] };
+        let append = Append {
+            segment: segment(part),
+            seq,
+            tenant: "default".to_owned(),
+            chunks: vec![chunk(seq)],
+            accepted: None,
+        };
         let sender = sender.clone();
         let done = move |result: Result<logmesh_store::Committed, _>| {
             for stored in result.unwrap().stored {

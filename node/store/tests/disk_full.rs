@@ -64,7 +64,13 @@ fn commit(store: &Store, seq: u32) -> Result<(), CommitError> {
         let noise = blake3::hash(&[seq.to_be_bytes(), (nth as u32).to_be_bytes()].concat());
         writer.push(stream, Timestamp::from_nanos(nth as i64), &[], &noise.to_string());
     }
-    let append = Append { segment: segment(), seq, tenant: "default".to_owned(), chunks: vec![writer.finish().into()] };
+    let append = Append {
+        segment: segment(),
+        seq,
+        tenant: "default".to_owned(),
+        chunks: vec![writer.finish().into()],
+        accepted: None,
+    };
     let (sender, answer) = mpsc::channel();
     store.commit(Commit::Append(vec![append]), Box::new(move |result| _ = sender.send(result.map(drop))));
     answer.recv().unwrap()

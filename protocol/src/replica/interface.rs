@@ -17,7 +17,7 @@ use crate::policy::{PolicyRow, PolicyTable};
 use crate::segment::{Class, ExtentId, SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Timestamp;
-use crate::version::Versions;
+use crate::version::{DiskFormat, Versions};
 
 /// Identifies an append until the client gets an answer. The caller never uses a ticket twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -189,6 +189,8 @@ pub enum Output {
         /// Why the batches are sent. Two sends to one peer can be in progress at the same time if their purposes
         /// differ.
         purpose: Purpose,
+        /// The newest format that the peer reads. Before format 6, it gets no notes and no erased batches.
+        format: DiskFormat,
     },
     /// Read a sealed extent and send it as a whole. The answer is [`Input::Sent`].
     SendExtent {

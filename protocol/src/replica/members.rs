@@ -19,6 +19,7 @@ use crate::placement::{self, Place};
 use crate::query::Heads;
 use crate::segment::{Class, SegmentId};
 use crate::time::{Instant, Timestamp};
+use crate::version::DiskFormat;
 
 mod absences;
 mod departures;
@@ -272,6 +273,11 @@ impl Members {
 
     pub(super) fn is_live(&self, node: NodeId) -> bool {
         self.peer(node).is_some_and(|peer| peer.live)
+    }
+
+    /// Returns the newest format that a peer reads, or the oldest one if it has not announced anything.
+    pub(super) fn format_of(&self, node: NodeId) -> DiskFormat {
+        self.peer(node).map_or(DiskFormat::Two, |peer| peer.said.versions.format())
     }
 
     /// Tells whether a peer can read all extents of this node. Others receive the batches of an extent instead.

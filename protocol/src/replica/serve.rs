@@ -149,7 +149,13 @@ impl Serving {
             self.last = Some(to);
             scope.context.output(match extent {
                 Some(extent) => Output::SendExtent { to, extent, purpose: Purpose::Repair },
-                None => Output::SendBatches { to, segment, seqs, purpose: Purpose::Repair },
+                None => Output::SendBatches {
+                    to,
+                    segment,
+                    seqs,
+                    purpose: Purpose::Repair,
+                    format: scope.members.format_of(to),
+                },
             });
             return;
         }

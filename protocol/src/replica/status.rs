@@ -17,6 +17,7 @@ use crate::query::{self, Heads, OwnScan, SurveyAnswer, SurveyRow};
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
 use crate::time::{Instant, Now, TimeRange};
+use crate::version::DiskFormat;
 
 /// The state of one member, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,11 +116,11 @@ impl Replica {
         ours.common(self.members.peer(peer).map(|peer| peer.said.versions).unwrap_or_default())
     }
 
-    /// Tells whether all other members can read every format of sealed data. A member that has not announced anything
-    /// since this node started may be unable to.
-    pub fn can_all_read_extents(&self) -> bool {
-        let mut others = self.members.table().members().filter(|row| row.node != self.context.id);
-        others.all(|row| self.members.reads_extents(row.node))
+    /// Returns the newest disk format that all members read. A member that has not announced anything since this node
+    /// started may read only the oldest one.
+    pub fn common_format(&self) -> DiskFormat {
+        let others = self.members.table().members().filter(|row| row.node != self.context.id);
+        others.map(|row| self.members.format_of(row.node)).min().unwrap_or(DiskFormat::PRESENT)
     }
 
     /// Returns all rows of the member table, including this node's.

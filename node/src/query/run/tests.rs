@@ -11,6 +11,7 @@ use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::record::{ChunkWriter, put_metadata};
 use logmesh_protocol::rows::StreamRows;
 use logmesh_protocol::segment::Window;
+use logmesh_protocol::version::DiskFormat;
 use logmesh_store::{Append, Commit, Settings};
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert_eq};
@@ -61,7 +62,7 @@ fn compare(records: impl Strategy<Value = Vec<Record>>, query: impl Strategy<Val
     let directory = TempDir::new().unwrap();
     let settings = Settings { disk_reserve_bytes: 0, block_bytes, ..Settings::default() };
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
-    store.allow_searchable().unwrap();
+    store.raise_format(DiskFormat::PRESENT).unwrap();
     let part = std::cell::Cell::new(0);
     let case = (records, any::<[Index; 2]>(), 0..8u8, vec((query, any::<[Index; 4]>(), params()), 1..100));
     let run = TestRunner::new(Config::default()).run(&case, |(records, cuts, layout, queries)| {
@@ -165,7 +166,13 @@ fn append(store: &Store, (segment, seq): (&SegmentId, u32), records: &[Record]) 
         let stream = writer.stream(&labels(*stream).to_bytes());
         writer.push(stream, *time, metadata, line);
     }
-    let append = Append { segment: *segment, seq, tenant: "t".to_owned(), chunks: vec![Bytes::from(writer.finish())] };
+    let append = Append {
+        segment: *segment,
+        seq,
+        tenant: "t".to_owned(),
+        chunks: vec![Bytes::from(writer.finish())],
+        accepted: None,
+    };
     let (sender, receiver) = mpsc::channel();
     store.commit(Commit::Append(vec![append]), Box::new(move |result| sender.send(result).unwrap()));
     assert_eq!(receiver.recv().unwrap().unwrap().stored.len(), 1);

@@ -227,7 +227,8 @@ fn filled_store(directory: &TempDir, segment: SegmentId) -> Store {
             let line = format!("{} {second}", if second % 10 == 0 { "error" } else { "info" });
             writer.push(stream, at(second), &[], &line);
         }
-        let append = Append { segment, seq, tenant: TENANT.to_owned(), chunks: vec![writer.finish().into()] };
+        let append =
+            Append { segment, seq, tenant: TENANT.to_owned(), chunks: vec![writer.finish().into()], accepted: None };
         let (sender, receiver) = mpsc::channel();
         store.commit(Commit::Append(vec![append]), Box::new(move |result| sender.send(result).unwrap()));
         assert_eq!(receiver.recv().unwrap().unwrap().stored.len(), 1);

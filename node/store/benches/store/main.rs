@@ -16,6 +16,7 @@ use logmesh_protocol::rows::{LinePattern, LineTest, LineText, Literal};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_protocol::version::DiskFormat;
 use logmesh_store::{Append, Commit, Compression, ScanRequest, Settings, Store};
 
 use crate::logs::Dice;
@@ -79,7 +80,7 @@ fn run(name: &str, (bytes, seal_bytes): (u64, u64), format: Format, kind: Kind) 
     let settings = Settings { disk_reserve_bytes: 0, compression, ..Settings::default() };
     let (store, _) = Store::open(&directory.path().join("store"), settings).expect("a store opens");
     if let Format::Previous(_) = format {
-        store.prefer_old_format().expect("the format changes");
+        store.lower_format(DiskFormat::Two).expect("the format changes");
     }
     let (cpu, wall, written) = (cpu_seconds(), Instant::now(), written_bytes());
     ingest(&store, chunks, seal_bytes);
@@ -160,7 +161,8 @@ fn ingest(store: &Store, chunks: Vec<Made>, seal_bytes: u64) {
     let (sender, answers) = mpsc::channel();
     let (mut from, mut unsealed, mut waiting) = (0u32, 0, 0);
     for (seq, made) in (0u32..).zip(chunks) {
-        let append = Append { segment: segment(), seq, tenant: "default".to_owned(), chunks: vec![made.chunk] };
+        let append =
+            Append { segment: segment(), seq, tenant: "default".to_owned(), chunks: vec![made.chunk], accepted: None };
         let sender = sender.clone();
         store.commit(Commit::Append(vec![append]), Box::new(move |result| _ = sender.send(result.is_ok())));
         waiting += 1;

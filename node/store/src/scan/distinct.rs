@@ -1,7 +1,8 @@
 //! Finds the rows of a block that are equal to an earlier row of it.
 //!
-//! The header lists the rows that repeat the stream, time and line of another, whatever their metadata. Its tallies and the
-//! value counts leave these rows out. A row whose metadata differs is another entry, so the list only names candidates.
+//! The header lists the rows that repeat the stream, time and line of another, in format 6 only if their metadata is similar.
+//! Its tallies and the value counts leave these rows out. A row whose metadata differs can be another entry, so the list only
+//! names candidates.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -21,6 +22,7 @@ impl Search<'_> {
             tally.other_names.is_empty() && tally.levels.windows(2).all(|pair| key(&pair[0]) == key(&pair[1]))
         };
         self.entry.repeated.is_empty()
+            || self.entry.has_identical_repeats
             || self.entry.tally.as_ref().is_some_and(has_one_key)
             || self.matching_streams().all(|(_, rows)| self.repeated_in(&rows).is_empty())
     }

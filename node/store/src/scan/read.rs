@@ -139,7 +139,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn rows_of_batches(
+    /// Returns the matching rows of verified batches.
+    pub(super) fn rows_of_batches(
         &self,
         segment: &SegmentId,
         canonical: &[(u32, Vec<u8>)],

@@ -138,8 +138,8 @@ fn open_refuses_stores_in_use_and_other_directories() {
     let settings = world.settings.clone();
     let World { store, directory, .. } = world;
     drop(store);
-    std::fs::write(path.join("FORMAT"), "logmesh store 6\n").unwrap();
-    assert!(matches!(Store::open(&path, settings.clone()), Err(OpenError::Format { found: 6, known: 5, .. })));
+    std::fs::write(path.join("FORMAT"), "logmesh store 7\n").unwrap();
+    assert!(matches!(Store::open(&path, settings.clone()), Err(OpenError::Format { found: 7, known: 6, .. })));
     let other = directory.path().join("other");
     std::fs::create_dir(&other).unwrap();
     std::fs::write(other.join("letter"), "dear").unwrap();
@@ -166,7 +166,7 @@ fn a_store_opens_without_a_valid_format_file() {
         }
         world = world.reopen().0;
         // The store may contain blocks that the previous release cannot read.
-        assert_eq!(std::fs::read_to_string(format).unwrap(), "logmesh store 5\n");
+        assert_eq!(std::fs::read_to_string(format).unwrap(), "logmesh store 6\n");
     }
 }
 

@@ -18,7 +18,7 @@ use crate::extent::{BlockFormat, Filed, Opened, Sealed};
 use crate::header::Header;
 use crate::keys::{Home, Place};
 use crate::row_order::RowOrder;
-use crate::{AdoptError, Compression, SealError, Settings, Verified};
+use crate::{AdoptError, Compression, DiskFormat, SealError, Settings, Verified};
 
 fn canonical(batches: &[BatchRows]) -> Vec<Vec<u8>> {
     (0..).zip(batches).map(|(seq, batch)| batch.canonical(&segment(0), seq)).collect()
@@ -35,8 +35,12 @@ fn sealed(batches: &[BatchRows], format: BlockFormat) -> Sealed {
 }
 
 /// All formats in which this release writes blocks.
-const FORMATS: [BlockFormat; 3] =
-    [columns(Compression::Zstd), columns(Compression::Lz4), BlockFormat::Searchable { block_bytes: 400 }];
+const FORMATS: [BlockFormat; 4] =
+    [columns(Compression::Zstd), columns(Compression::Lz4), searchable(DiskFormat::Five), searchable(DiskFormat::Six)];
+
+const fn searchable(format: DiskFormat) -> BlockFormat {
+    BlockFormat::Searchable { block_bytes: 400, format }
+}
 
 const fn columns(compression: Compression) -> BlockFormat {
     BlockFormat::Columns { block_bytes: 400, compression }

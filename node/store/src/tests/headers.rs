@@ -8,6 +8,7 @@ use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs};
 use logmesh_protocol::rows::{Counting, KeptValue, LineText, Structure, Template, ValueUse};
 use logmesh_protocol::segment::ExtentId;
 use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::version::DiskFormat;
 
 use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
@@ -237,7 +238,7 @@ fn total(pieces: Vec<Scanned>) -> u64 {
 
 fn searchable(settings: Settings) -> World {
     let world = World::with(Settings { disk_reserve_bytes: 0, ..settings });
-    world.store.allow_searchable().unwrap();
+    world.store.raise_format(DiskFormat::PRESENT).unwrap();
     world
 }
 

@@ -211,8 +211,8 @@ proptest! {
         batches in batches(), again in vec(any::<usize>(), 0..6), seals in vec(0u32..4, 4),
         range in (0i64..3600, 0i64..7200), (is_alike, is_settled, needs_lengths, searchable, is_new) in any::<(bool, bool, bool, bool, bool)>()
     ) {
-        let new = || if searchable { World::searchable() } else { World::new() };
-        let (world, peer) = (new(), new());
+        let new = |format| if searchable { World::of_format(format) } else { World::new() };
+        let (world, peer) = (new(crate::DiskFormat::Six), new(crate::DiskFormat::Five));
         let mut sent = batches.clone();
         sent.extend(again.iter().map(|at| batches[at % batches.len()].clone()));
         world.append(&segment(0), 0, &sent);

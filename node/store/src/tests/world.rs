@@ -9,6 +9,7 @@ use logmesh_protocol::record::{ChunkWriter, Labels, put_metadata};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_protocol::version::DiskFormat;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, prop_oneof};
 use tempfile::TempDir;
@@ -16,7 +17,7 @@ use tempfile::TempDir;
 use crate::batch::pack;
 use crate::{Append, Commit, CommitError, Committed, ScanOutcome, ScanRequest, Scanned, Settings, Store};
 
-/// A store in a temporary directory. It writes format 2 until searchable blocks are allowed.
+/// A store in a temporary directory. It writes format 2 until its format is raised.
 pub(super) struct World {
     pub(super) store: Store,
     pub(super) settings: Settings,
@@ -30,8 +31,12 @@ impl World {
 
     /// Returns a store that seals extents with searchable blocks.
     pub(super) fn searchable() -> Self {
+        Self::of_format(DiskFormat::PRESENT)
+    }
+
+    pub(super) fn of_format(format: DiskFormat) -> Self {
         let world = Self::new();
-        world.store.allow_searchable().unwrap();
+        world.store.raise_format(format).unwrap();
         world
     }
 
@@ -39,7 +44,7 @@ impl World {
         let directory = TempDir::new().unwrap();
         let (store, recovered) = Store::open(&directory.path().join("store"), settings.clone()).unwrap();
         assert!(recovered.segments.is_empty());
-        store.prefer_old_format().unwrap();
+        store.lower_format(DiskFormat::Two).unwrap();
         Self { store, settings, directory }
     }
 
@@ -137,7 +142,7 @@ impl BatchRows {
     }
 
     pub(super) fn append(&self, segment: &SegmentId, seq: u32) -> Append {
-        Append { segment: *segment, seq, tenant: self.tenant.to_owned(), chunks: self.chunks() }
+        Append { segment: *segment, seq, tenant: self.tenant.to_owned(), chunks: self.chunks(), accepted: None }
     }
 
     pub(super) fn canonical(&self, segment: &SegmentId, seq: u32) -> Vec<u8> {

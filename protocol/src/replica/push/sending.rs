@@ -174,7 +174,9 @@ impl Push {
         transfer.sending = Some(Flight { seqs: seqs.clone(), bytes, at: scope.context.now.instant });
         scope.context.output(match extent {
             Some(extent) => Output::SendExtent { to, extent, purpose: Purpose::Push },
-            None => Output::SendBatches { to, segment, seqs, purpose: Purpose::Push },
+            None => {
+                Output::SendBatches { to, segment, seqs, purpose: Purpose::Push, format: scope.members.format_of(to) }
+            }
         });
         scope.context.arm(Timer::Push, scope.context.config.push_retry);
     }

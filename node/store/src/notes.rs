@@ -1,0 +1,39 @@
+//! Keeps the notes of batches ([`Notes`]) in the header of their extent, and removes them for releases that cannot read
+//! them.
+
+use logmesh_protocol::batch::{Batch, BatchFrame, Notes};
+
+use crate::batch::{pack, unpack_unknown};
+use crate::columns::ColumnError;
+use crate::header::Header;
+use crate::sections::Tag;
+
+/// Returns the section with the notes of an extent's batches. It is empty if no batch has any.
+pub(crate) fn encode(batches: &[Batch<'_>]) -> Vec<u8> {
+    let (mut out, mut previous) = (Vec::new(), 0);
+    if batches.iter().any(|batch| !batch.notes.is_empty()) {
+        batches.iter().for_each(|batch| batch.notes.put(&mut out, &mut previous));
+    }
+    out
+}
+
+/// Returns the notes of each batch of an extent.
+pub(crate) fn decode(header: &Header) -> Result<Vec<Notes>, ColumnError> {
+    let Some(mut input) = header.sections.get(Tag::Notes) else {
+        return Ok(vec![Notes::default(); header.sizes.len()]);
+    };
+    let mut previous = 0;
+    let notes = header.sizes.iter().map(|_| Notes::take(&mut input, &mut previous)).collect::<Result<_, _>>();
+    notes.ok().filter(|_| input.is_empty()).ok_or(ColumnError::Length)
+}
+
+/// Returns a verified frame as releases before format 6 read it. Returns `None` for an erased batch, which they would
+/// take for a damaged one.
+pub(crate) fn without_notes(frame: BatchFrame) -> Option<BatchFrame> {
+    let stored = unpack_unknown(&frame.body).ok()?;
+    let (notes, canonical) = Notes::split(&stored).ok()?;
+    if notes.is_empty() {
+        return Some(frame);
+    }
+    notes.erased.is_none().then(|| BatchFrame { body: pack(canonical), ..frame })
+}
