@@ -1,8 +1,11 @@
 //! Deletions by tenants. A deletion is a query that every node knows. Nodes hide all records that match the query, even
 //! records that arrive later.
 //!
-//! Batches are immutable and identified by their hashes, so a deletion changes no batch. It is a row in a table that
-//! all nodes share. The deleted records stay on disk until their retention ends, but are left out when they are read.
+//! A deletion changes no batch. It is a row in a table that all nodes share. The deleted records stay on disk until their
+//! retention ends, but are left out when they are read.
+//!
+//! An *erasure* is a second row for the same records, which cannot be cancelled. It orders all nodes to remove them from
+//! their batches. Releases that do not know erasures store, spread and apply the row like any other deletion.
 //!
 //! The table is a state-based CRDT: rows can be added and cancelled, but not restored. Merging is commutative,
 //! associative and idempotent. A row is kept as long as any disk may have deleted records, so repair cannot bring them
@@ -61,7 +64,7 @@ pub struct Deletion {
     pub end: Timestamp,
     /// When the deletion was requested, by the clock of the node that received the request.
     pub created: Timestamp,
-    /// The node that received the request.
+    /// The node that received the request. All zeros in an erasure.
     pub node: NodeId,
     /// Whether the deletion was cancelled. A cancelled deletion covers nothing and cannot be restored.
     pub is_cancelled: bool,
@@ -72,6 +75,21 @@ impl Deletion {
     pub fn id(&self) -> DeletionId {
         let lasting = Self { is_cancelled: false, ..self.clone() };
         DeletionId(codec::digest(&codec::encode(VERSION, &lasting)))
+    }
+
+    /// Returns the erasure of the records that this deletion covers. Every node derives the same row.
+    pub fn erasure(&self) -> Self {
+        Self { node: NodeId::from_bytes(NO_NODE), is_cancelled: false, ..self.clone() }
+    }
+
+    /// Tells whether this row is an erasure.
+    pub fn is_erasure(&self) -> bool {
+        *self.node.as_bytes() == NO_NODE
+    }
+
+    /// Tells whether this row covers records. An erasure does so even if an older release has cancelled it.
+    pub fn applies(&self) -> bool {
+        !self.is_cancelled || self.is_erasure()
     }
 
     /// Returns the covered record time.
@@ -177,14 +195,20 @@ impl DeletionTable {
         self.rows.values()
     }
 
-    /// Returns the deletions of a tenant that are not cancelled, in order of their ids.
+    /// Returns the deletions of a tenant that apply, in order of their ids.
     pub fn of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = &'a Deletion> {
-        self.rows().filter(move |row| row.tenant == tenant && !row.is_cancelled)
+        self.rows().filter(move |row| row.tenant == tenant && row.applies())
     }
 
     /// Returns the digest of all rows, which is equal for equal tables; zeros if there are none.
     pub fn digest(&self) -> [u8; 16] {
         self.digest
+    }
+
+    /// Returns the digest of all erasures; zeros if there are none.
+    pub fn digest_of_erasures(&self) -> [u8; 16] {
+        let ids: Vec<u8> = self.rows.iter().filter(|(_, row)| row.is_erasure()).flat_map(|(id, _)| id.0).collect();
+        if ids.is_empty() { [0; 16] } else { codec::digest(&ids) }
     }
 
     fn compute_digest(&self) -> [u8; 16] {
@@ -229,6 +253,8 @@ const REQUESTS_RESERVED: usize = 512;
 const FEW_REQUESTS: usize = 16;
 /// Maximum length of a tenant's name.
 const TENANT_BYTES_MAX: usize = 256;
+/// The node of an erasure. No request can have it, because it is the id of no key.
+const NO_NODE: [u8; 32] = [0; 32];
 const VERSION: u8 = 1;
 
 #[cfg(test)]

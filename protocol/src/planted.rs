@@ -76,11 +76,17 @@ pub enum Bug {
     StoppedStay,
     /// Lets a node that has just returned scan before it knows the deletions that it has missed.
     MissedDeletionServed,
+    /// Does not check batches for erased records when they arrive after the erasure.
+    ErasedOnlyOnce,
+    /// Treats records as erased although the store could not remove them.
+    FailedErasureIgnored,
+    /// Erases the records of deletions that can still be cancelled.
+    CancellableErased,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 35] = [
+    pub const ALL: [Bug; 38] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -116,6 +122,9 @@ impl Bug {
         Bug::AbsenceForgotten,
         Bug::StoppedStay,
         Bug::MissedDeletionServed,
+        Bug::ErasedOnlyOnce,
+        Bug::FailedErasureIgnored,
+        Bug::CancellableErased,
     ];
 }
 

@@ -14,6 +14,7 @@ use self::classes::Classes;
 use self::context::{Context, Timer};
 use self::deletions::{Deletions, Received};
 use self::disk::Disk;
+use self::erasures::Erasures;
 use self::expiry::Expiry;
 use self::fetch::Fetches;
 use self::journal::Journal;
@@ -56,6 +57,7 @@ mod classes;
 mod context;
 mod deletions;
 mod disk;
+mod erasures;
 mod evidence;
 mod exchanges;
 mod expiry;
@@ -92,6 +94,7 @@ mod status;
 mod stop;
 mod sure_time;
 
+pub use self::erasures::ErasureError;
 pub use self::expiry::{ClockStatus, RetentionStatus, ShorterRetention, confirmed_clock};
 pub use self::footprint::Size;
 pub use self::interface::{
@@ -119,6 +122,7 @@ pub struct Replica {
     seals: Seals,
     scrub: Scrub,
     deletions: Deletions,
+    erasures: Erasures,
     policies: Policies,
     saved_classes: Saved,
     share: Share,
@@ -156,6 +160,7 @@ impl Replica {
             seals: Seals::default(),
             scrub: Scrub::default(),
             deletions: Deletions::recovered(&found.deletions, found.has_lost_deletions),
+            erasures: Erasures::default(),
             policies,
             saved_classes: Saved::default(),
             share: Share::recovered(&found.share),
@@ -187,6 +192,7 @@ impl Replica {
             Input::LedgerLoaded { segment, entries } => self.segments.on_loaded(&mut self.context, segment, entries),
             Input::Verified { segment, damaged, whole } => self.on_verified(segment, &damaged, whole),
             Input::Quarantined { segment, seqs } => self.on_quarantined(segment, &seqs),
+            Input::Erased { segment, is_done } => self.erasures.on_erased(&mut self.context, segment, is_done),
             Input::Sent { to, segment, seqs, bytes, purpose } => self.on_sent(to, (segment, &seqs), bytes, purpose),
             Input::Unreadable(segment) => self.on_unreadable(segment),
             Input::Dropped { segment, is_gone } => self.segments.on_dropped(&self.context, segment, is_gone),
@@ -268,6 +274,7 @@ impl Replica {
         self.seals.tick(scope!(self), &self.receiving);
         self.tick_scrub();
         self.deletions.tick(&mut self.context, &self.members);
+        self.erasures.tick(&mut self.context, &self.deletions, &self.segments);
         self.policies.tick(&mut self.context, &self.members);
         self.tick_handover();
         self.members.exchange(&mut self.context);

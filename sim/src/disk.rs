@@ -1,7 +1,7 @@
 //! The simulated disk. Only data that an fsync covered survives a crash. The disk can be full, erased or corrupted, and
 //! refuse reads or writes.
 //!
-//! Record data is not stored. All bodies consist of zeros, and each batch has a flag that says whether its hash would
+//! Record data is not stored. Bodies say only which records are erased, and each batch has a flag that says whether its hash would
 //! match. A simulation of a million batches therefore fits into memory and needs no hashing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +16,11 @@ use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 
 use self::batches::Batches;
+pub use self::erase::Records;
+pub(crate) use self::erase::erased_in;
 
 mod batches;
+mod erase;
 #[cfg(test)]
 mod tests;
 
@@ -75,6 +78,8 @@ struct DiskBatch {
     id: BatchId,
     bytes: u32,
     is_corrupt: bool,
+    /// One bit for each erased record.
+    erased: u8,
 }
 
 impl DiskBatch {
@@ -141,7 +146,8 @@ impl Disk {
         let mut stored = Vec::with_capacity(frames.len());
         for frame in frames {
             let contents = self.segments.entry(frame.segment).or_default();
-            let batch = DiskBatch { id: frame.id, bytes: frame.body.len() as u32, is_corrupt: false };
+            let batch =
+                DiskBatch { id: frame.id, bytes: frame.body.len() as u32, is_corrupt: false, erased: erased_in(frame) };
             let (batch, is_new) = contents.batches.put(frame.seq, batch);
             if is_new {
                 self.bytes += u64::from(batch.bytes);
@@ -159,7 +165,7 @@ impl Disk {
             if batch.is_corrupt {
                 damaged.insert(seq);
             } else {
-                frames.push(BatchFrame { segment, seq, id: batch.id, body: body(batch.bytes) });
+                frames.push(batch.frame(segment, seq));
             }
         }
         (frames, damaged)
@@ -252,18 +258,18 @@ impl Disk {
         if !contents.extents.contains(&(extent.from, extent.to)) || !contents.is_whole(&extent) {
             return None;
         }
-        let batches: Vec<(u32, BatchId, u32)> =
-            contents.within(&extent).map(|(seq, batch)| (seq, batch.id, batch.bytes)).collect();
-        let raw: u64 = batches.iter().map(|(.., bytes)| u64::from(*bytes)).sum();
+        let batches: Vec<(u32, BatchId, u32, u8)> =
+            contents.within(&extent).map(|(seq, batch)| (seq, batch.id, batch.bytes, batch.erased)).collect();
+        let raw: u64 = batches.iter().map(|(.., bytes, _)| u64::from(*bytes)).sum();
         Some((codec::encode(1, &batches).into(), raw / SEALED_RATIO))
     }
 
     /// Stores an extent from a peer, unless an existing extent contains it. Returns `None` if the extent cannot be
     /// decoded, partly overlaps another one, or cannot be written.
     pub fn adopt(&mut self, extent: ExtentId, bytes: &[u8]) -> Option<Vec<StoredBatch>> {
-        let batches: Vec<(u32, BatchId, u32)> = codec::decode(1, bytes).ok()?;
+        let batches: Vec<(u32, BatchId, u32, u8)> = codec::decode(1, bytes).ok()?;
         let segment = extent.segment;
-        let frame = |(seq, id, bytes): (u32, BatchId, u32)| BatchFrame { segment, seq, id, body: body(bytes) };
+        let frame = |(seq, id, bytes, erased)| DiskBatch { id, bytes, is_corrupt: false, erased }.frame(segment, seq);
         let frames: Vec<BatchFrame> = batches.into_iter().map(frame).collect();
         let found = self.segments.get(&segment);
         let mut others = found.into_iter().flat_map(|contents| &contents.extents);
@@ -283,6 +289,7 @@ impl Disk {
             contents.batches.get_mut(seq).into_iter().for_each(|batch| batch.is_corrupt = false);
         }
         contents.add_extent(&extent);
+        self.replace_copies(&segment, frames.iter().map(|frame| (frame.seq, erased_in(frame))));
         Some(stored)
     }
 

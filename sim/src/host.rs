@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use logmesh_protocol::batch::BatchFrame;
 use logmesh_protocol::config::Config;
+use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::id::{BatchId, Boot, NodeId};
 use logmesh_protocol::message::{self, Message};
 use logmesh_protocol::replica::{Append, Event, Input, Output, Purpose, Replica, StoredBatch, Ticket};
@@ -12,10 +13,10 @@ use logmesh_protocol::retention::Definitions;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{Instant, Now};
-use logmesh_protocol::version::Versions;
+use logmesh_protocol::version::{DiskFormat, Versions};
 
 use crate::clock::Clock;
-use crate::disk::{Disk, PersistedValue, body};
+use crate::disk::{Disk, PersistedValue, body, erased_in};
 use crate::network::{Extent, Packet};
 use crate::spec::{DiskQuality, NodeSpec};
 
@@ -81,6 +82,8 @@ pub struct Host {
     persisting: Vec<PersistedValue>,
     /// Segments that the disk is deleting, with the batches that each had when the deletion was requested.
     dropping: BTreeMap<SegmentId, SeqSet>,
+    /// The erased records of the batches that are being sealed, as they were when the seal began.
+    sealing: BTreeMap<ExtentId, Vec<(u32, u8)>>,
     /// Additional time to delete a segment, in nanoseconds.
     pub drop_slowness: u64,
 }
@@ -127,7 +130,7 @@ impl DiskTask {
     pub fn is_write(&self) -> bool {
         match self {
             Self::Group(_) | Self::Frames(..) => true,
-            Self::Output(output) => matches!(output, Output::Persist { .. } | Output::Drop(_)),
+            Self::Output(output) => matches!(output, Output::Persist { .. } | Output::Drop(_) | Output::Erase { .. }),
         }
     }
 }
@@ -197,6 +200,7 @@ impl Host {
             writing: Vec::new(),
             persisting: Vec::new(),
             dropping: BTreeMap::new(),
+            sealing: BTreeMap::new(),
             drop_slowness: 0,
         }
     }
@@ -244,6 +248,7 @@ impl Host {
         self.writing.clear();
         self.persisting.clear();
         self.dropping.clear();
+        self.sealing.clear();
         written
     }
 
@@ -330,10 +335,14 @@ impl Host {
                 }
                 actions.push(Action::DiskTask(DiskTask::Output(output)));
             }
+            Output::Seal(extent) => {
+                self.sealing.insert(extent, self.disk.erased_within(&extent));
+                actions.push(Action::DiskTask(DiskTask::Output(output)));
+            }
             Output::SendBatches { .. }
             | Output::SendExtent { .. }
             | Output::Adopt { .. }
-            | Output::Seal(_)
+            | Output::Erase { .. }
             | Output::LoadLedger(_)
             | Output::Verify(_)
             | Output::Quarantine { .. } => actions.push(Action::DiskTask(DiskTask::Output(output))),
@@ -391,7 +400,9 @@ impl Host {
     pub fn run_task(&mut self, work: DiskTask) -> DiskTaskResult {
         let DiskTask::Output(output) = work else { unreachable!("batches are written by `complete_write`") };
         match output {
-            Output::SendBatches { to, segment, seqs, purpose, .. } => self.send_batches((to, purpose), segment, &seqs),
+            Output::SendBatches { to, segment, seqs, purpose, format } => {
+                self.send_batches((to, purpose), segment, &seqs, format)
+            }
             Output::SendExtent { to, extent, purpose } => self.send_extent((to, purpose), extent),
             Output::Adopt { from, extent, bytes } => {
                 // A node with the previous release refuses extents, because it cannot read their blocks.
@@ -400,10 +411,8 @@ impl Host {
                     .map(|stored| stored.into_iter().map(|batch| StoredBatch { from: Some(from), ..batch }).collect());
                 (vec![Input::Adopted { from, extent, batches }], Vec::new())
             }
-            Output::Seal(extent) => {
-                let sealed = self.disk.seal(extent).map(|bytes| (extent, bytes));
-                (vec![Input::Sealed { segment: extent.segment, extent: sealed }], Vec::new())
-            }
+            Output::Seal(extent) => (vec![self.seal(extent)], Vec::new()),
+            Output::Erase { segment, seqs, erasures } => (self.erase(segment, &seqs, &erasures), Vec::new()),
             Output::LoadLedger(segment) | Output::Verify(segment) if self.disk.fails_reads => {
                 (vec![Input::Unreadable(segment)], Vec::new())
             }
@@ -436,6 +445,22 @@ impl Host {
         }
     }
 
+    /// Seals the batches as they were when the seal began, as the real store does.
+    fn seal(&mut self, extent: ExtentId) -> Input {
+        let (sealed, read) = (self.disk.seal(extent), self.sealing.remove(&extent));
+        self.disk.replace_copies(&extent.segment, read.filter(|_| sealed.is_some()).unwrap_or_default());
+        Input::Sealed { segment: extent.segment, extent: sealed.map(|bytes| (extent, bytes)) }
+    }
+
+    fn erase(&mut self, segment: SegmentId, seqs: &SeqSet, erasures: &[Deletion]) -> Vec<Input> {
+        match self.disk.erase(segment, seqs, erasures) {
+            Some(damaged) if !damaged.is_empty() => {
+                vec![Input::Verified { segment, damaged, whole: false }, Input::Erased { segment, is_done: false }]
+            }
+            outcome => vec![Input::Erased { segment, is_done: outcome.is_some() }],
+        }
+    }
+
     /// Checks that this node's member row is durable before the node sends it. Returns the violation, if any.
     fn check_sent_row(&self, message: &Message) -> Option<Action> {
         let Message::Members { rows, .. } = message else { return None };
@@ -450,8 +475,16 @@ impl Host {
         self.dropping.get(segment).map(|held| self.disk.held(*segment).difference(held)).unwrap_or_default()
     }
 
-    fn send_batches(&mut self, (to, purpose): (NodeId, Purpose), segment: SegmentId, seqs: &SeqSet) -> DiskTaskResult {
-        let (frames, damaged) = if self.disk.fails_reads { Default::default() } else { self.disk.read(segment, seqs) };
+    fn send_batches(
+        &mut self,
+        (to, purpose): (NodeId, Purpose),
+        segment: SegmentId,
+        seqs: &SeqSet,
+        format: DiskFormat,
+    ) -> DiskTaskResult {
+        let (mut frames, damaged) =
+            if self.disk.fails_reads { Default::default() } else { self.disk.read(segment, seqs) };
+        frames.retain(|frame| format >= DiskFormat::Six || erased_in(frame) == 0);
         let sent: SeqSet = frames.iter().map(|frame| frame.seq).collect();
         let bytes = frames.iter().map(|frame| frame.body.len() as u64).sum();
         let mut inputs = Vec::new();

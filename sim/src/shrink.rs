@@ -147,6 +147,7 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
         | Fault::Policy { node, .. }
         | Fault::DefineClass { node, .. }
         | Fault::CancelDeletion { node, .. }
+        | Fault::Erase { node, .. }
         | Fault::Relocate { node, .. }
         | Fault::InstallRelease { node, .. } => *node < count,
     }

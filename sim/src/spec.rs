@@ -394,6 +394,13 @@ pub enum Fault {
         /// Selects the request: its index is this number modulo the number of requests so far.
         number: u16,
     },
+    /// Orders the erasure of a delete request on a node, if the node knows the request.
+    Erase {
+        /// The node.
+        node: u16,
+        /// Selects the request, as in [`Fault::CancelDeletion`].
+        number: u16,
+    },
     /// Sets or removes a policy on a node, if it is running.
     Policy {
         /// The node.

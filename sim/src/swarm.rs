@@ -15,6 +15,7 @@ use crate::host::CrashPoint;
 use crate::spec::{DiskFailure, DiskQuality, Fault, Latency, LinkQuality, Links, Load, NodeSpec, Shape, Spec};
 use crate::world::World;
 
+mod erasures;
 mod fleet;
 mod policies;
 
@@ -30,6 +31,14 @@ pub struct Plan {
     pub stays_disabled: bool,
     /// Whether a disk is damaged or a node is forgotten, so that answers may remain incomplete.
     pub damages_disks: bool,
+}
+
+impl Plan {
+    /// Returns whether any node runs another release at any time.
+    fn has_several_releases(&self) -> bool {
+        self.spec.nodes.iter().any(|node| node.versions != Versions::PRESENT)
+            || self.spec.timeline.iter().any(|(_, fault)| matches!(fault, Fault::InstallRelease { .. }))
+    }
 }
 
 /// Types of faults.
@@ -98,6 +107,9 @@ pub fn draw(seed: u64) -> Plan {
     }
     if seed >= FLEET_SEEDS_FROM {
         fleet::add(&mut plan);
+    }
+    if seed >= ERASURE_SEEDS_FROM {
+        erasures::add(&mut plan);
     }
     plan
 }
@@ -568,3 +580,5 @@ const FORGET_AFTER: Duration = Duration::from_secs(4);
 pub const POLICY_SEEDS_FROM: u64 = 1_000_000_000_000;
 /// The first seed whose simulation also has the changes of a fleet of hosts.
 pub const FLEET_SEEDS_FROM: u64 = 2_000_000_000_000;
+/// The first seed whose simulation can also have erasures.
+pub const ERASURE_SEEDS_FROM: u64 = 3_000_000_000_000;

@@ -146,7 +146,7 @@ fn heal(plan: &Plan, world: &mut World) {
 }
 
 /// Checks that the mesh becomes idle after convergence: surplus copies are dropped, leaving nodes leave, tails are
-/// sealed, and traffic stops.
+/// sealed, erased records are gone, and traffic stops.
 fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
     let begin = world.nanos;
     loop {
@@ -155,7 +155,7 @@ fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
         let after = world.network.traffic;
         let moved = after.data_bytes - before.data_bytes;
         let moves = (moved > 0).then(|| format!("{moved} bytes of data were sent in the last {QUIET_PERIOD:?}"));
-        if let Some(why) = unfinished_work(plan, world).or(moves) {
+        if let Some(why) = unfinished_work(plan, world).or_else(|| world.unfinished_erasure()).or(moves) {
             if world.nanos - begin > nanos(IDLE_MAX) {
                 return Err(format!("the mesh becomes idle: {why}"));
             }

@@ -29,6 +29,7 @@ mod checks;
 mod clients;
 mod converge;
 mod deletions;
+mod erasures;
 mod faults;
 mod perform;
 mod policies;
@@ -74,6 +75,7 @@ pub struct World {
     unannounced: BTreeSet<BatchPosition>,
     /// All delete requests, in order.
     deletions: Vec<DeletionId>,
+    erasures: erasures::Ordered,
     policies: policies::Requested,
     budgets: budgets::Shares,
     /// Nodes that an operator removed from the mesh with `leave` or `forget`.
@@ -170,6 +172,7 @@ impl World {
             compared_at: 0,
             unannounced: BTreeSet::new(),
             deletions: Vec::new(),
+            erasures: erasures::Ordered::default(),
             policies: policies::Requested::default(),
             budgets: budgets::Shares::of(spec),
             removal_requested: BTreeSet::new(),

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use logmesh_protocol::planted::Bug;
 use logmesh_sim::catch::catch;
-use logmesh_sim::swarm::{FLEET_SEEDS_FROM, POLICY_SEEDS_FROM};
+use logmesh_sim::swarm::{ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM};
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 35] = [
+const FROM: [(Bug, u64); 38] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -46,6 +46,9 @@ const FROM: [(Bug, u64); 35] = [
     (Bug::AbsenceForgotten, FLEET_SEEDS_FROM),
     (Bug::StoppedStay, FLEET_SEEDS_FROM),
     (Bug::MissedDeletionServed, FLEET_SEEDS_FROM),
+    (Bug::ErasedOnlyOnce, ERASURE_SEEDS_FROM),
+    (Bug::FailedErasureIgnored, ERASURE_SEEDS_FROM),
+    (Bug::CancellableErased, ERASURE_SEEDS_FROM),
 ];
 
 #[test]

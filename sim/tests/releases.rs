@@ -46,7 +46,7 @@ fn check_upgrade(release: Versions) {
         }
     }
     assert!(world.answers.values().all(Option::is_some));
-    world.converge_within(secs(30)).unwrap();
+    world.converge_within(secs(30)).expect("the mesh converges");
     world.check();
 }
 

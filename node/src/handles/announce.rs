@@ -166,7 +166,9 @@ fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
     if let Some(at) = announcement.at {
         facts.insert(AT.to_owned(), at.as_nanos().to_string());
     }
-    for (name, digest) in [(DELETIONS, announcement.deletions), (POLICIES, announcement.policies)] {
+    for (name, digest) in
+        [(DELETIONS, announcement.deletions), (ERASED, announcement.erased), (POLICIES, announcement.policies)]
+    {
         // An empty table has no digest to compare.
         if digest != [0; 16] {
             facts.insert(name.to_owned(), hex(&digest));
@@ -207,7 +209,8 @@ fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
     };
     let versions = facts.get(VERSIONS).and_then(|text| text.parse().ok()).unwrap_or_default();
     let (clean, settled, clock_unconfirmed) = (said(CLEAN), said(SETTLED), said(CLOCK_UNCONFIRMED));
-    Announcement { members, deletions, policies, at, heads, clean, disk, settled, versions, clock_unconfirmed }
+    let erased = digest_of(ERASED);
+    Announcement { members, deletions, erased, policies, at, heads, clean, disk, settled, versions, clock_unconfirmed }
 }
 
 fn head(key: &str) -> Option<(Window, u32)> {
@@ -234,6 +237,7 @@ pub(crate) const VERSIONS: &str = "message_versions";
 pub(crate) const MESH_SETTINGS: &str = "mesh_settings";
 const MEMBERS: &str = "members";
 const DELETIONS: &str = "deletions";
+const ERASED: &str = "erased";
 const POLICIES: &str = "policies";
 const AT: &str = "at";
 const CLEAN: &str = "clean";
@@ -284,6 +288,7 @@ mod tests {
         Announcement {
             members: [5; 16],
             deletions: [6; 16],
+            erased: [8; 16],
             policies: [7; 16],
             at,
             heads,

@@ -131,6 +131,7 @@ impl Performer {
             Output::LoadLedger(segment) => self.load_ledger(segment),
             Output::Verify(segment) => self.verify(segment),
             Output::Quarantine { segment, seqs } => self.quarantine(segment, seqs),
+            Output::Erase { segment, .. } => self.decline_erasure(segment),
             Output::Drop(segment) => self.drop_segment(segment),
             Output::Persist { what, bytes } => self.persist(what, bytes),
             Output::ApplyDeletions(table) => self.apply_deletions(&table),
@@ -269,6 +270,13 @@ impl Performer {
                 None
             }
         });
+    }
+
+    /// Answers that records were not erased, so that this node never announces the erasure. Only a later release can have
+    /// ordered it.
+    fn decline_erasure(&self, segment: SegmentId) {
+        warn!(%segment, "this release cannot erase records; they stay on disk");
+        self.beside(&self.scrubs, move |_, _| Some(Input::Erased { segment, is_done: false }));
     }
 
     fn drop_segment(&self, segment: SegmentId) {

@@ -15,6 +15,7 @@ pub mod damage;
 mod db;
 mod disk;
 mod drop;
+mod erase;
 mod extent;
 mod format;
 mod frames;

@@ -23,27 +23,13 @@ use crate::stats::Counters;
 pub(crate) fn seal(db: &Db, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
     let id = ExtentId { segment: *segment, from: range.start, to: range.end };
     // The check of the extent hashes all batches. They are hashed before, too, only to find the cause of a failure.
-    try_seal(db, id).map_err(|error| match error {
+    let sealed = Source::read(&db.view(), &id, false).and_then(|source| source.seal(db, id));
+    sealed.map_err(|error| match error {
         SealError::Damaged(_) | SealError::Unsealable(_) | SealError::Encoding(_) => {
             Source::read(&db.view(), &id, true).err().unwrap_or(error)
         }
         other => other,
     })
-}
-
-fn try_seal(db: &Db, id: ExtentId) -> Result<Extent, SealError> {
-    let source = Source::read(&db.view(), &id, false)?;
-    if !db.disk.may_use_reserve(source.raw_bytes()) {
-        return Err(SealError::DiskFull);
-    }
-    let Source { batches, entries } = source;
-    let sealed = encode(db, &id, &batches, &entries)?;
-    // Free the memory of the batches, because the check decompresses all of them again.
-    drop(batches);
-    check(&sealed, &entries)?;
-    let described = sealed.describe().map_err(SealError::encoding)?;
-    Change { id, entries, is_held: true }.write(db, &sealed)?;
-    Ok(described)
 }
 
 fn encode(db: &Db, id: &ExtentId, batches: &[Vec<u8>], entries: &[LedgerEntry]) -> Result<Sealed, SealError> {
@@ -68,14 +54,14 @@ fn check(sealed: &Sealed, entries: &[LedgerEntry]) -> Result<(), SealError> {
 }
 
 /// The batches to seal.
-struct Source {
-    batches: Vec<Vec<u8>>,
-    entries: Vec<LedgerEntry>,
+pub(crate) struct Source {
+    pub(crate) batches: Vec<Vec<u8>>,
+    pub(crate) entries: Vec<LedgerEntry>,
 }
 
 impl Source {
     /// Reads the batches. Compares those of the tail with their ids only if `verifies`.
-    fn read(view: &View<'_>, id: &ExtentId, verifies: bool) -> Result<Self, SealError> {
+    pub(crate) fn read(view: &View<'_>, id: &ExtentId, verifies: bool) -> Result<Self, SealError> {
         let held = view.held_within(&id.segment, id.from..id.to)?;
         let entries = entries_within(&held, id).ok_or(SealError::Incomplete)?;
         let raw_bytes: u64 = entries.iter().map(|entry| u64::from(entry.raw_bytes)).sum();
@@ -96,6 +82,21 @@ impl Source {
             }
         }
         if damaged.is_empty() { Ok(Self { batches, entries }) } else { Err(SealError::Damaged(damaged)) }
+    }
+
+    /// Writes the batches as the extent `id`.
+    pub(crate) fn seal(self, db: &Db, id: ExtentId) -> Result<Extent, SealError> {
+        if !db.disk.may_use_reserve(self.raw_bytes()) {
+            return Err(SealError::DiskFull);
+        }
+        let Self { batches, entries } = self;
+        let sealed = encode(db, &id, &batches, &entries)?;
+        // Free the memory of the batches, because the check decompresses all of them again.
+        drop(batches);
+        check(&sealed, &entries)?;
+        let described = sealed.describe().map_err(SealError::encoding)?;
+        Change { id, entries, is_held: true }.write(db, &sealed)?;
+        Ok(described)
     }
 
     fn raw_bytes(&self) -> u64 {

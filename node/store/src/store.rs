@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::BatchFrame;
+use logmesh_protocol::batch::{BatchFrame, Covers};
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
@@ -23,6 +23,7 @@ use crate::adopt::{AdoptError, adopt};
 use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored, bytes_of};
 use crate::db::{Db, ReadError, SETTING_BYTES_MAX, WriteError};
 use crate::disk::Disk;
+use crate::erase::erase;
 use crate::extent::{Extent, Filed, decoder};
 use crate::frames::Frames;
 use crate::keys::Family;
@@ -121,6 +122,13 @@ impl Store {
     /// must have all these batches. Takes about 8 ms of CPU time per MiB.
     pub fn seal(&self, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
         seal(self.db(), segment, range)
+    }
+
+    /// Removes the covered records from the batches `seqs` of `segment` and from the other batches of their extents. The
+    /// batches keep their ids. Returns the damaged batches, which stay as they are, together with their extents. After an
+    /// error, some batches may have changed. A concurrent seal or adoption can bring the records back.
+    pub fn erase(&self, segment: &SegmentId, seqs: &SeqSet, covers: &Covers<'_>) -> Result<SeqSet, SealError> {
+        erase(self.db(), segment, seqs, covers)
     }
 
     /// Returns the extents of `segment` in order. Skips extents with an unreadable header.

@@ -3,6 +3,7 @@
 mod commits;
 mod conformance;
 mod damage;
+mod erasure;
 mod extents;
 mod formats;
 mod headers;

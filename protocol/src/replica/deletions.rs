@@ -135,8 +135,8 @@ impl Deletions {
         let Received { from, digest, rows, asks } = received;
         // Ignore expired rows. The next tick would remove them again.
         let rows: Vec<_> = rows.into_iter().filter(|row| !has_expired(context, row)).collect();
-        let is_news =
-            self.is_reconciled_with(from) && matches!(&rows[..], [row] if row.node == from || row.is_cancelled);
+        let is_news = self.is_reconciled_with(from)
+            && matches!(&rows[..], [row] if row.node == from || row.is_cancelled || row.is_erasure());
         if self.table.merge(rows) {
             self.on_changed(context, members);
             if !is_news {

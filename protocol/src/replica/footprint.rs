@@ -39,6 +39,7 @@ impl Replica {
             passing("transfers", transfers as u64, u64::MAX),
             passing("bytes on their way to one peer", push_bytes, push_most),
             passing("missing segments", missing as u64, missing_most),
+            passing("segments to check for erased records", self.erasures.len() as u64, u64::MAX),
             Size { name: "opinions", now: opinions as u64, most: opinions_most as u64, passes: false },
         ]
     }

@@ -108,6 +108,13 @@ pub enum Input {
         /// The batches that were removed.
         seqs: SeqSet,
     },
+    /// The answer to [`Output::Erase`].
+    Erased {
+        /// The segment.
+        segment: SegmentId,
+        /// Whether none of the batches has covered records any more. If not, the state machine tries again later.
+        is_done: bool,
+    },
     /// The answer to [`Output::SendBatches`] or [`Output::SendExtent`].
     Sent {
         /// The peer.
@@ -160,7 +167,7 @@ pub enum Input {
     Replace(NodeId),
     /// An operator removes this node from the mesh. The node serves its data until other nodes have all copies of it.
     Leave,
-    /// A client deletes records, or cancels a deletion.
+    /// A client deletes records, cancels a deletion, or orders an erasure.
     Delete(Deletion),
     /// An operator changes or removes a policy.
     Policy(PolicyRow),
@@ -238,6 +245,16 @@ pub enum Output {
         segment: SegmentId,
         /// The batches.
         seqs: SeqSet,
+    },
+    /// Remove records from batches, which keep their ids. The answer is [`Input::Erased`], after an [`Input::Verified`] if
+    /// batches are damaged. Until it arrives, the state machine requests no other erasure.
+    Erase {
+        /// The segment.
+        segment: SegmentId,
+        /// The batches. The store may lack some or all of them.
+        seqs: SeqSet,
+        /// The erasures whose records must be removed.
+        erasures: Vec<Deletion>,
     },
     /// Delete a segment. The answer is [`Input::Dropped`]. Until then, the node stores no batches in it.
     Drop(SegmentId),
@@ -403,6 +420,8 @@ pub struct Announcement {
     pub members: [u8; 16],
     /// The digest of the node's table of deletions.
     pub deletions: [u8; 16],
+    /// The digest of the node's erasures if it has removed their records from its batches; otherwise zeros.
+    pub erased: [u8; 16],
     /// The digest of the node's table of policies.
     pub policies: [u8; 16],
     /// When the node made this announcement, by its own wall clock; none if unknown. The announcement can arrive much
@@ -428,7 +447,7 @@ impl Announcement {
     /// Tells whether two announcements differ only in their heads and times.
     pub fn differs_in_heads_alone(&self, other: &Self) -> bool {
         let rest = |said: &Self| {
-            let store = (said.members, said.deletions, said.policies, said.disk, said.settled);
+            let store = (said.members, said.deletions, said.erased, said.policies, said.disk, said.settled);
             (store, said.clean, said.versions, said.clock_unconfirmed)
         };
         rest(self) == rest(other)

@@ -164,6 +164,7 @@ impl Replica {
         Announcement {
             members: self.members.digest(),
             deletions: self.deletions.durable_digest(),
+            erased: self.erasures.done(&self.context),
             policies: self.policies.table().digest(),
             at: self.announced.at(),
             heads,

@@ -62,6 +62,7 @@ impl Replica {
         for batch in batches {
             let StoredBatch { segment: id, seq, entry, from } = batch;
             self.receiving.on_answered(&id, seq);
+            self.erasures.on_written(&self.context, id, seq..seq + 1);
             if self.facts().is_gone(&id) {
                 self.journal.on_stored_too_late(&mut self.context, id, seq);
                 continue;
@@ -120,6 +121,7 @@ impl Replica {
     pub(super) fn on_adopted(&mut self, from: NodeId, extent: ExtentId, batches: Option<Vec<StoredBatch>>) {
         self.receiving.on_adopted(&extent);
         let Some(batches) = batches else { return };
+        self.erasures.on_written(&self.context, extent.segment, extent.from..extent.to);
         if self.facts().is_gone(&extent.segment) {
             return;
         }
@@ -134,6 +136,8 @@ impl Replica {
             self.seals.on_failed(&self.context, &segment);
             return;
         };
+        // The seal may have read the batches before records were erased from them.
+        self.erasures.on_written(&self.context, segment, extent.from..extent.to);
         self.segments.note_extent(extent);
         self.seals.on_sealed(scope!(self), extent, bytes);
         self.seals.tick(scope!(self), &self.receiving);

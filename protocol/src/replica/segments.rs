@@ -71,6 +71,11 @@ impl Segments {
         self.map.keys().copied().collect()
     }
 
+    /// Returns all segments in the store, including those that it is deleting.
+    pub(super) fn on_disk(&self) -> impl Iterator<Item = SegmentId> {
+        self.map.keys().chain(self.dropping.keys()).copied()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.map.is_empty()
     }

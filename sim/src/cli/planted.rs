@@ -68,6 +68,7 @@ fn first_seed(bug: Bug) -> u64 {
         | Bug::AbsenceForgotten
         | Bug::StoppedStay
         | Bug::MissedDeletionServed => swarm::FLEET_SEEDS_FROM,
+        Bug::ErasedOnlyOnce | Bug::FailedErasureIgnored | Bug::CancellableErased => swarm::ERASURE_SEEDS_FROM,
         _ => 0,
     }
 }

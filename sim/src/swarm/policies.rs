@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_protocol::segment::Window;
-use logmesh_protocol::version::Versions;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -12,6 +11,7 @@ use super::Plan;
 use crate::spec::Fault;
 
 pub(super) fn add(plan: &mut Plan) {
+    let is_mixed = plan.has_several_releases();
     let (spec, until) = (&mut plan.spec, plan.healed_at.as_millis() as u64);
     let (mut rng, count) = (ChaCha8Rng::seed_from_u64(!spec.seed), spec.nodes.len() as u16);
     for _ in 0..rng.random_range(2..20) {
@@ -20,8 +20,6 @@ pub(super) fn add(plan: &mut Plan) {
             .push((Duration::from_millis(rng.random_range(1_500..until)), Fault::Policy { node, key, removes }));
     }
     // A mesh with classes and older releases keeps surplus copies, so it never becomes idle.
-    let is_mixed = spec.nodes.iter().any(|node| node.versions != Versions::PRESENT)
-        || spec.timeline.iter().any(|(_, fault)| matches!(fault, Fault::InstallRelease { .. }));
     // After a class was widened, only repair restores the copies that some nodes have deleted.
     if is_mixed || plan.stays_disabled {
         return;

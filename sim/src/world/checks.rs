@@ -61,6 +61,7 @@ impl World {
         self.check_placement();
         self.check_heads();
         self.check_deletions();
+        self.check_erasures();
         self.check_removals();
     }
 

@@ -40,7 +40,7 @@ impl World {
         self.hosts[&node(index)].replica.as_ref()?.deletions().row(id).cloned()
     }
 
-    fn send_deletion(&mut self, index: u16, row: Deletion) {
+    pub(super) fn send_deletion(&mut self, index: u16, row: Deletion) {
         self.oracle.deletions.ask(&row);
         self.send_input(index, Input::Delete(row));
     }

@@ -86,6 +86,7 @@ impl World {
             Fault::Policy { node, key, removes } => self.change_policy(node, key, removes),
             Fault::DefineClass { node, name, terms } => self.define_class(node, name, terms),
             Fault::CancelDeletion { node, number } => self.cancel_deletion(node, number),
+            Fault::Erase { node, number } => _ = self.erase(node, number),
             Fault::Relocate { node, zone, weight } => {
                 self.budgets.on_moved(self.nanos);
                 let config = &mut self.host(node).config;

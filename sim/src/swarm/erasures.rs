@@ -1,0 +1,32 @@
+//! Adds delete requests to a simulation, some of which are erased and some cancelled, possibly at the same time.
+
+use std::time::Duration;
+
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::Plan;
+use crate::spec::Fault;
+
+pub(super) fn add(plan: &mut Plan) {
+    let mut rng = ChaCha8Rng::seed_from_u64(plan.spec.seed.rotate_left(16));
+    // Older releases receive no erased batches, so a mesh with them would not converge.
+    if plan.has_several_releases() || rng.random_bool(0.3) {
+        return;
+    }
+    let (count, until) = (plan.spec.nodes.len() as u16, plan.healed_at.as_millis() as u64);
+    for _ in 0..rng.random_range(1..=4) {
+        let at = Duration::from_millis(rng.random_range(1_500..until));
+        plan.spec.timeline.push((at, Fault::Delete { node: rng.random_range(0..count) }));
+        for _ in 0..rng.random_range(1..=3) {
+            let later = (at + Duration::from_millis(rng.random_range(1..10_000))).min(plan.healed_at);
+            let (node, number) = (rng.random_range(0..count), rng.random_range(0..6));
+            let fault = if rng.random_bool(0.7) {
+                Fault::Erase { node, number }
+            } else {
+                Fault::CancelDeletion { node, number }
+            };
+            plan.spec.timeline.push((later, fault));
+        }
+    }
+}
