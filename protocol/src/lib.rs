@@ -7,6 +7,7 @@
 mod hooks;
 
 pub mod batch;
+pub mod captures;
 pub mod codec;
 pub mod config;
 pub mod deletion;

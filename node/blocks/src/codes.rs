@@ -5,10 +5,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
 use hashbrown::HashTable;
-use logmesh_protocol::rows::ValueUse;
 
 use crate::bytes::{equal, hash};
-use crate::column::{Column, Format, Numbers};
+use crate::column::{Column, Format};
 use crate::error::BlockError;
 use crate::frames::Frames;
 use crate::load::Loaded;
@@ -17,11 +16,11 @@ use crate::rows::RowSet;
 /// The values of a column for some rows.
 pub(crate) struct Coded {
     /// The code of each row. `None` if all rows have the code 0.
-    of: Option<Vec<u32>>,
+    pub(crate) of: Option<Vec<u32>>,
     /// The value of each code, concatenated.
-    text: Vec<u8>,
+    pub(crate) text: Vec<u8>,
     /// The end of each value in `text`.
-    ends: Vec<u32>,
+    pub(crate) ends: Vec<u32>,
 }
 
 /// Combinations of the values of several columns.
@@ -33,32 +32,8 @@ pub(crate) struct Codes {
 }
 
 impl Column {
-    /// Returns the values of `rows`. If `needed` allows it, replaces them by fewer distinct values.
-    pub(crate) fn code(
-        &self,
-        frames: &Frames<'_>,
-        (rows, row_count): (&RowSet, usize),
-        needed: &ValueUse,
-    ) -> Result<Coded, BlockError> {
-        match (self, needed) {
-            (Self::Number { format, numbers, .. }, ValueUse::Order(limits)) if format.is_exact(numbers) => {
-                let borders = borders(format, numbers, limits);
-                let class = |number: i64| borders.iter().map(|border| u32::from(number >= *border)).sum();
-                let of = if borders.is_empty() { None } else { Some(rows.pick(&numbers.load(frames)?, class)) };
-                Ok(Coded::numbers(format, of, [&[numbers.minimum], &borders[..]].concat()))
-            }
-            (Self::Constant(_) | Self::Dictionary { .. }, _) | (_, ValueUse::Text | ValueUse::Order(_)) => {
-                self.code_exactly(frames, (rows, row_count))
-            }
-            (_, ValueUse::Equality(texts)) => {
-                let is_other =
-                    |value: &[u8]| is_literal(value) && texts.iter().all(|text| !equal(text.as_bytes(), value));
-                Ok(Coded::texts(&self.load(frames)?, rows.iter(row_count), is_other))
-            }
-        }
-    }
-
-    fn code_exactly(&self, frames: &Frames<'_>, (rows, row_count): (&RowSet, usize)) -> Result<Coded, BlockError> {
+    /// Returns the exact values of `rows`.
+    pub(crate) fn code(&self, frames: &Frames<'_>, (rows, row_count): (&RowSet, usize)) -> Result<Coded, BlockError> {
         Ok(match (self, self.load(frames)?) {
             (_, Loaded::Constant(value)) => Coded { of: None, text: value.to_vec(), ends: vec![value.len() as u32] },
             (_, Loaded::Dictionary { indexes, values }) => {
@@ -75,66 +50,11 @@ impl Column {
             (_, loaded) => Coded::texts(&loaded, rows.iter(row_count), |_| false),
         })
     }
-
-    /// Returns the values of `rows` as numbers, if all values of the column are numbers without a prefix or suffix.
-    pub(crate) fn floats(&self, frames: &Frames<'_>, rows: &RowSet) -> Result<Option<Vec<f64>>, BlockError> {
-        let Self::Number { format, numbers, .. } = self else { return Ok(None) };
-        if !format.is_exact(numbers) {
-            return Ok(None);
-        }
-        let loaded = numbers.load(frames)?;
-        let unit = format.unit();
-        Ok(Some(rows.pick(&loaded, |number| number as f64 / unit)))
-    }
-}
-
-impl Format {
-    /// Whether the values are numbers without a prefix or suffix, and dividing the stored integers by [`Format::unit`]
-    /// gives the same floating-point numbers as parsing the values. This is true if both operands are exact.
-    fn is_exact(&self, numbers: &Numbers) -> bool {
-        let exact = -EXACT_MAX..=EXACT_MAX;
-        let bounds = [numbers.minimum, numbers.maximum()];
-        self.prefix.is_empty() && self.suffix.is_empty() && bounds.iter().all(|bound| exact.contains(bound))
-    }
-
-    /// Returns the number by which the stored integers are multiplied.
-    fn unit(&self) -> f64 {
-        10u64.pow(u32::from(self.decimals)) as f64
-    }
-}
-
-/// Whether parsers take a value as it is. They change or skip empty values, escapes, arrays and `null`.
-fn is_literal(value: &[u8]) -> bool {
-    let is_plain = value.iter().fold(true, |all, byte| all & byte.is_ascii() & (*byte != b'\\'));
-    is_plain && !matches!(value, [] | [b'[', ..] | b"null")
-}
-
-/// Returns the least integers of `numbers` that are at or above each limit, or above it. Two integers compare in the
-/// same way to all limits if no border is between them. Leaves out the minimum.
-fn borders(format: &Format, numbers: &Numbers, limits: &[f64]) -> Vec<i64> {
-    let unit = format.unit();
-    let (minimum, end) = (numbers.minimum, numbers.maximum() + 1);
-    let first = |passes: &dyn Fn(f64) -> bool| {
-        let (mut from, mut to) = (minimum, end);
-        while from < to {
-            let middle = from + (to - from) / 2;
-            if passes(middle as f64 / unit) { to = middle } else { from = middle + 1 }
-        }
-        from
-    };
-    let mut borders: Vec<i64> = limits
-        .iter()
-        .flat_map(|limit| [first(&|number| number >= *limit), first(&|number| number > *limit)])
-        .filter(|border| *border > minimum && *border < end)
-        .collect();
-    borders.sort_unstable();
-    borders.dedup();
-    borders
 }
 
 impl Coded {
     /// Returns the printed form of the numbers `distinct`.
-    fn numbers(format: &Format, of: Option<Vec<u32>>, distinct: Vec<i64>) -> Self {
+    pub(crate) fn numbers(format: &Format, of: Option<Vec<u32>>, distinct: Vec<i64>) -> Self {
         let (mut text, mut ends) = (Vec::new(), Vec::new());
         for number in distinct {
             format.print(number, None, &mut text);
@@ -145,7 +65,11 @@ impl Coded {
 
     /// Prints the values of `rows` and finds the distinct ones. The first value for which `is_other` is true replaces all
     /// such values.
-    fn texts(loaded: &Loaded<'_>, rows: impl Iterator<Item = usize>, is_other: impl Fn(&[u8]) -> bool) -> Self {
+    pub(crate) fn texts(
+        loaded: &Loaded<'_>,
+        rows: impl Iterator<Item = usize>,
+        is_other: impl Fn(&[u8]) -> bool,
+    ) -> Self {
         let (mut coded, mut table) = (Self { of: None, text: Vec::new(), ends: Vec::new() }, HashTable::new());
         let (seed, mut other) = (RandomState::new().hash_one(0), None);
         let of = rows.map(|row| {
@@ -255,9 +179,6 @@ pub(crate) fn number(keys: impl Iterator<Item = u64>, end: u64) -> (Vec<u32>, Ve
     };
     (numbers, distinct)
 }
-
-/// Integers up to this one are exact as floating-point numbers.
-const EXACT_MAX: i64 = 1 << 53;
 
 /// Maximum entries of a table that has one for each possible key. More keys need a hash table.
 const TABLE_MAX: u64 = 1 << 16;

@@ -6,20 +6,20 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_protocol::rows::{KeptValue, Shorten, Template, ValueUse};
+use logmesh_protocol::rows::{KeptValue, Shorten, Template};
 use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use crate::block::Block;
 use crate::codes::Coded;
 use crate::column::{Column, Kind, Shape};
 use crate::error::BlockError;
-use crate::excerpt::template;
+use crate::excerpt::{template, with_hidden_fields};
 use crate::members::{Members, members};
 use crate::rows::RowSet;
 
 /// Reads the value counts of blocks for one query.
 pub struct CountReader<'a> {
-    shorten: &'a Shorten<'a>,
+    shorten: &'a dyn Shorten,
     /// The form of the excerpts by kind and skeleton. Most blocks have the same shapes.
     templates: BTreeMap<Vec<u8>, Option<Template>>,
     excerpt: Vec<u8>,
@@ -37,7 +37,7 @@ pub struct StreamCount {
 
 impl<'a> CountReader<'a> {
     /// Returns a reader for a query that needs the excerpts of `shorten`.
-    pub fn new(shorten: &'a Shorten<'a>) -> Self {
+    pub fn new(shorten: &'a dyn Shorten) -> Self {
         Self { shorten, templates: BTreeMap::new(), excerpt: Vec::new(), counts: Vec::new() }
     }
 
@@ -71,11 +71,15 @@ impl<'a> CountReader<'a> {
         let (kind, skeleton) = shape.split_first().ok_or(BlockError::Damaged)?;
         let kind = Kind::decode(*kind)?;
         if kind == Kind::Whole {
-            let line = KeptValue { before: Vec::new(), value: 0, needed: ValueUse::Text, is_sample: false };
+            let line = KeptValue { before: Vec::new(), value: 0, is_quoted: false, needed: None };
             return Ok(Some(Template { values: vec![line], end: Vec::new() }));
         }
-        let is_simple = |template: &Template| matches!(template.values[..], [] | [KeptValue { is_sample: false, .. }]);
-        Ok(template(kind, skeleton, self.shorten).filter(is_simple))
+        let is_simple = |template: &Template| match &template.values[..] {
+            [kept] => kept.needed.as_ref().is_none_or(|need| need.sample.is_none()),
+            values => values.is_empty(),
+        };
+        let template = template(kind, skeleton, self.shorten).filter(is_simple);
+        Ok(template.filter(|_| with_hidden_fields(kind, self.shorten).is_none()))
     }
 }
 
@@ -132,7 +136,7 @@ impl Block<'_> {
         let mut out = Vec::new();
         for column in &shape.columns {
             let is_candidate = shape.row_count <= SHORT_ROWS_MAX || column.has_few_values();
-            let code = || column.code(&self.frames, (&members.rows, shape.row_count), &ValueUse::Text);
+            let code = || column.code(&self.frames, (&members.rows, shape.row_count));
             let coded = is_candidate.then(code).transpose()?.filter(|coded| coded.len() <= values_max);
             put_bytes(&mut out, &coded.and_then(|coded| count_values(&coded, &ends)).unwrap_or_default());
             if out.len() > BYTES_MAX {

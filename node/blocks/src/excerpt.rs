@@ -1,22 +1,30 @@
 //! Shortens lines to the values that a query needs, without rebuilding the lines. Only the columns of these values are
 //! read. Many rows have equal values, so there are far fewer distinct excerpts than rows.
 
-use std::ops::Range;
-
-use logmesh_protocol::rows::{Excerpts, KeptValue, Shorten, Structure, Syntax, Template};
+use logmesh_protocol::rows::{
+    Detached, Excerpts, KeptValue, Keys, LineNeed, Shorten, Syntax, Template, TextShape, ValueNeed,
+};
 
 use crate::block::Block;
+use crate::bytes::groups;
 use crate::codes::Codes;
 use crate::column::{Kind, Shape};
 use crate::error::BlockError;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::members::{Members, members};
+use crate::prune::prune;
+use crate::reduce::Reduced;
 use crate::rows::RowSet;
 
 impl Block<'_> {
     /// Returns the excerpts of the selected lines. `shorten` determines the form of the excerpts. A line that it cannot
-    /// shorten becomes an excerpt as it is.
-    pub fn excerpts(&self, rows: &RowSet, shorten: &Shorten<'_>) -> Result<Excerpts, BlockError> {
+    /// shorten becomes an excerpt as it is. Adds the values that the excerpts lack to `detached`.
+    pub fn excerpts(
+        &self,
+        rows: &RowSet,
+        shorten: &dyn Shorten,
+        detached: &mut Detached,
+    ) -> Result<Excerpts, BlockError> {
         let mut excerpts = Excerpts::default();
         let shapes = &self.directory.lines.shapes;
         let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
@@ -25,11 +33,26 @@ impl Block<'_> {
                 continue;
             }
             match template(shape.kind, &shape.skeleton, shorten) {
-                Some(template) => self.add_short(shape, &template, &members, &mut excerpts)?,
-                None => self.add_whole(shape, &members, &mut excerpts)?,
+                Some(template) if !self.hides_fields(shape, shorten)? => {
+                    self.add_short(shape, &template, &members, (&mut excerpts, detached))?;
+                }
+                Some(_) | None => self.add_whole(shape, &members, &mut excerpts)?,
             }
         }
         Ok(excerpts)
+    }
+
+    /// Returns whether the query may need fields inside the values of a shape, or may find too many.
+    fn hides_fields(&self, shape: &Shape, shorten: &dyn Shorten) -> Result<bool, BlockError> {
+        let Some(need) = with_hidden_fields(shape.kind, shorten) else { return Ok(false) };
+        let mut count = shape.columns.len();
+        for column in shape.columns.iter().filter(|column| groups(b" =") & !column.groups() == 0) {
+            let coded = column.code(&self.frames, (&RowSet::All, shape.row_count))?;
+            let mut hidden = (0..coded.len() as u32).map(|code| shorten.hidden_fields(coded.value(code)));
+            let Some(most) = hidden.try_fold(0, |most, hidden| Some(hidden?.max(most))) else { return Ok(true) };
+            count += most;
+        }
+        Ok(count > need.values_max)
     }
 
     /// Adds an excerpt for each distinct combination of the needed values.
@@ -38,15 +61,17 @@ impl Block<'_> {
         shape: &Shape,
         template: &Template,
         members: &Members,
-        excerpts: &mut Excerpts,
+        (excerpts, detached): (&mut Excerpts, &mut Detached),
     ) -> Result<(), BlockError> {
         let mut columns = Vec::with_capacity(template.values.len());
-        for KeptValue { value, needed, is_sample, .. } in &template.values {
+        for KeptValue { value, is_quoted, needed, .. } in &template.values {
             let column = shape.columns.get(*value).ok_or(BlockError::Inconsistent)?;
-            if *is_sample && let Some(numbers) = column.floats(&self.frames, &members.rows)? {
-                members.assign(numbers, &mut excerpts.numbers, f64::NAN);
+            let rows = (&members.rows, shape.row_count);
+            let Reduced { coded, samples, keys } = column.reduce(&self.frames, rows, needed.as_ref(), *is_quoted)?;
+            if let Some(need) = needed {
+                detach(need, samples, keys, members, detached);
             }
-            columns.push(column.code(&self.frames, (&members.rows, shape.row_count), needed)?);
+            columns.push(coded);
         }
         let Codes { of, distinct } = Codes::combine(&mut columns);
         let first = excerpts.ends.len() as u32;
@@ -84,28 +109,31 @@ impl Block<'_> {
 }
 
 /// Returns the form of the excerpts of a shape, or `None` if its lines are needed as they are.
-pub(crate) fn template(kind: Kind, skeleton: &[u8], shorten: &Shorten<'_>) -> Option<Template> {
-    let syntax = match kind {
-        Kind::Json => Syntax::Json,
-        Kind::Logfmt => Syntax::Logfmt,
-        Kind::Whole | Kind::Text | Kind::Quoted => return None,
-    };
-    let mut sample = Vec::with_capacity(skeleton.len() * 2);
-    let mut values: Vec<Range<usize>> = Vec::new();
-    for byte in skeleton {
-        if *byte == 0 {
-            let start = sample.len();
-            sample.extend_from_slice(values.len().to_string().as_bytes());
-            values.push(start..sample.len());
-        } else {
-            sample.push(*byte);
-        }
+pub(crate) fn template(kind: Kind, skeleton: &[u8], shorten: &dyn Shorten) -> Option<Template> {
+    match kind {
+        Kind::Json => prune(Syntax::Json, skeleton, shorten),
+        Kind::Logfmt => prune(Syntax::Logfmt, skeleton, shorten),
+        Kind::Text | Kind::Quoted => shorten.text(&TextShape { skeleton, has_quoted_values: kind == Kind::Quoted }),
+        Kind::Whole => None,
     }
-    let template = shorten(&Structure { syntax, sample: &sample, values: &values })?;
-    let constant: usize = template.values.iter().map(|kept| kept.before.len()).sum::<usize>() + template.end.len();
-    // Excerpts must not take much more memory than the lines.
-    (constant <= skeleton.len() + SURPLUS_BYTES_MAX).then_some(template)
 }
 
-/// Maximum bytes of constant text that an excerpt may have in addition to that of its line.
-const SURPLUS_BYTES_MAX: usize = 16;
+/// Returns the conditions for lines of this kind, if the query can find fields inside their values.
+pub(crate) fn with_hidden_fields(kind: Kind, shorten: &dyn Shorten) -> Option<LineNeed> {
+    shorten.lines(Syntax::Json).filter(|need| kind == Kind::Json && need.has_hidden_fields)
+}
+
+/// Moves the samples and keys of a shape's rows to their columns.
+fn detach(need: &ValueNeed, samples: Vec<f64>, mut keys: Keys, members: &Members, detached: &mut Detached) {
+    if let Some(column) = need.sample.filter(|_| !samples.is_empty()) {
+        members.assign(samples, detached.samples_mut(column), f64::NAN);
+    }
+    if let Some(column) = need.key.filter(|_| !keys.at.is_empty()) {
+        let all = detached.keys_mut(column);
+        let (first, start) = (all.ends.len() as u32, all.text.len() as u32);
+        keys.at.iter_mut().for_each(|code| *code = code.saturating_add(first));
+        all.text.append(&mut keys.text);
+        all.ends.extend(keys.ends.iter().map(|end| start + end));
+        members.assign(keys.at, &mut all.at, Keys::NONE);
+    }
+}

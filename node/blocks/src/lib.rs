@@ -24,6 +24,8 @@ mod needle;
 mod overlay;
 mod parse;
 mod print;
+mod prune;
+mod reduce;
 mod rows;
 mod search;
 mod split;

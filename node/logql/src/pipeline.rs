@@ -7,9 +7,10 @@ mod format;
 mod json;
 mod labels;
 mod line;
+mod live;
 mod logfmt;
+mod reader;
 mod step;
-mod structure;
 
 use std::ops::Range;
 
@@ -23,12 +24,15 @@ use crate::interrupt::Interrupt;
 use crate::template::Names;
 pub(crate) use filter::Filter;
 pub(crate) use format::compile as compile_template;
-pub(crate) use json::push_sanitized;
+pub(crate) use json::{push_sanitized, unescape};
 use labels::Wanted;
-pub(crate) use labels::{Fields, Pairs, RowLabels, bare_name};
+pub(crate) use labels::{ERROR_DETAILS, FIELDS_MAX, Fields, Kind, Pairs, RowLabels, bare_name, family};
 pub(crate) use line::LineTest;
+pub(crate) use live::live_stages;
+pub(crate) use logfmt::scan as scan_logfmt;
+pub(crate) use reader::{Reader, convert, hidden_fields};
+pub(crate) use step::ENTRY;
 use step::{Run, Scratch, Step};
-pub(crate) use structure::fields_of;
 
 /// The labels that the caller needs from the lines that pass the filters.
 pub(crate) enum Output<'a> {
@@ -47,6 +51,8 @@ pub(crate) struct Pipeline {
     line_tests: Vec<LineTest>,
     steps: Vec<Step>,
     wanted: Wanted,
+    /// Whether a stage reads a line that an earlier stage may have changed.
+    reads_changed_line: bool,
     now: Timestamp,
     interrupt: Interrupt,
     scratch: Scratch,
@@ -89,7 +95,8 @@ impl Pipeline {
         }
         let wanted = if needed.all { Wanted::All } else { Wanted::names(needed.names) };
         let now = Timestamp::from_nanos(0);
-        Ok(Self { line_tests, steps, wanted, now, interrupt: Interrupt::default(), scratch: Scratch::default() })
+        let (interrupt, scratch) = Default::default();
+        Ok(Self { line_tests, steps, wanted, reads_changed_line: reads_changed_line(stages), now, interrupt, scratch })
     }
 
     /// Sets the time that `now` returns in templates. It must be the same on all nodes.
@@ -167,10 +174,21 @@ impl Pipeline {
         self.scratch.line(stored)
     }
 
-    /// Returns whether any stage can change lines.
-    pub(crate) fn changes_line(&self) -> bool {
-        self.steps.iter().any(Step::changes_line)
+    /// Returns the length of the last line given to [`Pipeline::keeps`], if a stage has changed it.
+    pub(crate) fn changed_len(&self) -> Option<usize> {
+        self.scratch.changed_len()
     }
+
+    /// Returns whether the last result of [`Pipeline::keeps`] may be wrong if the line was an excerpt. Excerpts are chosen
+    /// on the assumptions that `line_format` succeeds, and that changed lines have few fields.
+    pub(crate) fn doubts_excerpt(&self, fields: &Fields) -> bool {
+        self.reads_changed_line && (self.scratch.format_failed || fields.seen() > FIELDS_MAX / 2)
+    }
+}
+
+/// Returns whether a stage reads a line that an earlier stage may have changed.
+pub(crate) fn reads_changed_line(stages: &[Stage]) -> bool {
+    stages.iter().skip_while(|stage| !stage.changes_line()).skip(1).any(Stage::reads_line)
 }
 
 /// The labels that the stages need.

@@ -20,7 +20,7 @@ use crate::error::PlanError;
 use crate::parser::parse;
 use crate::runner::Runner;
 use crate::selector::StreamMatcher;
-pub(crate) use excerpt::NeededFields;
+pub(crate) use excerpt::{NeededFields, Origins};
 pub(crate) use grid::Grid;
 pub(crate) use lower::{Leaf, Root};
 pub use scan::PartScan;

@@ -2,6 +2,7 @@
 //! runners can process different blocks, and their results are merged.
 
 mod counter;
+mod keyed;
 mod log;
 mod metric;
 mod outcomes;

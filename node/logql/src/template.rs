@@ -31,7 +31,7 @@ use thiserror::Error;
 
 pub use names::Names;
 use patterns::Patterns;
-use tree::Program;
+use tree::{Node, Program};
 
 /// Maximum bytes of a template.
 pub const TEMPLATE_BYTES_MAX: usize = 64 << 10;
@@ -114,6 +114,11 @@ impl Template {
     /// Returns whether the template may read the line.
     pub fn reads_line(&self) -> bool {
         names::reads_line(&self.program)
+    }
+
+    /// Returns whether the template has only text and labels, so that it fails only if its output is too long.
+    pub(crate) fn is_simple(&self) -> bool {
+        self.program.body.iter().all(|node| matches!(node, Node::Text(_) | Node::Label(_)))
     }
 
     /// Appends the output to `out`. After a failure, `out` is unchanged.

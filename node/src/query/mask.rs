@@ -8,7 +8,7 @@ use std::sync::Arc;
 use logmesh_logql::{Expr, Interrupt, LogExpr, Predicate, StreamMatcher, parse};
 use logmesh_protocol::deletion::{DeletionId, DeletionTable};
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, LineText, Rows};
+use logmesh_protocol::rows::{Counting, LineText, Picking, Rows, Shorten};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::{ReadError, ScanOutcome, ScanRequest, Store};
@@ -156,6 +156,14 @@ impl Counting for MaskedCounting<'_> {
 
     fn needs_lengths(&self) -> bool {
         self.query.needs_lengths()
+    }
+
+    fn shorten(&self) -> Option<&dyn Shorten> {
+        self.query.shorten().filter(|_| !self.has_filters)
+    }
+
+    fn picking(&self) -> Option<&dyn Picking> {
+        self.query.picking()
     }
 }
 

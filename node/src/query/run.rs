@@ -11,7 +11,7 @@ use logmesh_logql::{
 };
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows, Structure};
+use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -155,12 +155,11 @@ impl Run<'_> {
         match work {
             Work::Part(part) => {
                 let scan = part.scan().map_err(|error| error.to_string())?;
-                let shorten = |structure: &Structure<'_>| scan.shorten(structure);
                 let picker = scan.picker(self.cancelled);
-                let lines = match (scan.needs_lines(), scan.takes_excerpts()) {
+                let lines = match (scan.needs_lines(), scan.shorten()) {
                     (false, _) => LineText::Lengths,
-                    (true, true) => LineText::Excerpts(&shorten),
-                    (true, false) => picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker)),
+                    (true, Some(shorten)) => LineText::Excerpts(shorten),
+                    (true, None) => picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker)),
                 };
                 match self.part(&part, &scan, lines)? {
                     Some(scanned) => Ok(scanned),
@@ -176,7 +175,7 @@ impl Run<'_> {
 
     /// Evaluates a part of a plan. Returns `None` if the evaluation needs the lines, but `lines` asks for less.
     fn part(&self, part: &Part, scan: &PartScan<'_>, lines: LineText<'_>) -> Result<Option<Scanned>, String> {
-        let counter = scan.counter().map_err(|error| error.to_string())?;
+        let counter = scan.counter(self.cancelled).map_err(|error| error.to_string())?;
         let wanted = RowRequest {
             range: part.range(),
             matches: &|labels| part.matches(labels),

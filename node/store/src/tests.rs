@@ -8,6 +8,7 @@ mod extents;
 mod formats;
 mod headers;
 mod notes;
+mod one_field;
 mod packs;
 mod salvage;
 mod scans;

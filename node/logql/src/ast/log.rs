@@ -82,10 +82,25 @@ pub enum Stage {
 impl Stage {
     /// Returns whether the stage does not depend on the time of the entry. Templates can read it.
     pub(crate) fn ignores_time(&self) -> bool {
-        !matches!(self, Stage::LineFormat(_) | Stage::LabelFormat(_))
+        !self.templates().any(|template| template.contains("__timestamp__"))
     }
 
-    /// Returns whether the stage reads the text of the line.
+    /// Returns the templates of the stage.
+    pub(crate) fn templates(&self) -> impl Iterator<Item = &String> {
+        let line = if let Stage::LineFormat(template) = self { Some(template) } else { None };
+        let formats = if let Stage::LabelFormat(formats) = self { &formats[..] } else { &[] };
+        line.into_iter().chain(formats.iter().filter_map(|format| match &format.value {
+            FormatValue::Template(template) => Some(template),
+            FormatValue::Rename(_) => None,
+        }))
+    }
+
+    /// Returns whether a template of the stage may read the line.
+    pub(crate) fn prints_line(&self) -> bool {
+        self.templates().any(|template| template.contains("__line__"))
+    }
+
+    /// Returns whether the stage reads the text of the line or its time.
     pub(crate) fn reads_line(&self) -> bool {
         match self {
             Stage::LineFilter(filter) => !filter.keeps_all(),
@@ -95,9 +110,9 @@ impl Stage {
             | Stage::Regexp(_)
             | Stage::Unpack
             | Stage::Decolorize
-            // Templates can access the line.
-            | Stage::LineFormat(_)
-            | Stage::LabelFormat(_) => true,
+            // The line stays if the template fails.
+            | Stage::LineFormat(_) => true,
+            Stage::LabelFormat(_) => self.prints_line() || !self.ignores_time(),
             Stage::LabelFilter(_) | Stage::Drop(_) | Stage::Keep(_) => false,
         }
     }

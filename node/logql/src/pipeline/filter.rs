@@ -62,6 +62,16 @@ impl Filter {
         }
     }
 
+    /// Returns whether a value passes a single test, or `None` if it cannot be converted.
+    pub(super) fn verdict(&self, found: &str) -> Option<bool> {
+        match self {
+            Filter::Text(test) => Some(test.matches(found)),
+            Filter::Compare { op, value, .. } => compare(found, *op, *value).ok(),
+            Filter::Ip { negative, range, .. } => Some(range.is_in(found.as_bytes()) != *negative),
+            Filter::And(..) | Filter::Or(..) => unreachable!("a single test has no operands"),
+        }
+    }
+
     /// Returns whether the line passes. Sets the error of the line if the value of a label cannot be converted.
     pub(crate) fn passes(&self, row: &mut RowLabels<'_>) -> bool {
         match self {

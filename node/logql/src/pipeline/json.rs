@@ -14,9 +14,9 @@ use thiserror::Error;
 
 use super::labels::{FieldSink, TooManyFields};
 pub(super) use pick::{Place, push_value};
-pub(crate) use text::push_sanitized;
 pub(super) use text::sanitized_len;
-use text::{escape_len, quote_or_backslash, unescape};
+use text::{escape_len, quote_or_backslash};
+pub(crate) use text::{push_sanitized, unescape};
 
 /// Why a line is not valid JSON. The messages are those of Loki. They contain no positions, because they become the
 /// value of a label: lines with the same error should belong to one stream.

@@ -15,7 +15,7 @@ use changes::Changes;
 /// The label with the kind of a pipeline error.
 pub(super) const ERROR: &str = "__error__";
 /// The label with the details of a pipeline error.
-pub(super) const ERROR_DETAILS: &str = "__error_details__";
+pub(crate) const ERROR_DETAILS: &str = "__error_details__";
 /// The kind of error of a line with more than [`FIELDS_MAX`] fields. The stages `json` and `logfmt` use their own.
 const FIELDS_ERROR: &str = "TooManyFieldsErr";
 /// The suffix for a label whose name is already in use.
@@ -114,6 +114,11 @@ impl Fields {
         self.pairs.iter()
     }
 
+    /// Returns the number of fields that parsers have found, whether needed or not.
+    pub(crate) fn seen(&self) -> usize {
+        self.seen
+    }
+
     /// Returns the kind and the details of the error.
     pub(crate) fn error(&self) -> Option<(&'static str, &str)> {
         self.error.as_ref().map(|(kind, details)| (*kind, details.as_str()))
@@ -178,9 +183,9 @@ impl RowLabels<'_> {
         self.find(name).map(|(_, value)| value)
     }
 
-    /// Returns whether the value of the label `name` comes from the text of the line.
-    pub(crate) fn is_parsed(&self, name: &str) -> bool {
-        matches!(self.find(name), Some((Kind::Parsed, _)))
+    /// Returns the source of the label `name`.
+    pub(crate) fn kind(&self, name: &str) -> Option<Kind> {
+        self.find(name).map(|(kind, _)| kind)
     }
 
     fn find(&self, name: &str) -> Option<(Kind, &str)> {
@@ -315,6 +320,11 @@ impl Wanted {
 /// Returns the name without the suffix [`EXTRACTED`], or `None` if it has no such suffix.
 pub(crate) fn bare_name(name: &str) -> Option<&str> {
     name.strip_suffix(EXTRACTED)
+}
+
+/// Returns the name without any suffixes [`EXTRACTED`]. Names can clash only with others of their family.
+pub(crate) fn family(name: &str) -> &str {
+    name.trim_end_matches(EXTRACTED)
 }
 
 /// Receives the fields that a parser finds.

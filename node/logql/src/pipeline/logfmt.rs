@@ -43,6 +43,11 @@ impl LogfmtValue<'_> {
         if self.escaped { unquote(&text, out) } else { out.push_str(&text) }
     }
 
+    /// Returns the value with its escapes.
+    pub(crate) fn raw(&self) -> &[u8] {
+        self.content
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.content.is_empty()
     }
@@ -145,7 +150,7 @@ fn skip_broken(line: &[u8], at: usize) -> usize {
 }
 
 /// Appends a quoted value with its JSON escapes decoded. Invalid escapes stay unchanged.
-fn unquote(text: &str, out: &mut String) {
+pub(super) fn unquote(text: &str, out: &mut String) {
     let mut rest = text;
     while let Some(at) = rest.find('\\') {
         out.push_str(&rest[..at]);

@@ -50,6 +50,8 @@ pub(super) struct Scratch {
     /// The changed line, valid if `changed`.
     line: String,
     changed: bool,
+    /// Whether the template of a `line_format` has failed.
+    pub(super) format_failed: bool,
 }
 
 /// The line that a step processes, and its context.
@@ -66,7 +68,12 @@ pub(super) struct Run<'r> {
 impl Scratch {
     /// Starts a new line.
     pub(super) fn begin(&mut self) {
-        self.changed = false;
+        (self.changed, self.format_failed) = (false, false);
+    }
+
+    /// Returns the length of the line, if it was changed.
+    pub(super) fn changed_len(&self) -> Option<usize> {
+        self.changed.then_some(self.line.len())
     }
 
     /// Returns the line with the changes so far.
@@ -108,10 +115,6 @@ impl Step {
     /// Returns whether the step can drop lines.
     pub(super) fn filters(&self) -> bool {
         matches!(self, Step::Filter(_) | Step::LineTest(_))
-    }
-
-    pub(super) fn changes_line(&self) -> bool {
-        matches!(self, Step::Unpack | Step::Decolorize | Step::LineFormat(_))
     }
 
     /// Runs the step and returns whether the line passes.
@@ -156,7 +159,7 @@ fn json(run: &mut Run<'_>, row: &mut RowLabels<'_>) {
 }
 
 fn json_paths(labels: &[String], paths: &[Vec<PathStep>], run: &mut Run<'_>, row: &mut RowLabels<'_>) {
-    let Scratch { json, places, text, line, changed } = &mut *run.scratch;
+    let Scratch { json, places, text, line, changed, .. } = &mut *run.scratch;
     let line = if *changed { line.as_bytes() } else { run.stored };
     if let Err(error) = json.pick(line, paths, places) {
         row.fields.set_error(JSON_ERROR, error.to_string());
@@ -237,7 +240,7 @@ fn regexp(regex: &GroupRegex, run: &Run<'_>, row: &mut RowLabels<'_>) {
 
 /// Unpacks a line that was packed by Promtail. A JSON object without `_entry` stays unchanged.
 fn unpack(run: &mut Run<'_>, row: &mut RowLabels<'_>) {
-    let Scratch { json, places, text, line, changed } = &mut *run.scratch;
+    let Scratch { json, places, text, line, changed, .. } = &mut *run.scratch;
     let packed = if *changed { line.as_bytes() } else { run.stored };
     let entry = [vec![PathStep::Key(ENTRY.to_owned())]];
     if packed.is_empty() {
@@ -282,6 +285,7 @@ fn line_format(format: &mut LineFormat, run: &mut Run<'_>, row: &mut RowLabels<'
     out.clear();
     let rendered = format.render(&text(run), run.now, row, &mut out);
     run.scratch.text = out;
+    run.scratch.format_failed |= !rendered;
     if rendered {
         run.scratch.set_line();
     }
@@ -315,6 +319,6 @@ impl Pick {
 }
 
 /// The field in which Promtail's `pack` stage stores the original line.
-const ENTRY: &str = "_entry";
+pub(crate) const ENTRY: &str = "_entry";
 const JSON_ERROR: &str = "JSONParserErr";
 const LOGFMT_ERROR: &str = "LogfmtParserErr";

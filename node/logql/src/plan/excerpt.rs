@@ -1,197 +1,255 @@
-//! Determines which fields of lines a query needs. The store then returns short excerpts with only these fields
-//! instead of the lines. Many lines have equal excerpts, so the runner parses each distinct excerpt only once.
+//! Determines which fields of lines and which metadata a query needs. The store then returns short excerpts with only
+//! these fields instead of the lines. Many lines have equal excerpts, so the runner parses each distinct excerpt only
+//! once.
 
-use std::collections::BTreeMap;
+mod text;
+mod uses;
 
-use logmesh_protocol::rows::{KeptValue, Structure, Syntax, Template, ValueUse};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use logmesh_protocol::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse};
 
 use super::Leaf;
-use crate::ast::{Extraction, FormatValue, Grouping, LabelFilter, LabelPick, MatchOp, Quantity, Stage};
-use crate::pipeline::{bare_name, fields_of, push_sanitized};
+use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};
+use crate::float::parse_float;
+use crate::pipeline::{
+    FIELDS_MAX, Filter, Kind, Output, Reader, RowLabels, collect_names, family, hidden_fields, live_stages, unescape,
+};
+use crate::runner::Kept;
+use uses::{End, Use, Uses, push_key};
 
-/// The fields that a query needs.
+/// The fields and the metadata that a query needs.
 #[derive(Debug)]
 pub(crate) struct NeededFields {
-    syntax: Syntax,
-    /// The keys that `logfmt` extracts under other names. If empty, all fields become labels.
-    extractions: Vec<Extraction>,
     uses: Uses,
+    /// The needed values of each syntax, by their families.
+    json: BTreeMap<String, ValueNeed>,
+    logfmt: BTreeMap<String, ValueNeed>,
+    metadata: BTreeMap<String, ValueNeed>,
+    /// The need of a value on the way to a JSON expression. It matters only that it exists.
+    obstacle: ValueNeed,
+    /// The families of the needed fields, if a parser reads logfmt.
+    hidden: Option<Arc<BTreeSet<String>>>,
+    words: Option<Vec<Vec<u8>>>,
 }
 
+/// The columns in which a scan may return the values of an aggregation's labels, by the kind and family of the label.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Origins(Vec<(Kind, String, usize)>);
+
 impl NeededFields {
-    /// Returns the fields that these aggregations need, or `None` if they need whole lines.
-    pub(super) fn of(leaves: &[Leaf]) -> Option<Self> {
-        // The number of fields is limited for all parsers of a query together, so each query may have only one.
-        let parsers_of = |leaf: &'_ Leaf| leaf.aggregation.log.stages.iter().filter(|stage| stage.reads_line()).count();
-        let parsing: Vec<&Leaf> = leaves.iter().filter(|leaf| parsers_of(leaf) > 0).collect();
-        let mut parsers =
-            parsing.iter().flat_map(|leaf| &leaf.aggregation.log.stages).filter(|stage| stage.reads_line());
-        let parser = parsers.next()?;
-        if parsing.iter().any(|leaf| parsers_of(leaf) > 1) || parsers.any(|other| other != parser) {
-            return None;
+    /// Returns the fields that these aggregations need, and sets their origins. Returns `None` if they need whole lines.
+    pub(super) fn of(leaves: &mut [Leaf]) -> Option<Self> {
+        let mut uses = Uses::default();
+        let sources = leaves.iter().map(|leaf| uses.add(&leaf.aggregation.log.stages, leaf.end()));
+        let sources: Vec<_> = sources.collect::<Option<_>>()?;
+        let fields = Self::new(uses)?;
+        for (leaf, sources) in leaves.iter_mut().zip(sources) {
+            let column = |field: &String| fields.uses.fields.keys().position(|other| other == field);
+            let parsed = sources.into_iter().filter_map(|(label, field)| Some((Kind::Parsed, label, column(&field)?)));
+            let metadata = fields.metadata.iter().map(|(label, need)| (Kind::Metadata, label.clone(), need.label));
+            leaf.origins = Origins(parsed.chain(metadata).collect());
         }
-        let mut uses = Uses { labels: BTreeMap::new(), sample: sample_of(&parsing) };
-        parsing.iter().try_for_each(|leaf| uses.add_leaf(leaf))?;
-        Self::new(parser, uses)
+        Some(fields)
     }
 
     /// Returns the fields that these stages need to decide whether a line passes, or `None` if they need whole lines.
     pub(crate) fn of_filters(stages: &[Stage]) -> Option<Self> {
-        let [parser] = stages.iter().filter(|stage| stage.reads_line()).collect::<Vec<_>>()[..] else { return None };
-        let mut uses = Uses { labels: BTreeMap::new(), sample: None };
-        stages.iter().try_for_each(|stage| uses.add_stage(stage))?;
-        // The details of an error can quote any part of the line.
-        Self::new(parser, uses).filter(|fields| !fields.uses.labels.contains_key("__error_details__"))
+        let mut uses = Uses::default();
+        uses.add(stages, End::default())?;
+        Self::new(uses)
     }
 
-    fn new(parser: &Stage, uses: Uses) -> Option<Self> {
-        let (syntax, extractions) = match parser {
-            Stage::Json(paths) if paths.is_empty() => (Syntax::Json, Vec::new()),
-            Stage::Logfmt { fields, .. } => (Syntax::Logfmt, fields.clone()),
-            _ => return None,
+    fn new(uses: Uses) -> Option<Self> {
+        let has_logfmt = uses.parsers.iter().any(|parser| matches!(parser, Stage::Logfmt { .. }));
+        let has_json = uses.parsers.iter().any(|parser| matches!(parser, Stage::Json(_) | Stage::Unpack));
+        let hidden = has_logfmt.then(|| Arc::new(uses.fields.keys().cloned().collect()));
+        let need = |syntax, label, used: &Use| {
+            let (reads_details, hidden) = (uses.reads_details, hidden.clone().filter(|_| syntax == Syntax::Json));
+            value_need(label, used, Reader { syntax, tests: None, conversion: None, reads_details, hidden })
         };
-        Some(Self { syntax, extractions, uses })
-    }
-
-    /// Returns how to shorten lines with this structure, or `None` if the query needs the whole lines.
-    pub(crate) fn shorten(&self, structure: &Structure<'_>) -> Option<Template> {
-        if structure.syntax != self.syntax {
-            return None;
-        }
-        let (open, separator, colon, close) = match self.syntax {
-            Syntax::Json => ("{", ",", "\":", "}"),
-            Syntax::Logfmt => ("", " ", "=", ""),
+        let needs = |syntax, first, uses: &BTreeMap<String, Use>, is_read: bool| {
+            let uses = (first..).zip(uses).filter(|_| is_read);
+            uses.map(|(label, (name, used))| Some((name.clone(), need(syntax, label, used)?))).collect::<Option<_>>()
         };
-        let key_quote = if self.syntax == Syntax::Json { "\"" } else { "" };
-        let mut values: Vec<KeptValue> = Vec::new();
-        let mut before = open.to_owned();
-        for (key, value) in fields_of(structure)? {
-            let Some((key, needed, is_sample)) = self.needed(key) else { continue };
-            if is_sample && values.iter().any(|value| value.is_sample) {
-                return None;
-            }
-            let is_quoted = structure.sample.get(structure.values.get(value)?.end) == Some(&b'"');
-            let quote = if is_quoted { "\"" } else { "" };
-            before.extend([if values.is_empty() { "" } else { separator }, key_quote, &key, colon, quote]);
-            values.push(KeptValue { before: before.into_bytes(), value, needed, is_sample });
-            before = quote.to_owned();
-        }
-        before.push_str(close);
-        Some(Template { values, end: before.into_bytes() })
+        Some(Self {
+            json: needs(Syntax::Json, 0, &uses.fields, has_json)?,
+            logfmt: needs(Syntax::Logfmt, 0, &uses.fields, has_logfmt)?,
+            metadata: needs(Syntax::Metadata, uses.fields.len(), &uses.metadata, true)?,
+            obstacle: need(Syntax::Json, uses.fields.len() + uses.metadata.len(), &Use::default())?,
+            words: words(&uses),
+            hidden,
+            uses,
+        })
     }
 
-    /// Returns the key of a field in excerpts, how the query uses the field, and whether it is the sample. Returns
-    /// `None` if the query does not need the field.
-    fn needed(&self, key: String) -> Option<(String, ValueUse, bool)> {
-        let is_sample = |label: &str| self.uses.sample.as_deref() == Some(label);
-        if self.extractions.is_empty() {
-            let mut label = String::new();
-            push_sanitized(&mut label, key.as_bytes());
-            let needed = self.uses.labels.get(&label)?.clone();
-            let is_sample = is_sample(&label);
-            return Some((label, needed, is_sample));
+    /// Returns whether the query needs other labels than `filters`.
+    pub(crate) fn exceeds(&self, filters: &Self) -> bool {
+        self.uses.has_all_metadata || self.uses.metadata.keys().any(|name| !filters.uses.metadata.contains_key(name))
+    }
+
+    fn json_field(&self, path: &[&[u8]]) -> Need<'_> {
+        if self.hidden.is_some() && path.iter().any(|key| self.hidden_fields(key) != Some(0)) {
+            return Need::Line;
         }
-        let labels = self.extractions.iter().filter(|field| field.expression == key).map(|field| &field.label);
-        let labels: Vec<(&String, &ValueUse)> =
-            labels.filter_map(|label| Some((label, self.uses.labels.get(label)?))).collect();
-        match labels[..] {
-            [] => None,
-            [(label, needed)] => Some((key, needed.clone(), is_sample(label))),
-            _ => Some((key, ValueUse::Text, false)),
+        let mut is_obstacle = false;
+        for keys in &self.uses.paths {
+            let common = keys.iter().zip(path).take_while(|(key, raw)| key.as_bytes() == &*decoded(raw)).count();
+            // An expression can select the text of an object. The store does not see that two spellings are one key.
+            if (common == keys.len() && common < path.len()) || path[..common].iter().any(|key| key.contains(&b'\\')) {
+                return Need::Line;
+            }
+            is_obstacle |= common == path.len();
         }
+        let mut name = String::with_capacity(NAME_BYTES);
+        path.iter().for_each(|key| push_key(&mut name, &decoded(key)));
+        self.json.get(family(&name)).or(is_obstacle.then_some(&self.obstacle)).map_or(Need::Nothing, Need::Value)
+    }
+
+    fn logfmt_field(&self, key: &[u8]) -> Option<&ValueNeed> {
+        let mut name = String::with_capacity(NAME_BYTES);
+        push_key(&mut name, key);
+        self.logfmt.get(family(&name))
+    }
+
+    /// Returns whether each word of a line matters to a parser of logfmt, and not only the pairs.
+    fn reads_words(&self) -> bool {
+        self.uses.parsers.iter().any(|parser| {
+            matches!(parser, Stage::Logfmt { strict, keep_empty, fields } if *strict || (*keep_empty && fields.is_empty()))
+        })
     }
 }
 
-/// Returns the label whose number is the sample of all these aggregations. Returns `None` if they have different ones,
-/// or if a stage could give the label another value.
-fn sample_of(leaves: &[&Leaf]) -> Option<String> {
-    let mut samples = leaves.iter().filter_map(|leaf| {
-        let unwrap = leaf.aggregation.unwrap.as_ref()?;
-        let renames = leaf.aggregation.log.stages.iter().any(|stage| matches!(stage, Stage::LabelFormat(_)));
-        let is_plain = unwrap.conversion.is_none() && !renames && bare_name(&unwrap.label).is_none();
-        Some(is_plain.then_some(&unwrap.label))
-    });
-    let first = samples.next()??;
-    samples.all(|other| other == Some(first)).then(|| first.clone())
-}
-
-/// How a query uses labels.
-#[derive(Debug)]
-struct Uses {
-    labels: BTreeMap<String, ValueUse>,
-    sample: Option<String>,
-}
-
-impl Uses {
-    /// Adds the labels that an aggregation uses. Returns `None` if it can use any label.
-    fn add_leaf(&mut self, leaf: &Leaf) -> Option<()> {
-        let Grouping::By(key) = &leaf.key else { return None };
-        key.iter().for_each(|name| self.add(name, ValueUse::Text));
-        for stage in &leaf.aggregation.log.stages {
-            self.add_stage(stage)?;
+impl Shorten for NeededFields {
+    fn lines(&self, syntax: Syntax) -> Option<LineNeed> {
+        let is_strict = self.uses.parsers.iter().any(|parser| matches!(parser, Stage::Logfmt { strict: true, .. }));
+        let values_max = self.uses.values_max.unwrap_or(usize::MAX);
+        let need = LineNeed { values_max, has_hidden_fields: false, skips_malformed: !is_strict };
+        match syntax {
+            Syntax::Json => {
+                (!self.reads_words()).then_some(LineNeed { has_hidden_fields: self.hidden.is_some(), ..need })
+            }
+            Syntax::Logfmt => Some(need),
+            Syntax::Metadata => (!self.uses.has_all_metadata).then_some(LineNeed { values_max: FIELDS_MAX, ..need }),
         }
-        if let Some(unwrap) = &leaf.aggregation.unwrap {
-            let is_sample = self.sample.as_ref() == Some(&unwrap.label);
-            self.add(&unwrap.label, if is_sample { ValueUse::Order(Vec::new()) } else { ValueUse::Text });
-            unwrap.filters.iter().for_each(|filter| self.add_filter(filter));
-        }
-        Some(())
     }
 
-    fn add_stage(&mut self, stage: &Stage) -> Option<()> {
-        match stage {
-            Stage::LabelFilter(filter) => self.add_filter(filter),
-            Stage::LabelFormat(formats) => {
-                for format in formats {
-                    let FormatValue::Rename(from) = &format.value else { return None };
-                    self.add(from, ValueUse::Text);
-                }
-            }
-            Stage::Drop(picks) | Stage::Keep(picks) => {
-                for pick in picks {
-                    if let LabelPick::Matcher(matcher) = pick {
-                        self.add(&matcher.name, ValueUse::Text);
-                    }
-                }
-            }
-            Stage::Json(_) | Stage::Logfmt { .. } => {}
-            Stage::LineFilter(filter) if filter.keeps_all() => {}
-            Stage::LineFilter(_)
-            | Stage::Pattern(_)
-            | Stage::Regexp(_)
-            | Stage::Unpack
-            | Stage::Decolorize
-            | Stage::LineFormat(_) => return None,
-        }
-        Some(())
+    fn field(&self, syntax: Syntax, path: &[&[u8]]) -> Need<'_> {
+        let need = match (syntax, path) {
+            (Syntax::Json, _) => return self.json_field(path),
+            (Syntax::Logfmt, [key]) => self.logfmt_field(key),
+            (Syntax::Metadata, [name]) => str::from_utf8(name).ok().and_then(|name| self.metadata.get(family(name))),
+            (Syntax::Logfmt | Syntax::Metadata, _) => return Need::Line,
+        };
+        need.map_or(Need::Nothing, Need::Value)
     }
 
-    fn add_filter(&mut self, filter: &LabelFilter) {
-        match filter {
+    fn words(&self) -> Option<&[Vec<u8>]> {
+        self.words.as_deref()
+    }
+
+    fn hidden_fields(&self, value: &[u8]) -> Option<usize> {
+        self.hidden.as_ref().map_or(Some(0), |families| hidden_fields(value, families))
+    }
+
+    fn text(&self, shape: &TextShape<'_>) -> Option<Template> {
+        self.text_template(shape)
+    }
+}
+
+impl Origins {
+    /// Returns the column in which a scan may have returned the value of a row's label.
+    pub(crate) fn column(&self, name: &str, labels: &RowLabels<'_>) -> Option<usize> {
+        // An expression gives an empty label if its path is missing.
+        let kind = labels.kind(name).filter(|_| labels.own_value(name).is_some_and(|value| !value.is_empty()))?;
+        self.0.iter().find(|(other, label, _)| *other == kind && label == family(name)).map(|(_, _, column)| *column)
+    }
+}
+
+impl Leaf {
+    /// Returns the labels that the aggregation reads after its stages, or `None` if it can read any.
+    pub(crate) fn names(&self) -> Option<Vec<String>> {
+        let Grouping::By(key) = &self.key else { return None };
+        let mut names = key.clone();
+        if let Some(unwrap) = &self.aggregation.unwrap {
+            names.push(unwrap.label.clone());
+            unwrap.filters.iter().for_each(|filter| collect_names(filter, &mut names));
+        }
+        Some(names)
+    }
+
+    /// Returns the stages that can affect the result.
+    pub(crate) fn live_stages(&self) -> Vec<Stage> {
+        let names = self.names();
+        let output = names.as_deref().map_or(Output::All, Output::Names);
+        live_stages(&self.aggregation.log.stages, &output, self.end().needs_length)
+    }
+
+    fn end(&self) -> End<'_> {
+        let needs_length = Kept::by(&self.aggregation) == Kept::Bytes;
+        End { key: Some(&self.key), unwrap: self.aggregation.unwrap.as_ref(), needs_length }
+    }
+}
+
+/// Returns the need of a label with this number. `reader` lacks what depends on the label.
+fn value_need(label: usize, used: &Use, mut reader: Reader) -> Option<ValueNeed> {
+    let is_exact = used.is_exact || used.tests.len() > Reader::TESTS_MAX;
+    if !is_exact {
+        reader.tests = Some(used.tests.iter().map(Filter::new).collect::<Result<_, _>>().ok()?);
+    }
+    reader.conversion = used.sample.flatten();
+    Some(ValueNeed {
+        label,
+        tested: if is_exact { ValueUse::Text } else { tested(used) },
+        key: (used.is_key && !is_exact).then_some(label),
+        sample: (used.sample.is_some() && !is_exact).then_some(label),
+        is_plain_sample: reader.conversion.is_none(),
+        reader: Arc::new(reader),
+    })
+}
+
+/// Returns the simplest description of a label's tests.
+fn tested(used: &Use) -> ValueUse {
+    let (mut texts, mut limits) = (Vec::new(), Vec::new());
+    for test in &used.tests {
+        match test {
             LabelFilter::Text(matcher) if matches!(matcher.op, MatchOp::Equal | MatchOp::NotEqual) => {
-                self.add(&matcher.name, ValueUse::Equality(vec![matcher.value.clone()]));
+                texts.push(matcher.value.clone());
             }
-            LabelFilter::Text(matcher) => self.add(&matcher.name, ValueUse::Text),
-            LabelFilter::Compare { name, value: Quantity::Number(number), .. } if number.is_finite() => {
-                self.add(name, ValueUse::Order(vec![*number]));
-            }
-            LabelFilter::Compare { name, .. } | LabelFilter::Ip { name, .. } => self.add(name, ValueUse::Text),
-            LabelFilter::And(left, right) | LabelFilter::Or(left, right) => {
-                self.add_filter(left);
-                self.add_filter(right);
-            }
+            LabelFilter::Compare { value: Quantity::Number(limit), .. } if limit.is_finite() => limits.push(*limit),
+            _ => return ValueUse::Class,
         }
     }
-
-    /// Adds a use of a label. The label may come from a field without the suffix `_extracted`.
-    fn add(&mut self, name: &str, needed: ValueUse) {
-        for name in [Some(name), bare_name(name)].into_iter().flatten() {
-            match (self.labels.get_mut(name), &needed) {
-                (Some(ValueUse::Order(limits)), ValueUse::Order(more)) => limits.extend(more),
-                (Some(ValueUse::Equality(texts)), ValueUse::Equality(more)) => texts.extend_from_slice(more),
-                (Some(known), _) => *known = ValueUse::Text,
-                (None, needed) => _ = self.labels.insert(name.to_owned(), needed.clone()),
-            }
-        }
+    if limits.is_empty() && used.sample.is_none() {
+        ValueUse::Equality(texts)
+    } else if texts.iter().all(|text| parse_float(text).is_err()) {
+        ValueUse::Order(limits)
+    } else {
+        ValueUse::Class
     }
 }
+
+/// Returns the longest run of letters and digits in each needed name. Sanitising a key does not change these.
+fn words(uses: &Uses) -> Option<Vec<Vec<u8>>> {
+    let names = uses.fields.keys().chain(uses.metadata.keys()).chain(uses.paths.iter().filter_map(|keys| keys.first()));
+    let word = |name: &String| {
+        let longest = name.as_bytes().split(|byte| !byte.is_ascii_alphanumeric()).max_by_key(|word| word.len());
+        longest.filter(|word| !word.is_empty()).map(<[u8]>::to_vec)
+    };
+    Some(names.map(word).collect::<Option<BTreeSet<_>>>()?.into_iter().collect())
+}
+
+/// Returns a JSON key without its escapes.
+fn decoded(key: &[u8]) -> Cow<'_, [u8]> {
+    if !key.contains(&b'\\') {
+        return Cow::Borrowed(key);
+    }
+    let mut text = String::new();
+    unescape(key, &mut text);
+    Cow::Owned(text.into_bytes())
+}
+
+/// Memory for a flattened name. Longer names are rare.
+const NAME_BYTES: usize = 64;

@@ -6,6 +6,7 @@
 //! `max_over_time`. It does not work for `max` of `count_over_time`: the lines of a series can be on several nodes, so
 //! the counts of these nodes must be added first.
 
+use super::Origins;
 use crate::ast::{
     BinaryOp, BinaryOperation, Grouping, LabelReplace, MatchOp, Matcher, Matching, MetricExpr, RangeAggregation,
     RangeOp, Selector, VectorAggregation, VectorOp,
@@ -20,6 +21,8 @@ pub(crate) struct Leaf {
     pub(crate) aggregation: RangeAggregation,
     /// The labels to keep.
     pub(crate) key: Grouping,
+    /// The columns in which a scan may return its keys and samples.
+    pub(crate) origins: Origins,
 }
 
 /// The expression that the coordinator evaluates. Its leaves are the results of range aggregations.
@@ -140,7 +143,7 @@ impl Lowering {
     }
 
     fn leaf(&mut self, aggregation: &RangeAggregation, key: Grouping) -> usize {
-        self.leaves.push(Leaf { aggregation: aggregation.clone(), key });
+        self.leaves.push(Leaf { aggregation: aggregation.clone(), key, origins: Origins::default() });
         self.leaves.len() - 1
     }
 }

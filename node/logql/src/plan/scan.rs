@@ -1,7 +1,9 @@
 //! Divides the work of a part on its own node: the store applies the line filters while it reads, and a [`Runner`] does
 //! the rest.
 
-use logmesh_protocol::rows::{self, Structure, Template};
+use std::sync::Arc;
+
+use logmesh_protocol::rows::{self, Shorten};
 
 use super::excerpt::NeededFields;
 use super::{Part, Work};
@@ -19,12 +21,15 @@ pub struct PartScan<'a> {
     work: Work,
     tests: Vec<LineTest>,
     /// The fields that the work needs, if it does not need whole lines.
-    fields: Option<NeededFields>,
+    fields: Option<Arc<NeededFields>>,
 }
 
 impl<'a> PartScan<'a> {
     pub(super) fn new(part: &'a Part) -> Result<Self, PlanError> {
         let mut work = part.work.clone();
+        if let Work::Metric { leaves, .. } = &mut work {
+            leaves.iter_mut().for_each(|leaf| leaf.aggregation.log.stages = leaf.live_stages());
+        }
         let mut logs = logs_of(&mut work);
         // The store applies the same filters to all rows, so the aggregations of a query must agree.
         let first: Vec<LineFilter> = logs.first().iter().flat_map(|log| line_filters(log)).cloned().collect();
@@ -39,9 +44,9 @@ impl<'a> PartScan<'a> {
                 log.stages.extend(changed);
             }
         }
-        let fields = match &work {
+        let fields = match &mut work {
             Work::Log(_) => None,
-            Work::Metric { leaves, .. } => NeededFields::of(leaves),
+            Work::Metric { leaves, .. } => NeededFields::of(leaves).map(Arc::new),
         };
         Ok(Self { part, work, tests, fields })
     }
@@ -57,19 +62,14 @@ impl<'a> PartScan<'a> {
         self.work.needs_lines()
     }
 
-    /// Returns whether the runner can work with excerpts instead of lines.
-    pub fn takes_excerpts(&self) -> bool {
-        self.fields.is_some()
+    /// Returns how to shorten lines, or `None` if the runner needs the whole lines.
+    pub fn shorten(&self) -> Option<&dyn Shorten> {
+        Some(self.fields.as_deref()?)
     }
 
-    /// Returns how to shorten lines with this structure, or `None` if the runner needs the whole lines.
-    pub fn shorten(&self, structure: &Structure<'_>) -> Option<Template> {
-        self.fields.as_ref()?.shorten(structure)
-    }
-
-    /// Returns how a metric query counts entries, or `None` for a log query.
-    pub fn counter(&self) -> Result<Option<Counter>, PlanError> {
-        Counter::new(&self.work, &self.part.matchers)
+    /// Returns how a metric query counts entries, or `None` for a log query. `interrupt` cancels its filters.
+    pub fn counter(&self, interrupt: &Interrupt) -> Result<Option<Counter>, PlanError> {
+        Counter::new(&self.work, &self.part.matchers, self.fields.clone(), interrupt)
     }
 
     /// Returns how a log query picks its lines, or `None` for a metric query. `interrupt` cancels its filters.

@@ -1,43 +1,64 @@
 //! Describes how a metric query counts entries, so that the store can combine those that count alike.
 
+use std::sync::Arc;
+
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::Counting;
+use logmesh_protocol::rows::{Counting, Picking, Shorten};
 use logmesh_protocol::time::Timestamp;
 
 use super::leaf_runners;
 use super::metric::LeafRunner;
+use super::picker::Picker;
 use crate::error::PlanError;
-use crate::plan::Work;
+use crate::interrupt::Interrupt;
+use crate::plan::{NeededFields, Work};
 use crate::selector::StreamMatcher;
 
 /// How a metric query counts entries. If it has several aggregations, each statement applies to all of them.
 #[derive(Debug)]
-pub struct Counter(Vec<LeafRunner>);
+pub struct Counter {
+    leaves: Vec<LeafRunner>,
+    fields: Option<Arc<NeededFields>>,
+    /// The filters with which all aggregations begin.
+    picker: Option<Picker>,
+}
 
 impl Counter {
     /// Returns how a metric query counts entries, or `None` for a log query.
-    pub(crate) fn new(work: &Work, matchers: &[StreamMatcher]) -> Result<Option<Self>, PlanError> {
-        match work {
-            Work::Log(_) => Ok(None),
-            Work::Metric { leaves, grid } => Ok(Some(Self(leaf_runners(leaves, *grid, matchers)?))),
-        }
+    pub(crate) fn new(
+        work: &Work,
+        matchers: &[StreamMatcher],
+        fields: Option<Arc<NeededFields>>,
+        interrupt: &Interrupt,
+    ) -> Result<Option<Self>, PlanError> {
+        let Work::Metric { leaves, grid } = work else { return Ok(None) };
+        let picker = Picker::before(leaves, fields.as_deref(), grid.time(grid.len() - 1), interrupt);
+        Ok(Some(Self { leaves: leaf_runners(leaves, *grid, matchers)?, fields, picker }))
     }
 }
 
 impl Counting for Counter {
     fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
-        self.0.iter().map(|leaf| leaf.alike_until(time)).min().flatten()
+        self.leaves.iter().map(|leaf| leaf.alike_until(time)).min().flatten()
     }
 
     fn is_settled(&self, labels: &Labels) -> bool {
-        self.0.iter().all(|leaf| leaf.is_settled(labels))
+        self.leaves.iter().all(|leaf| leaf.is_settled(labels))
     }
 
     fn reads_metadata(&self, metadata: &[u8]) -> bool {
-        self.0.iter().any(|leaf| leaf.reads_metadata(metadata))
+        self.leaves.iter().any(|leaf| leaf.reads_metadata(metadata))
     }
 
     fn needs_lengths(&self) -> bool {
-        self.0.iter().any(LeafRunner::needs_lengths)
+        self.leaves.iter().any(LeafRunner::needs_lengths)
+    }
+
+    fn shorten(&self) -> Option<&dyn Shorten> {
+        Some(self.fields.as_deref()?)
+    }
+
+    fn picking(&self) -> Option<&dyn Picking> {
+        Some(self.picker.as_ref()?)
     }
 }

@@ -9,6 +9,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
+use super::picker::filter_stages;
 use super::top::{Found, Top};
 use super::{Stats, lines_bytes, rows_within};
 use crate::ast::LogExpr;
@@ -42,7 +43,7 @@ impl LogRunner {
     pub(super) fn new(log: &LogExpr, matcher: StreamMatcher, params: &QueryParams) -> Result<Self, PlanError> {
         Ok(Self {
             matcher,
-            filters: Pipeline::new(&log.stages, &Output::FilterOnly)?.at(params.end),
+            filters: Pipeline::new(&filter_stages(&log.stages), &Output::FilterOnly)?.at(params.end),
             whole: Pipeline::new(&log.stages, &Output::All)?.at(params.end),
             time: TimeRange { start: params.start, end: params.end },
             direction: params.direction,

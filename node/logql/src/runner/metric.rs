@@ -12,6 +12,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::Timestamp;
 
+use super::keyed::{Keyed, Target};
 use super::outcomes::Outcomes;
 use super::sample::Sampler;
 use super::series::{Kept, SeriesTable};
@@ -22,8 +23,8 @@ use crate::duration::Nanoseconds;
 use crate::error::{EvalError, PlanError};
 use crate::interrupt::Interrupt;
 use crate::partial::SeriesPart;
-use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection, collect_names};
-use crate::plan::{Grid, Leaf};
+use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
+use crate::plan::{Grid, Leaf, Origins};
 use crate::selector::StreamMatcher;
 use crate::series_labels::SeriesLabels;
 
@@ -39,6 +40,8 @@ pub(super) struct LeafRunner {
     offset: Nanoseconds,
     grid: Grid,
     series: SeriesTable,
+    origins: Origins,
+    keyed: Keyed,
     metadata: Pairs,
     fields: Fields,
     /// The row whose metadata `metadata` contains, as an index of `Rows::metadata`.
@@ -58,35 +61,27 @@ pub(super) struct LeafRunner {
 impl LeafRunner {
     pub(super) fn new(leaf: &Leaf, matcher: StreamMatcher, grid: Grid, budget: Arc<Budget>) -> Result<Self, PlanError> {
         let aggregation = &leaf.aggregation;
-        let mut names = Vec::new();
-        let output = match &leaf.key {
-            Grouping::By(key) => {
-                names.extend(key.iter().cloned());
-                if let Some(unwrap) = &aggregation.unwrap {
-                    names.push(unwrap.label.clone());
-                    unwrap.filters.iter().for_each(|filter| collect_names(filter, &mut names));
-                }
-                Output::Names(&names)
-            }
-            Grouping::Without(_) => Output::All,
-        };
+        let (stages, names) = (leaf.live_stages(), leaf.names());
+        let output = names.as_deref().map_or(Output::All, Output::Names);
         Ok(Self {
             matcher,
-            pipeline: Pipeline::new(&aggregation.log.stages, &output)?.at(grid.time(grid.len() - 1)),
+            pipeline: Pipeline::new(&stages, &output)?.at(grid.time(grid.len() - 1)),
             sampler: aggregation.unwrap.as_ref().map(Sampler::new).transpose()?,
             keeps_samples: matches!(Kept::by(aggregation), Kept::Sample(_)),
             range: aggregation.range,
             offset: aggregation.offset,
             grid,
             series: SeriesTable::new(leaf.key.clone(), Kept::by(aggregation), grid, budget),
+            origins: leaf.origins.clone(),
+            keyed: Keyed::default(),
             metadata: Pairs::default(),
             metadata_of: None,
             fields: Fields::default(),
             needs_metadata: false,
             interrupt: Interrupt::default(),
-            ignores_time: aggregation.log.stages.iter().all(Stage::ignores_time)
+            ignores_time: stages.iter().all(Stage::ignores_time)
                 && !matches!(aggregation.op, RangeOp::FirstOverTime | RangeOp::LastOverTime | RangeOp::RateCounter),
-            reads_lines: aggregation.log.stages.iter().any(Stage::reads_line),
+            reads_lines: stages.iter().any(Stage::reads_line),
             first_entries: Vec::new(),
             needs_text: false,
             stats: Stats::default(),
@@ -127,6 +122,7 @@ impl LeafRunner {
             self.first_entries = rows.counts.iter().scan(0, first).collect();
         }
         let mut outcomes = Outcomes::new(rows, self.needs_metadata);
+        self.keyed.clear();
         for stream in &rows.streams {
             if !self.matcher.matches(&stream.labels) {
                 continue;
@@ -237,8 +233,7 @@ impl LeafRunner {
         self.series.add(at, steps, rows.count_of(row), rows.line_len(row) as u64);
     }
 
-    /// Adds rows whose results depend only on their excerpts and metadata. If an excerpt causes an error, the caller must
-    /// start again with the text of the lines, because the message can contain other fields.
+    /// Adds rows whose results depend only on their excerpts and metadata.
     fn add_alike(
         &mut self,
         rows: &Rows,
@@ -258,13 +253,8 @@ impl LeafRunner {
             }
             let outcome = match outcomes.find(row) {
                 Some(known) => known,
-                None => match self.evaluate((rows, row), stream, outcomes.text(row)) {
-                    Err(EvalError::Pipeline { .. }) if rows.excerpts.is_some() => {
-                        self.needs_text = true;
-                        return Ok(());
-                    }
-                    evaluated => outcomes.insert(row, evaluated?),
-                },
+                None if self.needs_text => return Ok(()),
+                None => outcomes.insert(row, self.evaluate((rows, row), stream, outcomes.text(row))?),
             };
             if let Some(outcome) = outcome {
                 self.add_outcome(rows, row, steps, outcome)?;
@@ -294,7 +284,8 @@ impl LeafRunner {
         Ok(())
     }
 
-    /// Runs the pipeline on the text of a row. Returns what the row adds, or `None` if it does not pass.
+    /// Runs the pipeline on the text of a row. Returns what the row adds, or `None` if it does not pass. Sets `needs_text` if
+    /// the result, or the message of an error, needs more than an excerpt.
     fn evaluate(
         &mut self,
         (rows, row): (&Rows, usize),
@@ -310,20 +301,23 @@ impl LeafRunner {
         self.fields.clear();
         let (metadata, fields, timestamp) = (&self.metadata, &mut self.fields, rows.timestamps[row]);
         let mut labels = RowLabels { stream: &stream.labels, metadata, fields, timestamp };
-        if !self.pipeline.keeps(text, &mut labels) {
+        let passes = self.pipeline.keeps(text, &mut labels);
+        self.needs_text |= rows.excerpts.is_some() && self.pipeline.doubts_excerpt(labels.fields);
+        if !passes || self.needs_text {
             return Ok(None);
         }
-        let (mut sample, mut is_parsed) = (None, false);
+        let (mut sample, mut samples) = (None, None);
         if let Some(sampler) = &self.sampler {
             let Some(value) = sampler.sample(&mut labels) else { return Ok(None) };
-            (sample, is_parsed) = (Some(value), labels.is_parsed(sampler.label()));
+            (sample, samples) = (Some(value), self.origins.column(sampler.label(), &labels));
         }
         if let Some((kind, details)) = labels.fields.error() {
-            return Err(pipeline_error(kind, details, &labels));
+            self.needs_text = (rows.excerpts.is_some() && labels.fields.iter().next().is_some())
+                || (rows.has_short_metadata && !labels.metadata.is_empty());
+            return if self.needs_text { Ok(None) } else { Err(pipeline_error(kind, details, &labels)) };
         }
-        let series = self.series.place(labels.iter())?;
-        let changed_len = self.pipeline.changes_line().then(|| self.pipeline.line(text).len());
-        Ok(Some(Outcome { series, sample, is_parsed, changed_len }))
+        let target = self.keyed.target(&mut self.series, (&rows.detached, row), &self.origins, &labels)?;
+        Ok(Some(Outcome { target, sample, samples, changed_len: self.pipeline.changed_len() }))
     }
 
     /// Adds a row that passes.
@@ -336,21 +330,22 @@ impl LeafRunner {
         outcome: Outcome,
     ) -> Result<(), EvalError> {
         self.stats.rows_kept += rows.count_of(row);
+        let series = self.keyed.series(&mut self.series, (&rows.detached, row), outcome.target)?;
         match outcome.sample {
             Some(value) if self.keeps_samples => {
                 let (time, count) = (rows.timestamps[row].as_nanos(), rows.count_of(row) as usize);
                 let first = self.first_entries.get(row).copied().unwrap_or(row);
-                let numbers = rows.excerpts.as_ref().and_then(|excerpts| excerpts.numbers.get(first..first + count));
-                let mut add = |values: &[f64]| self.series.add_samples(outcome.series, steps, time, values);
+                let numbers = outcome.samples.and_then(|at| rows.detached.samples.get(at)?.get(first..first + count));
+                let mut add = |values: &[f64]| self.series.add_samples(series, steps, time, values);
                 match numbers {
                     // Entries with the same excerpt are in the same column, so either all have a number or none.
-                    Some(numbers @ [first, ..]) if outcome.is_parsed && !first.is_nan() => add(numbers),
+                    Some(numbers @ [first, ..]) if !first.is_nan() => add(numbers),
                     Some(_) | None => (0..count).try_for_each(|_| add(&[value])),
                 }
             }
             _ => {
                 let bytes = outcome.changed_len.unwrap_or_else(|| rows.line_len(row));
-                self.series.add(outcome.series, steps, rows.count_of(row), bytes as u64);
+                self.series.add(series, steps, rows.count_of(row), bytes as u64);
                 Ok(())
             }
         }
@@ -360,12 +355,11 @@ impl LeafRunner {
 /// The contribution of one row to the result.
 #[derive(Clone, Copy, Debug)]
 struct Outcome {
-    /// The index of its series.
-    series: usize,
+    target: Target,
     sample: Option<f64>,
-    /// Whether the sample comes from the text of the line.
-    is_parsed: bool,
-    /// The length of the line, if the pipeline can change lines.
+    /// The column of detached samples that may replace `sample`.
+    samples: Option<usize>,
+    /// The length of the line, if the pipeline has changed it.
     changed_len: Option<usize>,
 }
 

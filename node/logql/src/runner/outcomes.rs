@@ -14,28 +14,36 @@ pub(super) struct Outcomes<'a, T> {
     rows: &'a Rows,
     /// The excerpt of each row. Empty if the rows have no text.
     excerpt_at: &'a [u32],
+    excerpt_count: usize,
     /// The metadata of each row. Empty if the pipeline does not need it.
     metadata_at: &'a [u32],
     /// The stream for which the results are valid.
     stream: Option<&'a Labels>,
-    /// The results for the first metadata by excerpt, and the excerpts that have one.
-    first: (Vec<Option<T>>, Vec<u32>),
-    /// The other results, by metadata and excerpt.
-    others: HashMap<(u32, u32), T, RandomState>,
+    /// The results, each with its key.
+    results: Vec<(T, usize)>,
+    /// The index of the result for each of the first keys, or [`UNKNOWN`].
+    first: Vec<u32>,
+    /// The indexes for the other keys.
+    others: HashMap<usize, u32, RandomState>,
 }
 
 impl<'a, T: Copy> Outcomes<'a, T> {
     pub(super) fn new(rows: &'a Rows, needs_metadata: bool) -> Self {
-        let (excerpt_at, count) = rows.excerpts.as_ref().map_or((&[][..], 1), |all| (&all.at[..], all.ends.len()));
+        let (excerpt_at, excerpt_count) =
+            rows.excerpts.as_ref().map_or((&[][..], 1), |all| (&all.at[..], all.ends.len()));
         let metadata_at = if needs_metadata { &rows.metadata_at[..] } else { &[] };
-        let first = (vec![None; count], Vec::new());
-        Self { rows, excerpt_at, metadata_at, stream: None, first, others: HashMap::default() }
+        let key_count = excerpt_count * if metadata_at.is_empty() { 1 } else { rows.metadata.len() };
+        let first = vec![UNKNOWN; key_count.min(excerpt_count + KEYS_PER_ROW * rows.len())];
+        let (results, others) = Default::default();
+        Self { rows, excerpt_at, excerpt_count, metadata_at, stream: None, results, first, others }
     }
 
     /// Begins the rows of a stream. Keeps the results if they are valid for this stream, too.
     pub(super) fn begin(&mut self, stream: &'a Labels, pipeline: &Pipeline) {
         if self.stream.replace(stream).is_some_and(|previous| !pipeline.treats_alike(previous, stream)) {
-            self.first.1.drain(..).for_each(|excerpt| self.first.0[excerpt as usize] = None);
+            for (_, key) in self.results.drain(..) {
+                self.first.get_mut(key).into_iter().for_each(|at| *at = UNKNOWN);
+            }
             self.others.clear();
         }
     }
@@ -43,20 +51,18 @@ impl<'a, T: Copy> Outcomes<'a, T> {
     /// Returns the result of a row, if it is known.
     #[inline]
     pub(super) fn find(&self, row: usize) -> Option<T> {
-        match self.key(row) {
-            (0, excerpt) => self.first.0[excerpt as usize],
-            key => self.others.get(&key).copied(),
-        }
+        let key = self.key(row);
+        let at = self.first.get(key).or_else(|| self.others.get(&key))?;
+        self.results.get(*at as usize).map(|(result, _)| *result)
     }
 
     /// Remembers the result of a row, and returns it.
     pub(super) fn insert(&mut self, row: usize, outcome: T) -> T {
-        match self.key(row) {
-            (0, excerpt) => {
-                self.first.0[excerpt as usize] = Some(outcome);
-                self.first.1.push(excerpt);
-            }
-            key => _ = self.others.insert(key, outcome),
+        let (key, at) = (self.key(row), self.results.len() as u32);
+        self.results.push((outcome, key));
+        match self.first.get_mut(key) {
+            Some(place) => *place = at,
+            None => _ = self.others.insert(key, at),
         }
         outcome
     }
@@ -67,7 +73,12 @@ impl<'a, T: Copy> Outcomes<'a, T> {
     }
 
     #[inline]
-    fn key(&self, row: usize) -> (u32, u32) {
-        (self.metadata_at.get(row).copied().unwrap_or(0), self.excerpt_at.get(row).copied().unwrap_or(0))
+    fn key(&self, row: usize) -> usize {
+        let code = |codes: &[u32]| codes.get(row).map_or(0, |code| *code as usize);
+        code(self.metadata_at) * self.excerpt_count + code(self.excerpt_at)
     }
 }
+
+const UNKNOWN: u32 = u32::MAX;
+/// Number of keys for each row that have a place in a table. Clearing a larger one would cost more than hashing.
+const KEYS_PER_ROW: usize = 4;

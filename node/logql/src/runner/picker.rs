@@ -1,22 +1,27 @@
-//! Describes how a log query picks its lines, so that the store rebuilds only those that can be in the result.
+//! Describes which lines a query needs, so that the store reads the others only as far as the filters need them.
 
-use logmesh_protocol::rows::{Needs, Picking, Rows, Structure, Template};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use logmesh_protocol::rows::{Needs, Picking, Rows, Shorten};
 use logmesh_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
 use super::outcomes::Outcomes;
 use crate::ast::Stage;
 use crate::interrupt::Interrupt;
-use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels};
-use crate::plan::{NeededFields, QueryParams};
+use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, live_stages};
+use crate::plan::{Leaf, NeededFields, QueryParams};
 
-/// How a log query picks its lines. Threads can share it.
+/// How a query picks its lines. Threads can share it.
 #[derive(Debug)]
 pub struct Picker {
-    /// The stages up to the last filter, without the line filters that the store applies.
+    /// The stages up to a filter, without the line filters that the store applies.
     stages: Vec<Stage>,
+    /// `None` if the stages need whole lines.
     fields: Option<NeededFields>,
     limit: Option<usize>,
+    /// Whether a row has passed only because its excerpt was not enough to decide.
+    has_guessed: AtomicBool,
     now: Timestamp,
     interrupt: Interrupt,
     /// The compiled stages that no thread uses at the moment.
@@ -24,18 +29,36 @@ pub struct Picker {
 }
 
 impl Picker {
+    /// Returns how a log query picks its lines.
     pub(crate) fn new(stages: &[Stage], params: &QueryParams, interrupt: &Interrupt) -> Self {
-        let last = stages.iter().rposition(|stage| matches!(stage, Stage::LabelFilter(_) | Stage::LineFilter(_)));
-        let stages = stages[..last.map_or(0, |last| last + 1)].to_vec();
-        Self {
-            fields: NeededFields::of_filters(&stages),
-            stages,
-            // With an interval, the result skips lines.
-            limit: params.interval.is_none().then_some(params.limit as usize),
-            now: params.end,
-            interrupt: interrupt.clone(),
-            idle: Mutex::default(),
-        }
+        let all = filter_stages(stages);
+        let (stages, fields) = match first_filters(&all) {
+            Some((stages, fields)) => (stages, Some(fields)),
+            None => (all.clone(), None),
+        };
+        // With an interval, the result skips lines.
+        let limit = (params.interval.is_none() && stages.len() == all.len()).then_some(params.limit as usize);
+        Self { limit, ..Self::with(stages, fields, params.end, interrupt) }
+    }
+
+    /// Returns the filters with which all aggregations begin, if the rest needs more of a line than they do. `needed` has
+    /// the fields of the aggregations.
+    pub(super) fn before(
+        leaves: &[Leaf],
+        needed: Option<&NeededFields>,
+        now: Timestamp,
+        interrupt: &Interrupt,
+    ) -> Option<Self> {
+        let common = leaves.iter().map(|leaf| &leaf.aggregation.log.stages[..]).reduce(|common, stages| {
+            &common[..common.iter().zip(stages).take_while(|(one, other)| one == other).count()]
+        });
+        let (stages, fields) = first_filters(&filter_stages(common?))?;
+        needed.is_none_or(|needed| needed.exceeds(&fields)).then(|| Self::with(stages, Some(fields), now, interrupt))
+    }
+
+    fn with(stages: Vec<Stage>, fields: Option<NeededFields>, now: Timestamp, interrupt: &Interrupt) -> Self {
+        let (has_guessed, idle) = Default::default();
+        Self { stages, fields, limit: None, has_guessed, now, interrupt: interrupt.clone(), idle }
     }
 
     fn compile(&self) -> Pipeline {
@@ -44,9 +67,9 @@ impl Picker {
     }
 
     fn filter(&self, pipeline: &mut Pipeline, rows: &Rows) -> Vec<u32> {
-        let (needs_metadata, needs_lines) = (pipeline.needs_metadata(rows), self.needs() == Some(Needs::Lines));
+        let (needs_metadata, needs_lines) = (pipeline.needs_metadata(rows), self.fields.is_none());
         let (mut metadata, mut fields) = (Pairs::default(), Fields::default());
-        let (mut outcomes, mut passing) = (Outcomes::new(rows, needs_metadata), Vec::new());
+        let (mut outcomes, mut passing, mut count) = (Outcomes::new(rows, needs_metadata), vec![0; rows.len()], 0);
         for stream in &rows.streams {
             outcomes.begin(&stream.labels, pipeline);
             let mut keeps = |row: usize, text: &[u8]| {
@@ -54,34 +77,44 @@ impl Picker {
                 fields.clear();
                 let (metadata, fields, timestamp) = (&metadata, &mut fields, rows.timestamps[row]);
                 let mut labels = RowLabels { stream: &stream.labels, metadata, fields, timestamp };
-                !self.interrupt.is_raised() && pipeline.keeps(text, &mut labels)
+                let passes = !self.interrupt.is_raised() && pipeline.keeps(text, &mut labels);
+                let is_guess = !needs_lines && pipeline.doubts_excerpt(labels.fields);
+                if is_guess {
+                    self.has_guessed.store(true, Ordering::Relaxed);
+                }
+                passes || is_guess
             };
-            let passes = |row: &usize| match outcomes.find(*row) {
-                Some(known) => known,
-                None if needs_lines => keeps(*row, rows.line(*row)),
-                None => outcomes.insert(*row, keeps(*row, outcomes.text(*row))),
-            };
-            passing.extend(stream.rows.clone().filter(passes).map(|row| row as u32));
+            for row in stream.rows.clone() {
+                let passes = match outcomes.find(row) {
+                    Some(known) => known,
+                    None if needs_lines => keeps(row, rows.line(row)),
+                    None => outcomes.insert(row, keeps(row, outcomes.text(row))),
+                };
+                // Has no branch, because the processor could not predict it.
+                passing[count] = row as u32;
+                count += usize::from(passes);
+            }
         }
+        passing.truncate(count);
         passing
     }
 }
 
 impl Picking for Picker {
     fn limit(&self) -> Option<usize> {
-        self.limit
+        self.limit.filter(|_| !self.has_guessed.load(Ordering::Relaxed))
     }
 
     fn needs(&self) -> Option<Needs> {
         (!self.stages.is_empty()).then(|| match self.fields {
-            Some(_) => Needs::Excerpts,
-            None if self.stages.iter().any(Stage::reads_line) => Needs::Lines,
-            None => Needs::Metadata,
+            Some(_) if self.stages.iter().any(Stage::reads_line) => Needs::Excerpts,
+            Some(_) => Needs::Metadata,
+            None => Needs::Lines,
         })
     }
 
-    fn shorten(&self, structure: &Structure<'_>) -> Option<Template> {
-        self.fields.as_ref()?.shorten(structure)
+    fn shorten(&self) -> Option<&dyn Shorten> {
+        Some(self.fields.as_ref()?)
     }
 
     fn passing(&self, rows: &Rows) -> Vec<u32> {
@@ -92,3 +125,21 @@ impl Picking for Picker {
         passing
     }
 }
+
+/// Returns the stages that decide whether a line passes.
+pub(super) fn filter_stages(stages: &[Stage]) -> Vec<Stage> {
+    live_stages(&stages[..stages.iter().rposition(is_filter).map_or(0, |last| last + 1)], &Output::FilterOnly, false)
+}
+
+/// Returns the longest beginning of the stages that ends with a filter and needs no whole lines, and its fields.
+fn first_filters(stages: &[Stage]) -> Option<(Vec<Stage>, NeededFields)> {
+    let ends = (1..=stages.len()).rev().filter(|end| is_filter(&stages[end - 1]));
+    ends.take(ATTEMPTS_MAX).find_map(|end| Some((stages[..end].to_vec(), NeededFields::of_filters(&stages[..end])?)))
+}
+
+fn is_filter(stage: &Stage) -> bool {
+    matches!(stage, Stage::LabelFilter(_) | Stage::LineFilter(_))
+}
+
+/// Maximum beginnings of a pipeline that are examined, so that planning a long one takes linear time.
+const ATTEMPTS_MAX: usize = 8;

@@ -4,10 +4,8 @@
 //! filter after `unwrap` drops the line.
 
 use crate::ast::{Conversion, Unwrap};
-use crate::duration::{byte_size, duration_error, label_duration, size_error};
 use crate::error::PlanError;
-use crate::float::parse_float;
-use crate::pipeline::{Filter, RowLabels};
+use crate::pipeline::{Filter, RowLabels, convert};
 
 /// A compiled unwrap expression.
 #[derive(Debug)]
@@ -40,35 +38,5 @@ impl Sampler {
             }
         };
         self.filters.iter().all(|filter| filter.passes(row)).then_some(value)
-    }
-}
-
-fn convert(text: &str, conversion: Option<Conversion>) -> Result<f64, String> {
-    match conversion {
-        None => parse_float(text),
-        Some(Conversion::Duration | Conversion::DurationSeconds) => match label_duration(text) {
-            Some(duration) => Ok(duration.as_seconds()),
-            None => Err(duration_error(text)),
-        },
-        Some(Conversion::Bytes) => match byte_size(text) {
-            Some(bytes) => Ok(bytes as f64),
-            None => Err(size_error(text)),
-        },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn durations_and_sizes_are_converted() {
-        let duration = |text| convert(text, Some(Conversion::Duration)).ok();
-        assert_eq!(duration("24s30ms"), Some(24.03));
-        assert_eq!(duration("-1m"), Some(-60.0));
-        assert_eq!(duration("5"), None);
-        let bytes = |text| convert(text, Some(Conversion::Bytes)).ok();
-        assert_eq!(bytes("5 MiB"), Some(5_242_880.0));
-        assert_eq!((bytes("3k"), bytes("1G"), bytes("x")), (Some(3_000.0), Some(1e9), None));
     }
 }

@@ -4,9 +4,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use logmesh_blocks::{Block, BlockError, RowSet};
-use logmesh_protocol::rows::{Counting, Excerpts, LineText, Rows, StreamRows};
+use logmesh_protocol::record::metadata_pairs;
+use logmesh_protocol::rows::{Counting, LineText, Need, Rows, Shorten, StreamRows, Syntax};
 use logmesh_protocol::time::Timestamp;
 
 use crate::scan::search::Search;
@@ -52,28 +52,26 @@ impl Search<'_> {
         counting: &dyn Counting,
     ) -> Result<Option<Rows>, BlockError> {
         let Some(runs) = self.runs(block, counting)? else { return Ok(None) };
-        let mut excerpts = match self.request.lines {
-            LineText::Excerpts(shorten) => Some(block.excerpts(selected, shorten)?),
-            LineText::Lengths | LineText::Lines | LineText::Picked(_) => None,
-        };
-        let (metadata, metadata_at) = self.needed_metadata(block, selected)?;
-        let excerpt_count = excerpts.as_ref().map_or(1, |excerpts| excerpts.ends.len());
-        let code_count = excerpt_count * metadata.len().max(1);
-        if code_count > CODES_MAX {
-            return Ok(None);
+        let mut rows = self.reserved_rows();
+        if let LineText::Excerpts(shorten) = self.request.lines {
+            rows.excerpts = Some(block.excerpts(selected, shorten, &mut rows.detached)?);
+        }
+        self.add_metadata(block, selected, self.metadata_needs(), &mut rows)?;
+        let excerpt_count = rows.excerpts.as_ref().map_or(1, |excerpts| excerpts.ends.len());
+        let code_count = excerpt_count * rows.metadata.len().max(1);
+        if code_count > CODES_MAX || rows.detached.has_keys() {
+            for run in &runs {
+                rows.timestamps.resize(selected.places(&run.rows).end, Timestamp::from_nanos(run.time));
+            }
+            return Ok(Some(Rows { streams: self.streams(selected), ..rows }));
         }
         // The code of a row determines its excerpt and its metadata.
-        let codes = match &mut excerpts {
-            None => metadata_at,
-            Some(excerpts) => {
-                let pairs = excerpts.at.iter_mut().zip(&metadata_at);
-                pairs.for_each(|(code, metadata)| *code += metadata * excerpt_count as u32);
-                std::mem::take(&mut excerpts.at)
-            }
-        };
-        let numbers = excerpts.as_ref().map_or(&[][..], |excerpts| &excerpts.numbers);
-        let mut groups = Groups::new(&codes, code_count, numbers);
-        let mut rows = Rows { metadata, ..self.reserved_rows() };
+        let (mut codes, samples) = (std::mem::take(&mut rows.metadata_at), std::mem::take(&mut rows.detached.samples));
+        if let Some(excerpts) = &mut rows.excerpts {
+            excerpts.at.iter_mut().zip(&codes).for_each(|(code, metadata)| *code += metadata * excerpt_count as u32);
+            codes = std::mem::take(&mut excerpts.at);
+        }
+        let mut groups = Groups::new(&codes, code_count, &samples);
         for runs in runs.chunk_by(|one, other| one.stream == other.stream) {
             for run in runs {
                 groups.add(selected.places(&run.rows));
@@ -81,13 +79,15 @@ impl Search<'_> {
             }
             self.end_stream(runs[0].stream, &mut rows);
         }
-        let Groups { found, grouped: numbers, .. } = groups;
+        let Groups { found, grouped, .. } = groups;
         rows.counts.extend(found.iter().map(|(_, count)| count));
         if !rows.metadata.is_empty() {
             rows.metadata_at = found.iter().map(|(code, _)| code / excerpt_count as u32).collect();
         }
-        let at = found.iter().map(|(code, _)| code % excerpt_count as u32);
-        rows.excerpts = excerpts.map(|excerpts| Excerpts { at: at.collect(), numbers, ..excerpts });
+        if let Some(excerpts) = &mut rows.excerpts {
+            excerpts.at = found.iter().map(|(code, _)| code % excerpt_count as u32).collect();
+        }
+        rows.detached.samples = grouped;
         Ok(Some(rows))
     }
 
@@ -119,22 +119,37 @@ impl Search<'_> {
         Ok(Some(runs))
     }
 
-    /// Returns the distinct metadata, and the index of each selected row's metadata. Both are empty if the query does not
-    /// read the metadata.
-    pub(super) fn needed_metadata(
+    /// Returns how to shorten the metadata of the returned rows.
+    pub(super) fn metadata_needs(&self) -> Option<&dyn Shorten> {
+        match self.request.lines {
+            LineText::Lengths | LineText::Excerpts(_) => self.request.counting?.shorten(),
+            LineText::Lines | LineText::Picked(_) => None,
+        }
+    }
+
+    /// Adds the metadata of the selected rows, unless the query does not read it. `shorten` tells which parts are needed.
+    pub(super) fn add_metadata(
         &self,
         block: &Block<'_>,
         selected: &RowSet,
-    ) -> Result<(Vec<Bytes>, Vec<u32>), BlockError> {
-        let is_needed = match (self.request.counting, &self.entry.tally) {
-            (None, _) => true,
-            (Some(counting), Some(tally)) => {
-                counting.reads_metadata(&tally.other_names)
-                    || tally.levels.iter().any(|level| counting.reads_metadata(level))
-            }
-            (Some(counting), None) => block.distinct_metadata()?.iter().any(|value| counting.reads_metadata(value)),
+        shorten: Option<&dyn Shorten>,
+        rows: &mut Rows,
+    ) -> Result<(), BlockError> {
+        let reads = |metadata: &[u8]| match shorten.filter(|shorten| shorten.lines(Syntax::Metadata).is_some()) {
+            Some(shorten) => metadata_pairs(metadata)
+                .iter()
+                .any(|(name, _)| !matches!(shorten.field(Syntax::Metadata, &[name.as_bytes()]), Need::Nothing)),
+            None => self.request.counting.is_none_or(|counting| counting.reads_metadata(metadata)),
         };
-        if is_needed { searchable::metadata(block, selected) } else { Ok(Default::default()) }
+        let is_needed = match &self.entry.tally {
+            _ if shorten.is_none() && self.request.counting.is_none() => true,
+            Some(tally) => reads(&tally.other_names) || tally.levels.iter().any(|level| reads(level)),
+            None => block.distinct_metadata()?.iter().any(|value| reads(value)),
+        };
+        if is_needed {
+            (rows.metadata, rows.metadata_at) = searchable::metadata(block, selected)?;
+        }
+        Ok(())
     }
 
     /// Returns the matching streams: their indexes and their rows.
@@ -153,21 +168,22 @@ impl Search<'_> {
 
 /// Groups rows by their codes.
 struct Groups<'a> {
-    /// The code of each row. May be empty if only one code is possible and there are no numbers.
+    /// The code of each row. May be empty if only one code is possible.
     codes: &'a [u32],
-    /// The number of each row, or nothing.
-    numbers: &'a [f64],
+    /// Columns with a number for each row, or with nothing.
+    numbers: &'a [Vec<f64>],
     /// Counters for each possible code. All are 0 between two calls.
     counters: Vec<[u32; LANES]>,
     /// The code and the size of each group.
     found: Vec<(u32, u32)>,
     /// The numbers in the order of the groups.
-    grouped: Vec<f64>,
+    grouped: Vec<Vec<f64>>,
 }
 
 impl<'a> Groups<'a> {
-    fn new(codes: &'a [u32], code_count: usize, numbers: &'a [f64]) -> Self {
-        let (found, grouped) = (Vec::with_capacity(code_count), Vec::with_capacity(numbers.len()));
+    fn new(codes: &'a [u32], code_count: usize, numbers: &'a [Vec<f64>]) -> Self {
+        let (found, grouped) =
+            (Vec::with_capacity(code_count), numbers.iter().map(|column| Vec::with_capacity(column.len())).collect());
         Self { codes, numbers, counters: vec![[0; LANES]; code_count], found, grouped }
     }
 
@@ -183,8 +199,9 @@ impl<'a> Groups<'a> {
             Some(codes) if codes.len() < code_count => codes.iter().copied().for_each(take),
             Some(_) | None => (0..code_count as u32).for_each(take),
         }
-        if !self.numbers.is_empty() {
-            self.add_numbers(rows, first);
+        let numbers = self.numbers;
+        for column in (0..numbers.len()).filter(|column| !numbers[*column].is_empty()) {
+            self.add_numbers(column, rows.clone(), first);
         }
     }
 
@@ -205,15 +222,19 @@ impl<'a> Groups<'a> {
     }
 
     /// Adds the numbers of rows whose groups begin at the index `first`. Uses the counters as positions in `grouped`.
-    fn add_numbers(&mut self, rows: Range<usize>, first: usize) {
-        let (counters, mut end) = (&mut self.counters[..], self.grouped.len() as u32);
+    fn add_numbers(&mut self, column: usize, rows: Range<usize>, first: usize) {
+        let (counters, grouped) = (&mut self.counters[..], &mut self.grouped[column]);
+        if counters.len() == 1 {
+            return grouped.extend_from_slice(&self.numbers[column][rows]);
+        }
+        let mut end = grouped.len() as u32;
         for (code, count) in &self.found[first..] {
             counters[*code as usize][0] = end;
             end += count;
         }
-        self.grouped.resize(end as usize, 0.0);
-        let grouped = &mut self.grouped[..];
-        for (code, number) in self.codes[rows.clone()].iter().zip(&self.numbers[rows]) {
+        grouped.resize(end as usize, 0.0);
+        let grouped = &mut grouped[..];
+        for (code, number) in self.codes[rows.clone()].iter().zip(&self.numbers[column][rows]) {
             let next = &mut counters[*code as usize][0];
             grouped[*next as usize] = *number;
             *next += 1;

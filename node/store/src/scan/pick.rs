@@ -1,38 +1,62 @@
-//! Finds the rows of a block that can be in the result of a log query, so that only their lines are rebuilt.
+//! Finds the rows of a block that can be in the result of a query, so that only these are read further.
 
 use logmesh_blocks::{Block, BlockError, RowSet};
-use logmesh_protocol::rows::{LineText, Needs, Picking, Structure};
+use logmesh_protocol::rows::{LineText, Needs, Picking, Rows};
+use logmesh_protocol::time::Timestamp;
 
 use crate::scan::search::Search;
 
 impl Search<'_> {
-    /// Returns the selected rows that the query may pick. `timestamps` has the time of each row of the block.
-    pub(super) fn picked(
+    /// Returns the filters that rows must pass first.
+    pub(super) fn picking(&self) -> Option<&dyn Picking> {
+        match self.request.lines {
+            LineText::Picked(picking) => Some(picking),
+            LineText::Lengths | LineText::Excerpts(_) | LineText::Lines => self.request.counting?.picking(),
+        }
+    }
+
+    /// Returns the selected rows that pass the filters.
+    pub(super) fn passing(
         &self,
         block: &Block<'_>,
-        mut selected: RowSet,
-        timestamps: &[i64],
+        selected: RowSet,
         picking: &dyn Picking,
     ) -> Result<RowSet, BlockError> {
-        if let Some(needs) = picking.needs() {
-            let shorten = |structure: &Structure<'_>| picking.shorten(structure);
-            let text = match needs {
-                Needs::Metadata => LineText::Lengths,
-                Needs::Excerpts => LineText::Excerpts(&shorten),
-                Needs::Lines => LineText::Lines,
-            };
-            let passing = picking.passing(&self.rows(block, &selected, timestamps, text)?);
-            selected = RowSet::Some(passing.into_iter().map(|place| selected.row(place as usize)).collect());
+        let Some(needs) = picking.needs().filter(|_| !selected.is_empty()) else { return Ok(selected) };
+        let (mut rows, count) =
+            (Rows { streams: self.streams(&selected), ..Rows::default() }, selected.len(self.entry.row_count()));
+        rows.timestamps = vec![Timestamp::from_nanos(self.entry.first); count];
+        self.add_metadata(block, &selected, picking.shorten(), &mut rows)?;
+        match (needs, picking.shorten()) {
+            (Needs::Metadata, _) => {}
+            (Needs::Excerpts, Some(shorten)) => {
+                rows.excerpts = Some(block.excerpts(&selected, shorten, &mut rows.detached)?);
+            }
+            (Needs::Excerpts | Needs::Lines, _) => {
+                let lines = block.lines(&selected)?;
+                rows.timestamps = selected.pick(&block.timestamps()?, Timestamp::from_nanos);
+                (rows.lines, rows.line_ends) = (lines.text.into(), lines.ends);
+            }
         }
+        let mut passing = picking.passing(&rows);
+        if passing.len() == count {
+            return Ok(selected);
+        }
+        passing.iter_mut().for_each(|place| *place = selected.row(*place as usize));
+        Ok(RowSet::Some(passing))
+    }
+
+    /// Returns the selected rows that can be within the limit. `timestamps` has the time of each row of the block.
+    pub(super) fn within_limit(&self, selected: RowSet, timestamps: &[i64], picking: &dyn Picking) -> RowSet {
         // A result may lack the repeated rows. Without spans, their number is unknown.
-        let Some(limit) = picking.limit().filter(|_| self.entry.spans.is_some()) else { return Ok(selected) };
+        let Some(limit) = picking.limit().filter(|_| self.entry.spans.is_some()) else { return selected };
         let limit = limit + self.entry.repeated.len();
         if selected.len(timestamps.len()) <= limit {
-            return Ok(selected);
+            return selected;
         }
         // Keep all rows with the time of the last one, because the query decides their order.
         let position = |time: i64| if self.request.newest_first { !time } else { time };
         let last = *selected.pick(timestamps, position).select_nth_unstable(limit.saturating_sub(1)).1;
-        Ok(selected.filter(timestamps.len(), |row| position(timestamps[row]) <= last))
+        selected.filter(timestamps.len(), |row| position(timestamps[row]) <= last)
     }
 }

@@ -196,7 +196,7 @@ fn with_text(mut rows: Rows, wanted: LineText<'_>) -> Rows {
         LineText::Excerpts(_) => {
             let (text, ends) = (Vec::from(std::mem::take(&mut rows.lines)), rows.line_ends.clone());
             let at = (0..).zip(&ends).map(|(row, _)| row).collect();
-            rows.excerpts = Some(Excerpts { text, ends, at, numbers: Vec::new() });
+            rows.excerpts = Some(Excerpts { text, ends, at });
         }
     }
     rows

@@ -79,6 +79,9 @@ impl Search<'_> {
         let selected = self.rows_in_range(block)?;
         *tested += selected.len(self.entry.row_count()) as u64;
         let mut selected = self.filter.select(block, self.entry.row_count(), selected)?;
+        if let Some(picking) = self.picking() {
+            selected = self.passing(block, selected, picking)?;
+        }
         if selected.is_empty() {
             return Ok(Read::default());
         }
@@ -89,10 +92,10 @@ impl Search<'_> {
         }
         let timestamps = block.timestamps()?;
         if let LineText::Picked(picking) = self.request.lines {
-            selected = self.picked(block, selected, &timestamps, picking)?;
+            selected = self.within_limit(selected, &timestamps, picking);
         }
         let keys = self.keys(block, &selected, &timestamps, keys)?;
-        Ok(Read { rows: self.rows(block, &selected, &timestamps, self.request.lines)?, keys })
+        Ok(Read { rows: self.rows(block, &selected, &timestamps)?, keys })
     }
 
     /// Whether all rows of the block are in the requested time range.
@@ -151,33 +154,34 @@ impl Search<'_> {
         Ok(keys.collect())
     }
 
-    /// Returns the selected rows with this text. `timestamps` has the time of each row of the block.
-    pub(super) fn rows(
-        &self,
-        block: &Block<'_>,
-        selected: &RowSet,
-        timestamps: &[i64],
-        text: LineText<'_>,
-    ) -> Result<Rows, BlockError> {
+    /// Returns the streams of the selected rows.
+    pub(super) fn streams(&self, selected: &RowSet) -> Vec<StreamRows> {
+        let streams = self.matching.iter().zip(self.entry.stream_ranges()).filter_map(|(labels, range)| {
+            let (labels, rows) = ((*labels)?, selected.places(&range));
+            (!rows.is_empty()).then(|| StreamRows { labels: Arc::clone(labels), rows })
+        });
+        streams.collect()
+    }
+
+    /// Returns the selected rows. `timestamps` has the time of each row of the block.
+    fn rows(&self, block: &Block<'_>, selected: &RowSet, timestamps: &[i64]) -> Result<Rows, BlockError> {
         let mut rows = Rows { timestamps: selected.pick(timestamps, Timestamp::from_nanos), ..Rows::default() };
         if rows.is_empty() {
             return Ok(rows);
         }
-        for (labels, range) in self.matching.iter().zip(self.entry.stream_ranges()) {
-            let stream = labels.map(|labels| StreamRows { labels: Arc::clone(labels), rows: selected.places(&range) });
-            rows.streams.extend(stream.filter(|stream| !stream.rows.is_empty()));
-        }
-        (rows.metadata, rows.metadata_at) = self.needed_metadata(block, selected)?;
-        match text {
+        rows.streams = self.streams(selected);
+        self.add_metadata(block, selected, self.metadata_needs(), &mut rows)?;
+        match self.request.lines {
             LineText::Lines | LineText::Picked(_) => {
                 let lines = block.lines(selected)?;
                 return Ok(Rows { lines: lines.text.into(), line_ends: lines.ends, ..rows });
             }
-            LineText::Excerpts(shorten) => rows.excerpts = Some(block.excerpts(selected, shorten)?),
+            LineText::Excerpts(shorten) => {
+                rows.excerpts = Some(block.excerpts(selected, shorten, &mut rows.detached)?)
+            }
             LineText::Lengths => {}
         }
-        let only_picks = matches!(self.request.lines, LineText::Picked(_));
-        if self.request.counting.map_or(!only_picks, |counting| counting.needs_lengths()) {
+        if self.request.counting.is_none_or(|counting| counting.needs_lengths()) {
             rows.line_ends = block.lengths(selected)?;
             let mut end = 0u32;
             for length in &mut rows.line_ends {

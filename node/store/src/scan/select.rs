@@ -42,8 +42,7 @@ pub(crate) fn select(block: BlockRows, stretches: Vec<Stretch>) -> Rows {
             line_ends: block.line_ends,
             metadata: block.metadata,
             metadata_at: block.metadata_at,
-            excerpts: None,
-            counts: Vec::new(),
+            ..Rows::default()
         },
         [one] => {
             let start = line_start(&block, one.start);

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs};
-use logmesh_protocol::rows::{Counting, KeptValue, LineText, Structure, Template, ValueUse};
+use logmesh_protocol::rows::{Counting, LineText};
 use logmesh_protocol::segment::ExtentId;
 use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::version::DiskFormat;
 
+use super::one_field::OneField;
 use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
 use crate::extent::Sealed;
@@ -138,7 +139,7 @@ fn entries_that_differ_only_in_metadata_all_count() {
             let segments = [segment(part)];
             world.append(&segments[0], 0, &batches);
             extents.iter().for_each(|(from, to)| _ = world.store.seal(&segments[0], *from..*to).unwrap());
-            let shorten = |_: &Structure<'_>| Some(Template::default());
+            let shorten = OneField::new("none");
             for lines in [LineText::Lengths, LineText::Excerpts(&shorten), LineText::Lines] {
                 let all = ScanRequest::new("default", ALWAYS, &segments);
                 let (pieces, _) = world.scan(&ScanRequest { lines, counting: Some(&Histogram), ..all });
@@ -215,8 +216,7 @@ fn with_statuses() -> (World, ExtentId) {
 
 /// Counts the lines of [`with_statuses`] by their first field.
 fn check_statuses(world: &World) {
-    let status = KeptValue { before: Vec::new(), value: 0, needed: ValueUse::Text, is_sample: false };
-    let shorten = |_: &Structure<'_>| Some(Template { values: vec![status.clone()], end: Vec::new() });
+    let shorten = OneField::new("status");
     let (segments, lines, mut counts) = ([segment(0)], LineText::Excerpts(&shorten), BTreeMap::new());
     let (pieces, _) = world.scan(&ScanRequest {
         lines,
@@ -229,7 +229,7 @@ fn check_statuses(world: &World) {
             *counts.entry(str::from_utf8(excerpts.get(*at as usize)).unwrap()).or_insert(0) += rows.count_of(row);
         }
     }
-    assert_eq!(counts, [("200", 899), ("500", 100), ("a rare line", 1)].into());
+    assert_eq!(counts, [("status=200", 899), ("status=500", 100), ("a rare line", 1)].into());
 }
 
 fn total(pieces: Vec<Scanned>) -> u64 {

@@ -5,13 +5,14 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Automaton, Counting, LineCheck, LinePattern, LineTest, LineText, Literal, Structure};
+use logmesh_protocol::rows::{Automaton, Counting, LineCheck, LinePattern, LineTest, LineText, Literal};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
 
+use super::one_field::OneField;
 use super::world::{ALWAYS, BatchRows, World, at, batches, labels, segment, texts};
 use crate::extent::Sealed;
 use crate::{ScanRequest, Scanned};
@@ -244,7 +245,7 @@ proptest! {
             }
         }
         let counter = Counter { is_alike, is_settled, needs_lengths };
-        let shorten = |_: &Structure<'_>| None;
+        let shorten = OneField::new("none");
         for lines in [LineText::Lengths, LineText::Excerpts(&shorten), LineText::Lines] {
             let request = ScanRequest { segments: &[segment(0)], lines, counting: Some(&counter), ..ScanRequest::new("default", range, &[]) };
             let (pieces, _) = world.scan(&request);

@@ -69,7 +69,7 @@ pub(super) fn escape_len(rest: &[u8]) -> Option<usize> {
 }
 
 /// Appends `raw` with its escapes decoded. All escapes must be valid. A lone surrogate becomes U+FFFD.
-pub(super) fn unescape(raw: &[u8], out: &mut String) {
+pub(crate) fn unescape(raw: &[u8], out: &mut String) {
     let mut rest = raw;
     while let Some(at) = memchr::memchr(b'\\', rest) {
         out.push_str(&String::from_utf8_lossy(&rest[..at]));

@@ -1,0 +1,191 @@
+//! Reduces the values of a column to one for each class that a query can tell apart. Samples, and keys with many values,
+//! are detached: they are returned beside the codes.
+
+use std::cell::Cell;
+
+use logmesh_protocol::rows::{Keys, Value, ValueNeed, ValueUse};
+
+use crate::bytes::equal;
+use crate::codes::Coded;
+use crate::column::{Column, Format, Numbers};
+use crate::error::BlockError;
+use crate::frames::Frames;
+use crate::rows::RowSet;
+
+/// The values of a column for some rows, as a query needs them.
+pub(crate) struct Reduced {
+    /// The values for the excerpts.
+    pub(crate) coded: Coded,
+    /// The sample of each row, or NaN. Empty if no sample is detached.
+    pub(crate) samples: Vec<f64>,
+    /// The key of each row. Empty if no key is detached.
+    pub(crate) keys: Keys,
+}
+
+impl Column {
+    /// Returns the values of `rows`, which are exact if `need` is `None`.
+    pub(crate) fn reduce(
+        &self,
+        frames: &Frames<'_>,
+        (rows, row_count): (&RowSet, usize),
+        need: Option<&ValueNeed>,
+        is_quoted: bool,
+    ) -> Result<Reduced, BlockError> {
+        let Some(need) = need else { return Ok(self.code(frames, (rows, row_count))?.into()) };
+        if let Self::Number { format, numbers, decimals } = self
+            && let Some(borders) = format.borders(numbers, decimals.is_some(), need, is_quoted)
+        {
+            return format.reduce((numbers, frames, rows), &borders, need.sample.is_some());
+        }
+        let coded = match (self, &need.tested) {
+            (Self::Hexadecimal { .. } | Self::Strings(_) | Self::Split(_), ValueUse::Equality(texts))
+                if need.key.is_none() && need.sample.is_none() =>
+            {
+                let has_class = Cell::new(false);
+                let is_other = |text: &[u8]| {
+                    let value = Value { text, is_quoted };
+                    let differs = value.is_plain() && texts.iter().all(|other| !equal(other.as_bytes(), text));
+                    has_class.set(has_class.get() || (differs && need.reader.class(value).is_some()));
+                    differs && has_class.get()
+                };
+                Coded::texts(&self.load(frames)?, rows.iter(row_count), is_other)
+            }
+            _ => self.code(frames, (rows, row_count))?,
+        };
+        Ok(coded.reduce(need, is_quoted))
+    }
+}
+
+impl Coded {
+    /// Replaces each value that has a class by the first one of this class.
+    pub(crate) fn reduce(mut self, need: &ValueNeed, is_quoted: bool) -> Reduced {
+        // Rows with few keys are counted faster by their excerpts.
+        let keeps_text = need.tested == ValueUse::Text || (need.key.is_some() && self.len() < KEYS_MIN);
+        let Some(of) = self.of.take_if(|_| !keeps_text) else { return self.into() };
+        let mut coded = Self { of: None, text: Vec::new(), ends: Vec::new() };
+        let (mut classes, mut codes) = (Vec::<(u64, u32)>::new(), Vec::with_capacity(self.len()));
+        let (mut samples, mut keys) = (Vec::new(), Vec::new());
+        for code in 0..self.len() as u32 {
+            let value = Value { text: self.value(code), is_quoted };
+            let (class, sample) = class_and_sample(need, value).unzip();
+            let known = classes.iter().find(|(other, _)| Some(*other) == class).map(|(_, code)| *code);
+            codes.push(known.unwrap_or(coded.len() as u32));
+            if known.is_none() {
+                classes.extend(class.filter(|_| classes.len() < CLASSES_MAX).map(|class| (class, coded.len() as u32)));
+                coded.text.extend_from_slice(value.text);
+                coded.ends.push(coded.text.len() as u32);
+            }
+            samples.extend(need.sample.map(|_| sample.unwrap_or(f64::NAN)));
+            keys.extend(need.key.map(|_| if class.is_some() { code } else { Keys::NONE }));
+        }
+        coded.of = (coded.len() != 1).then(|| of_rows(&codes, &of));
+        let keys = need.key.map(|_| Keys { at: of_rows(&keys, &of), text: self.text, ends: self.ends });
+        Reduced { coded, samples: of_rows(&samples, &of), keys: keys.unwrap_or_default() }
+    }
+}
+
+impl From<Coded> for Reduced {
+    fn from(coded: Coded) -> Self {
+        Self { coded, samples: Vec::new(), keys: Keys::default() }
+    }
+}
+
+/// Returns the class of a value, and its sample or NaN. Returns `None` if the value must keep its text.
+fn class_and_sample(need: &ValueNeed, value: Value<'_>) -> Option<(u64, f64)> {
+    let class = need.reader.class(value).filter(|_| need.key.is_none() || value.is_plain())?;
+    Some((class, if need.sample.is_some() { need.reader.sample(value)? } else { f64::NAN }))
+}
+
+/// Returns the property of each row's code, or nothing if the codes have no such property.
+fn of_rows<T: Copy>(properties: &[T], codes: &[u32]) -> Vec<T> {
+    if properties.is_empty() { Vec::new() } else { codes.iter().map(|code| properties[*code as usize]).collect() }
+}
+
+impl Format {
+    /// Returns the least integer of each class but the first, if the classes are ranges of integers.
+    fn borders(&self, numbers: &Numbers, varies: bool, need: &ValueNeed, is_quoted: bool) -> Option<Vec<i64>> {
+        let mut borders = match &need.tested {
+            _ if need.key.is_some() || (need.sample.is_some() && !(need.is_plain_sample && self.is_exact(numbers))) => {
+                return None;
+            }
+            ValueUse::Order(limits) if self.is_exact(numbers) => self.limit_borders(numbers, limits),
+            ValueUse::Equality(texts)
+                if !varies || texts.iter().all(|text| self.integer(text.as_bytes()).is_none()) =>
+            {
+                let least = self.printed(numbers.minimum);
+                let least = Value { text: &least, is_quoted };
+                need.reader.class(least).filter(|_| least.is_plain())?;
+                let integers = texts.iter().filter_map(|text| self.integer(text.as_bytes()));
+                integers.flat_map(|integer| [integer, integer.saturating_add(1)]).collect()
+            }
+            ValueUse::Text | ValueUse::Order(_) | ValueUse::Equality(_) | ValueUse::Class => return None,
+        };
+        borders.retain(|border| *border > numbers.minimum && *border <= numbers.maximum());
+        borders.sort_unstable();
+        borders.dedup();
+        Some(borders)
+    }
+
+    /// Replaces each number by the least one of its class. Reads nothing if there is only one class and no sample.
+    fn reduce(
+        &self,
+        (numbers, frames, rows): (&Numbers, &Frames<'_>, &RowSet),
+        borders: &[i64],
+        is_sample: bool,
+    ) -> Result<Reduced, BlockError> {
+        let loaded = if borders.is_empty() && !is_sample { Vec::new() } else { numbers.load(frames)? };
+        let class = |number: i64| borders.iter().map(|border| u32::from(number >= *border)).sum();
+        let of = (!borders.is_empty()).then(|| rows.pick(&loaded, class));
+        let unit = self.unit();
+        let samples = if is_sample { rows.pick(&loaded, |number| number as f64 / unit) } else { Vec::new() };
+        Ok(Reduced { samples, ..Coded::numbers(self, of, [&[numbers.minimum], borders].concat()).into() })
+    }
+
+    /// Returns the least integers that are at or above each limit, or above it. Two integers compare in the same way to
+    /// all limits if no border is between them.
+    fn limit_borders(&self, numbers: &Numbers, limits: &[f64]) -> Vec<i64> {
+        let unit = self.unit();
+        let first = |passes: &dyn Fn(f64) -> bool| {
+            let (mut from, mut to) = (numbers.minimum, numbers.maximum() + 1);
+            while from < to {
+                let middle = from + (to - from) / 2;
+                if passes(middle as f64 / unit) { to = middle } else { from = middle + 1 }
+            }
+            from
+        };
+        limits.iter().flat_map(|limit| [first(&|number| number >= *limit), first(&|number| number > *limit)]).collect()
+    }
+
+    /// Returns the only integer that can be printed as `text` with all decimals. Returns `None` if no value can be equal to
+    /// the text.
+    fn integer(&self, text: &[u8]) -> Option<i64> {
+        let number = text.strip_prefix(&self.prefix[..])?.strip_suffix(&self.suffix[..])?;
+        str::from_utf8(number).ok()?.replace('.', "").parse().ok()
+    }
+
+    fn printed(&self, number: i64) -> Vec<u8> {
+        let mut text = Vec::new();
+        self.print(number, None, &mut text);
+        text
+    }
+
+    /// Whether the values are numbers without a prefix or suffix, and dividing the stored integers by [`Format::unit`]
+    /// gives the same floating-point numbers as parsing the values. This is true if both operands are exact.
+    fn is_exact(&self, numbers: &Numbers) -> bool {
+        let exact = -EXACT_MAX..=EXACT_MAX;
+        let bounds = [numbers.minimum, numbers.maximum()];
+        self.prefix.is_empty() && self.suffix.is_empty() && bounds.iter().all(|bound| exact.contains(bound))
+    }
+
+    /// Returns the number by which the stored integers are multiplied.
+    fn unit(&self) -> f64 {
+        10u64.pow(u32::from(self.decimals)) as f64
+    }
+}
+
+/// Integers up to this one are exact as floating-point numbers.
+const EXACT_MAX: i64 = 1 << 53;
+/// Minimum distinct values of a column whose keys are detached. A guess.
+const KEYS_MIN: usize = 257;
+/// Maximum classes of a column that are remembered. Each value of another class stands only for itself.
+const CLASSES_MAX: usize = 64;

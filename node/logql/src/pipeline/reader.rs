@@ -1,0 +1,122 @@
+//! Reads single values for the store, as the parsers and filters of a pipeline would.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use logmesh_protocol::rows::{Syntax, Value, ValueReader};
+
+use super::filter::Filter;
+use super::json::{push_sanitized, unescape};
+use super::labels::family;
+use super::logfmt::unquote;
+use crate::ast::Conversion;
+use crate::duration::{byte_size, duration_error, label_duration, size_error};
+use crate::float::parse_float;
+
+/// Reads the values of one label in one syntax.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    pub(crate) syntax: Syntax,
+    /// The single tests of the label, at most [`Reader::TESTS_MAX`]. `None` if the query needs the exact text.
+    pub(crate) tests: Option<Arc<[Filter]>>,
+    pub(crate) conversion: Option<Conversion>,
+    /// Whether the query reads the details of errors, which quote the value.
+    pub(crate) reads_details: bool,
+    /// The families of the needed fields, if the query reads JSON as logfmt.
+    pub(crate) hidden: Option<Arc<BTreeSet<String>>>,
+}
+
+impl Reader {
+    /// Maximum tests. Each takes two bits of a class.
+    pub(crate) const TESTS_MAX: usize = 32;
+
+    /// Returns the value of the label, or `None` if some parsers skip the value.
+    fn decode<'a>(&self, value: Value<'a>) -> Option<Cow<'a, str>> {
+        let is_json = self.syntax == Syntax::Json;
+        if value.text.is_empty() || (is_json && !value.is_quoted && matches!(value.text[0], b'[' | b'{' | b'n')) {
+            return None;
+        }
+        let text = str::from_utf8(value.text).ok()?;
+        if !value.is_quoted || memchr::memchr(b'\\', value.text).is_none() {
+            return Some(Cow::Borrowed(text));
+        }
+        let mut decoded = String::with_capacity(text.len());
+        if is_json {
+            unescape(value.text, &mut decoded);
+        } else {
+            unquote(text, &mut decoded);
+        }
+        Some(Cow::Owned(decoded))
+    }
+}
+
+impl ValueReader for Reader {
+    fn class(&self, value: Value<'_>) -> Option<u64> {
+        let (tests, text) = (self.tests.as_ref()?, self.decode(value)?);
+        // The value may replace others, and must not bring fields into their lines.
+        if let Some(families) = &self.hidden {
+            hidden_fields(value.text, families).filter(|count| *count <= HIDDEN_FIELDS_MAX)?;
+        }
+        tests.iter().try_fold(0, |class, test| match test.verdict(&text) {
+            Some(passes) => Some(class << 2 | u64::from(passes)),
+            None => (!self.reads_details).then_some(class << 2 | 2),
+        })
+    }
+
+    fn sample(&self, value: Value<'_>) -> Option<f64> {
+        convert(&self.decode(value)?, self.conversion).ok().filter(|sample| !sample.is_nan())
+    }
+}
+
+/// Returns at least the number of pairs that `logfmt` finds inside a key or value of a JSON line. Returns `None` if one of
+/// them may belong to `families`, or may extend beyond the value. Only a word after a space can be a key, because all
+/// others contain a quote.
+pub(crate) fn hidden_fields(value: &[u8], families: &BTreeSet<String>) -> Option<usize> {
+    let (mut count, mut name, mut searched) = (0, String::new(), 0);
+    for end in memchr::memchr_iter(b'=', value) {
+        let before = &value[std::mem::replace(&mut searched, end)..end];
+        let Some(blank) = before.iter().rposition(|byte| *byte <= b' ') else { continue };
+        name.clear();
+        push_sanitized(&mut name, &before[blank + 1..]);
+        if matches!(value.get(end + 1), None | Some(b'"')) || families.contains(family(&name)) {
+            return None;
+        }
+        count += 1;
+    }
+    Some(count)
+}
+
+/// Converts the value of a label to a sample. Fails with the details of the error.
+pub(crate) fn convert(text: &str, conversion: Option<Conversion>) -> Result<f64, String> {
+    match conversion {
+        None => parse_float(text),
+        Some(Conversion::Duration | Conversion::DurationSeconds) => match label_duration(text) {
+            Some(duration) => Ok(duration.as_seconds()),
+            None => Err(duration_error(text)),
+        },
+        Some(Conversion::Bytes) => match byte_size(text) {
+            Some(bytes) => Ok(bytes as f64),
+            None => Err(size_error(text)),
+        },
+    }
+}
+
+/// Maximum hidden fields of a value that replaces others.
+const HIDDEN_FIELDS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_and_sizes_are_converted() {
+        let duration = |text| convert(text, Some(Conversion::Duration)).ok();
+        assert_eq!(duration("24s30ms"), Some(24.03));
+        assert_eq!(duration("-1m"), Some(-60.0));
+        assert_eq!(duration("5"), None);
+        let bytes = |text| convert(text, Some(Conversion::Bytes)).ok();
+        assert_eq!(bytes("5 MiB"), Some(5_242_880.0));
+        assert_eq!((bytes("3k"), bytes("1G"), bytes("x")), (Some(3_000.0), Some(1e9), None));
+    }
+}

@@ -1,0 +1,268 @@
+//! Finds out how a query uses each label, and from which fields of the stored line the label can come.
+//!
+//! Labels and fields are identified by their [`family`]. A field's name is its flattened path, so `a.b` and `a_b` are
+//! needed together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::ast::{Conversion, Extraction, FormatValue, Grouping, LabelFilter, LabelPick, Matcher, Stage, Unwrap};
+use crate::paths::{PathStep, parse_path};
+use crate::pipeline::{ENTRY, ERROR_DETAILS, FIELDS_MAX, compile_template, family, push_sanitized, reads_changed_line};
+use crate::template::Names;
+
+/// The needs of one or more pipelines.
+#[derive(Debug, Default)]
+pub(super) struct Uses {
+    /// The uses of the fields of the stored line.
+    pub(super) fields: BTreeMap<String, Use>,
+    /// The uses of metadata.
+    pub(super) metadata: BTreeMap<String, Use>,
+    /// Whether the query uses all metadata.
+    pub(super) has_all_metadata: bool,
+    /// The different parsers that read the stored line.
+    pub(super) parsers: Vec<Stage>,
+    /// The keys of the needed JSON expressions, each up to the first index.
+    pub(super) paths: Vec<Vec<String>>,
+    /// Whether the query reads the details of errors.
+    pub(super) reads_details: bool,
+    /// The maximum values of a line, if parsers must not find too many fields.
+    pub(super) values_max: Option<usize>,
+}
+
+/// How a query uses a label.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Use {
+    /// The single tests of its value.
+    pub(super) tests: Vec<LabelFilter>,
+    /// Whether the pipeline needs the exact value.
+    pub(super) is_exact: bool,
+    /// Whether the query groups by it.
+    pub(super) is_key: bool,
+    /// The conversion, if it is unwrapped.
+    pub(super) sample: Option<Option<Conversion>>,
+}
+
+/// The part of a query after its stages.
+#[derive(Clone, Copy, Default)]
+pub(super) struct End<'a> {
+    pub(super) key: Option<&'a Grouping>,
+    pub(super) unwrap: Option<&'a Unwrap>,
+    /// Whether the query needs the length of the line.
+    pub(super) needs_length: bool,
+}
+
+/// Follows the labels of a pipeline from its end to its start.
+#[derive(Default)]
+struct Flow<'a> {
+    /// The uses in the stages so far.
+    labels: BTreeMap<String, Use>,
+    /// The grouping, if it can have any label that the remaining stages produce.
+    open_key: Option<&'a Grouping>,
+    /// Whether the stages so far read the line.
+    reads_line: bool,
+    /// Each label with a field from which it can come, and its uses.
+    sources: Vec<(String, String, Use)>,
+    /// The labels that `label_format` sets.
+    assigned: BTreeSet<String>,
+    paths: Vec<Vec<String>>,
+}
+
+impl Uses {
+    /// Adds a pipeline. Returns the labels that can come from only one field, each with this field. Returns `None` if the
+    /// pipeline needs whole lines.
+    pub(super) fn add(&mut self, stages: &[Stage], end: End<'_>) -> Option<Vec<(String, String)>> {
+        // The stages after `line_format` read its output.
+        let formatted = stages.iter().position(|stage| matches!(stage, Stage::LineFormat(_)));
+        let stored = &stages[..formatted.map_or(stages.len(), |at| at + 1)];
+        let mut flow = Flow::new(end);
+        for (at, stage) in stages.iter().enumerate().rev() {
+            flow.add_stage(stage, at < stored.len())?;
+        }
+        let Flow { labels, open_key, sources, assigned, paths, .. } = flow;
+        let (is_reparsed, mut origins) = (reads_changed_line(stages), Vec::new());
+        for (label, field, used) in &sources {
+            let has_others = sources.iter().any(|(other, source, _)| other == label && source != field);
+            let is_traceable = !is_reparsed && !has_others && !assigned.contains(label);
+            self.fields.entry(field.clone()).or_default().add(used, is_traceable);
+            origins.extend(is_traceable.then(|| (label.clone(), field.clone())));
+        }
+        self.reads_details |= labels.contains_key(ERROR_DETAILS);
+        for (label, used) in &labels {
+            self.metadata.entry(label.clone()).or_default().add(used, !assigned.contains(label));
+        }
+        self.has_all_metadata |= open_key.is_some();
+        self.paths.extend(paths);
+        self.add_parsers(stored, if is_reparsed { FIELDS_MAX / 2 } else { FIELDS_MAX });
+        Some(origins)
+    }
+
+    /// Adds the parsers among `stages`, which together may find `fields_max` fields.
+    fn add_parsers(&mut self, stages: &[Stage], mut fields_max: usize) {
+        let (mut json, mut logfmt) = (0, 0);
+        for stage in stages {
+            match stage {
+                Stage::Json(fields) | Stage::Logfmt { fields, .. } if !fields.is_empty() => {
+                    fields_max = fields_max.saturating_sub(fields.len());
+                }
+                Stage::Json(_) | Stage::Unpack => json += 1,
+                Stage::Logfmt { .. } => logfmt += 1,
+                Stage::Pattern(_) | Stage::Regexp(_) => {}
+                _ => continue,
+            }
+            if !self.parsers.contains(stage) {
+                self.parsers.push(stage.clone());
+            }
+        }
+        self.values_max = self.values_max.into_iter().chain(fields_max.checked_div(usize::max(json, logfmt))).min();
+    }
+}
+
+impl Use {
+    /// Adds other uses. Keys and samples need the exact value unless `is_traceable` to one field.
+    fn add(&mut self, other: &Self, is_traceable: bool) {
+        for test in &other.tests {
+            if !self.tests.contains(test) {
+                self.tests.push(test.clone());
+            }
+        }
+        let is_detachable = is_traceable && self.sample.zip(other.sample).is_none_or(|(one, other)| one == other);
+        self.is_exact |= other.is_exact || (!is_detachable && (other.is_key || other.sample.is_some()));
+        self.is_key |= other.is_key;
+        self.sample = self.sample.or(other.sample);
+    }
+}
+
+impl<'a> Flow<'a> {
+    fn new(end: End<'a>) -> Self {
+        let mut flow = Self { reads_line: end.needs_length, ..Self::default() };
+        match end.key {
+            Some(Grouping::By(names)) => names.iter().for_each(|name| flow.label(name).is_key = true),
+            Some(Grouping::Without(_)) => flow.open_key = end.key,
+            None => {}
+        }
+        if let Some(unwrap) = end.unwrap {
+            flow.label(&unwrap.label).sample = Some(unwrap.conversion);
+            unwrap.filters.iter().for_each(|filter| flow.add_filter(filter));
+        }
+        flow
+    }
+
+    fn label(&mut self, name: &str) -> &mut Use {
+        self.labels.entry(family(name).to_owned()).or_default()
+    }
+
+    /// Adds the previous stage. `sees_stored` tells whether its line can be the stored one.
+    fn add_stage(&mut self, stage: &Stage, sees_stored: bool) -> Option<()> {
+        if !stage.ignores_time() || (sees_stored && stage.prints_line()) {
+            return None;
+        }
+        match stage {
+            Stage::LabelFilter(filter) => self.add_filter(filter),
+            Stage::Drop(picks) => self.add_picks(picks),
+            Stage::Keep(picks) => self.add_keep(picks),
+            Stage::LabelFormat(formats) => {
+                formats.iter().rev().for_each(|format| self.add_assignment(&format.label, &format.value));
+            }
+            Stage::LineFormat(_) => {}
+            _ if !sees_stored => {}
+            Stage::Json(fields) if !fields.is_empty() => fields.iter().try_for_each(|field| self.add_path(field))?,
+            Stage::Logfmt { fields, .. } if !fields.is_empty() => {
+                fields.iter().for_each(|field| _ = self.add_source(&field.label, [&field.expression], false));
+            }
+            Stage::Json(_) | Stage::Logfmt { .. } => self.add_all_sources()?,
+            Stage::Unpack => {
+                self.add_all_sources()?;
+                let entry = Use { is_exact: self.reads_line, ..Use::default() };
+                self.sources.push((ENTRY.to_owned(), ENTRY.to_owned(), entry));
+            }
+            Stage::LineFilter(_) | Stage::Decolorize | Stage::Pattern(_) | Stage::Regexp(_) => return None,
+        }
+        for template in stage.templates() {
+            let Names::Some(names) = compile_template("line", template).ok()?.names() else { return None };
+            names.iter().for_each(|name| self.label(name).is_exact = true);
+        }
+        self.reads_line |= stage.reads_line();
+        Some(())
+    }
+
+    fn add_filter(&mut self, filter: &LabelFilter) {
+        match filter {
+            LabelFilter::Text(matcher) => self.label(&matcher.name).tests.push(filter.clone()),
+            LabelFilter::Compare { name, .. } | LabelFilter::Ip { name, .. } => {
+                self.label(name).tests.push(filter.clone());
+            }
+            LabelFilter::And(left, right) | LabelFilter::Or(left, right) => {
+                self.add_filter(left);
+                self.add_filter(right);
+            }
+        }
+    }
+
+    fn add_picks(&mut self, picks: &[LabelPick]) {
+        for pick in picks {
+            if let LabelPick::Matcher(matcher) = pick {
+                self.add_filter(&LabelFilter::Text(matcher.clone()));
+            }
+        }
+    }
+
+    fn add_keep(&mut self, picks: &[LabelPick]) {
+        self.add_picks(picks);
+        let Some(key) = self.open_key.take() else { return };
+        for pick in picks {
+            let (LabelPick::Name(name) | LabelPick::Matcher(Matcher { name, .. })) = pick;
+            self.label(name).is_key |= key.has(name);
+        }
+    }
+
+    fn add_assignment(&mut self, label: &str, value: &FormatValue) {
+        self.assigned.insert(family(label).to_owned());
+        let FormatValue::Rename(from) = value else { return };
+        let mut used = self.labels.get(family(label)).cloned();
+        if self.open_key.is_some() {
+            used.get_or_insert_default().is_key = true;
+        }
+        if let Some(used) = used {
+            self.label(from).add(&used, false);
+        }
+    }
+
+    /// Adds a parser that makes a label of each field.
+    fn add_all_sources(&mut self) -> Option<()> {
+        let labels = self.labels.iter();
+        self.sources.extend(labels.map(|(label, used)| (label.clone(), label.clone(), used.clone())));
+        self.open_key.is_none().then_some(())
+    }
+
+    fn add_path(&mut self, field: &Extraction) -> Option<()> {
+        let steps = parse_path(&field.expression).ok()?;
+        let key = |step: &PathStep| if let PathStep::Key(key) = step { Some(key.clone()) } else { None };
+        let keys: Vec<String> = steps.iter().map_while(key).collect();
+        if self.add_source(&field.label, &keys, keys.len() < steps.len()) && !keys.is_empty() {
+            self.paths.push(keys);
+        }
+        Some(())
+    }
+
+    /// Adds a label that comes from the value at `keys`, or from a part of it. Returns whether the label is used.
+    fn add_source<'k>(&mut self, label: &str, keys: impl IntoIterator<Item = &'k String>, is_part: bool) -> bool {
+        // Even a label that `without` names can be a key, with the suffix for a clash.
+        if self.open_key.is_some() {
+            self.label(label).is_key = true;
+        }
+        let Some(used) = self.labels.get(family(label)) else { return false };
+        let mut name = String::new();
+        keys.into_iter().for_each(|key| push_key(&mut name, key.as_bytes()));
+        let used = Use { is_exact: used.is_exact || is_part, ..used.clone() };
+        self.sources.push((family(label).to_owned(), family(&name).to_owned(), used));
+        true
+    }
+}
+
+/// Appends the next key of a path to its flattened name, as the parsers do.
+pub(super) fn push_key(name: &mut String, key: &[u8]) {
+    if !name.is_empty() {
+        name.push('_');
+    }
+    push_sanitized(name, key);
+}

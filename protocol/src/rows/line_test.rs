@@ -1,0 +1,67 @@
+//! Conditions on the text of lines, which a scan applies before it returns rows.
+
+use std::fmt;
+
+/// A condition on the text of lines. A scan applies it before returning rows, and reads only the data that the
+/// condition needs.
+pub struct LineTest<'a> {
+    /// Whether matching lines are dropped instead of kept.
+    pub negative: bool,
+    /// The alternatives. A line matches if it matches one of them.
+    pub patterns: Vec<LinePattern<'a>>,
+}
+
+/// One alternative of a [`LineTest`].
+pub struct LinePattern<'a> {
+    /// Every matching line contains at least one of these texts. Empty if there are no such texts.
+    pub literals: Vec<Literal>,
+    /// Tells whether a line that contains one of the literals matches. `None` if every such line matches.
+    pub confirm: Option<LineCheck<'a>>,
+    /// Gives the same answers as `confirm`, but can read a line in parts. A scan prefers it where it stores lines in
+    /// parts.
+    pub automaton: Option<&'a dyn Automaton>,
+}
+
+/// Reads a line byte by byte, and then tells whether it matches. Everything that was read so far determines the state, a
+/// number.
+pub trait Automaton: Sync {
+    /// Returns the state at the start of a line.
+    fn start(&self) -> u32;
+
+    /// Returns the state after reading `text`.
+    fn read(&self, state: u32, text: &[u8]) -> u32;
+
+    /// Returns whether the line matches if it ends here.
+    fn matches(&self, state: u32) -> bool;
+
+    /// Returns a number that is greater than all states.
+    fn states_end(&self) -> u32;
+}
+
+/// Tells whether a line matches.
+pub type LineCheck<'a> = Box<dyn Fn(&[u8]) -> bool + Sync + 'a>;
+
+/// A text that lines can contain.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Literal {
+    /// The text, not empty.
+    pub text: Vec<u8>,
+    /// Whether the case of ASCII letters is ignored.
+    pub ignore_case: bool,
+}
+
+impl fmt::Debug for LinePattern<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let confirm = self.confirm.as_ref().map(|_| "Fn");
+        f.debug_struct("LinePattern")
+            .field("literals", &self.literals)
+            .field("confirm", &confirm)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for LineTest<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LineTest").field("negative", &self.negative).field("patterns", &self.patterns).finish()
+    }
+}
