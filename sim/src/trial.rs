@@ -31,6 +31,8 @@ pub struct Outcome {
     pub reads: Reads,
     /// Number of expired segments that hosts dropped.
     pub expired: u64,
+    /// Number of copies of batches that have lost records by erasures.
+    pub erased: u64,
     /// Simulated time.
     pub lasted: Duration,
     /// Hash of all events.
@@ -61,6 +63,8 @@ pub fn run(plan: &Plan, keeps_log: bool) -> Outcome {
         claims: world.oracle.claims,
         reads: world.oracle.reads(),
         expired: world.expired_count,
+        erased: world.hosts.values().flat_map(|host| host.disk.records()).filter(|batch| batch.erased != 0).count()
+            as u64,
         lasted: world.age(),
         trace: world.trace,
         log: std::mem::take(&mut world.log),

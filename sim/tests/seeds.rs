@@ -38,6 +38,17 @@ fn simulations_of_a_changing_fleet_keep_all_promises() {
 }
 
 #[test]
+fn simulations_with_erasures_keep_all_promises() {
+    let mut erased = 0;
+    for seed in (swarm::ERASURE_SEEDS_FROM..).take(20) {
+        let outcome = trial::run(&swarm::draw(seed), false);
+        assert_eq!(outcome.broken, Vec::<String>::new(), "repeat: logmesh-sim fuzz --seeds 1 --from {seed} --log");
+        erased += u64::from(outcome.erased > 0);
+    }
+    assert!(erased >= 4, "records are erased in only {erased} simulations");
+}
+
+#[test]
 fn seeds_that_found_a_bug_keep_all_promises() {
     for (seed, bug) in FIXED {
         assert_eq!(trial::run(&swarm::draw(*seed), false).broken, Vec::<String>::new(), "{seed}: {bug}");
