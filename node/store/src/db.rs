@@ -27,6 +27,8 @@ use crate::old;
 use crate::pack::{Contents, NewestFiles};
 use crate::readers::Readers;
 use crate::reclaim::Waste;
+use crate::scan::hidden::KnownHidden;
+use crate::scan::overlaps::Overlaps;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
 use crate::stats::Counters;
 
@@ -40,6 +42,8 @@ pub(crate) struct Db {
     pub(crate) settings: Settings,
     pub(crate) readers: Readers,
     pub(crate) catalog: Catalog,
+    pub(crate) overlaps: Overlaps,
+    pub(crate) hidden: KnownHidden,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
     /// Locked by every change from its first read to its write, so that only one change runs at a time.

@@ -65,7 +65,7 @@ pub use logmesh_protocol::ledger::LedgerEntry;
 pub use logmesh_protocol::version::DiskFormat;
 pub use open::OpenError;
 pub use recover::{Recovered, RecoveredSegment};
-pub use scan::{AcceptedSink, ScanOutcome, ScanRequest, Scanned};
+pub use scan::{AcceptedSink, Hiding, Needed, ScanOutcome, ScanRequest, Scanned};
 pub use seal::SealError;
 pub use settings::{Compression, FreeSpace, Settings};
 pub use stats::{FsyncObserver, Stats};

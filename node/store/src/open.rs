@@ -89,6 +89,8 @@ fn open_database(
         settings: settings.clone(),
         readers: Readers::default(),
         catalog: Catalog::new(settings.header_cache_bytes),
+        overlaps: Default::default(),
+        hidden: Default::default(),
         counters: Counters::default(),
         changing: Mutex::new(()),
         dropping: Mutex::default(),

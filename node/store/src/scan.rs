@@ -8,9 +8,11 @@ mod accepted;
 mod combine;
 mod distinct;
 pub(crate) mod filter;
+pub(crate) mod hidden;
 mod in_order;
 mod list;
 mod outcome;
+pub(crate) mod overlaps;
 mod pick;
 mod plan;
 mod read;
@@ -35,6 +37,7 @@ use crate::db::{Db, ReadError};
 pub use crate::scan::accepted::AcceptedSink;
 pub(crate) use crate::scan::accepted::scan_accepted;
 use crate::scan::filter::LineFilter;
+pub use crate::scan::hidden::{Hiding, Needed};
 use crate::scan::in_order::in_order;
 pub(crate) use crate::scan::list::streams;
 use crate::scan::outcome::Findings;
@@ -76,6 +79,8 @@ pub struct ScanRequest<'a> {
     /// such metadata. It may ignore only the order of the pairs, and names that begin with `detected_level`. Only scans
     /// that count entries use it.
     pub metadata_key: fn(&[u8]) -> u64,
+    /// The deletions of the tenant. The scan leaves their records out.
+    pub hiding: Option<&'a dyn Hiding>,
     /// Returns whether to end the scan. Its rows are incomplete then.
     pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
     /// The scan ends when [`ScanOutcome::bytes_scanned`] exceeds this. Its rows are incomplete then.
@@ -98,6 +103,7 @@ impl<'a> ScanRequest<'a> {
             lines: LineText::Lines,
             counting: None,
             metadata_key: |metadata| if metadata.is_empty() { 0 } else { XxHash3_64::oneshot(metadata) },
+            hiding: None,
             is_cancelled: &|| false,
             bytes_max: u64::MAX,
         }
@@ -185,6 +191,7 @@ impl Scan<'_> {
         self.read(&units[..first_block], &rests(units.iter(), next, newest_first), &mut repeats)?;
         units.drain(..first_block);
         repeats.find_shared(&mut units);
+        self.planner.view.db.overlaps.narrow(self.planner.view, self.request, &repeats, &mut units);
         if self.planner.filter.is_empty() {
             self.sum_up(&mut units)?;
         }

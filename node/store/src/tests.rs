@@ -2,6 +2,7 @@
 
 mod commits;
 mod conformance;
+mod counts;
 mod damage;
 mod erasure;
 mod extents;

@@ -180,6 +180,21 @@ impl Unit {
     }
 }
 
+/// Identifies a block and its contents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct BlockKey {
+    extent: ExtentId,
+    block: usize,
+    hash: [u8; 8],
+}
+
+impl BlockKey {
+    pub(crate) fn of(listed: &Listed, block: usize) -> Self {
+        let header = &listed.filed.header;
+        Self { extent: header.id, block, hash: std::array::from_fn(|at| header.blocks[block].part.hash[at]) }
+    }
+}
+
 /// Where the rows are stored.
 pub(crate) enum Source {
     /// A block of an extent, by index.

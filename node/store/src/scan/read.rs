@@ -20,6 +20,7 @@ use crate::old;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
+use crate::scan::hidden::visible_rows;
 use crate::scan::outcome::{Findings, ScanOutcome};
 use crate::scan::plan::{Chosen, Shared, Source, Unit};
 use crate::scan::repeats::{Keys, Read};
@@ -61,6 +62,10 @@ impl<'a> Reader<'a> {
         (read.map(|read| Read { rows: with_text(read.rows, self.request.lines), ..read }), findings)
     }
 
+    fn visible_with_keys(&self, rows: Rows) -> Option<Read> {
+        visible_rows(self.request, rows).map(|rows| self.with_keys(rows))
+    }
+
     /// Returns rows with their text, all of which can be repeated.
     fn with_keys(&self, rows: Rows) -> Read {
         let mut keys = Vec::new();
@@ -86,17 +91,22 @@ impl<'a> Reader<'a> {
         let header = &chosen.listed.filed.header;
         let entry = &header.blocks[at];
         let matching = &chosen.matching(entry).collect::<Vec<_>>();
-        let search = Search { request: self.request, filter: self.filter, entry, matching, shared };
+        let search = Search { request: self.request, filter: self.filter, entry, matching, shared, hidden: None };
         if !header.is_searchable() {
             let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
-            return Ok(old::scan::read(&search, &bytes, outcome)?.map(|rows| self.with_keys(rows)));
+            return Ok(old::scan::read(&search, &bytes, outcome)?.and_then(|rows| self.visible_with_keys(rows)));
         }
         let part = StoredPart::new(self.view, &chosen.listed.filed, at + 1);
         // Without spans, other blocks may contain any row, so the keys of all rows are needed.
         let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
         let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };
         let request = if needs_keys { &with_text } else { self.request };
-        let read = Search { request, ..search }.read(&part, &self.keys, &mut outcome.rows_scanned)?;
+        let hidden = self.view.db.hidden.find(self.view, self.request, (&chosen.listed, at))?;
+        let read = Search { request, hidden: hidden.as_deref(), ..search }.read(
+            &part,
+            &self.keys,
+            &mut outcome.rows_scanned,
+        )?;
         outcome.blocks_read += 1;
         outcome.bytes_scanned += u64::from(entry.lines_bytes);
         Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read })
@@ -162,7 +172,7 @@ impl<'a> Reader<'a> {
         let (rows, tested) = self.streams.rows_of(tenant, &self.request.range, self.filter);
         findings.outcome.rows_scanned += tested;
         findings.outcome.bytes_scanned += tenant.rows.iter().map(|row| row.line.len() as u64).sum::<u64>();
-        rows.map(|rows| self.with_keys(rows))
+        self.visible_with_keys(rows?)
     }
 
     /// Records which batches of the extent `id` are damaged or unreadable. Called when a block of the extent could not

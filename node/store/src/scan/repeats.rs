@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use logmesh_protocol::record::Labels;
@@ -70,6 +71,11 @@ impl Repeats {
             let known = self.spans.entry(stream.labels.clone()).or_insert(Span::unknown(first, last));
             *known = Span::unknown(known.first.min(first), known.last.max(last));
         }
+    }
+
+    /// Returns the times of a stream's rows from [`Repeats::add_times`].
+    pub(crate) fn times_of(&self, labels: &Labels) -> Option<RangeInclusive<i64>> {
+        self.spans.get(labels).map(|span| span.first..=span.last)
     }
 
     /// Removes the rows that were read before. Returns `None` if none is left.

@@ -13,6 +13,7 @@ use crate::header::BlockEntry;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
+use crate::scan::hidden::Hidden;
 use crate::scan::plan::Shared;
 use crate::scan::repeats::{Keys, Read};
 use crate::scan::select::within;
@@ -27,6 +28,8 @@ pub(crate) struct Search<'a> {
     pub(crate) matching: &'a [Option<&'a Arc<Labels>>],
     /// The times at which other blocks may have the same entries, sorted by stream.
     pub(crate) shared: &'a [Shared],
+    /// The deleted rows.
+    pub(crate) hidden: Option<&'a Hidden>,
 }
 
 /// Returns for each block of an extent whether one of its lines may pass the filter. If the filters cannot be read, all
@@ -121,7 +124,7 @@ impl Search<'_> {
         if self.request.counting.is_some() {
             selected = selected.intersection(self.distinct_rows(block)?);
         }
-        Ok(selected)
+        Ok(self.without_hidden(selected))
     }
 
     /// Returns the keys of the selected rows that other blocks may contain, too.

@@ -74,12 +74,13 @@ impl<'a> Sums<'a> {
         let entry = &chosen.listed.filed.header.blocks[*at];
         let matching: Vec<_> = chosen.matching(entry).collect();
         let Planner { request, filter, .. } = planner;
-        let search = Search { request, filter, entry, matching: &matching, shared: &unit.shared };
+        let search = Search { request, filter, entry, matching: &matching, shared: &unit.shared, hidden: None };
         let counting = search.combining().filter(|_| unit.has_spans())?;
         if !search.are_streams_alike(counting) || !search.has_exact_counts() || search.needs_levels(counting)? {
             return None;
         }
-        let sizes = search.stream_sizes();
+        let hidden = planner.view.db.hidden.find(planner.view, request, (&chosen.listed, *at)).ok()?;
+        let sizes = Search { hidden: hidden.as_deref(), ..search }.stream_sizes();
         if let Some(values) = &mut self.values {
             values.read_block(planner, (&chosen.listed, *at), &sizes)?;
         }

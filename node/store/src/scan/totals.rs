@@ -12,6 +12,9 @@ impl Search<'_> {
         if !self.filter.is_empty() || !matches!(self.request.lines, LineText::Lengths) || !self.has_exact_counts() {
             return None;
         }
+        if self.hidden.is_some() && self.matching_streams().any(|(_, rows)| self.hidden_in(&rows) > 0) {
+            return None;
+        }
         self.tally_totals(counting, self.entry.tally.as_ref()?, self.needs_levels(counting)?)
     }
 
@@ -27,12 +30,12 @@ impl Search<'_> {
         (!reads_others).then_some(true)
     }
 
-    /// Returns the number of distinct entries of each stream, or 0 if the stream does not match. Valid only if
+    /// Returns the number of distinct entries of each stream that are not deleted, or 0 if the stream does not match. Valid only if
     /// [`Search::has_exact_counts`].
     pub(super) fn stream_sizes(&self) -> Vec<u32> {
         let mut sizes = vec![0; self.matching.len()];
         for (stream, rows) in self.matching_streams() {
-            sizes[stream] = (rows.len() - self.repeated_in(&rows).len()) as u32;
+            sizes[stream] = (rows.len() - self.repeated_in(&rows).len() - self.hidden_in(&rows)) as u32;
         }
         sizes
     }
