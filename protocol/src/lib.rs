@@ -9,6 +9,7 @@ mod hooks;
 pub mod batch;
 pub mod captures;
 pub mod codec;
+pub mod condition;
 pub mod config;
 pub mod deletion;
 pub mod envelope;

@@ -9,6 +9,7 @@ use logmesh_logql::{
     EvalError, Expr, Fingerprint, Interrupt, Part, PartScan, PatternRunner, Runner, StreamMatcher, parse,
     parse_selector,
 };
+use logmesh_protocol::condition::Condition;
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
@@ -77,6 +78,7 @@ struct RowRequest<'a> {
     matches: &'a (dyn Fn(&Labels) -> bool + Sync),
     required: &'a [(&'a str, &'a str)],
     tests: &'a [LineTest<'a>],
+    condition: Option<&'a Condition>,
     newest_first: bool,
     lines: LineText<'a>,
     counting: Option<&'a dyn Counting>,
@@ -180,6 +182,7 @@ impl Run<'_> {
             range: part.range(),
             matches: &|labels| part.matches(labels),
             required: &part.required(),
+            condition: Some(&part.condition()),
             tests: &scan.line_tests(self.cancelled),
             newest_first: part.newest_first(),
             lines,
@@ -263,6 +266,7 @@ impl Run<'_> {
             matches: &|labels| self.may_read(labels) && tagger.with(labels, wanted.matches),
             required: &tagger.stored(wanted.required),
             tests: wanted.tests,
+            condition: wanted.condition,
             newest_first: wanted.newest_first,
             lines: if needs_lines { LineText::Lines } else { wanted.lines },
             counting: masked.as_ref().map(|masked| masked as &dyn Counting).or(wanted.counting),
@@ -305,6 +309,7 @@ impl Run<'_> {
             range: query.range,
             matches: &|labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)),
             required: &[],
+            condition: None,
             tests: &[],
             newest_first: false,
             lines: LineText::Lengths,
@@ -326,6 +331,7 @@ impl Run<'_> {
             range: query.range,
             matches: &matches,
             required: &[],
+            condition: None,
             tests: &[],
             newest_first: false,
             lines: LineText::Lines,
@@ -350,6 +356,7 @@ impl Run<'_> {
                 range,
                 matches: &|labels| scan.matches(labels),
                 required: &[],
+                condition: None,
                 tests: &scan.line_tests(self.cancelled),
                 newest_first: false,
                 lines: LineText::Lines,

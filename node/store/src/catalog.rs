@@ -20,6 +20,7 @@ use twox_hash::XxHash3_64;
 use crate::db::ReadError;
 use crate::extent::{Filed, decoder, outline_of};
 use crate::header::BlockEntry;
+use crate::index::KeptIndex;
 use crate::sections::Tag;
 
 /// The headers that queries have used recently.
@@ -34,6 +35,8 @@ pub(crate) struct Listed {
     pub(crate) filed: Filed,
     /// The streams of each tenant.
     pub(crate) directories: Vec<Directory>,
+    /// The parts of the index that searches have needed, as far as the cache had space.
+    pub(crate) index: KeptIndex,
     /// The filters of the blocks, if a search has needed them and the cache had space.
     pub(crate) filters: OnceLock<Bytes>,
     /// The value counts of the blocks, if a metric query has needed them and the cache had space.
@@ -98,12 +101,25 @@ impl Catalog {
         Ok(Some(listed))
     }
 
-    /// Keeps the filters or value counts of a [`Listed`], unless the cache is half full. The other half is reserved for
+    /// Keeps a set of the index, the filters or the value counts of a [`Listed`], unless the cache is half full. The other half is reserved for
     /// headers, which save more time for their size.
     pub(crate) fn keep(&self, field: &OnceLock<Bytes>, bytes: &[u8]) {
         let state = &mut *self.state.lock();
         if state.bytes() + bytes.len() <= self.bytes_max / 2 && field.set(Bytes::copy_from_slice(bytes)).is_ok() {
             state.headers_bytes += bytes.len();
+        }
+    }
+
+    /// Whether [`Catalog::keep`] would keep this many bytes.
+    pub(crate) fn would_keep(&self, bytes: usize) -> bool {
+        self.state.lock().bytes() + bytes <= self.bytes_max / 2
+    }
+
+    /// Keeps a small part of a [`Listed`] that has `bytes` bytes, unless the cache is full.
+    pub(crate) fn keep_with_header<T>(&self, field: &OnceLock<T>, value: T, bytes: usize) {
+        let state = &mut *self.state.lock();
+        if state.bytes() + bytes <= self.bytes_max && field.set(value).is_ok() {
+            state.headers_bytes += bytes;
         }
     }
 
@@ -129,7 +145,8 @@ impl State {
         }
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
         filed.header.sections.insert(Tag::Notes, Vec::new());
-        Ok(Listed { filed, directories, filters: OnceLock::new(), value_counts: OnceLock::new() })
+        let (index, filters, value_counts) = Default::default();
+        Ok(Listed { filed, directories, index, filters, value_counts })
     }
 
     /// Returns the only copy of the labels with these canonical bytes.
@@ -178,6 +195,7 @@ impl Listed {
         };
         size_of::<Self>()
             + self.filed.header.sections.size_bytes()
+            + self.index.size_bytes()
             + self.filters.get().map_or(0, Bytes::len)
             + self.value_counts.get().map_or(0, Bytes::len)
             + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()

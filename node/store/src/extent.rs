@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use bytes::{BufMut, Bytes};
+use logmesh_blocks::{FieldRanges, IndexBuilder};
 use logmesh_protocol::batch::{Batch, id_of};
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
@@ -13,6 +14,7 @@ use crate::block::BlockRows;
 use crate::columns::{ColumnError, Decoder, Encoder};
 use crate::db::{ReadError, View};
 use crate::header::{BlockEntry, Header, Outline, Part, TenantStreams};
+use crate::index::IndexSize;
 use crate::keys::{Family, Home, LedgerKey, Place, extent_key, segment_bounds};
 use crate::notes;
 use crate::old;
@@ -61,6 +63,7 @@ impl Sealed {
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
         let mut searchable = logmesh_blocks::Encoder::new()?;
         let (mut blocks, mut entries, mut filters, mut counts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut index = (format.disk() >= DiskFormat::Six).then(IndexBuilder::default);
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
             for cut in cuts(rows, format.block_bytes()) {
                 let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
@@ -76,14 +79,24 @@ impl Sealed {
                         (encoded.bytes, encoded.filter)
                     }
                 };
+                if let Some(index) = &mut index {
+                    let rows = sorted.iter().map(|row| (row.line, row.metadata));
+                    index.add_block(rows, FieldRanges::of_unknown_lines(), block.len());
+                    entry.filter_bytes = 0;
+                } else {
+                    filters.extend_from_slice(&filter);
+                }
                 entries.push(BlockEntry { part: Part::of(&block), ..entry });
-                filters.extend_from_slice(&filter);
                 blocks.push(Bytes::from(block));
             }
         }
+        let mut sections = Sections::default();
+        if let Some(index) = index.map(IndexBuilder::finish) {
+            sections.insert(Tag::Index, IndexSize::encode(&index));
+            filters = index.bytes;
+        }
         filters.extend(ValueCounts::encode(&counts, encoder)?);
         let filters = matches!(format, BlockFormat::Searchable { .. }).then_some(Bytes::from(filters));
-        let mut sections = Sections::default();
         sections.insert(Tag::Notes, notes::encode(batches));
         let header = Header {
             id,

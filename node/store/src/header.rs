@@ -12,6 +12,7 @@ use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64
 use logmesh_protocol::version::DiskFormat;
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
+use crate::index::IndexSize;
 use crate::old;
 use crate::sections::Sections;
 use crate::spans::Span;
@@ -321,9 +322,10 @@ impl Header {
         self.filters.is_some()
     }
 
-    /// Returns the size of all filters. The value counts begin at this offset of their part.
+    /// Returns the size of the index, or of all filters. The value counts begin at this offset of their part.
     pub(crate) fn filter_bytes(&self) -> usize {
-        self.blocks.iter().map(|block| block.filter_bytes as usize).sum()
+        let of_blocks = || self.blocks.iter().map(|block| block.filter_bytes as usize).sum();
+        IndexSize::of(self).map_or_else(of_blocks, |index| index.bytes)
     }
 
     /// Returns all parts in the order of their indexes: the row order, the blocks and the filters.

@@ -6,6 +6,7 @@
 
 mod accepted;
 mod combine;
+mod details;
 mod distinct;
 pub(crate) mod filter;
 pub(crate) mod hidden;
@@ -19,13 +20,16 @@ mod read;
 mod repeats;
 pub(crate) mod search;
 pub(crate) mod select;
+mod skip;
 mod sums;
 mod totals;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::time::Instant;
 
+use logmesh_protocol::condition::Condition;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::{SegmentId, Window};
@@ -34,17 +38,20 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
 
 use crate::db::{Db, ReadError};
+use crate::index::IndexSize;
 pub use crate::scan::accepted::AcceptedSink;
 pub(crate) use crate::scan::accepted::scan_accepted;
+pub use crate::scan::details::ScanDetails;
 use crate::scan::filter::LineFilter;
 pub use crate::scan::hidden::{Hiding, Needed};
 use crate::scan::in_order::in_order;
 pub(crate) use crate::scan::list::streams;
 use crate::scan::outcome::Findings;
 pub use crate::scan::outcome::ScanOutcome;
-use crate::scan::plan::{Planner, Unit, bounds_of, ordered};
+use crate::scan::plan::{Planner, Source, Unit, bounds_of, ordered};
 use crate::scan::read::Reader;
-use crate::scan::repeats::Repeats;
+use crate::scan::repeats::{Read, Repeats};
+use crate::scan::skip::Skipper;
 use crate::scan::sums::{Summed, sum_up};
 
 /// What to scan for.
@@ -65,7 +72,9 @@ pub struct ScanRequest<'a> {
     pub required: &'a [(&'a str, &'a str)],
     /// Only lines that pass all these tests are returned.
     pub tests: &'a [LineTest<'a>],
-    /// Whether to skip blocks whose filters exclude the tests. All streams of a block share its filter, so
+    /// The scan may leave out entries that do not meet this condition.
+    pub condition: Option<&'a Condition>,
+    /// Whether to skip blocks whose index excludes the tests or the condition. All streams of a block share its index, so
     /// [`ScanOutcome::bytes_scanned`] then also depends on the text of streams that do not match.
     pub uses_filters: bool,
     /// Whether to return the newest blocks first.
@@ -85,6 +94,8 @@ pub struct ScanRequest<'a> {
     pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
     /// The scan ends when [`ScanOutcome::bytes_scanned`] exceeds this. Its rows are incomplete then.
     pub bytes_max: u64,
+    /// Receives the details of the scan when it ends.
+    pub explain: &'a (dyn Fn(ScanDetails) + Sync),
 }
 
 impl<'a> ScanRequest<'a> {
@@ -98,6 +109,7 @@ impl<'a> ScanRequest<'a> {
             matches: &|_| true,
             required: &[],
             tests: &[],
+            condition: None,
             uses_filters: true,
             newest_first: false,
             lines: LineText::Lines,
@@ -106,6 +118,7 @@ impl<'a> ScanRequest<'a> {
             hiding: None,
             is_cancelled: &|| false,
             bytes_max: u64::MAX,
+            explain: &|_| {},
         }
     }
 
@@ -137,9 +150,10 @@ pub(crate) fn scan(
     unordered: Option<&Unordered<'_>>,
     sink: &mut dyn FnMut(Scanned) -> ControlFlow<()>,
 ) -> Result<ScanOutcome, ReadError> {
-    let view = db.view();
+    let (view, began) = (db.view(), Instant::now());
     let filter = LineFilter::new(request.tests);
-    let (planner, reader) = (Planner { view: &view, request, filter: &filter }, Reader::new(&view, request, &filter));
+    let planner = Planner { view: &view, request, filter: &filter, skipper: Skipper::new(request) };
+    let reader = Reader::new(&view, request, &filter);
     let mut scan = Scan { request, planner: &planner, reader, unordered, sink, findings: Findings::default() };
     let segments = ordered(request.segments, &request.range, request.newest_first);
     let mut rest = &segments[..];
@@ -152,6 +166,7 @@ pub(crate) fn scan(
         }
         units_min = ROUND_UNITS.min(4 * units_min);
     }
+    (request.explain)(ScanDetails { total: began.elapsed(), ..std::mem::take(&mut scan.findings.details) });
     Ok(scan.findings.finish())
 }
 
@@ -176,7 +191,7 @@ impl Scan<'_> {
         let mut later = units.into_iter().peekable();
         while later.peek().is_some() {
             let mut units = later.by_ref().take(ROUND_UNITS).collect();
-            self.planner.apply_filters(&mut units, &mut self.findings);
+            self.planner.skip_blocks(&mut units, &mut self.findings);
             let rests = rests(units.iter().chain(later.peek()), next, self.request.newest_first);
             self.read(&units, &rests, &mut Repeats::default())?;
         }
@@ -185,7 +200,7 @@ impl Scan<'_> {
 
     /// Reads the sorted units of a scan that counts entries.
     fn count(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
-        self.planner.apply_filters(&mut units, &mut self.findings);
+        self.planner.skip_blocks(&mut units, &mut self.findings);
         let (newest_first, mut repeats) = (self.request.newest_first, Repeats::default());
         let first_block = units.partition_point(|unit| !unit.has_spans());
         self.read(&units[..first_block], &rests(units.iter(), next, newest_first), &mut repeats)?;
@@ -211,6 +226,7 @@ impl Scan<'_> {
         let rest = Timestamp::from_nanos(if request.newest_first { i64::MAX } else { i64::MIN });
         let mut included = Vec::with_capacity(units.len());
         in_order(&Vec::from_iter(units.chunks(SUM_UNITS)), &work, &mut |_, (flow, summed)| {
+            findings.details.blocks_counted += summed.findings.outcome.blocks_read;
             findings.add(summed.findings);
             included.extend(summed.includes);
             request.check(findings)?;
@@ -224,7 +240,7 @@ impl Scan<'_> {
     /// Reads units on all cores, and passes on their rows.
     fn read(&mut self, units: &[Unit], rests: &[i64], repeats: &mut Repeats) -> ControlFlow<()> {
         let Self { request, reader, unordered, sink, findings, .. } = self;
-        let work = |unit: &Unit| match (reader.read(unit), &unordered) {
+        let work = |unit: &Unit| match (read_with_details(reader, unit), &unordered) {
             ((Some(read), found), Some(sink)) if read.keys.is_empty() => {
                 (sink(read.rows).map_continue(|()| None), found)
             }
@@ -241,6 +257,22 @@ impl Scan<'_> {
             repeats.remove(read).map_or(ControlFlow::Continue(()), |rows| sink(Scanned { rows, rest }))
         })
     }
+}
+
+/// Reads a unit, and notes what that has involved.
+fn read_with_details(reader: &Reader<'_>, unit: &Unit) -> (Option<Read>, Findings) {
+    let (read, mut found) = reader.read(unit);
+    let Findings { outcome, details, .. } = &mut found;
+    match &unit.source {
+        Source::Block(chosen, _) => {
+            let whole = read.iter().map(|read| &read.rows).filter(|rows| !rows.lines.is_empty());
+            details.lines_rebuilt += whole.map(|rows| rows.len() as u64).sum::<u64>();
+            details.blocks_read += 1;
+            details.blocks_without_index += u64::from(IndexSize::of(&chosen.listed.filed.header).is_none());
+        }
+        Source::Tail(..) | Source::Rebuilt(..) => details.unsealed_bytes += outcome.bytes_scanned,
+    }
+    (read, found)
 }
 
 /// Sorts units in reading order. Scans that count entries need everything else before the blocks with known spans,

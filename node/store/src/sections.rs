@@ -16,6 +16,8 @@ pub(crate) struct Sections(Vec<(u32, Box<[u8]>)>);
 pub(crate) enum Tag {
     /// The notes of an extent's batches, see [`crate::notes`].
     Notes = 1,
+    /// The size of an extent's index, see [`crate::index`].
+    Index = 10,
 }
 
 impl Sections {

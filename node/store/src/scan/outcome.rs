@@ -6,6 +6,8 @@ use std::ops::Range;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 
+use crate::scan::ScanDetails;
+
 /// Statistics of a scan, and the batches that it could not read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScanOutcome {
@@ -15,7 +17,7 @@ pub struct ScanOutcome {
     pub rows_scanned: u64,
     /// The number of blocks that were decompressed.
     pub blocks_read: u64,
-    /// The number of blocks that were skipped because of their streams or times. Does not include the blocks of extents
+    /// The number of blocks that were skipped because of their streams, times or index. Does not include the blocks of extents
     /// that were skipped as a whole.
     pub blocks_skipped: u64,
     /// Batches that are missing or do not match their hash, so their rows may be missing from the result.
@@ -29,6 +31,7 @@ pub struct ScanOutcome {
 pub(crate) struct Findings {
     /// The statistics. Its lists of batches are empty until [`Findings::finish`].
     pub(crate) outcome: ScanOutcome,
+    pub(crate) details: ScanDetails,
     pub(crate) damaged: Batches,
     pub(crate) unreadable: Batches,
 }
@@ -36,13 +39,21 @@ pub(crate) struct Findings {
 impl Findings {
     /// Adds what another part of the scan has found.
     pub(crate) fn add(&mut self, other: Self) {
-        let Self { outcome, damaged, unreadable } = other;
+        let Self { outcome, details, damaged, unreadable } = other;
+        self.details.add(details);
         self.outcome.bytes_scanned += outcome.bytes_scanned;
         self.outcome.rows_scanned += outcome.rows_scanned;
         self.outcome.blocks_read += outcome.blocks_read;
         self.outcome.blocks_skipped += outcome.blocks_skipped;
         damaged.0.iter().for_each(|(segment, seqs)| self.damaged.add(segment, seqs));
         unreadable.0.iter().for_each(|(segment, seqs)| self.unreadable.add(segment, seqs));
+    }
+
+    /// Adds a block that has no rows of matching streams in the time range.
+    pub(crate) fn add_unselected(&mut self, has_matching_streams: bool) {
+        self.outcome.blocks_skipped += 1;
+        self.details.skipped_by_time += u64::from(has_matching_streams);
+        self.details.skipped_by_streams += u64::from(!has_matching_streams);
     }
 
     /// Returns the outcome of the scan.

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::record::Labels;
@@ -18,13 +19,14 @@ use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
 use crate::scan::in_order::in_order;
 use crate::scan::outcome::Findings;
-use crate::scan::search::candidates;
+use crate::scan::skip::{Skipper, Verdict};
 
 /// Finds the units of a scan. Threads can share it.
 pub(crate) struct Planner<'a> {
     pub(crate) view: &'a View<'a>,
     pub(crate) request: &'a ScanRequest<'a>,
     pub(crate) filter: &'a LineFilter<'a>,
+    pub(crate) skipper: Skipper,
 }
 
 /// The plan for one segment.
@@ -46,7 +48,7 @@ impl Planner<'_> {
         units_min: usize,
         findings: &mut Findings,
     ) -> Vec<Unit> {
-        let (all, mut units, mut compares_all) = (*segments, Vec::new(), false);
+        let (all, mut units, mut compares_all, began) = (*segments, Vec::new(), false, Instant::now());
         let _ = in_order(all, &|segment| self.plan(segment), &mut |at, plan: Plan| {
             // To count the entries of units without spans, the scan keeps a key for each one until the round ends.
             compares_all |= self.request.counting.is_some() && !plan.units.iter().all(Unit::has_spans);
@@ -57,28 +59,44 @@ impl Planner<'_> {
             let is_done = ends_window && (compares_all || units.len() >= units_min);
             if is_done || (self.request.is_cancelled)() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
+        findings.details.planning += began.elapsed();
         units
     }
 
-    /// Removes the blocks whose filters show that none of their lines passes the line tests.
-    pub(crate) fn apply_filters(&self, units: &mut Vec<Unit>, findings: &mut Findings) {
-        if self.filter.is_empty() || !self.request.uses_filters {
+    /// Removes the blocks whose index or filter shows that none of their entries passes.
+    pub(crate) fn skip_blocks(&self, units: &mut Vec<Unit>, findings: &mut Findings) {
+        if self.skipper.is_empty() {
             return;
         }
-        let may_pass = |unit: &Unit| match &unit.source {
-            Source::Block(chosen, at) => {
-                chosen.may_pass.get_or_init(|| candidates(self.view, &chosen.listed, self.filter))[*at]
-            }
-            Source::Tail(..) | Source::Rebuilt(..) => true,
+        let began = Instant::now();
+        let blocks = units.iter().enumerate().filter_map(|(unit, Unit { source, .. })| match source {
+            Source::Block(chosen, at) => Some((chosen, *at, unit)),
+            Source::Tail(..) | Source::Rebuilt(..) => None,
+        });
+        let mut blocks: Vec<_> = blocks.collect();
+        blocks.sort_unstable_by_key(|(chosen, ..)| Arc::as_ptr(chosen));
+        let extents: Vec<_> = blocks.chunk_by(|(one, ..), (other, ..)| Arc::ptr_eq(one, other)).collect();
+        let of_extent = |blocks: &&[(&Arc<Chosen>, usize, usize)]| {
+            self.skipper.verdicts(
+                self.view,
+                self.filter,
+                blocks[0].0,
+                &Vec::from_iter(blocks.iter().map(|(_, at, _)| *at)),
+            )
         };
-        let (groups, mut passing): (Vec<_>, _) = (units.chunks(FILTER_UNITS).collect(), Vec::new());
-        let _ = in_order(&groups, &|group| group.iter().map(may_pass).collect(), &mut |_, more: Vec<bool>| {
-            passing.extend(more);
+        let (mut verdicts, mut blocks) = (vec![Verdict::Read; units.len()], blocks.iter());
+        let work = |extents: &&[_]| extents.iter().flat_map(of_extent).collect();
+        let _ = in_order(&Vec::from_iter(extents.chunks(EXTENTS_AT_ONCE)), &work, &mut |_, found: Vec<Verdict>| {
+            found.into_iter().zip(&mut blocks).for_each(|(verdict, (.., unit))| verdicts[*unit] = verdict);
             if (self.request.is_cancelled)() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        let (before, mut passing) = (units.len(), passing.into_iter());
-        units.retain(|_| passing.next().unwrap_or(true));
-        findings.outcome.blocks_skipped += (before - units.len()) as u64;
+        let count = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count() as u64;
+        findings.details.skipped_by_text += count(Verdict::LacksText);
+        findings.details.skipped_by_fields += count(Verdict::LacksFields);
+        findings.outcome.blocks_skipped += units.len() as u64 - count(Verdict::Read);
+        let mut verdicts = verdicts.into_iter();
+        units.retain(|_| verdicts.next() == Some(Verdict::Read));
+        findings.details.skipping += began.elapsed();
     }
 
     fn plan(&self, segment: &SegmentId) -> Plan {
@@ -144,7 +162,7 @@ impl Planner<'_> {
         for (at, block) in blocks.filter(|(_, block)| block.tenant as usize == tenant) {
             match chosen.times(block, &self.request.range) {
                 Some((first, last)) => plan.units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at))),
-                None => plan.findings.outcome.blocks_skipped += 1,
+                None => plan.findings.add_unselected(chosen.matching(block).any(|labels| labels.is_some())),
             }
         }
     }
@@ -210,8 +228,8 @@ pub(crate) struct Chosen {
     pub(crate) listed: Arc<Listed>,
     /// Whether each stream of the tenant matches.
     matches: Vec<bool>,
-    /// Whether each block may have lines that pass the line tests.
-    may_pass: OnceLock<Vec<bool>>,
+    /// Whether each block may have lines that pass the line tests, if the extent has no index.
+    pub(super) may_pass: OnceLock<Vec<bool>>,
 }
 
 impl Chosen {
@@ -267,5 +285,5 @@ pub(crate) fn bounds_of(window: Window) -> (i64, i64) {
     (first, if last < first { i64::MAX } else { last })
 }
 
-/// Number of units whose filters one thread checks at a time. Neighbours often share an extent, whose filters are read once.
-const FILTER_UNITS: usize = 16;
+/// Number of extents whose indexes one thread checks at a time.
+const EXTENTS_AT_ONCE: usize = 8;

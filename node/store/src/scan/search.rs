@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use logmesh_blocks::{Block, BlockError, Filter, RowSet};
+use logmesh_blocks::{Block, BlockError, RowSet};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{LineText, Rows, StreamRows};
 use logmesh_protocol::time::Timestamp;
 
-use crate::catalog::Listed;
-use crate::db::{ReadError, View};
+use crate::db::ReadError;
 use crate::header::BlockEntry;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
@@ -30,34 +29,6 @@ pub(crate) struct Search<'a> {
     pub(crate) shared: &'a [Shared],
     /// The deleted rows.
     pub(crate) hidden: Option<&'a Hidden>,
-}
-
-/// Returns for each block of an extent whether one of its lines may pass the filter. If the filters cannot be read, all
-/// may.
-pub(crate) fn candidates(view: &View<'_>, listed: &Listed, filter: &LineFilter<'_>) -> Vec<bool> {
-    let header = &listed.filed.header;
-    let all = || vec![true; header.blocks.len()];
-    if filter.is_empty() || !header.is_searchable() {
-        return all();
-    }
-    if let Some(bytes) = listed.filters.get() {
-        return passing_blocks(&header.blocks, bytes, filter);
-    }
-    let Ok(Some(bytes)) = view.part(&listed.filed, header.blocks.len() + 1) else { return all() };
-    view.db.catalog.keep(&listed.filters, &bytes[..header.filter_bytes().min(bytes.len())]);
-    passing_blocks(&header.blocks, &bytes, filter)
-}
-
-/// Returns for each block whether one of its lines may pass the filter. `bytes` has the filters of all blocks.
-fn passing_blocks(blocks: &[BlockEntry], bytes: &[u8], filter: &LineFilter<'_>) -> Vec<bool> {
-    let mut start = 0;
-    let may_pass = |block: &BlockEntry| {
-        let end = start + block.filter_bytes as usize;
-        let filter_bytes = bytes.get(start..end).unwrap_or_default();
-        start = end;
-        Filter::open(filter_bytes).map_or(true, |summary| filter.may_pass(&summary))
-    };
-    blocks.iter().map(may_pass).collect()
 }
 
 impl Search<'_> {

@@ -96,7 +96,7 @@ fn a_count_by_field_reads_no_blocks() {
 fn a_count_by_field_reads_the_blocks_if_the_value_counts_are_damaged() {
     let (world, extent) = with_statuses();
     let header = world.store.db().view().extent(&extent).unwrap().header;
-    let counts = header.blocks[0].filter_bytes..header.filters.unwrap().stored_bytes;
+    let counts = header.filter_bytes() as u32..header.filters.unwrap().stored_bytes;
     assert!(!counts.is_empty());
     for at in counts {
         flip(&world.store, Target::Filters(extent), at as usize).unwrap();

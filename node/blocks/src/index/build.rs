@@ -1,0 +1,321 @@
+//! Builds the index of an extent, and decides how much space its keys get.
+
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
+
+use logmesh_protocol::condition::{DECODINGS_MAX, FieldSource};
+use logmesh_protocol::varint::take_bytes;
+use memchr::memchr2_iter;
+use twox_hash::XxHash3_64;
+
+use super::escapes::{decode, escaped_strings};
+use super::fields::FieldRanges;
+use super::set::Set;
+use super::terms::{FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms};
+use super::terms::{address_hash, gram_key, hash, id_key, key, kind_of_value};
+use super::{Kind, SETS, Summary, VERSION};
+
+/// Builds an index from the entries of its blocks.
+pub struct IndexBuilder {
+    scanner: Scanner,
+    keys: Keys,
+    /// The bytes of text in the current block.
+    text_bytes: usize,
+    /// The hashes of pairs of metadata that the current block has, and their seed.
+    pairs: (Recent, u64),
+    summaries: Vec<Summary>,
+    /// For each set, the sorted keys of each block.
+    sets: [Vec<Vec<u32>>; SETS],
+    /// The stored size of all blocks.
+    stored_bytes: usize,
+}
+
+/// An encoded index.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EncodedIndex {
+    /// The head, followed by the sets.
+    pub bytes: Vec<u8>,
+    /// The length of the head, which is for [`Index::open`](super::Index::open).
+    pub head_bytes: usize,
+}
+
+impl Default for IndexBuilder {
+    fn default() -> Self {
+        let (scanner, summaries, sets) = Default::default();
+        let pairs = (Recent::new(), RandomState::new().hash_one(0));
+        Self { scanner, keys: Keys::new(), text_bytes: 0, pairs, summaries, sets, stored_bytes: 0 }
+    }
+}
+
+impl IndexBuilder {
+    /// Adds a block, given the line and the metadata of each row, the fields of its lines, and its stored size.
+    pub fn add_block<'a>(
+        &mut self,
+        rows: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+        mut fields: FieldRanges,
+        stored_bytes: usize,
+    ) {
+        let mut previous: &[u8] = &[];
+        for (line, metadata) in rows {
+            self.add_text(b"", line, DECODINGS_MAX);
+            if metadata != std::mem::replace(&mut previous, metadata) {
+                self.add_metadata(metadata, &mut fields);
+            }
+        }
+        self.drain();
+        let (mut summary, keys) = self.keys.finish(std::mem::take(&mut self.text_bytes), stored_bytes);
+        summary.fields = fields.finish();
+        self.summaries.push(summary);
+        self.sets.iter_mut().zip(keys).for_each(|(set, keys)| set.push(keys));
+        self.stored_bytes += stored_bytes;
+        self.pairs.0.clear();
+    }
+
+    /// Returns the index of all blocks.
+    pub fn finish(self) -> EncodedIndex {
+        let (mut head, mut pages) = (vec![VERSION], Vec::new());
+        self.summaries.iter().for_each(|summary| summary.put(&mut head));
+        for (keys, budget) in self.sets.iter().zip(BUDGETS) {
+            let bits = (self.stored_bytes * budget.per_mille / 125) / keys.iter().map(Vec::len).sum::<usize>().max(1);
+            let precision = bits.saturating_sub(OVERHEAD_BITS).clamp(budget.precision_min, budget.precision_max);
+            Set::put(keys, precision as u32, &mut head, &mut pages);
+        }
+        let bytes = [&XxHash3_64::oneshot(&head).to_le_bytes(), &head[..], &pages].concat();
+        EncodedIndex { head_bytes: bytes.len() - pages.len(), bytes }
+    }
+
+    fn add_metadata(&mut self, mut rest: &[u8], fields: &mut FieldRanges) {
+        loop {
+            let pair = rest;
+            let (Ok(name), Ok(value)) = (take_bytes(&mut rest), take_bytes(&mut rest)) else { return };
+            if self.pairs.0.insert(crate::bytes::hash(&pair[..pair.len() - rest.len()], self.pairs.1)) {
+                fields.entry(FieldSource::Metadata, &[name]).into_iter().for_each(|entry| entry.add(value));
+                self.add_text(b"\"", value, DECODINGS_MAX);
+            }
+        }
+    }
+
+    /// Adds a text after `opener`, and its strings with their escapes decoded up to `decodings` times.
+    fn add_text(&mut self, opener: &[u8], text: &[u8], decodings: u8) {
+        self.scanner.text.extend(opener.first());
+        self.scanner.text.extend_from_slice(text);
+        // The comma keeps a quote at the end of this text from opening a value in the next.
+        self.scanner.text.extend_from_slice(b"\n,");
+        if self.scanner.text.len() >= BATCH_BYTES {
+            self.drain();
+        }
+        if decodings > 0 {
+            escaped_strings(text, |string| self.add_text(b"\"", &decode(string), decodings - 1));
+        }
+    }
+
+    fn drain(&mut self) {
+        let text = &self.scanner.text;
+        for at in memchr2_iter(FOLDED[0].as_bytes()[0], FOLDED[1].as_bytes()[0], text) {
+            let found = FOLDED.iter().position(|folded| text[at..].starts_with(folded.as_bytes()));
+            self.keys.summary.folded |= found.map_or(0, |bit| 1 << bit);
+        }
+        self.text_bytes += text.len();
+        while !self.scanner.text.is_empty() {
+            self.scanner.drain(&mut self.keys);
+            self.scanner.text.append(&mut self.keys.scalars);
+        }
+    }
+}
+
+/// The keys of one block.
+struct Keys {
+    summary: Summary,
+    /// A bit for each gram that is in `grams`.
+    has_gram: Box<[u64; 1 << (GRAM_BITS - 6)]>,
+    grams: Vec<u32>,
+    recent: Recent,
+    ids: Vec<u32>,
+    numbers: Vec<u32>,
+    words: Vec<u32>,
+    /// Text that must still be scanned: values that are only the start of a word.
+    scalars: Vec<u8>,
+}
+
+impl Keys {
+    fn new() -> Self {
+        let (summary, grams, ids, numbers, words, scalars) = Default::default();
+        let has_gram = vec![0; 1 << (GRAM_BITS - 6)].try_into().expect("the lengths are equal");
+        Self { summary, has_gram, grams, recent: Recent::new(), ids, numbers, words, scalars }
+    }
+
+    /// Returns the summary and the keys for each set, without the kinds that take too much space. Begins the next block.
+    fn finish(&mut self, text_bytes: usize, stored_bytes: usize) -> (Summary, [Vec<u32>; SETS]) {
+        let (mut summary, mut sets) = (std::mem::take(&mut self.summary), <[Vec<u32>; SETS]>::default());
+        let mut add = |kind: Kind, keys: &[u32], keys_max: usize| {
+            if keys.len() <= keys_max {
+                summary.kinds |= kind.bit();
+                sets[kind.set()].extend_from_slice(keys);
+            }
+        };
+        let grams_max = (text_bytes / 8).clamp(KEYS_FREE, GRAMS_USUAL + stored_bytes / 32);
+        let trigrams = self.take_trigrams();
+        add(Kind::Trigram, &trigrams, grams_max);
+        add(Kind::Quadgram, &self.grams, grams_max);
+        self.grams.clear();
+        let numbers_max = KEYS_FREE + stored_bytes / STORED_BYTES_PER_NUMBER;
+        let lists = [(Kind::Id, &mut self.ids), (Kind::Number, &mut self.numbers), (Kind::Word, &mut self.words)];
+        for (kind, keys) in lists {
+            sort(keys);
+            add(kind, keys, if kind == Kind::Number { numbers_max.min(KEYS_MAX) } else { KEYS_MAX });
+            keys.clear();
+        }
+        // Each set consists of sorted runs, which this sort merges.
+        sets.iter_mut().for_each(|keys| keys.sort());
+        self.recent.clear();
+        (summary, sets)
+    }
+
+    /// Returns the sorted keys of all trigrams. Leaves the sorted keys of the longer grams in `grams`.
+    fn take_trigrams(&mut self) -> Vec<u32> {
+        for at in 0..self.grams.len() {
+            let gram = self.grams[at];
+            self.gram(gram & TRIGRAM);
+            self.gram(gram >> 5);
+        }
+        self.grams.iter().for_each(|gram| self.has_gram[*gram as usize / 64] = 0);
+        let mut trigrams: Vec<u32> = self.grams.extract_if(.., |gram| *gram <= TRIGRAM).map(gram_key).collect();
+        self.grams.iter_mut().for_each(|gram| *gram = gram_key(*gram));
+        sort(&mut trigrams);
+        sort(&mut self.grams);
+        trigrams
+    }
+}
+
+impl Terms for Keys {
+    #[inline(always)]
+    fn gram(&mut self, gram: u32) {
+        let (word, bit) = (&mut self.has_gram[gram as usize / 64], 1 << (gram % 64));
+        if *word & bit == 0 {
+            *word |= bit;
+            self.grams.push(gram);
+        }
+    }
+
+    #[inline]
+    fn id(&mut self, text: &[u8], token: Range<usize>) {
+        self.summary.longest = self.summary.longest.max(token.len());
+        for start in (token.start..=token.end - ID_BYTES).step_by(ID_STRIDE) {
+            let key = id_key(text, start);
+            if self.recent.insert(u64::from(key) | 1 << 32) {
+                self.ids.push(key);
+            }
+        }
+    }
+
+    #[inline]
+    fn number(&mut self, text: &[u8], token: Range<usize>) {
+        let hash = hash(text, token);
+        if self.recent.insert(hash) {
+            self.numbers.push(key(hash));
+        }
+    }
+
+    #[inline]
+    fn address(&mut self, text: &[u8], part: Range<usize>) {
+        let hash = address_hash(text, part);
+        if self.recent.insert(hash ^ 2) {
+            self.words.push(key(hash));
+        }
+    }
+
+    #[inline(always)]
+    fn value(&mut self, text: &[u8], word: Range<usize>, has_id: bool) {
+        let is_bare = !matches!(text[word.start - 1], b'"' | b'=');
+        if !has_id {
+            let hash = hash(text, word.clone());
+            if !self.recent.insert(hash ^ u64::from(is_bare)) {
+                return;
+            }
+            match kind_of_value(&text[word.clone()]) {
+                Some(Kind::Number) => self.numbers.push(key(hash)),
+                Some(Kind::Word) => self.words.push(key(hash)),
+                Some(Kind::Trigram | Kind::Quadgram | Kind::Id) | None => {}
+            }
+        }
+        // The parser of JSON extracts the 12 of `{"a":12:30}` before it fails.
+        if is_bare && let Some(len) = scalar_len(&text[word.clone()]).filter(|len| *len < word.len()) {
+            self.scalars.extend([b"\"", &text[word.start..word.start + len], b"\n,"].into_iter().flatten());
+        }
+    }
+}
+
+/// Returns the length of the JSON number or boolean at the start of a word.
+fn scalar_len(word: &[u8]) -> Option<usize> {
+    let begins = |literal: &&[u8]| word.get(..literal.len()).is_some_and(|start| start.eq_ignore_ascii_case(literal));
+    if let Some(literal) = [&b"true"[..], b"false"].into_iter().find(begins) {
+        return Some(literal.len());
+    }
+    let digits = |from: usize| {
+        let len = word[from..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        (len > 0).then_some(from + len)
+    };
+    let first = usize::from(word.first() == Some(&b'-'));
+    let mut end = if word.get(first) == Some(&b'0') { first + 1 } else { digits(first)? };
+    if word.get(end) == Some(&b'.') {
+        end = digits(end + 1)?;
+    }
+    if matches!(word.get(end), Some(b'e' | b'E')) {
+        end = digits(end + 1 + usize::from(matches!(word.get(end + 1), Some(b'+' | b'-'))))?;
+    }
+    Some(end)
+}
+
+/// Sorts keys, and removes duplicates.
+fn sort(keys: &mut Vec<u32>) {
+    keys.sort_unstable();
+    keys.dedup();
+}
+
+/// Remembers recent hashes, so that most repetitions cost nothing.
+struct Recent(Box<[u64; RECENT_HASHES]>);
+
+impl Recent {
+    fn new() -> Self {
+        Self(vec![0; RECENT_HASHES].try_into().expect("the lengths are equal"))
+    }
+
+    /// Returns false if the hash was inserted before. May return true in any case.
+    #[inline(always)]
+    fn insert(&mut self, hash: u64) -> bool {
+        std::mem::replace(&mut self.0[hash as usize % RECENT_HASHES], hash) != hash || hash == 0
+    }
+
+    fn clear(&mut self) {
+        self.0.fill(0);
+    }
+}
+
+/// The space of a set.
+struct Budget {
+    /// The share of the size of the blocks that the set may take, unless it has the minimum precision.
+    per_mille: usize,
+    precision_min: usize,
+    precision_max: usize,
+}
+
+/// The space for grams, ids and values. A word has several grams, so each can be less precise. An id is searched in
+/// thousands of blocks and found in one, so its false positives decide how long the search takes.
+const BUDGETS: [Budget; SETS] = [
+    Budget { per_mille: 10, precision_min: 3, precision_max: 7 },
+    Budget { per_mille: 0, precision_min: 10, precision_max: 10 },
+    Budget { per_mille: 25, precision_min: 4, precision_max: 10 },
+];
+/// The bits that a key takes in addition to its precision, rounded.
+const OVERHEAD_BITS: usize = 2;
+/// Number of keys of each kind that even the smallest block may have.
+const KEYS_FREE: usize = 256;
+/// Maximum keys of each kind in a block.
+const KEYS_MAX: usize = 1 << 18;
+/// Number of grams that words and names can have in a block. Far more come from random letters, and exclude few blocks.
+const GRAMS_USUAL: usize = 12_000;
+/// A block has keys for its numbers if it has this many bytes for each. They then take at most 6 % of its size.
+const STORED_BYTES_PER_NUMBER: usize = 12;
+const RECENT_HASHES: usize = 1 << 12;
+/// Bytes of text that are scanned at a time. They fit into the processor's fastest cache.
+const BATCH_BYTES: usize = 8 << 10;

@@ -1,0 +1,62 @@
+//! Decodes the quoted strings of a text that have escapes, as the parsers of JSON and logfmt do.
+
+use memchr::{memchr, memchr2, memrchr};
+
+/// Calls `visit` with the content of each quoted string that has a backslash, before its escapes are decoded.
+///
+/// The text need not be valid in any syntax, so every quote that is not escaped may begin a string.
+#[inline]
+pub(super) fn escaped_strings(mut text: &[u8], mut visit: impl FnMut(&[u8])) {
+    while let Some(backslash) = memchr(b'\\', text) {
+        let Some(open) = memrchr(b'"', &text[..backslash]) else {
+            text = &text[backslash + 1..];
+            continue;
+        };
+        let mut at = backslash;
+        while text[at] == b'\\' {
+            let Some(len) = text.get(at + 2..).and_then(|rest| memchr2(b'"', b'\\', rest)) else { return };
+            at += 2 + len;
+        }
+        visit(&text[open + 1..at]);
+        text = &text[at..];
+    }
+}
+
+/// Returns the content of a string with its escapes decoded. Invalid escapes stay as they are.
+pub(super) fn decode(mut rest: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(rest.len());
+    while let Some(at) = memchr(b'\\', rest) {
+        out.extend_from_slice(&rest[..at]);
+        let (character, len) = escape(&rest[at..]).unwrap_or(('\\', 1));
+        out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        rest = &rest[at + len..];
+    }
+    out.extend_from_slice(rest);
+    out
+}
+
+/// Returns the character and the length of the escape at the start of `text`.
+fn escape(text: &[u8]) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
+        digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))
+    };
+    let simple = match *text.get(1)? {
+        b'b' => '\u{8}',
+        b'f' => '\u{c}',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        byte @ (b'"' | b'\\' | b'/' | b'\'') => char::from(byte),
+        _ => {
+            let (code, len) = match (unit(0)?, unit(6)) {
+                (high @ 0xd800..=0xdbff, Some(low @ 0xdc00..=0xdfff)) => {
+                    (0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00), 12)
+                }
+                (code, _) => (code, 6),
+            };
+            return Some((char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER), len));
+        }
+    };
+    Some((simple, 2))
+}

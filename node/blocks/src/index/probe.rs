@@ -1,0 +1,211 @@
+//! Translates conditions into keys, and looks these up in an index.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use logmesh_protocol::condition::{Condition, Field};
+use memchr::memmem;
+
+use super::fields::id_of;
+use super::terms::{FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms};
+use super::terms::{address_hash, gram_key, hash, id_key, key, kind_of_value};
+use super::{Index, Indexed, Kind};
+
+/// A condition, compiled for indexes.
+#[derive(Debug)]
+pub struct Probe {
+    root: Test,
+    /// The number of distinct keys.
+    key_count: usize,
+}
+
+/// A test of a block.
+#[derive(Debug, PartialEq)]
+enum Test {
+    All(Vec<Test>),
+    Any(Vec<Test>),
+    /// The block has this key. `slot` is the same for equal keys.
+    Key {
+        kind: Kind,
+        key: u32,
+        slot: usize,
+    },
+    /// The block has an id with more bytes.
+    LongerId(usize),
+    /// The block has the character of [`FOLDED`] with this index.
+    Folded(usize),
+    Label(String, Option<String>),
+    Field(u32, Field),
+}
+
+impl Probe {
+    /// Compiles a condition. Returns `None` if no index could exclude a block.
+    pub fn new(condition: &Condition) -> Option<Self> {
+        let mut compiler = Compiler::default();
+        let root = compiler.compile(condition);
+        (root != ALWAYS).then_some(Self { root, key_count: compiler.slots.len() })
+    }
+
+    /// Begins to test the blocks of an index.
+    pub fn candidates<'a>(&'a self, index: &'a Index, indexed: &'a dyn Indexed) -> Candidates<'a> {
+        Candidates { root: &self.root, index, indexed, found: vec![None; self.key_count] }
+    }
+}
+
+/// Tests the blocks of an index. Looks up each key at most once.
+pub struct Candidates<'a> {
+    root: &'a Test,
+    index: &'a Index,
+    indexed: &'a dyn Indexed,
+    /// For each slot, whether each block may have the key.
+    found: Vec<Option<Vec<bool>>>,
+}
+
+impl Candidates<'_> {
+    /// Whether an entry of a block may meet the condition. If this is false, none does.
+    pub fn includes(&mut self, block: usize) -> bool {
+        self.passes(self.root, block)
+    }
+
+    fn passes(&mut self, test: &Test, block: usize) -> bool {
+        let summary = &self.index.blocks[block];
+        match test {
+            Test::All(tests) => tests.iter().all(|test| self.passes(test, block)),
+            Test::Any(tests) => tests.iter().any(|test| self.passes(test, block)),
+            Test::Key { kind, .. } if summary.kinds & kind.bit() == 0 => true,
+            Test::Key { kind, key, slot } => {
+                self.found[*slot].get_or_insert_with(|| look_up(self.index, self.indexed, kind.set(), *key))[block]
+            }
+            Test::LongerId(len) => summary.longest > *len,
+            Test::Folded(bit) => summary.folded >> bit & 1 == 1,
+            Test::Label(name, value) => self.indexed.has_label(block, name, value.as_deref()),
+            Test::Field(id, field) => summary.fields.may_have(*id, field),
+        }
+    }
+}
+
+/// Returns for each block whether it may have a key. If the page cannot be read or is damaged, all may.
+fn look_up(index: &Index, indexed: &dyn Indexed, set: usize, key: u32) -> Vec<bool> {
+    let Some(page) = index.sets[set].page_of(key) else { return vec![false; index.blocks.len()] };
+    let found = indexed.read(set, page).and_then(|bytes| index.sets[set].find(key, &bytes).ok());
+    found.unwrap_or_else(|| vec![true; index.blocks.len()])
+}
+
+/// Converts conditions into tests.
+#[derive(Default)]
+struct Compiler {
+    slots: BTreeMap<(usize, u32), usize>,
+}
+
+impl Compiler {
+    fn compile(&mut self, condition: &Condition) -> Test {
+        match condition {
+            Condition::All(parts) => all(parts.iter().map(|part| self.compile(part))),
+            Condition::Any(parts) => any(parts.iter().map(|part| self.compile(part))),
+            Condition::StreamLabel(name, value) => Test::Label(name.clone(), value.clone()),
+            Condition::Text(text) => self.text(text),
+            Condition::Value(value) => self.text(&[b"\"", &value[..], b"\""].concat()),
+            Condition::Field(field) => Test::Field(id_of(field), field.clone()),
+        }
+    }
+
+    /// Returns the test for a part of a text. The keys that exclude most blocks come first.
+    fn text(&mut self, text: &[u8]) -> Test {
+        let has = |bit: &usize| memmem::find(text, FOLDED[*bit].as_bytes()).is_some();
+        let mut tests: Vec<Test> = (0..FOLDED.len()).filter(has).map(Test::Folded).collect();
+        let mut part = Part { compiler: self, len: text.len(), ids: Vec::new(), values: Vec::new(), grams: Vec::new() };
+        let mut scanner = Scanner::default();
+        scanner.text.extend_from_slice(text);
+        scanner.drain(&mut part);
+        let Part { ids, values, grams, .. } = part;
+        let grams_max = if ids.is_empty() && values.is_empty() { GRAMS_MAX } else { GRAMS_BESIDE_OTHERS_MAX };
+        tests.extend(ids.into_iter().chain(values).take(TERMS_MAX));
+        let grams = || grams.iter().copied().step_by(grams.len().div_ceil(grams_max).max(1));
+        let kind_of = |gram: u32| if gram <= TRIGRAM { Kind::Trigram } else { Kind::Quadgram };
+        tests.extend(grams().map(|gram| self.key(kind_of(gram), gram_key(gram))));
+        if grams_max == GRAMS_MAX {
+            let trigrams = grams().filter(|gram| *gram > TRIGRAM).flat_map(|gram| [gram & TRIGRAM, gram >> 5]);
+            tests.extend(trigrams.map(|gram| self.key(Kind::Trigram, gram_key(gram))));
+        }
+        all(tests)
+    }
+
+    fn key(&mut self, kind: Kind, key: u32) -> Test {
+        let next = self.slots.len();
+        if next >= KEYS_MAX {
+            return ALWAYS;
+        }
+        Test::Key { kind, key, slot: *self.slots.entry((kind.set(), key)).or_insert(next) }
+    }
+}
+
+/// The tests for the terms of a part of a text. A term that touches an end of the part may be longer in the text.
+struct Part<'a> {
+    compiler: &'a mut Compiler,
+    len: usize,
+    ids: Vec<Test>,
+    values: Vec<Test>,
+    grams: Vec<u32>,
+}
+
+impl Terms for Part<'_> {
+    fn gram(&mut self, gram: u32) {
+        self.grams.push(gram);
+    }
+
+    fn id(&mut self, text: &[u8], token: Range<usize>) {
+        let mut key = |offset: usize| self.compiler.key(Kind::Id, id_key(text, token.start + offset));
+        let first = key(0);
+        if token.start > 0 {
+            return self.ids.push(first);
+        }
+        let inside = if token.len() >= ID_BYTES + ID_STRIDE - 1 { any((1..ID_STRIDE).map(key)) } else { ALWAYS };
+        self.ids.push(any([all([Test::LongerId(token.len()), inside]), first]));
+    }
+
+    fn number(&mut self, text: &[u8], token: Range<usize>) {
+        if token.start > 0 && token.end < self.len {
+            self.values.push(self.compiler.key(Kind::Number, key(hash(text, token))));
+        }
+    }
+
+    fn address(&mut self, text: &[u8], part: Range<usize>) {
+        let digits = text[part.clone()].iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+        let missing = if part.end < self.len { 0 } else { 3usize.saturating_sub(digits) };
+        let endings = (1..=missing).flat_map(|len| (0..10usize.pow(len as u32)).map(move |end| format!("{end:0len$}")));
+        let key_with = |ending: String| {
+            let longer = [&text[part.clone()], ending.as_bytes(), &[0; 16]].concat();
+            key(address_hash(&longer, 0..part.len() + ending.len()))
+        };
+        let mut keys: Vec<u32> = endings.chain([String::new()]).map(key_with).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        self.values.push(any(keys.into_iter().map(|key| self.compiler.key(Kind::Word, key))));
+    }
+
+    fn value(&mut self, text: &[u8], word: Range<usize>, has_id: bool) {
+        if let Some(kind) = kind_of_value(&text[word.clone()]).filter(|_| !has_id && word.end < self.len) {
+            self.values.push(self.compiler.key(kind, key(hash(text, word))));
+        }
+    }
+}
+
+fn all(tests: impl IntoIterator<Item = Test>) -> Test {
+    Test::All(tests.into_iter().filter(|test| *test != ALWAYS).collect())
+}
+
+fn any(tests: impl IntoIterator<Item = Test>) -> Test {
+    let tests: Vec<Test> = tests.into_iter().collect();
+    if tests.contains(&ALWAYS) { ALWAYS } else { Test::Any(tests) }
+}
+
+/// The test that all blocks pass.
+const ALWAYS: Test = Test::All(Vec::new());
+/// Maximum distinct keys of a probe. Further keys count as present in all blocks.
+const KEYS_MAX: usize = 4096;
+/// Maximum ids and values that are looked up for one text.
+const TERMS_MAX: usize = 8;
+/// Maximum groups of four letters that are looked up for one text.
+const GRAMS_MAX: usize = 24;
+/// Like [`GRAMS_MAX`], for a text with an id or a value.
+const GRAMS_BESIDE_OTHERS_MAX: usize = 3;

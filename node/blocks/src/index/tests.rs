@@ -1,0 +1,189 @@
+//! Tests that an index finds everything that its blocks have, and excludes most other blocks.
+
+use logmesh_protocol::condition::{Condition, Field, FieldSource};
+use logmesh_protocol::record::put_metadata;
+use proptest::collection::vec;
+use proptest::prelude::{Strategy, any, prop_assert, proptest};
+use proptest::sample::{Index as Choice, select};
+
+use super::*;
+
+struct Stored(EncodedIndex, usize);
+
+impl Stored {
+    /// Indexes blocks of lines. Each line is also the metadata `m` of a row if `as_metadata`.
+    fn new(blocks: &[Vec<String>], as_metadata: bool) -> Self {
+        let mut builder = IndexBuilder::default();
+        for lines in blocks {
+            let row = |line: &String| {
+                let mut metadata = Vec::new();
+                put_metadata(&mut metadata, "m", line);
+                if as_metadata { (Vec::new(), metadata) } else { (line.clone().into_bytes(), Vec::new()) }
+            };
+            let rows: Vec<_> = lines.iter().map(row).collect();
+            let rows = rows.iter().map(|(line, metadata)| (&line[..], &metadata[..]));
+            builder.add_block(rows, FieldRanges::of_unknown_lines(), 60 * lines.len());
+        }
+        Self(builder.finish(), blocks.len())
+    }
+
+    /// Returns the blocks that may meet a condition.
+    fn candidates(&self, condition: &Condition) -> Vec<usize> {
+        let index = Index::open(&self.0.bytes[..self.0.head_bytes], self.1).unwrap();
+        let Some(probe) = Probe::new(condition) else { return (0..self.1).collect() };
+        let mut candidates = probe.candidates(&index, self);
+        (0..self.1).filter(|block| candidates.includes(*block)).collect()
+    }
+}
+
+impl Indexed for Stored {
+    fn read(&self, _: usize, range: Range<usize>) -> Option<Cow<'_, [u8]>> {
+        self.0.bytes.get(range).map(Cow::Borrowed)
+    }
+
+    fn has_label(&self, _: usize, _: &str, _: Option<&str>) -> bool {
+        false
+    }
+}
+
+fn text(text: &str) -> Condition {
+    Condition::Text(text.into())
+}
+
+fn value(value: &str) -> Condition {
+    Condition::Value(value.into())
+}
+
+/// Returns 40 blocks of 300 lines. `line` gets a number that no other line has, and a random one.
+fn blocks(line: impl Fn(u64, u64) -> String) -> Vec<Vec<String>> {
+    let numbered = |number: u64| line(number, XxHash3_64::oneshot(&number.to_le_bytes()));
+    (0..40).map(|block| (block * 300..(block + 1) * 300).map(numbered).collect()).collect()
+}
+
+/// Checks that the block with the line 4,000 is found, and at most a fifth of the others.
+#[track_caller]
+fn check(line: impl Fn(u64, u64) -> String, condition: impl Fn(&str) -> Condition) {
+    let blocks = blocks(line);
+    let found = Stored::new(&blocks, false).candidates(&condition(&blocks[13][100]));
+    assert!(found.contains(&13) && found.len() <= 8, "{found:?}");
+}
+
+#[test]
+fn ids_values_addresses_and_words_exclude_most_blocks() {
+    check(|number, _| format!(r#"{{"user": {{"id": "u{number}"}}}}"#), |_| value("U4000"));
+    check(|number, _| format!(r#"{{"invoice":{number}}}"#), |_| value("4000"));
+    check(|number, _| format!(r#"user=customer{number:08} took=1.5s"#), |_| value("customer00004000"));
+    check(|number, _| format!(r#"{{"log":"{{\"path\":\"\\/a\\/{number}\"}}"}}"#), |_| value("/a/4000"));
+    check(|number, _| format!("order {} shipped", 500_000 + number), |_| text(" 504000 "));
+    check(|number, _| format!("from 10.0.{}.{}:80", number / 250, number % 250 + 25), |_| text("10.0.16.25"));
+    check(|_, id| format!("{id:016x}{:016x}", !id), text);
+    check(|_, id| format!("{:08x}-4cc1-4933-a593-{:012x}", id as u32, id >> 16), text);
+    check(|_, id| format!("{id:016x}{:016x} {:016x}{id:016x}0{id:07x}", !id, id / 3), |line| text(&line[..32]));
+    let word = |number, _| if number == 4000 { "corrupted" } else { "interrupted correct disk" }.to_owned();
+    check(word, |_| text("CORRUPTED"));
+    check(word, |_| Condition::any([text("corrupted"), text("\u{17f}"), text("\u{212a}")]));
+    check(|number, _| if number == 4000 { "xOOMy" } else { "é → x" }.to_owned(), |_| text("oom"));
+}
+
+#[test]
+fn metadata_excludes_blocks_by_value_name_and_range() {
+    let stored = Stored::new(&blocks(|number, _| number.to_string()), true);
+    let field = |name: &str, numbers| {
+        let field = Field { source: FieldSource::Metadata, name: name.to_owned(), numbers, admits_others: true };
+        stored.candidates(&Condition::Field(field))
+    };
+    assert_eq!(field("_m", 599.0..=600.0), [1, 2]);
+    assert!(field("n", 0.0..=1e9).is_empty());
+    let found = stored.candidates(&value("4000"));
+    assert!(found.contains(&13) && found.len() <= 8, "{found:?}");
+}
+
+#[test]
+fn an_id_takes_less_than_twelve_bits() {
+    let blocks = blocks(|_, id| format!(r#"{{"time":"2026-01-01T00:00:00.{:06}Z","id":"{id:020}"}}"#, id % 1_000_000));
+    let bytes = Stored::new(&blocks, false).0.bytes.len();
+    assert!(bytes < 12_000 * 12 / 8 + 40 * 64, "{bytes}");
+}
+
+#[test]
+fn damaged_bytes_exclude_no_block() {
+    let lines = [vec!["user=alice 4bf92f3577b34da6".to_owned()], vec!["user=bob".to_owned()]];
+    let mut stored = Stored::new(&lines, false);
+    for at in 0..stored.0.bytes.len() {
+        stored.0.bytes[at] ^= 0x10;
+        if at < stored.0.head_bytes {
+            assert!(Index::open(&stored.0.bytes[..stored.0.head_bytes], 2).is_err());
+        } else {
+            assert!(stored.candidates(&text(&lines[0][0])).contains(&0), "{at}");
+        }
+        stored.0.bytes[at] ^= 0x10;
+    }
+}
+
+const PIECES: &[&str] = &[
+    "\"",
+    "=",
+    ":",
+    " ",
+    "\":",
+    "\": ",
+    ",",
+    "\\",
+    ".",
+    "-",
+    "1",
+    "25",
+    "256",
+    "0000",
+    "123456",
+    "10.0.",
+    "a",
+    "abc",
+    "Wxyz",
+    "4bf92f3577b3",
+    "4da6a3ce929d0e0e4736",
+    "é",
+    "\u{17f}",
+    "\u{212a}",
+    "\u{a0}",
+    "true",
+    "e",
+    "2026-01-",
+    "{",
+    "/",
+    "                                                                  ",
+];
+
+proptest! {
+    #[test]
+    fn every_part_of_a_line_is_found(
+        blocks in vec(vec(vec(select(PIECES), 0..40).prop_map(|pieces| pieces.concat()), 1..3), 1..4),
+        parts in vec(any::<(Choice, Choice, bool)>(), 40),
+        as_metadata: bool,
+    ) {
+        let stored = Stored::new(&blocks, as_metadata);
+        for (block, line) in blocks.iter().enumerate().flat_map(|(at, lines)| lines.iter().map(move |line| (at, line))) {
+            prop_assert!(!as_metadata || stored.candidates(&value(line)).contains(&block), "{line:?}");
+            for (start, len, in_upper_case) in &parts {
+                let rest = &line.as_bytes()[start.index(line.len() + 1)..];
+                let part = &rest[..len.index(rest.len().min(50) + 1)];
+                let part = if *in_upper_case { part.to_ascii_uppercase() } else { part.to_vec() };
+                let shown = String::from_utf8_lossy(&part).into_owned();
+                prop_assert!(stored.candidates(&Condition::Text(part)).contains(&block), "{shown:?} in {line:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn any_head_with_a_valid_checksum_is_safe(changes in vec(any::<(Choice, u8)>(), 1..4)) {
+        let mut stored = Stored::new(&[vec!["a=1 word 4bf92f3577b34da6".to_owned()], vec!["b=2".to_owned()]], true);
+        let (checksum, head) = stored.0.bytes[..stored.0.head_bytes].split_at_mut(8);
+        for (at, byte) in changes {
+            head[at.index(head.len())] = byte;
+        }
+        checksum.copy_from_slice(&XxHash3_64::oneshot(head).to_le_bytes());
+        if Index::open(&stored.0.bytes[..stored.0.head_bytes], 2).is_ok() {
+            prop_assert!(stored.candidates(&text("a=1 word 4bf92f3577b34da6")).len() <= 2);
+        }
+    }
+}

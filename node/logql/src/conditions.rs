@@ -1,0 +1,163 @@
+//! Derives from a query a condition that all passing entries meet, so that a scan can skip blocks.
+//!
+//! The condition may be too weak, but never too strong: a label with an unknown origin contributes nothing.
+
+mod hints;
+mod origins;
+mod texts;
+
+use std::net::Ipv4Addr;
+
+use logmesh_protocol::condition::Condition;
+
+use crate::ast::{CompareOp, LabelFilter, LineFilter, LineOp, LinePattern, MatchOp, Matcher, Quantity, Stage};
+use crate::plan::{Part, Work};
+use origins::{Demand, Origins};
+use texts::{literals, values};
+
+impl Part {
+    /// Returns a condition that every entry meets if it contributes to the result.
+    pub fn condition(&self) -> Condition {
+        match self.work() {
+            Work::Log(log) => of_stages(&log.stages),
+            Work::Metric { leaves, .. } => Condition::any(leaves.iter().map(|leaf| {
+                let filters = leaf.aggregation.unwrap.iter().flat_map(|unwrap| &unwrap.filters);
+                of_stages(
+                    &[leaf.aggregation.log.stages.clone(), filters.cloned().map(Stage::LabelFilter).collect()].concat(),
+                )
+            })),
+        }
+    }
+}
+
+/// Returns the condition for the entries that pass these stages.
+fn of_stages(stages: &[Stage]) -> Condition {
+    let (mut origins, mut conditions) = (Origins::new(), Vec::new());
+    for (at, stage) in stages.iter().enumerate().take(STAGES_MAX) {
+        match stage {
+            Stage::LineFilter(filter) => conditions.push(origins.of_line(of_line_filter(filter))),
+            Stage::LabelFilter(filter) => {
+                let errors = match drops_errors(&stages[at..]) {
+                    true => Errors::Dropped,
+                    false if stages[..=at].iter().any(may_fail) => Errors::Possible,
+                    false => Errors::Impossible,
+                };
+                conditions.push(of_label_filter(&origins, filter, errors));
+            }
+            _ => origins.add(stage),
+        }
+    }
+    Condition::all(conditions)
+}
+
+/// What happens to the lines that have an error after a filter. Comparisons and `ip()` let such lines pass.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Errors {
+    /// No line has an error.
+    Impossible,
+    /// A later filter drops them.
+    Dropped,
+    /// They can reach the result.
+    Possible,
+}
+
+fn of_line_filter(filter: &LineFilter) -> Condition {
+    let text = |text: &str| Condition::Text(text.into());
+    Condition::any(filter.alternatives.iter().map(|pattern| match (filter.op, pattern) {
+        (LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern, _) => Condition::ALWAYS,
+        (_, LinePattern::Ip(range)) => single_address(range).map_or(Condition::ALWAYS, text),
+        (LineOp::Contains, LinePattern::Text(needle)) => text(needle),
+        (LineOp::Match, LinePattern::Text(regex)) => literals(regex),
+        (LineOp::Pattern, LinePattern::Text(pattern)) => Condition::all(pattern.split("<_>").map(text)),
+    }))
+}
+
+fn of_label_filter(origins: &Origins<'_>, filter: &LabelFilter, errors: Errors) -> Condition {
+    let both = |parts: [&LabelFilter; 2]| parts.map(|part| of_label_filter(origins, part, errors));
+    let (name, demand) = match filter {
+        LabelFilter::And(left, right) => return Condition::all(both([left, right])),
+        LabelFilter::Or(left, right) => return Condition::any(both([left, right])),
+        LabelFilter::Text(matcher) => (&matcher.name, demand_of(matcher)),
+        LabelFilter::Compare { name, op, value } => {
+            let (least, greatest) = match (op, *value) {
+                (CompareOp::Equal, Quantity::Number(number)) if number.is_finite() => (number, number),
+                (CompareOp::Greater, Quantity::Number(number)) if number.is_finite() => {
+                    (number.next_up(), f64::INFINITY)
+                }
+                (CompareOp::GreaterOrEqual, Quantity::Number(number)) if number.is_finite() => (number, f64::INFINITY),
+                (CompareOp::Less, Quantity::Number(number)) if number.is_finite() => {
+                    (-f64::INFINITY, number.next_down())
+                }
+                (CompareOp::LessOrEqual, Quantity::Number(number)) if number.is_finite() => (-f64::INFINITY, number),
+                _ => return origins.of_label(name, &Demand::Exists),
+            };
+            (name, Some(Demand::Number { numbers: least..=greatest, admits_others: errors != Errors::Dropped }))
+        }
+        LabelFilter::Ip { name, negative, pattern } => {
+            let address = single_address(pattern).filter(|_| !negative && errors != Errors::Possible);
+            (name, address.map(|address| Demand::Contains(Condition::Text(address.into()))))
+        }
+    };
+    demand.map_or(Condition::ALWAYS, |demand| origins.of_label(name, &demand))
+}
+
+/// Returns what a matcher demands of a label, or `None` if a line may pass without the label.
+fn demand_of(Matcher { op, value, .. }: &Matcher) -> Option<Demand> {
+    match op {
+        MatchOp::Equal => (!value.is_empty()).then(|| Demand::OneOf(vec![value.clone()])),
+        MatchOp::NotEqual => value.is_empty().then_some(Demand::Contains(Condition::ALWAYS)),
+        MatchOp::Match => values(value),
+        MatchOp::NotMatch => None,
+    }
+}
+
+/// Returns the text of the only address in the argument of `ip()`. Only IPv4 addresses have a single spelling.
+fn single_address(range: &str) -> Option<&str> {
+    let address = range.strip_suffix("/32").unwrap_or(range).trim();
+    address.parse::<Ipv4Addr>().is_ok().then_some(address)
+}
+
+/// Whether these stages drop every line that has an error after the first of them.
+fn drops_errors(stages: &[Stage]) -> bool {
+    let mut later = stages.iter().enumerate().take_while(|(_, stage)| !matches!(stage, Stage::Drop(_)));
+    later.any(|(at, stage)| match stage {
+        // Within the first filter, only the last test sees the errors of all others.
+        Stage::LabelFilter(LabelFilter::And(_, last)) if at == 0 => requires_no_error(last),
+        Stage::LabelFilter(filter) => at > 0 && conjuncts(filter).into_iter().any(requires_no_error),
+        _ => false,
+    })
+}
+
+fn requires_no_error(filter: &LabelFilter) -> bool {
+    matches!(filter, LabelFilter::Text(Matcher { name, op: MatchOp::Equal, value }) if name == "__error__" && value.is_empty())
+}
+
+/// Returns the filters that must all match for `filter` to match.
+fn conjuncts(filter: &LabelFilter) -> Vec<&LabelFilter> {
+    match filter {
+        LabelFilter::And(left, right) => [conjuncts(left), conjuncts(right)].concat(),
+        _ => vec![filter],
+    }
+}
+
+/// Whether a stage can give a line an error, or let it exceed the maximum number of fields.
+fn may_fail(stage: &Stage) -> bool {
+    fn compares(filter: &LabelFilter) -> bool {
+        match filter {
+            LabelFilter::And(left, right) | LabelFilter::Or(left, right) => compares(left) || compares(right),
+            LabelFilter::Compare { .. } => true,
+            LabelFilter::Text(_) | LabelFilter::Ip { .. } => false,
+        }
+    }
+    match stage {
+        Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::LineFormat(_) | Stage::LabelFormat(_) => true,
+        Stage::Pattern(text) | Stage::Regexp(text) => text.matches('<').count() > CAPTURES_MAX,
+        Stage::LabelFilter(filter) => compares(filter),
+        Stage::LineFilter(_) | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
+    }
+}
+
+/// Maximum stages that contribute to a condition.
+const STAGES_MAX: usize = 16;
+/// Maximum captures of a stage that cannot fail. All stages together then stay within the limit for the fields of a line.
+const CAPTURES_MAX: usize = crate::pipeline::FIELDS_MAX / STAGES_MAX;

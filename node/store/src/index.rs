@@ -1,0 +1,111 @@
+//! Stores the index of an extent (see [`logmesh_blocks::Index`]), and reads the pages that a scan asks for.
+//!
+//! The index begins the part with the filters, and a section of the header has its size. It is optional: if it is missing
+//! or damaged, a query reads the blocks.
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use logmesh_blocks::{EncodedIndex, Index, Indexed, SETS, Storage};
+use logmesh_protocol::varint::put_u64;
+
+use crate::catalog::Listed;
+use crate::columns::take_u32;
+use crate::db::View;
+use crate::header::Header;
+use crate::pieces::StoredPart;
+use crate::sections::Tag;
+
+/// The size of an index.
+#[derive(Clone, Copy)]
+pub(crate) struct IndexSize {
+    head_bytes: usize,
+    pub(crate) bytes: usize,
+}
+
+impl IndexSize {
+    /// Returns the section of the header for an index.
+    pub(crate) fn encode(index: &EncodedIndex) -> Vec<u8> {
+        let mut out = Vec::new();
+        [index.head_bytes, index.bytes.len()].into_iter().for_each(|size| put_u64(&mut out, size as u64));
+        out
+    }
+
+    /// Returns the size of the index of an extent, or `None` if it has none.
+    pub(crate) fn of(header: &Header) -> Option<Self> {
+        let input = &mut header.sections.get(Tag::Index).filter(|_| header.is_searchable())?;
+        Some(Self { head_bytes: take_u32(input).ok()? as usize, bytes: take_u32(input).ok()? as usize })
+    }
+}
+
+/// The parts of an index that are in memory.
+#[derive(Default)]
+pub(crate) struct KeptIndex {
+    head: OnceLock<Arc<Index>>,
+    sets: [OnceLock<Bytes>; SETS],
+}
+
+impl KeptIndex {
+    /// Returns the approximate size in memory.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let sets = self.sets.iter().filter_map(OnceLock::get).map(Bytes::len);
+        self.head.get().map_or(0, |head| head.size_bytes()) + sets.sum::<usize>()
+    }
+}
+
+/// Reads the index of an extent, from memory if possible.
+pub(crate) struct IndexReader<'a> {
+    view: &'a View<'a>,
+    listed: &'a Listed,
+    part: OnceCell<StoredPart<'a>>,
+    has_label: &'a HasLabel<'a>,
+}
+
+/// Answers [`Indexed::has_label`].
+type HasLabel<'a> = dyn Fn(usize, &str, Option<&str>) -> bool + 'a;
+
+impl<'a> IndexReader<'a> {
+    pub(crate) fn new(view: &'a View<'a>, listed: &'a Listed, has_label: &'a HasLabel<'a>) -> Self {
+        Self { view, listed, part: OnceCell::new(), has_label }
+    }
+
+    /// Returns the head, or `None` if the extent has no index or it cannot be read.
+    pub(crate) fn head(&self) -> Option<Arc<Index>> {
+        if let Some(head) = self.listed.index.head.get() {
+            return Some(head.clone());
+        }
+        let header = &self.listed.filed.header;
+        let bytes = self.stored(0..IndexSize::of(header)?.head_bytes)?;
+        let head = Arc::new(Index::open(&bytes, header.blocks.len()).ok()?);
+        self.view.db.catalog.keep_with_header(&self.listed.index.head, head.clone(), head.size_bytes());
+        Some(head)
+    }
+
+    fn stored(&self, range: Range<usize>) -> Option<Cow<'_, [u8]>> {
+        let filed = &self.listed.filed;
+        self.part.get_or_init(|| StoredPart::new(self.view, filed, filed.header.blocks.len() + 1)).read(range).ok()
+    }
+}
+
+impl Indexed for IndexReader<'_> {
+    fn read(&self, set: usize, range: Range<usize>) -> Option<Cow<'_, [u8]>> {
+        let (kept, catalog) = (&self.listed.index.sets[set], &self.view.db.catalog);
+        let Some(whole) = self.listed.index.head.get().map(|head| head.set_range(set)) else {
+            return self.stored(range);
+        };
+        if kept.get().is_none() && catalog.would_keep(whole.len()) {
+            catalog.keep(kept, &self.stored(whole.clone())?);
+        }
+        match kept.get() {
+            Some(bytes) => bytes.get(range.start - whole.start..range.end - whole.start).map(Cow::Borrowed),
+            None => self.stored(range),
+        }
+    }
+
+    fn has_label(&self, block: usize, name: &str, value: Option<&str>) -> bool {
+        (self.has_label)(block, name, value)
+    }
+}

@@ -1,0 +1,50 @@
+//! The details of a scan, with which a query explains itself.
+
+use std::time::Duration;
+
+/// What a scan has done with the blocks of its tenant, and how long it took. Extents outside its time range are left out.
+#[derive(Clone, Debug, Default)]
+pub struct ScanDetails {
+    /// Blocks without a matching stream.
+    pub skipped_by_streams: u64,
+    /// Blocks whose matching streams have no rows in the time range.
+    pub skipped_by_time: u64,
+    /// Blocks that lack the text of a line test.
+    pub skipped_by_text: u64,
+    /// Blocks that cannot meet the condition of the request.
+    pub skipped_by_fields: u64,
+    /// Blocks whose entries were added up without reading them.
+    pub blocks_counted: u64,
+    /// Blocks that were read.
+    pub blocks_read: u64,
+    /// Blocks that were read, and are older than indexes.
+    pub blocks_without_index: u64,
+    /// Lines that were returned whole from blocks.
+    pub lines_rebuilt: u64,
+    /// The size of the lines that were searched in batches, because they are not sealed yet.
+    pub unsealed_bytes: u64,
+    /// The time for finding the blocks of the matching streams.
+    pub planning: Duration,
+    /// The time for indexes and filters.
+    pub skipping: Duration,
+    /// The time of the whole scan, including that of the receiver of its rows.
+    pub total: Duration,
+}
+
+impl ScanDetails {
+    /// Adds the details of another scan, or of another part of this one.
+    pub fn add(&mut self, other: Self) {
+        self.skipped_by_streams += other.skipped_by_streams;
+        self.skipped_by_time += other.skipped_by_time;
+        self.skipped_by_text += other.skipped_by_text;
+        self.skipped_by_fields += other.skipped_by_fields;
+        self.blocks_counted += other.blocks_counted;
+        self.blocks_read += other.blocks_read;
+        self.blocks_without_index += other.blocks_without_index;
+        self.lines_rebuilt += other.lines_rebuilt;
+        self.unsealed_bytes += other.unsealed_bytes;
+        self.planning += other.planning;
+        self.skipping += other.skipping;
+        self.total += other.total;
+    }
+}

@@ -1,0 +1,114 @@
+//! Decides from the index or the filters of an extent which of its blocks a scan need not read.
+
+use logmesh_blocks::{Filter, Probe};
+use logmesh_protocol::condition::Condition;
+use logmesh_protocol::rows::{LinePattern, LineTest};
+
+use crate::catalog::Listed;
+use crate::db::View;
+use crate::header::BlockEntry;
+use crate::index::{IndexReader, IndexSize};
+use crate::scan::ScanRequest;
+use crate::scan::filter::LineFilter;
+use crate::scan::plan::Chosen;
+
+/// The conditions of a scan, compiled for indexes.
+#[derive(Default)]
+pub(crate) struct Skipper {
+    /// The line tests.
+    text: Option<Probe>,
+    /// The condition of the request.
+    fields: Option<Probe>,
+}
+
+/// What a scan does with a block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Read,
+    /// It skips the block, because no line passes the line tests.
+    LacksText,
+    /// It skips the block, because no entry meets the condition.
+    LacksFields,
+}
+
+impl Skipper {
+    /// Compiles the line tests and the condition of a request.
+    pub(crate) fn new(request: &ScanRequest<'_>) -> Self {
+        if !request.uses_filters {
+            return Self::default();
+        }
+        let text = Condition::all(request.tests.iter().filter(|test| !test.negative).map(condition_of));
+        Self { text: Probe::new(&text), fields: request.condition.and_then(Probe::new) }
+    }
+
+    /// Whether no index can exclude a block.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.text.is_none() && self.fields.is_none()
+    }
+
+    /// Returns the verdict for each of these blocks of an extent. Without a readable index or filter, a block is read.
+    pub(crate) fn verdicts(
+        &self,
+        view: &View<'_>,
+        filter: &LineFilter<'_>,
+        chosen: &Chosen,
+        blocks: &[usize],
+    ) -> Vec<Verdict> {
+        let header = &chosen.listed.filed.header;
+        if IndexSize::of(header).is_none() {
+            let passing = chosen.may_pass.get_or_init(|| passing_filters(view, &chosen.listed, filter));
+            return blocks.iter().map(|at| if passing[*at] { Verdict::Read } else { Verdict::LacksText }).collect();
+        }
+        let has_label = |at: usize, name: &str, wanted: Option<&str>| {
+            let mut values = chosen.matching(&header.blocks[at]).flatten().filter_map(|labels| labels.value(name));
+            values.any(|value| wanted.is_none_or(|wanted| value.eq_ignore_ascii_case(wanted)))
+        };
+        let reader = IndexReader::new(view, &chosen.listed, &has_label);
+        let mut verdicts = vec![Verdict::Read; blocks.len()];
+        let Some(index) = reader.head() else { return verdicts };
+        for (probe, skipped) in [(&self.text, Verdict::LacksText), (&self.fields, Verdict::LacksFields)] {
+            let Some(mut candidates) = probe.as_ref().map(|probe| probe.candidates(&index, &reader)) else { continue };
+            for (verdict, at) in verdicts.iter_mut().zip(blocks) {
+                if *verdict == Verdict::Read && !candidates.includes(*at) {
+                    *verdict = skipped;
+                }
+            }
+        }
+        verdicts
+    }
+}
+
+fn condition_of(test: &LineTest<'_>) -> Condition {
+    let of_pattern = |pattern: &LinePattern<'_>| match pattern.literals.is_empty() {
+        true => Condition::ALWAYS,
+        false => Condition::any(pattern.literals.iter().map(|literal| Condition::Text(literal.text.clone()))),
+    };
+    Condition::any(test.patterns.iter().map(of_pattern))
+}
+
+/// Returns for each block of an extent without an index whether one of its lines may pass the line tests.
+fn passing_filters(view: &View<'_>, listed: &Listed, filter: &LineFilter<'_>) -> Vec<bool> {
+    let header = &listed.filed.header;
+    let all = || vec![true; header.blocks.len()];
+    if filter.is_empty() || !header.is_searchable() {
+        return all();
+    }
+    if let Some(bytes) = listed.filters.get() {
+        return passing_blocks(&header.blocks, bytes, filter);
+    }
+    let Ok(Some(bytes)) = view.part(&listed.filed, header.blocks.len() + 1) else { return all() };
+    view.db.catalog.keep(&listed.filters, &bytes[..header.filter_bytes().min(bytes.len())]);
+    passing_blocks(&header.blocks, &bytes, filter)
+}
+
+/// Returns for each block whether one of its lines may pass the filter. `bytes` has the filters of all blocks.
+fn passing_blocks(blocks: &[BlockEntry], bytes: &[u8], filter: &LineFilter<'_>) -> Vec<bool> {
+    let mut start = 0;
+    let may_pass = |block: &BlockEntry| {
+        let end = start + block.filter_bytes as usize;
+        let filter_bytes = bytes.get(start..end).unwrap_or_default();
+        start = end;
+        Filter::open(filter_bytes).map_or(true, |summary| filter.may_pass(&summary))
+    };
+    blocks.iter().map(may_pass).collect()
+}

@@ -1,0 +1,71 @@
+//! Necessary conditions for entries to pass the filters of a query. A scan skips the blocks in which no entry can meet them.
+
+use std::ops::RangeInclusive;
+
+/// A condition that every entry meets if it passes the filters of a query. Other entries may meet it, too.
+///
+/// The *texts* of an entry are its line, the values of its metadata, and the quoted strings in these with their escapes
+/// decoded, to a depth of [`DECODINGS_MAX`]. Each text ends with an added newline. The case of ASCII letters does not matter.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Condition {
+    /// The entry meets all of these conditions.
+    All(Vec<Condition>),
+    /// The entry meets at least one of these conditions.
+    Any(Vec<Condition>),
+    /// The stream of the entry has a label with this name and, if it is given, this value.
+    StreamLabel(String, Option<String>),
+    /// A text of the entry contains these bytes.
+    Text(Vec<u8>),
+    /// These bytes are a whole value of metadata, or of a member of a JSON object or a logfmt pair in a text of the entry.
+    Value(Vec<u8>),
+    /// The entry has this field.
+    Field(Field),
+}
+
+impl Condition {
+    /// The condition that all entries meet.
+    pub const ALWAYS: Self = Self::All(Vec::new());
+
+    /// Returns the condition that all of `parts` hold, without the parts that always hold.
+    pub fn all(parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut parts: Vec<Self> = parts.into_iter().filter(|part| *part != Self::ALWAYS).collect();
+        if parts.len() == 1 { parts.remove(0) } else { Self::All(parts) }
+    }
+
+    /// Returns the condition that one of `parts` holds. It is [`Condition::ALWAYS`] if one of them is.
+    pub fn any(parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut parts: Vec<Self> = parts.into_iter().collect();
+        match parts.len() {
+            _ if parts.contains(&Self::ALWAYS) => Self::ALWAYS,
+            1 => parts.remove(0),
+            _ => Self::Any(parts),
+        }
+    }
+}
+
+/// A field of the stored line or of the metadata, and the values that it may have.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Field {
+    /// Where the field is.
+    pub source: FieldSource,
+    /// The name, or in JSON the keys of the path one after the other. Only the ASCII letters and digits matter.
+    pub name: String,
+    /// The numbers that the value may be.
+    pub numbers: RangeInclusive<f64>,
+    /// Whether the value may also be something other than a finite number.
+    pub admits_others: bool,
+}
+
+/// Where a [`Field`] is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FieldSource {
+    /// In the line, if it is read as a JSON object. Objects, `null`, arrays and their contents are not fields.
+    Json,
+    /// In the line, if it is read as logfmt. Keys without a value are not fields.
+    Logfmt,
+    /// In the metadata.
+    Metadata,
+}
+
+/// Maximum number of times that escapes are decoded: for a string of the line, and for a string within that one.
+pub const DECODINGS_MAX: u8 = 2;

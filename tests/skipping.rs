@@ -1,0 +1,303 @@
+//! Tests that the index of a store never makes a query skip a block with a passing line, and that it skips the others.
+
+use std::ops::ControlFlow;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use logmesh_logql::{Merge, QueryParams, parse, plan};
+use logmesh_protocol::id::{Boot, JournalId, NodeId};
+use logmesh_protocol::record::{ChunkWriter, Labels, put_metadata};
+use logmesh_protocol::segment::{SegmentId, Window};
+use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::version::DiskFormat;
+use logmesh_store::{Append, Commit, ScanRequest, Settings, Store};
+use proptest::collection::vec;
+use proptest::prelude::{Just, Strategy, any, prop_assert_eq, prop_oneof};
+use proptest::sample::select;
+use proptest::test_runner::{Config, TestRunner};
+use tempfile::TempDir;
+
+#[test]
+fn no_block_with_a_passing_line_is_skipped() {
+    let (with_result, skipping) = (std::cell::Cell::new(0), std::cell::Cell::new(0));
+    let default = Config::default();
+    let config = Config { cases: default.cases.div_ceil(32), max_shrink_iters: 0, ..default };
+    let run = TestRunner::new(config).run(&(vec(entry(), 60), vec(query(), 400)), |(entries, queries)| {
+        // Nine rows of one syntax get columns by field.
+        let stored = Stored::new(&Vec::from_iter(entries.iter().map(|entry| vec![entry.clone(); entry.repetitions])));
+        for query in queries {
+            let ((expected, all), (found, read)) = (stored.run(&query, false), stored.run(&query, true));
+            with_result.set(with_result.get() + u32::from(expected.contains("line: ") && read < all));
+            skipping.set(skipping.get() + u32::from(read < all));
+            prop_assert_eq!(found, expected, "{}", query);
+        }
+        Ok(())
+    });
+    run.unwrap_or_else(|error| {
+        panic!("{}", error.to_string().split("minimal failing input").next().unwrap_or_default())
+    });
+    assert!(with_result.get() > 200 && skipping.get() > 1_000, "{with_result:?}, {skipping:?}");
+}
+
+#[test]
+fn each_spelling_of_a_filter_skips_most_blocks() {
+    let json = |n| format!(r#"{{"user":{{"id":"u{n}"}},"n":{n},"ip":"10.1.{n}.77","msg":"said \"hi\""}}"#);
+    let stages = [
+        r#"| json | user_id="u7""#,
+        r#"| json u="user.id" | u=~"u7|nobody""#,
+        r#"| json | logfmt | drop __error__ | user_id=~"(?i)U7" or user_id="v""#,
+        r#"| json | label_format u=user_id | u="u7""#,
+        r#"| json | ip=ip("10.1.7.77") | __error__="""#,
+        r#"| regexp `"ip":"(?P<a>[^"]+)` | a="10.1.7.77""#,
+        r#"| pattern `<_>"id":"<u>"<_>` | u="u7""#,
+        r#"|= ip("10.1.7.77")"#,
+        r#"| trace="t7""#,
+        "| size > 6 and size < 8",
+    ];
+    check_skipping(json, &stages);
+    check_skipping(|n| format!("user=u{n} n={n}"), &[r#"| logfmt | user="u7""#, r#"| logfmt u="user" | u="u7""#]);
+    let wrapped = |n| serde_json::json!({"log": json(n), "_entry": json(n)}).to_string();
+    check_skipping(
+        wrapped,
+        &[r#"| json | line_format "{{.log}}" | json | user_id="u7""#, r#"| unpack | json | n="7""#],
+    );
+}
+
+/// Checks that log and metric queries find the eighth of 30 blocks, and read few others.
+#[track_caller]
+fn check_skipping(line: impl Fn(usize) -> String, stages: &[&str]) {
+    let entry = |n| {
+        let metadata = vec![("trace", format!("t{n}")), ("size", format!("{n}"))];
+        Entry { label: None, metadata, line: line(n), repetitions: 10 }
+    };
+    let stored = Stored::new(&Vec::from_iter((0..30).map(|n| vec![entry(n); 10])));
+    for log in stages.iter().map(|stages| format!(r#"{{app="a"}} {stages}"#)) {
+        for query in [format!("sum(count_over_time({log} [1h]))"), log] {
+            let (found, read) = stored.run(&query, true);
+            assert!(found == stored.run(&query, false).0 && (1..=7).contains(&read), "{query}: {read} blocks");
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    /// A label of the stream besides `app`.
+    label: Option<(&'static str, &'static str)>,
+    metadata: Vec<(&'static str, String)>,
+    line: String,
+    repetitions: usize,
+}
+
+struct Stored {
+    store: Store,
+    segment: SegmentId,
+    _directory: TempDir,
+}
+
+impl Stored {
+    /// Stores each list of entries as a block.
+    fn new(blocks: &[Vec<Entry>]) -> Self {
+        let directory = TempDir::new().expect("a directory");
+        let settings = Settings { disk_reserve_bytes: 0, ..Settings::default() };
+        let store = Store::open(&directory.path().join("store"), settings).expect("a new store").0;
+        store.raise_format(DiskFormat::PRESENT).expect("a writable store");
+        let journal = JournalId { node: NodeId::from_bytes([1; 32]), boot: Boot::from_bytes([2; 16]) };
+        let segment = SegmentId { window: Window(480_000), journal, part: 0 };
+        let mut times = (1..).map(|millis| segment.window.start().saturating_add(Duration::from_millis(millis)));
+        let append = |(seq, entries): (u32, &Vec<Entry>)| {
+            let chunks = vec![chunk(entries.iter().zip(&mut times))];
+            Append { segment, seq, tenant: "t".to_owned(), chunks, accepted: None }
+        };
+        let (sender, receiver) = mpsc::channel();
+        store.commit(
+            Commit::Append((0..).zip(blocks).map(append).collect()),
+            Box::new(move |done| _ = sender.send(done)),
+        );
+        receiver.recv().expect("an answer").expect("a commit");
+        (0..blocks.len() as u32).for_each(|seq| _ = store.seal(&segment, seq..seq + 1).expect("a seal"));
+        Self { store, segment, _directory: directory }
+    }
+
+    /// Returns the result of a query, and the number of blocks that it has read.
+    fn run(&self, query: &str, uses_filters: bool) -> (String, u64) {
+        let (start, end) = (self.segment.window.start(), self.segment.window.end());
+        let params = QueryParams { limit: 5_000, ..QueryParams::range(start, end, Duration::from_secs(3_600)) };
+        let plan = plan(&parse(query).unwrap_or_else(|error| panic!("{query}: {error}")), &params).expect(query);
+        let part = plan.part().expect("the query reads lines");
+        let (condition, segments, mut runner) = (part.condition(), [self.segment], part.runner().expect(query));
+        let request =
+            ScanRequest { condition: Some(&condition), uses_filters, ..ScanRequest::new("t", part.range(), &segments) };
+        let mut failure = Ok(());
+        let outcome = self.store.scan(&request, &mut |scanned| {
+            failure = failure.clone().and(runner.add_rows(&scanned.rows).map(|_| ()));
+            ControlFlow::Continue(())
+        });
+        let mut merge = Merge::new(&plan);
+        let result = failure.and(runner.finish()).and_then(|partial| merge.add(partial)).and_then(|()| merge.finish());
+        (format!("{result:?}"), outcome.expect("a scan").blocks_read)
+    }
+}
+
+fn chunk<'a>(entries: impl Iterator<Item = (&'a Entry, Timestamp)>) -> Bytes {
+    let mut writer = ChunkWriter::new();
+    for (entry, time) in entries {
+        let labels = [("app", "a")].into_iter().chain(entry.label).map(|(name, value)| (name.into(), value.into()));
+        let (stream, mut metadata) = (writer.stream(&Labels::new(labels).to_bytes()), Vec::new());
+        entry.metadata.iter().for_each(|(name, value)| put_metadata(&mut metadata, name, value));
+        writer.push(stream, time, &metadata, &entry.line);
+    }
+    writer.finish().into()
+}
+
+fn entry() -> impl Strategy<Value = Entry> {
+    let label = prop_oneof![5 => Just(None), 1 => (select(NAMES), select(VALUES)).prop_map(Some)];
+    let metadata = prop_oneof![Just(Vec::new()), vec((select(NAMES), select(VALUES).prop_map(str::to_owned)), 1..3)];
+    let wrapped =
+        (line(), select(&["x", "_entry"][..])).prop_map(|(line, key)| serde_json::json!({key: line}).to_string());
+    (label, metadata, prop_oneof![3 => line(), 1 => wrapped], select(&[1, 9][..]))
+        .prop_map(|(label, metadata, line, repetitions)| Entry { label, metadata, line, repetitions })
+}
+
+fn line() -> impl Strategy<Value = String> {
+    let spelled = (select(VALUES), 0..6u8).prop_map(|(value, spelling)| match spelling {
+        0 | 1 => serde_json::to_string(value).expect("text"),
+        2 => format!("\"{}\"", value.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect::<String>()),
+        3 => format!("{value}x"),
+        _ => value.to_owned(),
+    });
+    let members = vec((select(KEYS), spelled, 0..8u8), 1..4);
+    (members, 0..8u8).prop_map(|(members, syntax)| {
+        let json = members.iter().map(|(key, value, form)| match form {
+            0 => format!(r#""x":{{"{key}":{value}}}"#),
+            1 => format!(r#""{key}":[1,{value}]"#),
+            2 => format!("\"{key}\" :\t {value} "),
+            _ => format!(r#""{key}":{value}"#),
+        });
+        let pairs = members
+            .iter()
+            .map(|(key, value, form)| if *form == 0 { (*key).to_owned() } else { format!("{key}={value}") });
+        match syntax {
+            0..4 => format!("{{{}}}", Vec::from_iter(json).join(",")),
+            4 => format!("{{{}", Vec::from_iter(json).join(",")),
+            5 => format!("at \\ {}|rest", Vec::from_iter(pairs).join(" ")),
+            _ => Vec::from_iter(pairs).join(" "),
+        }
+    })
+}
+
+fn query() -> impl Strategy<Value = String> {
+    let quoted = |text: &str| serde_json::to_string(text).expect("text");
+    let test = (select(NAMES), select(VALUES), select(VALUES), select(COMPARISONS), 0..9u8);
+    let test = test.prop_map(move |(name, value, other, comparison, kind)| {
+        let escape = |text: &str| text.replace(['.', '{', '}', '+', '\\'], ".");
+        match kind {
+            0..3 => format!("{name}={}", quoted(value)),
+            3 => format!("{name}=~{}", quoted(&format!("(?i){}|{}", escape(value), escape(other)))),
+            4 => format!("{name}=~{}", quoted(&format!(".*{}.?", escape(value)))),
+            _ => format!("{name}{comparison}"),
+        }
+    });
+    let filter = prop_oneof![
+        6 => test.clone().prop_map(|test| format!("| {test}")),
+        2 => (test.clone(), select(&["and", "or"][..]), test).prop_map(|(one, op, other)| format!("| {one} {op} {other}")),
+        1 => select(VALUES).prop_map(move |value| format!("|= {}", quoted(value))),
+        1 => select(LINE_FILTERS).prop_map(str::to_owned),
+    ];
+    (vec(select(STAGES), 0..3), filter, select(ENDS), any::<u8>()).prop_map(|(stages, filter, end, kind)| {
+        let log = format!(r#"{{app="a"}} {} {filter} {end}"#, stages.join(" "));
+        match kind % 8 {
+            0 => {
+                format!(r#"sum(count_over_time({log} | drop __error__ [1h])) or sum(rate({{app="a"}} | x="u8" [1h]))"#)
+            }
+            _ => log,
+        }
+    })
+}
+
+const NAMES: &[&str] = &["x", "x", "x", "y", "x_y", "x_extracted"];
+const KEYS: &[&str] = &["x", "x", "x", "y", "x.y", "x_extracted", "\\u0078"];
+const VALUES: &[&str] = &[
+    "u8",
+    "U8",
+    "5",
+    "500",
+    "5e2",
+    "-123456",
+    "0x1p9",
+    "inf",
+    "NaN",
+    "1e999",
+    "16777217",
+    "2.5",
+    "3s",
+    "true",
+    "null",
+    "",
+    "a \"b\"\n",
+    "C:\\new",
+    ": k",
+    "\u{212a}",
+    "10.1.2.3",
+    "10.1.2.34:80",
+    "6d59fce7-4cc1-4933-a593-3e1f5c4e9af9",
+    "z y=500 x=u8",
+    "{\"y\":\"u8\"}",
+];
+const COMPARISONS: &[&str] = &[
+    ">=500",
+    ">5",
+    "<5",
+    "<=2.5",
+    "==500",
+    "==16777217",
+    "!=5",
+    ">1s",
+    ">1KB",
+    "!=\"\"",
+    "=\"\"",
+    "!=\"u8\"",
+    "!~\"u8\"",
+    "=~\".+\"",
+    "=~\"u8|\"",
+    "=ip(\"10.1.2.3\")",
+    "!=ip(\"10.1.2.3\")",
+    "=ip(\"10.1.2.0/24\")",
+];
+const LINE_FILTERS: &[&str] = &[
+    "|= \"no value\"",
+    "|= ip(\"10.1.2.3\")",
+    "|~ \"(?i)k\"",
+    "|~ \"x=.*u8|true\"",
+    "|> \"<_>=u8<_>\"",
+    "!= \"u8\"",
+    "|~ \"x.*true\"",
+];
+const STAGES: &[&str] = &[
+    "| json",
+    "| json",
+    "| json",
+    "| logfmt",
+    "| logfmt",
+    "| logfmt --keep-empty",
+    "| logfmt --strict",
+    "| json y=\"x\"",
+    "| json x=\"x.y\"",
+    "| json x=\"x[1]\", y",
+    "| logfmt y=\"x\"",
+    "| unpack",
+    "| unpack | json",
+    "| decolorize",
+    "| json | line_format \"{{.x}}\"",
+    "| json | line_format \"{{ .x }}\" | logfmt",
+    "| line_format \"x=u8\"",
+    "| pattern \"<_>x=<y>|<_>\"",
+    "| pattern \"<_>=<x> <y>\"",
+    "| regexp \"(?P<x>[0-9u]+)\"",
+    "| pattern \"at <x>|\" | line_format \"{{.x}}\" | logfmt",
+    "| label_format y=x",
+    "| label_format x=\"u8\"",
+    "| drop x",
+    "| keep y",
+];
+const ENDS: &[&str] = &["", "", "", "| __error__=\"\"", "| drop __error__ | __error__=\"\""];
