@@ -45,15 +45,16 @@ impl Block<'_> {
 
 /// The state of the automaton in each of the selected rows.
 #[derive(Clone)]
-struct States {
+pub(crate) struct States {
     /// For each row, the index of its state in `distinct`. `None` if all rows have the first state.
     of: Option<Vec<u32>>,
-    distinct: Vec<u32>,
+    pub(crate) distinct: Vec<u32>,
 }
 
-struct Reader<'b, 'a> {
-    frames: &'b Frames<'a>,
-    automaton: &'b dyn Automaton,
+/// Reads columns with an automaton.
+pub(crate) struct Reader<'b, 'a> {
+    pub(crate) frames: &'b Frames<'a>,
+    pub(crate) automaton: &'b dyn Automaton,
     /// The results of [`Reader::reachable`].
     reachable: RefCell<HashMap<(u32, u32), Reachable>>,
 }
@@ -63,10 +64,10 @@ type Reachable = Option<Vec<u32>>;
 
 /// The constant text after a value.
 #[derive(Clone, Copy)]
-struct After<'a> {
-    text: &'a [u8],
+pub(crate) struct After<'a> {
+    pub(crate) text: &'a [u8],
     /// Whether the line ends after the text.
-    ends_line: bool,
+    pub(crate) ends_line: bool,
 }
 
 impl Reader<'_, '_> {
@@ -95,7 +96,8 @@ impl Reader<'_, '_> {
         Ok(self.states(reached.into_iter()))
     }
 
-    fn read_shape(
+    /// Reads these rows of a shape.
+    pub(crate) fn read_shape(
         &self,
         shape: &Shape,
         rows: &RowSet,
@@ -119,7 +121,8 @@ impl Reader<'_, '_> {
         states.distinct.iter_mut().for_each(|state| *state = self.automaton.read(*state, text));
     }
 
-    fn read_column(
+    /// Reads these rows of a column.
+    pub(crate) fn read_column(
         &self,
         column: &Column,
         (rows, row_count): (&RowSet, usize),
@@ -142,7 +145,17 @@ impl Reader<'_, '_> {
                 let places = if split.shapes.len() > 1 { Some(split.places(self.frames)?) } else { None };
                 self.read_shapes((split, places.as_ref()), rows, states, after)
             }
-            Column::Dictionary { .. } | Column::Number { .. } | Column::Hexadecimal { .. } | Column::Strings(_) => {
+            Column::Table(table) => crate::table::automaton::read(self, table, rows),
+            Column::Indexed { indexes, count, values } if states.of.is_none() && rows.len(row_count) > *count => {
+                let of_values = self.read_column(values, (&RowSet::All, *count), states, after)?;
+                let indexes = indexes.indexes(self.frames, *count)?;
+                Ok(self.states(rows.iter(row_count).map(|row| of_values.get(indexes[row] as usize))))
+            }
+            Column::Dictionary { .. }
+            | Column::Number { .. }
+            | Column::Hexadecimal { .. }
+            | Column::Strings(_)
+            | Column::Indexed { .. } => {
                 let places = rows.iter(row_count).enumerate();
                 match column.load(self.frames)? {
                     Loaded::Dictionary { indexes, values } => {
@@ -172,7 +185,7 @@ impl Reader<'_, '_> {
     }
 
     /// Collects the state of each row.
-    fn states(&self, states: impl Iterator<Item = u32>) -> States {
+    pub(crate) fn states(&self, states: impl Iterator<Item = u32>) -> States {
         let (of, distinct) = number(states.map(u64::from), self.automaton.states_end().into());
         let distinct: Vec<u32> = distinct.into_iter().map(|state| state as u32).collect();
         States { of: (distinct.len() > 1).then_some(of), distinct }
@@ -207,7 +220,8 @@ impl Reader<'_, '_> {
 }
 
 impl States {
-    fn equal(state: u32) -> Self {
+    /// Returns the same state for all rows.
+    pub(crate) fn equal(state: u32) -> Self {
         Self { of: None, distinct: vec![state] }
     }
 
@@ -217,7 +231,7 @@ impl States {
     }
 
     /// Returns the index of a row's state in `distinct`.
-    fn code(&self, place: usize) -> usize {
+    pub(crate) fn code(&self, place: usize) -> usize {
         self.of.as_ref().map_or(0, |of| of[place] as usize)
     }
 }

@@ -2,19 +2,22 @@
 
 use std::cell::OnceCell;
 
+use logmesh_protocol::varint::take_u64;
+
 use crate::bytes::WIDE;
 use crate::directory::Directory;
-use crate::encode::{HEADER_BYTES, VERSION};
+use crate::encode::{HEADER_BYTES, Version};
 use crate::error::BlockError;
 use crate::frames::{Frames, Storage, expand};
 use crate::limits::{DIRECTORY_BYTES_MAX, ROWS_MAX, TEXT_BYTES_MAX};
-use crate::load::{LoadedShape, Places};
+use crate::load::Places;
 use crate::needle::Needle;
 use crate::rows::{RowSet, starts_are_valid};
 use crate::search::Searcher;
 
 /// A block whose directory has been read. Its frames are read, verified and decompressed when they are first needed.
 pub struct Block<'a> {
+    version: Version,
     pub(crate) directory: Directory,
     pub(crate) frames: Frames<'a>,
     pub(crate) row_count: usize,
@@ -39,15 +42,6 @@ impl Text {
     }
 }
 
-/// The metadata of a block.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Metadata {
-    /// The distinct values.
-    pub distinct: Vec<Vec<u8>>,
-    /// For each row, the index of its metadata in `distinct`. Empty if no row has metadata.
-    pub at: Vec<u32>,
-}
-
 impl<'a> Block<'a> {
     /// Reads the directory of a block with this number of rows, whose streams begin at `stream_starts`.
     pub fn open(storage: &'a dyn Storage, row_count: usize, stream_starts: &[u32]) -> Result<Self, BlockError> {
@@ -63,16 +57,33 @@ impl<'a> Block<'a> {
         let (raw_len, rest) = rest.split_first_chunk().ok_or(BlockError::Unreadable)?;
         let checksum = rest.first_chunk().ok_or(BlockError::Unreadable)?;
         let (stored_len, raw_len) = (u32::from_le_bytes(*stored_len) as usize, u32::from_le_bytes(*raw_len) as usize);
-        if !(1..=VERSION).contains(version) || stored_len > DIRECTORY_BYTES_MAX * 2 || raw_len > DIRECTORY_BYTES_MAX {
+        if !(1..=Version::Fields as u8).contains(version)
+            || stored_len > DIRECTORY_BYTES_MAX * 2
+            || raw_len > DIRECTORY_BYTES_MAX
+        {
             return Err(BlockError::Damaged);
         }
         let start = HEADER_BYTES + stored_len;
         let directory = expand(storage.read(HEADER_BYTES..start)?, raw_len, u64::from_le_bytes(*checksum))?;
         let input = &mut &directory[..];
         let frames = Frames::take(input, storage, start, *version > 1)?;
-        let (directory, layout) = Directory::decode(input, row_count, stream_starts.len())?;
+        let version = if *version == Version::Fields as u8 { Version::Fields } else { Version::Shapes };
+        let layout = frames.layout_after(if version == Version::Fields { take_u64(input)? } else { 0 })?;
+        let (directory, layout) = Directory::decode((input, version), layout, row_count, stream_starts.len())?;
         frames.check(&layout)?;
-        Ok(Self { directory, frames, row_count, stream_starts: stream_starts.to_vec(), places: OnceCell::new() })
+        Ok(Self {
+            version,
+            directory,
+            frames,
+            row_count,
+            stream_starts: stream_starts.to_vec(),
+            places: OnceCell::new(),
+        })
+    }
+
+    /// Returns the version of the block. Version 1 counts as [`Version::Shapes`].
+    pub fn version(&self) -> Version {
+        self.version
     }
 
     /// Returns the time of each row in nanoseconds.
@@ -88,24 +99,6 @@ impl<'a> Block<'a> {
             }
         }
         Ok(timestamps)
-    }
-
-    /// Returns the distinct metadata. Empty if no row has metadata.
-    pub fn distinct_metadata(&self) -> Result<Vec<Vec<u8>>, BlockError> {
-        if self.directory.metadata_at.is_none() {
-            return Ok(Vec::new());
-        }
-        let values = self.directory.metadata.load(&self.frames)?;
-        Ok((0..values.len()).map(|at| values.get(at).to_vec()).collect())
-    }
-
-    /// Returns the metadata of all rows.
-    pub fn metadata(&self) -> Result<Metadata, BlockError> {
-        let Some(indexes) = self.directory.metadata_at else { return Ok(Metadata::default()) };
-        let distinct = self.distinct_metadata()?;
-        let at: Vec<u32> = indexes.load(&self.frames)?.iter().map(|index| *index as u32).collect();
-        let is_valid = at.iter().copied().max().is_none_or(|last| (last as usize) < distinct.len());
-        if is_valid { Ok(Metadata { at, distinct }) } else { Err(BlockError::Damaged) }
     }
 
     /// Returns the length of each selected line.
@@ -128,27 +121,23 @@ impl<'a> Block<'a> {
         }
         let places = self.places()?;
         text.ends.reserve(rows.len(self.row_count));
-        let mut shapes: Vec<Option<LoadedShape<'_>>> = Vec::new();
-        shapes.resize_with(self.directory.lines.shapes.len(), || None);
+        if let RowSet::Some(rows) = rows
+            && rows.last().is_some_and(|row| *row as usize >= self.row_count)
+        {
+            return Err(BlockError::Inconsistent);
+        }
+        let shapes = self.directory.lines.load_rows(&self.frames, places, rows)?;
         if *rows == RowSet::All {
             text.text.reserve(self.directory.text_len + WIDE);
         }
         let mut print = |row: usize| {
-            let (shape, at) = (places.shape[row] as usize, places.row[row] as usize);
-            let loaded = match &mut shapes[shape] {
-                Some(loaded) => loaded,
-                missing => missing.insert(self.directory.lines.shapes[shape].load(&self.frames)?),
-            };
-            loaded.print(at, &mut text.text);
+            shapes[places.shape[row] as usize].print(places.row[row] as usize, &mut text.text);
             text.ends.push(text.text.len() as u32);
             if text.text.len() > TEXT_BYTES_MAX { Err(BlockError::Damaged) } else { Ok(()) }
         };
         match rows {
             RowSet::All => (0..self.row_count).try_for_each(print)?,
-            RowSet::Some(rows) => rows
-                .iter()
-                .take_while(|row| (**row as usize) < self.row_count)
-                .try_for_each(|row| print(*row as usize))?,
+            RowSet::Some(rows) => rows.iter().try_for_each(|row| print(*row as usize))?,
         }
         if *rows == RowSet::All && text.text.len() != self.directory.text_len {
             return Err(BlockError::Damaged);

@@ -14,6 +14,7 @@ use crate::load::Loaded;
 use crate::rows::RowSet;
 
 /// The values of a column for some rows.
+#[derive(Default)]
 pub(crate) struct Coded {
     /// The code of each row. `None` if all rows have the code 0.
     pub(crate) of: Option<Vec<u32>>,
@@ -34,7 +35,7 @@ pub(crate) struct Codes {
 impl Column {
     /// Returns the exact values of `rows`.
     pub(crate) fn code(&self, frames: &Frames<'_>, (rows, row_count): (&RowSet, usize)) -> Result<Coded, BlockError> {
-        Ok(match (self, self.load(frames)?) {
+        Ok(match (self, self.load_rows(frames, rows)?) {
             (_, Loaded::Constant(value)) => Coded { of: None, text: value.to_vec(), ends: vec![value.len() as u32] },
             (_, Loaded::Dictionary { indexes, values }) => {
                 let of = rows.pick(indexes, u32::from);

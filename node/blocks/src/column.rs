@@ -5,6 +5,7 @@
 
 use crate::error::BlockError;
 use crate::frames::Piece;
+use crate::table::Table;
 
 /// How a value was split into constant text and holes (variable parts).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub(crate) enum Kind {
     /// Text with quotes, such as an access log. Holes are the texts between two quotes, and the other tokens with a digit.
     /// As plain text, each combination of path, referrer and browser would need its own shape.
     Quoted,
+    /// The value of a field. Holes are all tokens, with or without a digit.
+    Tokens,
 }
 
 /// Values that were split into shapes.
@@ -67,7 +70,13 @@ pub(crate) enum Column {
     Strings(Strings),
     /// The values of a hole in a JSON, logfmt or quoted shape. Each value was itself split into constant text and holes, in the
     /// same way as a line of plain text.
+    ///
+    /// Two shapes of [`Kind::Whole`] separate the numbers or ids of a field from its odd values.
     Split(Box<Shapes>),
+    /// Any number of distinct values, which are the `count` values of another column. `indexes` has one for each row.
+    Indexed { indexes: Numbers, count: usize, values: Box<Column> },
+    /// Whole lines with fields. This is the only column of its shape.
+    Table(Box<Table>),
 }
 
 /// How numbers are printed.
@@ -111,8 +120,15 @@ pub(crate) struct Strings {
 impl Kind {
     /// Returns the kind with this stored number.
     pub(crate) fn decode(byte: u8) -> Result<Self, BlockError> {
-        let all = [Self::Whole, Self::Text, Self::Json, Self::Logfmt, Self::Quoted];
+        let all = [Self::Whole, Self::Text, Self::Json, Self::Logfmt, Self::Quoted, Self::Tokens];
         all.get(usize::from(byte)).copied().ok_or(BlockError::Damaged)
+    }
+}
+
+impl Shape {
+    /// Returns the table that has the rows of this shape.
+    pub(crate) fn table(&self) -> Option<&Table> {
+        if let [Column::Table(table)] = &self.columns[..] { Some(table) } else { None }
     }
 }
 

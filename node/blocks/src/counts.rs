@@ -3,6 +3,7 @@
 //!
 //! For each shape, the format has its kind, its skeleton and its columns. A column lists its values, each with pairs of a
 //! stream and a count. It is empty if it was not counted. All lists begin with their length in bytes.
+//! A table has a list of paths instead of a skeleton (see [`table::counts`]).
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,7 @@ use crate::error::BlockError;
 use crate::excerpt::{template, with_hidden_fields};
 use crate::members::{Members, members};
 use crate::rows::RowSet;
+use crate::table;
 
 /// Reads the value counts of blocks for one query.
 pub struct CountReader<'a> {
@@ -54,11 +56,12 @@ impl<'a> CountReader<'a> {
             while !values.is_empty() {
                 let value = take_bytes(&mut values)?;
                 self.excerpt.clear();
-                if let Some(kept) = template.values.first() {
-                    self.excerpt.extend_from_slice(&kept.before);
-                    self.excerpt.extend_from_slice(value);
-                }
-                self.excerpt.extend_from_slice(&template.end);
+                let parts = match (table::counts::syntax(shape), template.values.first()) {
+                    (Some(syntax), _) if value.is_empty() => [table::counts::empty_excerpt(syntax), &[], &[]],
+                    (_, Some(kept)) => [&kept.before, value, &template.end],
+                    (_, None) => [&template.end[..], &[], &[]],
+                };
+                parts.iter().for_each(|part| self.excerpt.extend_from_slice(part));
                 decode_counts(take_bytes(&mut values)?, &mut self.counts)?;
                 visit(&self.excerpt, &self.counts);
             }
@@ -68,6 +71,9 @@ impl<'a> CountReader<'a> {
 
     /// Returns the form of a shape's excerpts, if the counts of one column determine them.
     fn template(&self, shape: &[u8]) -> Result<Option<Template>, BlockError> {
+        if let Some(syntax) = table::counts::syntax(shape) {
+            return table::counts::template(syntax, shape, self.shorten);
+        }
         let (kind, skeleton) = shape.split_first().ok_or(BlockError::Damaged)?;
         let kind = Kind::decode(*kind)?;
         if kind == Kind::Whole {
@@ -109,30 +115,43 @@ impl Block<'_> {
     /// Returns the value counts of the selected rows. They are empty if they would be too large to save time.
     pub fn value_counts(&self, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
         let (shapes, mut out) = (&self.directory.lines.shapes, Vec::new());
-        let has_fields = |shape: &Shape| matches!(shape.kind, Kind::Json | Kind::Logfmt);
+        let has_fields = |shape: &Shape| matches!(shape.kind, Kind::Json | Kind::Logfmt) || shape.table().is_some();
         if !shapes.iter().any(has_fields) || self.stream_starts.len() > STREAMS_MAX {
             return Ok(out);
         }
         let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
+        let bytes_max = BYTES_MAX.min(self.directory.text_len / TEXT_PER_BYTE_MIN);
         for (shape, members) in shapes.iter().zip(members(places, shapes.len(), rows)) {
+            if let Some(table) = shape.table() {
+                let (ends, left) = (self.stream_ends(&members, rows), bytes_max - out.len());
+                let Some(parts) = table.value_counts(&self.frames, &members.rows, &ends, left)? else {
+                    return Ok(Vec::new());
+                };
+                parts.iter().for_each(|part| put_bytes(&mut out, part));
+                continue;
+            }
             // Lines with rare structures are stored whole. Without them, the counts of most real logs would be incomplete.
             if has_fields(shape) || shape.kind == Kind::Whole {
                 put_bytes(&mut out, &[&[shape.kind as u8], &shape.skeleton[..]].concat());
                 put_bytes(&mut out, &self.count_columns(shape, &members, rows)?);
             }
-            if out.len() > BYTES_MAX.min(self.directory.text_len / TEXT_PER_BYTE_MIN) {
+            if out.len() > bytes_max {
                 return Ok(Vec::new());
             }
         }
         Ok(out)
     }
 
+    /// Returns the end of each stream among the members of a shape.
+    fn stream_ends(&self, members: &Members, rows: &RowSet) -> Vec<usize> {
+        let ends = self.stream_starts.iter().skip(1).map(|start| *start as usize).chain([self.row_count]);
+        ends.map(|end| members.count_before(rows.places(&(0..end)).end)).collect()
+    }
+
     /// Returns the counts of a shape's columns. Stops when they exceed [`BYTES_MAX`].
     fn count_columns(&self, shape: &Shape, members: &Members, rows: &RowSet) -> Result<Vec<u8>, BlockError> {
-        let ends = self.stream_starts.iter().skip(1).map(|start| *start as usize).chain([self.row_count]);
-        let ends: Vec<usize> = ends.map(|end| members.count_before(rows.places(&(0..end)).end)).collect();
-        let values_max =
-            if shape.kind == Kind::Whole { VALUES_MAX } else { (shape.row_count / 2).clamp(FEW_VALUES, VALUES_MAX) };
+        let ends = self.stream_ends(members, rows);
+        let values_max = if shape.kind == Kind::Whole { VALUES_MAX } else { values_max(shape.row_count) };
         let mut out = Vec::new();
         for column in &shape.columns {
             let is_candidate = shape.row_count <= SHORT_ROWS_MAX || column.has_few_values();
@@ -149,17 +168,27 @@ impl Block<'_> {
 
 impl Column {
     /// Whether the form of the column suggests few distinct values.
-    fn has_few_values(&self) -> bool {
+    pub(crate) fn has_few_values(&self) -> bool {
         match self {
             Self::Constant(_) | Self::Dictionary { .. } => true,
             Self::Number { numbers, .. } => numbers.range < NUMBER_RANGE_END,
-            Self::Hexadecimal { .. } | Self::Strings(_) | Self::Split(_) => false,
+            Self::Indexed { count, .. } => *count <= VALUES_MAX,
+            Self::Split(split) => {
+                let has_few = |shape: &Shape| shape.row_count <= SHORT_ROWS_MAX || shape.columns[0].has_few_values();
+                split.shapes.len() > 1 && split.has_whole_values() && split.shapes.iter().all(has_few)
+            }
+            Self::Hexadecimal { .. } | Self::Strings(_) | Self::Table(_) => false,
         }
     }
 }
 
+/// Returns the maximum distinct values of a counted column with this number of values.
+pub(crate) fn values_max(count: usize) -> usize {
+    (count / 2).clamp(FEW_VALUES, VALUES_MAX)
+}
+
 /// Returns the counts of a column whose streams end at `ends`, or `None` if they are too large.
-fn count_values(coded: &Coded, ends: &[usize]) -> Option<Vec<u8>> {
+pub(crate) fn count_values(coded: &Coded, ends: &[usize]) -> Option<Vec<u8>> {
     let (mut lists, mut counts, mut start) = (vec![Vec::new(); coded.len()], vec![0; coded.len()], 0);
     for (stream, end) in (0..).zip(ends) {
         let rows = std::mem::replace(&mut start, *end)..*end;
@@ -187,12 +216,12 @@ const TEXT_PER_BYTE_MIN: usize = 32;
 /// Maximum size of a column's counts, so that one field does not displace the others.
 const COLUMN_BYTES_MAX: usize = 4 << 10;
 /// Maximum distinct values of a counted column.
-const VALUES_MAX: usize = 128;
+pub(crate) const VALUES_MAX: usize = 128;
 /// A column with more distinct values is counted only if they repeat. This leaves out ids and times.
 const FEW_VALUES: usize = 7;
 /// Maximum streams of a counted block. Each stream adds at least two bytes to a column.
 const STREAMS_MAX: usize = COLUMN_BYTES_MAX / 2;
 /// Maximum rows of a column that is examined regardless of its form. Short columns often have no dictionary.
-const SHORT_ROWS_MAX: usize = 320;
+pub(crate) const SHORT_ROWS_MAX: usize = 320;
 /// Exclusive limit for the range of a counted column of numbers. Enough for HTTP status codes.
 const NUMBER_RANGE_END: u64 = 600;

@@ -2,15 +2,20 @@
 //!
 //! Nothing in it is trusted: lengths are compared with the input and the limits before memory is allocated.
 
+use logmesh_protocol::rows::Syntax;
 use logmesh_protocol::varint::{take_bytes, take_i64, take_u64};
 
 use crate::column::{Column, Format, Kind, Numbers, Shape, Shapes, Strings, bytes_of};
+use crate::encode::Version;
 use crate::error::BlockError;
+use crate::forms::LEVELS;
 use crate::frames::{Class, Layout, Piece};
 use crate::limits::{COLUMNS_MAX, ROWS_MAX, TEXT_BYTES_MAX};
+use crate::metadata::StoredMetadata;
+use crate::table::Table;
 use crate::writer::{
-    CONSTANT, CONSTANT_BYTES_MAX, DICTIONARY, LOWER_HEXADECIMAL, NUMBER, SPLIT, STRINGS, UPPER_HEXADECIMAL,
-    VARIED_NUMBER,
+    CONSTANT, CONSTANT_BYTES_MAX, DICTIONARY, INDEXED, LOWER_HEXADECIMAL, NUMBER, SPLIT, STRINGS, TABLE,
+    UPPER_HEXADECIMAL, VARIED_NUMBER,
 };
 
 /// The columns of a block.
@@ -18,9 +23,7 @@ use crate::writer::{
 pub(crate) struct Directory {
     pub(crate) text_len: usize,
     pub(crate) timestamps: Timestamps,
-    pub(crate) metadata: Strings,
-    /// For each row, the index of its metadata in `metadata`. `None` if no row has metadata.
-    pub(crate) metadata_at: Option<Numbers>,
+    pub(crate) metadata: StoredMetadata,
     /// The length of each line, for queries that count bytes and do not read the text.
     pub(crate) lengths: Numbers,
     pub(crate) lines: Shapes,
@@ -37,17 +40,24 @@ pub(crate) struct Timestamps {
 }
 
 /// Takes descriptions of columns from the front of a directory, and assigns their pieces to frames.
-struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     input: &'a [u8],
     layout: Layout,
+    /// The stored places of the pieces, which a column of a table has instead of `layout`.
+    places: Option<&'a [u8]>,
     columns_left: usize,
 }
 
 impl Directory {
-    /// Decodes the directory of a block with this number of rows and streams. Also returns the layout that the block's
-    /// frames must have.
-    pub(crate) fn decode(input: &[u8], rows: usize, streams: usize) -> Result<(Self, Layout), BlockError> {
-        let mut reader = Reader { input, layout: Layout::default(), columns_left: COLUMNS_MAX };
+    /// Decodes the directory of a block with this number of rows and streams. Adds its pieces to `layout`, and
+    /// returns it.
+    pub(crate) fn decode(
+        (input, version): (&[u8], Version),
+        layout: Layout,
+        rows: usize,
+        streams: usize,
+    ) -> Result<(Self, Layout), BlockError> {
+        let mut reader = Reader { input, layout, places: None, columns_left: COLUMNS_MAX };
         if reader.length(ROWS_MAX)? != rows {
             return Err(BlockError::Damaged);
         }
@@ -58,18 +68,51 @@ impl Directory {
         }
         let unit = 10i64.pow(u32::from(exponent));
         let timestamps = Timestamps { unit, firsts: reader.numbers(streams)?, differences: reader.numbers(rows)? };
-        let metadata = reader.strings(rows)?;
-        let metadata_at = if metadata.count > 0 { Some(reader.numbers(rows)?) } else { None };
+        let metadata = reader.metadata(rows, version)?;
         let lengths = reader.numbers(rows)?;
-        let lines = reader.shapes(rows, true)?;
+        let lines = reader.shapes(rows, 1)?;
         if !reader.input.is_empty() {
             return Err(BlockError::Damaged);
         }
-        Ok((Self { text_len, timestamps, metadata, metadata_at, lengths, lines }, reader.layout))
+        Ok((Self { text_len, timestamps, metadata, lengths, lines }, reader.layout))
     }
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    /// Returns a reader for the description of a column of a table.
+    pub(crate) fn of_field(mut input: &'a [u8]) -> Result<Self, BlockError> {
+        let places = Some(take_bytes(&mut input)?);
+        Ok(Self { input, layout: Layout::default(), places, columns_left: COLUMNS_MAX })
+    }
+
+    /// Takes the column with which the description of a field ends.
+    pub(crate) fn last_column(mut self, rows: usize) -> Result<Column, BlockError> {
+        let column = self.column(rows, LEVELS)?;
+        if self.input.is_empty() && self.places == Some(&[]) { Ok(column) } else { Err(BlockError::Damaged) }
+    }
+
+    /// Returns the place of the next piece.
+    pub(crate) fn place(&mut self, class: Class, len: usize) -> Result<Piece, BlockError> {
+        match &mut self.places {
+            Some(places) => Piece::take(places, len),
+            None => self.layout.place(class, len),
+        }
+    }
+
+    fn metadata(&mut self, rows: usize, version: Version) -> Result<StoredMetadata, BlockError> {
+        let description = if version == Version::Fields { take_bytes(&mut self.input)? } else { &[] };
+        if !description.is_empty() {
+            let table = Some(Table::decode(description, rows)?).filter(|table| table.syntax == Syntax::Metadata);
+            return Ok(StoredMetadata::Table(Box::new(table.ok_or(BlockError::Damaged)?)));
+        }
+        let distinct = self.strings(rows)?;
+        Ok(if distinct.count > 0 {
+            StoredMetadata::List { distinct, at: self.numbers(rows)? }
+        } else {
+            StoredMetadata::None
+        })
+    }
+
     fn byte(&mut self) -> Result<u8, BlockError> {
         let (byte, rest) = self.input.split_first().ok_or(BlockError::Damaged)?;
         self.input = rest;
@@ -82,25 +125,25 @@ impl Reader<'_> {
         if length > max as u64 { Err(BlockError::TooLarge) } else { Ok(length as usize) }
     }
 
-    fn shapes(&mut self, row_count: usize, splits: bool) -> Result<Shapes, BlockError> {
+    fn shapes(&mut self, row_count: usize, levels: u8) -> Result<Shapes, BlockError> {
         // Bounds the number of shapes: each has at least one row, and takes more than one byte of the directory.
         let count = self.length(row_count.min(self.input.len()).min(1 << 16))?;
         let mut shape_of = [Piece::default(); 2];
         for (piece, shift) in shape_of.iter_mut().zip([0, 8]) {
             if count.saturating_sub(1) >> shift > 0 {
-                *piece = self.layout.place(Class::High, row_count)?;
+                *piece = self.place(Class::High, row_count)?;
             }
         }
         let (mut shapes, mut rows_left) = (Vec::new(), row_count);
         for _ in 0..count {
-            let shape = self.shape(rows_left, splits)?;
+            let shape = self.shape(rows_left, levels)?;
             rows_left -= shape.row_count;
             shapes.push(shape);
         }
         if rows_left == 0 { Ok(Shapes { shapes, shape_of, row_count }) } else { Err(BlockError::Damaged) }
     }
 
-    fn shape(&mut self, rows_max: usize, splits: bool) -> Result<Shape, BlockError> {
+    fn shape(&mut self, rows_max: usize, levels: u8) -> Result<Shape, BlockError> {
         let row_count = self.length(rows_max)?;
         let kind = Kind::decode(self.byte()?)?;
         let skeleton = take_bytes(&mut self.input)?.to_vec();
@@ -109,33 +152,50 @@ impl Reader<'_> {
         if row_count == 0 || kind == Kind::Whole && skeleton != [0] {
             return Err(BlockError::Damaged);
         }
+        if kind == Kind::Whole
+            && levels == 1
+            && self.places.is_none()
+            && let [TABLE, rest @ ..] = self.input
+        {
+            self.input = rest;
+            let table = Table::decode(take_bytes(&mut self.input)?, row_count)?;
+            let table =
+                Some(Box::new(table)).filter(|table| table.syntax != Syntax::Metadata).ok_or(BlockError::Damaged)?;
+            return Ok(Shape { kind, skeleton, columns: vec![Column::Table(table)], row_count });
+        }
         let mut columns = Vec::with_capacity(holes);
         for _ in 0..holes {
-            columns.push(self.column(row_count, splits)?);
+            columns.push(self.column(row_count, levels)?);
         }
         Ok(Shape { kind, skeleton, columns, row_count })
     }
 
-    /// Takes a column. `splits` is false for the columns within a split column, which cannot be split again.
-    fn column(&mut self, rows: usize, splits: bool) -> Result<Column, BlockError> {
+    /// Takes a column. It may have `levels` levels of other columns within it.
+    fn column(&mut self, rows: usize, levels: u8) -> Result<Column, BlockError> {
         Ok(match self.byte()? {
             CONSTANT => Column::Constant(take_bytes(&mut self.input)?.to_vec()),
             NUMBER => Column::Number { format: self.format()?, numbers: self.numbers(rows)?, decimals: None },
             VARIED_NUMBER => Column::Number {
                 format: self.format()?,
                 numbers: self.numbers(rows)?,
-                decimals: Some(self.layout.place(Class::High, rows)?),
+                decimals: Some(self.place(Class::High, rows)?),
             },
             tag @ (LOWER_HEXADECIMAL | UPPER_HEXADECIMAL) => {
                 let digits = self.length(CONSTANT_BYTES_MAX)?;
-                let packed = self.layout.place(Class::Low, rows * digits.div_ceil(2))?;
+                let packed = self.place(Class::Low, rows * digits.div_ceil(2))?;
                 Column::Hexadecimal { digits, upper: tag == UPPER_HEXADECIMAL, packed }
             }
-            DICTIONARY => {
-                Column::Dictionary { indexes: self.layout.place(Class::High, rows)?, values: self.strings(256)? }
-            }
+            DICTIONARY => Column::Dictionary { indexes: self.place(Class::High, rows)?, values: self.strings(256)? },
             STRINGS => Column::Strings(self.strings(rows).and_then(|strings| strings.with_count(rows))?),
-            SPLIT if splits => Column::Split(Box::new(self.shapes(rows, false)?)),
+            SPLIT if levels > 0 => Column::Split(Box::new(self.shapes(rows, levels - 1)?)),
+            INDEXED if levels > 0 => {
+                let count = Some(self.length(rows)?).filter(|count| *count > 0).ok_or(BlockError::Damaged)?;
+                Column::Indexed {
+                    indexes: self.numbers(rows)?,
+                    count,
+                    values: Box::new(self.column(count, levels - 1)?),
+                }
+            }
             _ => return Err(BlockError::Damaged),
         })
     }
@@ -149,12 +209,13 @@ impl Reader<'_> {
         Ok(Format { prefix, suffix, digits, decimals })
     }
 
-    fn numbers(&mut self, count: usize) -> Result<Numbers, BlockError> {
+    /// Takes the description of `count` integers.
+    pub(crate) fn numbers(&mut self, count: usize) -> Result<Numbers, BlockError> {
         let (minimum, range) = (take_i64(&mut self.input)?, take_u64(&mut self.input)?);
         let (mut high, mut low) = (Piece::default(), Piece::default());
         if let Some(others) = bytes_of(range).checked_sub(1) {
-            high = self.layout.place(Class::High, count)?;
-            low = self.layout.place(Class::Low, count * others)?;
+            high = self.place(Class::High, count)?;
+            low = self.place(Class::Low, count * others)?;
         }
         Ok(Numbers { minimum, range, high, low, count })
     }
@@ -164,9 +225,9 @@ impl Reader<'_> {
         let (longest, total) = (self.length(TEXT_BYTES_MAX)?, self.length(TEXT_BYTES_MAX)?);
         let mut lengths = [Piece::default(); 4];
         for piece in lengths.iter_mut().take(bytes_of(longest as u64)) {
-            *piece = self.layout.place(Class::Lengths, count)?;
+            *piece = self.place(Class::Lengths, count)?;
         }
-        let text = self.layout.place(Class::Text, total)?;
+        let text = self.place(Class::Text, total)?;
         let (groups, rest) = self.input.split_first_chunk().ok_or(BlockError::Damaged)?;
         self.input = rest;
         Ok(Strings { count, longest, groups: u32::from_le_bytes(*groups), lengths, text })

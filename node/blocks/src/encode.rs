@@ -9,16 +9,27 @@ use crate::error::BlockError;
 use crate::frames::{Class, Compressors};
 use crate::limits::{COLUMNS_MAX, DIRECTORY_BYTES_MAX};
 use crate::rows::Rows;
-use crate::split::{FoundShape, Split};
-use crate::writer::{SPLIT, Writer};
+use crate::split::{FoundShape, Split, Splitting};
+use crate::table::select::Tables;
+use crate::writer::{SPLIT, TABLE, Writer};
 
 /// Encodes blocks. Keeps its buffers between them.
 pub struct Encoder {
+    version: Version,
     zstd: Compressors,
     writer: Writer,
     lines: Level,
     /// Buffers for splitting the values of JSON and logfmt lines once more, as plain text.
     strings: Level,
+}
+
+/// A version of the format that the encoder can write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    /// Version 2: all lines are split into shapes. Version 1 has no quoted shapes, and does not sort its frames by size.
+    Shapes = 2,
+    /// Version 3: JSON, logfmt and metadata are stored in tables.
+    Fields = 3,
 }
 
 /// An encoded block.
@@ -31,8 +42,8 @@ pub struct Encoded {
 }
 
 /// Buffers for splitting values.
-struct Level {
-    split: Split,
+pub(crate) struct Level {
+    pub(crate) split: Split,
     /// The values of each hole of a shape.
     holes: Vec<Hole>,
     /// The values, grouped by shape.
@@ -41,37 +52,59 @@ struct Level {
 
 /// The values of a hole, one after the other.
 #[derive(Default)]
-struct Hole {
+pub(crate) struct Hole {
     /// The values, followed by unused bytes.
     bytes: Vec<u8>,
     spans: Vec<Span>,
 }
 
 impl Encoder {
-    /// Returns an encoder. Fails if there is no memory for the compressor.
-    pub fn new() -> Result<Self, BlockError> {
+    /// Returns an encoder for blocks of this version. Fails if there is no memory for the compressor.
+    pub fn new(version: Version) -> Result<Self, BlockError> {
         let zstd = Compressors::new()?;
-        Ok(Self { zstd, writer: Writer::default(), lines: Level::new(), strings: Level::new() })
+        Ok(Self { version, zstd, writer: Writer::default(), lines: Level::new(), strings: Level::new() })
     }
 
     /// Encodes the rows as a block.
     pub fn encode(&mut self, rows: &Rows<'_>) -> Result<Encoded, BlockError> {
         rows.check()?;
         self.writer.clear();
-        put_u64(&mut self.writer.directory, rows.ends.len() as u64);
-        put_u64(&mut self.writer.directory, rows.text.len() as u64);
-        self.put_timestamps(rows)?;
-        self.put_metadata(rows)?;
         let mut start = 0;
         let line = |end: &u32| Span::new(std::mem::replace(&mut start, *end as usize), *end as usize);
         let spans: Vec<Span> = rows.ends.iter().map(line).collect();
+        let lines = Values { buffer: rows.text, spans: &spans };
+        let tables = self.put_tables(rows, lines)?;
+        put_u64(&mut self.writer.directory, rows.ends.len() as u64);
+        put_u64(&mut self.writer.directory, rows.text.len() as u64);
+        self.put_timestamps(rows)?;
+        self.put_metadata(rows, &tables.metadata)?;
         let lengths: Vec<i64> = spans.iter().map(|span| i64::from(span.len)).collect();
         self.writer.put_numbers(&lengths)?;
-        let lines = Values { buffer: rows.text, spans: &spans };
-        self.lines.split.run(lines, true);
+        self.lines.split.run(lines, Splitting::Lines { table_of: &tables.table_of });
+        self.lines.split.shapes[1..].iter_mut().zip(tables.lines).for_each(|(shape, table)| shape.table = Some(table));
         self.writer.columns_left = COLUMNS_MAX - self.lines.split.columns();
-        put_shapes(&mut self.writer, &mut self.lines, Some(&mut self.strings), lines)?;
+        let strings = &mut self.strings;
+        put_shapes(&mut self.writer, &mut self.lines, lines, &mut |writer, kind, values| {
+            put_column(
+                writer,
+                matches!(kind, Kind::Json | Kind::Logfmt | Kind::Quoted).then_some(&mut *strings),
+                values,
+            )
+        })?;
         Ok(Encoded { bytes: self.finish()?, filter: self.writer.filter.finish(rows.text.len()) })
+    }
+
+    /// Writes the frames of the tables, and begins the directory with their number if the version has tables.
+    fn put_tables(&mut self, rows: &Rows<'_>, lines: Values<'_>) -> Result<Tables, BlockError> {
+        if self.version == Version::Shapes {
+            self.writer.frames.end_tables();
+            return Ok(Tables::default());
+        }
+        self.writer.columns_left = COLUMNS_MAX;
+        let tables = Tables::put(&mut self.writer, &mut self.strings, rows, lines)?;
+        self.writer.directory.clear();
+        put_u64(&mut self.writer.directory, self.writer.frames.end_tables() as u64);
+        Ok(tables)
     }
 
     /// Writes the timestamps in units of 10ⁿ nanoseconds: the exponent `n`, the first time of each stream, and the
@@ -97,8 +130,14 @@ impl Encoder {
     }
 
     /// Writes the distinct metadata, then for each row the index of its metadata. If no row has metadata, writes an
-    /// empty list and no indexes.
-    fn put_metadata(&mut self, rows: &Rows<'_>) -> Result<(), BlockError> {
+    /// empty list and no indexes. In version 3, the description of a table comes first, and replaces both unless it is empty.
+    fn put_metadata(&mut self, rows: &Rows<'_>, table: &[u8]) -> Result<(), BlockError> {
+        if self.version == Version::Fields {
+            put_bytes(&mut self.writer.directory, table);
+        }
+        if !table.is_empty() {
+            return Ok(());
+        }
         let distinct = if rows.metadata_at.is_empty() { &[] } else { rows.metadata };
         let mut hole = Hole::default();
         distinct.iter().for_each(|value| hole.extend(value, &[Span::new(0, value.len())]));
@@ -118,7 +157,7 @@ impl Encoder {
         let stored = self.zstd.compress(&directory, false)?;
         let mut out =
             Vec::with_capacity(HEADER_BYTES + stored.len() + frames.iter().map(|frame| frame.len()).sum::<usize>());
-        out.push(VERSION);
+        out.push(self.version as u8);
         out.extend_from_slice(&(stored.len() as u32).to_le_bytes());
         out.extend_from_slice(&(directory.len() as u32).to_le_bytes());
         out.extend_from_slice(&XxHash3_64::oneshot(&stored).to_le_bytes());
@@ -128,12 +167,15 @@ impl Encoder {
     }
 }
 
+/// Writes the values of a hole in a shape of this kind.
+pub(crate) type PutHole<'a> = dyn FnMut(&mut Writer, Kind, Values<'_>) -> Result<(), BlockError> + 'a;
+
 /// Writes values that `level` has split.
-fn put_shapes(
+pub(crate) fn put_shapes(
     writer: &mut Writer,
     level: &mut Level,
-    mut deeper: Option<&mut Level>,
     values: Values<'_>,
+    put_hole: &mut PutHole<'_>,
 ) -> Result<(), BlockError> {
     let Level { split, holes, grouped } = level;
     let kept: Vec<usize> = (0..split.shapes.len()).filter(|at| split.shapes[*at].row_count > 0).collect();
@@ -155,6 +197,11 @@ fn put_shapes(
         put_u64(&mut writer.directory, rows.len() as u64);
         writer.directory.push(found.kind as u8);
         put_bytes(&mut writer.directory, &found.skeleton);
+        if let Some(table) = &found.table {
+            writer.directory.push(TABLE);
+            put_bytes(&mut writer.directory, table);
+            continue;
+        }
         writer.filter.add_grams(&found.skeleton);
         if found.kind != Kind::Text {
             writer.filter.add_tokens(&found.skeleton);
@@ -162,9 +209,8 @@ fn put_shapes(
         let count = found.holes();
         holes.resize_with(holes.len().max(count), Hole::default);
         collect(split, rows, values.buffer, &mut holes[..count]);
-        let splits = matches!(found.kind, Kind::Json | Kind::Logfmt | Kind::Quoted);
         for hole in &holes[..count] {
-            put_column(writer, deeper.as_deref_mut().filter(|_| splits), hole.values())?;
+            put_hole(writer, found.kind, hole.values())?;
         }
     }
     Ok(())
@@ -211,12 +257,10 @@ fn put_column(writer: &mut Writer, deeper: Option<&mut Level>, values: Values<'_
     if let Some(level) = deeper
         && values.len() >= SPLIT_ROWS_MIN
     {
-        level.split.run(values, false);
-        let columns = level.split.columns();
-        if level.is_worth_it() && columns <= writer.columns_left {
-            writer.columns_left -= columns;
+        level.split.run(values, Splitting::Text);
+        if level.is_worth_it() && writer.take_columns(level.split.columns()) {
             writer.directory.push(SPLIT);
-            return put_shapes(writer, level, None, values);
+            return put_shapes(writer, level, values, &mut |writer, _, values| put_column(writer, None, values));
         }
     }
     writer.put_plain(values)
@@ -229,7 +273,7 @@ impl Level {
 
     /// Whether splitting the values is expected to save space. More than half of them must share a shape with others,
     /// and shapes must have more than four values on average.
-    fn is_worth_it(&self) -> bool {
+    pub(crate) fn is_worth_it(&self) -> bool {
         let rows = self.split.shape_of.len();
         let shapes = self.split.shapes.iter().filter(|shape| shape.row_count > 0).count();
         self.split.shapes[0].row_count as usize * 2 < rows && shapes * 4 < rows
@@ -237,6 +281,13 @@ impl Level {
 }
 
 impl Hole {
+    /// Returns a copy of these parts of `buffer`.
+    pub(crate) fn of(buffer: &[u8], spans: &[Span]) -> Self {
+        let mut hole = Self::default();
+        hole.extend(buffer, spans);
+        hole
+    }
+
     /// Appends these parts of `buffer`.
     fn extend(&mut self, buffer: &[u8], spans: &[Span]) {
         let mut end = self.spans.last().map_or(0, |last| (last.start + last.len) as usize);
@@ -257,7 +308,8 @@ impl Hole {
         }));
     }
 
-    fn values(&self) -> Values<'_> {
+    /// Returns the values.
+    pub(crate) fn values(&self) -> Values<'_> {
         Values { buffer: &self.bytes, spans: &self.spans }
     }
 }
@@ -270,9 +322,6 @@ impl Writer {
     }
 }
 
-/// Version of the format. Version 1 has no quoted shapes, and does not sort its frames by size.
-pub(crate) const VERSION: u8 = 2;
-
 /// Size of a block's header: the version, and the compressed length, decompressed length and checksum of the directory.
 pub(crate) const HEADER_BYTES: usize = 1 + 4 + 4 + 8;
 
@@ -280,4 +329,4 @@ pub(crate) const HEADER_BYTES: usize = 1 + 4 + 4 + 8;
 const CACHED_ROWS: usize = 64;
 
 /// Minimum values of a column that is split again.
-const SPLIT_ROWS_MIN: usize = 16;
+pub(crate) const SPLIT_ROWS_MIN: usize = 16;

@@ -12,6 +12,7 @@ use crate::column::{Kind, Shape};
 use crate::error::BlockError;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::members::{Members, members};
+use crate::merge::add_keys;
 use crate::prune::prune;
 use crate::reduce::Reduced;
 use crate::rows::RowSet;
@@ -30,6 +31,10 @@ impl Block<'_> {
         let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
         for (shape, members) in shapes.iter().zip(members(places, shapes.len(), rows)) {
             if members.rows.is_empty() {
+                continue;
+            }
+            if let Some(table) = shape.table() {
+                table.shorten(&self.frames, &members.rows, shorten)?.add_to(&members, &mut excerpts, detached);
                 continue;
             }
             match template(shape.kind, &shape.skeleton, shorten) {
@@ -114,7 +119,7 @@ pub(crate) fn template(kind: Kind, skeleton: &[u8], shorten: &dyn Shorten) -> Op
         Kind::Json => prune(Syntax::Json, skeleton, shorten),
         Kind::Logfmt => prune(Syntax::Logfmt, skeleton, shorten),
         Kind::Text | Kind::Quoted => shorten.text(&TextShape { skeleton, has_quoted_values: kind == Kind::Quoted }),
-        Kind::Whole => None,
+        Kind::Whole | Kind::Tokens => None,
     }
 }
 
@@ -124,16 +129,38 @@ pub(crate) fn with_hidden_fields(kind: Kind, shorten: &dyn Shorten) -> Option<Li
 }
 
 /// Moves the samples and keys of a shape's rows to their columns.
-fn detach(need: &ValueNeed, samples: Vec<f64>, mut keys: Keys, members: &Members, detached: &mut Detached) {
+pub(crate) fn detach(need: &ValueNeed, samples: Vec<f64>, keys: Keys, members: &Members, detached: &mut Detached) {
     if let Some(column) = need.sample.filter(|_| !samples.is_empty()) {
         members.assign(samples, detached.samples_mut(column), f64::NAN);
     }
     if let Some(column) = need.key.filter(|_| !keys.at.is_empty()) {
-        let all = detached.keys_mut(column);
-        let (first, start) = (all.ends.len() as u32, all.text.len() as u32);
-        keys.at.iter_mut().for_each(|code| *code = code.saturating_add(first));
-        all.text.append(&mut keys.text);
-        all.ends.extend(keys.ends.iter().map(|end| start + end));
-        members.assign(keys.at, &mut all.at, Keys::NONE);
+        add_keys(keys, members, detached.keys_mut(column));
+    }
+}
+
+/// The excerpts of some rows, and the values that they lack.
+#[derive(Default)]
+pub(crate) struct Short {
+    pub(crate) excerpts: Excerpts,
+    pub(crate) detached: Detached,
+}
+
+impl Short {
+    /// Adds these rows to all selected rows.
+    pub(crate) fn add_to(self, members: &Members, excerpts: &mut Excerpts, detached: &mut Detached) {
+        let Excerpts { text, ends, at } = self.excerpts;
+        // Excerpts are stored like keys.
+        let Excerpts { text: all_text, ends: all_ends, at: all_at } = std::mem::take(excerpts);
+        let mut all = Keys { text: all_text, ends: all_ends, at: all_at };
+        add_keys(Keys { text, ends, at }, members, &mut all);
+        *excerpts = Excerpts { text: all.text, ends: all.ends, at: all.at };
+        for (column, samples) in
+            self.detached.samples.into_iter().enumerate().filter(|(_, samples)| !samples.is_empty())
+        {
+            members.assign(samples, detached.samples_mut(column), f64::NAN);
+        }
+        for (column, keys) in self.detached.keys.into_iter().enumerate().filter(|(_, keys)| !keys.at.is_empty()) {
+            add_keys(keys, members, detached.keys_mut(column));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Frames: the compressed parts of a block. Each large piece of a column has its own frame. Small pieces share frames,
 //! which are called pools. Reader and writer place the pieces in the same order, so a block stores no offsets.
+//! Only the pieces of tables have stored places, so that a reader can decode one column without the others.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -49,6 +50,8 @@ pub(crate) enum Class {
     Text,
     /// Lengths of strings.
     Lengths,
+    /// Bits that tell which rows have a value.
+    Presence,
 }
 
 /// The place of a piece in the decompressed frames.
@@ -59,14 +62,30 @@ pub(crate) struct Piece {
     len: u32,
 }
 
+impl Piece {
+    /// Takes the stored place of a piece with this length.
+    pub(crate) fn take(places: &mut &[u8], len: usize) -> Result<Self, BlockError> {
+        if len == 0 {
+            return Ok(Self::default());
+        }
+        let (frame, offset) = (take_u64(places)?, take_u64(places)?);
+        if frame.max(offset).max(len as u64) > FRAMES_BYTES_MAX as u64 {
+            return Err(BlockError::TooLarge);
+        }
+        Ok(Self { frame: frame as u32, offset: offset as u32, len: len as u32 })
+    }
+}
+
 /// Assigns places to pieces.
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     /// The size of each frame.
     frames: Vec<u32>,
     /// For each class, the frame to which small pieces are currently added.
-    pools: [Option<u32>; 4],
+    pools: [Option<u32>; 5],
     total: usize,
+    /// Whether the pieces belong to tables.
+    is_for_tables: bool,
 }
 
 impl Layout {
@@ -80,13 +99,14 @@ impl Layout {
             return Ok(Piece::default());
         }
         let len = len as u32;
-        let pool = self.pools[class as usize].filter(|pool| self.frames[*pool as usize] + len <= POOL_BYTES_MAX);
+        let Sizes { own_frame_min, pool_max } = self.sizes();
+        let pool = self.pools[class as usize].filter(|pool| self.frames[*pool as usize] + len <= pool_max);
         let frame = match pool {
-            Some(pool) if len < OWN_FRAME_BYTES_MIN => pool,
+            Some(pool) if len < own_frame_min => pool,
             _ => {
                 self.frames.push(0);
                 let frame = self.frames.len() as u32 - 1;
-                if len < OWN_FRAME_BYTES_MIN {
+                if len < own_frame_min {
                     self.pools[class as usize] = Some(frame);
                 }
                 frame
@@ -96,6 +116,18 @@ impl Layout {
         self.frames[frame as usize] += len;
         Ok(Piece { frame, offset, len })
     }
+
+    fn sizes(&self) -> Sizes {
+        if self.is_for_tables { TABLE_SIZES } else { SHAPE_SIZES }
+    }
+}
+
+/// Limits that decide which pieces share a frame.
+struct Sizes {
+    /// Minimum size of a piece that has a frame of its own.
+    own_frame_min: u32,
+    /// Maximum size of a pool.
+    pool_max: u32,
 }
 
 /// Collects the pieces of a block and compresses them.
@@ -106,13 +138,27 @@ pub(crate) struct FrameWriter {
     frames: Vec<(Vec<u8>, bool)>,
     /// Buffers of earlier blocks.
     unused: Vec<Vec<u8>>,
+    /// The result of [`FrameWriter::take_places`].
+    places: Vec<u8>,
 }
 
 impl FrameWriter {
-    /// Discards the pieces and keeps the buffers.
+    /// Discards the pieces and keeps the buffers. The next pieces belong to tables.
     pub(crate) fn clear(&mut self) {
-        self.layout = Layout::default();
-        self.unused.extend(self.frames.drain(..).map(|(bytes, _)| bytes));
+        self.layout = Layout { is_for_tables: true, ..Layout::default() };
+        // Each buffer would grow to the size of the largest frame if its purpose changed with each block.
+        self.unused.extend(self.frames.drain(..).rev().map(|(bytes, _)| bytes));
+    }
+
+    /// Ends the frames of tables, and returns their number.
+    pub(crate) fn end_tables(&mut self) -> usize {
+        (self.layout.is_for_tables, self.layout.pools) = Default::default();
+        self.frames.len()
+    }
+
+    /// Returns the frame and the offset of each piece of a table since the last call.
+    pub(crate) fn take_places(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.places)
     }
 
     /// Adds a piece of `len` bytes, which `write` must append to its argument.
@@ -121,10 +167,14 @@ impl FrameWriter {
         if len == 0 {
             return Ok(());
         }
+        if self.layout.is_for_tables {
+            put_u64(&mut self.places, piece.frame.into());
+            put_u64(&mut self.places, piece.offset.into());
+        }
         if piece.frame as usize == self.frames.len() {
             let mut frame = self.unused.pop().unwrap_or_default();
             frame.clear();
-            self.frames.push((frame, class == Class::High && piece.len >= OWN_FRAME_BYTES_MIN));
+            self.frames.push((frame, class == Class::High && piece.len >= self.layout.sizes().own_frame_min));
         }
         let (frame, _) = &mut self.frames[piece.frame as usize];
         frame.reserve(len);
@@ -252,6 +302,18 @@ impl<'a> Frames<'a> {
         Ok(Self { storage, frames })
     }
 
+    /// Returns the layout after the first `count` frames, which belong to tables.
+    pub(crate) fn layout_after(&self, count: u64) -> Result<Layout, BlockError> {
+        let frames = self.frames.get(..usize::try_from(count).unwrap_or(usize::MAX)).ok_or(BlockError::Damaged)?;
+        let frames = Vec::from_iter(frames.iter().map(|frame| frame.raw_len));
+        let total = frames.iter().fold(0usize, |total, len| total.saturating_add(*len as usize));
+        if total > FRAMES_BYTES_MAX {
+            Err(BlockError::TooLarge)
+        } else {
+            Ok(Layout { frames, total, ..Layout::default() })
+        }
+    }
+
     /// Fails if the pieces do not fill the frames exactly.
     pub(crate) fn check(&self, layout: &Layout) -> Result<(), BlockError> {
         let equal = self.frames.iter().map(|frame| frame.raw_len).eq(layout.frames.iter().copied());
@@ -282,8 +344,7 @@ impl<'a> Frames<'a> {
 /// Level 3 would make blocks of text only 1.4 % smaller, and blocks of JSON not at all (measured).
 const ZSTD_LEVEL: i32 = 1;
 
-/// Minimum size of a piece that has a frame of its own.
-const OWN_FRAME_BYTES_MIN: u32 = 4 << 10;
+const SHAPE_SIZES: Sizes = Sizes { own_frame_min: 4 << 10, pool_max: 64 << 10 };
 
-/// Maximum size of a pool.
-const POOL_BYTES_MAX: u32 = 64 << 10;
+/// The pools of tables are small, because most queries need only one column of a pool.
+const TABLE_SIZES: Sizes = Sizes { own_frame_min: 1 << 10, pool_max: 8 << 10 };

@@ -4,6 +4,8 @@
 //! A line is split into constant text and holes, which are the parts that vary. Lines with the same constant text share
 //! a shape. The values of each hole of a shape form a column of numbers, hexadecimal digits or strings. A search reads
 //! only the columns that can match.
+//!
+//! JSON, logfmt and metadata are stored in tables instead, which have a column for each field, whatever the shape of a line.
 
 mod automaton;
 mod block;
@@ -16,11 +18,14 @@ mod encode;
 mod error;
 mod excerpt;
 mod filter;
+mod forms;
 mod frames;
 mod index;
 mod limits;
 mod load;
 mod members;
+mod merge;
+mod metadata;
 mod needle;
 mod overlay;
 mod parse;
@@ -31,17 +36,19 @@ mod rows;
 mod search;
 mod split;
 mod structure;
+mod table;
 mod tokens;
 mod writer;
 
-pub use block::{Block, Metadata, Text};
+pub use block::{Block, Text};
 pub use counts::{CountReader, StreamCount};
-pub use encode::{Encoded, Encoder};
+pub use encode::{Encoded, Encoder, Version};
 pub use error::{BlockError, Unreadable};
 pub use filter::Filter;
 pub use frames::Storage;
 pub use index::{Candidates, EncodedIndex, FieldRanges, Index, IndexBuilder, Indexed, Probe, SETS};
 pub use limits::{ROWS_MAX, TEXT_BYTES_MAX};
+pub use metadata::Metadata;
 pub use needle::Needle;
 pub use rows::{RowSet, Rows};
 

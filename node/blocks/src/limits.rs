@@ -21,8 +21,20 @@ pub(crate) const COLUMNS_MAX: usize = 1 << 18;
 /// Maximum columns of the shapes of one split.
 pub(crate) const SPLIT_COLUMNS_MAX: usize = 1 << 16;
 
-/// Minimum rows of a shape. Lines with a rarer shape are stored without splitting them.
+/// Minimum rows of a shape, of a table and of a field. Lines with a rarer shape are stored without splitting them.
 pub(crate) const SHAPE_ROWS_MIN: u32 = 8;
 
 /// Maximum holes of a shape.
 pub(crate) const HOLES_MAX: usize = 4000;
+
+/// Maximum values of a line in a table. Queries extract no more fields from a line, so they need longer ones whole.
+pub(crate) const ROW_VALUES_MAX: usize = 512;
+
+/// Maximum nesting of the objects in a table, including the outermost one.
+pub(crate) const DEPTH_MAX: usize = 32;
+
+/// Maximum objects and fields of a table that have a key. The rarest members share columns.
+pub(crate) const NODES_MAX: usize = 2048;
+
+/// Maximum size of a key that gets a field, with its quotes and the white space around it.
+pub(crate) const LEAD_BYTES_MAX: usize = 256;

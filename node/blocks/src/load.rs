@@ -7,6 +7,9 @@ use crate::bytes::WIDE;
 use crate::column::{Column, Format, Numbers, Shape, Shapes, Strings};
 use crate::error::BlockError;
 use crate::frames::{Frames, Piece};
+use crate::members::members;
+use crate::rows::RowSet;
+use crate::table::print::{LoadedTable, Others};
 
 /// The decoded values of a column.
 pub(crate) enum Loaded<'b> {
@@ -23,9 +26,14 @@ pub(crate) enum Loaded<'b> {
     Strings(Texts<'b>),
     /// Values that were split again.
     Split { places: Places, shapes: Vec<LoadedShape<'b>> },
+    /// Distinct values in any form, and for each row the index of its value.
+    Indexed { indexes: Vec<u32>, values: Box<Loaded<'b>> },
+    /// Whole lines with fields.
+    Table(Box<LoadedTable<'b>>),
 }
 
 /// The decoded columns of a shape.
+#[derive(Default)]
 pub(crate) struct LoadedShape<'b> {
     /// The constant text before each column and after the last column, concatenated. [`WIDE`] bytes of padding follow.
     pub(crate) text: Vec<u8>,
@@ -71,6 +79,11 @@ pub(crate) struct Places {
 impl Column {
     /// Decodes the values.
     pub(crate) fn load<'b>(&'b self, frames: &'b Frames<'_>) -> Result<Loaded<'b>, BlockError> {
+        self.load_rows(frames, &RowSet::All)
+    }
+
+    /// Decodes enough to print these rows. Other rows must not be printed.
+    pub(crate) fn load_rows<'b>(&'b self, frames: &'b Frames<'_>, rows: &RowSet) -> Result<Loaded<'b>, BlockError> {
         Ok(match self {
             Self::Constant(value) => Loaded::Constant(value),
             Self::Number { format, numbers, decimals } => {
@@ -91,10 +104,14 @@ impl Column {
                 Loaded::Dictionary { indexes, values: values.load(frames)? }
             }
             Self::Strings(strings) => Loaded::Strings(strings.load(frames)?),
-            Self::Split(split) => Loaded::Split {
-                places: split.places(frames)?,
-                shapes: split.shapes.iter().map(|shape| shape.load(frames)).collect::<Result<_, _>>()?,
-            },
+            Self::Split(split) => {
+                let places = split.places(frames)?;
+                Loaded::Split { shapes: split.load_rows(frames, &places, rows)?, places }
+            }
+            Self::Indexed { indexes, count, values } => {
+                Loaded::Indexed { indexes: indexes.indexes(frames, *count)?, values: Box::new(values.load(frames)?) }
+            }
+            Self::Table(table) => Loaded::Table(Box::new(table.load(frames, rows, Others::None)?)),
         })
     }
 }
@@ -102,6 +119,15 @@ impl Column {
 impl Shape {
     /// Decodes all columns.
     pub(crate) fn load<'b>(&'b self, frames: &'b Frames<'_>) -> Result<LoadedShape<'b>, BlockError> {
+        self.load_rows(frames, &RowSet::All)
+    }
+
+    /// Decodes enough to print these rows. Other rows must not be printed.
+    pub(crate) fn load_rows<'b>(
+        &'b self,
+        frames: &'b Frames<'_>,
+        rows: &RowSet,
+    ) -> Result<LoadedShape<'b>, BlockError> {
         let (mut text, mut ends, mut columns) = (Vec::new(), Vec::new(), Vec::new());
         let mut constants = self.skeleton.split(|byte| *byte == 0);
         for column in &self.columns {
@@ -110,7 +136,7 @@ impl Shape {
                 text.extend_from_slice(value);
             } else {
                 ends.push(text.len() as u32);
-                columns.push(column.load(frames)?);
+                columns.push(column.load_rows(frames, rows)?);
             }
         }
         text.extend_from_slice(constants.next().unwrap_or_default());
@@ -121,6 +147,23 @@ impl Shape {
 }
 
 impl Shapes {
+    /// Decodes enough of each shape to print these rows. Other rows must not be printed.
+    pub(crate) fn load_rows<'b>(
+        &'b self,
+        frames: &'b Frames<'_>,
+        places: &Places,
+        rows: &RowSet,
+    ) -> Result<Vec<LoadedShape<'b>>, BlockError> {
+        if *rows == RowSet::All || self.shapes.len() == 1 {
+            return self.shapes.iter().map(|shape| shape.load_rows(frames, rows)).collect();
+        }
+        let load = |shape: &'b Shape, rows: RowSet| {
+            if rows.is_empty() { Ok(LoadedShape::default()) } else { shape.load_rows(frames, &rows) }
+        };
+        let members = members(Some(places), self.shapes.len(), rows);
+        self.shapes.iter().zip(members).map(|(shape, members)| load(shape, members.rows)).collect()
+    }
+
     /// Returns the place of each row.
     pub(crate) fn places(&self, frames: &Frames<'_>) -> Result<Places, BlockError> {
         if self.shapes.len() == 1 {
@@ -166,6 +209,16 @@ impl Numbers {
             3 | 4 => self.add_minimum(&join::<u32>(high, planes)),
             _ => self.add_minimum(&join::<i64>(high, planes)),
         })
+    }
+
+    /// Returns the numbers as indexes of `count` values.
+    pub(crate) fn indexes(&self, frames: &Frames<'_>, count: usize) -> Result<Vec<u32>, BlockError> {
+        let indexes = Vec::from_iter(self.load(frames)?.iter().map(|index| *index as u32));
+        if (indexes.iter().copied().fold(0, u32::max) as usize) < count {
+            Ok(indexes)
+        } else {
+            Err(BlockError::Damaged)
+        }
     }
 
     fn planes<'b>(&self, frames: &'b Frames<'_>) -> Result<Planes<'b>, BlockError> {

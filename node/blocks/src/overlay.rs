@@ -87,7 +87,8 @@ impl Search<'_> {
 
     /// Whether each value of a hole is a single token.
     fn is_token(&self, hole: usize) -> bool {
-        self.kind == Kind::Text || self.kind == Kind::Quoted && !self.constants[hole].ends_with(b"\"")
+        matches!(self.kind, Kind::Text | Kind::Tokens)
+            || self.kind == Kind::Quoted && !self.constants[hole].ends_with(b"\"")
     }
 
     /// Whether the value of a hole can contain `needle[from..to]`. In a

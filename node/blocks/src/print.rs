@@ -47,7 +47,15 @@ impl Loaded<'_> {
             Self::Split { places, shapes } => {
                 shapes[places.shape[row] as usize].print(places.row[row] as usize, out);
             }
+            Self::Indexed { indexes, values } => values.print_nested(indexes[row] as usize, out),
+            Self::Table(table) => table.print(row, out),
         }
+    }
+
+    /// Ends the inlining of [`Loaded::print`] into itself.
+    #[inline(never)]
+    fn print_nested(&self, row: usize, out: &mut Vec<u8>) {
+        self.print(row, out);
     }
 }
 

@@ -31,6 +31,9 @@ impl Column {
         need: Option<&ValueNeed>,
         is_quoted: bool,
     ) -> Result<Reduced, BlockError> {
+        if let Some(reduced) = self.reduce_nested(frames, rows, need, is_quoted)? {
+            return Ok(reduced);
+        }
         let Some(need) = need else { return Ok(self.code(frames, (rows, row_count))?.into()) };
         if let Self::Number { format, numbers, decimals } = self
             && let Some(borders) = format.borders(numbers, decimals.is_some(), need, is_quoted)

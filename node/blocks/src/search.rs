@@ -21,7 +21,12 @@ pub(crate) struct Searcher<'b, 'a> {
 
 impl<'b> Searcher<'b, '_> {
     /// Returns the rows of a shape that contain the needle, which must not be empty.
-    fn search_shape(self, shape: &'b Shape, needle: &Needle, pattern: &Pattern<'_>) -> Result<RowSet, BlockError> {
+    pub(crate) fn search_shape(
+        self,
+        shape: &'b Shape,
+        needle: &Needle,
+        pattern: &Pattern<'_>,
+    ) -> Result<RowSet, BlockError> {
         let skeleton = needle.fold(&shape.skeleton);
         // A NUL in the skeleton stands for a hole, so it must not match a NUL in the needle.
         if !needle.bytes.contains(&0) && pattern.finder().find(&skeleton).is_some() {
@@ -38,7 +43,7 @@ impl<'b> Searcher<'b, '_> {
         let crosses = match shape.kind {
             Kind::Whole => false,
             Kind::Text => memchr::memmem::find(&skeleton, core).is_some(),
-            Kind::Json | Kind::Logfmt | Kind::Quoted => true,
+            Kind::Json | Kind::Logfmt | Kind::Quoted | Kind::Tokens => true,
         };
         if !crosses {
             return Ok(found);
@@ -71,7 +76,7 @@ impl<'b> Searcher<'b, '_> {
     }
 
     /// Returns the rows of `within` whose value matches the pattern.
-    fn search(
+    pub(crate) fn search(
         self,
         column: &'b Column,
         row_count: usize,
@@ -119,11 +124,35 @@ impl<'b> Searcher<'b, '_> {
                 let needle = Needle::new(pattern.bytes, pattern.ignore_case);
                 Ok(self.search_shapes(split, &needle)?.intersection(within))
             }
-            Column::Number { .. } | Column::Hexadecimal { .. } | Column::Split(_) => {
-                let loaded = column.load(self.frames)?;
+            Column::Indexed { indexes, count, values } => {
+                self.search_indexed(indexes, (values, *count), pattern, within)
+            }
+            Column::Table(table) if pattern.place == Place::Anywhere => {
+                let needle = Needle::new(pattern.bytes, pattern.ignore_case);
+                Ok(crate::table::search::find(self, table, &needle)?.intersection(within))
+            }
+            Column::Number { .. } | Column::Hexadecimal { .. } | Column::Split(_) | Column::Table(_) => {
+                let loaded = column.load_rows(self.frames, &within)?;
                 search_printed(row_count, pattern, within, |row, out| loaded.print(row, out))
             }
         }
+    }
+
+    /// Returns the rows of `within` whose index refers to one of the `count` values that matches the pattern.
+    fn search_indexed(
+        self,
+        indexes: &Numbers,
+        (values, count): (&'b Column, usize),
+        pattern: &Pattern<'_>,
+        within: RowSet,
+    ) -> Result<RowSet, BlockError> {
+        let matching = self.search(values, count, pattern, RowSet::All)?;
+        if matching.is_empty() {
+            return Ok(matching);
+        }
+        let (mut matches, indexes) = (vec![false; count], indexes.indexes(self.frames, count)?);
+        matching.iter(count).for_each(|value| matches[value] = true);
+        Ok(within.filter(indexes.len(), |row| matches[indexes[row] as usize]))
     }
 
     /// Returns the values that contain the needle, which must not be empty.
@@ -247,7 +276,7 @@ fn search_texts(texts: &Texts<'_>, pattern: &Pattern<'_>, within: RowSet) -> Row
 }
 
 /// Prints the rows of `within` and returns those that match the pattern.
-fn search_printed(
+pub(crate) fn search_printed(
     row_count: usize,
     pattern: &Pattern<'_>,
     within: RowSet,
@@ -281,6 +310,8 @@ impl Column {
             Self::Split(split) => split.shapes.iter().fold(0, |mask, shape| {
                 shape.columns.iter().fold(mask | groups(&shape.skeleton), |mask, column| mask | column.groups())
             }),
+            Self::Indexed { values, .. } => values.groups(),
+            Self::Table(_) => u32::MAX,
         }
     }
 }

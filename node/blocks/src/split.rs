@@ -27,6 +27,18 @@ pub(crate) struct Split {
     seed: u64,
 }
 
+/// How values are split.
+#[derive(Clone, Copy)]
+pub(crate) enum Splitting<'a> {
+    /// As lines: recognises JSON, logfmt and quotes. `table_of` has for each line the number of its table from 1 on, or 0. Each
+    /// table gets the shape with its number. `table_of` is empty if the block cannot have tables.
+    Lines { table_of: &'a [u8] },
+    /// Into shapes of [`Kind::Text`].
+    Text,
+    /// Into shapes of [`Kind::Tokens`].
+    Tokens,
+}
+
 /// A shape that was found in the values.
 #[derive(Debug)]
 pub(crate) struct FoundShape {
@@ -35,11 +47,13 @@ pub(crate) struct FoundShape {
     /// The constant text before, between and after the holes, as ranges of `skeleton`.
     constants: Vec<Span>,
     pub(crate) row_count: u32,
+    /// The description of the table that has the rows.
+    pub(crate) table: Option<Vec<u8>>,
 }
 
 impl FoundShape {
     fn new(kind: Kind, skeleton: &[u8]) -> Self {
-        Self { kind, skeleton: skeleton.to_vec(), constants: constants(skeleton), row_count: 0 }
+        Self { kind, skeleton: skeleton.to_vec(), constants: constants(skeleton), row_count: 0, table: None }
     }
 
     /// Returns the number of holes.
@@ -70,9 +84,15 @@ impl Split {
         }
     }
 
-    /// Splits `values`. If `structured`, recognises JSON and logfmt, and splits only the other values as text.
-    pub(crate) fn run(&mut self, values: Values<'_>, structured: bool) {
+    /// Splits `values`.
+    pub(crate) fn run(&mut self, values: Values<'_>, splitting: Splitting<'_>) {
         self.clear();
+        let (structured, table_of) = match splitting {
+            Splitting::Lines { table_of } => (true, table_of),
+            Splitting::Text | Splitting::Tokens => (false, &[][..]),
+        };
+        let tables = table_of.iter().copied().max().unwrap_or(0);
+        self.shapes.extend((0..tables).map(|_| FoundShape::new(Kind::Whole, &[0])));
         self.outline.holes.reserve(values.buffer.len() / BYTES_PER_HOLE);
         let (mut known, mut skipped) = (1, 0);
         for (at, span) in values.spans.iter().enumerate() {
@@ -85,8 +105,11 @@ impl Split {
             let first = self.outline.holes.len();
             self.first_hole.push(first as u32);
             let known_shape = if structured { None } else { self.like_previous(values, at) };
-            let shape =
-                if skipped > 0 { None } else { known_shape.or_else(|| self.shape(values.buffer, *span, structured)) };
+            let shape = match table_of.get(at) {
+                Some(table @ 1..) => Some(u32::from(*table)),
+                _ if skipped > 0 => None,
+                _ => known_shape.or_else(|| self.shape(values.buffer, *span, splitting)),
+            };
             skipped = skipped.saturating_sub(1);
             let shape = shape.unwrap_or_else(|| {
                 self.outline.holes.truncate(first);
@@ -167,7 +190,8 @@ impl Split {
 
     /// Finds or adds the shape of a value, and adds its holes. Returns nothing if the value must be stored whole.
     #[inline]
-    fn shape(&mut self, buffer: &[u8], span: Span, structured: bool) -> Option<u32> {
+    fn shape(&mut self, buffer: &[u8], span: Span, splitting: Splitting<'_>) -> Option<u32> {
+        let structured = matches!(splitting, Splitting::Lines { .. });
         let (start, end) = (span.start as usize, (span.start + span.len) as usize);
         let first = self.outline.holes.len();
         let line = &buffer[..end];
@@ -178,7 +202,10 @@ impl Split {
             None => {
                 self.outline.holes.truncate(first);
                 self.tokens.read(buffer, start..end);
-                self.split_text(buffer, start..end, structured)
+                match splitting {
+                    Splitting::Lines { .. } | Splitting::Text => self.split_text(buffer, start..end, structured),
+                    Splitting::Tokens => self.split_all_tokens(buffer, start..end),
+                }
             }
         };
         let holes = self.outline.holes.len() - first;
@@ -230,6 +257,18 @@ impl Split {
         from = self.split_tokens(buffer, from, value.end);
         append(&mut self.outline.skeleton, buffer, from, value.end - from);
         kind
+    }
+
+    /// Splits a value so that each token is a hole, and returns its kind.
+    fn split_all_tokens(&mut self, buffer: &[u8], value: Range<usize>) -> Kind {
+        self.outline.skeleton.clear();
+        let mut from = value.start;
+        while let Some((start, end)) = self.tokens.next(from, value.end) {
+            self.outline.push(buffer, from, start, end);
+            from = end;
+        }
+        append(&mut self.outline.skeleton, buffer, from, value.end - from);
+        Kind::Tokens
     }
 
     /// Adds a hole for each token with a digit in `from..to`. Returns where the text after the last hole begins.

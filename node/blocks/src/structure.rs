@@ -65,7 +65,8 @@ pub(crate) fn split_json(text: &[u8], start: usize, outline: &mut Outline) -> Op
 }
 
 /// Returns the position of the value whose key begins at `at`.
-fn key_end(text: &[u8], at: usize) -> Option<usize> {
+#[inline]
+pub(crate) fn key_end(text: &[u8], at: usize) -> Option<usize> {
     if *text.get(at)? != b'"' {
         return None;
     }
@@ -89,7 +90,7 @@ pub(crate) fn hole_end(text: &[u8], at: usize, before: &[u8], kind: Kind) -> Opt
 }
 
 /// Returns the end of the JSON value at `at`.
-fn value_end(text: &[u8], at: usize, depth: u32) -> Option<usize> {
+pub(crate) fn value_end(text: &[u8], at: usize, depth: u32) -> Option<usize> {
     match *text.get(at)? {
         b'"' => Some(string_end(text, at + 1)? + 1),
         b'-' | b'0'..=b'9' => number_end(text, at),
@@ -121,7 +122,7 @@ fn items_end(text: &[u8], at: usize, open: u8, depth: u32) -> Option<usize> {
 
 /// Returns the end of the JSON number at `at`.
 #[inline]
-fn number_end(text: &[u8], at: usize) -> Option<usize> {
+pub(crate) fn number_end(text: &[u8], at: usize) -> Option<usize> {
     let digits = |mut at: usize| {
         let from = at;
         // Tests eight bytes at once, because the processor cannot predict where a number ends.
@@ -150,7 +151,7 @@ fn number_end(text: &[u8], at: usize) -> Option<usize> {
 
 /// Returns the closing quote of the string whose characters begin at `at`. Fails if the string is not valid JSON.
 #[inline(always)]
-fn string_end(text: &[u8], mut at: usize) -> Option<usize> {
+pub(crate) fn string_end(text: &[u8], mut at: usize) -> Option<usize> {
     loop {
         while let Some(word) = text.get(at..).and_then(|rest| rest.first_chunk()) {
             let special = special(u64::from_le_bytes(*word));
@@ -190,7 +191,9 @@ fn escape_end(text: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-fn skip_space(text: &[u8], mut at: usize) -> usize {
+/// Returns the position of the first byte from `at` on that is not white space.
+#[inline]
+pub(crate) fn skip_space(text: &[u8], mut at: usize) -> usize {
     while matches!(text.get(at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
         at += 1;
     }

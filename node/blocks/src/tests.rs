@@ -1,10 +1,15 @@
 //! Property tests of whole blocks: lines of all kinds come back byte for byte, and damage is detected.
 
+use logmesh_protocol::varint::take_u64;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use proptest::sample::select;
+use twox_hash::XxHash3_64;
 
-use crate::{Block, BlockError, Encoder, Filter, Needle, RowSet, Rows, Storage};
+use crate::encode::HEADER_BYTES;
+use crate::frames::expand;
+use crate::table::tests::Source;
+use crate::{Block, BlockError, Encoder, Filter, Needle, RowSet, Rows, Storage, Version};
 
 /// Values at the limits of what each type of column can store.
 fn value() -> impl Strategy<Value = String> {
@@ -84,6 +89,10 @@ pub(crate) fn line() -> impl Strategy<Value = Vec<u8>> {
 
 /// Lists of lines. In most lists, many lines follow the same template, so that columns have enough values.
 pub(crate) fn lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
+    prop_oneof![crate::table::tests::lines(), similar_lines()]
+}
+
+fn similar_lines() -> impl Strategy<Value = Vec<Vec<u8>>> {
     prop_oneof![
         vec(line(), 0..200),
         (vec(line(), 1..4), 0usize..100).prop_map(|(lines, count)| lines
@@ -123,13 +132,17 @@ pub(crate) fn join(lines: &[Vec<u8>]) -> (Vec<u8>, Vec<u32>) {
     (lines.concat(), ends.collect())
 }
 
-/// Encodes lines without other data.
+/// Encodes lines without other data. One in four numbers of lines gets the old version.
 pub(crate) fn encode(lines: &[Vec<u8>]) -> crate::Encoded {
+    encode_as(if lines.len() % 4 == 1 { Version::Shapes } else { Version::Fields }, lines)
+}
+
+fn encode_as(version: Version, lines: &[Vec<u8>]) -> crate::Encoded {
     let (text, ends) = join(lines);
     let starts = &[0][..usize::from(!lines.is_empty())];
     let timestamps = vec![0; lines.len()];
     let rows = Rows { text: &text, ends: &ends, timestamps: &timestamps, stream_starts: starts, ..Rows::default() };
-    Encoder::new().unwrap().encode(&rows).unwrap()
+    Encoder::new(version).unwrap().encode(&rows).unwrap()
 }
 
 /// Opens a block that `encode` returned.
@@ -165,7 +178,7 @@ proptest! {
         let at: Vec<u32> = rows.iter().map(|row| row.2 % distinct.len() as u32).filter(|_| has_metadata).collect();
         let ends = vec![0; rows.len()];
         let input = Rows { text: b"", ends: &ends, timestamps: &timestamps, stream_starts: &starts, metadata: distinct, metadata_at: &at };
-        let encoded = Encoder::new().unwrap().encode(&input).unwrap();
+        let encoded = Encoder::new(Version::Fields).unwrap().encode(&input).unwrap();
         let block = Block::open(&encoded.bytes, rows.len(), &starts).unwrap();
         prop_assert_eq!(block.timestamps().unwrap(), timestamps);
         let metadata = block.metadata().unwrap();
@@ -186,6 +199,20 @@ proptest! {
             block.lines(&RowSet::All)
         });
         prop_assert!(read.is_err(), "{read:?}");
+    }
+
+    #[test]
+    fn a_wrong_block_with_right_checksums_does_not_panic(lines in lines(), changes in vec(any::<(usize, u8)>(), 1..12)) {
+        let encoded = encode(&lines);
+        for (at, change) in changes {
+            let bytes = forged(&encoded.bytes, at, change);
+            let Ok(block) = open(&bytes, lines.len()) else { continue };
+            for rows in [RowSet::All, RowSet::All.filter(lines.len(), |row| row % 3 == 0)] {
+                let _ = (block.lines(&rows), block.metadata_of(&rows), block.value_counts(&rows));
+                let _ = block.excerpts(&rows, &crate::table::tests::Query::new(false), &mut Default::default());
+            }
+            let _ = block.find(&Needle::new(&piece(&lines, at, at / 7, 9), false), RowSet::All);
+        }
     }
 
     #[test]
@@ -219,6 +246,39 @@ fn numbers_are_not_read_for_more_digits_than_they_have() {
     let find = |text: &str| block.find(&Needle::new(text.as_bytes(), false), RowSet::All);
     assert_eq!([find("12345"), find("1.23456")], [Ok(RowSet::none()), Ok(RowSet::none())]);
     assert_eq!(find("1234"), Err(BlockError::Damaged));
+}
+
+/// A change of these hashes is a change of the format. Version 2 must stay as release d5ca4a2 writes it.
+#[test]
+fn the_bytes_of_each_version_are_pinned() {
+    let hash = |version| {
+        let blocks = (0..24).flat_map(|seed| encode_as(version, &Source::new(seed).lines(400)).bytes);
+        XxHash3_64::oneshot(&Vec::from_iter(blocks))
+    };
+    assert_eq!([Version::Shapes, Version::Fields].map(hash), [6051142965242990358, 14994330569919579680]);
+}
+
+/// Changes a byte of the directory or of a stored frame, and corrects the checksums.
+fn forged(block: &[u8], at: usize, change: u8) -> Vec<u8> {
+    let length = |at: usize| u32::from_le_bytes(block[at..at + 4].try_into().unwrap()) as usize;
+    let (stored, mut frames) = (&block[HEADER_BYTES..][..length(1)], block[HEADER_BYTES + length(1)..].to_vec());
+    let mut directory = expand(stored.into(), length(5), XxHash3_64::oneshot(stored)).unwrap().into_owned();
+    let (rest, mut entries) = (&mut &directory[..], Vec::new());
+    for _ in 0..take_u64(rest).unwrap() {
+        let (len, _) = (take_u64(rest).unwrap() as usize, take_u64(rest));
+        entries.push((len, directory.len() - rest.len()));
+        *rest = &rest[8..];
+    }
+    let bytes = if at.is_multiple_of(3) && !frames.is_empty() { &mut frames } else { &mut directory };
+    let at = at / 3 % bytes.len();
+    bytes[at] ^= if change < 128 { 1 << (change % 8) } else { change };
+    entries.sort_by_key(|(len, _)| *len);
+    let mut rest = &frames[..];
+    for (len, at) in entries {
+        directory[at..at + 8].copy_from_slice(&XxHash3_64::oneshot(rest.split_off(..len).unwrap()).to_le_bytes());
+    }
+    let len = (directory.len() as u32).to_le_bytes();
+    [&block[..1], &len, &len, &XxHash3_64::oneshot(&directory).to_le_bytes(), &directory, &frames].concat()
 }
 
 /// Returns a piece of a line.

@@ -51,6 +51,13 @@ impl Tokens {
         let start = start_of(&self.tokens, digit, from);
         Some((start, next(&self.tokens, !0, digit, end).unwrap_or(end)))
     }
+
+    /// Returns the start and end of the first token in `from..end`, with or without a digit.
+    #[inline(always)]
+    pub(crate) fn next(&self, from: usize, end: usize) -> Option<(usize, usize)> {
+        let start = next(&self.tokens, 0, from, end)?;
+        Some((start, next(&self.tokens, !0, start, end).unwrap_or(end)))
+    }
 }
 
 /// Returns the position of the first 1 in `from..end`. If `flip` is `!0` instead of 0, returns that of the first 0.

@@ -48,8 +48,8 @@ impl Writer {
             if values.longest() >= TOKEN_BYTES_MIN {
                 values.iter().for_each(|value| self.filter.add_tokens(value));
             }
-        } else if let Some(upper) = hexadecimal_case(values) {
-            self.put_hexadecimal(values, upper)?;
+        } else if self.put_hexadecimal(values, HEXADECIMAL_DIGITS_MIN)? {
+            return Ok(true);
         } else if self.dictionary.fill(values, 256) {
             self.put_dictionary(values)?;
         } else {
@@ -120,7 +120,10 @@ impl Writer {
         Ok(())
     }
 
-    fn put_hexadecimal(&mut self, values: Values<'_>, upper: bool) -> Result<(), BlockError> {
+    /// Writes the values as packed digits, if each has the same number of them and at least `digits_min`. Returns whether
+    /// it did.
+    pub(crate) fn put_hexadecimal(&mut self, values: Values<'_>, digits_min: usize) -> Result<bool, BlockError> {
+        let Some(upper) = hexadecimal_case(values, digits_min) else { return Ok(false) };
         let digits = values.get(0).len();
         self.filter.add_hexadecimal_grams();
         values.iter().filter(|_| digits >= TOKEN_BYTES_MIN).for_each(|value| self.filter.add_token(value));
@@ -133,7 +136,13 @@ impl Writer {
                 out.extend(pairs.iter().map(|pair| pack(u16::from_le_bytes(*pair))));
                 out.extend(last.iter().map(|high| nibble(*high) << 4));
             }
-        })
+        })?;
+        Ok(true)
+    }
+
+    /// Subtracts from the columns that may still be added. Returns false if there are too few.
+    pub(crate) fn take_columns(&mut self, count: usize) -> bool {
+        self.columns_left.checked_sub(count).map(|left| self.columns_left = left).is_some()
     }
 }
 
@@ -183,9 +192,9 @@ impl Dictionary {
 
 /// Returns whether hexadecimal values use upper-case letters. Returns `None` unless all values are hexadecimal digits
 /// in the same case and have the same length.
-fn hexadecimal_case(values: Values<'_>) -> Option<bool> {
+fn hexadecimal_case(values: Values<'_>, digits_min: usize) -> Option<bool> {
     let len = values.get(0).len();
-    if !(HEXADECIMAL_DIGITS_MIN..=CONSTANT_BYTES_MAX).contains(&len) {
+    if !(digits_min..=CONSTANT_BYTES_MAX).contains(&len) {
         return None;
     }
     let all_are = |a: u8| {
@@ -211,7 +220,7 @@ pub(crate) fn nibble(digit: u8) -> u8 {
 const FEW_VALUES_MAX: usize = 20;
 
 /// Minimum digits of a hexadecimal column. Shorter ones are mostly words.
-const HEXADECIMAL_DIGITS_MIN: usize = 6;
+pub(crate) const HEXADECIMAL_DIGITS_MIN: usize = 6;
 
 /// Maximum size of a constant in the directory, and of a hexadecimal value.
 pub(crate) const CONSTANT_BYTES_MAX: usize = 1 << 10;
@@ -225,3 +234,5 @@ pub(crate) const UPPER_HEXADECIMAL: u8 = 4;
 pub(crate) const DICTIONARY: u8 = 5;
 pub(crate) const STRINGS: u8 = 6;
 pub(crate) const SPLIT: u8 = 7;
+pub(crate) const INDEXED: u8 = 8;
+pub(crate) const TABLE: u8 = 9;

@@ -61,7 +61,7 @@ impl Sealed {
         let encoder = &mut Encoder::new()?;
         let sorted = SortedRows::from_batches(batches).map_err(|_| ColumnError::Index)?;
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
-        let mut searchable = logmesh_blocks::Encoder::new()?;
+        let mut searchable = searchable::encoder(format.disk())?;
         let (mut blocks, mut entries, mut filters, mut counts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let mut index = (format.disk() >= DiskFormat::Six).then(IndexBuilder::default);
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {

@@ -4,13 +4,20 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use logmesh_blocks::{Block, BlockError, Encoded, Encoder, RowSet, Rows, Storage};
+use logmesh_blocks::{Block, BlockError, Encoded, Encoder, RowSet, Rows, Storage, Version};
+use logmesh_protocol::rows::{Detached, Excerpts, Shorten};
+use logmesh_protocol::version::DiskFormat;
 
 use crate::block::BlockRows;
 use crate::columns::ColumnError;
 use crate::header::BlockEntry;
 use crate::sort_rows::Row;
 use crate::tally::Tally;
+
+/// Returns the encoder for the blocks of a disk format.
+pub(crate) fn encoder(format: DiskFormat) -> Result<Encoder, BlockError> {
+    Encoder::new(if format >= DiskFormat::Six { Version::Fields } else { Version::Shapes })
+}
 
 /// Encodes the rows as a block. Adds to `entry` what only headers of searchable blocks contain.
 pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Encoder) -> Result<Encoded, ColumnError> {
@@ -85,14 +92,20 @@ pub(crate) fn decode(bytes: &[u8], entry: &BlockEntry) -> Result<BlockRows, Colu
 
 /// Returns the distinct metadata, and the index of each selected row's metadata.
 pub(crate) fn metadata(block: &Block<'_>, selected: &RowSet) -> Result<(Vec<Bytes>, Vec<u32>), BlockError> {
-    let metadata = block.metadata()?;
-    let metadata_at = match selected {
-        RowSet::Some(selected) if !metadata.at.is_empty() => {
-            selected.iter().map(|row| metadata.at[*row as usize]).collect()
-        }
-        RowSet::All | RowSet::Some(_) => metadata.at,
-    };
-    Ok((metadata.distinct.into_iter().map(Bytes::from).collect(), metadata_at))
+    let metadata = block.metadata_of(selected)?;
+    Ok((metadata.distinct.into_iter().map(Bytes::from).collect(), metadata.at))
+}
+
+/// Returns the same as [`metadata`], but only with the names that a query needs. Adds to `detached`.
+pub(crate) fn short_metadata(
+    block: &Block<'_>,
+    selected: &RowSet,
+    shorten: &dyn Shorten,
+    detached: &mut Detached,
+) -> Result<(Vec<Bytes>, Vec<u32>), BlockError> {
+    let Excerpts { text, ends, at } = block.short_metadata(selected, shorten, detached)?;
+    let (text, mut start) = (Bytes::from(text), 0);
+    Ok((ends.iter().map(|end| text.slice(std::mem::replace(&mut start, *end as usize)..*end as usize)).collect(), at))
 }
 
 fn number(value: usize) -> Result<u32, ColumnError> {

@@ -144,11 +144,15 @@ impl Search<'_> {
         let is_needed = match &self.entry.tally {
             _ if shorten.is_none() && self.request.counting.is_none() => true,
             Some(tally) => reads(&tally.other_names) || tally.levels.iter().any(|level| reads(level)),
+            None if shorten.is_some() || block.has_metadata_table() => true,
             None => block.distinct_metadata()?.iter().any(|value| reads(value)),
         };
-        if is_needed {
-            (rows.metadata, rows.metadata_at) = searchable::metadata(block, selected)?;
-        }
+        rows.has_short_metadata = shorten.is_some();
+        (rows.metadata, rows.metadata_at) = match shorten {
+            _ if !is_needed => return Ok(()),
+            Some(shorten) => searchable::short_metadata(block, selected, shorten, &mut rows.detached)?,
+            None => searchable::metadata(block, selected)?,
+        };
         Ok(())
     }
 

@@ -1,0 +1,282 @@
+//! Shortens the rows of a table to the values that a query needs. Reads only the columns of these values and their
+//! presence, unless the order of a row's fields matters.
+
+use logmesh_protocol::rows::{Detached, Excerpts, LineNeed, Need, Shorten, Syntax, ValueNeed};
+use logmesh_protocol::varint::put_bytes;
+
+use super::print::Others;
+use super::search::Union;
+use super::{Field, Form, Table, walk};
+use crate::codes::{Coded, Codes};
+use crate::error::BlockError;
+use crate::excerpt::{Short, detach};
+use crate::frames::Frames;
+use crate::load::Loaded;
+use crate::members::Members;
+use crate::merge::Merged;
+use crate::needle::{Pattern, Place};
+use crate::rows::RowSet;
+use crate::search::Searcher;
+
+impl Table {
+    /// Returns the excerpts of the selected rows.
+    pub(crate) fn shorten(
+        &self,
+        frames: &Frames<'_>,
+        rows: &RowSet,
+        shorten: &dyn Shorten,
+    ) -> Result<Short, BlockError> {
+        let Some(need) = shorten.lines(self.syntax).filter(|need| self.values_max <= need.values_max) else {
+            return self.printed(frames, rows, Others::None);
+        };
+        let [whole, printed] = [(); 2].map(|()| Union::new(self.row_count));
+        let (is_needed, kept, hidden) = (vec![false; self.fields.len()], Vec::new(), Vec::new());
+        let mut plan = Plan { table: self, frames, rows, shorten, need, kept, is_needed, whole, printed, hidden };
+        plan.add_fields()?;
+        plan.add_rivals()?;
+        let Plan { kept, is_needed, whole, printed, .. } = plan;
+        let (whole, printed) = (whole.finish(), printed.finish());
+        if whole.is_empty() && printed.is_empty() {
+            return self.combined(frames, rows, &kept);
+        }
+        let mut ways = vec![Way::Combined; self.row_count];
+        printed.iter(self.row_count).for_each(|row| ways[row] = Way::Printed);
+        whole.iter(self.row_count).for_each(|row| ways[row] = Way::Whole);
+        let (mut short, total) = (Short::default(), rows.len(self.row_count));
+        for way in [Way::Combined, Way::Printed, Way::Whole] {
+            let members = (0..).zip(rows.iter(self.row_count)).filter(|(_, row)| ways[*row] == way);
+            let (places, rows) = members.map(|(place, row)| (place, row as u32)).unzip();
+            let members = Members::some(rows, places, total);
+            let part = match way {
+                _ if members.rows.is_empty() => continue,
+                Way::Combined => self.combined(frames, &members.rows, &kept)?,
+                Way::Printed => self.printed(frames, &members.rows, Others::Omitted(&is_needed))?,
+                Way::Whole => self.printed(frames, &members.rows, Others::None)?,
+            };
+            part.add_to(&members, &mut short.excerpts, &mut short.detached);
+        }
+        Ok(short)
+    }
+
+    /// Returns the distinct texts of the rows as their excerpts.
+    fn printed(&self, frames: &Frames<'_>, rows: &RowSet, others: Others<'_>) -> Result<Short, BlockError> {
+        let loaded = Loaded::Table(Box::new(self.load(frames, rows, others)?));
+        let Coded { of, text, ends } = Coded::texts(&loaded, rows.iter(self.row_count), |_| false);
+        Ok(Short { excerpts: Excerpts { text, ends, at: of.unwrap_or_default() }, detached: Detached::default() })
+    }
+
+    /// Returns an excerpt for each distinct combination of the kept values. No row may have two values for one label.
+    fn combined(&self, frames: &Frames<'_>, rows: &RowSet, kept: &[Kept<'_>]) -> Result<Short, BlockError> {
+        let (mut short, total) = (Short::default(), rows.len(self.row_count));
+        // For each label, its values, and the field of each value.
+        let (mut labels, mut fields_of) = (Vec::new(), Vec::new());
+        for kept in kept.chunk_by(|one, other| one.need.label == other.need.label) {
+            let (mut merged, mut field_of) = (Merged::default(), Vec::new());
+            for Kept { at, need, is_exact } in kept {
+                let Field { cells, form, .. } = &self.fields[*at];
+                let members = self.members(frames, cells, rows)?;
+                if !members.rows.is_empty() {
+                    let (column, need) = (&self.column(cells)?.1, Some(*need).filter(|_| !is_exact));
+                    let reduced = column.reduce(frames, (&members.rows, cells.count), need, *form == Form::Quoted)?;
+                    field_of.resize(field_of.len() + reduced.coded.len(), *at);
+                    merged.add(reduced, &members, cells.count);
+                }
+            }
+            let reduced = merged.finish(total);
+            detach(kept[0].need, reduced.samples, reduced.keys, &Members::all(RowSet::All), &mut short.detached);
+            labels.push(reduced.coded);
+            fields_of.push(field_of);
+        }
+        let (Codes { of, distinct }, mut values) = (Codes::combine(&mut labels), Vec::new());
+        for codes in distinct {
+            values.clear();
+            let present = |((code, label), field_of): ((u32, usize), &Vec<usize>)| {
+                Some((*field_of.get(code as usize)?, label, code))
+            };
+            values.extend(codes.into_iter().zip(0..).zip(&fields_of).filter_map(present));
+            values.sort_unstable();
+            let values = values.iter().map(|(at, label, code)| (&self.fields[*at], labels[*label].value(*code)));
+            self.put_excerpt(values, &mut short.excerpts.text);
+            short.excerpts.ends.push(u32::try_from(short.excerpts.text.len()).map_err(|_| BlockError::TooLarge)?);
+        }
+        short.excerpts.at = of.unwrap_or_else(|| vec![0; total]);
+        Ok(short)
+    }
+
+    /// Appends a row that has only these values.
+    fn put_excerpt<'t>(&'t self, values: impl Iterator<Item = (&'t Field, &'t [u8])>, out: &mut Vec<u8>) {
+        let mut previous = None;
+        for (field, value) in values {
+            self.put_gap(previous.replace(field), Some(field), None, out);
+            if field.form == Form::Prefixed {
+                put_bytes(out, value)
+            } else {
+                out.extend_from_slice(value)
+            }
+            out.extend_from_slice(field.form.end());
+        }
+        self.put_gap(previous, None, (previous.is_none() && self.syntax == Syntax::Logfmt).then_some(b" "), out);
+    }
+}
+
+/// How the excerpt of a row is made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    /// From the codes of its values.
+    Combined,
+    /// By printing the needed fields in their order.
+    Printed,
+    /// By printing the whole row.
+    Whole,
+}
+
+/// A field that the excerpts have.
+struct Kept<'a> {
+    /// Its index in the table.
+    at: usize,
+    need: &'a ValueNeed,
+    /// Whether no value may stand for another, because it can contain fields.
+    is_exact: bool,
+}
+
+/// Finds the needed fields, and the rows whose excerpts cannot be made from codes.
+struct Plan<'a, 'f> {
+    table: &'a Table,
+    frames: &'a Frames<'f>,
+    rows: &'a RowSet,
+    shorten: &'a dyn Shorten,
+    need: LineNeed,
+    /// Sorted by label.
+    kept: Vec<Kept<'a>>,
+    /// For each field, whether printed excerpts have it.
+    is_needed: Vec<bool>,
+    whole: Union,
+    printed: Union,
+    /// For each row, the number of fields inside its values. Empty if there are none.
+    hidden: Vec<usize>,
+}
+
+impl<'a> Plan<'a, '_> {
+    fn add_fields(&mut self) -> Result<(), BlockError> {
+        let (table, mut path, mut parent) = (self.table, Vec::new(), 0);
+        for (at, field) in table.fields.iter().enumerate() {
+            if std::mem::replace(&mut parent, field.parent) != field.parent {
+                table.path_of(parent, &mut path);
+            }
+            if field.form == Form::Rest {
+                self.add_rest(at, &path)?;
+                continue;
+            }
+            let is_exact = self.need.has_hidden_fields && field.has_pairs;
+            if is_exact {
+                self.add_hidden(field)?;
+            }
+            path.push(walk::key(table.syntax, table.text(field.lead)));
+            match self.need_of(field.form, &path) {
+                Need::Nothing => {}
+                Need::Value(need) => {
+                    self.is_needed[at] = true;
+                    self.kept.push(Kept { at, need, is_exact });
+                }
+                Need::Line => self.whole.add(table.column(&field.cells)?.0.rows(self.frames)?),
+            }
+            path.pop();
+        }
+        if table.ambiguous.count > 0 && self.is_needed.contains(&true) {
+            self.whole.add(table.column(&table.ambiguous)?.0.rows(self.frames)?);
+        }
+        if !self.hidden.is_empty() {
+            let hidden_max = self.need.values_max - table.values_max;
+            self.whole.add(RowSet::All.filter(table.row_count, |row| self.hidden[row] > hidden_max));
+        }
+        self.kept.sort_by_key(|kept| kept.need.label);
+        Ok(())
+    }
+
+    fn need_of(&self, form: Form, path: &[&[u8]]) -> Need<'a> {
+        match (form == Form::Malformed, self.need.skips_malformed) {
+            (false, _) => self.shorten.field(self.table.syntax, path),
+            (true, true) => Need::Nothing,
+            (true, false) => Need::Line,
+        }
+    }
+
+    /// Counts the fields inside the values of a field.
+    fn add_hidden(&mut self, field: &Field) -> Result<(), BlockError> {
+        let (members, count) = (self.table.members(self.frames, &field.cells, self.rows)?, field.cells.count);
+        let coded = self.table.column(&field.cells)?.1.code(self.frames, (&members.rows, count))?;
+        let hidden = Vec::from_iter((0..coded.len() as u32).map(|code| self.shorten.hidden_fields(coded.value(code))));
+        for at in 0..members.rows.len(count) {
+            let hidden = hidden[coded.of.as_ref().map_or(0, |of| of[at] as usize)];
+            self.count_hidden(self.rows.row(members.place(at)), hidden);
+        }
+        Ok(())
+    }
+
+    /// Adds a result of [`Shorten::hidden_fields`] to a row.
+    fn count_hidden(&mut self, row: u32, hidden: Option<usize>) {
+        let Some(hidden) = hidden else { return self.whole.add_row(row) };
+        self.hidden.resize(self.table.row_count, 0);
+        self.hidden[row as usize] = self.hidden[row as usize].saturating_add(hidden);
+    }
+
+    /// Looks for needed paths in a field of rare members. `path` leads to their object.
+    fn add_rest(&mut self, at: usize, path: &[&[u8]]) -> Result<(), BlockError> {
+        let (table, shorten, field) = (self.table, self.shorten, &self.table.fields[at]);
+        let candidates = self.rest_candidates(field, path)?.intersection(self.rows.clone());
+        if candidates.is_empty() {
+            return Ok(());
+        }
+        let has_pairs = self.need.has_hidden_fields && field.has_pairs;
+        table.visit_rest(self.frames, field, &candidates, &mut |row, path, form, value| {
+            match self.need_of(form, path) {
+                Need::Nothing => {}
+                Need::Value(_) => {
+                    self.is_needed[at] = true;
+                    self.printed.add_row(row as u32);
+                }
+                Need::Line => self.whole.add_row(row as u32),
+            }
+            if has_pairs {
+                self.count_hidden(row as u32, shorten.hidden_fields(value));
+            }
+        })
+    }
+
+    /// Returns the rows in which a field of rare members may have a needed one.
+    fn rest_candidates(&self, field: &Field, path: &[&[u8]]) -> Result<RowSet, BlockError> {
+        let is_strict = self.table.syntax == Syntax::Logfmt && !self.need.skips_malformed;
+        let Some(words) = self.shorten.words().filter(|_| !is_strict) else { return Ok(RowSet::All) };
+        let (presence, column) = self.table.column(&field.cells)?;
+        // Only this escape can stand for a letter or a digit.
+        let escape = (self.table.syntax == Syntax::Json).then_some(&b"\\u"[..]);
+        let pair = (self.need.has_hidden_fields && field.has_pairs).then_some(&b"="[..]);
+        let (searcher, mut found) = (Searcher { frames: self.frames }, RowSet::none());
+        for word in words.iter().map(Vec::as_slice).chain(escape).chain(pair) {
+            let pattern = Pattern::new(word, Place::Anywhere, false);
+            if word.is_empty() || path.iter().any(|key| pattern.matches(key)) {
+                return Ok(RowSet::All);
+            }
+            found = found.union(searcher.search(column, field.cells.count, &pattern, RowSet::All)?);
+        }
+        presence.rows_of(self.frames, found)
+    }
+
+    /// Finds the rows that have several values for one label. Their order matters.
+    fn add_rivals(&mut self) -> Result<(), BlockError> {
+        let table = self.table;
+        for rivals in
+            self.kept.chunk_by(|one, other| one.need.label == other.need.label).filter(|rivals| rivals.len() > 1)
+        {
+            let mut counts = vec![0u8; table.row_count];
+            for kept in rivals {
+                let rows = table.column(&table.fields[kept.at].cells)?.0.rows(self.frames)?;
+                rows.iter(table.row_count).for_each(|row| counts[row] = counts[row].saturating_add(1));
+            }
+            if counts.iter().copied().fold(0, u8::max) > 1 {
+                self.printed.add(RowSet::All.filter(table.row_count, |row| counts[row] > 1));
+            }
+        }
+        Ok(())
+    }
+}
