@@ -15,7 +15,7 @@ help:
 	@echo "make dist    build the archive with completions and manual pages, likewise"
 	@echo "make image   build the container image, likewise (IMAGE=NAME:TAG, ENGINE=docker or podman)"
 	@echo "make test    run all tests, including the end-to-end tests with real processes"
-	@echo "make bench   measure speed and disk usage in a few minutes (GB=10 NODES=3: more logs, more nodes)"
+	@echo "make bench   compare speed and disk usage with ClickHouse (VICTORIALOGS=FILE: and with it; GB=0.1: fewer logs)"
 	@echo "make soak    run millions of random queries, and measure the page for 10 minutes (make bench-page: briefly)"
 	@echo "make lint    check formatting, clippy and documentation (make lint-scripts: the other languages)"
 	@echo "make sim     run the simulator (ARGS='--help' lists its commands)"
@@ -91,19 +91,38 @@ record-release: setup-tests
 test: setup-tests
 	cargo test --workspace --no-fail-fast
 	cargo test --workspace --features logmesh-sim/planted --test planted
+	python3 -B -m unittest discover --start-directory $(PEERS)
 
 # The size of each kind of log in GB, and the number of nodes.
 GB := 1
 NODES := 1
-# Selects the measurements, see node/benches/node.rs.
-BENCH := summary
+# Selects the measurements. `peers` compares one node with other systems, and `peers flat otlp` does so for these kinds of
+# logs; see node/benches/peers/main.py, which also gets ARGS. For all other values, see node/benches/node.rs.
+BENCH := $(if $(filter 1,$(NODES)),peers,summary)
+# The binary of VictoriaLogs. Without it, ClickHouse is the only peer.
+VICTORIALOGS ?=
+
+PEERS := node/benches/peers
+PEERS_PYTHON := $(TARGET)/tmp/peers-python
+
+$(PEERS_PYTHON)/installed: $(PEERS)/requirements.txt
+	@bash deploy/setup.sh bench
+	python3 -m venv --clear $(PEERS_PYTHON)
+	$(PEERS_PYTHON)/bin/pip install --quiet --no-compile --no-deps --disable-pip-version-check --requirement $<
+	cp $< $@
 
 # BINARY selects another build for the nodes. For the detailed benchmarks of all crates, run
 # `cargo bench --workspace --benches`.
+ifeq ($(firstword $(BENCH)),peers)
+bench: $(PEERS_PYTHON)/installed $(if $(BINARY),,release)
+	@$(PEERS_PYTHON)/bin/python -B $(PEERS)/main.py --logmesh "$(or $(BINARY),$(TARGET)/release/logmesh)" --gb $(GB) \
+		$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") --directory $(TARGET)/tmp $(ARGS) $(wordlist 2,99,$(BENCH))
+else
 bench: setup
 	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) \
 		LOGMESH_BENCH_BYTES=$$(awk 'BEGIN { printf "%.0f", $(GB) * 1e9 }') LOGMESH_BENCH_NODES=$(NODES) \
 		cargo bench --workspace --bench node -- '$(BENCH)'
+endif
 
 # The long end-to-end tests measure, so they use the release profile.
 E2E := cargo test --release --workspace --test e2e

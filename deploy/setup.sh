@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs missing packages for building Logmesh and running the demo, on Debian, Ubuntu and similar systems. Does not
-# install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web` or `lint`, what `make web` or `make lint-scripts` needs.
+# install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
 # `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
 set -euo pipefail
 
@@ -35,6 +35,9 @@ fi
 if [[ ${1:-} == lint ]]; then
     need git git
     need shellcheck shellcheck
+    python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
+fi
+if [[ ${1:-} == bench ]]; then
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
 fi
 if [[ ${1:-} == deb ]]; then

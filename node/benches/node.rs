@@ -3,7 +3,7 @@
 //!
 //! `LOGMESH_BENCH_BYTES` sets the total size of the log lines for each row of the table (default 512 MiB). Queries use
 //! at least 800 MB. `cargo bench --workspace --bench node -- queries` runs only the queries, `-- "queries
-//! needle"` only one of them. `-- summary` prints the table of `make bench` instead, `-- "summary json"` one of
+//! needle"` only one of them. `-- summary` prints a table for six kinds of logs instead, `-- "summary json"` one of
 //! its columns. `-- scale` measures a node with many streams and one with much data.
 
 #[path = "../../tests/harness.rs"]

@@ -1,4 +1,4 @@
-//! Prints the table of `make bench`: how fast nodes store and search the logs of `logmesh generate`.
+//! Prints the table of `make bench BENCH=summary`: how fast nodes store and search the logs of `logmesh generate`.
 //!
 //! `LOGMESH_BENCH_BYTES` sets the size of each kind of log (default 1 GB), and `LOGMESH_BENCH_NODES` the number of nodes
 //! (default 1).

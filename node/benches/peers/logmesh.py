@@ -1,0 +1,82 @@
+"""One node of Logmesh with its default settings, except that it seals the last records after a second."""
+
+import json
+import re
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+from answers import Answer, of_groups, of_lines
+from cases import Query
+from logs import Logs
+from system import Refused, Server, free_port, wait_until
+
+# An idle node deletes its write-ahead log within this time, if it has sealed at least this many pushes of 1 MiB.
+CLEANUP_SECONDS = 60
+CLEANUP_PUSHES_MIN = 64
+
+
+class Logmesh(Server):
+    name = "Logmesh"
+
+    def __init__(self, binary: Path, data: Path) -> None:
+        port = free_port()
+        addresses = ["--http", f"127.0.0.1:{port}", "--mesh", f"127.0.0.1:{free_port()}"]
+        settings = {"LOGMESH_STORE_SEAL_AFTER_QUIET": "1s", "LOGMESH_LOG": "error"}
+        super().__init__([str(binary), "run", "--data", str(data), *addresses], port, data, settings)
+        self.cleanup_deadline = 0.0
+        self.wait_ready("/ready")
+
+    @staticmethod
+    def version(binary: Path) -> str:
+        return subprocess.check_output([binary, "--version"], text=True).split()[1]
+
+    @staticmethod
+    def query_memory_max(binary: Path) -> int:
+        """Returns the default of the setting `query.memory_max` in bytes."""
+        reference = subprocess.check_output([binary, "config", "--reference"], text=True)
+        return int(re.findall(r'^#memory_max = "(\d+)MiB"', reference, re.MULTILINE)[0]) << 20
+
+    def push(self, logs: Logs) -> None:
+        self.post_all("/otlp/v1/logs" if logs.is_otlp else "/loki/api/v1/push", logs.pushes)
+        if len(logs.pushes) >= CLEANUP_PUSHES_MIN:
+            self.cleanup_deadline = time.monotonic() + CLEANUP_SECONDS
+
+    def settle(self) -> None:
+        def is_sealed() -> bool:
+            segments = self.status()["segments"]
+            return bool(0 < segments["batches"] == segments["sealed_batches"])
+
+        wait_until("all records are sealed", is_sealed)
+
+    def disk_bytes(self) -> int:
+        """Returns the size of the data directory, once the node has deleted the unsealed copies."""
+        enough = self.status()["store"]["sealed_stored_bytes"] * 1.02 + 2e6
+        while super().disk_bytes() > enough and time.monotonic() < self.cleanup_deadline:
+            time.sleep(0.5)
+        return super().disk_bytes()
+
+    def status(self) -> Any:
+        return json.loads(self.get("/logmesh/v1/status")[2])
+
+    def ask(self, logs: Logs, query: Query, text: str) -> tuple[float, Answer]:
+        parameters: dict[str, str | int] = {"query": logs.fill(text)}
+        if query.returns_lines:
+            parameters |= {"start": logs.start, "end": logs.end, "limit": 100}
+        elif query.step:
+            parameters |= {"start": logs.start + query.step, "end": logs.end, "step": query.step}
+        else:
+            parameters |= {"time": logs.end}
+        route = "query" if "time" in parameters else "query_range"
+        seconds, response, body = self.get(f"/loki/api/v1/{route}?{urlencode(parameters)}")
+        if response.getheader("Logmesh-Complete") != "true":
+            raise Refused("the answer is incomplete")
+        result = json.loads(body)["data"]["result"]
+        if query.returns_lines:
+            return seconds, of_lines(entry[0] for stream in result for entry in stream["values"])
+        if not query.step:
+            return seconds, of_groups([*series["metric"].values(), series["value"][1]] for series in result)
+        points = ((series["metric"], *point) for series in result for point in series["values"])
+        return seconds, of_groups([str(int(at) - query.step), *labels.values(), value] for labels, at, value in points)

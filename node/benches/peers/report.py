@@ -1,0 +1,135 @@
+"""Prints the measurements as a Markdown table, and judges them by the targets."""
+
+import math
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+LOGMESH, INDEXED = "Logmesh", "ClickHouse, indexed"
+
+
+@dataclass(frozen=True)
+class Target:
+    """Bounds for the ratio of a row. They are the minimum that must hold, and the aim."""
+
+    name: str
+    unit: str
+    least: float
+    aim: float | None = None
+    # The amount by which Logmesh may exceed the minimum.
+    slack: float = 0
+    # Whether a ratio below 1 counts as its inverse.
+    is_mutual: bool = False
+
+
+QUERY = Target("queries: none slower than the better peer, beyond 2 ms", "ms", 1, 0.5, slack=2)
+STORE_TEXT = Target("CPU time to store text", "s", 1, 1 / 3)
+STORE_JSON = Target("CPU time to store JSON", "s", 0.4, 1 / 3)
+DISK = Target("disk", "MB", 1, 0.8)
+SPELLING = Target("another spelling, against the first", "ms", 2, 1.1, is_mutual=True)
+OPTIONAL_KEYS = Target("optional keys in any order, against fixed keys", "ms", 2, 1.1)
+TENFOLD = Target("ten times the data", "ms", 11)
+TENFOLD_ID = Target("ten times the data, an id", "ms", 4)
+STORE_MEMORY_MB = 300
+STORE_MEMORY = Target(f"peak memory while storing, against {STORE_MEMORY_MB} MB", "MB", 1, 200 / STORE_MEMORY_MB)
+GROUP_MEMORY = Target("peak memory while grouping, against `query.memory_max`", "MB", 1)
+TARGETS = [QUERY, STORE_TEXT, STORE_JSON, DISK, SPELLING, OPTIONAL_KEYS, TENFOLD, TENFOLD_ID]
+TARGETS += [STORE_MEMORY, GROUP_MEMORY]
+
+
+@dataclass(frozen=True)
+class Row:
+    kind: str
+    name: str
+    target: Target
+    # The value of each system, in the unit of the target. Infinite if the system has refused.
+    values: Mapping[str, float]
+    held_out: bool
+    # The value with which Logmesh is compared, if it is not that of the better peer.
+    reference: float | None = None
+
+    @property
+    def base(self) -> float:
+        peers = [value for name, value in self.values.items() if name != LOGMESH]
+        return min(peers) if self.reference is None else self.reference
+
+    @property
+    def ratio(self) -> float:
+        ratio = self.values[LOGMESH] / self.base
+        if not 0 < ratio < math.inf:
+            return math.inf
+        return max(ratio, 1 / ratio) if self.target.is_mutual else ratio
+
+    @property
+    def holds(self) -> bool:
+        return self.ratio <= self.target.least + self.target.slack / self.base
+
+    @property
+    def meets_aim(self) -> bool:
+        return self.target.aim is not None and self.ratio <= self.target.aim
+
+
+class Report:
+    """The table. Rows appear at once, except for those that were held out, which come last."""
+
+    def __init__(self, versions: Mapping[str, str]) -> None:
+        self.systems = list(versions)
+        self.rows: list[Row] = []
+        self.problems: list[str] = []
+        heads = [f"{name} {version}".strip() for name, version in versions.items()]
+        print(table_line("logs", "row", *heads, "ratio", "verdict"))
+        print(f"|---|---|{'--:|' * (len(heads) + 1)}---|", flush=True)
+
+    def add(self, row: Row) -> None:
+        self.rows.append(row)
+        print(self.line(row), file=sys.stderr if row.held_out else sys.stdout, flush=True)
+
+    def fail(self, problem: str) -> None:
+        self.problems.append(problem)
+        print(f"error: {problem}", file=sys.stderr, flush=True)
+
+    def line(self, row: Row) -> str:
+        cells = [amount(row.values[name], row.target.unit) if name in row.values else "" for name in self.systems]
+        if row.reference is not None:
+            cells[0] += f" (against {amount(row.reference, row.target.unit)})"
+        verdict = "aim" if row.meets_aim else "holds" if row.holds else "**misses**"
+        return table_line(row.kind, row.name, *cells, f"{row.ratio:.2f}", verdict)
+
+    def finish(self) -> None:
+        """Prints the rows that were held out, the verdict for each target, and the errors."""
+        held_out = [row for row in self.rows if row.held_out]
+        if held_out:
+            print(table_line("**held out**", "**chosen after the tuning**", *[""] * (len(self.systems) + 2)))
+            print("\n".join(map(self.line, held_out)))
+        print("\n" + table_line("target", "ratio at most; aim", "rows", "hold", "meet the aim", "worst", "verdict"))
+        print("|---|--:|--:|--:|--:|--:|---|")
+        for prefix, is_held_out in [("", False), ("held out: ", True)]:
+            for target in TARGETS:
+                rows = [row for row in self.rows if row.target == target and row.held_out == is_held_out]
+                if rows or not is_held_out:
+                    print(table_line(prefix + target.name, *summary(target, rows)))
+        print("\n" + ("\n".join(f"- error: {problem}" for problem in self.problems) or "All answers agree."))
+
+
+def summary(target: Target, rows: list[Row]) -> list[str]:
+    bounds = "; ".join(f"{bound:.3g}" for bound in (target.least, target.aim) if bound is not None)
+    if not rows:
+        return [bounds, "0", "", "", "", "not run"]
+    holding, aimed = sum(row.holds for row in rows), sum(row.meets_aim for row in rows)
+    kinds = len({row.kind for row in rows})
+    return [
+        bounds,
+        f"{len(rows)} in {kinds} kind{'s' * (kinds > 1)}",
+        str(holding),
+        str(aimed) if target.aim else "",
+        f"{max(row.ratio for row in rows):.2f}",
+        "aim" if aimed == len(rows) else "holds" if holding == len(rows) else "**misses**",
+    ]
+
+
+def amount(value: float, unit: str) -> str:
+    return f"{value:,.{1 if value < 20 else 0}f} {unit}" if math.isfinite(value) else "refused"
+
+
+def table_line(*cells: str) -> str:
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
