@@ -14,7 +14,7 @@ mod step;
 
 use std::ops::Range;
 
-use logmesh_protocol::record::{Labels, metadata_pairs};
+use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::Timestamp;
 
@@ -144,12 +144,12 @@ impl Pipeline {
 
     /// Returns whether [`Pipeline::keeps`] needs any of this metadata.
     pub(crate) fn reads_metadata(&self, metadata: &[u8]) -> bool {
-        match &self.wanted {
-            Wanted::All => !metadata.is_empty(),
-            Wanted::Names(names) => {
-                metadata_pairs(metadata).iter().any(|(name, _)| names.iter().any(|wanted| wanted == name))
-            }
-        }
+        labels::raw_pairs(metadata).any(|(name, _)| self.wanted.may_depend_on(name))
+    }
+
+    /// Replaces `pairs` by the part of a row's metadata that the stages and their caller need.
+    pub(crate) fn set_metadata(&self, pairs: &mut Pairs, stream: &Labels, metadata: &[u8]) {
+        pairs.set_wanted_metadata(stream, metadata, &self.wanted);
     }
 
     /// Returns whether two streams agree in all labels that the stages and their caller need.

@@ -9,6 +9,7 @@ use std::fmt;
 
 use logmesh_protocol::record::{Labels, metadata_pairs};
 use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::varint::take_bytes;
 
 use changes::Changes;
 
@@ -62,8 +63,25 @@ impl Pairs {
     /// Replaces the pairs by the metadata encoded in `bytes`. If a name occurs twice, the first pair is kept. A name
     /// that is also a stream label gets the suffix [`EXTRACTED`].
     pub(crate) fn set_metadata(&mut self, stream: &Labels, bytes: &[u8]) {
+        self.set_pairs(stream, metadata_pairs(bytes).into_iter());
+    }
+
+    /// Like [`Pairs::set_metadata`], but may leave out pairs that cannot affect the wanted labels.
+    pub(super) fn set_wanted_metadata(&mut self, stream: &Labels, bytes: &[u8], wanted: &Wanted) {
+        let mut count = 0;
+        let pairs = raw_pairs(bytes).inspect(|_| count += 1).filter(|(name, _)| wanted.may_depend_on(name));
+        self.set_pairs(
+            stream,
+            pairs.map_while(|(name, value)| str::from_utf8(name).ok().zip(str::from_utf8(value).ok())),
+        );
+        if count > FIELDS_MAX {
+            self.set_metadata(stream, bytes);
+        }
+    }
+
+    fn set_pairs<'a>(&mut self, stream: &Labels, pairs: impl Iterator<Item = (&'a str, &'a str)>) {
         self.clear();
-        for (name, value) in metadata_pairs(bytes) {
+        for (name, value) in pairs {
             let suffix = if stream.value(name).is_some() { EXTRACTED } else { "" };
             if self.places.len() < FIELDS_MAX && !self.has([name, suffix]) {
                 self.push([name, suffix], value);
@@ -315,6 +333,18 @@ impl Wanted {
         names.dedup();
         Wanted::Names(names)
     }
+
+    /// Returns whether metadata with this name may become a wanted label, or may clash with one.
+    pub(super) fn may_depend_on(&self, name: &[u8]) -> bool {
+        let Wanted::Names(names) = self else { return true };
+        let follows = |rest: &[u8]| rest.is_empty() || rest.starts_with(EXTRACTED.as_bytes());
+        names.iter().any(|wanted| wanted.as_bytes().strip_prefix(name).is_some_and(follows))
+    }
+}
+
+/// Returns the names and values of metadata without checking that they are UTF-8.
+pub(super) fn raw_pairs(mut metadata: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    std::iter::from_fn(move || take_bytes(&mut metadata).ok().zip(take_bytes(&mut metadata).ok()))
 }
 
 /// Returns the name without the suffix [`EXTRACTED`], or `None` if it has no such suffix.

@@ -133,7 +133,11 @@ impl LogRunner {
                 self.interrupt.check()?;
                 let at = rows.metadata_at.get(row).copied().filter(|_| self.needs_metadata);
                 if metadata_of != Some(at) {
-                    self.metadata.set_metadata(&stream.labels, at.map_or(&[], |_| rows.metadata_of(row)));
+                    self.filters.set_metadata(
+                        &mut self.metadata,
+                        &stream.labels,
+                        at.map_or(&[], |_| rows.metadata_of(row)),
+                    );
                     metadata_of = Some(at);
                 }
                 self.fields.clear();

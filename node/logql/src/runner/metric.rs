@@ -295,7 +295,11 @@ impl LeafRunner {
         self.interrupt.check()?;
         let metadata_at = rows.metadata_at.get(row).copied().filter(|_| self.needs_metadata);
         if self.metadata_of != Some(metadata_at) {
-            self.metadata.set_metadata(&stream.labels, metadata_at.map_or(&[], |_| rows.metadata_of(row)));
+            self.pipeline.set_metadata(
+                &mut self.metadata,
+                &stream.labels,
+                metadata_at.map_or(&[], |_| rows.metadata_of(row)),
+            );
             self.metadata_of = Some(metadata_at);
         }
         self.fields.clear();

@@ -73,7 +73,11 @@ impl Picker {
         for stream in &rows.streams {
             outcomes.begin(&stream.labels, pipeline);
             let mut keeps = |row: usize, text: &[u8]| {
-                metadata.set_metadata(&stream.labels, if needs_metadata { rows.metadata_of(row) } else { &[] });
+                pipeline.set_metadata(
+                    &mut metadata,
+                    &stream.labels,
+                    if needs_metadata { rows.metadata_of(row) } else { &[] },
+                );
                 fields.clear();
                 let (metadata, fields, timestamp) = (&metadata, &mut fields, rows.timestamps[row]);
                 let mut labels = RowLabels { stream: &stream.labels, metadata, fields, timestamp };

@@ -1,6 +1,8 @@
 //! Compares queries over the store, which reads only the headers and columns that they need, with the same queries over
 //! plain lines. Also tests the limit of listings.
 
+mod fields;
+
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -58,12 +60,16 @@ fn counts_over_busy_streams_equal_queries_over_plain_lines() {
     compare(busy, query, 64 << 10);
 }
 
-fn compare(records: impl Strategy<Value = Vec<Record>>, query: impl Strategy<Value = String>, block_bytes: usize) {
+fn open_store(block_bytes: usize) -> (TempDir, Store) {
     let directory = TempDir::new().unwrap();
     let settings = Settings { disk_reserve_bytes: 0, block_bytes, ..Settings::default() };
     let store = Store::open(&directory.path().join("store"), settings).unwrap().0;
     store.raise_format(DiskFormat::PRESENT).unwrap();
-    let part = std::cell::Cell::new(0);
+    (directory, store)
+}
+
+fn compare(records: impl Strategy<Value = Vec<Record>>, query: impl Strategy<Value = String>, block_bytes: usize) {
+    let ((_directory, store), part) = (open_store(block_bytes), std::cell::Cell::new(0));
     let case = (records, any::<[Index; 2]>(), 0..8u8, vec((query, any::<[Index; 4]>(), params()), 1..100));
     let run = TestRunner::new(Config::default()).run(&case, |(records, cuts, layout, queries)| {
         let segment = segment(part.replace(part.get() + 1));
@@ -255,10 +261,8 @@ fn params() -> impl Strategy<Value = (&'static str, QueryParams)> {
     let choices = (select(&STEPS[..]), select(vec![0, 0, 7, 60]), select(vec![1, 5, 1_000]), direction);
     choices.prop_map(|((range, step), start, limit, direction)| {
         let time = |seconds| segment(0).window.start().saturating_add(Duration::from_secs(seconds));
-        (
-            range,
-            QueryParams { limit, direction, ..QueryParams::range(time(start), time(120), Duration::from_secs(step)) },
-        )
+        let params = QueryParams::range(time(start), time(120), Duration::from_secs(step));
+        (range, QueryParams { limit, direction, series_max: 1_000, ..params })
     })
 }
 

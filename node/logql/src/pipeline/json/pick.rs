@@ -121,20 +121,25 @@ impl Picks<'_, '_, '_> {
 
     fn object(&mut self, active: u64, depth: usize) -> Result<(), JsonError> {
         self.scan.enter()?;
-        let mut name = String::new();
-        let mut seen = 0;
+        let (mut decoded, mut seen) = (String::new(), 0);
         self.items(b'}', |picks| {
             let key = picks.scan.string()?;
-            name.clear();
-            push_raw(picks.scan.line, key, &mut name);
+            let mut name = &picks.scan.line[key.start..key.end];
+            if key.escaped {
+                decoded.clear();
+                unescape(name, &mut decoded);
+                name = decoded.as_bytes();
+            }
             picks.scan.skip_blank();
             picks.scan.expect(b':', JsonError::Malformed)?;
             picks.scan.skip_blank();
             // If a key occurs twice, the first one is used.
-            let here =
-                picks.select(active & !seen, |path| matches!(&path[depth], PathStep::Key(wanted) if *wanted == name));
+            let here = picks.select(
+                active & !seen,
+                |path| matches!(&path[depth], PathStep::Key(wanted) if wanted.as_bytes() == name),
+            );
             seen |= here;
-            picks.value(here, depth + 1)
+            if here == 0 { picks.scan.value(false) } else { picks.value(here, depth + 1) }
         })
     }
 
