@@ -209,7 +209,13 @@ impl Part {
 
     /// Prepares the part for a scan that applies the line filters itself.
     pub fn scan(&self) -> Result<PartScan<'_>, PlanError> {
-        PartScan::new(self)
+        PartScan::new(self, self.work.clone())
+    }
+
+    /// Like [`Part::scan`], but aggregations that read lines in different ways get scans of their own. The caller must merge
+    /// the runners of all scans.
+    pub fn scans(&self) -> Result<Vec<PartScan<'_>>, PlanError> {
+        scan::split(&self.work).into_iter().map(|work| PartScan::new(self, work)).collect()
     }
 
     /// Returns a runner that evaluates the part.

@@ -155,19 +155,7 @@ impl ReadStats {
 impl Run<'_> {
     fn work(&self, work: Work) -> Result<Scanned, String> {
         match work {
-            Work::Part(part) => {
-                let scan = part.scan().map_err(|error| error.to_string())?;
-                let picker = scan.picker(self.cancelled);
-                let lines = match (scan.needs_lines(), scan.shorten()) {
-                    (false, _) => LineText::Lengths,
-                    (true, Some(shorten)) => LineText::Excerpts(shorten),
-                    (true, None) => picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker)),
-                };
-                match self.part(&part, &scan, lines)? {
-                    Some(scanned) => Ok(scanned),
-                    None => Ok(self.part(&part, &scan, LineText::Lines)?.expect("the scan has read the text")),
-                }
-            }
+            Work::Part(part) => self.part(&part),
             Work::Streams { range, selectors, list } => self.streams(range, &selectors, &list),
             Work::Volume(query) => self.volume(&query),
             Work::Patterns(query) => self.patterns(&query),
@@ -175,8 +163,36 @@ impl Run<'_> {
         }
     }
 
-    /// Evaluates a part of a plan. Returns `None` if the evaluation needs the lines, but `lines` asks for less.
-    fn part(&self, part: &Part, scan: &PartScan<'_>, lines: LineText<'_>) -> Result<Option<Scanned>, String> {
+    /// Evaluates a part of a plan.
+    fn part(&self, part: &Part) -> Result<Scanned, String> {
+        let scans = part.scans().map_err(|error| error.to_string())?;
+        let (mut runner, mut read) = self.evaluate(part, &scans[0])?;
+        for scan in &scans[1..] {
+            let (other, more) = self.evaluate(part, scan)?;
+            runner.merge(other).map_err(|error| error.to_string())?;
+            // All scans cover the same records, which count only once towards the limits.
+            let covered = (read.bytes.max(more.bytes), read.rows.max(more.rows));
+            read.add(more);
+            (read.bytes, read.rows) = covered;
+        }
+        read.rows_kept = runner.stats().rows_kept;
+        let partial = runner.finish().map_err(|error| error.to_string())?;
+        Ok(read.with(Outcome::Partial(partial)))
+    }
+
+    /// Runs a scan with as little text as possible, and again with the lines if the runner needs them.
+    fn evaluate(&self, part: &Part, scan: &PartScan<'_>) -> Result<(Runner, ReadStats), String> {
+        let picker = scan.picker(self.cancelled);
+        let lines = match (scan.needs_lines(), scan.shorten()) {
+            (false, _) => LineText::Lengths,
+            (true, Some(shorten)) => LineText::Excerpts(shorten),
+            (true, None) => picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker)),
+        };
+        let done = Some(self.read(part, scan, lines)?).filter(|(runner, _)| !runner.needs_text());
+        done.map_or_else(|| self.read(part, scan, LineText::Lines), Ok)
+    }
+
+    fn read(&self, part: &Part, scan: &PartScan<'_>, lines: LineText<'_>) -> Result<(Runner, ReadStats), String> {
         let counter = scan.counter(self.cancelled).map_err(|error| error.to_string())?;
         let wanted = RowRequest {
             range: part.range(),
@@ -188,13 +204,7 @@ impl Run<'_> {
             lines,
             counting: counter.as_ref().map(|counter| counter as &dyn Counting),
         };
-        let (runner, mut read) = if counter.is_some() { self.count(scan, &wanted)? } else { self.pick(scan, &wanted)? };
-        if runner.needs_text() {
-            return Ok(None);
-        }
-        read.rows_kept = runner.stats().rows_kept;
-        let partial = runner.finish().map_err(|error| error.to_string())?;
-        Ok(Some(read.with(Outcome::Partial(partial))))
+        if counter.is_some() { self.count(scan, &wanted) } else { self.pick(scan, &wanted) }
     }
 
     /// Runs a log query.

@@ -42,7 +42,8 @@ pub(crate) struct Origins(Vec<(Kind, String, usize)>);
 impl NeededFields {
     /// Returns the fields that these aggregations need, and sets their origins. Returns `None` if they need whole lines.
     pub(super) fn of(leaves: &mut [Leaf]) -> Option<Self> {
-        let mut uses = Uses::default();
+        let (mut uses, mut leaves) =
+            (Uses::default(), Vec::from_iter(leaves.iter_mut().filter(|leaf| !leaf.is_left_out)));
         let sources = leaves.iter().map(|leaf| uses.add(&leaf.aggregation.log.stages, leaf.end()));
         let sources: Vec<_> = sources.collect::<Option<_>>()?;
         let fields = Self::new(uses)?;

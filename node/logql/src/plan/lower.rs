@@ -23,6 +23,8 @@ pub(crate) struct Leaf {
     pub(crate) key: Grouping,
     /// The columns in which a scan may return its keys and samples.
     pub(crate) origins: Origins,
+    /// Whether another scan evaluates it.
+    pub(crate) is_left_out: bool,
 }
 
 /// The expression that the coordinator evaluates. Its leaves are the results of range aggregations.
@@ -143,7 +145,12 @@ impl Lowering {
     }
 
     fn leaf(&mut self, aggregation: &RangeAggregation, key: Grouping) -> usize {
-        self.leaves.push(Leaf { aggregation: aggregation.clone(), key, origins: Origins::default() });
+        self.leaves.push(Leaf {
+            aggregation: aggregation.clone(),
+            key,
+            origins: Origins::default(),
+            is_left_out: false,
+        });
         self.leaves.len() - 1
     }
 }

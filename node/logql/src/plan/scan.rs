@@ -7,7 +7,7 @@ use logmesh_protocol::rows::{self, Shorten};
 
 use super::excerpt::NeededFields;
 use super::{Part, Work};
-use crate::ast::{LineFilter, LogExpr, Stage};
+use crate::ast::{LineFilter, LineOp, LinePattern, LogExpr, Stage};
 use crate::error::PlanError;
 use crate::interrupt::Interrupt;
 use crate::pipeline::LineTest;
@@ -25,12 +25,12 @@ pub struct PartScan<'a> {
 }
 
 impl<'a> PartScan<'a> {
-    pub(super) fn new(part: &'a Part) -> Result<Self, PlanError> {
-        let mut work = part.work.clone();
+    pub(super) fn new(part: &'a Part, mut work: Work) -> Result<Self, PlanError> {
         if let Work::Metric { leaves, .. } = &mut work {
             leaves.iter_mut().for_each(|leaf| leaf.aggregation.log.stages = leaf.live_stages());
         }
         let mut logs = logs_of(&mut work);
+        logs.iter_mut().for_each(|log| add_packed_filters(&mut log.stages));
         // The store applies the same filters to all rows, so the aggregations of a query must agree.
         let first: Vec<LineFilter> = logs.first().iter().flat_map(|log| line_filters(log)).cloned().collect();
         let are_equal = logs.iter().all(|log| line_filters(log).eq(&first));
@@ -86,10 +86,63 @@ impl<'a> PartScan<'a> {
     }
 }
 
+/// Divides work into one piece for each way in which its aggregations read lines. In a single scan, the store could apply
+/// no line filter, and would have to rebuild all lines.
+pub(super) fn split(work: &Work) -> Vec<Work> {
+    let Work::Metric { leaves, grid } = work else { return vec![work.clone()] };
+    let (mut ways, mut way_of) = (Vec::new(), Vec::new());
+    for leaf in leaves {
+        let log = &leaf.aggregation.log;
+        let mut unchanged = log.stages[..unchanged(&log.stages)].iter();
+        let captures = unchanged.find(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_)));
+        let way = (line_filters(log).collect::<Vec<_>>(), captures);
+        way_of.push(ways.iter().position(|other| *other == way).unwrap_or_else(|| {
+            ways.push(way);
+            ways.len() - 1
+        }));
+    }
+    if !(2..=SCANS_MAX).contains(&ways.len()) {
+        return vec![work.clone()];
+    }
+    let piece = |way: usize| {
+        let mut leaves = leaves.clone();
+        for (leaf, _) in leaves.iter_mut().zip(&way_of).filter(|(_, other)| **other != way) {
+            leaf.is_left_out = true;
+            leaf.aggregation.log.stages.clear();
+        }
+        Work::Metric { leaves, grid: *grid }
+    };
+    (0..ways.len()).map(piece).collect()
+}
+
+/// Adds filters before `unpack` that all lines pass which pass the filters after it. A packed line contains the text of
+/// its entry, unless it has escapes.
+fn add_packed_filters(stages: &mut Vec<Stage>) {
+    let at = unchanged(stages);
+    let Some((Stage::Unpack, rest)) = stages[at..].split_first() else { return };
+    let is_plain = |pattern: &LinePattern| match pattern {
+        LinePattern::Text(text) => !text.contains(|letter: char| letter.is_control() || "\"\\/".contains(letter)),
+        LinePattern::Ip(_) => false,
+    };
+    let filters = rest[..unchanged(rest)].iter().filter_map(|stage| match stage {
+        Stage::LineFilter(LineFilter { op: LineOp::Contains, alternatives }) => {
+            let escape = if alternatives.iter().all(is_plain) { "\\u" } else { "\\" };
+            let alternatives = [&alternatives[..], &[LinePattern::Text(escape.to_owned())]].concat();
+            let is_text = alternatives.iter().all(|pattern| matches!(pattern, LinePattern::Text(_)));
+            is_text.then_some(Stage::LineFilter(LineFilter { op: LineOp::Contains, alternatives }))
+        }
+        _ => None,
+    });
+    let filters: Vec<Stage> = filters.collect();
+    stages.splice(at..at, filters);
+}
+
 fn logs_of(work: &mut Work) -> Vec<&mut LogExpr> {
     match work {
         Work::Log(log) => vec![log],
-        Work::Metric { leaves, .. } => leaves.iter_mut().map(|leaf| &mut leaf.aggregation.log).collect(),
+        Work::Metric { leaves, .. } => {
+            leaves.iter_mut().filter(|leaf| !leaf.is_left_out).map(|leaf| &mut leaf.aggregation.log).collect()
+        }
     }
 }
 
@@ -105,3 +158,6 @@ fn line_filters(log: &LogExpr) -> impl Iterator<Item = &LineFilter> {
         _ => None,
     })
 }
+
+/// Maximum scans of a part. A guess: more would cost as much as rebuilding all lines once.
+const SCANS_MAX: usize = 8;

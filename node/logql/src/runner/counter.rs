@@ -32,8 +32,10 @@ impl Counter {
         interrupt: &Interrupt,
     ) -> Result<Option<Self>, PlanError> {
         let Work::Metric { leaves, grid } = work else { return Ok(None) };
-        let picker = Picker::before(leaves, fields.as_deref(), grid.time(grid.len() - 1), interrupt);
-        Ok(Some(Self { leaves: leaf_runners(leaves, *grid, matchers)?, fields, picker }))
+        let counted = leaves.iter().cloned().zip(matchers.iter().cloned()).filter(|(leaf, _)| !leaf.is_left_out);
+        let (leaves, matchers): (Vec<_>, Vec<_>) = counted.unzip();
+        let picker = Picker::before(&leaves, fields.as_deref(), grid.time(grid.len() - 1), interrupt);
+        Ok(Some(Self { leaves: leaf_runners(&leaves, *grid, &matchers)?, fields, picker }))
     }
 }
 

@@ -31,7 +31,8 @@ use crate::series_labels::SeriesLabels;
 /// Evaluates one range aggregation of a query.
 #[derive(Debug)]
 pub(super) struct LeafRunner {
-    matcher: StreamMatcher,
+    /// `None` if another scan evaluates the aggregation.
+    matcher: Option<StreamMatcher>,
     pipeline: Pipeline,
     sampler: Option<Sampler>,
     /// Whether the values of samples are needed, and not only their number.
@@ -64,7 +65,7 @@ impl LeafRunner {
         let (stages, names) = (leaf.live_stages(), leaf.names());
         let output = names.as_deref().map_or(Output::All, Output::Names);
         Ok(Self {
-            matcher,
+            matcher: (!leaf.is_left_out).then_some(matcher),
             pipeline: Pipeline::new(&stages, &output)?.at(grid.time(grid.len() - 1)),
             sampler: aggregation.unwrap.as_ref().map(Sampler::new).transpose()?,
             keeps_samples: matches!(Kept::by(aggregation), Kept::Sample(_)),
@@ -124,7 +125,7 @@ impl LeafRunner {
         let mut outcomes = Outcomes::new(rows, self.needs_metadata);
         self.keyed.clear();
         for stream in &rows.streams {
-            if !self.matcher.matches(&stream.labels) {
+            if !self.matcher.as_ref().is_some_and(|matcher| matcher.matches(&stream.labels)) {
                 continue;
             }
             let range = rows_within(rows, &stream.rows, time);
