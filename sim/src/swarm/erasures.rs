@@ -28,5 +28,13 @@ pub(super) fn add(plan: &mut Plan) {
             };
             plan.spec.timeline.push((later, fault));
         }
+        // A full disk cannot erase. The batches that it refuses need the repair mechanism.
+        if !plan.stays_disabled && rng.random_bool(0.3) {
+            let (node, end) =
+                (rng.random_range(0..count), (at + Duration::from_secs(rng.random_range(5..30))).min(plan.healed_at));
+            plan.spec
+                .timeline
+                .extend([(at, true), (end, false)].map(|(at, is_full)| (at, Fault::FullDisk { node, is_full })));
+        }
     }
 }
