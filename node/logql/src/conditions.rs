@@ -18,9 +18,16 @@ use texts::{literals, values};
 impl Part {
     /// Returns a condition that every entry meets if it contributes to the result.
     pub fn condition(&self) -> Condition {
-        match self.work() {
+        self.work().condition()
+    }
+}
+
+impl Work {
+    /// Like [`Part::condition`], for the aggregations that are not left out.
+    pub(crate) fn condition(&self) -> Condition {
+        match self {
             Work::Log(log) => of_stages(&log.stages),
-            Work::Metric { leaves, .. } => Condition::any(leaves.iter().map(|leaf| {
+            Work::Metric { leaves, .. } => Condition::any(leaves.iter().filter(|leaf| !leaf.is_left_out).map(|leaf| {
                 let filters = leaf.aggregation.unwrap.iter().flat_map(|unwrap| &unwrap.filters);
                 of_stages(
                     &[leaf.aggregation.log.stages.clone(), filters.cloned().map(Stage::LabelFilter).collect()].concat(),

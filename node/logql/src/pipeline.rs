@@ -26,11 +26,11 @@ pub(crate) use filter::Filter;
 pub(crate) use format::compile as compile_template;
 pub(crate) use json::{push_sanitized, unescape};
 use labels::Wanted;
-pub(crate) use labels::{ERROR_DETAILS, FIELDS_MAX, Fields, Kind, Pairs, RowLabels, bare_name, family};
+pub(crate) use labels::{ERROR, ERROR_DETAILS, FIELDS_MAX, Fields, Kind, Pairs, RowLabels, bare_name, family};
 pub(crate) use line::LineTest;
 pub(crate) use live::live_stages;
 pub(crate) use logfmt::scan as scan_logfmt;
-pub(crate) use reader::{Reader, convert, hidden_fields};
+pub(crate) use reader::{Reader, ValueTest, convert, hidden_fields};
 pub(crate) use step::ENTRY;
 use step::{Run, Scratch, Step};
 
@@ -187,7 +187,7 @@ impl Pipeline {
 }
 
 /// Returns whether a stage reads a line that an earlier stage may have changed.
-pub(crate) fn reads_changed_line(stages: &[Stage]) -> bool {
+fn reads_changed_line(stages: &[Stage]) -> bool {
     stages.iter().skip_while(|stage| !stage.changes_line()).skip(1).any(Stage::reads_line)
 }
 

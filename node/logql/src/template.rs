@@ -121,6 +121,11 @@ impl Template {
         self.program.body.iter().all(|node| matches!(node, Node::Text(_) | Node::Label(_)))
     }
 
+    /// Returns the label whose value is the output, if the template has nothing else.
+    pub(crate) fn only_label(&self) -> Option<&str> {
+        if let [Node::Label(name)] = &self.program.body[..] { Some(name) } else { None }
+    }
+
     /// Appends the output to `out`. After a failure, `out` is unchanged.
     pub fn render(&mut self, row: &dyn TemplateRow, out: &mut String) -> Result<(), TemplateFailure> {
         let start = out.len();

@@ -198,7 +198,7 @@ impl Run<'_> {
             range: part.range(),
             matches: &|labels| part.matches(labels),
             required: &part.required(),
-            condition: Some(&part.condition()),
+            condition: Some(scan.condition()),
             tests: &scan.line_tests(self.cancelled),
             newest_first: part.newest_first(),
             lines,

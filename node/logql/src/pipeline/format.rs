@@ -2,7 +2,7 @@
 
 use logmesh_protocol::time::Timestamp;
 
-use super::labels::RowLabels;
+use super::labels::{Kind, RowLabels};
 use crate::ast::{FormatValue, LabelFormat};
 use crate::error::PlanError;
 use crate::template::{Template, TemplateFailure, TemplateRow};
@@ -34,6 +34,12 @@ pub(super) struct Formats(Vec<(String, Format)>);
 enum Format {
     Rename(String),
     Template(Box<Template>),
+}
+
+/// The output of a template, and its origin if it is a copy of a label.
+struct Rendered {
+    value: String,
+    origin: Option<(Kind, String)>,
 }
 
 impl Formats {
@@ -68,16 +74,20 @@ impl Formats {
 
 impl Format {
     /// Renders the template. Returns `None` for a rename.
-    fn render(&mut self, seen: &Labelled<'_, '_>) -> Option<Result<String, TemplateFailure>> {
+    fn render(&mut self, seen: &Labelled<'_, '_>) -> Option<Result<Rendered, TemplateFailure>> {
         let Format::Template(template) = self else { return None };
+        let origin = template.only_label().and_then(|name| seen.labels.owned_origin(name));
         let mut value = String::new();
-        Some(template.render(seen, &mut value).map(|()| value))
+        Some(template.render(seen, &mut value).map(|()| Rendered { value, origin }))
     }
 
-    fn apply(&self, label: &str, rendered: Option<Result<String, TemplateFailure>>, row: &mut RowLabels<'_>) {
+    fn apply(&self, label: &str, rendered: Option<Result<Rendered, TemplateFailure>>, row: &mut RowLabels<'_>) {
         match (self, rendered) {
             (Format::Rename(from), _) => row.rename(from, label),
-            (Format::Template(_), Some(Ok(value))) => row.set(label, &value),
+            (Format::Template(_), Some(Ok(Rendered { value, origin }))) => {
+                row.set(label, &value);
+                row.set_origin(label, origin);
+            }
             (Format::Template(_), Some(Err(failure))) => row.fields.set_error(TEMPLATE_ERROR, failure.to_string()),
             (Format::Template(_), None) => {}
         }

@@ -14,7 +14,7 @@ use logmesh_protocol::varint::take_bytes;
 use changes::Changes;
 
 /// The label with the kind of a pipeline error.
-pub(super) const ERROR: &str = "__error__";
+pub(crate) const ERROR: &str = "__error__";
 /// The label with the details of a pipeline error.
 pub(crate) const ERROR_DETAILS: &str = "__error_details__";
 /// The kind of error of a line with more than [`FIELDS_MAX`] fields. The stages `json` and `logfmt` use their own.
@@ -201,9 +201,24 @@ impl RowLabels<'_> {
         self.find(name).map(|(_, value)| value)
     }
 
-    /// Returns the source of the label `name`.
-    pub(crate) fn kind(&self, name: &str) -> Option<Kind> {
-        self.find(name).map(|(kind, _)| kind)
+    /// Returns the kind and name that the value of a label had before `label_format` renamed or copied it. Returns `None`
+    /// if a template has computed the value. Valid if no parser has run after `label_format`.
+    pub(crate) fn origin<'n>(&'n self, name: &'n str) -> Option<(Kind, &'n str)> {
+        let (kind, _) = self.find(name)?;
+        match self.fields.changes.origins.iter().rfind(|(other, _)| other == name) {
+            Some((_, origin)) => origin.as_ref().map(|(kind, name)| (*kind, name.as_str())),
+            None => Some((kind, name)),
+        }
+    }
+
+    /// Notes the result of [`RowLabels::origin`] for a label that was set.
+    pub(super) fn set_origin(&mut self, name: &str, origin: Option<(Kind, String)>) {
+        self.fields.changes.origins.push((name.to_owned(), origin));
+    }
+
+    /// Like [`RowLabels::origin`], but the result outlasts changes.
+    pub(super) fn owned_origin(&self, name: &str) -> Option<(Kind, String)> {
+        self.origin(name).map(|(kind, name)| (kind, name.to_owned()))
     }
 
     fn find(&self, name: &str) -> Option<(Kind, &str)> {
@@ -267,6 +282,7 @@ impl RowLabels<'_> {
             return;
         }
         let Some((kind, value)) = self.find(from).map(|(kind, value)| (kind, value.to_owned())) else { return };
+        self.set_origin(to, self.owned_origin(from));
         self.set_kind(kind, to, &value);
         self.remove(from);
     }

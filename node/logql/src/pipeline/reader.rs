@@ -9,22 +9,43 @@ use logmesh_protocol::rows::{Syntax, Value, ValueReader};
 use super::filter::Filter;
 use super::json::{push_sanitized, unescape};
 use super::labels::family;
+use super::line::LineTest;
 use super::logfmt::unquote;
 use crate::ast::Conversion;
 use crate::duration::{byte_size, duration_error, label_duration, size_error};
 use crate::float::parse_float;
+use crate::template::OUTPUT_BYTES_MAX;
 
 /// Reads the values of one label in one syntax.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) syntax: Syntax,
-    /// The single tests of the label, at most [`Reader::TESTS_MAX`]. `None` if the query needs the exact text.
-    pub(crate) tests: Option<Arc<[Filter]>>,
+    /// The tests of the label, at most [`Reader::TESTS_MAX`]. `None` if the query needs the exact text.
+    pub(crate) tests: Option<Vec<ValueTest>>,
     pub(crate) conversion: Option<Conversion>,
     /// Whether the query reads the details of errors, which quote the value.
     pub(crate) reads_details: bool,
     /// The families of the needed fields, if the query reads JSON as logfmt.
     pub(crate) hidden: Option<Arc<BTreeSet<String>>>,
+}
+
+/// A compiled test of one value.
+#[derive(Debug)]
+pub(crate) enum ValueTest {
+    /// A label filter without operands.
+    Label(Filter),
+    /// A line filter after a `line_format` that copies the value.
+    Line(LineTest),
+}
+
+impl ValueTest {
+    /// Returns whether a value passes, or `None` if it cannot be converted.
+    fn verdict(&self, text: &str) -> Option<bool> {
+        match self {
+            Self::Label(filter) => filter.verdict(text),
+            Self::Line(test) => Some(test.matches(text.as_bytes())),
+        }
+    }
 }
 
 impl Reader {
@@ -53,7 +74,8 @@ impl Reader {
 
 impl ValueReader for Reader {
     fn class(&self, value: Value<'_>) -> Option<u64> {
-        let (tests, text) = (self.tests.as_ref()?, self.decode(value)?);
+        // A template fails to copy a longer value.
+        let (tests, text) = (self.tests.as_ref()?, self.decode(value).filter(|text| text.len() < OUTPUT_BYTES_MAX)?);
         // The value may replace others, and must not bring fields into their lines.
         if let Some(families) = &self.hidden {
             hidden_fields(value.text, families).filter(|count| *count <= HIDDEN_FIELDS_MAX)?;

@@ -15,7 +15,8 @@ use super::Leaf;
 use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};
 use crate::float::parse_float;
 use crate::pipeline::{
-    FIELDS_MAX, Filter, Kind, Output, Reader, RowLabels, collect_names, family, hidden_fields, live_stages, unescape,
+    FIELDS_MAX, Filter, Kind, LineTest, Output, Reader, RowLabels, ValueTest, collect_names, family, hidden_fields,
+    live_stages, unescape,
 };
 use crate::runner::Kept;
 use uses::{End, Use, Uses, push_key};
@@ -164,7 +165,8 @@ impl Origins {
     /// Returns the column in which a scan may have returned the value of a row's label.
     pub(crate) fn column(&self, name: &str, labels: &RowLabels<'_>) -> Option<usize> {
         // An expression gives an empty label if its path is missing.
-        let kind = labels.kind(name).filter(|_| labels.own_value(name).is_some_and(|value| !value.is_empty()))?;
+        labels.own_value(name).filter(|value| !value.is_empty())?;
+        let (kind, name) = labels.origin(name)?;
         self.0.iter().find(|(other, label, _)| *other == kind && label == family(name)).map(|(_, _, column)| *column)
     }
 }
@@ -196,9 +198,11 @@ impl Leaf {
 
 /// Returns the need of a label with this number. `reader` lacks what depends on the label.
 fn value_need(label: usize, used: &Use, mut reader: Reader) -> Option<ValueNeed> {
-    let is_exact = used.is_exact || used.tests.len() > Reader::TESTS_MAX;
+    let is_exact = used.is_exact || used.tests.len() + used.line_tests.len() > Reader::TESTS_MAX;
     if !is_exact {
-        reader.tests = Some(used.tests.iter().map(Filter::new).collect::<Result<_, _>>().ok()?);
+        let labels = used.tests.iter().map(|test| Filter::new(test).map(ValueTest::Label));
+        let lines = used.line_tests.iter().map(|test| LineTest::new(test).map(ValueTest::Line));
+        reader.tests = Some(labels.chain(lines).collect::<Result<_, _>>().ok()?);
     }
     reader.conversion = used.sample.flatten();
     Some(ValueNeed {
@@ -223,7 +227,9 @@ fn tested(used: &Use) -> ValueUse {
             _ => return ValueUse::Class,
         }
     }
-    if limits.is_empty() && used.sample.is_none() {
+    if !used.line_tests.is_empty() {
+        ValueUse::Class
+    } else if limits.is_empty() && used.sample.is_none() {
         ValueUse::Equality(texts)
     } else if texts.iter().all(|text| parse_float(text).is_err()) {
         ValueUse::Order(limits)

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use logmesh_protocol::condition::Condition;
 use logmesh_protocol::rows::{self, Shorten};
 
 use super::excerpt::NeededFields;
@@ -20,6 +21,7 @@ pub struct PartScan<'a> {
     /// The work without the line filters that the store applies.
     work: Work,
     tests: Vec<LineTest>,
+    condition: Condition,
     /// The fields that the work needs, if it does not need whole lines.
     fields: Option<Arc<NeededFields>>,
 }
@@ -29,8 +31,9 @@ impl<'a> PartScan<'a> {
         if let Work::Metric { leaves, .. } = &mut work {
             leaves.iter_mut().for_each(|leaf| leaf.aggregation.log.stages = leaf.live_stages());
         }
+        logs_of(&mut work).into_iter().for_each(|log| add_packed_filters(&mut log.stages));
+        let condition = work.condition();
         let mut logs = logs_of(&mut work);
-        logs.iter_mut().for_each(|log| add_packed_filters(&mut log.stages));
         // The store applies the same filters to all rows, so the aggregations of a query must agree.
         let first: Vec<LineFilter> = logs.first().iter().flat_map(|log| line_filters(log)).cloned().collect();
         let are_equal = logs.iter().all(|log| line_filters(log).eq(&first));
@@ -48,7 +51,12 @@ impl<'a> PartScan<'a> {
             Work::Log(_) => None,
             Work::Metric { leaves, .. } => NeededFields::of(leaves).map(Arc::new),
         };
-        Ok(Self { part, work, tests, fields })
+        Ok(Self { part, work, tests, condition, fields })
+    }
+
+    /// Returns a condition that every entry meets if it contributes to the result of this scan.
+    pub fn condition(&self) -> &Condition {
+        &self.condition
     }
 
     /// Returns the tests that the store must apply to the lines. `interrupt` cancels them.

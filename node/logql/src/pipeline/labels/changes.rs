@@ -1,7 +1,7 @@
 //! The changes that stages such as `drop` and `label_format` make to stream labels and metadata. Most queries have no
 //! such stage, so checking for changes must be cheap.
 
-use super::Pairs;
+use super::{Kind, Pairs};
 
 /// The changes for one line.
 #[derive(Clone, Debug, Default)]
@@ -12,6 +12,8 @@ pub(super) struct Changes {
     pub(super) stream: Pairs,
     /// Metadata with new names.
     pub(super) metadata: Pairs,
+    /// The labels that `label_format` has set, each with the [`RowLabels::origin`](super::RowLabels::origin) of its value.
+    pub(super) origins: Vec<(String, Option<(Kind, String)>)>,
 }
 
 impl Changes {
@@ -20,6 +22,7 @@ impl Changes {
         self.hidden.clear();
         self.stream.clear();
         self.metadata.clear();
+        self.origins.clear();
     }
 
     /// Returns whether the stream label or metadata with this name was removed.

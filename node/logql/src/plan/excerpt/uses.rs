@@ -3,11 +3,14 @@
 //! Labels and fields are identified by their [`family`]. A field's name is its flattened path, so `a.b` and `a_b` are
 //! needed together.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use crate::ast::{Conversion, Extraction, FormatValue, Grouping, LabelFilter, LabelPick, Matcher, Stage, Unwrap};
+use crate::ast::{
+    Conversion, Extraction, FormatValue, Grouping, LabelFilter, LabelFormat, LabelPick, LineFilter, Matcher, Stage,
+    Unwrap,
+};
 use crate::paths::{PathStep, parse_path};
-use crate::pipeline::{ENTRY, ERROR_DETAILS, FIELDS_MAX, compile_template, family, push_sanitized, reads_changed_line};
+use crate::pipeline::{ENTRY, ERROR, ERROR_DETAILS, FIELDS_MAX, Reader, compile_template, family, push_sanitized};
 use crate::template::Names;
 
 /// The needs of one or more pipelines.
@@ -34,6 +37,8 @@ pub(super) struct Uses {
 pub(super) struct Use {
     /// The single tests of its value.
     pub(super) tests: Vec<LabelFilter>,
+    /// The filters of a line that is a copy of its value.
+    pub(super) line_tests: Vec<LineFilter>,
     /// Whether the pipeline needs the exact value.
     pub(super) is_exact: bool,
     /// Whether the query groups by it.
@@ -58,12 +63,12 @@ struct Flow<'a> {
     labels: BTreeMap<String, Use>,
     /// The grouping, if it can have any label that the remaining stages produce.
     open_key: Option<&'a Grouping>,
-    /// Whether the stages so far read the line.
+    /// The line filters since the last `line_format`.
+    line_tests: Vec<LineFilter>,
+    /// Whether any other of the stages so far reads the line.
     reads_line: bool,
     /// Each label with a field from which it can come, and its uses.
     sources: Vec<(String, String, Use)>,
-    /// The labels that `label_format` sets.
-    assigned: BTreeSet<String>,
     paths: Vec<Vec<String>>,
 }
 
@@ -78,17 +83,20 @@ impl Uses {
         for (at, stage) in stages.iter().enumerate().rev() {
             flow.add_stage(stage, at < stored.len())?;
         }
-        let Flow { labels, open_key, sources, assigned, paths, .. } = flow;
-        let (is_reparsed, mut origins) = (reads_changed_line(stages), Vec::new());
+        let Flow { labels, open_key, sources, paths, .. } = flow;
+        let parses_after =
+            |first: fn(&Stage) -> bool| stages.iter().skip_while(|stage| !first(stage)).skip(1).any(is_parser);
+        let keeps_origins = !parses_after(|stage| matches!(stage, Stage::LabelFormat(_)));
+        let (is_reparsed, mut origins) = (parses_after(Stage::changes_line), Vec::new());
         for (label, field, used) in &sources {
             let has_others = sources.iter().any(|(other, source, _)| other == label && source != field);
-            let is_traceable = !is_reparsed && !has_others && !assigned.contains(label);
+            let is_traceable = !is_reparsed && !has_others && keeps_origins;
             self.fields.entry(field.clone()).or_default().add(used, is_traceable);
             origins.extend(is_traceable.then(|| (label.clone(), field.clone())));
         }
         self.reads_details |= labels.contains_key(ERROR_DETAILS);
         for (label, used) in &labels {
-            self.metadata.entry(label.clone()).or_default().add(used, !assigned.contains(label));
+            self.metadata.entry(label.clone()).or_default().add(used, keeps_origins);
         }
         self.has_all_metadata |= open_key.is_some();
         self.paths.extend(paths);
@@ -106,10 +114,9 @@ impl Uses {
                 }
                 Stage::Json(_) | Stage::Unpack => json += 1,
                 Stage::Logfmt { .. } => logfmt += 1,
-                Stage::Pattern(_) | Stage::Regexp(_) => {}
-                _ => continue,
+                _ => {}
             }
-            if !self.parsers.contains(stage) {
+            if is_parser(stage) && !self.parsers.contains(stage) {
                 self.parsers.push(stage.clone());
             }
         }
@@ -120,11 +127,8 @@ impl Uses {
 impl Use {
     /// Adds other uses. Keys and samples need the exact value unless `is_traceable` to one field.
     fn add(&mut self, other: &Self, is_traceable: bool) {
-        for test in &other.tests {
-            if !self.tests.contains(test) {
-                self.tests.push(test.clone());
-            }
-        }
+        add_new(&mut self.tests, &other.tests);
+        add_new(&mut self.line_tests, &other.line_tests);
         let is_detachable = is_traceable && self.sample.zip(other.sample).is_none_or(|(one, other)| one == other);
         self.is_exact |= other.is_exact || (!is_detachable && (other.is_key || other.sample.is_some()));
         self.is_key |= other.is_key;
@@ -160,10 +164,12 @@ impl<'a> Flow<'a> {
             Stage::LabelFilter(filter) => self.add_filter(filter),
             Stage::Drop(picks) => self.add_picks(picks),
             Stage::Keep(picks) => self.add_keep(picks),
-            Stage::LabelFormat(formats) => {
-                formats.iter().rev().for_each(|format| self.add_assignment(&format.label, &format.value));
+            Stage::LabelFormat(formats) => self.add_formats(formats)?,
+            Stage::LineFormat(template) => self.add_line_format(template)?,
+            Stage::LineFilter(filter) if !sees_stored => {
+                self.line_tests.push(filter.clone());
+                return Some(());
             }
-            Stage::LineFormat(_) => {}
             _ if !sees_stored => {}
             Stage::Json(fields) if !fields.is_empty() => fields.iter().try_for_each(|field| self.add_path(field))?,
             Stage::Logfmt { fields, .. } if !fields.is_empty() => {
@@ -176,10 +182,6 @@ impl<'a> Flow<'a> {
                 self.sources.push((ENTRY.to_owned(), ENTRY.to_owned(), entry));
             }
             Stage::LineFilter(_) | Stage::Decolorize | Stage::Pattern(_) | Stage::Regexp(_) => return None,
-        }
-        for template in stage.templates() {
-            let Names::Some(names) = compile_template("line", template).ok()?.names() else { return None };
-            names.iter().for_each(|name| self.label(name).is_exact = true);
         }
         self.reads_line |= stage.reads_line();
         Some(())
@@ -215,16 +217,41 @@ impl<'a> Flow<'a> {
         }
     }
 
-    fn add_assignment(&mut self, label: &str, value: &FormatValue) {
-        self.assigned.insert(family(label).to_owned());
-        let FormatValue::Rename(from) = value else { return };
-        let mut used = self.labels.get(family(label)).cloned();
-        if self.open_key.is_some() {
-            used.get_or_insert_default().is_key = true;
+    /// Adds the assignments of a `label_format`.
+    fn add_formats(&mut self, formats: &[LabelFormat]) -> Option<()> {
+        for LabelFormat { label, value } in formats.iter().rev() {
+            let mut used = self.labels.get(family(label)).cloned();
+            if self.open_key.is_some() {
+                used.get_or_insert_default().is_key = true;
+            }
+            let from = match value {
+                FormatValue::Rename(from) => Some(from.clone()),
+                FormatValue::Template(template) => self.add_template(template, true)?,
+            };
+            if let Some((from, used)) = from.zip(used) {
+                self.label(&from).add(&used, true);
+            }
         }
-        if let Some(used) = used {
-            self.label(from).add(&used, false);
+        Some(())
+    }
+
+    /// Adds a template. If it only copies a label and `may_copy`, returns this label. The caller then adds its uses.
+    fn add_template(&mut self, template: &str, may_copy: bool) -> Option<Option<String>> {
+        let template = compile_template("line", template).ok()?;
+        if let Some(name) = template.only_label().filter(|name| may_copy && !matches!(*name, ERROR | ERROR_DETAILS)) {
+            return Some(Some(name.to_owned()));
         }
+        let Names::Some(names) = template.names() else { return None };
+        names.iter().for_each(|name| self.label(name).is_exact = true);
+        Some(None)
+    }
+
+    fn add_line_format(&mut self, template: &str) -> Option<()> {
+        let used = Use { line_tests: std::mem::take(&mut self.line_tests), ..Use::default() };
+        if let Some(name) = self.add_template(template, !self.reads_line)? {
+            self.label(&name).add(&used, true);
+        }
+        Some(())
     }
 
     /// Adds a parser that makes a label of each field.
@@ -256,6 +283,19 @@ impl<'a> Flow<'a> {
         let used = Use { is_exact: used.is_exact || is_part, ..used.clone() };
         self.sources.push((family(label).to_owned(), family(&name).to_owned(), used));
         true
+    }
+}
+
+fn is_parser(stage: &Stage) -> bool {
+    matches!(stage, Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::Pattern(_) | Stage::Regexp(_))
+}
+
+/// Adds the tests that are not there yet. Stops when there are so many that the exact value is needed anyway.
+fn add_new<T: Clone + PartialEq>(tests: &mut Vec<T>, more: &[T]) {
+    for test in more {
+        if tests.len() <= Reader::TESTS_MAX && !tests.contains(test) {
+            tests.push(test.clone());
+        }
     }
 }
 
