@@ -84,8 +84,8 @@ impl Scanner {
         let text: &[u8; 68] = self.text[chunk.start..].first_chunk().expect("the text is padded");
         let gram = |bit: usize| {
             let symbols = u32::from_le_bytes(std::array::from_fn(|at| text[bit % 64 + at])) & 0x1f1f_1f1f;
-            let pairs = (symbols | symbols >> 3) & 0x03ff_03ff;
-            (pairs | pairs >> 6) & !(!0 << GRAM_BITS)
+            let pairs = symbols & 0x001f_001f | (symbols & 0x1f00_1f00) >> 3;
+            pairs & 0x03ff | pairs >> 16 << 10
         };
         bits(four).for_each(|bit| terms.gram(gram(bit)));
         let alone = three as u64 & !four & !chunk.behind(|classes| classes.letters);
