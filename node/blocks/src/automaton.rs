@@ -2,18 +2,19 @@
 //! and skips columns whose characters cannot affect the result. For most regular expressions, few columns are left.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 
+use logmesh_protocol::captures::Hole;
 use logmesh_protocol::rows::Automaton;
 
 use crate::block::Block;
-use crate::bytes::groups;
 use crate::codes::number;
 use crate::column::{Column, Shape, Shapes};
 use crate::error::BlockError;
 use crate::frames::Frames;
+use crate::holes::ANY;
 use crate::load::{Loaded, Places};
 use crate::members::members;
+use crate::reachable::Reachable;
 use crate::rows::RowSet;
 
 impl Block<'_> {
@@ -22,7 +23,7 @@ impl Block<'_> {
         if within.is_empty() {
             return Ok(RowSet::none());
         }
-        let reader = Reader { frames: &self.frames, automaton, reachable: RefCell::default() };
+        let reader = Reader { frames: &self.frames, automaton, reachable: RefCell::new(Reachable::new(automaton)) };
         let lines = &self.directory.lines;
         let places = if lines.shapes.len() > 1 { Some(self.places()?) } else { None };
         let states = reader.read_shapes(
@@ -55,12 +56,8 @@ pub(crate) struct States {
 pub(crate) struct Reader<'b, 'a> {
     pub(crate) frames: &'b Frames<'a>,
     pub(crate) automaton: &'b dyn Automaton,
-    /// The results of [`Reader::reachable`].
-    reachable: RefCell<HashMap<(u32, u32), Reachable>>,
+    reachable: RefCell<Reachable<'b>>,
 }
-
-/// The states that some characters can lead to. `None` if there are more than [`REACHABLE_MAX`].
-type Reachable = Option<Vec<u32>>;
 
 /// The constant text after a value.
 #[derive(Clone, Copy)]
@@ -105,14 +102,23 @@ impl Reader<'_, '_> {
         after: After<'_>,
     ) -> Result<States, BlockError> {
         let mut constants = shape.skeleton.split(|byte| *byte == 0);
-        self.read_constant(constants.next().unwrap_or_default(), &mut states);
+        let mut before = constants.next().unwrap_or_default();
+        self.read_constant(before, &mut states);
         for (at, (column, constant)) in shape.columns.iter().zip(constants).enumerate() {
+            if states.distinct.iter().all(|state| self.reachable.borrow().is_final(*state)) {
+                break;
+            }
+            let known = shape.kind.hole(std::mem::replace(&mut before, constant));
             let after = match (at + 1 == shape.columns.len(), constant) {
                 (true, []) => after,
                 (is_last, text) => After { text, ends_line: is_last && after.text.is_empty() && after.ends_line },
             };
-            states = self.read_column(column, (rows, shape.row_count), states, after)?;
+            states = self.read_hole((column, &known), (rows, shape.row_count), states, after)?;
             self.read_constant(constant, &mut states);
+            if states.distinct.iter().all(|state| *state == states.distinct[0]) {
+                states.of = None;
+                states.distinct.truncate(1);
+            }
         }
         Ok(states)
     }
@@ -125,16 +131,36 @@ impl Reader<'_, '_> {
     pub(crate) fn read_column(
         &self,
         column: &Column,
+        rows: (&RowSet, usize),
+        states: States,
+        after: After<'_>,
+    ) -> Result<States, BlockError> {
+        self.read_hole((column, &ANY), rows, states, after)
+    }
+
+    /// Reads these rows of a column whose values are known to have certain properties.
+    fn read_hole(
+        &self,
+        (column, known): (&Column, &Hole),
         (rows, row_count): (&RowSet, usize),
         mut states: States,
         after: After<'_>,
     ) -> Result<States, BlockError> {
-        let groups = column.groups();
-        let is_constant = matches!(column, Column::Constant(_));
-        let can_skip: Vec<bool> =
-            states.distinct.iter().map(|state| !is_constant && self.can_skip(*state, groups, after)).collect();
-        if can_skip.iter().all(|skips| *skips) {
-            return Ok(states);
+        // The state of the rows whose values need not be read, for each state before the column.
+        let mut stand_ins = Vec::new();
+        if !matches!(column, Column::Constant(_)) {
+            let (hole, mut reachable) = (column.hole(known), self.reachable.borrow_mut());
+            let mut stand_in = |state: u32| reachable.stand_in(state, &hole, |state| self.effect(state, after));
+            if let [state] = &mut states.distinct[..]
+                && let Some(next) = stand_in(*state)
+            {
+                *state = next;
+                return Ok(states);
+            }
+            stand_ins.extend(states.distinct.iter().map(|state| stand_in(*state)));
+            if let Some(distinct) = stand_ins.iter().copied().collect() {
+                return Ok(States { distinct, ..states });
+            }
         }
         match column {
             Column::Constant(value) => {
@@ -171,8 +197,8 @@ impl Reader<'_, '_> {
                         let mut text = Vec::new();
                         Ok(self.states(places.map(|(place, row)| {
                             let code = states.code(place);
-                            if can_skip[code] {
-                                return states.distinct[code];
+                            if let Some(state) = stand_ins[code] {
+                                return state;
                             }
                             text.clear();
                             loaded.print(row, &mut text);
@@ -191,31 +217,10 @@ impl Reader<'_, '_> {
         States { of: (distinct.len() > 1).then_some(of), distinct }
     }
 
-    /// Returns whether every value with these groups of characters has the same effect as an empty one, once the text after
-    /// it is read.
-    fn can_skip(&self, state: u32, groups: u32, after: After<'_>) -> bool {
-        let effect = |state: u32| {
-            let state = self.automaton.read(state, after.text);
-            if after.ends_line { u32::from(self.automaton.matches(state)) } else { state }
-        };
-        let known = &mut *self.reachable.borrow_mut();
-        let reachable = known.entry((state, groups)).or_insert_with(|| self.reachable(state, groups));
-        reachable.as_ref().is_some_and(|states| states[1..].iter().all(|other| effect(*other) == effect(state)))
-    }
-
-    /// Returns the states that characters of the groups `allowed` can lead to, beginning with `state` itself.
-    fn reachable(&self, state: u32, allowed: u32) -> Reachable {
-        let bytes: Vec<u8> = (0..=u8::MAX).filter(|byte| groups(&[*byte]) & allowed != 0).collect();
-        let mut states = vec![state];
-        for at in 0..=REACHABLE_MAX {
-            let Some(from) = states.get(at).copied() else { return Some(states) };
-            for next in bytes.iter().map(|byte| self.automaton.read(from, &[*byte])) {
-                if !states.contains(&next) {
-                    states.push(next);
-                }
-            }
-        }
-        None
+    /// Returns the state that the text after a value leads to, or at the end of the line whether it matches.
+    fn effect(&self, state: u32, after: After<'_>) -> u32 {
+        let state = self.automaton.read(state, after.text);
+        if after.ends_line { u32::from(self.automaton.matches(state)) } else { state }
     }
 }
 
@@ -235,9 +240,6 @@ impl States {
         self.of.as_ref().map_or(0, |of| of[place] as usize)
     }
 }
-
-/// A column that can lead to more states is read without further examination. A guess.
-const REACHABLE_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {

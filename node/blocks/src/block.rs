@@ -151,7 +151,11 @@ impl<'a> Block<'a> {
             return Ok(within);
         }
         let searcher = Searcher { frames: &self.frames };
-        Ok(searcher.search_shapes(&self.directory.lines, needle)?.intersection(within))
+        let lines = &self.directory.lines;
+        if lines.shapes.len() > 1 && within.len(self.row_count) < self.row_count / 2 {
+            return searcher.search_rows((lines, self.places()?), needle, within);
+        }
+        Ok(searcher.search_shapes(lines, needle)?.intersection(within))
     }
 
     /// Returns the position of each row: its shape, and its index among the rows of this shape.

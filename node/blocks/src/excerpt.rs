@@ -26,6 +26,9 @@ impl Block<'_> {
         shorten: &dyn Shorten,
         detached: &mut Detached,
     ) -> Result<Excerpts, BlockError> {
+        if let Some(capturing) = shorten.captures() {
+            return self.captures(rows, capturing, detached);
+        }
         let mut excerpts = Excerpts::default();
         let shapes = &self.directory.lines.shapes;
         let places = if shapes.len() > 1 { Some(self.places()?) } else { None };

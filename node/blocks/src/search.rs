@@ -7,7 +7,7 @@ use crate::column::{Column, Format, Kind, Numbers, Shape, Shapes, Strings};
 use crate::error::BlockError;
 use crate::frames::Frames;
 use crate::limits::TEXT_BYTES_MAX;
-use crate::load::Texts;
+use crate::load::{Places, Texts};
 use crate::needle::{Needle, Pattern, Place, fold};
 use crate::overlay::{Condition, overlays};
 use crate::rows::RowSet;
@@ -124,6 +124,10 @@ impl<'b> Searcher<'b, '_> {
                 let needle = Needle::new(pattern.bytes, pattern.ignore_case);
                 Ok(self.search_shapes(split, &needle)?.intersection(within))
             }
+            Column::Split(split) if !pattern.bytes.is_empty() && within.len(row_count) > row_count / 8 => {
+                let needle = Needle::new(pattern.bytes, pattern.ignore_case);
+                Ok(self.search_each(split, |shape| self.search_edges(shape, &needle, pattern))?.intersection(within))
+            }
             Column::Indexed { indexes, count, values } => {
                 self.search_indexed(indexes, (values, *count), pattern, within)
             }
@@ -155,14 +159,65 @@ impl<'b> Searcher<'b, '_> {
         Ok(within.filter(indexes.len(), |row| matches[indexes[row] as usize]))
     }
 
+    /// Returns those of the values `rows` that contain the needle. Searches only their shapes.
+    pub(crate) fn search_rows(
+        self,
+        (shapes, places): (&'b Shapes, &Places),
+        needle: &Needle,
+        rows: RowSet,
+    ) -> Result<RowSet, BlockError> {
+        let pattern = &needle.pattern();
+        let mut is_present = vec![false; shapes.shapes.len()];
+        rows.iter(shapes.row_count).for_each(|row| is_present[usize::from(places.shape[row])] = true);
+        // Whether each row of the present shapes was found, and where each shape begins in this list.
+        let (mut is_found, mut starts) = (Vec::new(), vec![0; shapes.shapes.len()]);
+        for (at, shape) in shapes.shapes.iter().enumerate().filter(|(at, _)| is_present[*at]) {
+            starts[at] = is_found.len();
+            let found = self.search_shape(shape, needle, pattern)?;
+            is_found.resize(starts[at] + shape.row_count, found == RowSet::All);
+            if let RowSet::Some(found) = found {
+                found.iter().for_each(|row| is_found[starts[at] + *row as usize] = true);
+            }
+        }
+        let place = |row: usize| starts[usize::from(places.shape[row])] + places.row[row] as usize;
+        Ok(rows.filter(shapes.row_count, |row| is_found[place(row)]))
+    }
+
     /// Returns the values that contain the needle, which must not be empty.
     pub(crate) fn search_shapes(self, shapes: &'b Shapes, needle: &Needle) -> Result<RowSet, BlockError> {
         let pattern = &needle.pattern();
-        if let [shape] = &shapes.shapes[..] {
-            return self.search_shape(shape, needle, pattern);
+        self.search_each(shapes, |shape| self.search_shape(shape, needle, pattern))
+    }
+
+    /// Returns the rows of a shape that begin with, end with or equal the pattern. `needle` has the same bytes.
+    fn search_edges(self, shape: &'b Shape, needle: &Needle, pattern: &Pattern<'_>) -> Result<RowSet, BlockError> {
+        if let ([0], [column]) = (&shape.skeleton[..], &shape.columns[..]) {
+            return self.search(column, shape.row_count, pattern, RowSet::All);
         }
-        let found: Vec<RowSet> =
-            shapes.shapes.iter().map(|shape| self.search_shape(shape, needle, pattern)).collect::<Result<_, _>>()?;
+        let mut constants = shape.skeleton.split(|byte| *byte == 0);
+        let edge = if pattern.place == Place::End { constants.next_back() } else { constants.next() };
+        let edge = edge.unwrap_or_default();
+        if edge.len() >= pattern.bytes.len() && pattern.place != Place::Whole {
+            return Ok(if pattern.matches(edge) { RowSet::All } else { RowSet::none() });
+        }
+        let candidates = self.search_shape(shape, needle, &needle.pattern())?;
+        if candidates.is_empty() {
+            return Ok(candidates);
+        }
+        let loaded = shape.load_rows(self.frames, &candidates)?;
+        search_printed(shape.row_count, pattern, candidates, |row, out| loaded.print(row, out))
+    }
+
+    /// Returns the values that `search` finds in their shapes.
+    fn search_each(
+        self,
+        shapes: &'b Shapes,
+        search: impl Fn(&'b Shape) -> Result<RowSet, BlockError>,
+    ) -> Result<RowSet, BlockError> {
+        if let [shape] = &shapes.shapes[..] {
+            return search(shape);
+        }
+        let found: Vec<RowSet> = shapes.shapes.iter().map(search).collect::<Result<_, _>>()?;
         if found.iter().all(RowSet::is_empty) {
             return Ok(RowSet::none());
         }

@@ -228,6 +228,9 @@ proptest! {
             alter(&mut needle, change, byte);
             let expected = search(&lines, &needle, ignore_case);
             let wanted = Needle::new(&needle, ignore_case);
+            let few: Vec<u32> = (0..lines.len() as u32).step_by(3).collect();
+            let among_few: Vec<u32> = expected.iter().copied().filter(|row| row % 3 == 0).collect();
+            prop_assert_eq!(rows_of(block.find(&wanted, RowSet::Some(few)).unwrap()), among_few);
             let found = block.find(&wanted, RowSet::All).unwrap();
             let found = if found == RowSet::All { (0..lines.len() as u32).collect() } else { rows_of(found) };
             prop_assert_eq!(&found, &expected, "needle {:?}, {}", String::from_utf8_lossy(&needle), ignore_case);

@@ -1,10 +1,13 @@
 //! Finds IP addresses in lines and in the values of labels.
 
+mod search;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use memchr::memchr;
 
 use crate::error::PlanError;
+pub(crate) use search::IpSearch;
 
 /// A range of IPv4 or IPv6 addresses, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@ pub mod compare;
 
 mod ast;
 mod budget;
+mod captures;
 mod conditions;
 mod distribution;
 mod duration;

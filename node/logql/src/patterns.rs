@@ -1,11 +1,20 @@
 //! Patterns of literals and captures, such as `<ip> - <_> "<method> <path>"`. The stage `| pattern` extracts labels
 //! with them, and `|>` and `!>` compare whole lines. Matching takes linear time.
 
+use std::ops::Range;
+use std::sync::OnceLock;
+
+use logmesh_protocol::rows::Automaton;
 use memchr::memmem::Finder;
+use regex_automata::nfa::thompson::NFA;
+use regex_syntax::hir::{Capture, Dot, Hir, Look, Repetition};
 
 use crate::error::PlanError;
+use crate::regexes::LineAutomaton;
 
 const PATTERN_BYTES_MAX: usize = 16 << 10;
+/// Maximum captures of an automaton. Compiling it needs stack for each.
+const NESTING_MAX: usize = 64;
 
 /// A pattern for `| pattern`, with at least one named capture.
 #[derive(Clone, Debug)]
@@ -45,22 +54,41 @@ impl CapturePattern {
         Ok(Self { start, captures })
     }
 
-    /// Calls `take` for each named capture. A capture extends to the next literal of the pattern. If the line does not
-    /// contain this literal, the capture gets the rest of the line, and the remaining captures get nothing.
+    /// Calls `take` for each named capture that the line has.
     pub(crate) fn captures<'l>(&self, line: &'l str, mut take: impl FnMut(&str, &'l str)) {
-        let Some(mut rest) = line.strip_prefix(self.start.as_str()) else { return };
-        for (name, text) in &self.captures {
-            let found = if text.needle().is_empty() { None } else { text.find(rest.as_bytes()) };
-            let (value, behind) = match found {
-                Some(at) => (&rest[..at], Some(&rest[at + text.needle().len()..])),
-                None => (rest, None),
-            };
+        for ((name, _), span) in self.captures.iter().zip(self.spans(line.as_bytes())) {
             if let Some(name) = name {
-                take(name, value);
+                take(name, &line[span]);
             }
-            let Some(behind) = behind else { return };
-            rest = behind;
         }
+    }
+
+    /// Returns the position of each capture. A capture extends to the next literal of the pattern. If the line does not
+    /// contain this literal, the capture gets the rest of the line, and the remaining captures get nothing.
+    pub(crate) fn spans(&self, line: &[u8]) -> impl Iterator<Item = Range<usize>> {
+        let mut next = line.starts_with(self.start.as_bytes()).then_some(self.start.len());
+        self.captures.iter().map_while(move |(_, text)| {
+            let start = next?;
+            let end = if text.needle().is_empty() { None } else { text.find(&line[start..]).map(|at| start + at) };
+            next = end.map(|end| end + text.needle().len());
+            Some(start..end.unwrap_or(line.len()))
+        })
+    }
+
+    /// Returns the index and the name of each named capture.
+    pub(crate) fn named(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.captures.iter().enumerate().filter_map(|(at, (name, _))| Some((at, name.as_deref()?)))
+    }
+
+    /// Returns an automaton whose groups are the first `count` captures, or `None` if they are too many.
+    pub(crate) fn nfa(&self, count: usize) -> Option<NFA> {
+        let captures = self.captures.get(..count).filter(|_| count <= NESTING_MAX)?;
+        let rest = (1..count as u32 + 1).zip(captures).rev().fold(Hir::empty(), |rest, (index, (_, text))| {
+            let capture = Hir::capture(Capture { index, name: None, sub: Box::new(any_bytes(0)) });
+            let found = (!text.needle().is_empty()).then(|| Hir::concat(vec![Hir::literal(text.needle()), rest]));
+            Hir::concat(vec![capture, Hir::alternation(found.into_iter().chain([Hir::look(Look::End)]).collect())])
+        });
+        compile(vec![Hir::literal(self.start.as_bytes()), rest])
     }
 }
 
@@ -72,6 +100,8 @@ pub(crate) struct LineShape {
     middle: Vec<Finder<'static>>,
     /// The literal after the last capture, or `None` if there are no captures.
     end: Option<Vec<u8>>,
+    /// Built when a scan needs it.
+    automaton: OnceLock<Option<LineAutomaton>>,
 }
 
 impl LineShape {
@@ -90,7 +120,8 @@ impl LineShape {
         let end = if texts.len() > 1 { texts.pop() } else { None };
         let mut texts = texts.into_iter();
         let start = texts.next().unwrap_or_default();
-        Ok(Self { start, middle: texts.map(|text| Finder::new(&text).into_owned()).collect(), end })
+        let middle = texts.map(|text| Finder::new(&text).into_owned()).collect();
+        Ok(Self { start, middle, end, automaton: OnceLock::new() })
     }
 
     /// Returns a literal that every matching line contains, or an empty one.
@@ -98,6 +129,17 @@ impl LineShape {
         let middle = self.middle.iter().map(Finder::needle);
         let texts = middle.chain([&*self.start, self.end.as_deref().unwrap_or_default()]);
         texts.max_by_key(|text| text.len()).unwrap_or_default()
+    }
+
+    /// Returns the pattern as an automaton, or `None` if it is too large.
+    pub(crate) fn automaton(&self) -> Option<&dyn Automaton> {
+        let automaton = self.automaton.get_or_init(|| {
+            let texts = self.middle.iter().map(Finder::needle).chain(self.end.as_deref());
+            let rest = texts.flat_map(|text| [any_bytes(1), Hir::literal(text)]);
+            let parts = [Hir::literal(&self.start[..])].into_iter().chain(rest).chain([Hir::look(Look::End)]);
+            LineAutomaton::new(&compile(parts.collect())?)
+        });
+        automaton.as_ref().map(|automaton| automaton as &dyn Automaton)
     }
 
     /// Returns whether the whole line matches.
@@ -113,6 +155,17 @@ impl LineShape {
         }
         !rest.is_empty()
     }
+}
+
+/// Returns an expression for as few bytes as possible, but at least `min`.
+fn any_bytes(min: u32) -> Hir {
+    Hir::repetition(Repetition { min, max: None, greedy: false, sub: Box::new(Hir::dot(Dot::AnyByte)) })
+}
+
+/// Compiles consecutive expressions that must match at the start of a line.
+fn compile(mut parts: Vec<Hir>) -> Option<NFA> {
+    parts.insert(0, Hir::look(Look::Start));
+    NFA::compiler().configure(NFA::config().utf8(false)).build_from_hir(&Hir::concat(parts)).ok()
 }
 
 /// A part of a pattern.

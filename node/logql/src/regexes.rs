@@ -3,6 +3,7 @@
 mod automaton;
 mod dialect;
 mod expand;
+mod grouped;
 mod interruptible;
 mod literals;
 
@@ -11,10 +12,12 @@ use std::sync::{Arc, OnceLock};
 use logmesh_protocol::rows::Automaton;
 use regex::bytes::{Regex as BytesRegex, RegexBuilder as BytesRegexBuilder};
 use regex::{Captures, Regex, RegexBuilder};
+use regex_automata::nfa::thompson::NFA;
 
 use crate::error::PlanError;
-use automaton::LineAutomaton;
+pub(crate) use automaton::LineAutomaton;
 pub(crate) use expand::expand;
+pub(crate) use grouped::{GroupRegex, grouped};
 use interruptible::{Interruptible, Places};
 pub(crate) use literals::Literals;
 
@@ -60,6 +63,10 @@ impl TextRegex {
         self.quick.is_match(text)
     }
 
+    pub(crate) fn nfa(&self) -> &NFA {
+        self.interruptible.nfa()
+    }
+
     /// Returns the first match.
     pub(crate) fn groups<'t>(&self, text: &'t str) -> Option<Groups<'_, 't>> {
         self.groups_at(text, 0)
@@ -80,9 +87,7 @@ impl<'t> Groups<'_, 't> {
     pub(crate) fn get(&self, at: usize) -> Option<&'t str> {
         match self {
             Groups::Quick(captures) => captures.get(at).map(|group| group.as_str()),
-            Groups::Interruptible { text, places, .. } => {
-                text.get((*places.get(2 * at)?)?..(*places.get(2 * at + 1)?)?)
-            }
+            Groups::Interruptible { text, .. } => self.span_of(at).and_then(|(start, end)| text.get(start..end)),
         }
     }
 
@@ -98,9 +103,13 @@ impl<'t> Groups<'_, 't> {
 
     /// Returns the start and end of the whole match.
     pub(crate) fn span(&self) -> Option<(usize, usize)> {
+        self.span_of(0)
+    }
+
+    fn span_of(&self, at: usize) -> Option<(usize, usize)> {
         match self {
-            Groups::Quick(captures) => captures.get(0).map(|whole| (whole.start(), whole.end())),
-            Groups::Interruptible { places, .. } => Some(((*places.first()?)?, (*places.get(1)?)?)),
+            Groups::Quick(captures) => captures.get(at).map(|group| (group.start(), group.end())),
+            Groups::Interruptible { places, .. } => Some(((*places.get(2 * at)?)?, (*places.get(2 * at + 1)?)?)),
         }
     }
 }
@@ -164,31 +173,6 @@ pub(crate) fn unanchored(pattern: &str) -> Result<LineRegex, PlanError> {
     let mut parser = regex_syntax::ParserBuilder::new().utf8(false).nest_limit(REGEX_NESTING_MAX).build();
     let literals = parser.parse(&translated).map_or_else(|_| Literals::default(), |hir| Literals::of(&hir));
     Ok(LineRegex { quick, interruptible, automaton: OnceLock::new(), literals })
-}
-
-/// A regular expression whose named groups become labels.
-#[derive(Clone, Debug)]
-pub(crate) struct GroupRegex {
-    /// The compiled expression.
-    pub(crate) regex: TextRegex,
-    /// The number and the name of each named group.
-    pub(crate) groups: Vec<(usize, String)>,
-}
-
-/// Compiles an expression with at least one named group.
-pub(crate) fn grouped(pattern: &str) -> Result<GroupRegex, PlanError> {
-    let regex = searching(pattern)?;
-    let named = |(at, name): (usize, Option<&str>)| name.map(|name| (at, name.to_owned()));
-    let groups: Vec<(usize, String)> = regex.quick.capture_names().enumerate().filter_map(named).collect();
-    if let Some((_, name)) = groups.iter().find(|(_, name)| name.contains(['.', '[', ']'])) {
-        let reason = format!("invalid named capture {name:?}");
-        return Err(PlanError::Regex { pattern: pattern.to_owned(), reason });
-    }
-    if groups.is_empty() {
-        let reason = "at least one named capture must be supplied, such as (?P<name>…)".to_owned();
-        return Err(PlanError::Regex { pattern: pattern.to_owned(), reason });
-    }
-    Ok(GroupRegex { regex, groups })
 }
 
 /// Translates an expression from Go's dialect to that of the `regex` crate.

@@ -9,7 +9,7 @@ use memchr::memmem::Finder;
 use crate::ast::{LineFilter, LineOp, LinePattern};
 use crate::error::PlanError;
 use crate::interrupt::Interrupt;
-use crate::ip::IpRange;
+use crate::ip::{IpRange, IpSearch};
 use crate::patterns::LineShape;
 use crate::regexes::{LineRegex, unanchored};
 
@@ -29,8 +29,8 @@ enum Pattern {
     Regex(Box<LineRegex>, Finder<'static>),
     /// A pattern, and a finder for its longest literal.
     Shape(Box<LineShape>, Finder<'static>),
-    /// An IP range. Its finder is always empty, because addresses have no common literal.
-    Ip(IpRange, Finder<'static>),
+    /// An IP range, and a finder for the text with which all its addresses begin (empty if there is none).
+    Ip(Box<IpSearch>, Finder<'static>),
 }
 
 impl LineTest {
@@ -85,7 +85,11 @@ impl Pattern {
     fn new(op: LineOp, pattern: &LinePattern) -> Result<Self, PlanError> {
         let finder = |text: &[u8]| Finder::new(text).into_owned();
         let text = match pattern {
-            LinePattern::Ip(pattern) => return Ok(Pattern::Ip(IpRange::new(pattern)?, finder(b""))),
+            LinePattern::Ip(pattern) => {
+                let search = IpSearch::new(IpRange::new(pattern)?);
+                let text = search.literal().filter(|literal| !literal.ignore_case).map(|literal| literal.text);
+                return Ok(Pattern::Ip(Box::new(search), finder(&text.unwrap_or_default())));
+            }
             LinePattern::Text(text) => text,
         };
         Ok(match op {
@@ -104,9 +108,10 @@ impl Pattern {
     }
 
     fn for_scan<'a>(&'a self, interrupt: &'a Interrupt) -> rows::LinePattern<'a> {
-        let (literals, is_exact) = match self {
+        let (mut literals, is_exact) = match self {
             Pattern::Regex(regex, _) => (regex.literals.texts.clone(), regex.literals.are_exact),
-            Pattern::Needle(finder) | Pattern::Shape(_, finder) | Pattern::Ip(_, finder) => {
+            Pattern::Ip(search, _) => (search.literal().into_iter().collect(), false),
+            Pattern::Needle(finder) | Pattern::Shape(_, finder) => {
                 let text = finder.needle().to_vec();
                 let literal = (!text.is_empty()).then_some(Literal { text, ignore_case: false });
                 (literal.into_iter().collect(), matches!(self, Pattern::Needle(_)))
@@ -121,8 +126,14 @@ impl Pattern {
         let confirm = (!is_exact).then(|| Box::new(confirms) as LineCheck<'_>);
         let automaton = match self {
             Pattern::Regex(regex, _) if !is_exact => regex.automaton(),
-            Pattern::Regex(..) | Pattern::Needle(_) | Pattern::Shape(..) | Pattern::Ip(..) => None,
+            Pattern::Shape(shape, _) => shape.automaton(),
+            Pattern::Ip(search, _) => search.automaton(),
+            Pattern::Regex(..) | Pattern::Needle(_) => None,
         };
+        // A single character occurs in too many columns to save the automaton any work.
+        if automaton.is_some() && literals.iter().any(|literal| literal.text.len() == 1) {
+            literals.clear();
+        }
         rows::LinePattern { literals, confirm, automaton }
     }
 
@@ -146,7 +157,7 @@ impl Pattern {
             Pattern::Needle(_) => true,
             Pattern::Regex(regex, _) => regex.is_match(line),
             Pattern::Shape(shape, _) => shape.matches(line),
-            Pattern::Ip(range, _) => range.is_in(line),
+            Pattern::Ip(search, _) => search.range.is_in(line),
         }
     }
 

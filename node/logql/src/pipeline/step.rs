@@ -10,10 +10,10 @@ use super::labels::{ERROR, ERROR_DETAILS, Extract, FieldSink, RowLabels, TooMany
 use super::line::LineTest;
 use super::logfmt;
 use crate::ast::{Extraction, LabelPick, Stage};
+use crate::captures::{Matcher, excerpt_captures};
 use crate::error::PlanError;
 use crate::paths::{PathStep, parse_path};
 use crate::patterns::CapturePattern;
-use crate::regexes::{GroupRegex, grouped};
 use crate::selector::TextTest;
 
 /// A compiled stage.
@@ -23,7 +23,7 @@ pub(super) enum Step {
     JsonPaths { labels: Vec<String>, paths: Vec<Vec<PathStep>> },
     Logfmt { strict: bool, keep_empty: bool, fields: Vec<Extraction> },
     Pattern(CapturePattern),
-    Regexp(GroupRegex),
+    Regexp(Box<Matcher>),
     Unpack,
     Decolorize,
     LineTest(LineTest),
@@ -101,7 +101,7 @@ impl Step {
                 Step::Logfmt { strict: *strict, keep_empty: *keep_empty, fields: fields.clone() }
             }
             Stage::Pattern(pattern) => Step::Pattern(CapturePattern::new(pattern)?),
-            Stage::Regexp(pattern) => Step::Regexp(grouped(pattern)?),
+            Stage::Regexp(pattern) => Step::Regexp(Box::new(Matcher::regexp(pattern)?)),
             Stage::Unpack => Step::Unpack,
             Stage::Decolorize => Step::Decolorize,
             Stage::LabelFilter(filter) => Step::Filter(Filter::new(filter)?),
@@ -127,10 +127,11 @@ impl Step {
             }
             Step::Logfmt { strict, fields, .. } => logfmt_named(*strict, fields, run, row),
             Step::Pattern(pattern) => {
-                let mut extract = Extract { row, wanted: run.wanted };
-                pattern.captures(&text(run), |name, value| extract.offer(name, value));
+                captures(run, row, |line, extract| pattern.captures(line, |name, value| extract.offer(name, value)));
             }
-            Step::Regexp(regex) => regexp(regex, run, row),
+            Step::Regexp(regex) => {
+                captures(run, row, |line, extract| regex.captures(line, |name, value| extract.offer(name, value)));
+            }
             Step::Unpack => unpack(run, row),
             Step::Decolorize => decolorize(run),
             Step::LineTest(test) => return test.matches(run.scratch.line(run.stored)),
@@ -146,7 +147,11 @@ impl Step {
 
 /// Returns the current line as text. Stored lines are valid UTF-8, so this normally does not copy.
 fn text<'l>(run: &'l Run<'_>) -> std::borrow::Cow<'l, str> {
-    String::from_utf8_lossy(run.scratch.line(run.stored))
+    let line = run.scratch.line(run.stored);
+    match str::from_utf8(line) {
+        Ok(text) => text.into(),
+        Err(_) => String::from_utf8_lossy(line),
+    }
 }
 
 fn json(run: &mut Run<'_>, row: &mut RowLabels<'_>) {
@@ -229,12 +234,12 @@ fn logfmt_named(strict: bool, fields: &[Extraction], run: &mut Run<'_>, row: &mu
     }
 }
 
-fn regexp(regex: &GroupRegex, run: &Run<'_>, row: &mut RowLabels<'_>) {
-    let line = text(run);
-    let Some(groups) = regex.regex.groups(&line) else { return };
+/// Runs a `pattern` or `regexp`, unless the scan has already done so. `parse` finds the captures in a line.
+fn captures(run: &Run<'_>, row: &mut RowLabels<'_>, parse: impl FnOnce(&str, &mut Extract<'_, '_>)) {
     let mut extract = Extract { row, wanted: run.wanted };
-    for (at, name) in &regex.groups {
-        extract.offer(name, groups.get(*at).unwrap_or_default());
+    match excerpt_captures(run.scratch.line(run.stored)) {
+        Some(found) => found.for_each(|(name, value)| extract.offer(name, &value)),
+        None => parse(&text(run), &mut extract),
     }
 }
 

@@ -9,10 +9,12 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use logmesh_protocol::captures::Capturing;
 use logmesh_protocol::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse};
 
 use super::Leaf;
 use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};
+use crate::captures::Captures;
 use crate::float::parse_float;
 use crate::pipeline::{
     FIELDS_MAX, Filter, Kind, LineTest, Output, Reader, RowLabels, ValueTest, collect_names, family, hidden_fields,
@@ -34,6 +36,8 @@ pub(crate) struct NeededFields {
     /// The families of the needed fields, if a parser reads logfmt.
     hidden: Option<Arc<BTreeSet<String>>>,
     words: Option<Vec<Vec<u8>>>,
+    /// The needed captures, if the only parser is a `pattern` or `regexp`.
+    captures: Option<Captures>,
 }
 
 /// The columns in which a scan may return the values of an aggregation's labels, by the kind and family of the label.
@@ -76,7 +80,16 @@ impl NeededFields {
             let uses = (first..).zip(uses).filter(|_| is_read);
             uses.map(|(label, (name, used))| Some((name.clone(), need(syntax, label, used)?))).collect::<Option<_>>()
         };
+        let captures = match &uses.parsers[..] {
+            parsers if !parsers.iter().any(|parser| matches!(parser, Stage::Pattern(_) | Stage::Regexp(_))) => None,
+            [parser] => {
+                let needs: BTreeMap<String, ValueNeed> = needs(Syntax::Json, 0, &uses.fields, true)?;
+                Some(Captures::new(parser, |name| needs.get(family(name)).cloned())?)
+            }
+            _ => return None,
+        };
         Some(Self {
+            captures,
             json: needs(Syntax::Json, 0, &uses.fields, has_json)?,
             logfmt: needs(Syntax::Logfmt, 0, &uses.fields, has_logfmt)?,
             metadata: needs(Syntax::Metadata, uses.fields.len(), &uses.metadata, true)?,
@@ -130,6 +143,7 @@ impl Shorten for NeededFields {
         let values_max = self.uses.values_max.unwrap_or(usize::MAX);
         let need = LineNeed { values_max, has_hidden_fields: false, skips_malformed: !is_strict };
         match syntax {
+            Syntax::Json | Syntax::Logfmt if self.captures.is_some() => None,
             Syntax::Json => {
                 (!self.reads_words()).then_some(LineNeed { has_hidden_fields: self.hidden.is_some(), ..need })
             }
@@ -150,6 +164,10 @@ impl Shorten for NeededFields {
 
     fn words(&self) -> Option<&[Vec<u8>]> {
         self.words.as_deref()
+    }
+
+    fn captures(&self) -> Option<&dyn Capturing> {
+        Some(self.captures.as_ref()?)
     }
 
     fn hidden_fields(&self, value: &[u8]) -> Option<usize> {

@@ -13,14 +13,14 @@ use regex_automata::util::start;
 
 /// A deterministic automaton for an expression that may match anywhere in a line.
 #[derive(Clone)]
-pub(super) struct LineAutomaton {
+pub(crate) struct LineAutomaton {
     dfa: DFA<Vec<u32>>,
     start: StateID,
 }
 
 impl LineAutomaton {
     /// Returns the automaton, or `None` if it would be too large.
-    pub(super) fn new(nfa: &NFA) -> Option<Self> {
+    pub(crate) fn new(nfa: &NFA) -> Option<Self> {
         let config = DFA::config()
             .start_kind(regex_automata::dfa::StartKind::Unanchored)
             .accelerate(false)

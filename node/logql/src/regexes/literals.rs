@@ -91,7 +91,12 @@ impl Parts {
                 let branches: Vec<Literals> = branches.iter().map(Literals::of).collect();
                 let are_certain = branches.iter().all(|branch| !branch.texts.is_empty());
                 let are_exact = branches.iter().all(|branch| branch.are_exact);
-                let texts: Vec<Literal> = branches.into_iter().flat_map(|branch| branch.texts).collect();
+                let mut texts: Vec<Literal> = Vec::new();
+                for text in branches.into_iter().flat_map(|branch| branch.texts) {
+                    if texts.len() <= TEXTS_MAX && !texts.contains(&text) {
+                        texts.push(text);
+                    }
+                }
                 self.parts.push(match are_certain && texts.len() <= TEXTS_MAX {
                     true => Part::Texts(Literals { texts, are_exact }),
                     false => Part::Unknown,

@@ -3,12 +3,13 @@
 //! Labels and fields are identified by their [`family`]. A field's name is its flattened path, so `a.b` and `a_b` are
 //! needed together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ast::{
     Conversion, Extraction, FormatValue, Grouping, LabelFilter, LabelFormat, LabelPick, LineFilter, Matcher, Stage,
     Unwrap,
 };
+use crate::captures::capture_names;
 use crate::paths::{PathStep, parse_path};
 use crate::pipeline::{ENTRY, ERROR, ERROR_DETAILS, FIELDS_MAX, Reader, compile_template, family, push_sanitized};
 use crate::template::Names;
@@ -181,7 +182,8 @@ impl<'a> Flow<'a> {
                 let entry = Use { is_exact: self.reads_line, ..Use::default() };
                 self.sources.push((ENTRY.to_owned(), ENTRY.to_owned(), entry));
             }
-            Stage::LineFilter(_) | Stage::Decolorize | Stage::Pattern(_) | Stage::Regexp(_) => return None,
+            Stage::Pattern(_) | Stage::Regexp(_) => self.add_captures(&capture_names(stage)?)?,
+            Stage::LineFilter(_) | Stage::Decolorize => return None,
         }
         self.reads_line |= stage.reads_line();
         Some(())
@@ -261,6 +263,14 @@ impl<'a> Flow<'a> {
         self.open_key.is_none().then_some(())
     }
 
+    /// Adds a parser with these captures. They must not compete for a label, and must leave excerpts short.
+    fn add_captures(&mut self, names: &[String]) -> Option<()> {
+        let families: BTreeSet<&str> = names.iter().map(|name| family(name)).collect();
+        let is_plain = |name: &String| name.is_ascii() && name.len() <= CAPTURE_NAME_BYTES_MAX;
+        let is_simple = names.len() <= CAPTURES_MAX && families.len() == names.len() && names.iter().all(is_plain);
+        is_simple.then(|| names.iter().for_each(|name| _ = self.add_source(name, [name], false)))
+    }
+
     fn add_path(&mut self, field: &Extraction) -> Option<()> {
         let steps = parse_path(&field.expression).ok()?;
         let key = |step: &PathStep| if let PathStep::Key(key) = step { Some(key.clone()) } else { None };
@@ -306,3 +316,8 @@ pub(super) fn push_key(name: &mut String, key: &[u8]) {
     }
     push_sanitized(name, key);
 }
+
+/// Maximum captures that a scan finds. Nested groups can each have the whole line.
+const CAPTURES_MAX: usize = 32;
+/// Maximum length of the name of a capture that a scan finds. Each excerpt repeats the name.
+const CAPTURE_NAME_BYTES_MAX: usize = 128;
