@@ -54,9 +54,15 @@ fn each_spelling_of_a_filter_skips_most_blocks() {
         r#"|= ip("10.1.7.77")"#,
         r#"| trace="t7""#,
         "| size > 6 and size < 8",
+        "| json | n >= 27",
+        "| json | logfmt | drop __error__ | n < 2",
+        r#"| json number="n" | number == 7 | __error__="""#,
     ];
     check_skipping(json, &stages);
-    check_skipping(|n| format!("user=u{n} n={n}"), &[r#"| logfmt | user="u7""#, r#"| logfmt u="user" | u="u7""#]);
+    check_skipping(
+        |n| format!("user=u{n} n={n}"),
+        &[r#"| logfmt | user="u7""#, r#"| logfmt u="user" | u="u7""#, "| logfmt | n > 28"],
+    );
     let wrapped = |n| serde_json::json!({"log": json(n), "_entry": json(n)}).to_string();
     check_skipping(
         wrapped,
@@ -64,7 +70,7 @@ fn each_spelling_of_a_filter_skips_most_blocks() {
     );
 }
 
-/// Checks that log and metric queries find the eighth of 30 blocks, and read few others.
+/// Checks that log and metric queries find their lines, and read few of 30 blocks.
 #[track_caller]
 fn check_skipping(line: impl Fn(usize) -> String, stages: &[&str]) {
     let entry = |n| {

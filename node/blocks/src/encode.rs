@@ -7,6 +7,7 @@ use crate::bytes::{Span, Values, WIDE};
 use crate::column::Kind;
 use crate::error::BlockError;
 use crate::frames::{Class, Compressors};
+use crate::index::{EncodedIndex, IndexBuilder};
 use crate::limits::{COLUMNS_MAX, DIRECTORY_BYTES_MAX};
 use crate::rows::Rows;
 use crate::split::{FoundShape, Split, Splitting};
@@ -37,7 +38,7 @@ pub enum Version {
 pub struct Encoded {
     /// The block.
     pub bytes: Vec<u8>,
-    /// The filter, for [`Filter::open`](crate::Filter::open).
+    /// The filter, for [`Filter::open`](crate::Filter::open). Empty from version 3 on.
     pub filter: Vec<u8>,
 }
 
@@ -62,7 +63,10 @@ impl Encoder {
     /// Returns an encoder for blocks of this version. Fails if there is no memory for the compressor.
     pub fn new(version: Version) -> Result<Self, BlockError> {
         let zstd = Compressors::new()?;
-        Ok(Self { version, zstd, writer: Writer::default(), lines: Level::new(), strings: Level::new() })
+        let mut writer = Writer::default();
+        writer.index = (version == Version::Fields).then(IndexBuilder::default);
+        writer.filter.is_unused = writer.index.is_some();
+        Ok(Self { version, zstd, writer, lines: Level::new(), strings: Level::new() })
     }
 
     /// Encodes the rows as a block.
@@ -91,7 +95,17 @@ impl Encoder {
                 values,
             )
         })?;
-        Ok(Encoded { bytes: self.finish()?, filter: self.writer.filter.finish(rows.text.len()) })
+        let bytes = self.finish()?;
+        if let Some(index) = &mut self.writer.index {
+            lines.iter().zip(&tables.table_of).for_each(|(line, table)| index.add_line(line, *table > 0));
+            index.end_block(rows, bytes.len());
+        }
+        Ok(Encoded { bytes, filter: self.writer.filter.finish(rows.text.len()) })
+    }
+
+    /// Returns the index of all blocks that were encoded, or `None` if each has a filter instead.
+    pub fn into_index(self) -> Option<EncodedIndex> {
+        self.writer.index.map(IndexBuilder::finish)
     }
 
     /// Writes the frames of the tables, and begins the directory with their number if the version has tables.

@@ -1,4 +1,5 @@
 //! Filters: small summaries of blocks. They allow a search to skip most blocks that do not contain the needle.
+//! Blocks of version 3 have none, but share an [`Index`](crate::Index).
 //!
 //! A filter has two parts. The first is a set of grams: the groups of three consecutive letters or digits that occur in
 //! the block, where all digits are equivalent. The second is for long tokens with a digit, such as trace ids. It
@@ -55,11 +56,13 @@ pub(crate) struct FilterBuilder {
     grams: Vec<u64>,
     keys: Vec<u64>,
     longest: usize,
+    /// Whether the block needs no filter, so that its texts can be ignored.
+    pub(crate) is_unused: bool,
 }
 
 impl Default for FilterBuilder {
     fn default() -> Self {
-        Self { grams: vec![0; GRAMS / 64], keys: Vec::new(), longest: 0 }
+        Self { grams: vec![0; GRAMS / 64], keys: Vec::new(), longest: 0, is_unused: false }
     }
 }
 
@@ -74,6 +77,9 @@ impl FilterBuilder {
     /// Adds the grams of `text`.
     #[inline]
     pub(crate) fn add_grams(&mut self, text: &[u8]) {
+        if self.is_unused {
+            return;
+        }
         let mut gram = GRAMS - 1;
         for byte in text {
             // This also adds grams with other characters than letters and digits. They have no effect, because searches
@@ -101,7 +107,7 @@ impl FilterBuilder {
     /// Adds the long tokens of `text` that contain a digit. The text must not begin or end in the middle of a token.
     #[inline(always)]
     pub(crate) fn add_tokens(&mut self, text: &[u8]) {
-        if text.len() >= TOKEN_BYTES_MIN {
+        if !self.is_unused && text.len() >= TOKEN_BYTES_MIN {
             self.add_tokens_of_long(text);
         }
     }
@@ -117,12 +123,18 @@ impl FilterBuilder {
     /// Adds a long token.
     #[inline]
     pub(crate) fn add_token(&mut self, token: &[u8]) {
+        if self.is_unused {
+            return;
+        }
         self.keys.push(key(token));
         self.longest = self.longest.max(token.len());
     }
 
     /// Returns the filter of a block whose lines have `text_len` bytes in total.
     pub(crate) fn finish(&mut self, text_len: usize) -> Vec<u8> {
+        if self.is_unused {
+            return Vec::new();
+        }
         // A short text gets fewer bits for grams: about one for each of its bytes.
         let shift = (0..SHIFT_MAX).find(|shift| GRAMS >> shift <= text_len).unwrap_or(SHIFT_MAX);
         let mut out = vec![VERSION, shift];

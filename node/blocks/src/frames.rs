@@ -18,6 +18,9 @@ use crate::limits::FRAMES_BYTES_MAX;
 pub trait Storage {
     /// Returns the bytes of `range`, counted from the start of the block.
     fn read(&self, range: Range<usize>) -> Result<Cow<'_, [u8]>, Unreadable>;
+
+    /// Learns that the column of the field with this path is read without the rest of its lines.
+    fn note_column(&self, _path: &[&[u8]]) {}
 }
 
 impl Storage for [u8] {
@@ -254,7 +257,7 @@ thread_local! {
 
 /// The frames of a stored block. Each is read, verified and decompressed on first use.
 pub(crate) struct Frames<'a> {
-    storage: &'a dyn Storage,
+    pub(crate) storage: &'a dyn Storage,
     frames: Vec<Frame<'a>>,
 }
 

@@ -19,8 +19,9 @@ use logmesh_protocol::varint::{put_u64, take_u64};
 use twox_hash::XxHash3_64;
 
 use crate::error::BlockError;
-pub use build::{EncodedIndex, IndexBuilder};
-pub use fields::FieldRanges;
+pub use build::EncodedIndex;
+pub(crate) use build::IndexBuilder;
+pub(crate) use fields::FieldValues;
 use fields::StoredFields;
 pub use probe::{Candidates, Probe};
 use set::Set;

@@ -11,6 +11,7 @@
 pub(crate) mod automaton;
 pub(crate) mod counts;
 mod encode;
+mod index;
 mod order;
 pub(crate) mod presence;
 pub(crate) mod print;

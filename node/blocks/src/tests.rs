@@ -222,7 +222,8 @@ proptest! {
     ) {
         let encoded = encode(&lines);
         let block = open(&encoded.bytes, lines.len()).unwrap();
-        let filter = Filter::open(&encoded.filter).unwrap();
+        let filter = encode_as(Version::Shapes, &lines).filter;
+        let filter = Filter::open(&filter).unwrap();
         for (line, start, len, ignore_case, change, byte) in pieces {
             let mut needle = piece(&lines, line, start, len);
             alter(&mut needle, change, byte);

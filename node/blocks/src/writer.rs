@@ -7,6 +7,7 @@ use crate::column::bytes_of;
 use crate::error::BlockError;
 use crate::filter::{FilterBuilder, TOKEN_BYTES_MIN};
 use crate::frames::{Class, FrameWriter};
+use crate::index::IndexBuilder;
 use crate::parse::{Common, Parsed};
 
 /// Writes the columns of a block. Keeps its buffers for the next block.
@@ -15,6 +16,8 @@ pub(crate) struct Writer {
     pub(crate) directory: Vec<u8>,
     pub(crate) frames: FrameWriter,
     pub(crate) filter: FilterBuilder,
+    /// The index of all blocks so far. It replaces their filters from version 3 on.
+    pub(crate) index: Option<IndexBuilder>,
     /// Columns that may still be added to the block.
     pub(crate) columns_left: usize,
     parsed: Parsed,

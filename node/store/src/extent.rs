@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 
 use bytes::{BufMut, Bytes};
-use logmesh_blocks::{FieldRanges, IndexBuilder};
 use logmesh_protocol::batch::{Batch, id_of};
 use logmesh_protocol::ledger::LedgerEntry;
 use logmesh_protocol::segment::{ExtentId, SegmentId};
@@ -63,7 +62,6 @@ impl Sealed {
         let row_order = RowOrder::of(&sorted).encode(encoder)?;
         let mut searchable = searchable::encoder(format.disk())?;
         let (mut blocks, mut entries, mut filters, mut counts) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let mut index = (format.disk() >= DiskFormat::Six).then(IndexBuilder::default);
         for (tenant, rows) in (0u32..).zip(&sorted.tenants) {
             for cut in cuts(rows, format.block_bytes()) {
                 let sorted: Vec<Row<'_>> = rows.order[cut].iter().map(|at| rows.rows[*at as usize]).collect();
@@ -79,19 +77,13 @@ impl Sealed {
                         (encoded.bytes, encoded.filter)
                     }
                 };
-                if let Some(index) = &mut index {
-                    let rows = sorted.iter().map(|row| (row.line, row.metadata));
-                    index.add_block(rows, FieldRanges::of_unknown_lines(), block.len());
-                    entry.filter_bytes = 0;
-                } else {
-                    filters.extend_from_slice(&filter);
-                }
+                filters.extend_from_slice(&filter);
                 entries.push(BlockEntry { part: Part::of(&block), ..entry });
                 blocks.push(Bytes::from(block));
             }
         }
         let mut sections = Sections::default();
-        if let Some(index) = index.map(IndexBuilder::finish) {
+        if let Some(index) = searchable.into_index() {
             sections.insert(Tag::Index, IndexSize::encode(&index));
             filters = index.bytes;
         }

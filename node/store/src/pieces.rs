@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use logmesh_blocks::{Storage, Unreadable};
@@ -11,6 +12,7 @@ use rocksdb::DBPinnableSlice;
 use crate::db::{ReadError, View};
 use crate::extent::Filed;
 use crate::header::{Header, Layout};
+use crate::scan::ScanDetails;
 
 /// Returns the number of each piece of the part with the index `part`, and its bytes.
 pub(crate) fn pieces<'a>(
@@ -35,6 +37,8 @@ pub(crate) struct StoredPart<'a> {
     pieces: Vec<OnceCell<DBPinnableSlice<'a>>>,
     /// Why the last read failed.
     error: RefCell<Option<ReadError>>,
+    /// The fields whose columns were read.
+    columns: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> StoredPart<'a> {
@@ -43,12 +47,32 @@ impl<'a> StoredPart<'a> {
         let len = filed.header.part(part).stored_bytes as usize;
         let Layout { piece_bytes, pieces_max, .. } = filed.header.layout();
         let pieces = std::iter::repeat_with(OnceCell::new).take(len.div_ceil(piece_bytes)).collect();
-        Self { view, filed, first: part * pieces_max, len, piece_bytes, pieces, error: RefCell::new(None) }
+        Self {
+            view,
+            filed,
+            first: part * pieces_max,
+            len,
+            piece_bytes,
+            pieces,
+            error: RefCell::new(None),
+            columns: RefCell::default(),
+        }
     }
 
     /// Returns all bytes of the part.
     pub(crate) fn whole(&self) -> Result<Vec<u8>, ReadError> {
         Ok(self.read_pieces(0..self.len)?.into_owned())
+    }
+
+    /// Returns how much of a block was read.
+    pub(crate) fn into_details(self) -> ScanDetails {
+        let block_bytes_read = self.pieces.iter().filter_map(OnceCell::get).map(|piece| piece.len() as u64).sum();
+        ScanDetails {
+            block_bytes: self.len as u64,
+            block_bytes_read,
+            columns: self.columns.take(),
+            ..ScanDetails::default()
+        }
     }
 
     /// Returns why the last read failed.
@@ -100,4 +124,12 @@ impl Storage for StoredPart<'_> {
             Unreadable
         })
     }
+
+    fn note_column(&self, path: &[&[u8]]) {
+        let name = path.join(&b'.');
+        self.columns.borrow_mut().insert(String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_MAX)]).into_owned());
+    }
 }
+
+/// Maximum length of the name of a column in the details of a scan. Longer names are cut.
+const NAME_BYTES_MAX: usize = 128;

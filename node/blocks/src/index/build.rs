@@ -5,24 +5,30 @@ use std::ops::Range;
 
 use logmesh_protocol::condition::{DECODINGS_MAX, FieldSource};
 use logmesh_protocol::varint::take_bytes;
-use memchr::memchr2_iter;
+use memchr::{memchr, memchr2_iter};
 use twox_hash::XxHash3_64;
 
 use super::escapes::{decode, escaped_strings};
-use super::fields::FieldRanges;
+use super::fields::{FieldRanges, FieldValues};
 use super::set::Set;
 use super::terms::{FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms};
 use super::terms::{address_hash, gram_key, hash, id_key, key, kind_of_value};
 use super::{Kind, SETS, Summary, VERSION};
+use crate::bytes::{self, Values};
+use crate::rows::Rows;
 
 /// Builds an index from the entries of its blocks.
-pub struct IndexBuilder {
+pub(crate) struct IndexBuilder {
+    /// The fields of the current block.
+    pub(crate) fields: FieldRanges,
     scanner: Scanner,
     keys: Keys,
-    /// The bytes of text in the current block.
-    text_bytes: usize,
-    /// The hashes of pairs of metadata that the current block has, and their seed.
-    pairs: (Recent, u64),
+    /// The hashes of values and strings that were added to the current block.
+    texts: Recent,
+    /// Keeps clients from choosing texts whose hashes collide.
+    seed: u64,
+    /// The number of columns so far.
+    columns: u64,
     summaries: Vec<Summary>,
     /// For each set, the sorted keys of each block.
     sets: [Vec<Vec<u32>>; SETS],
@@ -41,38 +47,63 @@ pub struct EncodedIndex {
 
 impl Default for IndexBuilder {
     fn default() -> Self {
-        let (scanner, summaries, sets) = Default::default();
-        let pairs = (Recent::new(), RandomState::new().hash_one(0));
-        Self { scanner, keys: Keys::new(), text_bytes: 0, pairs, summaries, sets, stored_bytes: 0 }
+        let (fields, scanner, summaries, sets) = Default::default();
+        let (keys, texts, seed) = (Keys::new(), Recent::new(), RandomState::new().hash_one(0));
+        Self { fields, scanner, keys, texts, seed, columns: 0, summaries, sets, stored_bytes: 0 }
     }
 }
 
 impl IndexBuilder {
-    /// Adds a block, given the line and the metadata of each row, the fields of its lines, and its stored size.
-    pub fn add_block<'a>(
-        &mut self,
-        rows: impl Iterator<Item = (&'a [u8], &'a [u8])>,
-        mut fields: FieldRanges,
-        stored_bytes: usize,
-    ) {
-        let mut previous: &[u8] = &[];
-        for (line, metadata) in rows {
-            self.add_text(b"", line, DECODINGS_MAX);
-            if metadata != std::mem::replace(&mut previous, metadata) {
-                self.add_metadata(metadata, &mut fields);
+    /// Adds a line. If it `has_columns`, these must be added, too.
+    #[inline]
+    pub(crate) fn add_line(&mut self, line: &[u8], has_columns: bool) {
+        self.add_strings(line, DECODINGS_MAX);
+        if has_columns {
+            return;
+        }
+        self.add_text(b"", line);
+        if line.trim_ascii_start().starts_with(b"{") {
+            self.fields.add_unknown(FieldSource::Json);
+        }
+        if !self.fields.is_unknown(FieldSource::Logfmt) && memchr(b'=', line).is_some() {
+            self.fields.add_unknown(FieldSource::Logfmt);
+        }
+    }
+
+    /// Adds a part of a line that neither begins nor ends within a word.
+    #[inline]
+    pub(crate) fn add_part(&mut self, text: &[u8]) {
+        self.add_text(b"\"", text);
+    }
+
+    /// Adds each value like [`IndexBuilder::add_part`], and passes each distinct one to `visit` at least once.
+    #[inline]
+    pub(crate) fn add_column(&mut self, values: Values<'_>, mut visit: impl FnMut(&[u8])) {
+        self.columns += 1;
+        let seed = self.seed.wrapping_add(self.columns.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        for value in values.iter() {
+            if self.texts.insert(bytes::hash(value, seed)) {
+                visit(value);
+                self.add_part(value);
             }
         }
+    }
+
+    /// Adds the metadata of a block whose lines were added, and begins the next block.
+    pub(crate) fn end_block(&mut self, rows: &Rows<'_>, stored_bytes: usize) {
+        rows.metadata.iter().for_each(|metadata| self.add_metadata(metadata));
         self.drain();
-        let (mut summary, keys) = self.keys.finish(std::mem::take(&mut self.text_bytes), stored_bytes);
-        summary.fields = fields.finish();
+        let text_bytes = rows.text.len() + rows.metadata.iter().map(|metadata| metadata.len()).sum::<usize>();
+        let (mut summary, keys) = self.keys.finish(text_bytes, stored_bytes);
+        summary.fields = std::mem::take(&mut self.fields).finish();
         self.summaries.push(summary);
         self.sets.iter_mut().zip(keys).for_each(|(set, keys)| set.push(keys));
         self.stored_bytes += stored_bytes;
-        self.pairs.0.clear();
+        self.texts.clear();
     }
 
     /// Returns the index of all blocks.
-    pub fn finish(self) -> EncodedIndex {
+    pub(crate) fn finish(self) -> EncodedIndex {
         let (mut head, mut pages) = (vec![VERSION], Vec::new());
         self.summaries.iter().for_each(|summary| summary.put(&mut head));
         for (keys, budget) in self.sets.iter().zip(BUDGETS) {
@@ -84,28 +115,42 @@ impl IndexBuilder {
         EncodedIndex { head_bytes: bytes.len() - pages.len(), bytes }
     }
 
-    fn add_metadata(&mut self, mut rest: &[u8], fields: &mut FieldRanges) {
+    fn add_metadata(&mut self, mut rest: &[u8]) {
         loop {
             let pair = rest;
             let (Ok(name), Ok(value)) = (take_bytes(&mut rest), take_bytes(&mut rest)) else { return };
-            if self.pairs.0.insert(crate::bytes::hash(&pair[..pair.len() - rest.len()], self.pairs.1)) {
-                fields.entry(FieldSource::Metadata, &[name]).into_iter().for_each(|entry| entry.add(value));
-                self.add_text(b"\"", value, DECODINGS_MAX);
+            if self.texts.insert(bytes::hash(&pair[..pair.len() - rest.len()], self.seed)) {
+                let mut values = FieldValues::NONE;
+                values.add(value);
+                self.fields.add(FieldSource::Metadata, &[name], values);
+                self.add_part(value);
+                self.add_strings(value, DECODINGS_MAX);
             }
         }
     }
 
-    /// Adds a text after `opener`, and its strings with their escapes decoded up to `decodings` times.
-    fn add_text(&mut self, opener: &[u8], text: &[u8], decodings: u8) {
-        self.scanner.text.extend(opener.first());
+    /// Adds the strings of a text that have escapes, decoded up to `decodings` times.
+    fn add_strings(&mut self, text: &[u8], decodings: u8) {
+        escaped_strings(text, |string| {
+            if self.texts.insert(bytes::hash(string, self.seed.rotate_left(8 * u32::from(decodings)))) {
+                let decoded = decode(string);
+                self.add_part(&decoded);
+                if decodings > 1 {
+                    self.add_strings(&decoded, decodings - 1);
+                }
+            }
+        });
+    }
+
+    /// Adds a text after an optional `opener`.
+    #[inline]
+    fn add_text(&mut self, opener: &[u8], text: &[u8]) {
+        self.scanner.text.extend_from_slice(opener);
         self.scanner.text.extend_from_slice(text);
         // The comma keeps a quote at the end of this text from opening a value in the next.
         self.scanner.text.extend_from_slice(b"\n,");
         if self.scanner.text.len() >= BATCH_BYTES {
             self.drain();
-        }
-        if decodings > 0 {
-            escaped_strings(text, |string| self.add_text(b"\"", &decode(string), decodings - 1));
         }
     }
 
@@ -115,7 +160,6 @@ impl IndexBuilder {
             let found = FOLDED.iter().position(|folded| text[at..].starts_with(folded.as_bytes()));
             self.keys.summary.folded |= found.map_or(0, |bit| 1 << bit);
         }
-        self.text_bytes += text.len();
         while !self.scanner.text.is_empty() {
             self.scanner.drain(&mut self.keys);
             self.scanner.text.append(&mut self.keys.scalars);

@@ -12,11 +12,11 @@ use super::{take_array, take_u32};
 use crate::error::BlockError;
 
 /// Collects the fields of a block.
-#[derive(Clone, Debug, Default)]
-pub struct FieldRanges {
+#[derive(Default)]
+pub(crate) struct FieldRanges {
     /// A bit for each [`FieldSource`] of which the block may have further fields.
     unknown: u8,
-    entries: HashTable<Entry>,
+    entries: HashTable<(u32, FieldValues)>,
 }
 
 /// The fields of a block in an index.
@@ -27,62 +27,75 @@ pub(super) struct StoredFields {
     entries: Vec<Entry>,
 }
 
-/// The values of a field.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Entry {
-    id: u32,
+/// A summary of the values of a field.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct FieldValues {
     /// No number is less. Greater than `greatest` if there are no numbers.
-    least: f32,
-    greatest: f32,
+    least: f64,
+    greatest: f64,
     /// Whether a value is not a finite number.
     has_others: bool,
 }
 
-impl FieldRanges {
-    /// Returns the fields of a block whose lines were not examined.
-    pub fn of_unknown_lines() -> Self {
-        let mut fields = Self::default();
-        [FieldSource::Json, FieldSource::Logfmt].into_iter().for_each(|source| fields.add_unknown(source));
-        fields
-    }
+/// [`FieldValues`] with fewer bits, and the id of their field.
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    id: u32,
+    least: f32,
+    greatest: f32,
+    has_others: bool,
+}
 
+impl FieldRanges {
     /// Notes that the block may have any field of this source.
     pub(crate) fn add_unknown(&mut self, source: FieldSource) {
         self.unknown |= 1 << source as u8;
     }
 
-    /// Returns the entry of a field, or `None` if the block may have any field of this source. The keys of JSON may have
-    /// escapes.
-    pub(crate) fn entry(&mut self, source: FieldSource, path: &[&[u8]]) -> Option<&mut Entry> {
-        if self.entries.len() >= FIELDS_MAX {
-            self.add_unknown(source);
-        }
-        if self.unknown >> source as u8 & 1 == 1 {
-            return None;
+    /// Whether the block may have any field of this source.
+    pub(crate) fn is_unknown(&self, source: FieldSource) -> bool {
+        self.unknown >> source as u8 & 1 == 1
+    }
+
+    /// Adds values of a field. The keys of JSON may have escapes.
+    pub(crate) fn add(&mut self, source: FieldSource, path: &[&[u8]], values: FieldValues) {
+        if self.is_unknown(source) || values == FieldValues::NONE {
+            return;
         }
         let add_key = |id, key: &&[u8]| match source == FieldSource::Json && key.contains(&b'\\') {
-            true => extend_id(id, &decode(key)),
-            false => extend_id(id, key),
+            true => extend_hash(id, &decode(key)),
+            false => extend_hash(id, key),
         };
-        let id = path.iter().fold(first_id(source), add_key);
+        let id = with_source(path.iter().fold(FIRST_HASH, add_key), source);
         let spread = |id: u32| u64::from(id).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let entry = self.entries.entry(spread(id), |entry| entry.id == id, |entry| spread(entry.id));
-        Some(
-            entry
-                .or_insert(Entry { id, least: f32::INFINITY, greatest: f32::NEG_INFINITY, has_others: false })
-                .into_mut(),
-        )
+        if let Some((_, known)) = self.entries.find_mut(spread(id), |(other, _)| *other == id) {
+            known.add_numbers(values.least, values.greatest);
+            known.has_others |= values.has_others;
+        } else if self.entries.len() < FIELDS_MAX {
+            self.entries.insert_unique(spread(id), (id, values), |(id, _)| spread(*id));
+        } else {
+            self.add_unknown(source);
+        }
     }
 
     /// Returns the fields as an index has them.
     pub(super) fn finish(self) -> StoredFields {
-        let mut entries = Vec::from_iter(self.entries);
+        let known = self.entries.into_iter().filter(|(id, _)| self.unknown >> (id % 4) & 1 == 0);
+        let mut entries = Vec::from_iter(known.map(|(id, FieldValues { least, greatest, has_others })| {
+            let (low, high) = (least as f32, greatest as f32);
+            let least = if f64::from(low) > least { low.next_down() } else { low };
+            let greatest = if f64::from(high) < greatest { high.next_up() } else { high };
+            Entry { id, least, greatest, has_others }
+        }));
         entries.sort_unstable_by_key(|entry| entry.id);
         StoredFields { unknown: self.unknown, entries }
     }
 }
 
-impl Entry {
+impl FieldValues {
+    /// The summary of no values.
+    pub(crate) const NONE: Self = Self { least: f64::INFINITY, greatest: f64::NEG_INFINITY, has_others: false };
+
     /// Adds a value. A backslash in it may begin an escape.
     #[inline]
     pub(crate) fn add(&mut self, value: &[u8]) {
@@ -92,25 +105,21 @@ impl Entry {
             return;
         }
         match std::str::from_utf8(value).ok().and_then(|text| text.parse::<f64>().ok()) {
-            Some(number) => self.add_numbers(number, number),
+            Some(number) => {
+                self.add_numbers(number, number);
+                self.has_others |= !number.is_finite();
+            }
             // Escapes and hexadecimal notation can stand for any number.
             None if value.contains(&b'\\') || matches!(unsigned, [b'0', b'x' | b'X', ..]) => {
-                self.add_numbers(f64::NEG_INFINITY, f64::INFINITY);
+                *self = Self { least: f64::NEG_INFINITY, greatest: f64::INFINITY, has_others: true };
             }
             None => self.has_others = true,
         }
     }
 
-    /// Adds numbers from `least` to `greatest`.
-    pub(crate) fn add_numbers(&mut self, least: f64, greatest: f64) {
-        self.has_others |= !least.is_finite() || !greatest.is_finite();
-        let (low, high) = (least as f32, greatest as f32);
-        self.least = self.least.min(if f64::from(low) > least { low.next_down() } else { low });
-        self.greatest = self.greatest.max(if f64::from(high) < greatest { high.next_up() } else { high });
-    }
-
-    fn has_numbers(&self) -> bool {
-        self.least <= self.greatest
+    #[inline]
+    fn add_numbers(&mut self, least: f64, greatest: f64) {
+        (self.least, self.greatest) = (self.least.min(least), self.greatest.max(greatest));
     }
 }
 
@@ -131,8 +140,9 @@ impl StoredFields {
         put_u64(out, self.entries.len() as u64);
         for entry in &self.entries {
             out.extend(entry.id.to_le_bytes());
-            out.push(u8::from(entry.has_others) | u8::from(entry.has_numbers()) << 1);
-            if entry.has_numbers() {
+            let has_numbers = entry.least <= entry.greatest;
+            out.push(u8::from(entry.has_others) | u8::from(has_numbers) << 1);
+            if has_numbers {
                 out.extend([entry.least, entry.greatest].into_iter().flat_map(f32::to_le_bytes));
             }
         }
@@ -159,18 +169,20 @@ impl StoredFields {
 
 /// Returns the id of a field.
 pub(super) fn id_of(field: &Field) -> u32 {
-    extend_id(first_id(field.source), field.name.as_bytes())
+    with_source(extend_hash(FIRST_HASH, field.name.as_bytes()), field.source)
 }
 
-/// Returns the id of the empty name. Ids are FNV-1a hashes of the source and the name.
-fn first_id(source: FieldSource) -> u32 {
-    extend_id(0x811c_9dc5, &[b'0' + source as u8])
+/// Returns an id: the FNV-1a hash of a name, with the source in its two lowest bits.
+fn with_source(hash: u32, source: FieldSource) -> u32 {
+    hash & !3 | source as u32
 }
 
-fn extend_id(id: u32, name: &[u8]) -> u32 {
+fn extend_hash(id: u32, name: &[u8]) -> u32 {
     let name = name.iter().filter(|byte| byte.is_ascii_alphanumeric());
     name.fold(id, |id, byte| (id ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }
 
+/// The hash of the empty name.
+const FIRST_HASH: u32 = 0x811c_9dc5;
 /// Maximum fields of a block. With more, it may have any field.
 const FIELDS_MAX: usize = 384;

@@ -7,24 +7,30 @@ use proptest::prelude::{Strategy, any, prop_assert, proptest};
 use proptest::sample::{Index as Choice, select};
 
 use super::*;
+use crate::{Encoder, Rows, Version};
 
 struct Stored(EncodedIndex, usize);
 
 impl Stored {
-    /// Indexes blocks of lines. Each line is also the metadata `m` of a row if `as_metadata`.
+    /// Indexes blocks of lines. Each line is instead the metadata `m` of a row if `as_metadata`.
     fn new(blocks: &[Vec<String>], as_metadata: bool) -> Self {
-        let mut builder = IndexBuilder::default();
+        let mut encoder = Encoder::new(Version::Fields).unwrap();
         for lines in blocks {
-            let row = |line: &String| {
-                let mut metadata = Vec::new();
-                put_metadata(&mut metadata, "m", line);
-                if as_metadata { (Vec::new(), metadata) } else { (line.clone().into_bytes(), Vec::new()) }
-            };
-            let rows: Vec<_> = lines.iter().map(row).collect();
-            let rows = rows.iter().map(|(line, metadata)| (&line[..], &metadata[..]));
-            builder.add_block(rows, FieldRanges::of_unknown_lines(), 60 * lines.len());
+            let (mut text, mut ends, mut pairs) = (Vec::new(), Vec::new(), Vec::new());
+            for line in lines {
+                match as_metadata {
+                    true => put_metadata(pairs.push_mut(Vec::new()), "m", line),
+                    false => text.extend_from_slice(line.as_bytes()),
+                }
+                ends.push(text.len() as u32);
+            }
+            let (metadata, timestamps) = (&Vec::from_iter(pairs.iter().map(Vec::as_slice)), &vec![0; lines.len()]);
+            let metadata_at = &Vec::from_iter(0..pairs.len() as u32);
+            encoder
+                .encode(&Rows { text: &text, ends: &ends, timestamps, stream_starts: &[0], metadata, metadata_at })
+                .unwrap();
         }
-        Self(builder.finish(), blocks.len())
+        Self(encoder.into_index().unwrap(), blocks.len())
     }
 
     /// Returns the blocks that may meet a condition.
@@ -71,7 +77,7 @@ fn check(line: impl Fn(u64, u64) -> String, condition: impl Fn(&str) -> Conditio
 #[test]
 fn ids_values_addresses_and_words_exclude_most_blocks() {
     check(|number, _| format!(r#"{{"user": {{"id": "u{number}"}}}}"#), |_| value("U4000"));
-    check(|number, _| format!(r#"{{"invoice":{number}}}"#), |_| value("4000"));
+    check(|number, id| format!(r#"{{"invoice":{number},"id":"{id:x}{:x}"}}"#, !id), |_| value("4000"));
     check(|number, _| format!(r#"user=customer{number:08} took=1.5s"#), |_| value("customer00004000"));
     check(|number, _| format!(r#"{{"log":"{{\"path\":\"\\/a\\/{number}\"}}"}}"#), |_| value("/a/4000"));
     check(|number, _| format!("order {} shipped", 500_000 + number), |_| text(" 504000 "));
@@ -157,12 +163,16 @@ const PIECES: &[&str] = &[
 proptest! {
     #[test]
     fn every_part_of_a_line_is_found(
-        blocks in vec(vec(vec(select(PIECES), 0..40).prop_map(|pieces| pieces.concat()), 1..3), 1..4),
+        blocks in vec(vec(vec(select(PIECES), 0..25).prop_map(|pieces| pieces.concat()), 1..3), 1..4),
         parts in vec(any::<(Choice, Choice, bool)>(), 40),
         as_metadata: bool,
+        form in select(&["@", "@", "{\"k 1\":{\"a\": \"@\"},\"n\":123456}", "abcd=@ b=\"x\" key"][..]),
     ) {
+        // Eight rows of one syntax get columns.
+        let rows = |lines: Vec<String>| lines.iter().flat_map(|line| vec![form.replace('@', line); 8]).collect();
+        let blocks: Vec<Vec<String>> = blocks.into_iter().map(rows).collect();
         let stored = Stored::new(&blocks, as_metadata);
-        for (block, line) in blocks.iter().enumerate().flat_map(|(at, lines)| lines.iter().map(move |line| (at, line))) {
+        for (block, line) in blocks.iter().enumerate().flat_map(|(at, lines)| lines.iter().step_by(8).map(move |line| (at, line))) {
             prop_assert!(!as_metadata || stored.candidates(&value(line)).contains(&block), "{line:?}");
             for (start, len, in_upper_case) in &parts {
                 let rest = &line.as_bytes()[start.index(line.len() + 1)..];

@@ -3,6 +3,7 @@
 use logmesh_protocol::rows::Syntax;
 use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
 
+use super::index::add_field;
 use super::order::{Successions, put_order};
 use super::presence::Presence;
 use super::tree::{Entry, Node, Tree};
@@ -83,14 +84,15 @@ pub(super) fn put_table(
     for object in objects[1..].iter().map(|at| &builder.parts[*at]) {
         put_u64(&mut out, numbers[usize::from(object.parent)].into());
         put_bytes(&mut out, object.lead);
-        writer.filter.add_grams(object.lead);
-        writer.filter.add_tokens(object.lead);
     }
     let mut output = Output { writer, level, out, row_count: tree.row_count() };
     put_u64(&mut output.out, fields.len() as u64);
     for field in fields.iter().map(|at| &builder.parts[*at]) {
         put_u64(&mut output.out, numbers[usize::from(field.parent)].into());
         output.put_field(field, tree.syntax)?;
+        if let Some(index) = &mut output.writer.index {
+            add_field(index, tree.syntax, &builder.leads_of(field), field.form, field.values.values());
+        }
     }
     let mut ambiguous = Collected::default();
     tree.ambiguous.iter().for_each(|row| ambiguous.push(*row, &[], Span::default()));
@@ -192,6 +194,14 @@ impl<'a> Builder<'a> {
         self.parts[parent].rests[at]
     }
 
+    /// Returns the leads of the objects around a field, from the outermost one, and then that of the field.
+    fn leads_of(&self, field: &Part<'a>) -> Vec<&'a [u8]> {
+        let parent = |part: &&Part<'a>| (part.parent != 0).then(|| &self.parts[usize::from(part.parent)]);
+        let mut leads = Vec::from_iter(std::iter::successors(Some(field), parent).map(|part| part.lead));
+        leads.reverse();
+        leads
+    }
+
     /// Returns the objects and the fields in their usual order. The fields of an object are consecutive.
     fn usual_order(&self) -> (Vec<usize>, Vec<usize>) {
         let mut members = vec![Vec::new(); self.parts.len()];
@@ -269,8 +279,6 @@ impl Output<'_> {
             syntax == Syntax::Json && memchr::memchr(b'=', values.buffer).is_some() && values.iter().any(has_pair);
         put_u64(&mut self.out, 2 * field.form as u64 + u64::from(has_pairs));
         put_bytes(&mut self.out, field.lead);
-        self.writer.filter.add_grams(field.lead);
-        self.writer.filter.add_tokens(field.lead);
         self.put_cells(&field.values)
     }
 

@@ -177,6 +177,7 @@ impl<'a> Plan<'a, '_> {
                 Need::Value(need) => {
                     self.is_needed[at] = true;
                     self.kept.push(Kept { at, need, is_exact });
+                    self.frames.storage.note_column(&path);
                 }
                 Need::Line => self.whole.add(table.column(&field.cells)?.0.rows(self.frames)?),
             }

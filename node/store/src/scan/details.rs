@@ -1,5 +1,6 @@
 //! The details of a scan, with which a query explains itself.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// What a scan has done with the blocks of its tenant, and how long it took. Extents outside its time range are left out.
@@ -19,6 +20,12 @@ pub struct ScanDetails {
     pub blocks_read: u64,
     /// Blocks that were read, and are older than indexes.
     pub blocks_without_index: u64,
+    /// The stored size of the blocks that were read.
+    pub block_bytes: u64,
+    /// The part of `block_bytes` that was read.
+    pub block_bytes_read: u64,
+    /// The fields whose columns were read without the rest of their lines. There are at most 32.
+    pub columns: BTreeSet<String>,
     /// Lines that were returned whole from blocks.
     pub lines_rebuilt: u64,
     /// The size of the lines that were searched in batches, because they are not sealed yet.
@@ -41,6 +48,12 @@ impl ScanDetails {
         self.blocks_counted += other.blocks_counted;
         self.blocks_read += other.blocks_read;
         self.blocks_without_index += other.blocks_without_index;
+        self.block_bytes += other.block_bytes;
+        self.block_bytes_read += other.block_bytes_read;
+        self.columns.extend(other.columns);
+        while self.columns.len() > COLUMNS_MAX {
+            self.columns.pop_last();
+        }
         self.lines_rebuilt += other.lines_rebuilt;
         self.unsealed_bytes += other.unsealed_bytes;
         self.planning += other.planning;
@@ -48,3 +61,6 @@ impl ScanDetails {
         self.total += other.total;
     }
 }
+
+/// Maximum names in [`ScanDetails::columns`].
+const COLUMNS_MAX: usize = 32;

@@ -115,11 +115,14 @@ impl Planner<'_> {
         let filed = self.view.filed(segment)?;
         let (first, last) = bounds_of(segment.window);
         let (mut plan, mut tail, mut found) = (Plan::default(), Vec::new(), SeqSet::new());
+        let range_of = |(id, _): &(ExtentId, _)| (id.from, id.to);
         for held in self.view.held(segment)? {
-            found = found.union(&SeqSet::from_range(held.range()));
+            if only.is_some() {
+                found = found.union(&SeqSet::from_range(held.range()));
+            }
             match held {
                 Held::Batch(seq, entry) if only.is_none_or(|only| only.contains(seq)) => tail.push((seq, entry)),
-                Held::Extent(id, _) if !filed.iter().any(|(other, _)| other.from == id.from && other.to == id.to) => {
+                Held::Extent(id, _) if filed.binary_search_by_key(&(id.from, id.to), range_of).is_err() => {
                     plan.findings.damaged.add_range(segment, id.from..id.to);
                 }
                 Held::Batch(..) | Held::Extent(..) => {}
@@ -132,14 +135,13 @@ impl Planner<'_> {
             plan.findings.damaged.add(segment, &only.difference(&found));
         }
         for (id, value) in filed {
-            let wanted = only.map_or_else(|| id.seqs(), |only| only.intersection(&id.seqs()));
-            if wanted != id.seqs() {
+            if let Some(wanted) = only.map(|only| only.intersection(&id.seqs())).filter(|wanted| *wanted != id.seqs()) {
                 plan.units.extend((!wanted.is_empty()).then(|| Unit::new(first, last, Source::Rebuilt(id, wanted))));
                 continue;
             }
             match self.view.db.catalog.find(id, &value, &self.request.range) {
                 Ok(listed) => listed.into_iter().for_each(|listed| self.plan_extent(listed, &mut plan)),
-                Err(ReadError::Damaged) => plan.findings.damaged.add(segment, &wanted),
+                Err(ReadError::Damaged) => plan.findings.damaged.add(segment, &id.seqs()),
                 Err(error) => return Err(error),
             }
         }

@@ -21,7 +21,7 @@ use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
 use crate::scan::hidden::visible_rows;
-use crate::scan::outcome::{Findings, ScanOutcome};
+use crate::scan::outcome::Findings;
 use crate::scan::plan::{Chosen, Shared, Source, Unit};
 use crate::scan::repeats::{Keys, Read};
 use crate::scan::search::Search;
@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
         let read = match &unit.source {
             Source::Tail(segment, batches) => self.read_tail(segment, batches, &mut findings),
             Source::Rebuilt(id, seqs) => self.read_rebuilt(id, seqs, &mut findings),
-            Source::Block(chosen, at) => match self.read_block((chosen, *at), &unit.shared, &mut findings.outcome) {
+            Source::Block(chosen, at) => match self.read_block((chosen, *at), &unit.shared, &mut findings) {
                 Ok(rows) => rows,
                 Err(error) => {
                     self.examine(&chosen.listed.filed.header.id, &error, &mut findings);
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
         &self,
         (chosen, at): (&Chosen, usize),
         shared: &[Shared],
-        outcome: &mut ScanOutcome,
+        Findings { outcome, details, .. }: &mut Findings,
     ) -> Result<Option<Read>, ReadError> {
         let header = &chosen.listed.filed.header;
         let entry = &header.blocks[at];
@@ -107,6 +107,7 @@ impl<'a> Reader<'a> {
             &self.keys,
             &mut outcome.rows_scanned,
         )?;
+        details.add(part.into_details());
         outcome.blocks_read += 1;
         outcome.bytes_scanned += u64::from(entry.lines_bytes);
         Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read })
