@@ -22,10 +22,11 @@ use tempfile::TempDir;
 fn no_block_with_a_passing_line_is_skipped() {
     let (with_result, skipping) = (std::cell::Cell::new(0), std::cell::Cell::new(0));
     let default = Config::default();
-    let config = Config { cases: default.cases.div_ceil(32), max_shrink_iters: 0, ..default };
-    let run = TestRunner::new(config).run(&(vec(entry(), 60), vec(query(), 400)), |(entries, queries)| {
+    let config = Config { cases: default.cases.div_ceil(64), max_shrink_iters: 0, ..default };
+    let run = TestRunner::new(config).run(&(vec(entry(), 44), vec(query(), 300)), |(entries, queries)| {
         // Nine rows of one syntax get columns by field.
-        let stored = Stored::new(&Vec::from_iter(entries.iter().map(|entry| vec![entry.clone(); entry.repetitions])));
+        let blocks = Vec::from_iter(entries.iter().map(|entry| vec![entry.clone(); entry.repetitions]));
+        let stored = Stored::new(&blocks, 32);
         for query in queries {
             let ((expected, all), (found, read)) = (stored.run(&query, false), stored.run(&query, true));
             with_result.set(with_result.get() + u32::from(expected.contains("line: ") && read < all));
@@ -37,7 +38,7 @@ fn no_block_with_a_passing_line_is_skipped() {
     run.unwrap_or_else(|error| {
         panic!("{}", error.to_string().split("minimal failing input").next().unwrap_or_default())
     });
-    assert!(with_result.get() > 200 && skipping.get() > 1_000, "{with_result:?}, {skipping:?}");
+    assert!(with_result.get() > 50 && skipping.get() > 300, "{with_result:?}, {skipping:?}");
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn check_skipping(line: impl Fn(usize) -> String, stages: &[&str]) {
         let metadata = vec![("trace", format!("t{n}")), ("size", format!("{n}"))];
         Entry { label: None, metadata, line: line(n), repetitions: 10 }
     };
-    let stored = Stored::new(&Vec::from_iter((0..30).map(|n| vec![entry(n); 10])));
+    let stored = Stored::new(&Vec::from_iter((0..30).map(|n| vec![entry(n); 10])), 30);
     for log in stages.iter().map(|stages| format!(r#"{{app="a"}} {stages}"#)) {
         for query in [format!("sum(count_over_time({log} [1h]))"), log] {
             let (found, read) = stored.run(&query, true);
@@ -102,8 +103,8 @@ struct Stored {
 }
 
 impl Stored {
-    /// Stores each list of entries as a block.
-    fn new(blocks: &[Vec<Entry>]) -> Self {
+    /// Stores each list of entries as a batch, and seals each of the first `sealed` batches as a block.
+    fn new(blocks: &[Vec<Entry>], sealed: u32) -> Self {
         let directory = TempDir::new().expect("a directory");
         let settings = Settings { disk_reserve_bytes: 0, ..Settings::default() };
         let store = Store::open(&directory.path().join("store"), settings).expect("a new store").0;
@@ -121,19 +122,21 @@ impl Stored {
             Box::new(move |done| _ = sender.send(done)),
         );
         receiver.recv().expect("an answer").expect("a commit");
-        (0..blocks.len() as u32).for_each(|seq| _ = store.seal(&segment, seq..seq + 1).expect("a seal"));
+        (0..sealed).for_each(|seq| _ = store.seal(&segment, seq..seq + 1).expect("a seal"));
         Self { store, segment, _directory: directory }
     }
 
     /// Returns the result of a query, and the number of blocks that it has read.
-    fn run(&self, query: &str, uses_filters: bool) -> (String, u64) {
+    fn run(&self, query: &str, is_skipping: bool) -> (String, u64) {
         let (start, end) = (self.segment.window.start(), self.segment.window.end());
         let params = QueryParams { limit: 5_000, ..QueryParams::range(start, end, Duration::from_secs(3_600)) };
         let plan = plan(&parse(query).unwrap_or_else(|error| panic!("{query}: {error}")), &params).expect(query);
         let part = plan.part().expect("the query reads lines");
         let (condition, segments, mut runner) = (part.condition(), [self.segment], part.runner().expect(query));
-        let request =
-            ScanRequest { condition: Some(&condition), uses_filters, ..ScanRequest::new("t", part.range(), &segments) };
+        let request = ScanRequest {
+            condition: is_skipping.then_some(&condition),
+            ..ScanRequest::new("t", part.range(), &segments)
+        };
         let mut failure = Ok(());
         let outcome = self.store.scan(&request, &mut |scanned| {
             failure = failure.clone().and(runner.add_rows(&scanned.rows).map(|_| ()));

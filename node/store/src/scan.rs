@@ -20,6 +20,7 @@ mod read;
 mod repeats;
 pub(crate) mod search;
 pub(crate) mod select;
+mod sieve;
 mod skip;
 mod sums;
 mod totals;

@@ -10,7 +10,6 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Excerpts, LineText, Rows};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::TimeRange;
 use parking_lot::Mutex;
 
 use crate::block::BlockRows;
@@ -26,6 +25,7 @@ use crate::scan::plan::{Chosen, Shared, Source, Unit};
 use crate::scan::repeats::{Keys, Read};
 use crate::scan::search::Search;
 use crate::scan::select::{Stretch, select, within};
+use crate::scan::sieve::Sieve;
 use crate::sort_rows::{SortedRows, TenantRows};
 
 /// Reads the units of a scan. Threads can share it.
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
             return None;
         };
         let tenant = sorted.tenants.first()?;
-        let (rows, tested) = self.streams.rows_of(tenant, &self.request.range, self.filter);
+        let (rows, tested) = self.streams.rows_of(tenant, self.request, self.filter);
         findings.outcome.rows_scanned += tested;
         findings.outcome.bytes_scanned += tenant.rows.iter().map(|row| row.line.len() as u64).sum::<u64>();
         self.visible_with_keys(rows?)
@@ -239,8 +239,13 @@ impl Streams<'_> {
         batch.chunks.iter().flat_map(|chunk| &chunk.streams).any(|labels| self.resolve(labels).is_some())
     }
 
-    /// Returns the matching rows of a tenant within `range`, and the number of rows whose lines were tested.
-    fn rows_of(&self, tenant: &TenantRows<'_>, range: &TimeRange, filter: &LineFilter<'_>) -> (Option<Rows>, u64) {
+    /// Returns the matching rows of a tenant within the range, and the number of rows whose lines were tested.
+    fn rows_of(
+        &self,
+        tenant: &TenantRows<'_>,
+        request: &ScanRequest<'_>,
+        filter: &LineFilter<'_>,
+    ) -> (Option<Rows>, u64) {
         let (mut stretches, mut wanted, mut tested) = (Vec::new(), Vec::new(), 0);
         let mut start = 0;
         for (labels, end) in tenant.streams.iter().zip(&tenant.stream_ends) {
@@ -248,10 +253,16 @@ impl Streams<'_> {
             start = *end as usize;
             let Some(labels) = self.resolve(labels) else { continue };
             let times: Vec<i64> = order.iter().map(|at| tenant.rows[*at as usize].timestamp).collect();
-            let rows = within(&times, 0, range);
+            let rows = within(&times, 0, &request.range);
             tested += rows.len() as u64;
             let at = wanted.len();
-            let passes = |at: &&u32| filter.is_empty() || filter.passes(tenant.rows[**at as usize].line);
+            let condition = request.condition.filter(|_| rows.len() >= SIEVE_ROWS_MIN);
+            let mut sieve = condition.and_then(|condition| Sieve::new(condition, &labels));
+            let passes = |at: &&u32| {
+                let row = &tenant.rows[**at as usize];
+                (filter.is_empty() || filter.passes(row.line))
+                    && sieve.as_mut().is_none_or(|sieve| sieve.keeps(row.line, row.metadata))
+            };
             wanted.extend(order[rows].iter().filter(passes));
             if wanted.len() > at {
                 stretches.push(Stretch { labels, rows: at..wanted.len() });
@@ -290,5 +301,7 @@ fn copy(tenant: &TenantRows<'_>, places: &[u32]) -> BlockRows {
     block
 }
 
+/// Number of rows of a stream from which a [`Sieve`] saves more than it costs to prepare.
+const SIEVE_ROWS_MIN: usize = 8;
 /// Maximum number of cached streams. The cache is cleared when it is full.
 const STREAMS_KNOWN_MAX: usize = 1 << 16;
