@@ -183,6 +183,9 @@ fn json_paths(labels: &[String], paths: &[Vec<PathStep>], run: &mut Run<'_>, row
 fn logfmt_all(strict: bool, keep_empty: bool, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
     let Scratch { text, line, changed, .. } = &mut *run.scratch;
     let line = if *changed { line.as_bytes() } else { run.stored };
+    if !strict && !keep_empty && memchr::memchr(b'=', line).is_none() {
+        return;
+    }
     let mut extract = Extract { row: &mut *row, wanted: run.wanted };
     let scanned = logfmt::scan(line, strict, |key, value| {
         if value.is_empty() && !keep_empty {

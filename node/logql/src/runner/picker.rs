@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::outcomes::Outcomes;
 use crate::ast::Stage;
 use crate::interrupt::Interrupt;
-use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, live_stages};
+use crate::pipeline::{ERROR, Fields, Output, Pairs, Pipeline, RowLabels, collect_names, live_stages};
 use crate::plan::{Leaf, NeededFields, QueryParams};
 
 /// How a query picks its lines. Threads can share it.
@@ -135,10 +135,23 @@ pub(super) fn filter_stages(stages: &[Stage]) -> Vec<Stage> {
     live_stages(&stages[..stages.iter().rposition(is_filter).map_or(0, |last| last + 1)], &Output::FilterOnly, false)
 }
 
-/// Returns the longest beginning of the stages that ends with a filter and needs no whole lines, and its fields.
+/// Returns the longest beginning of the stages that ends with a filter and needs no whole lines, and its fields. Stops
+/// before a line is parsed again if a label is tested before that, because each changed line runs through the pipeline.
 fn first_filters(stages: &[Stage]) -> Option<(Vec<Stage>, NeededFields)> {
-    let ends = (1..=stages.len()).rev().filter(|end| is_filter(&stages[end - 1]));
+    let mut after_change = stages.iter().enumerate().skip_while(|(_, stage)| !stage.changes_line()).skip(1);
+    let reparsed = after_change.find(|(_, stage)| stage.reads_line() && !is_filter(stage)).map(|(at, _)| at);
+    let len = reparsed.filter(|at| stages[..*at].iter().any(tests_label)).unwrap_or(stages.len());
+    let ends = (1..=len).rev().filter(|end| is_filter(&stages[end - 1]));
     ends.take(ATTEMPTS_MAX).find_map(|end| Some((stages[..end].to_vec(), NeededFields::of_filters(&stages[..end])?)))
+}
+
+/// Returns whether a stage tests a label other than the error, which few lines have.
+fn tests_label(stage: &Stage) -> bool {
+    let mut names = Vec::new();
+    if let Stage::LabelFilter(filter) = stage {
+        collect_names(filter, &mut names);
+    }
+    names.iter().any(|name| name != ERROR)
 }
 
 fn is_filter(stage: &Stage) -> bool {
