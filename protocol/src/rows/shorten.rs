@@ -7,6 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::Automaton;
 use crate::captures::Capturing;
 
 /// Tells which parts of lines and metadata a query needs.
@@ -119,6 +120,12 @@ pub trait ValueReader: fmt::Debug + Send + Sync {
 
     /// Returns the sample of a value, which is not NaN. Returns `None` if the value must keep its text.
     fn sample(&self, value: Value<'_>) -> Option<f64>;
+
+    /// Returns an automaton that reads values as they are written. The filters treat all values alike that lead to the
+    /// same matching state.
+    fn automaton(&self, _is_quoted: bool) -> Option<&dyn Automaton> {
+        None
+    }
 }
 
 /// A value as it is written in a line or in metadata.
