@@ -136,6 +136,7 @@ soak: setup-tests
 	$(E2E) tokens:: -- --ignored --nocapture
 	$(E2E) tenants:: -- --ignored --nocapture
 	$(E2E) retention:: -- --ignored
+	$(E2E) groups:: -- --ignored --nocapture
 	LOGMESH_TEST_ROTATION_SECONDS=300 $(E2E) collect:: -- --include-ignored --nocapture
 	PROPTEST_CASES=20000 cargo test --workspace --lib rotations_and_kills
 	$(E2E) senders:: -- --ignored --nocapture

@@ -21,6 +21,7 @@ mod disk;
 mod first_hour;
 mod formats;
 mod grafana;
+mod groups;
 mod identity;
 mod joining;
 mod kill_in_turn;

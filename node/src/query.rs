@@ -13,6 +13,7 @@ mod line;
 mod local;
 mod mask;
 mod overview;
+mod passes;
 mod repeated;
 mod run;
 mod service;

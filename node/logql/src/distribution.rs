@@ -19,7 +19,7 @@ impl Distribution {
 
     pub(crate) fn merge(&mut self, other: Self) {
         self.counted.extend(other.counted);
-        self.recent.extend(other.recent);
+        self.recent.extend_from_slice(&other.recent);
     }
 
     /// Combines equal samples and sorts them.
@@ -37,6 +37,20 @@ impl Distribution {
             }
             is_same
         });
+    }
+
+    /// Frees memory. Combines equal samples only if there are many, because a counted value takes twice the memory.
+    pub(crate) fn shrink(&mut self) {
+        if self.recent.len() > FEW_SAMPLES || !self.counted.is_empty() {
+            self.settle();
+            self.counted.shrink_to_fit();
+        }
+    }
+
+    /// Returns the memory that the samples have allocated.
+    #[inline]
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.counted.capacity() * size_of::<(f64, u64)>() + self.recent.capacity() * size_of::<f64>()
     }
 
     /// Removes samples.
@@ -111,3 +125,6 @@ fn value_of(rank: i64) -> f64 {
     let bits = if rank < 0 { rank ^ i64::MAX } else { rank };
     if rank == i64::MIN { f64::NAN } else { f64::from_bits(bits.cast_unsigned()) }
 }
+
+/// Number of samples up to which [`Distribution::shrink`] leaves them as they are.
+const FEW_SAMPLES: usize = 64;

@@ -142,6 +142,12 @@ pub enum EvalError {
     /// The partial result of a peer does not match the plan.
     #[error("a partial result does not match the query: {0}")]
     Partial(String),
+    /// The query needs more than this number of bytes for data that partitions cannot divide.
+    #[error(
+        "a single group or the result of the query needs more than {0} bytes (see query.memory_max); use a shorter range, \
+         a longer step or select fewer lines"
+    )]
+    MemoryMax(u64),
 }
 
 /// A timestamp or duration is invalid.

@@ -5,7 +5,11 @@
 //! arithmetic of the digital computer", SIAM Review 28, 1986). Only the limbs in use are stored: three or four for
 //! numbers of similar magnitude. Numbers can be subtracted again, which makes sliding ranges cheap.
 
+mod compact;
+
 use serde::{Deserialize, Serialize};
+
+pub use compact::CompactSum;
 
 /// An exact sum of numbers or of their squares.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,6 +20,7 @@ mod exact;
 mod field_paths;
 mod fingerprint;
 mod float;
+mod groups;
 mod interrupt;
 mod ip;
 mod lexer;
@@ -48,13 +49,15 @@ pub use ast::{
     Matcher, Matching, MetricExpr, Quantity, RangeAggregation, RangeOp, Selector, Stage, Unwrap, VectorAggregation,
     VectorOp, pretty,
 };
+pub use budget::{Budget, Pool};
 pub use distribution::Distribution;
 pub use duration::{Nanoseconds, parse_duration};
 pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names, in_plain_words};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
-pub use exact::{ExactSum, Moments};
+pub use exact::{CompactSum, ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
+pub use groups::{GroupsPart, Pass};
 pub use interrupt::Interrupt;
 pub use miner::{
     CLUSTERS_MAX, LevelPart, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner,
@@ -70,7 +73,7 @@ pub use predicate::Predicate;
 pub use regexes::translate_regex;
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
-pub use root::{Merge, MergedEntry};
+pub use root::{Merge, MergedEntry, Scanner};
 pub use runner::{Counter, Picker, Runner, Stats};
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::EvalError;
 use crate::fingerprint::Fingerprint;
+use crate::groups::{Cell, GroupsPart};
 use crate::plan::VALUES_MAX;
 use crate::series_labels::SeriesLabels;
 use crate::summary::Summary;
@@ -28,6 +29,8 @@ pub enum Partial {
         /// The series of each range aggregation.
         leaves: Vec<Vec<SeriesPart>>,
     },
+    /// For a [`crate::Pass`] of a metric query: groups of its range aggregations. Needs message version 6.
+    Groups(Vec<GroupsPart>),
 }
 
 /// A line in the result of a log query.
@@ -87,6 +90,7 @@ impl Partial {
         match self {
             Partial::Log { streams, entries } => split_log(&streams, entries, bytes_max),
             Partial::Metric { leaves } => split_metric(leaves, bytes_max),
+            Partial::Groups(parts) => split_groups(parts, bytes_max),
         }
     }
 
@@ -113,6 +117,7 @@ impl Partial {
                 streams + entries.iter().map(entry_bytes).sum::<usize>()
             }
             Partial::Metric { leaves } => leaves.iter().flatten().map(series_bytes).sum(),
+            Partial::Groups(parts) => parts.iter().map(GroupsPart::size_bytes).sum(),
         }
     }
 }
@@ -132,6 +137,26 @@ impl SeriesPart {
             pane.summary = summary.upgraded();
         }
     }
+}
+
+impl Pane {
+    /// Moves the summary out of a cell.
+    pub(crate) fn take(cell: &mut Cell<Option<Summary>>) -> Option<Self> {
+        Some(Self { number: cell.span.number(), summary: cell.value.take()? })
+    }
+}
+
+fn split_groups(parts: Vec<GroupsPart>, bytes_max: usize) -> Vec<Partial> {
+    let (mut lists, mut bytes) = (vec![Vec::new()], 0);
+    for part in parts.into_iter().flat_map(|part| part.split(bytes_max)) {
+        if bytes > 0 && bytes + part.size_bytes() > bytes_max {
+            lists.push(Vec::new());
+            bytes = 0;
+        }
+        bytes += part.size_bytes();
+        lists.last_mut().expect("there is always one").push(part);
+    }
+    lists.into_iter().map(Partial::Groups).collect()
 }
 
 fn split_log(streams: &[Labels], entries: Vec<Entry>, bytes_max: usize) -> Vec<Partial> {

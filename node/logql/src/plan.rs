@@ -16,9 +16,11 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::ast::{Expr, LogExpr, Stage};
+use crate::budget::Budget;
 use crate::error::PlanError;
+use crate::groups::Pass;
 use crate::parser::parse;
-use crate::runner::Runner;
+use crate::runner::{Allowance, Runner};
 use crate::selector::StreamMatcher;
 pub(crate) use excerpt::{NeededFields, Origins};
 pub(crate) use grid::Grid;
@@ -30,18 +32,17 @@ pub const POINTS_MAX: u64 = 11_000;
 /// Maximum bytes of the entries that one [`Runner`] or the coordinator collects. Queries that exceed it fail. A guess:
 /// half the maximum size of a response between nodes.
 pub const ENTRIES_BYTES_MAX: u64 = 32 << 20;
-/// Maximum series that a range aggregation may return, before functions such as `topk` reduce them. Queries that exceed
-/// it fail. A guess.
+/// Maximum series of a range aggregation in a scan that is not a [`Pass`]. Older releases request and answer only such
+/// scans. A guess.
 pub const INNER_SERIES_MAX: u32 = 20_000;
-/// Maximum cells (series times steps) of all range aggregations of a query. Queries that exceed it fail. A guess: a
-/// cell needs 8 or 16 bytes, so this is at most half the maximum size of a response between nodes.
+/// Maximum points in a result, and maximum series times steps in a scan that is not a [`Pass`]. A guess: a cell needs 8
+/// or 16 bytes, so this is at most half the maximum size of a response between nodes.
 pub const CELLS_MAX: u64 = 2 << 20;
-
-/// Maximum summaries of samples that the range aggregations of a query may keep: about two per series and step. Queries
-/// that exceed it fail. A guess: a summary needs 100 to 300 bytes in memory and about a third of that in a response.
+/// Maximum summaries of samples in a scan that is not a [`Pass`]: about two per series and step. A guess: a summary needs
+/// 100 to 300 bytes in memory and about a third of that in a response.
 pub const PANES_MAX: u64 = 512 << 10;
-/// Maximum number of values that a query may keep for `quantile_over_time` (one per sample) and `rate_counter` (two per
-/// sample: time and value), 8 bytes each. Queries that exceed it fail. A guess.
+/// Maximum number of values that a scan that is not a [`Pass`] may keep for `quantile_over_time` (one per sample) and
+/// `rate_counter` (two per sample: time and value), 8 bytes each. A guess.
 pub const VALUES_MAX: u64 = 4 << 20;
 
 /// The parameters of a query request.
@@ -96,7 +97,7 @@ pub fn dynamic_step(range: &TimeRange) -> Duration {
 /// Plans a query.
 pub fn plan(expr: &Expr, params: &QueryParams) -> Result<Plan, PlanError> {
     let (part, root) = Part::new(expr, params)?;
-    Ok(Plan { part, root: root.map(Arc::new) })
+    Ok(Plan { part, root: root.map(Arc::new), keeps_largest: false })
 }
 
 /// A query, split into a part for all nodes and the rest, which the coordinator evaluates.
@@ -105,9 +106,16 @@ pub struct Plan {
     pub(crate) part: Part,
     /// The evaluation of a metric query at the coordinator.
     pub(crate) root: Option<Arc<Root>>,
+    pub(crate) keeps_largest: bool,
 }
 
 impl Plan {
+    /// Makes a query with more than [`QueryParams::series_max`] series return those whose values have the largest sums of
+    /// magnitudes, instead of an error. Among equal ones, it returns the first.
+    pub fn keeping_largest(self) -> Self {
+        Self { keeps_largest: true, ..self }
+    }
+
     /// Returns the part that runs next to the data, or `None` if the query needs no records, such as `1 + 1`.
     pub fn part(&self) -> Option<&Part> {
         match &self.part.work {
@@ -125,6 +133,8 @@ pub struct Part {
     params: QueryParams,
     work: Work,
     matchers: Vec<StreamMatcher>,
+    /// The state that the runners share, if the part runs for a pass.
+    allowance: Option<Arc<Allowance>>,
 }
 
 /// The encoding of a part between nodes.
@@ -165,7 +175,24 @@ impl Part {
             Work::Metric { leaves, .. } => leaves.iter().map(|leaf| &leaf.aggregation.log.selector).collect(),
         };
         let matchers = selectors.into_iter().map(StreamMatcher::new).collect::<Result<_, _>>()?;
-        Ok((Self { text: expr.to_string(), params: params.clone(), work, matchers }, root))
+        Ok((Self { text: expr.to_string(), params: params.clone(), work, matchers, allowance: None }, root))
+    }
+
+    /// Returns whether the part belongs to a metric query.
+    pub fn is_metric(&self) -> bool {
+        matches!(self.work, Work::Metric { .. })
+    }
+
+    /// Prepares the part of a metric query for one pass on this node. Its runners share `budget`, and leave out groups
+    /// instead of failing. The result is only for this node: sending it to another one loses the pass.
+    pub fn for_pass(mut self, pass: Pass, budget: Budget) -> Self {
+        let Work::Metric { leaves, .. } = &mut self.work else { return self };
+        if let Some(at) = pass.only.as_ref().map(|only| only.leaf as usize) {
+            *leaves = leaves.get(at).into_iter().cloned().collect();
+            self.matchers = self.matchers.get(at).into_iter().cloned().collect();
+        }
+        self.allowance = Some(Arc::new(Allowance::new(pass, budget, leaves.len())));
+        self
     }
 
     /// Returns the time range of the records that the part needs. Empty if it needs none.
@@ -220,12 +247,20 @@ impl Part {
 
     /// Returns a runner that evaluates the part.
     pub fn runner(&self) -> Result<Runner, PlanError> {
-        Runner::new(&self.work, &self.matchers, &self.params)
+        Runner::new(&self.work, self)
     }
 
     /// Returns the parameters of the query.
     pub fn params(&self) -> &QueryParams {
         &self.params
+    }
+
+    pub(crate) fn matchers(&self) -> &[StreamMatcher] {
+        &self.matchers
+    }
+
+    pub(crate) fn allowance(&self) -> Option<&Arc<Allowance>> {
+        self.allowance.as_ref()
     }
 
     pub(crate) fn work(&self) -> &Work {

@@ -169,7 +169,7 @@ fn part(text: &str, params: &QueryParams) -> Result<Part, PlanError> {
 fn series(partial: &Partial) -> impl Iterator<Item = &SeriesPart> {
     let leaves = match partial {
         Partial::Metric { leaves } => &leaves[..],
-        Partial::Log { .. } => &[],
+        Partial::Log { .. } | Partial::Groups(_) => &[],
     };
     leaves.iter().flatten()
 }

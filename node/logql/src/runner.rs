@@ -3,6 +3,7 @@
 
 mod counter;
 mod keyed;
+mod limits;
 mod log;
 mod metric;
 mod outcomes;
@@ -12,22 +13,22 @@ mod series;
 mod top;
 
 use std::ops::{ControlFlow, Range};
-use std::sync::Arc;
 
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
-use crate::budget::Budget;
 use crate::error::{EvalError, PlanError};
 use crate::interrupt::Interrupt;
 use crate::partial::Partial;
-use crate::plan::{Grid, Leaf, QueryParams, Work};
+use crate::plan::{Grid, Leaf, Part, Work};
 use crate::selector::StreamMatcher;
 pub use counter::Counter;
+pub(crate) use limits::Allowance;
+use limits::Limits;
 use log::LogRunner;
 use metric::LeafRunner;
 pub use picker::Picker;
-pub(crate) use series::Kept;
+use series::SeriesTable;
 pub(crate) use top::{Found, Top, space_out};
 
 /// Evaluates a part of a query.
@@ -39,7 +40,8 @@ pub struct Runner {
 #[derive(Debug)]
 enum Kind {
     Log(Box<LogRunner>),
-    Metric(Vec<LeafRunner>),
+    /// A runner for each range aggregation, and the limits that they share.
+    Metric(Vec<LeafRunner>, Limits),
 }
 
 /// Statistics of a runner.
@@ -65,10 +67,16 @@ impl Stats {
 }
 
 impl Runner {
-    pub(crate) fn new(work: &Work, matchers: &[StreamMatcher], params: &QueryParams) -> Result<Self, PlanError> {
+    /// Returns a runner that does `work` for `part`.
+    pub(crate) fn new(work: &Work, part: &Part) -> Result<Self, PlanError> {
         let kind = match work {
-            Work::Log(log) => Kind::Log(Box::new(LogRunner::new(log, matchers[0].clone(), params)?)),
-            Work::Metric { leaves, grid } => Kind::Metric(leaf_runners(leaves, *grid, matchers)?),
+            Work::Log(log) => Kind::Log(Box::new(LogRunner::new(log, part.matchers()[0].clone(), part.params())?)),
+            Work::Metric { leaves, grid } => {
+                let mut leaves = leaf_runners(leaves, *grid, part.matchers())?;
+                let of_pass = |allowance| Limits::of_pass(allowance, &mut tables(&mut leaves));
+                let limits = part.allowance().map_or(Limits::Fixed, of_pass);
+                Kind::Metric(leaves, limits)
+            }
         };
         Ok(Self { kind })
     }
@@ -78,8 +86,8 @@ impl Runner {
     pub fn until(self, interrupt: &Interrupt) -> Self {
         let kind = match self.kind {
             Kind::Log(log) => Kind::Log(Box::new(log.until(interrupt.clone()))),
-            Kind::Metric(leaves) => {
-                Kind::Metric(leaves.into_iter().map(|leaf| leaf.until(interrupt.clone())).collect())
+            Kind::Metric(leaves, limits) => {
+                Kind::Metric(leaves.into_iter().map(|leaf| leaf.until(interrupt.clone())).collect(), limits)
             }
         };
         Self { kind }
@@ -90,7 +98,7 @@ impl Runner {
     pub fn needs_text(&self) -> bool {
         match &self.kind {
             Kind::Log(_) => false,
-            Kind::Metric(leaves) => leaves.iter().any(LeafRunner::needs_text),
+            Kind::Metric(leaves, _) => leaves.iter().any(LeafRunner::needs_text),
         }
     }
 
@@ -102,9 +110,13 @@ impl Runner {
                 log.add_rows(rows)?;
                 Ok(if log.is_done() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
             }
-            Kind::Metric(leaves) => {
-                for leaf in leaves.iter_mut() {
-                    leaf.add_rows(rows)?;
+            Kind::Metric(leaves, limits) => {
+                for at in 0..leaves.len() {
+                    let before = leaves[at].series().size_bytes();
+                    leaves[at].add_rows(rows)?;
+                    if at + 1 == leaves.len() || leaves[at].series().size_bytes() > before + UNCHECKED_BYTES_MAX {
+                        limits.apply(&mut tables(leaves))?;
+                    }
                 }
                 let is_done = leaves.is_empty() || leaves.iter().any(LeafRunner::needs_text);
                 Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
@@ -117,7 +129,7 @@ impl Runner {
     pub fn bound(&self) -> Option<Timestamp> {
         match &self.kind {
             Kind::Log(log) => log.bound(),
-            Kind::Metric(_) => None,
+            Kind::Metric(..) => None,
         }
     }
 
@@ -125,34 +137,37 @@ impl Runner {
     pub fn stats(&self) -> Stats {
         match &self.kind {
             Kind::Log(log) => log.stats(),
-            Kind::Metric(leaves) => leaves.iter().map(LeafRunner::stats).fold(Stats::default(), Stats::plus),
+            Kind::Metric(leaves, _) => leaves.iter().map(LeafRunner::stats).fold(Stats::default(), Stats::plus),
         }
     }
 
     /// Adds the results of another runner of the same metric query.
     pub fn merge(&mut self, other: Self) -> Result<(), EvalError> {
-        let (Kind::Metric(leaves), Kind::Metric(others)) = (&mut self.kind, other.kind) else {
+        let (Kind::Metric(leaves, limits), Kind::Metric(others, other_limits)) = (&mut self.kind, other.kind) else {
             unreachable!("a log query has only one runner");
         };
-        leaves.iter_mut().zip(others).try_for_each(|(leaf, other)| leaf.merge(other))
+        leaves.iter_mut().zip(others).for_each(|(leaf, other)| leaf.merge(other));
+        drop(other_limits);
+        limits.apply(&mut tables(leaves))
     }
 
     /// Returns the partial result.
     pub fn finish(self) -> Result<Partial, EvalError> {
         match self.kind {
             Kind::Log(log) => log.finish(),
-            Kind::Metric(leaves) => {
-                Ok(Partial::Metric { leaves: leaves.into_iter().map(LeafRunner::finish).collect() })
-            }
+            Kind::Metric(leaves, limits) => Ok(limits.finish(leaves.into_iter().map(LeafRunner::finish).collect())),
         }
     }
 }
 
-/// Returns a runner for each range aggregation of a query. They share its memory limits.
+/// Returns a runner for each range aggregation of a query.
 fn leaf_runners(leaves: &[Leaf], grid: Grid, matchers: &[StreamMatcher]) -> Result<Vec<LeafRunner>, PlanError> {
-    let budget = Arc::new(Budget::default());
     let pairs = leaves.iter().zip(matchers);
-    pairs.map(|(leaf, matcher)| LeafRunner::new(leaf, matcher.clone(), grid, budget.clone())).collect()
+    pairs.map(|(leaf, matcher)| LeafRunner::new(leaf, matcher.clone(), grid)).collect()
+}
+
+fn tables(leaves: &mut [LeafRunner]) -> Vec<&mut SeriesTable> {
+    leaves.iter_mut().map(LeafRunner::series).collect()
 }
 
 /// Returns the rows of `range` within `time`. `range` must belong to a single stream.
@@ -180,3 +195,7 @@ fn line_of(rows: &Rows, row: usize) -> &[u8] {
     }
     &rows.lines[rows.line_range(row)]
 }
+
+/// Maximum growth of a range aggregation after which the next one runs before the limits apply. Applying them takes time
+/// for each aggregation, and a query can have hundreds.
+const UNCHECKED_BYTES_MAX: usize = 64 << 10;

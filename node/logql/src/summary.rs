@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ast::RangeOp;
 use crate::distribution::Distribution;
-use crate::exact::{ExactSum, Moments};
+use crate::exact::{CompactSum, Moments};
 
 /// A summary of samples with the data that an aggregation function needs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -19,10 +19,10 @@ pub enum Summary {
         /// The number of samples.
         count: u64,
         /// Their sum.
-        sum: ExactSum,
+        sum: CompactSum,
     },
     /// The data for the variance.
-    Moments(Moments),
+    Moments(Box<Moments>),
     /// The minimum. NaN only if all samples are NaN.
     Least(f64),
     /// The maximum. NaN only if all samples are NaN.
@@ -44,9 +44,9 @@ impl Summary {
     pub(crate) fn new(op: RangeOp, time: i64, value: f64) -> Option<Self> {
         let mut empty = match op {
             RangeOp::Rate | RangeOp::SumOverTime | RangeOp::AvgOverTime => {
-                Summary::Sum { count: 0, sum: ExactSum::default() }
+                Summary::Sum { count: 0, sum: CompactSum::default() }
             }
-            RangeOp::StdvarOverTime | RangeOp::StddevOverTime => Summary::Moments(Moments::default()),
+            RangeOp::StdvarOverTime | RangeOp::StddevOverTime => Summary::Moments(Box::default()),
             RangeOp::MinOverTime => return Some(Summary::Least(value)),
             RangeOp::MaxOverTime => return Some(Summary::Greatest(value)),
             RangeOp::FirstOverTime => return Some(Summary::First(time, value)),
@@ -63,7 +63,12 @@ impl Summary {
 
     /// Returns whether this is the variant for `op`.
     pub(crate) fn fits(&self, op: RangeOp) -> bool {
-        Summary::new(op, 0, 0.0).is_some_and(|wanted| std::mem::discriminant(&wanted) == std::mem::discriminant(self))
+        Summary::new(op, 0, 0.0).is_some_and(|wanted| self.is_like(&wanted))
+    }
+
+    /// Returns whether both summaries are of the same variant.
+    pub(crate) fn is_like(&self, other: &Summary) -> bool {
+        std::mem::discriminant(self) == std::mem::discriminant(other)
     }
 
     /// Adds a sample.
@@ -71,7 +76,7 @@ impl Summary {
     pub(crate) fn add(&mut self, time: i64, value: f64) {
         match self {
             Summary::Sum { count, sum } => {
-                *count += 1;
+                *count = count.saturating_add(1);
                 sum.add(value);
             }
             Summary::Moments(moments) => moments.add(value),
@@ -91,8 +96,13 @@ impl Summary {
     }
 
     /// Adds samples with the same time.
+    #[inline]
     pub(crate) fn add_all(&mut self, time: i64, values: &[f64]) {
         match self {
+            Summary::Sum { count, sum } => {
+                *count = count.saturating_add(values.len() as u64);
+                values.iter().for_each(|value| sum.add(*value));
+            }
             Summary::Distribution(distribution) => distribution.add(values),
             other => values.iter().for_each(|value| other.add(time, *value)),
         }
@@ -105,6 +115,26 @@ impl Summary {
             distribution.settle();
         }
         before - self.values()
+    }
+
+    /// Frees memory.
+    pub(crate) fn shrink(&mut self) {
+        if let Summary::Distribution(distribution) = self {
+            distribution.shrink();
+        }
+    }
+
+    /// Returns the approximate memory that the summary has allocated.
+    #[inline]
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match self {
+            Summary::Sum { sum, .. } => usize::from(!sum.is_short()) * LONG_SUM_BYTES,
+            Summary::Moments(_) => 2 * LONG_SUM_BYTES,
+            Summary::Values(values) => values.capacity() * size_of::<f64>(),
+            Summary::Samples(samples) => samples.capacity() * size_of::<(i64, f64)>(),
+            Summary::Distribution(distribution) => distribution.heap_bytes(),
+            Summary::Least(_) | Summary::Greatest(_) | Summary::First(..) | Summary::Last(..) => 0,
+        }
     }
 
     /// Converts the summary of a node that does not support message version 5.
@@ -224,6 +254,9 @@ pub(crate) fn is_greater(value: f64, greatest: f64) -> bool {
 fn is_before((time, value): (i64, f64), (other_time, other): (i64, f64)) -> bool {
     time < other_time || (time == other_time && value.total_cmp(&other).is_lt())
 }
+
+/// Approximate memory of an [`crate::ExactSum`] of numbers with similar magnitudes.
+const LONG_SUM_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {

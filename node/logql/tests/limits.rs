@@ -1,4 +1,5 @@
-//! Each limit of a query: reaching it works, and exceeding it fails with a message that names the limit.
+//! Each limit of a query: reaching it works, and exceeding it fails with a message that names the limit. Passes have
+//! no limits for their groups; the other scans keep those of older releases.
 
 #![expect(clippy::unwrap_used, reason = "an invalid test case must fail")]
 
@@ -6,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_logql::{
-    CELLS_MAX, ENTRIES_BYTES_MAX, EvalError, INNER_SERIES_MAX, Merge, NESTING_MAX, PANES_MAX, POINTS_MAX, Pane,
-    Partial, QueryParams, Runner, SeriesLabels, SeriesPart, Summary, TERMS_MAX, VALUES_MAX, parse, plan,
+    Budget, CELLS_MAX, ENTRIES_BYTES_MAX, EvalError, INNER_SERIES_MAX, Merge, NESTING_MAX, PANES_MAX, POINTS_MAX, Pane,
+    Partial, Pass, QueryParams, Runner, SeriesLabels, SeriesPart, Summary, TERMS_MAX, VALUES_MAX, parse, plan,
 };
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Rows, StreamRows};
@@ -74,46 +75,36 @@ fn cells_of_all_inner_aggregations_are_limited_together() {
     let (mut both, _) = runner(query, POINTS_MAX);
     assert!(both.add_rows(&streams(0..half, "x")).is_ok());
     assert_eq!(both.add_rows(&streams(half..half + 1, "x")), Err(EvalError::CellsMax(CELLS_MAX)));
-    let part = |number: u64| SeriesPart {
-        labels: series_labels(number),
-        first: 0,
-        counts: vec![1],
-        bytes: vec![],
-        panes: vec![],
-    };
-    let add = |merge: &mut Merge, numbers: std::ops::Range<u64>| {
-        merge.add(Partial::Metric { leaves: vec![numbers.clone().map(part).collect(), numbers.map(part).collect()] })
-    };
-    let (_, mut merge) = runner(query, POINTS_MAX);
-    assert!(add(&mut merge, 0..half).is_ok());
-    assert_eq!(add(&mut merge, half..half + 1), Err(EvalError::CellsMax(CELLS_MAX)));
 }
 
 #[test]
-fn series_and_cells_of_partial_results_are_limited() {
-    let part = |number: u64| SeriesPart {
-        labels: series_labels(number),
-        first: 0,
-        counts: vec![1],
-        bytes: vec![],
-        panes: vec![],
-    };
-    let add = |merge: &mut Merge, numbers: std::ops::Range<u64>| {
-        merge.add(Partial::Metric { leaves: vec![numbers.map(part).collect()] })
-    };
-    let query = "count(count_over_time({s=~\".+\"}[1h]))";
-    let (_, mut merge) = runner(query, 1);
-    let max = u64::from(INNER_SERIES_MAX);
-    assert!(add(&mut merge, 0..max).is_ok());
-    assert_eq!(add(&mut merge, max..max + 1), Err(EvalError::SeriesMax(INNER_SERIES_MAX)));
-    let (_, mut merge) = runner(query, POINTS_MAX);
-    let fitting = CELLS_MAX / POINTS_MAX;
-    assert!(add(&mut merge, 0..fitting).is_ok());
-    assert_eq!(add(&mut merge, fitting..fitting + 1), Err(EvalError::CellsMax(CELLS_MAX)));
-    // Invalid counts from a peer must not overflow.
+fn counts_of_a_peer_do_not_overflow() {
+    let (_, mut merge) = runner("count(count_over_time({s=~\".+\"}[1h]))", 1);
     let huge = SeriesPart { labels: series_labels(0), first: 0, counts: vec![u64::MAX], bytes: vec![], panes: vec![] };
     assert!(merge.add(Partial::Metric { leaves: vec![vec![huge.clone(), huge]] }).is_ok());
     assert!(merge.finish().is_ok());
+}
+
+#[test]
+fn points_of_a_result_are_limited() {
+    let fitting = CELLS_MAX / POINTS_MAX;
+    for (series, expected) in [(fitting, Ok(())), (fitting + 1, Err(EvalError::CellsMax(CELLS_MAX)))] {
+        let plan = plan(&parse("count_over_time({s=~\".+\"}[1h])").unwrap(), &params(POINTS_MAX)).unwrap();
+        let mut runner = plan.part().unwrap().clone().for_pass(Pass::first(), Budget::default()).runner().unwrap();
+        assert!(runner.add_rows(&streams(0..series, "x")).is_ok());
+        let mut merge = Merge::new(&plan);
+        merge.add(runner.finish().unwrap()).unwrap();
+        assert_eq!(merge.finish().map(drop), expected);
+    }
+}
+
+#[test]
+fn a_single_group_is_limited() {
+    let plan = plan(&parse("rate_counter({s=~\".+\"} | unwrap s [1h])").unwrap(), &params(1)).unwrap();
+    let mut runner = plan.part().unwrap().clone().for_pass(Pass::first(), Budget::new(1 << 20)).runner().unwrap();
+    let rows = Rows { counts: vec![1 << 20], ..streams(0..1, "") };
+    let results: Vec<_> = (0..5).map(|_| runner.add_rows(&rows).err()).collect();
+    assert_eq!(results, [None, None, None, None, Some(EvalError::MemoryMax(80 << 20))]);
 }
 
 #[test]
@@ -128,15 +119,6 @@ fn individual_values_are_limited() {
     let error = runner.add_rows(&streams(0..1, "")).unwrap_err();
     assert_eq!(error, EvalError::ValuesMax(VALUES_MAX));
     assert!(error.to_string().starts_with("the query needs more than 4194304 individual values in memory"));
-    let (_, mut merge) = self::runner("quantile_over_time(0.5, {s=~\".+\"} | unwrap s [1h]) by ()", 1);
-    let part = |values: std::ops::Range<u64>| {
-        let pane = Pane { number: 1, summary: Summary::Values(values.map(|value| value as f64).collect()) };
-        let part = SeriesPart { labels: series_labels(0), first: 0, counts: vec![], bytes: vec![], panes: vec![pane] };
-        Partial::Metric { leaves: vec![vec![part]] }
-    };
-    assert!(merge.add(part(0..VALUES_MAX)).is_ok());
-    assert!(merge.add(part(0..1_000)).is_ok(), "equal values are stored once");
-    assert_eq!(merge.add(part(VALUES_MAX..VALUES_MAX + 1)), Err(EvalError::ValuesMax(VALUES_MAX)));
 }
 
 #[test]

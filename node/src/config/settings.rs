@@ -339,8 +339,8 @@ settings! {
     /// Maximum number of queries that clients can run on this node at the same time. Others wait for up to
     /// query.timeout and are then refused with status 429.
     "query.concurrency": query.concurrency as count in 1..=1024;
-    /// Memory for the results of all running queries. New queries wait if it is used up. A query that needs more than
-    /// this alone is refused with status 400.
+    /// Memory for the results and groups of all running queries. New queries wait if it is used up. A metric query with
+    /// more groups reads the logs several times. Other queries that need more than this alone are refused with status 400.
     "query.memory_max": query.memory_max as size in "8MiB"..="1TiB";
     /// Maximum number of clients that can follow new log entries (`logmesh tail`) on this node. Others are refused
     /// with status 429. From each other node, at most 128 are accepted.

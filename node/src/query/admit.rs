@@ -1,11 +1,13 @@
 //! Limits the queries that this node coordinates: how many run at once, and how much memory their results take
 //! together.
 //!
-//! Scans for other coordinators need no admission, so nodes cannot deadlock by waiting for each other.
+//! Scans for other coordinators need no admission, so nodes cannot deadlock by waiting for each other. Their groups take the
+//! same memory, but without waiting: if there is none, they return fewer groups at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_logql::{Budget, Pool};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -60,6 +62,12 @@ impl Admission {
             kibibytes: Arc::new(Semaphore::new(kibibytes_max)),
             kibibytes_max,
         }
+    }
+
+    /// Returns the memory for the groups of one stage of a metric query.
+    pub(crate) fn budget(&self) -> Budget {
+        Budget::new((self.kibibytes_max / STAGES).saturating_mul(1 << 10))
+            .sharing(Arc::new(Kibibytes(self.kibibytes.clone())))
     }
 
     /// Waits until a query of `readers` may run. Tenants take turns. After `wait`, fails if a tenant is still at its
@@ -117,6 +125,24 @@ impl Memory {
     }
 }
 
+/// The memory of all queries, as a pool for groups. They take it in multiples of 1 KiB.
+#[derive(Debug)]
+struct Kibibytes(Arc<Semaphore>);
+
+impl Pool for Kibibytes {
+    fn try_take(&self, bytes: usize) -> bool {
+        let permit = u32::try_from(bytes >> 10).ok().and_then(|kibibytes| self.0.try_acquire_many(kibibytes).ok());
+        permit.map(|permit| permit.forget()).is_some()
+    }
+
+    fn give_back(&self, bytes: usize) {
+        self.0.add_permits(bytes >> 10);
+    }
+}
+
+/// Number of budgets for groups that fit into the memory. One query uses three at a time: for the scan or the merged
+/// table, for the answers of the nodes, and for the operators. The fourth is for tables while they grow.
+const STAGES: usize = 4;
 /// Memory that each query reserves when it starts. Most results are smaller.
 const FIRST_KIBIBYTES: u32 = 1 << 10;
 /// Maximum time that a running query waits for more memory. A guess.

@@ -9,11 +9,10 @@ use std::time::Duration;
 use logmesh_logql::{
     self as logql, Direction, EvalError, LogExpr, Partial, Plan, QueryParams, QueryResult, SeriesPoints, Summary,
 };
-use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::TimeRange;
 
 use super::error::QueryError;
-use super::evaluate::merge;
+use super::passes::Passes;
 use super::service::QueryService;
 use super::slices::{Cursor, Sliced, Slices};
 use super::tenants::Scope;
@@ -79,18 +78,25 @@ impl Sliced for Count {
         logql::plan(&logql::parse(&text).map_err(QueryError::invalid)?, &params).map_err(QueryError::invalid)
     }
 
-    fn add(&mut self, plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>) -> Result<(), QueryError> {
-        let series = |outcomes| match merge(plan, outcomes, repeated) {
-            Ok(QueryResult::Matrix(series)) => Ok(series),
-            Ok(QueryResult::Streams(_) | QueryResult::Vector(_) | QueryResult::Scalar { .. }) => Ok(Vec::new()),
-            Err(error) => Err(in_terms_of_counts(QueryError::invalid(error))),
-        };
+    fn add(&mut self, plan: &Plan, passes: &mut Passes) -> Result<(), QueryError> {
+        let series =
+            |passes: &mut Passes| match passes.merge(plan, |error| in_terms_of_counts(QueryError::invalid(error))) {
+                Ok(QueryResult::Matrix(series)) => Ok(series),
+                Ok(QueryResult::Streams(_) | QueryResult::Vector(_) | QueryResult::Scalar { .. }) => Ok(Vec::new()),
+                Err(error) => Err(error),
+            };
         match &mut self.tally {
-            Tally::Levels { step_nanos, lines } => add_levels(lines, self.range, *step_nanos, series(outcomes)?),
-            Tally::Values { field, lines, .. } => add_values(lines, field, series(outcomes)?)?,
-            Tally::Percentiles { numbers, .. } => outcomes.iter().for_each(|outcome| numbers.add_outcome(outcome)),
+            Tally::Levels { step_nanos, lines } => add_levels(lines, self.range, *step_nanos, series(passes)?),
+            Tally::Values { field, lines, .. } => add_values(lines, field, series(passes)?)?,
+            Tally::Percentiles { numbers, .. } => {
+                passes.outcomes.iter().for_each(|outcome| numbers.add_outcome(outcome))
+            }
         }
         Ok(())
+    }
+
+    fn takes_passes(&self) -> bool {
+        false
     }
 
     fn subtracts_repeated(&self) -> bool {

@@ -3,20 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_logql::{
-    self as logql, EvalError, Expr, LogExpr, Merge, MergedEntry, Plan, QueryParams, QueryResult, Stream,
-};
+use logmesh_logql::{self as logql, EvalError, Expr, LogExpr, MergedEntry, Plan, QueryParams, QueryResult, Stream};
 use logmesh_protocol::query::Completeness;
-use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::TimeRange;
 
+use super::completeness::combine;
 use super::coordinate::ScanResults;
 use super::error::QueryError;
+use super::passes::{Passes, merged};
 use super::repeated::repeated;
 use super::service::{Cost, Evaluated, QueryService};
 use super::slices::{Cursor, Sliced, Slices};
 use super::tenants::Scope;
-use super::wire::{Outcome, Work};
+use super::wire::Work;
 use crate::limits::{Limit, Readers};
 
 impl QueryService {
@@ -54,16 +53,26 @@ impl QueryService {
         let (repeated, results) = match plan.part() {
             Some(part) => {
                 let repeated = repeated(self, scope, part).await;
-                (repeated, self.scan_counted(scope, Work::Part(part.clone())).await?)
+                (repeated, self.scan_counted(scope, self.first_scan(part)).await?)
             }
             None => (None, ScanResults::default()),
         };
         let mut cost = Cost::default();
         cost.add(scope, &results);
-        let ScanResults { outcomes, completeness, admitted, .. } = results;
-        let merged = move || merge(&plan, outcomes, repeated.as_ref()).map(|result| convert(result, cost));
-        let result = self.run_blocking(merged).await?.map_err(|error| failure(&readers, &error))?;
-        Ok(Evaluated { result, completeness, admitted })
+        let (mut completeness, part, own_scope) = (results.completeness.clone(), plan.part().cloned(), scope.clone());
+        let merge = move |mut passes: Passes| {
+            let result = passes.merge(&plan, |error| failure(&readers, error))?;
+            for results in passes.further {
+                cost.add(&own_scope, &results);
+                combine(&mut completeness, results.completeness);
+            }
+            Ok(Evaluated { result: convert(result, cost), completeness, admitted: passes.admitted })
+        };
+        let was_complete = results.completeness.complete;
+        let evaluated: Result<_, QueryError> = self.merge_in_passes((scope, part), (repeated, results), merge).await?;
+        evaluated.inspect(|evaluated| {
+            self.metrics.queries_incomplete.inc_by(u64::from(was_complete && !evaluated.completeness.complete));
+        })
     }
 
     /// Like [`QueryService::evaluate`], for a log query.
@@ -141,8 +150,8 @@ impl Sliced for Evaluation {
         limited_plan(&self.readers, &self.expr, &QueryParams { start: slice.start, end, limit, ..self.params })
     }
 
-    fn add(&mut self, plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>) -> Result<QueryResult, QueryError> {
-        let result = merge(plan, outcomes, repeated).map_err(|error| failure(&self.readers, &error))?;
+    fn add(&mut self, plan: &Plan, passes: &mut Passes) -> Result<QueryResult, QueryError> {
+        let result = passes.merge(plan, |error| failure(&self.readers, error))?;
         self.returned = self.returned.saturating_add(result_len(&result));
         Ok(result)
     }
@@ -167,25 +176,6 @@ pub(crate) fn result_len(result: &QueryResult) -> u32 {
 pub(super) fn streams_of(result: QueryResult) -> Vec<Stream> {
     let QueryResult::Streams(streams) = result else { unreachable!("a log query returns streams") };
     streams
-}
-
-/// Merges the results of all nodes, without the entries in `repeated`.
-pub(super) fn merge(plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>) -> Result<QueryResult, EvalError> {
-    let mut merge = merged(plan, outcomes)?;
-    if let Some(repeated) = repeated {
-        merge.subtract(repeated)?;
-    }
-    merge.finish()
-}
-
-fn merged(plan: &Plan, outcomes: Vec<Outcome>) -> Result<Merge, EvalError> {
-    let mut merge = Merge::new(plan);
-    for outcome in outcomes {
-        if let Outcome::Partial(partial) = outcome {
-            merge.add(partial)?;
-        }
-    }
-    Ok(merge)
 }
 
 /// Plans a query within the limits of its tenants.

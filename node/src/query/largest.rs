@@ -23,8 +23,9 @@ pub(crate) struct Largest {
 }
 
 impl QueryService {
-    /// Like [`QueryService::evaluate`], but keeps the series with the largest sums if there are too many. If the series
-    /// of an aggregation by one label do not even fit into memory, keeps those of the newest lines.
+    /// Like [`QueryService::evaluate`], but keeps the series with the largest sums if there are too many. If a node of an
+    /// older release refuses the series of an aggregation by one label, or their points are too many, keeps those of the
+    /// newest lines.
     pub(crate) async fn evaluate_largest(
         &self,
         scope: &Scope,
@@ -55,7 +56,9 @@ impl QueryService {
         params: &QueryParams,
     ) -> Result<Evaluated<Largest>, QueryError> {
         let readers = self.limiter.readers(&scope.tenants);
-        let plan = plan_within(&readers, expr, &QueryParams { series_max: u32::MAX, ..*params })?;
+        // One more series shows whether any were left out.
+        let series_max = readers.count_max(Limit::Series).saturating_add(1);
+        let plan = plan_within(&readers, expr, &QueryParams { series_max, ..*params })?.keeping_largest();
         let max = readers.count_max(Limit::Series) as usize;
         let convert = move |mut result, cost| {
             let is_partial = match &mut result {

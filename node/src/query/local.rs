@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use logmesh_logql::Interrupt;
+use logmesh_logql::{Budget, Interrupt};
 use logmesh_protocol::query::{LocalScan, ScanOrder};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::SegmentId;
@@ -17,7 +17,7 @@ use super::mask::Deleted;
 use super::run::run;
 use super::tail::Feed;
 use super::tenants::Scope;
-use super::wire::{Answer, Ask, PANICKED, Scan, Scanned};
+use super::wire::{Answer, Ask, PANICKED, Scan, Scanned, Work};
 use crate::handles::Mesh;
 use crate::limits::Limiter;
 
@@ -28,6 +28,8 @@ pub(crate) struct Local {
     store: Store,
     scans: Arc<Semaphore>,
     counts: Arc<Counts>,
+    /// The memory of a scan for its groups.
+    budget: Budget,
     /// The limits of tenants.
     pub(super) limiter: Arc<Limiter>,
     /// The batches that this node accepts, for tails.
@@ -69,7 +71,12 @@ impl Local {
         deleted: watch::Receiver<Deleted>,
     ) -> Self {
         let scans = Arc::new(Semaphore::new(SCANS_MAX));
-        Self { mesh, store, scans, counts: Arc::default(), limiter, feed, deleted }
+        Self { mesh, store, scans, counts: Arc::default(), budget: Budget::default(), limiter, feed, deleted }
+    }
+
+    /// Sets the memory that each scan may use for groups.
+    pub(crate) fn within(self, budget: Budget) -> Self {
+        Self { budget, ..self }
     }
 
     /// Returns the number of running scans, including cancelled ones that have not stopped yet.
@@ -107,6 +114,8 @@ impl Local {
         let scan = self.mesh.ask(move |replica, _| LocalScan::start(replica, range, order)).await;
         let Some(scan) = scan.flatten() else { return Answer::Unvouched };
         let selection = scan.selection();
+        let work =
+            if let Work::Pass(part, pass) = work { Work::Part(part.for_pass(pass, self.budget.clone())) } else { work };
         let cancelled = Interrupt::default();
         let cancel = CancelOnDrop::new(cancelled.clone());
         let (store, counts) = (self.store.clone(), self.counts.clone());

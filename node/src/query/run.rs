@@ -160,6 +160,7 @@ impl Run<'_> {
             Work::Volume(query) => self.volume(&query),
             Work::Patterns(query) => self.patterns(&query),
             Work::Compare(comparison) => self.compare(&comparison),
+            Work::Pass(..) => unreachable!("a pass runs as a part with the memory of this node"),
         }
     }
 

@@ -114,9 +114,19 @@ impl QueryService {
 
     /// Runs `work` for `scope` on all nodes that have its data.
     pub(super) async fn scan(&self, scope: &Scope, work: Work) -> Result<ScanResults, QueryError> {
+        self.scan_with(scope, work, None).await
+    }
+
+    /// Like [`QueryService::scan`], but uses the permit of an earlier scan, if there is one.
+    pub(super) async fn scan_with(
+        &self,
+        scope: &Scope,
+        work: Work,
+        admitted: Option<Admitted>,
+    ) -> Result<ScanResults, QueryError> {
         self.refuse_while_looking()?;
         let (join, range) = (self.join.borrow().clone(), work.range());
-        let results = self.admit_and_run(scope, work).await;
+        let results = self.admit_and_run(scope, work, admitted).await;
         if let Err(QueryError::Busy(_)) = results {
             self.metrics.queries_refused.inc();
         }
@@ -134,9 +144,16 @@ impl QueryService {
         1 + self.coordinator.seen.borrow().view.peers.values().filter(|peer| peer.live).count()
     }
 
-    async fn admit_and_run(&self, scope: &Scope, work: Work) -> Result<ScanResults, QueryError> {
-        let charged = self.limiter.readers(&scope.charged);
-        let Some(admitted) = self.coordinator.admission.admit(&charged, self.timeout).await? else {
+    async fn admit_and_run(
+        &self,
+        scope: &Scope,
+        work: Work,
+        mut admitted: Option<Admitted>,
+    ) -> Result<ScanResults, QueryError> {
+        if admitted.is_none() {
+            admitted = self.coordinator.admission.admit(&self.limiter.readers(&scope.charged), self.timeout).await?;
+        }
+        let Some(admitted) = admitted else {
             let why = "this node has reached its limit of queries (query.concurrency, query.memory_max)";
             return Err(QueryError::Busy(why.to_owned()));
         };

@@ -15,10 +15,11 @@ use super::admit::Admitted;
 use super::completeness::{combine, require_complete};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
+use super::passes::Passes;
 use super::repeated::repeated;
 use super::service::{Cost, QueryService};
 use super::tenants::Scope;
-use super::wire::{Outcome, Work};
+use super::wire::Work;
 use crate::limits::Readers;
 
 /// A running query that answers in parts.
@@ -46,9 +47,13 @@ pub(crate) trait Sliced: Send + Sync + 'static {
     /// Returns the plan for a slice.
     fn plan(&self, slice: TimeRange) -> Result<Plan, QueryError>;
 
-    /// Merges the results of all nodes for a slice, without the entries in `repeated`.
-    fn add(&mut self, plan: &Plan, outcomes: Vec<Outcome>, repeated: Option<&Rows>)
-    -> Result<Self::Output, QueryError>;
+    /// Merges the results of all nodes for a slice.
+    fn add(&mut self, plan: &Plan, passes: &mut Passes) -> Result<Self::Output, QueryError>;
+
+    /// Returns whether nodes may leave out groups for further passes. Otherwise, a scan with too many fails.
+    fn takes_passes(&self) -> bool {
+        true
+    }
 
     /// Returns whether [`Sliced::add`] subtracts entries that several nodes have received.
     fn subtracts_repeated(&self) -> bool {
@@ -141,11 +146,13 @@ impl<Q: Sliced> Slices<Q> {
         };
         self.cursor.advance(begun.elapsed());
         self.add_scan(&results)?;
-        let merge = move || {
-            let result = self.query.add(&plan, results.outcomes, repeated.as_ref())?;
-            Ok(self.finish(result, results.admitted, convert))
+        let (scope, part) = (self.scope.clone(), plan.part().cloned());
+        let merge = move |mut passes: Passes| {
+            let result = self.query.add(&plan, &mut passes)?;
+            passes.further.iter().try_for_each(|results| self.add_scan(results))?;
+            Ok(self.finish(result, passes.admitted, convert))
         };
-        service.run_blocking(merge).await?
+        service.merge_in_passes((&scope, part), (repeated, results), merge).await?
     }
 
     /// Returns the entries that several nodes have received, and the results of all nodes.
@@ -153,7 +160,8 @@ impl<Q: Sliced> Slices<Q> {
         let Some(part) = plan.part() else { return Ok(Default::default()) };
         let Self { service, scope, query, .. } = self;
         let repeated = if query.subtracts_repeated() { repeated(service, scope, part).await } else { None };
-        Ok((repeated, service.scan(scope, Work::Part(part.clone())).await?))
+        let work = if query.takes_passes() { service.first_scan(part) } else { Work::Part(part.clone()) };
+        Ok((repeated, service.scan(scope, work).await?))
     }
 
     /// Adds the cost and the completeness of a scan. Fails if the query cannot be answered any more.

@@ -6,7 +6,7 @@ mod frames;
 
 use bytes::Bytes;
 use logmesh_logql::compare::{Comparison, Samples};
-use logmesh_logql::{LevelPart, Part, Partial, PatternPart};
+use logmesh_logql::{LevelPart, Part, Partial, Pass, PatternPart};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;
@@ -76,6 +76,9 @@ pub(crate) enum Work {
     Patterns(PatternsQuery),
     /// Samples two sets of lines. An older release cannot decode this and stays silent, so others scan their copies.
     Compare(Comparison),
+    /// Like [`Work::Part`] for a metric query, but the node leaves out groups instead of failing if there are too many.
+    /// Nodes that do not support message version 6 get the part alone.
+    Pass(Part, Pass),
 }
 
 /// A request for patterns.
@@ -117,7 +120,7 @@ impl Work {
     /// Returns the time range of the records that the scan needs.
     pub(crate) fn range(&self) -> TimeRange {
         match self {
-            Self::Part(part) => part.range(),
+            Self::Part(part) | Self::Pass(part, _) => part.range(),
             Self::Streams { range, .. } => *range,
             Self::Volume(query) => query.range,
             Self::Patterns(query) => query.range,
@@ -171,7 +174,7 @@ pub(crate) struct Scanned {
 /// What a scan has computed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// The result of [`Work::Part`].
+    /// The result of [`Work::Part`] or [`Work::Pass`].
     Partial(Partial),
     /// The result of [`Work::Streams`] for [`Listing::Streams`].
     Streams(Vec<Labels>),
@@ -210,10 +213,15 @@ fn labels_bytes(labels: &Labels) -> usize {
     labels.iter().map(|(name, value)| name.len() + value.len() + 16).sum()
 }
 
-/// Encodes a request in `version`, which must be in [`Versions::PRESENT`]. Requests of all versions differ only in
-/// the version number.
+/// Encodes a request in `version`, which must be in [`Versions::PRESENT`].
 pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
-    codec::encode(version, ask).into()
+    let mut ask = ask.clone();
+    if let Ask::Scan(scan) | Ask::ScanWithin(scan, _) = &mut ask
+        && let (Work::Pass(part, _), ..6) = (&scan.work, version)
+    {
+        scan.work = Work::Part(part.clone());
+    }
+    codec::encode(version, &ask).into()
 }
 
 /// Decodes a request of any version in [`Versions::PRESENT`]. Also returns the version, which the answer must use.

@@ -62,13 +62,15 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let (seen_sender, seen) = watch::channel(Arc::new(Seen { names, ..Seen::default() }));
     let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
     let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
-    let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
+    let admission = Admission::new(config.query.concurrency as usize, config.query.memory_max);
+    let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone())
+        .within(admission.budget());
     let coordinator = Coordinator {
         node,
         mesh: mesh.clone(),
         net: net.clone(),
         local: local.clone(),
-        admission: Admission::new(config.query.concurrency as usize, config.query.memory_max),
+        admission,
         seen: seen.clone(),
         settings: settings.clone(),
         survey_timeout: SURVEY_TIMEOUT,

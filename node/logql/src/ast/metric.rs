@@ -1,5 +1,7 @@
 //! The syntax tree of metric expressions.
 
+use serde::{Deserialize, Serialize};
+
 use super::{CompareOp, LabelFilter, LogExpr};
 use crate::duration::Nanoseconds;
 
@@ -260,7 +262,7 @@ impl VectorOp {
 }
 
 /// The labels that define groups.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grouping {
     /// Only these labels.
     By(Vec<String>),

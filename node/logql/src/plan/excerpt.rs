@@ -16,11 +16,11 @@ use super::Leaf;
 use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};
 use crate::captures::Captures;
 use crate::float::parse_float;
+use crate::groups::Kept;
 use crate::pipeline::{
     FIELDS_MAX, Filter, Kind, LineTest, Output, Reader, RowLabels, ValueTest, collect_names, family, hidden_fields,
     live_stages, unescape,
 };
-use crate::runner::Kept;
 use uses::{End, Use, Uses, push_key};
 
 /// The fields and the metadata that a query needs.

@@ -56,6 +56,8 @@ pub(crate) enum Root {
         bool_result: bool,
         /// How to match the series of both sides.
         matching: Matching,
+        /// The position among the operators of the query, from 1 on.
+        number: u32,
         left: Box<Root>,
         right: Box<Root>,
     },
@@ -84,13 +86,14 @@ impl Root {
 /// Splits an expression into its root and its leaves, which the root refers to by index. `instant` is true for instant
 /// queries.
 pub(crate) fn lower(expr: &MetricExpr, instant: bool) -> Result<(Root, Vec<Leaf>), PlanError> {
-    let mut lowering = Lowering { leaves: Vec::new(), instant };
+    let mut lowering = Lowering { leaves: Vec::new(), operators: 0, instant };
     let root = lowering.expr(expr)?;
     Ok((root, lowering.leaves))
 }
 
 struct Lowering {
     leaves: Vec<Leaf>,
+    operators: u32,
     instant: bool,
 }
 
@@ -119,7 +122,7 @@ impl Lowering {
         }
         let grouping = grouping_of(aggregation);
         if let Some((range, key)) = push_down(aggregation.op, &aggregation.of) {
-            return Ok(Root::Leaf(self.leaf(range, within(&grouping, key))));
+            return Ok(Root::Leaf(self.leaf(range, grouping.after(key))));
         }
         let of = Box::new(self.expr(&aggregation.of)?);
         Ok(Root::Vector { op: aggregation.op, parameter: aggregation.parameter, grouping, of })
@@ -138,8 +141,9 @@ impl Lowering {
         for BinaryOperation { op, bool_result, matching, right, .. } in chain.into_iter().rev() {
             let all = || Matching { labels: Grouping::Without(Vec::new()), group: None };
             let matching = matching.clone().unwrap_or_else(all);
-            let (left, right) = (Box::new(root), Box::new(self.expr(right)?));
-            root = Root::Binary { op: *op, bool_result: *bool_result, matching, left, right };
+            self.operators += 1;
+            let (number, left, right) = (self.operators, Box::new(root), Box::new(self.expr(right)?));
+            root = Root::Binary { op: *op, bool_result: *bool_result, matching, number, left, right };
         }
         Ok(root)
     }
@@ -166,7 +170,7 @@ fn push_down(op: VectorOp, expr: &MetricExpr) -> Option<(&RangeAggregation, Grou
         MetricExpr::Range(range) if adds_up(op, range.op) => Some((range, own_key(range))),
         MetricExpr::Vector(inner) if inner.op == op => {
             let (range, key) = push_down(op, &inner.of)?;
-            Some((range, within(&grouping_of(inner), key)))
+            Some((range, grouping_of(inner).after(key)))
         }
         MetricExpr::Literal(_)
         | MetricExpr::VectorOf(_)
@@ -208,19 +212,6 @@ fn own_key(aggregation: &RangeAggregation) -> Grouping {
     }
 }
 
-/// Returns the single grouping that has the same result as grouping by `inner` and then by `outer`.
-fn within(outer: &Grouping, inner: Grouping) -> Grouping {
-    let in_both = |some: &[String], others: &[String], wanted: bool| {
-        some.iter().filter(|name| others.contains(name) == wanted).cloned().collect()
-    };
-    match (outer, inner) {
-        (Grouping::By(outer), Grouping::By(inner)) => Grouping::By(in_both(outer, &inner, true)),
-        (Grouping::By(outer), Grouping::Without(inner)) => Grouping::By(in_both(outer, &inner, false)),
-        (Grouping::Without(outer), Grouping::By(inner)) => Grouping::By(in_both(&inner, outer, false)),
-        (Grouping::Without(outer), Grouping::Without(inner)) => Grouping::Without([outer.as_slice(), &inner].concat()),
-    }
-}
-
 /// Returns the labels for `absent_over_time`: those that the selector compares with `=` and mentions only once.
 fn absent_labels(selector: &Selector) -> SeriesLabels {
     let once = |name: &str| selector.matchers.iter().filter(|matcher| matcher.name == name).count() == 1;
@@ -238,10 +229,25 @@ impl Grouping {
         }
     }
 
-    /// Returns the labels that the grouping keeps.
-    pub(crate) fn of(&self, labels: &SeriesLabels) -> SeriesLabels {
-        let left = labels.iter().filter(|(name, _)| self.has(name));
-        SeriesLabels::new(left.map(|(name, value)| (name.to_owned(), value.to_owned())))
+    /// Returns whether the grouping keeps every label that `other` keeps.
+    pub(crate) fn includes(&self, other: &Grouping) -> bool {
+        match (self, other) {
+            (_, Grouping::By(names)) => names.iter().all(|name| self.has(name)),
+            (Grouping::Without(names), Grouping::Without(_)) => !names.iter().any(|name| other.has(name)),
+            (Grouping::By(_), Grouping::Without(_)) => false,
+        }
+    }
+
+    /// Returns the single grouping that has the same result as grouping by `inner` and then by this one.
+    pub(crate) fn after(&self, inner: Grouping) -> Grouping {
+        let kept = |names: &[String], by: &Grouping| names.iter().filter(|name| by.has(name)).cloned().collect();
+        match (self, &inner) {
+            (Grouping::By(names), _) => Grouping::By(kept(names, &inner)),
+            (Grouping::Without(_), Grouping::By(names)) => Grouping::By(kept(names, self)),
+            (Grouping::Without(names), Grouping::Without(more)) => {
+                Grouping::Without([names.clone(), kept(more, self)].concat())
+            }
+        }
     }
 }
 
@@ -262,9 +268,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn combined_groupings_equal_successive_ones(outer in grouping(), inner in grouping(), names in vec("[a-e]", 0..5)) {
-            let labels = SeriesLabels::new(names.into_iter().map(|name| (name, "x".to_owned())));
-            prop_assert_eq!(within(&outer, inner.clone()).of(&labels), outer.of(&inner.of(&labels)));
+        fn combined_groupings_equal_successive_ones(outer in grouping(), inner in grouping()) {
+            let names = ["a", "b", "c", "d", "e"];
+            for name in names {
+                prop_assert_eq!(outer.after(inner.clone()).has(name), outer.has(name) && inner.has(name));
+            }
+            prop_assert_eq!(outer.includes(&inner), names.iter().all(|name| outer.has(name) || !inner.has(name)));
         }
     }
 }

@@ -90,7 +90,7 @@ impl<'a> PartScan<'a> {
 
     /// Returns a runner that evaluates the rest of the part.
     pub fn runner(&self) -> Result<Runner, PlanError> {
-        Runner::new(&self.work, &self.part.matchers, &self.part.params)
+        Runner::new(&self.work, self.part)
     }
 }
 

@@ -9,48 +9,75 @@ mod quantile;
 
 use std::collections::VecDeque;
 
+use super::series::Point;
 use crate::ast::{RangeAggregation, RangeOp};
-use crate::exact::{ExactSum, Moments};
+use crate::exact::{CompactSum, Moments};
 use crate::partial::Pane;
 use crate::plan::Grid;
 use crate::summary::{Summary, is_greater, is_less};
 use counter::CounterWindow;
 
-/// Returns the value of a range function at each step. `panes` contains the summarised samples, oldest first.
-pub(super) fn values(panes: &mut [Pane], aggregation: &RangeAggregation, grid: Grid) -> Vec<Option<f64>> {
-    let seconds = aggregation.range.as_seconds();
-    let mut window: Box<dyn Window> = match aggregation.op {
-        RangeOp::StdvarOverTime => Box::new(MomentsWindow { moments: Moments::default(), root: false }),
-        RangeOp::StddevOverTime => Box::new(MomentsWindow { moments: Moments::default(), root: true }),
-        RangeOp::MinOverTime => Box::new(ExtremeWindow { beats: is_less, best: VecDeque::new() }),
-        RangeOp::MaxOverTime => Box::new(ExtremeWindow { beats: is_greater, best: VecDeque::new() }),
-        RangeOp::FirstOverTime => Box::new(EdgeWindow { last: false }),
-        RangeOp::LastOverTime => Box::new(EdgeWindow { last: true }),
-        RangeOp::QuantileOverTime => quantile::window(panes, aggregation, grid),
-        RangeOp::RateCounter => Box::new(CounterWindow::new(panes, aggregation, grid)),
-        RangeOp::AvgOverTime => Box::new(SumWindow::new(Divisor::Count)),
-        RangeOp::Rate => Box::new(SumWindow::new(Divisor::Fixed(seconds))),
-        RangeOp::SumOverTime
-        | RangeOp::CountOverTime
-        | RangeOp::BytesOverTime
-        | RangeOp::BytesRate
-        | RangeOp::AbsentOverTime => Box::new(SumWindow::new(Divisor::Fixed(1.0))),
-    };
-    let (mut start, mut end) = (0, 0);
-    let mut values = Vec::with_capacity(grid.len());
-    for step in 0..grid.len() {
-        let (first, last) = grid.panes_of(step, aggregation.range, aggregation.offset);
-        while panes.get(end).is_some_and(|pane| pane.number <= last) {
-            window.enter(end, &panes[end].summary);
-            end += 1;
-        }
-        while start < end && panes[start].number < first {
-            window.leave(start, &panes[start].summary);
-            start += 1;
-        }
-        values.push((start < end).then(|| window.value(&panes[start..end], start, step)));
+/// The ranges of all steps of an aggregation.
+pub(super) struct Ranges<'a> {
+    aggregation: &'a RangeAggregation,
+    grid: Grid,
+    /// For each step, the numbers of the first and last pane in its range.
+    panes: Vec<(u32, u32)>,
+    /// Whether each range is a single pane.
+    are_single: bool,
+}
+
+impl<'a> Ranges<'a> {
+    pub(super) fn new(aggregation: &'a RangeAggregation, grid: Grid) -> Self {
+        let panes: Vec<_> =
+            (0..grid.len()).map(|step| grid.panes_of(step, aggregation.range, aggregation.offset)).collect();
+        Self { aggregation, grid, are_single: panes.iter().all(|(first, last)| first == last), panes }
     }
-    values
+
+    /// Appends the values of the range function to `points`. `panes` contains the summarised samples, oldest first.
+    pub(super) fn add_points(&self, panes: &mut [Pane], points: &mut Vec<Point>) {
+        let aggregation = self.aggregation;
+        let window: &mut dyn Window = match aggregation.op {
+            RangeOp::StdvarOverTime => &mut MomentsWindow { moments: Moments::default(), root: false },
+            RangeOp::StddevOverTime => &mut MomentsWindow { moments: Moments::default(), root: true },
+            RangeOp::MinOverTime => &mut ExtremeWindow { beats: is_less, best: VecDeque::new() },
+            RangeOp::MaxOverTime => &mut ExtremeWindow { beats: is_greater, best: VecDeque::new() },
+            RangeOp::FirstOverTime => &mut EdgeWindow { last: false },
+            RangeOp::LastOverTime => &mut EdgeWindow { last: true },
+            RangeOp::QuantileOverTime => &mut *quantile::window(panes, aggregation, self.are_single),
+            RangeOp::RateCounter => &mut CounterWindow::new(panes, aggregation, self.grid),
+            RangeOp::AvgOverTime => &mut SumWindow::new(Divisor::Count),
+            RangeOp::Rate => &mut SumWindow::new(Divisor::Fixed(aggregation.range.as_seconds())),
+            RangeOp::SumOverTime
+            | RangeOp::CountOverTime
+            | RangeOp::BytesOverTime
+            | RangeOp::BytesRate
+            | RangeOp::AbsentOverTime => &mut SumWindow::new(Divisor::Fixed(1.0)),
+        };
+        self.slide(window, panes, points);
+    }
+
+    fn slide(&self, window: &mut dyn Window, panes: &[Pane], points: &mut Vec<Point>) {
+        let (mut start, mut end, mut step) = (0, 0, 0);
+        while start < panes.len() {
+            if start == end {
+                step += self.panes[step..].partition_point(|(_, last)| *last < panes[end].number);
+            }
+            let Some((first, last)) = self.panes.get(step) else { return };
+            while panes.get(end).is_some_and(|pane| pane.number <= *last) {
+                window.enter(end, &panes[end].summary);
+                end += 1;
+            }
+            while start < end && panes[start].number < *first {
+                window.leave(start, &panes[start].summary);
+                start += 1;
+            }
+            if start < end {
+                points.push((step as u32, window.value(&panes[start..end], start, step)));
+            }
+            step += 1;
+        }
+    }
 }
 
 /// The state of a sliding range.
@@ -73,13 +100,13 @@ enum Divisor {
 
 struct SumWindow {
     count: u64,
-    sum: ExactSum,
+    sum: CompactSum,
     divisor: Divisor,
 }
 
 impl SumWindow {
     fn new(divisor: Divisor) -> Self {
-        Self { count: 0, sum: ExactSum::default(), divisor }
+        Self { count: 0, sum: CompactSum::default(), divisor }
     }
 }
 

@@ -1,182 +1,265 @@
-//! Evaluates the operators and functions that use the results of range aggregations, for all steps at once.
+//! Evaluates the operators and functions that use the results of range aggregations, series by series.
+//!
+//! An operator whose state exceeds its memory divides its own groups by a hash, and evaluates its input once for each of
+//! these partitions. It asks the input only for the series of the partition, so that nodes can leave out the others.
 
 mod aggregate;
 mod binary;
+mod choose;
+mod collected;
 mod matching;
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-
-use crate::ast::LabelReplace;
+use super::leaves::Leaves;
+use super::series::{Order, Point, Rank, Series, Sink, Stop};
+use crate::ast::{Grouping, LabelReplace, VectorOp};
+use crate::budget::Lease;
 use crate::error::EvalError;
-use crate::plan::{CELLS_MAX, INNER_SERIES_MAX, Root};
+use crate::groups::{HASHES, Share, is_in_all, key};
+use crate::interrupt::Interrupt;
+use crate::plan::Root;
 use crate::regexes::{TextRegex, expand};
 use crate::series_labels::SeriesLabels;
+use aggregate::Fold;
+pub(super) use binary::scalar;
+use choose::Choice;
+use collected::Collected;
 
-/// The value of an expression.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Value {
-    /// A number that is equal at all steps.
-    Scalar(f64),
-    Vector(Vec<Series>),
+/// Passes the series of `root` to `sink`.
+pub(super) fn evaluate(root: &Root, leaves: Leaves<'_>, sink: &mut Sink<'_>) -> Result<(), Stop> {
+    let state_bytes_max = leaves.budget.bytes_max() / depth(root).max(1);
+    Evaluation { steps: leaves.grid.len(), leaves, state_bytes_max, seeds: 0 }.stream(root, &[], sink)
 }
 
-/// A series with its optional value at each step.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Series {
-    pub(super) labels: SeriesLabels,
-    pub(super) points: Vec<Option<f64>>,
-}
-
-/// Evaluates `root`. Each leaf is used once.
-pub(super) fn evaluate(root: &Root, leaves: Vec<Option<Vec<Series>>>, steps: usize) -> Result<Value, EvalError> {
-    Evaluation { leaves, steps }.value(root)
-}
-
-struct Evaluation {
-    leaves: Vec<Option<Vec<Series>>>,
+struct Evaluation<'a> {
+    leaves: Leaves<'a>,
     steps: usize,
+    /// Maximum memory of one operator.
+    state_bytes_max: usize,
+    /// The number of seeds that operators have used for their hashes.
+    seeds: u64,
 }
 
-impl Evaluation {
-    fn value(&mut self, root: &Root) -> Result<Value, EvalError> {
-        match root {
-            Root::Literal(number) => Ok(Value::Scalar(*number)),
-            Root::Binary { .. } => self.binary(root),
-            Root::VectorOf(_)
-            | Root::Leaf(_)
-            | Root::Absent { .. }
-            | Root::Vector { .. }
-            | Root::LabelReplace { .. } => self.vector(root).map(Value::Vector),
-        }
-    }
+/// Watches the memory of an operator for one partition.
+struct Gauge {
+    lease: Lease,
+    bytes_max: usize,
+    /// The limit instead of `bytes_max` if a smaller partition would not help.
+    undivided_bytes_max: usize,
+    is_divisible: bool,
+    peak_bytes: usize,
+}
 
-    /// Evaluates a chain of operators in a loop, because it can be too long for recursion.
-    fn binary(&mut self, root: &Root) -> Result<Value, EvalError> {
-        let (mut chain, mut first) = (Vec::new(), root);
-        while let Root::Binary { op, bool_result, matching, left, right } = first {
-            chain.push((*op, *bool_result, matching, right));
-            first = left;
-        }
-        let mut value = self.value(first)?;
-        for (op, bool_result, matching, right) in chain.into_iter().rev() {
-            value = match (value, self.value(right)?) {
-                (Value::Scalar(left), Value::Scalar(right)) => Value::Scalar(binary::scalars(op, left, right)),
-                (Value::Vector(left), Value::Scalar(right)) => {
-                    let apply = |value| binary::apply(op, bool_result, (value, right), value);
-                    Value::Vector(binary::with_scalar(left, apply))
-                }
-                (Value::Scalar(left), Value::Vector(right)) => {
-                    let apply = |value| binary::apply(op, bool_result, (left, value), value);
-                    Value::Vector(binary::with_scalar(right, apply))
-                }
-                (Value::Vector(left), Value::Vector(right)) => {
-                    Value::Vector(matching::vectors((op, bool_result), matching, left, right, self.steps)?)
-                }
-            };
-        }
-        Ok(value)
-    }
-
-    fn vector(&mut self, root: &Root) -> Result<Vec<Series>, EvalError> {
+impl Evaluation<'_> {
+    /// Passes the series of `root` that are in all `shares` to `sink`.
+    fn stream(&mut self, root: &Root, shares: &[Share], sink: &mut Sink<'_>) -> Result<(), Stop> {
         match root {
-            Root::VectorOf(number) => Ok(vec![self.constant(SeriesLabels::default(), *number)]),
-            Root::Leaf(at) => Ok(self.leaves.get_mut(*at).and_then(Option::take).unwrap_or_default()),
-            Root::Absent { leaf, labels } => {
-                let mut absent = self.constant(labels.clone(), 1.0);
-                for series in self.vector(&Root::Leaf(*leaf))? {
-                    for (point, _) in absent.points.iter_mut().zip(series.points).filter(|(_, there)| there.is_some()) {
-                        *point = None;
-                    }
-                }
-                Ok(vec![absent])
-            }
-            Root::Vector { op, parameter, grouping, of } => {
-                let of = self.vector(of)?;
-                Ok(aggregate::aggregate(*op, *parameter, grouping, of, self.steps))
-            }
-            Root::LabelReplace { of, replace, regex } => label_replace(self.vector(of)?, replace, regex, self.steps),
-            Root::Literal(_) | Root::Binary { .. } => match self.value(root)? {
-                Value::Vector(series) => Ok(series),
-                // The parser rejects scalars where vectors are required.
-                Value::Scalar(number) => Ok(vec![self.constant(SeriesLabels::default(), number)]),
+            // A scalar becomes a series without labels.
+            Root::Literal(number) | Root::VectorOf(number) => self.constant(*number, shares, sink),
+            Root::Binary { .. } => match scalar(root) {
+                Some(number) => self.constant(number, shares, sink),
+                None => self.binary(root, shares, sink),
             },
-        }
-    }
-
-    fn constant(&self, labels: SeriesLabels, number: f64) -> Series {
-        Series { labels, points: vec![Some(number); self.steps] }
-    }
-}
-
-/// Collects series whose new labels may be equal.
-struct Collected {
-    steps: usize,
-    places: BTreeMap<SeriesLabels, usize>,
-    series: Vec<Series>,
-}
-
-impl Collected {
-    fn new(steps: usize) -> Self {
-        Self { steps, places: BTreeMap::new(), series: Vec::new() }
-    }
-
-    /// Returns the index of the series with these labels, and creates it if necessary.
-    fn place(&mut self, labels: SeriesLabels) -> Result<usize, EvalError> {
-        let at = self.series.len();
-        let entry = match self.places.entry(labels) {
-            Entry::Occupied(entry) => return Ok(*entry.get()),
-            Entry::Vacant(entry) => entry,
-        };
-        if at >= INNER_SERIES_MAX as usize {
-            return Err(EvalError::SeriesMax(INNER_SERIES_MAX));
-        }
-        if (at as u64 + 1) * self.steps as u64 > CELLS_MAX {
-            return Err(EvalError::CellsMax(CELLS_MAX));
-        }
-        self.series.push(Series { labels: entry.key().clone(), points: vec![None; self.steps] });
-        entry.insert(at);
-        Ok(at)
-    }
-
-    /// Sets the value at a step. Returns false if there already was one.
-    fn set(&mut self, at: usize, step: usize, value: f64) -> bool {
-        self.series[at].points[step].replace(value).is_none()
-    }
-}
-
-fn label_replace(
-    of: Vec<Series>,
-    replace: &LabelReplace,
-    regex: &TextRegex,
-    steps: usize,
-) -> Result<Vec<Series>, EvalError> {
-    let mut replaced = Collected::new(steps);
-    for series in of {
-        let labels = replaced_labels(&series.labels, replace, regex);
-        let at = replaced.place(labels)?;
-        for (step, value) in series.points.into_iter().enumerate() {
-            if let Some(value) = value
-                && !replaced.set(at, step, value)
-            {
-                let message =
-                    format!("label_replace results in several series with the labels {}", replaced.series[at].labels);
-                return Err(EvalError::Matching(message));
+            Root::Leaf(at) => self.leaves.stream(*at, shares, sink),
+            Root::Absent { leaf, labels } => self.absent(*leaf, labels, &mut only(shares, sink)),
+            Root::Vector { op, parameter, grouping, of } => {
+                let count = parameter.map_or(usize::MAX, |count| count as usize);
+                let choice = |order| Choice::new(order, count, grouping, self.steps);
+                match op {
+                    VectorOp::Topk | VectorOp::ApproxTopk => {
+                        self.choose(&choice(Order::GreatestFirst), of, shares, sink)
+                    }
+                    VectorOp::Bottomk => self.choose(&choice(Order::LeastFirst), of, shares, sink),
+                    VectorOp::Sort => self.sort(Order::LeastFirst, of, shares, sink),
+                    VectorOp::SortDesc => self.sort(Order::GreatestFirst, of, shares, sink),
+                    VectorOp::Sum
+                    | VectorOp::Min
+                    | VectorOp::Max
+                    | VectorOp::Avg
+                    | VectorOp::Count
+                    | VectorOp::Stdvar
+                    | VectorOp::Stddev => self.fold((*op, grouping), of, shares, sink),
+                }
             }
+            Root::LabelReplace { of, replace, regex } => self.label_replace((replace, regex), of, shares, sink),
         }
     }
-    Ok(replaced.series)
+
+    fn constant(&self, number: f64, shares: &[Share], sink: &mut Sink<'_>) -> Result<(), Stop> {
+        let points: Vec<Point> = (0..self.steps as u32).map(|step| (step, number)).collect();
+        only(shares, sink)(Series::new(&[], &points))
+    }
+
+    fn absent(&mut self, leaf: usize, labels: &SeriesLabels, sink: &mut Sink<'_>) -> Result<(), Stop> {
+        let mut is_absent = vec![true; self.steps];
+        self.leaves.stream(leaf, &[], &mut |series| {
+            series.points.iter().for_each(|(step, _)| is_absent[*step as usize] = false);
+            Ok(())
+        })?;
+        let points: Vec<Point> =
+            (0..).zip(is_absent).filter(|(_, absent)| *absent).map(|(step, _)| (step, 1.0)).collect();
+        Series::new(&key::of(labels), &points).pass_to(sink)
+    }
+
+    /// Ranks series by their first values. Only instant queries, which have one, keep this order.
+    fn sort(&mut self, order: Order, of: &Root, shares: &[Share], sink: &mut Sink<'_>) -> Result<(), Stop> {
+        self.stream(of, shares, &mut |series| {
+            sink(Series { rank: Rank { branch: 0, value: order.of(series.points[0].1) }, ..series })
+        })
+    }
+
+    fn fold(
+        &mut self,
+        (op, grouping): (VectorOp, &Grouping),
+        of: &Root,
+        shares: &[Share],
+        sink: &mut Sink<'_>,
+    ) -> Result<(), Stop> {
+        let of_input = |share: &Share| Share { labels: share.labels.after(grouping.clone()), ..share.clone() };
+        let build = |this: &mut Self, shares: &[Share], gauge: &mut Gauge| {
+            let mut fold = Fold::new(op, grouping, this.steps);
+            this.stream(of, shares, &mut |series| {
+                fold.add(series);
+                gauge.check(fold.size_bytes(), fold.len())
+            })?;
+            Ok(fold)
+        };
+        let shares: Vec<Share> = shares.iter().map(of_input).collect();
+        self.in_partitions(grouping, &shares, build, |_, fold, _| fold.finish(sink))
+    }
+
+    fn choose(&mut self, empty: &Choice<'_>, of: &Root, shares: &[Share], sink: &mut Sink<'_>) -> Result<(), Stop> {
+        let (of_groups, others) = divide(shares, empty.grouping());
+        let build = |this: &mut Self, shares: &[Share], gauge: &mut Gauge| {
+            let mut choice = empty.clone();
+            this.stream(of, shares, &mut |series| {
+                choice.add(series);
+                gauge.check(choice.size_bytes(), choice.len())
+            })?;
+            Ok(choice)
+        };
+        let mut sink = only(&others, sink);
+        self.in_partitions(empty.grouping(), &of_groups, build, |_, choice, _| choice.finish(&mut sink))
+    }
+
+    /// Evaluates `label_replace`. Its own partitions are by the new labels, so each of them needs the whole input.
+    fn label_replace(
+        &mut self,
+        (replace, regex): (&LabelReplace, &TextRegex),
+        of: &Root,
+        shares: &[Share],
+        sink: &mut Sink<'_>,
+    ) -> Result<(), Stop> {
+        let (of_input, of_output) = divide(shares, &Grouping::Without(vec![replace.target.clone()]));
+        let build = |this: &mut Self, shares: &[Share], gauge: &mut Gauge| {
+            let (mut replaced, mut scratch) = (Collected::default(), Vec::new());
+            this.stream(of, &of_input, &mut |series| {
+                let labels = replaced_labels(key::labels(series.key), replace, regex);
+                let key = key::of(&labels);
+                if is_in_all(shares, &key, &mut scratch) && !replaced.add(Series { key: &key, ..series }) {
+                    let message = format!("label_replace results in several series with the labels {labels}");
+                    return Err(EvalError::Matching(message).into());
+                }
+                gauge.check(replaced.size_bytes(), replaced.len())
+            })?;
+            Ok(replaced)
+        };
+        self.in_partitions(&Grouping::Without(Vec::new()), &of_output, build, |_, replaced, _| replaced.finish(sink))
+    }
+
+    /// Builds the state of an operator and passes it to `emit`, once for each partition by `labels`. Both get `shares` and
+    /// the share of the partition. There is only one partition unless `build` stops with [`Stop::Full`].
+    fn in_partitions<S>(
+        &mut self,
+        labels: &Grouping,
+        shares: &[Share],
+        build: impl Fn(&mut Self, &[Share], &mut Gauge) -> Result<S, Stop>,
+        mut emit: impl FnMut(&mut Self, S, &[Share]) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
+        self.seeds += 1;
+        let (seed, mut start, mut width) = (self.seeds, 0, HASHES);
+        while start < HASHES {
+            if Interrupt::is_raised_here() {
+                return Err(EvalError::Interrupted.into());
+            }
+            let end = HASHES.min(start + width);
+            let own = (end - start < HASHES).then(|| Share { labels: labels.clone(), seed, hashes: start..end });
+            let shares: Vec<Share> = shares.iter().cloned().chain(own).collect();
+            let mut gauge = Gauge {
+                lease: self.leaves.budget.lease(),
+                bytes_max: self.state_bytes_max,
+                undivided_bytes_max: self.leaves.budget.undivided_bytes_max(),
+                is_divisible: *labels != Grouping::By(Vec::new()) && width > HASHES / PARTITIONS_MAX,
+                peak_bytes: 0,
+            };
+            match build(self, &shares, &mut gauge) {
+                Ok(state) => emit(self, state, &shares)?,
+                Err(Stop::Full) => {
+                    width = (end - start).div_ceil(SPLIT);
+                    continue;
+                }
+                Err(failed @ Stop::Failed(_)) => return Err(failed),
+            }
+            (start, width) = (end, if gauge.peak_bytes <= gauge.bytes_max / 3 { 2 * width } else { width });
+        }
+        Ok(())
+    }
 }
 
-fn replaced_labels(labels: &SeriesLabels, replace: &LabelReplace, regex: &TextRegex) -> SeriesLabels {
-    let Some(found) = regex.groups(labels.value(&replace.source).unwrap_or_default()) else {
-        return labels.clone();
-    };
+impl Gauge {
+    /// Fails if a state of this size, with this number of groups, is too large.
+    #[inline]
+    fn check(&mut self, bytes: usize, groups: usize) -> Result<(), Stop> {
+        self.peak_bytes = self.peak_bytes.max(bytes);
+        if self.lease.cover(bytes) && bytes <= self.bytes_max {
+            Ok(())
+        } else if self.is_divisible && groups > 1 {
+            Err(Stop::Full)
+        } else if bytes > self.undivided_bytes_max {
+            Err(EvalError::MemoryMax(self.undivided_bytes_max as u64).into())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Returns a sink that passes on only the series in all `shares`.
+fn only<'a>(shares: &'a [Share], sink: &'a mut Sink<'_>) -> impl FnMut(Series<'_>) -> Result<(), Stop> + 'a {
+    let mut scratch = Vec::new();
+    move |series| if is_in_all(shares, series.key, &mut scratch) { sink(series) } else { Ok(()) }
+}
+
+/// Returns the shares that contain whole groups of `grouping`, and the others.
+fn divide(shares: &[Share], grouping: &Grouping) -> (Vec<Share>, Vec<Share>) {
+    shares.iter().cloned().partition(|share| grouping.includes(&share.labels))
+}
+
+/// Returns the greatest number of operators whose states exist at the same time.
+fn depth(root: &Root) -> usize {
+    match root {
+        Root::Literal(_) | Root::VectorOf(_) | Root::Leaf(_) | Root::Absent { .. } => 0,
+        Root::Vector { op: VectorOp::Sort | VectorOp::SortDesc, of, .. } => depth(of),
+        Root::Vector { of, .. } | Root::LabelReplace { of, .. } => 1 + depth(of),
+        Root::Binary { .. } => {
+            let (first, links) = binary::chain(root);
+            1 + links.iter().map(|link| depth(link.right)).fold(depth(first), usize::max)
+        }
+    }
+}
+
+fn replaced_labels(labels: SeriesLabels, replace: &LabelReplace, regex: &TextRegex) -> SeriesLabels {
     let mut value = String::new();
-    expand(&found, &replace.replacement, &mut value);
+    let source = labels.value(&replace.source).unwrap_or_default();
+    if regex.groups(source).map(|found| expand(&found, &replace.replacement, &mut value)).is_none() {
+        return labels;
+    }
     let others = labels.iter().filter(|(name, _)| *name != replace.target);
     let others = others.map(|(name, value)| (name.to_owned(), value.to_owned()));
     // As in PromQL, an empty replacement removes the label.
     let replaced = (!value.is_empty()).then(|| (replace.target.clone(), value));
     SeriesLabels::new(others.chain(replaced))
 }
+
+/// Number of parts into which an operator divides a partition that is too large.
+const SPLIT: u64 = 4;
+/// An operator does not divide a partition that has at most this fraction of the hashes.
+const PARTITIONS_MAX: u64 = 1 << 12;

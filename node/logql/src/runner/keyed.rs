@@ -1,22 +1,30 @@
 //! Finds the series of rows whose keys a scan has detached from their excerpts. The pipeline runs once for an excerpt, and
-//! gives a group with gaps. Each row fills the gaps with its own keys.
+//! gives a key with gaps. Each row fills the gaps with its own values.
+//!
+//! These rows wait until the end of their block, because looking up many keys together is faster.
 
-use std::collections::HashMap;
-
-use foldhash::fast::RandomState;
 use logmesh_protocol::rows::Detached;
+use logmesh_protocol::varint::put_bytes;
 
 use super::series::SeriesTable;
 use crate::error::EvalError;
+use crate::groups::{KeyList, Span};
 use crate::pipeline::RowLabels;
 use crate::plan::Origins;
 
-/// The groups with gaps in the current rows.
-#[derive(Debug, Default)]
-pub(super) struct Keyed {
-    groups: Vec<Group>,
-    /// The series of each group with one gap, by the index of the group and the code of the key.
-    known: HashMap<(usize, u32), usize, RandomState>,
+/// The rows of the current block that have detached keys. `T` describes what a row adds to its series.
+#[derive(Debug)]
+pub(super) struct Keyed<T> {
+    templates: Vec<Template>,
+    /// For each excerpt with gaps, the index of its template, and what its rows add.
+    excerpts: Vec<(u32, T)>,
+    /// For each code of a key, the last template with one gap that it has filled, and the index of the result.
+    filled: Vec<(u32, u32)>,
+    /// The series of the first filled keys.
+    places: Vec<u32>,
+    /// The other filled keys.
+    keys: KeyList,
+    waiting: Vec<Waiting>,
 }
 
 /// The series of all rows with one excerpt.
@@ -24,23 +32,40 @@ pub(super) struct Keyed {
 pub(super) enum Target {
     /// The series with this index.
     Series(usize),
-    /// The series that a row's keys select in the group with this index.
-    Group(usize),
+    /// The series that a row's keys select for the excerpt with this index.
+    Gaps(u32),
 }
 
-#[derive(Debug, Default)]
-struct Group {
-    /// The labels that all rows have.
-    fixed: Vec<(String, String)>,
-    /// The other labels, each with its column of keys.
-    gaps: Vec<(String, usize)>,
+/// The key of a group with gaps for values.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Template {
+    /// For each gap, the bytes before it and the column of its values.
+    gaps: Vec<(Vec<u8>, usize)>,
+    end: Vec<u8>,
 }
 
-impl Keyed {
-    /// Begins other rows.
-    pub(super) fn clear(&mut self) {
-        self.groups.clear();
-        self.known.clear();
+#[derive(Clone, Copy, Debug)]
+struct Waiting {
+    row: u32,
+    steps: Span,
+    excerpt: u32,
+    key: u32,
+}
+
+impl<T> Keyed<T> {
+    pub(super) fn new() -> Self {
+        let (templates, excerpts, filled, places, keys, waiting) = Default::default();
+        Self { templates, excerpts, filled, places, keys, waiting }
+    }
+
+    /// Begins a block. The previous one may have failed before its end.
+    pub(super) fn begin(&mut self) {
+        self.templates.clear();
+        self.excerpts.clear();
+        self.filled.clear();
+        self.places.clear();
+        self.keys.clear();
+        self.waiting.clear();
     }
 
     /// Returns the series of the rows with the same excerpt and metadata as `row`, which has these labels.
@@ -48,57 +73,97 @@ impl Keyed {
         &mut self,
         table: &mut SeriesTable,
         (detached, row): (&Detached, usize),
-        origins: &Origins,
-        labels: &RowLabels<'_>,
+        (origins, labels): (&Origins, &RowLabels<'_>),
+        amount: T,
     ) -> Result<Target, EvalError> {
         let is_detached = |column: &usize| detached.keys.get(*column).is_some_and(|keys| keys.code(row).is_some());
-        let mut group = Group::default();
+        let mut template = Template::default();
         if detached.has_keys() {
-            for (name, value) in labels.iter().filter(|(name, _)| table.key().has(name)) {
+            let mut pairs: Vec<_> = labels.iter().filter(|(name, _)| table.key().has(name)).collect();
+            pairs.sort_unstable();
+            for (name, value) in pairs {
+                put_bytes(&mut template.end, name.as_bytes());
                 match origins.column(name, labels).filter(is_detached) {
-                    Some(column) => group.gaps.push((name.to_owned(), column)),
-                    None => group.fixed.push((name.to_owned(), value.to_owned())),
+                    Some(column) => template.gaps.push((std::mem::take(&mut template.end), column)),
+                    None => put_bytes(&mut template.end, value.as_bytes()),
                 }
             }
         }
-        if group.gaps.is_empty() {
+        if template.gaps.is_empty() {
             return table.place(labels.iter()).map(Target::Series);
         }
-        self.groups.push(group);
-        Ok(Target::Group(self.groups.len() - 1))
+        // Excerpts that differ only in fields for filters share their keys.
+        if self.templates.last() != Some(&template) {
+            self.templates.push(template);
+        }
+        self.excerpts.push((self.templates.len() as u32 - 1, amount));
+        Ok(Target::Gaps(self.excerpts.len() as u32 - 1))
     }
 
-    /// Returns the index of a row's series.
+    /// Lets a row with [`Target::Gaps`] wait for [`Keyed::finish`].
     #[inline]
-    pub(super) fn series(
+    pub(super) fn defer(
         &mut self,
         table: &mut SeriesTable,
         (detached, row): (&Detached, usize),
-        target: Target,
-    ) -> Result<usize, EvalError> {
-        let at = match target {
-            Target::Series(series) => return Ok(series),
-            Target::Group(at) => at,
-        };
-        let group = &self.groups[at];
-        let [(_, column)] = group.gaps[..] else { return group.place(table, detached, row) };
-        let key = (at, detached.keys[column].at[row]);
-        if let Some(series) = self.known.get(&key) {
-            return Ok(*series);
+        excerpt: u32,
+        steps: (usize, usize),
+    ) -> Result<(), EvalError> {
+        let (at, next) = (self.excerpts[excerpt as usize].0, (self.places.len() + self.keys.len()) as u32);
+        let (template, mut key) = (&self.templates[at as usize], next);
+        if let [(_, column)] = template.gaps[..] {
+            let keys = &detached.keys[column];
+            if self.filled.len() < keys.ends.len() {
+                self.filled.resize(keys.ends.len(), (u32::MAX, 0));
+            }
+            match &mut self.filled[keys.at[row] as usize] {
+                (known, filled) if *known == at => key = *filled,
+                other => *other = (at, next),
+            }
         }
-        let series = group.place(table, detached, row)?;
-        self.known.insert(key, series);
-        Ok(series)
+        self.waiting.push(Waiting { row: row as u32, steps: Span::steps(steps), excerpt, key });
+        if key == next {
+            self.keys.push_with(|key| template.fill(key, detached, row));
+            if self.keys.size_bytes() > KEYS_BYTES_MAX {
+                table.place_all(&mut self.keys, &mut self.places)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a block. Calls `add` for each waiting row with its index, its steps, the index of its series and its amount.
+    #[inline]
+    pub(super) fn finish(
+        &mut self,
+        table: &mut SeriesTable,
+        mut add: impl FnMut(&mut SeriesTable, (usize, (usize, usize)), usize, &T),
+    ) -> Result<(), EvalError> {
+        if self.excerpts.is_empty() {
+            return Ok(());
+        }
+        table.place_all(&mut self.keys, &mut self.places)?;
+        for Waiting { row, steps, excerpt, key } in self.waiting.drain(..) {
+            let (series, (_, amount)) = (self.places[key as usize], &self.excerpts[excerpt as usize]);
+            add(table, (row as usize, (steps.from.into(), steps.to.into())), series as usize, amount);
+        }
+        Ok(())
     }
 }
 
-impl Group {
-    fn place(&self, table: &mut SeriesTable, detached: &Detached, row: usize) -> Result<usize, EvalError> {
-        let filled = self.gaps.iter().map(|(name, column)| {
+impl Template {
+    /// Appends the key of a row.
+    #[inline]
+    fn fill(&self, key: &mut Vec<u8>, detached: &Detached, row: usize) {
+        for (before, column) in &self.gaps {
             let keys = &detached.keys[*column];
-            let value = keys.code(row).and_then(|code| str::from_utf8(keys.get(code as usize)).ok());
-            (name.as_str(), value.unwrap_or_default())
-        });
-        table.place(self.fixed.iter().map(|(name, value)| (name.as_str(), value.as_str())).chain(filled))
+            key.extend_from_slice(before);
+            put_bytes(key, keys.code(row).map_or(&[], |code| keys.get(code as usize)));
+        }
+        if !self.end.is_empty() {
+            key.extend_from_slice(&self.end);
+        }
     }
 }
+
+/// Size of the keys at which they are looked up, so that they are still in the cache.
+const KEYS_BYTES_MAX: usize = 16 << 10;

@@ -6,7 +6,6 @@
 //! the rows of each step.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Rows, StreamRows};
@@ -15,14 +14,13 @@ use logmesh_protocol::time::Timestamp;
 use super::keyed::{Keyed, Target};
 use super::outcomes::Outcomes;
 use super::sample::Sampler;
-use super::series::{Kept, SeriesTable};
+use super::series::SeriesTable;
 use super::{Stats, line_of, lines_bytes, rows_within};
 use crate::ast::{Grouping, RangeOp, Stage};
-use crate::budget::Budget;
 use crate::duration::Nanoseconds;
 use crate::error::{EvalError, PlanError};
+use crate::groups::Kept;
 use crate::interrupt::Interrupt;
-use crate::partial::SeriesPart;
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
 use crate::plan::{Grid, Leaf, Origins};
 use crate::selector::StreamMatcher;
@@ -42,7 +40,7 @@ pub(super) struct LeafRunner {
     grid: Grid,
     series: SeriesTable,
     origins: Origins,
-    keyed: Keyed,
+    keyed: Keyed<Amount>,
     metadata: Pairs,
     fields: Fields,
     /// The row whose metadata `metadata` contains, as an index of `Rows::metadata`.
@@ -60,7 +58,7 @@ pub(super) struct LeafRunner {
 }
 
 impl LeafRunner {
-    pub(super) fn new(leaf: &Leaf, matcher: StreamMatcher, grid: Grid, budget: Arc<Budget>) -> Result<Self, PlanError> {
+    pub(super) fn new(leaf: &Leaf, matcher: StreamMatcher, grid: Grid) -> Result<Self, PlanError> {
         let aggregation = &leaf.aggregation;
         let (stages, names) = (leaf.live_stages(), leaf.names());
         let output = names.as_deref().map_or(Output::All, Output::Names);
@@ -72,9 +70,9 @@ impl LeafRunner {
             range: aggregation.range,
             offset: aggregation.offset,
             grid,
-            series: SeriesTable::new(leaf.key.clone(), Kept::by(aggregation), grid, budget),
+            series: SeriesTable::new(leaf.key.clone(), Kept::by(aggregation), grid),
             origins: leaf.origins.clone(),
-            keyed: Keyed::default(),
+            keyed: Keyed::new(),
             metadata: Pairs::default(),
             metadata_of: None,
             fields: Fields::default(),
@@ -123,7 +121,7 @@ impl LeafRunner {
             self.first_entries = rows.counts.iter().scan(0, first).collect();
         }
         let mut outcomes = Outcomes::new(rows, self.needs_metadata);
-        self.keyed.clear();
+        self.keyed.begin();
         for stream in &rows.streams {
             if !self.matcher.as_ref().is_some_and(|matcher| matcher.matches(&stream.labels)) {
                 continue;
@@ -150,21 +148,27 @@ impl LeafRunner {
                 self.add_stream(rows, stream, range, &selection)?;
             }
         }
-        Ok(())
+        self.keyed.finish(&mut self.series, |table, (row, steps), series, amount| {
+            amount.add_to((table, series), (rows, row), row, steps);
+        })
     }
 
     pub(super) fn stats(&self) -> Stats {
         self.stats
     }
 
-    pub(super) fn merge(&mut self, other: Self) -> Result<(), EvalError> {
+    pub(super) fn merge(&mut self, other: Self) {
         self.stats = self.stats.plus(other.stats);
         self.needs_text |= other.needs_text;
-        self.series.merge(other.series)
+        self.series.merge(other.series);
     }
 
-    pub(super) fn finish(self) -> Vec<SeriesPart> {
-        self.series.finish()
+    pub(super) fn series(&mut self) -> &mut SeriesTable {
+        &mut self.series
+    }
+
+    pub(super) fn finish(self) -> SeriesTable {
+        self.series
     }
 
     /// Returns whether the series of a row depends on its metadata, if its stream has these labels.
@@ -321,8 +325,12 @@ impl LeafRunner {
                 || (rows.has_short_metadata && !labels.metadata.is_empty());
             return if self.needs_text { Ok(None) } else { Err(pipeline_error(kind, details, &labels)) };
         }
-        let target = self.keyed.target(&mut self.series, (&rows.detached, row), &self.origins, &labels)?;
-        Ok(Some(Outcome { target, sample, samples, changed_len: self.pipeline.changed_len() }))
+        let amount = match sample {
+            Some(value) if self.keeps_samples => Amount::Sample { value, column: samples },
+            Some(_) | None => Amount::Line { changed_len: self.pipeline.changed_len() },
+        };
+        let target = self.keyed.target(&mut self.series, (&rows.detached, row), (&self.origins, &labels), amount)?;
+        Ok(Some(Outcome { target, amount }))
     }
 
     /// Adds a row that passes.
@@ -335,24 +343,13 @@ impl LeafRunner {
         outcome: Outcome,
     ) -> Result<(), EvalError> {
         self.stats.rows_kept += rows.count_of(row);
-        let series = self.keyed.series(&mut self.series, (&rows.detached, row), outcome.target)?;
-        match outcome.sample {
-            Some(value) if self.keeps_samples => {
-                let (time, count) = (rows.timestamps[row].as_nanos(), rows.count_of(row) as usize);
+        match outcome.target {
+            Target::Series(series) => {
                 let first = self.first_entries.get(row).copied().unwrap_or(row);
-                let numbers = outcome.samples.and_then(|at| rows.detached.samples.get(at)?.get(first..first + count));
-                let mut add = |values: &[f64]| self.series.add_samples(series, steps, time, values);
-                match numbers {
-                    // Entries with the same excerpt are in the same column, so either all have a number or none.
-                    Some(numbers @ [first, ..]) if !first.is_nan() => add(numbers),
-                    Some(_) | None => (0..count).try_for_each(|_| add(&[value])),
-                }
-            }
-            _ => {
-                let bytes = outcome.changed_len.unwrap_or_else(|| rows.line_len(row));
-                self.series.add(series, steps, rows.count_of(row), bytes as u64);
+                outcome.amount.add_to((&mut self.series, series), (rows, row), first, steps);
                 Ok(())
             }
+            Target::Gaps(excerpt) => self.keyed.defer(&mut self.series, (&rows.detached, row), excerpt, steps),
         }
     }
 }
@@ -361,11 +358,45 @@ impl LeafRunner {
 #[derive(Clone, Copy, Debug)]
 struct Outcome {
     target: Target,
-    sample: Option<f64>,
-    /// The column of detached samples that may replace `sample`.
-    samples: Option<usize>,
-    /// The length of the line, if the pipeline has changed it.
-    changed_len: Option<usize>,
+    amount: Amount,
+}
+
+/// The data that a row adds to its series.
+#[derive(Clone, Copy, Debug)]
+enum Amount {
+    /// The row is counted. `changed_len` is the length of its line, if the pipeline has changed it.
+    Line { changed_len: Option<usize> },
+    /// A sample. The detached samples in `column` may replace `value`.
+    Sample { value: f64, column: Option<usize> },
+}
+
+impl Amount {
+    /// Adds a row to a series. `first` is the number of entries before the row.
+    #[inline(always)]
+    fn add_to(
+        self,
+        (table, series): (&mut SeriesTable, usize),
+        (rows, row): (&Rows, usize),
+        first: usize,
+        steps: (usize, usize),
+    ) {
+        let count = rows.count_of(row);
+        match self {
+            Amount::Line { changed_len } => {
+                table.add(series, steps, count, changed_len.unwrap_or_else(|| rows.line_len(row)) as u64);
+            }
+            Amount::Sample { value, column } => {
+                let numbers = column.and_then(|at| rows.detached.samples.get(at)?.get(first..first + count as usize));
+                let mut add =
+                    |values: &[f64]| table.add_samples(series, steps, rows.timestamps[row].as_nanos(), values);
+                match numbers {
+                    // Entries with the same excerpt are in the same column, so either all have a number or none.
+                    Some(numbers @ [first, ..]) if !first.is_nan() => add(numbers),
+                    Some(_) | None => (0..count).for_each(|_| add(&[value])),
+                }
+            }
+        }
+    }
 }
 
 fn rows_of(selection: Selection, range: Range<usize>) -> Box<dyn Iterator<Item = usize>> {

@@ -1,72 +1,53 @@
 //! The series of a range aggregation while it runs.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::ops::Range;
 
-use logmesh_protocol::record::put_metadata;
-
-use crate::ast::{Grouping, RangeAggregation, RangeOp};
-use crate::budget::Budget;
+use crate::ast::Grouping;
 use crate::error::EvalError;
+use crate::groups::{
+    Cell, GroupsPart, HASHES, Kept, KeyList, Lines, NO_GROUP, Share, Span, Sweep, Table, Values, hash_of, is_in_all,
+    key,
+};
 use crate::partial::{Pane, SeriesPart};
-use crate::plan::{Grid, INNER_SERIES_MAX, VALUES_MAX};
-use crate::series_labels::SeriesLabels;
+use crate::plan::Grid;
 use crate::summary::Summary;
 
-/// The data that a function needs of each line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
-    /// Nothing, because lines are only counted.
-    Count,
-    /// The length of the line.
-    Bytes,
-    /// The sample of the line, for this function.
-    Sample(RangeOp),
-}
-
-impl Kept {
-    /// Returns the data that an aggregation needs.
-    pub(crate) fn by(aggregation: &RangeAggregation) -> Self {
-        match aggregation.op {
-            RangeOp::BytesOverTime | RangeOp::BytesRate => Kept::Bytes,
-            op if aggregation.unwrap.is_some() && op != RangeOp::AbsentOverTime => Kept::Sample(op),
-            _ => Kept::Count,
-        }
-    }
-}
-
-/// All series of one range aggregation.
+/// The series of one range aggregation, or of a partition of it.
 #[derive(Debug)]
 pub(super) struct SeriesTable {
     key: Grouping,
     kept: Kept,
     steps: usize,
-    budget: Arc<Budget>,
-    places: HashMap<Vec<u8>, usize, foldhash::fast::RandomState>,
-    series: Vec<Series>,
-    scratch: Vec<u8>,
-    /// The key and index of the previous row's series.
-    last: Option<(Vec<u8>, usize)>,
-}
-
-/// A series. The counters store differences: a row is added at the first step whose range contains it and subtracted
-/// after the last. At the end, a running sum produces the values. Adding a row therefore costs the same for any number
-/// of steps.
-#[derive(Debug)]
-struct Series {
-    labels: SeriesLabels,
-    counts: Vec<u64>,
-    bytes: Vec<u64>,
-    panes: Vec<Pane>,
-    /// The index of the pane (see [`Pane`]) that contains the previous sample. The next sample usually belongs to the
-    /// same pane.
-    last: usize,
+    table: Table,
+    /// The table keeps only the series in these shares whose hashes are in `hashes`.
+    shares: Vec<Share>,
+    hashes: Range<u64>,
+    /// The size of the keys at which adding rows fails, because the rows of one block have exceeded all limits.
+    keys_bytes_max: usize,
+    /// An upper bound for the number of individual values in the summaries.
+    values: u64,
+    scratch: (Vec<u8>, Vec<u8>),
 }
 
 impl SeriesTable {
-    pub(super) fn new(key: Grouping, kept: Kept, grid: Grid, budget: Arc<Budget>) -> Self {
-        let (places, series, scratch) = (HashMap::default(), Vec::new(), Vec::new());
-        Self { key, kept, steps: grid.len(), budget, places, series, scratch, last: None }
+    pub(super) fn new(key: Grouping, kept: Kept, grid: Grid) -> Self {
+        Self {
+            key,
+            kept,
+            steps: grid.len(),
+            table: Table::new(kept, grid.panes()),
+            shares: Vec::new(),
+            hashes: 0..HASHES,
+            keys_bytes_max: KEYS_BYTES_MAX,
+            values: 0,
+            scratch: Default::default(),
+        }
+    }
+
+    /// Restricts an empty table to a partition.
+    pub(super) fn restrict(&mut self, shares: &[Share], hashes: Range<u64>, keys_bytes_max: usize) {
+        (self.shares, self.hashes) = (shares.to_vec(), hashes);
+        self.keys_bytes_max = keys_bytes_max.min(KEYS_BYTES_MAX);
     }
 
     pub(super) fn key(&self) -> &Grouping {
@@ -78,10 +59,10 @@ impl SeriesTable {
     }
 
     /// Returns the index of the series for a row with these labels. A label with an empty value differs from a missing
-    /// label.
+    /// label. The index is valid until the rows of the block are added.
     pub(super) fn place<'a>(&mut self, labels: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usize, EvalError> {
-        let key = &self.key;
-        let mut labels = labels.filter(|(name, _)| key.has(name));
+        let (grouping, (key, scratch)) = (&self.key, &mut self.scratch);
+        let mut labels = labels.filter(|(name, _)| grouping.has(name));
         // Most keys have few labels, which fit into an array and need no allocation.
         let (mut few, mut many) = ([("", ""); FEW], Vec::new());
         let mut len = 0;
@@ -94,146 +75,169 @@ impl SeriesTable {
         }
         let pairs = if len == FEW { &mut many[..] } else { &mut few[..len] };
         pairs.sort_unstable();
-        self.scratch.clear();
-        for (name, value) in pairs.iter() {
-            put_metadata(&mut self.scratch, name, value);
+        key.clear();
+        pairs.iter().for_each(|(name, value)| key::push(key, name.as_bytes(), value.as_bytes()));
+        if !is_wanted(&self.shares, &self.hashes, key, scratch) {
+            return Ok(NO_GROUP as usize);
         }
-        // Consecutive rows often belong to the same series.
-        if let Some((key, at)) = &self.last
-            && *key == self.scratch
-        {
-            return Ok(*at);
+        let at = self.table.keys.place(key);
+        self.check_keys().map(|()| at)
+    }
+
+    /// Like [`SeriesTable::place`] for several keys, but faster. Appends their indexes to `places`, and empties `keys`.
+    pub(super) fn place_all(&mut self, keys: &mut KeyList, places: &mut Vec<u32>) -> Result<(), EvalError> {
+        if self.shares.is_empty() && self.hashes == (0..HASHES) {
+            self.table.keys.place_all(keys, places);
+        } else {
+            let wanted = keys.retain(|key| is_wanted(&self.shares, &self.hashes, key, &mut self.scratch.1));
+            let mut found = Vec::new();
+            self.table.keys.place_all(keys, &mut found);
+            places.extend(wanted.iter().map(|at| found.get(*at as usize).copied().unwrap_or(NO_GROUP)));
         }
-        if let Some(at) = self.places.get(&self.scratch) {
-            let last = self.last.get_or_insert_default();
-            last.0.clone_from(&self.scratch);
-            last.1 = *at;
-            return Ok(*at);
-        }
-        let at = self.series.len();
-        if at >= INNER_SERIES_MAX as usize {
-            return Err(EvalError::SeriesMax(INNER_SERIES_MAX));
-        }
-        self.budget.take_series(self.steps)?;
-        self.places.insert(self.scratch.clone(), at);
-        let cells = |wanted: bool| vec![0; if wanted { self.steps + 1 } else { 0 }];
-        self.series.push(Series {
-            labels: SeriesLabels::new(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))),
-            counts: cells(matches!(self.kept, Kept::Count | Kept::Bytes)),
-            bytes: cells(self.kept == Kept::Bytes),
-            panes: Vec::new(),
-            last: 0,
-        });
-        Ok(at)
+        keys.clear();
+        self.check_keys()
+    }
+
+    fn check_keys(&self) -> Result<(), EvalError> {
+        let fits = self.table.keys.size_bytes() <= self.keys_bytes_max;
+        if fits { Ok(()) } else { Err(EvalError::MemoryMax(self.keys_bytes_max as u64)) }
     }
 
     /// Adds `count` and `bytes` to the counters of the series at index `at`, for the steps `from..to`.
     #[inline]
     pub(super) fn add(&mut self, at: usize, (from, to): (usize, usize), count: u64, bytes: u64) {
-        if from >= to {
-            return;
-        }
-        let series = &mut self.series[at];
-        series.counts[from] = series.counts[from].wrapping_add(count);
-        series.counts[to] = series.counts[to].wrapping_sub(count);
-        if self.kept == Kept::Bytes {
-            series.bytes[from] = series.bytes[from].wrapping_add(bytes);
-            series.bytes[to] = series.bytes[to].wrapping_sub(bytes);
+        if from < to && count > 0 && at != NO_GROUP as usize {
+            self.table.add_lines(at, Span::steps((from, to)), Lines { count, bytes });
         }
     }
 
     /// Adds samples to the series at index `at`. The ranges of the steps `from..to` contain them.
     #[inline]
-    pub(super) fn add_samples(
-        &mut self,
-        at: usize,
-        (from, to): (usize, usize),
-        time: i64,
-        mut values: &[f64],
-    ) -> Result<(), EvalError> {
-        let (Kept::Sample(op), [first, rest @ ..]) = (self.kept, values) else { return Ok(()) };
-        let weight = Summary::weight(op) * values.len() as u64;
-        if let Err(error) = self.budget.take_values(weight) {
-            self.settle(error)?;
-            self.budget.take_values(weight)?;
+    pub(super) fn add_samples(&mut self, at: usize, (from, to): (usize, usize), time: i64, values: &[f64]) {
+        let (Kept::Sample(op), Values::Samples(cells)) = (self.kept, &mut self.table.values) else { return };
+        if values.is_empty() || at == NO_GROUP as usize {
+            return;
         }
-        let pane = Grid::pane_number(from, to);
-        let series = &mut self.series[at];
-        if series.panes.get(series.last).is_none_or(|last| last.number != pane) {
-            match series.panes.binary_search_by_key(&pane, |pane| pane.number) {
-                Ok(found) => series.last = found,
-                Err(place) => {
-                    let Some(summary) = Summary::new(op, time, *first) else { return Ok(()) };
-                    self.budget.take_pane()?;
-                    series.panes.insert(place, Pane { number: pane, summary });
-                    (series.last, values) = (place, rest);
-                }
+        self.values += Summary::weight(op) * values.len() as u64;
+        cells.update(at, Span::pane(Grid::pane_number(from, to)), |summary| match summary {
+            Some(summary) => summary.add_all(time, values),
+            None => {
+                *summary = Summary::new(op, time, values[0]);
+                summary.iter_mut().for_each(|summary| summary.add_all(time, &values[1..]));
             }
-        }
-        series.panes[series.last].summary.add_all(time, values);
-        Ok(())
+        });
     }
 
-    /// Adds the series of another table of the same aggregation.
-    pub(super) fn merge(&mut self, other: Self) -> Result<(), EvalError> {
-        for more in other.series {
-            let at = self.place(more.labels.iter())?;
-            let Series { counts, bytes, panes, .. } = &mut self.series[at];
-            for (cell, more) in counts.iter_mut().chain(bytes).zip(more.counts.iter().chain(&more.bytes)) {
-                *cell = cell.wrapping_add(*more);
-            }
-            for pane in more.panes {
-                match panes.binary_search_by_key(&pane.number, |own| own.number) {
-                    Ok(found) => panes[found].summary.merge(pane.summary),
-                    Err(place) => self.budget.take_pane().map(|()| panes.insert(place, pane))?,
-                }
-            }
-        }
-        Ok(())
+    /// Adds the series of another table of the same aggregation and partition.
+    pub(super) fn merge(&mut self, mut other: Self) {
+        other.narrow(self.hashes.end);
+        self.narrow(other.hashes.end);
+        self.values += other.values;
+        self.table.merge(other.table);
     }
 
-    /// Combines equal samples to free memory. Returns `error` if that frees so little that it would soon be necessary
-    /// again.
-    fn settle(&mut self, error: EvalError) -> Result<(), EvalError> {
-        let freed = self.series.iter_mut().flat_map(|series| &mut series.panes).map(|pane| pane.summary.settle()).sum();
-        self.budget.release_values(freed);
-        if freed < VALUES_MAX / 8 { Err(error) } else { Ok(()) }
+    pub(super) fn len(&self) -> usize {
+        self.table.keys.len()
+    }
+
+    /// Returns the number of series times the number of steps.
+    pub(super) fn points(&self) -> u64 {
+        self.len() as u64 * self.steps as u64
+    }
+
+    /// Returns an upper bound for the number of individual values. It is exact after [`SeriesTable::shrink`].
+    pub(super) fn values(&self) -> u64 {
+        self.values
+    }
+
+    /// Returns an upper bound for [`SeriesTable::panes`], without its cost.
+    pub(super) fn panes_at_most(&self) -> u64 {
+        if let Values::Samples(cells) = &self.table.values { cells.len() as u64 } else { 0 }
+    }
+
+    /// Returns the number of summaries.
+    pub(super) fn panes(&mut self) -> u64 {
+        if let Values::Samples(cells) = &mut self.table.values { cells.groups().flatten().count() as u64 } else { 0 }
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        self.table.size_bytes()
+    }
+
+    pub(super) fn hashes(&self) -> Range<u64> {
+        self.hashes.clone()
+    }
+
+    /// Leaves out the series with the hash `end` and greater ones.
+    pub(super) fn narrow(&mut self, end: u64) {
+        if end < self.hashes.end {
+            self.hashes.end = end;
+            self.table.retain(|key| hash_of(key) < end);
+        }
+    }
+
+    /// Frees memory by combining equal cells and samples.
+    pub(super) fn shrink(&mut self) {
+        self.table.shrink();
+        if let Values::Samples(cells) = &mut self.table.values {
+            self.values = cells.sorted().iter().flat_map(|cell| &cell.value).map(Summary::values).sum();
+        }
+    }
+
+    /// Frees the memory that is only needed to add rows.
+    pub(super) fn drop_index(&mut self) {
+        self.table.keys.drop_index();
+    }
+
+    /// Returns the series as the result of a pass.
+    pub(super) fn into_groups(self, leaf: u32) -> GroupsPart {
+        GroupsPart::new(leaf, self.hashes.end, self.table)
     }
 
     /// Returns all series with at least one line.
-    pub(super) fn finish(self) -> Vec<SeriesPart> {
-        self.series.into_iter().filter_map(Series::finish).collect()
+    pub(super) fn into_series(self) -> Vec<SeriesPart> {
+        let (Table { keys, mut values }, mut sweep) = (self.table, Sweep::new(self.steps));
+        let empty = |group: u32| {
+            let labels = key::labels(keys.get(group as usize));
+            SeriesPart { labels, first: 0, counts: Vec::new(), bytes: Vec::new(), panes: Vec::new() }
+        };
+        match &mut values {
+            Values::Counts(cells) => {
+                let part = |cells: &mut [Cell<u64>]| with_lines(empty(cells[0].group), cells, &mut sweep);
+                cells.groups().map(part).map(|part| SeriesPart { bytes: Vec::new(), ..part }).collect()
+            }
+            Values::Bytes(cells) => {
+                cells.groups().map(|cells| with_lines(empty(cells[0].group), cells, &mut sweep)).collect()
+            }
+            Values::Samples(cells) => {
+                let part = |cells: &mut [Cell<Option<Summary>>]| {
+                    let panes = cells.iter_mut().filter_map(Pane::take).collect();
+                    SeriesPart { panes, ..empty(cells[0].group) }
+                };
+                cells.groups().map(part).collect()
+            }
+        }
     }
 }
 
-impl Series {
-    fn finish(mut self) -> Option<SeriesPart> {
-        sum_up(&mut self.counts);
-        sum_up(&mut self.bytes);
-        let first = self.counts.iter().position(|count| *count > 0);
-        let end = self.counts.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
-        if first.is_none() && self.panes.is_empty() {
-            return None;
+#[inline]
+fn is_wanted(shares: &[Share], hashes: &Range<u64>, key: &[u8], scratch: &mut Vec<u8>) -> bool {
+    (*hashes == (0..HASHES) || hashes.contains(&hash_of(key))) && is_in_all(shares, key, scratch)
+}
+
+/// Gives a series the lines of each step.
+fn with_lines<T: Copy + Into<Lines>>(mut part: SeriesPart, cells: &[Cell<T>], sweep: &mut Sweep) -> SeriesPart {
+    part.first = cells[0].span.from.into();
+    sweep.run(cells, |step, lines| {
+        for (all, more) in [(&mut part.counts, lines.count), (&mut part.bytes, lines.bytes)] {
+            all.resize((step - part.first) as usize, 0);
+            all.push(more);
         }
-        let first = first.unwrap_or(0);
-        let cells = |cells: &[u64]| cells.get(first..end).unwrap_or_default().to_vec();
-        Some(SeriesPart {
-            labels: self.labels,
-            first: u32::try_from(first).expect("the steps are bounded"),
-            counts: cells(&self.counts),
-            bytes: cells(&self.bytes),
-            panes: self.panes,
-        })
-    }
+    });
+    part
 }
 
 /// Rows with fewer labels than this need no allocation when their labels are sorted.
 const FEW: usize = 8;
-
-fn sum_up(cells: &mut [u64]) {
-    let mut sum = 0u64;
-    for cell in cells {
-        sum = sum.wrapping_add(*cell);
-        *cell = sum;
-    }
-}
+/// Maximum size of the keys of a table, whatever its other limits. Two such tables can still be merged.
+const KEYS_BYTES_MAX: usize = 1_536 << 20;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use logmesh_logql::{
-    Direction, Encoding, Merge, Part, Partial, Plan, QueryParams, QueryResult, parse, parse_duration, parse_timestamp,
-    plan,
+    Budget, Direction, Encoding, EvalError, Merge, Part, Partial, Pass, Plan, QueryParams, QueryResult, parse,
+    parse_duration, parse_timestamp, plan,
 };
 use logmesh_protocol::codec::{decode, encode};
 use logmesh_protocol::record::{Labels, put_metadata};
@@ -49,6 +49,8 @@ pub(crate) fn answer(query: &str, ask: &str, records: &[Record]) -> Result<Query
     assert_eq!(whole.is_ok(), scattered.is_ok(), "{query}: {whole:?} but scattered {scattered:?}");
     if let (Ok(whole), Ok(scattered)) = (&whole, &scattered) {
         assert_eq!(whole.to_json(Encoding::default()), scattered.to_json(Encoding::default()), "{query}");
+        let in_passes = run_in_passes(&plan, &scatter(records)).unwrap();
+        assert_eq!(whole.to_json(Encoding::default()), in_passes.to_json(Encoding::default()), "{query} in passes");
     }
     whole
 }
@@ -77,6 +79,23 @@ fn run(plan: &Plan, nodes: &[Vec<Vec<Record>>]) -> Result<QueryResult, String> {
         }
     }
     merge.finish().map_err(text)
+}
+
+/// Like [`run`], but with so little memory that a metric query needs several passes.
+fn run_in_passes(plan: &Plan, nodes: &[Vec<Vec<Record>>]) -> Result<QueryResult, EvalError> {
+    let budget = Budget::new(400);
+    let mut scan = |pass: Pass| {
+        let mut partials = Vec::new();
+        for (part, blocks) in plan.part().into_iter().cycle().zip(nodes) {
+            let mut runner = part.clone().for_pass(pass.clone(), budget.clone()).runner().unwrap();
+            blocks.iter().try_for_each(|block| runner.add_rows(&rows(block)).map(drop))?;
+            partials.extend(runner.finish()?.split(200));
+        }
+        Ok(partials)
+    };
+    let mut merge = Merge::new(plan);
+    scan(Pass::first())?.into_iter().try_for_each(|partial| merge.add(partial))?;
+    merge.finish_in_passes(&budget, &mut scan)
 }
 
 /// Distributes the records to three nodes, in blocks of two, later blocks first. Records with the same timestamp stay

@@ -77,6 +77,9 @@ fn requests_and_answers_of_version_three_do_not_change() {
     let part = logmesh_logql::plan(&expr, &params).unwrap().part().unwrap().clone();
     let part_hex = "07 7b613d2262227d 0104 010500 09 01 00 08";
     check_ask(&scan(Work::Part(part.clone())), &format!("01 010174 00 {part_hex} {rest}"));
+    let pass = scan(Work::Pass(part.clone(), Pass::first().within(7)));
+    assert_eq!(encode_ask(5, &pass), encode_ask(5, &scan(Work::Part(part.clone()))));
+    assert_eq!(hex(&encode_ask(6, &pass)), format!("06 01 010174 05 {part_hex} 07 00 {rest}").replace(' ', ""));
     let list = Listing::Values("n".into());
     let streams = Work::Streams { range, selectors: vec!["{}".into()], list };
     check_ask(&scan(streams), &format!("01 010174 01 0104 01027b7d 02016e {rest}"));

@@ -7,15 +7,16 @@ use std::ops::Range;
 
 use super::Window;
 use crate::ast::RangeAggregation;
+use crate::duration::Nanoseconds;
 use crate::exact::ExactSum;
 use crate::partial::Pane;
 use crate::plan::Grid;
 use crate::summary::Summary;
 
 pub(super) struct CounterWindow {
-    aggregation_seconds: f64,
-    /// The exclusive start and inclusive end of the range of each step, in nanoseconds.
-    ends: Vec<(i64, i64)>,
+    range: Nanoseconds,
+    offset: Nanoseconds,
+    grid: Grid,
     /// All samples, sorted by time and value.
     samples: Vec<(i64, f64)>,
     /// For each pane (a group of consecutive samples), the index of its first sample. The last element is the total
@@ -41,11 +42,10 @@ impl CounterWindow {
         }
         let pairs = samples.windows(2).enumerate();
         let resets = pairs.filter(|(_, pair)| pair[1].1 < pair[0].1).map(|(at, pair)| (at + 1, pair[0].1)).collect();
-        let end = |step| grid.step_range(step, aggregation.range, aggregation.offset);
-        let nanos = |step| (end(step).start.as_nanos().saturating_sub(1), end(step).end.as_nanos().saturating_sub(1));
         Self {
-            aggregation_seconds: aggregation.range.as_seconds(),
-            ends: (0..grid.len()).map(nanos).collect(),
+            range: aggregation.range,
+            offset: aggregation.offset,
+            grid,
             samples,
             starts,
             resets,
@@ -88,11 +88,13 @@ impl Window for CounterWindow {
             return 0.0;
         }
         let rise = last.1 - first.1 + lost;
-        let (range_start, range_end) = self.ends[step];
+        // The exclusive start and the inclusive end of the range.
+        let range = self.grid.step_range(step, self.range, self.offset);
+        let [range_start, range_end] = [range.start, range.end].map(|time| time.as_nanos().saturating_sub(1));
         let seconds = |from: i64, to: i64| (i128::from(to) - i128::from(from)) as f64 / 1e9;
         let sampled = seconds(first.0, last.0);
         if sampled == 0.0 {
-            return rise / self.aggregation_seconds;
+            return rise / self.range.as_seconds();
         }
         let between = sampled / (samples.len() - 1) as f64;
         let extension = |gap: f64| if gap >= between * THRESHOLD { between / 2.0 } else { gap };
@@ -102,7 +104,7 @@ impl Window for CounterWindow {
             before = before.min(sampled * (first.1 / rise));
         }
         let after = extension(seconds(last.0, range_end));
-        rise * ((sampled + before + after) / sampled / self.aggregation_seconds)
+        rise * ((sampled + before + after) / sampled / self.range.as_seconds())
     }
 }
 

@@ -6,14 +6,12 @@ use super::Window;
 use crate::ast::RangeAggregation;
 use crate::distribution::rank;
 use crate::partial::Pane;
-use crate::plan::Grid;
 use crate::summary::Summary;
 
-/// Returns the fastest window for these panes.
-pub(super) fn window(panes: &mut [Pane], aggregation: &RangeAggregation, grid: Grid) -> Box<dyn Window> {
+/// Returns the fastest window for these panes. `are_single` says whether each range is a single pane.
+pub(super) fn window(panes: &mut [Pane], aggregation: &RangeAggregation, are_single: bool) -> Box<dyn Window> {
     let quantile = aggregation.parameter.unwrap_or(f64::NAN);
-    let mut ranges = (0..grid.len()).map(|step| grid.panes_of(step, aggregation.range, aggregation.offset));
-    if ranges.all(|(first, last)| first == last)
+    if (are_single || panes.len() == 1)
         && let Some(values) = panes.iter_mut().map(|pane| select(&mut pane.summary, quantile)).collect()
     {
         return Box::new(SinglePanes(values));

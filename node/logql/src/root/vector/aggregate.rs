@@ -1,137 +1,96 @@
-//! Aggregations over series at each step.
+//! Combines the series of each group into one: `sum`, `count` and similar aggregations.
 
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use crate::ast::{Grouping, RangeOp, VectorOp};
+use crate::groups::{Cell, Cells, Keys, Span, key};
+use crate::root::series::{Point, Series, Sink, Stop};
+use crate::summary::Summary;
 
-use super::Series;
-use crate::ast::{Grouping, VectorOp};
-use crate::exact::{ExactSum, Moments};
-use crate::series_labels::SeriesLabels;
-use crate::summary::{is_greater, is_less};
-
-/// Aggregates series. `parameter` is the number of series to select, for `topk` and similar functions.
-pub(super) fn aggregate(
+/// The state of an aggregation.
+pub(super) struct Fold<'a> {
     op: VectorOp,
-    parameter: Option<u32>,
-    grouping: &Grouping,
-    series: Vec<Series>,
-    steps: usize,
-) -> Vec<Series> {
-    let count = parameter.map_or(usize::MAX, |count| count as usize);
+    grouping: &'a Grouping,
+    keys: Keys,
+    /// The cells of `count`, one for each step.
+    counts: Cells<u64>,
+    /// The cells of the other aggregations.
+    summaries: Cells<Option<Summary>>,
+    scratch: Vec<u8>,
+}
+
+impl<'a> Fold<'a> {
+    pub(super) fn new(op: VectorOp, grouping: &'a Grouping, steps: usize) -> Self {
+        let (counts, summaries) = (Cells::new(steps), Cells::new(steps));
+        Self { op, grouping, keys: Keys::default(), counts, summaries, scratch: Vec::new() }
+    }
+
+    #[inline]
+    pub(super) fn add(&mut self, series: Series<'_>) {
+        let group = self.keys.place(key::project(series.key, self.grouping, &mut self.scratch));
+        let Some(function) = summarised_like(self.op) else {
+            return series.points.iter().for_each(|(step, _)| self.counts.add(group, Span::pane(*step), 1));
+        };
+        for (step, value) in series.points {
+            self.summaries.update(group, Span::pane(*step), |summary| match summary {
+                Some(summary) => summary.add(0, *value),
+                None => *summary = Summary::new(function, 0, *value),
+            });
+        }
+    }
+
+    /// Returns the number of groups.
+    pub(super) fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        self.keys.size_bytes() + self.counts.size_bytes() + self.summaries.size_bytes()
+    }
+
+    /// Passes the series of each group to `sink`.
+    pub(super) fn finish(mut self, sink: &mut Sink<'_>) -> Result<(), Stop> {
+        self.keys.drop_index();
+        let mut points: Vec<Point> = Vec::new();
+        self.counts.visit(&self.keys, |key, cells| {
+            points.clear();
+            points.extend(cells.iter().map(|cell| (cell.span.number(), cell.value as f64)));
+            sink(Series::new(key, &points))
+        })?;
+        let point = |cell: &Cell<Option<Summary>>| Some((cell.span.number(), value(self.op, cell.value.as_ref()?)));
+        self.summaries.visit(&self.keys, |key, cells| {
+            points.clear();
+            points.extend(cells.iter().filter_map(point));
+            Series::new(key, &points).pass_to(sink)
+        })
+    }
+}
+
+/// Returns the range function that needs the same summary of values as `op`, or `None` if `op` only counts them.
+fn summarised_like(op: VectorOp) -> Option<RangeOp> {
     match op {
-        VectorOp::Topk | VectorOp::ApproxTopk => choose(series, grouping, count, steps, greatest_first),
-        VectorOp::Bottomk => choose(series, grouping, count, steps, least_first),
-        VectorOp::Sort => sorted(series, least_first),
-        VectorOp::SortDesc => sorted(series, greatest_first),
-        VectorOp::Sum
-        | VectorOp::Min
-        | VectorOp::Max
-        | VectorOp::Avg
-        | VectorOp::Count
-        | VectorOp::Stdvar
-        | VectorOp::Stddev => fold(op, &groups(&series, grouping), &series, steps),
-    }
-}
-
-/// Returns the indices of the series in each group.
-fn groups(series: &[Series], grouping: &Grouping) -> BTreeMap<SeriesLabels, Vec<usize>> {
-    let mut groups: BTreeMap<SeriesLabels, Vec<usize>> = BTreeMap::new();
-    for (at, one) in series.iter().enumerate() {
-        groups.entry(grouping.of(&one.labels)).or_default().push(at);
-    }
-    groups
-}
-
-/// Combines each group into one series.
-fn fold(op: VectorOp, groups: &BTreeMap<SeriesLabels, Vec<usize>>, series: &[Series], steps: usize) -> Vec<Series> {
-    let folded = |(labels, members): (&SeriesLabels, &Vec<usize>)| {
-        let values = |step: usize| members.iter().filter_map(move |at| series[*at].points.get(step).copied().flatten());
-        let points = (0..steps).map(|step| fold_values(op, values(step))).collect();
-        Series { labels: labels.clone(), points }
-    };
-    groups.iter().map(folded).collect()
-}
-
-/// Combines the values of one step. Returns `None` if there are no values.
-fn fold_values(op: VectorOp, mut values: impl Iterator<Item = f64>) -> Option<f64> {
-    let first = values.next()?;
-    let all = std::iter::once(first).chain(values);
-    Some(match op {
-        VectorOp::Min => all.reduce(|least, value| if is_less(value, least) { value } else { least })?,
-        VectorOp::Max => all.reduce(|greatest, value| if is_greater(value, greatest) { value } else { greatest })?,
-        VectorOp::Count => all.count() as f64,
-        VectorOp::Stdvar => variance(all),
-        VectorOp::Stddev => variance(all).sqrt(),
-        VectorOp::Avg => {
-            let mut count = 0;
-            sum(all.inspect(|_| count += 1)).mean(count)
-        }
-        VectorOp::Sum
-        | VectorOp::Topk
-        | VectorOp::Bottomk
-        | VectorOp::Sort
-        | VectorOp::SortDesc
-        | VectorOp::ApproxTopk => sum(all).value(),
-    })
-}
-
-fn sum(values: impl Iterator<Item = f64>) -> ExactSum {
-    let mut sum = ExactSum::default();
-    values.for_each(|value| sum.add(value));
-    sum
-}
-
-fn variance(values: impl Iterator<Item = f64>) -> f64 {
-    let mut moments = Moments::default();
-    values.for_each(|value| moments.add(value));
-    moments.variance()
-}
-
-/// Selects the first `count` values of each group at each step, sorted by `order`. Equal values are sorted by the
-/// labels of their series.
-fn choose(
-    mut series: Vec<Series>,
-    grouping: &Grouping,
-    count: usize,
-    steps: usize,
-    order: fn(&f64, &f64) -> Ordering,
-) -> Vec<Series> {
-    let mut chosen: Vec<Vec<Option<f64>>> = series.iter().map(|_| vec![None; steps]).collect();
-    for mut members in groups(&series, grouping).into_values() {
-        members.sort_by(|a, b| series[*a].labels.cmp(&series[*b].labels));
-        let mut values: Vec<(f64, usize)> = Vec::with_capacity(members.len());
-        for step in 0..steps {
-            let value = |at: &usize| Some((series[*at].points.get(step).copied().flatten()?, *at));
-            values.clear();
-            values.extend(members.iter().filter_map(value));
-            // The sort is stable, so equal values remain sorted by the labels of their series.
-            values.sort_by(|a, b| order(&a.0, &b.0));
-            for (value, at) in values.iter().take(count) {
-                let points: &mut Vec<Option<f64>> = &mut chosen[*at];
-                points[step] = Some(*value);
-            }
+        VectorOp::Sum | VectorOp::Avg => Some(RangeOp::SumOverTime),
+        VectorOp::Min => Some(RangeOp::MinOverTime),
+        VectorOp::Max => Some(RangeOp::MaxOverTime),
+        VectorOp::Stdvar | VectorOp::Stddev => Some(RangeOp::StdvarOverTime),
+        VectorOp::Count => None,
+        VectorOp::Topk | VectorOp::Bottomk | VectorOp::Sort | VectorOp::SortDesc | VectorOp::ApproxTopk => {
+            unreachable!("{op:?} does not combine series")
         }
     }
-    for (one, points) in series.iter_mut().zip(chosen) {
-        one.points = points;
+}
+
+fn value(op: VectorOp, summary: &Summary) -> f64 {
+    match summary {
+        Summary::Sum { count, sum } if op == VectorOp::Avg => sum.mean(*count),
+        Summary::Sum { sum, .. } => sum.value(),
+        Summary::Moments(moments) if op == VectorOp::Stddev => moments.variance().sqrt(),
+        Summary::Moments(moments) => moments.variance(),
+        Summary::Least(value) | Summary::Greatest(value) => *value,
+        Summary::First(..)
+        | Summary::Last(..)
+        | Summary::Values(_)
+        | Summary::Samples(_)
+        | Summary::Distribution(_) => {
+            unreachable!("no aggregation over series has this summary")
+        }
     }
-    series
-}
-
-/// Sorts series by their values at the first step, which is the only one in an instant query. Range queries ignore this
-/// order.
-fn sorted(mut series: Vec<Series>, order: fn(&f64, &f64) -> Ordering) -> Vec<Series> {
-    let value = |one: &Series| one.points.first().copied().flatten().unwrap_or(f64::NAN);
-    series.sort_by(|a, b| order(&value(a), &value(b)).then_with(|| a.labels.cmp(&b.labels)));
-    series
-}
-
-/// Ascending order with NaN last.
-fn least_first(left: &f64, right: &f64) -> Ordering {
-    left.is_nan().cmp(&right.is_nan()).then_with(|| left.partial_cmp(right).unwrap_or(Ordering::Equal))
-}
-
-/// Descending order, also with NaN last.
-fn greatest_first(left: &f64, right: &f64) -> Ordering {
-    left.is_nan().cmp(&right.is_nan()).then_with(|| right.partial_cmp(left).unwrap_or(Ordering::Equal))
 }
