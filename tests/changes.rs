@@ -193,10 +193,10 @@ fn the_history_names_the_token_of_a_change_over_http_and_keeps_a_class_with_reco
 #[ignore = "builds a release; run by `make soak`"]
 fn release_d5ca4a2_works_next_to_the_history() {
     let _turn = one_at_a_time();
-    let mut mesh = Mesh::start(2, &[]);
-    mesh.nodes[1].terminate();
-    mesh.nodes[1].plan.binary = Some(release_binary("d5ca4a2"));
-    mesh.nodes[1].restart();
+    let mut mesh = Mesh::start_release(2, &release_binary("d5ca4a2"), &[]);
+    mesh.nodes[0].terminate();
+    mesh.nodes[0].plan.binary = None;
+    mesh.nodes[0].restart();
     mesh.wait_met();
     let (new, old) = (&mesh.nodes[0], &mesh.nodes[1]);
     // The releases have different default limits, so each node is compared with itself.

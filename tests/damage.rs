@@ -132,7 +132,7 @@ fn flipped_bytes_in_the_tail_are_repaired() {
     }
 }
 
-fn wait_sealed(client: &Client) {
+pub(crate) fn wait_sealed(client: &Client) {
     eventually(LONG_TIMEOUT, "all records are sealed", || {
         let segments = client.json("/logmesh/v1/status")["segments"].clone();
         (segments["batches"] == segments["sealed_batches"]).then_some(())

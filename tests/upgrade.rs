@@ -1,11 +1,16 @@
 //! Upgrades a mesh from each release to this one, one node at a time, and then downgrades one node. Clients push and
-//! query all the time. Also checks which disk format a new node writes.
+//! query all the time. Also checks which disk format a new node writes, and what an old node gets.
 
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Mutex, PoisonError};
 
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_store::{ScanRequest, Settings, Store};
+
+use crate::damage::wait_sealed;
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, count, eventually, find_all, free_address, now_nanos,
     one_at_a_time, records, wait_event,
@@ -31,20 +36,81 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_relea
 #[ignore = "builds a release; run by `make soak`"]
 fn a_new_node_writes_the_format_that_old_members_read() {
     let _turn = one_at_a_time();
-    let first = release_binary("d39dcb6");
-    let mut mesh = Mesh::start_release(1, &first, &[]);
+    check_new_node(release_binary("d5ca4a2"), "logmesh store 5\n");
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn a_new_node_writes_the_format_that_members_of_the_first_release_read() {
+    let _turn = one_at_a_time();
+    check_new_node(release_binary("d39dcb6"), "logmesh store 2\n");
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn an_old_node_gets_all_records_of_a_mesh_with_the_current_format() {
+    let _turn = one_at_a_time();
+    check_old_node(release_binary("d5ca4a2"));
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn a_node_of_the_first_release_gets_all_records_of_a_mesh_with_the_current_format() {
+    let _turn = one_at_a_time();
+    check_old_node(release_binary("d39dcb6"));
+}
+
+/// Adds a new node to a mesh of a release, and then downgrades it.
+fn check_new_node(release: PathBuf, format: &str) {
+    let mut mesh = Mesh::start_release(1, &release, &[]);
     mesh.nodes.push(mesh.plan("b").set("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s").start());
     mesh.wait_met();
     let pushed = records(PUSH_RECORDS);
     Protocol::LokiJson.push_well(&mesh.client(1), "kept", &pushed);
-    eventually(LONG_TIMEOUT, "the new node seals everything", || {
-        let segments = &mesh.client(1).json("/logmesh/v1/status")["segments"];
-        (segments["sealed_batches"] == segments["batches"]).then_some(())
-    });
-    assert_eq!(disk_format(&mesh.nodes[1]), "logmesh store 2\n");
-    restart_as(&mut mesh, 1, Some(first));
+    wait_sealed(&mesh.client(1));
+    assert_eq!(disk_format(&mesh.nodes[1]), format);
+    restart_as(&mut mesh, 1, Some(release));
     mesh.nodes[0].terminate();
     find_all(&mesh.client(1), KEPT).assert_has(pushed.iter().map(|record| record.line.as_str()));
+}
+
+/// Adds a node of a release to a mesh that writes the current format. It must get sealed records, and new ones.
+fn check_old_node(release: PathBuf) {
+    let mut mesh = Mesh::start(1, SEAL_SOON);
+    let pushed = records(2 * PUSH_RECORDS);
+    Protocol::LokiJson.push_well(&mesh.client(0), "kept", &pushed[..PUSH_RECORDS]);
+    wait_sealed(&mesh.client(0));
+    mesh.nodes.push(NodePlan { binary: Some(release), ..mesh.plan("b") }.start());
+    mesh.wait_met();
+    Protocol::LokiJson.push_well(&mesh.client(0), "kept", &pushed[PUSH_RECORDS..]);
+    mesh.wait_converged(LONG_TIMEOUT);
+    assert_eq!(disk_format(&mesh.nodes[0]), "logmesh store 6\n");
+    mesh.nodes[0].terminate();
+    find_all(&mesh.client(1), KEPT).assert_has(pushed.iter().map(|record| record.line.as_str()));
+}
+
+/// No route shows these times yet, so the test opens the stores.
+#[test]
+fn all_copies_in_a_new_mesh_know_when_their_records_were_accepted() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start(2, SEAL_SOON);
+    let is_settled = |node: &Node| !node.plan.data.join("store/FORMAT.least").exists();
+    eventually(LONG_TIMEOUT, "the stores keep their format", || mesh.nodes.iter().all(is_settled).then_some(()));
+    let before = now_nanos();
+    Protocol::LokiJson.push_well(&mesh.client(0), "kept", &records(PUSH_RECORDS));
+    let during = before..=now_nanos();
+    mesh.wait_converged(LONG_TIMEOUT);
+    wait_sealed(&mesh.client(0));
+    let stop = |node: &mut Node| {
+        node.terminate();
+        accepted_times(&node.plan.data)
+    };
+    let times: Vec<_> = mesh.nodes.iter_mut().map(stop).collect();
+    assert_eq!((times[0].len(), &times[0]), (PUSH_RECORDS, &times[1]));
+    assert!(
+        times[0].iter().all(|time| time.is_some_and(|time| during.contains(&time.as_nanos().unsigned_abs()))),
+        "{times:?}"
+    );
 }
 
 #[test]
@@ -70,6 +136,7 @@ fn upgrade(previous: &Path) -> (Mesh, usize) {
         for (at, binary) in [(0, None), (1, None), (2, None), (2, Some(previous))] {
             restart_as(&mut mesh, at, binary.map(Path::to_owned));
             load.wait_pushed(PUSHED_BETWEEN);
+            assert!(mesh.nodes.iter().all(|node| disk_format(node) != "logmesh store 6\n"), "the way back is open");
         }
     });
     println!(
@@ -124,6 +191,19 @@ fn check_new_features(mesh: &Mesh, records: usize) {
     let reply = mesh.client(0).get_with("/logmesh/v1/compare", &[("query", KEPT), ("by", "app"), ("of", "kept")]);
     let reply = reply.expect("the node answers");
     assert!(reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64), "others scan its copies");
+}
+
+/// Returns when each record of the default tenant in a data directory was accepted.
+fn accepted_times(data: &Path) -> Vec<Option<Timestamp>> {
+    let (store, found) = Store::open(&data.join("store"), Settings::default()).expect("the store opens");
+    let (segments, mut times) = (Vec::from_iter(found.segments.iter().map(|found| found.segment)), Vec::new());
+    let request = ScanRequest::new("default", TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }, &segments);
+    let scanned = store.scan_accepted(&request, &mut |rows, accepted| {
+        times.extend(std::iter::repeat_n(accepted, rows.len()));
+        ControlFlow::Continue(())
+    });
+    scanned.expect("the store can be read");
+    times
 }
 
 fn disk_format(node: &Node) -> String {
@@ -257,6 +337,7 @@ pub(crate) fn release_binary(commit: &str) -> PathBuf {
 }
 
 const KEPT: &str = r#"{app="kept"}"#;
+const SEAL_SOON: &[(&str, &str)] = &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")];
 const PUSH_RECORDS: usize = 100;
 /// Number of records to push before the next node restarts.
 const PUSHED_BETWEEN: u64 = 5_000;

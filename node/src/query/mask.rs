@@ -41,7 +41,7 @@ impl Masks {
     /// from nodes with a newer version.
     pub(crate) fn new(table: &DeletionTable) -> Self {
         let mut tenants: BTreeMap<String, Vec<Rule>> = BTreeMap::new();
-        for deletion in table.rows().filter(|deletion| !deletion.is_cancelled) {
+        for deletion in table.rows().filter(|deletion| deletion.applies()) {
             match read_query(&deletion.query) {
                 Ok((log, matcher)) => {
                     let rule = Rule { time: deletion.range(), log, matcher };

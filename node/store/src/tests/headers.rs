@@ -39,27 +39,35 @@ impl Counting for Histogram {
 
 #[test]
 fn a_histogram_of_levels_reads_no_blocks() {
-    check_levels(true, 1, false);
-    check_levels(false, 2, false);
+    check_levels(DiskFormat::Five, &[Some(0)], 1, false);
+    check_levels(DiskFormat::Five, &[None, None], 1, false);
+    check_levels(DiskFormat::Six, &[Some(0), Some(0)], 1, false);
+    check_levels(DiskFormat::Six, &[Some(0), Some(100), None, Some(100)], 3, false);
 }
 
-/// The header does not say whether repeated lines have the same metadata.
+/// Its headers do not say whether repeated lines have the same metadata.
 #[test]
-fn a_histogram_of_levels_counts_copies_with_metadata_once() {
-    check_levels(true, 2, true);
+fn a_histogram_of_levels_in_format_5_counts_copies_with_metadata_once() {
+    check_levels(DiskFormat::Five, &[Some(0), Some(0)], 1, true);
+    check_levels(DiskFormat::Five, &[Some(0), Some(100), None, Some(100)], 3, true);
 }
 
-/// Stores `copies` of a batch in one extent, and counts its entries by level and minute.
-fn check_levels(has_trace_ids: bool, copies: u32, is_readable: bool) {
-    let world = searchable(Settings::default());
-    let mut batch = BatchRows::plain(0, 1, 90);
-    for (row, (_, _, metadata, _)) in batch.chunks[0].iter_mut().enumerate() {
-        let level = if row % 10 == 0 { "error" } else { "info" };
-        metadata.push((DETECTED_LEVEL.into(), level.into()));
-        metadata.extend(has_trace_ids.then(|| ("trace_id".into(), row.to_string())));
-    }
-    world.append(&segment(0), 0, &vec![batch; copies as usize]);
-    let extent = world.store.seal(&segment(0), 0..copies).unwrap();
+/// Stores `copies` of a batch in one extent, and counts its entries by level and minute. The copies differ in their first
+/// trace id, and `distinct` of them must count.
+fn check_levels(format: DiskFormat, copies: &[Option<usize>], distinct: u64, is_readable: bool) {
+    let world = World::with(Settings { disk_reserve_bytes: 0, ..Settings::default() });
+    world.store.raise_format(format).unwrap();
+    let copy = |first_id: &Option<usize>| {
+        let mut batch = BatchRows::plain(0, 1, 90);
+        for (row, (_, _, metadata, _)) in batch.chunks[0].iter_mut().enumerate() {
+            let level = if row % 10 == 0 { "error" } else { "info" };
+            metadata.push((DETECTED_LEVEL.into(), level.into()));
+            metadata.extend(first_id.map(|first| ("trace_id".into(), (first + row).to_string())));
+        }
+        batch
+    };
+    world.append(&segment(0), 0, &Vec::from_iter(copies.iter().map(copy)));
+    let extent = world.store.seal(&segment(0), 0..copies.len() as u32).unwrap();
     if !is_readable {
         flip(&world.store, Target::Block(extent.id, 0), 20).unwrap();
     }
@@ -76,7 +84,8 @@ fn check_levels(has_trace_ids: bool, copies: u32, is_readable: bool) {
                 rows.count_of(row);
         }
     }
-    assert_eq!(counts, [((1, "error"), 6), ((1, "info"), 54), ((2, "error"), 3), ((2, "info"), 27)].into());
+    let once = [((1, "error"), 6), ((1, "info"), 54), ((2, "error"), 3), ((2, "info"), 27)];
+    assert_eq!(counts, once.map(|(bar, count)| (bar, distinct * count)).into());
 }
 
 /// Returns a number that identifies the trace id.
