@@ -71,6 +71,7 @@ mod missing;
 mod on_classes;
 mod on_comparison;
 mod on_configure;
+mod on_erasures;
 mod on_handover;
 mod on_members;
 mod on_persisted;
@@ -94,7 +95,6 @@ mod status;
 mod stop;
 mod sure_time;
 
-pub use self::erasures::ErasureError;
 pub use self::expiry::{ClockStatus, RetentionStatus, ShorterRetention, confirmed_clock};
 pub use self::footprint::Size;
 pub use self::interface::{
@@ -102,6 +102,7 @@ pub use self::interface::{
     StoreFailure, StoredBatch, Ticket, View,
 };
 pub use self::on_classes::{ClassError, ClassStatus, Excess, PendingTerms};
+pub use self::on_erasures::ErasureError;
 pub use self::policies::Durability;
 pub use self::status::{MemberStatus, OwnSegment, RepairStatus, SegmentStatus};
 pub use crate::member::MemberState;
