@@ -23,7 +23,7 @@ impl Block<'_> {
         if within.is_empty() {
             return Ok(RowSet::none());
         }
-        let reader = Reader { frames: &self.frames, automaton, reachable: RefCell::new(Reachable::new(automaton)) };
+        let reader = Reader::new(&self.frames, automaton);
         let lines = &self.directory.lines;
         let places = if lines.shapes.len() > 1 { Some(self.places()?) } else { None };
         let states = reader.read_shapes(
@@ -42,6 +42,17 @@ impl Block<'_> {
             matches[states.code(place - 1)]
         }))
     }
+}
+
+/// Returns the state after each of these values of a column.
+pub(crate) fn final_states(
+    frames: &Frames<'_>,
+    automaton: &dyn Automaton,
+    column: &Column,
+    rows: (&RowSet, usize),
+) -> Result<States, BlockError> {
+    let (states, after) = (States::equal(automaton.start()), After { text: &[], ends_line: false });
+    Reader::new(frames, automaton).read_column(column, rows, states, after)
 }
 
 /// The state of the automaton in each of the selected rows.
@@ -67,7 +78,11 @@ pub(crate) struct After<'a> {
     pub(crate) ends_line: bool,
 }
 
-impl Reader<'_, '_> {
+impl<'b, 'a> Reader<'b, 'a> {
+    fn new(frames: &'b Frames<'a>, automaton: &'b dyn Automaton) -> Self {
+        Self { frames, automaton, reachable: RefCell::new(Reachable::new(automaton)) }
+    }
+
     /// Reads the values of `rows`. `places` has the place of each row, and may be `None` if there is only one shape.
     fn read_shapes(
         &self,

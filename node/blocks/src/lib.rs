@@ -11,6 +11,7 @@ mod automaton;
 mod block;
 mod bytes;
 mod captures;
+mod classify;
 mod codes;
 mod column;
 mod counts;

@@ -1,11 +1,8 @@
 //! Reduces the values of a column to one for each class that a query can tell apart. Samples, and keys with many values,
 //! are detached: they are returned beside the codes.
 
-use std::cell::Cell;
-
 use logmesh_protocol::rows::{Keys, Value, ValueNeed, ValueUse};
 
-use crate::bytes::equal;
 use crate::codes::Coded;
 use crate::column::{Column, Format, Numbers};
 use crate::error::BlockError;
@@ -40,20 +37,11 @@ impl Column {
         {
             return format.reduce((numbers, frames, rows), &borders, need.sample.is_some());
         }
-        let coded = match (self, &need.tested) {
-            (Self::Hexadecimal { .. } | Self::Strings(_) | Self::Split(_), ValueUse::Equality(texts))
-                if need.key.is_none() && need.sample.is_none() =>
-            {
-                let has_class = Cell::new(false);
-                let is_other = |text: &[u8]| {
-                    let value = Value { text, is_quoted };
-                    let differs = value.is_plain() && texts.iter().all(|other| !equal(other.as_bytes(), text));
-                    has_class.set(has_class.get() || (differs && need.reader.class(value).is_some()));
-                    differs && has_class.get()
-                };
-                Coded::texts(&self.load(frames)?, rows.iter(row_count), is_other)
-            }
-            _ => self.code(frames, (rows, row_count))?,
+        let is_text = matches!(self, Self::Hexadecimal { .. } | Self::Strings(_) | Self::Split(_));
+        let is_tested = is_text && need.key.is_none() && need.sample.is_none();
+        let coded = match is_tested.then(|| need.reader.automaton(is_quoted)).flatten() {
+            Some(automaton) => self.classify(frames, (rows, row_count), automaton)?,
+            None => self.code(frames, (rows, row_count))?,
         };
         Ok(coded.reduce(need, is_quoted))
     }

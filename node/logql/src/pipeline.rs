@@ -11,6 +11,7 @@ mod live;
 mod logfmt;
 mod reader;
 mod step;
+mod value_automaton;
 
 use std::ops::Range;
 
@@ -33,6 +34,7 @@ pub(crate) use logfmt::scan as scan_logfmt;
 pub(crate) use reader::{Reader, ValueTest, convert, hidden_fields};
 pub(crate) use step::ENTRY;
 use step::{Run, Scratch, Step};
+pub(crate) use value_automaton::expressions;
 
 /// The labels that the caller needs from the lines that pass the filters.
 pub(crate) enum Output<'a> {

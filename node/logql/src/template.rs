@@ -128,6 +128,11 @@ impl Template {
 
     /// Appends the output to `out`. After a failure, `out` is unchanged.
     pub fn render(&mut self, row: &dyn TemplateRow, out: &mut String) -> Result<(), TemplateFailure> {
+        // A copy needs no limit, and queries rely on its success.
+        if let Some(name) = self.only_label() {
+            out.push_str(row.label(name).unwrap_or_default());
+            return Ok(());
+        }
         let start = out.len();
         let rendered = render::render(&self.program, &mut self.patterns, row, out);
         rendered.map_err(|error| {

@@ -2,31 +2,35 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use logmesh_protocol::rows::{Syntax, Value, ValueReader};
+use logmesh_protocol::rows::{Automaton, Syntax, Value, ValueReader};
 
 use super::filter::Filter;
 use super::json::{push_sanitized, unescape};
 use super::labels::family;
 use super::line::LineTest;
 use super::logfmt::unquote;
+use super::value_automaton::ValueAutomaton;
 use crate::ast::Conversion;
 use crate::duration::{byte_size, duration_error, label_duration, size_error};
 use crate::float::parse_float;
-use crate::template::OUTPUT_BYTES_MAX;
 
 /// Reads the values of one label in one syntax.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    pub(crate) syntax: Syntax,
+    syntax: Syntax,
     /// The tests of the label, at most [`Reader::TESTS_MAX`]. `None` if the query needs the exact text.
     pub(crate) tests: Option<Vec<ValueTest>>,
+    /// The expressions that decide the tests, if there are such.
+    pub(crate) expressions: Option<Vec<String>>,
     pub(crate) conversion: Option<Conversion>,
     /// Whether the query reads the details of errors, which quote the value.
-    pub(crate) reads_details: bool,
+    reads_details: bool,
     /// The families of the needed fields, if the query reads JSON as logfmt.
-    pub(crate) hidden: Option<Arc<BTreeSet<String>>>,
+    hidden: Option<Arc<BTreeSet<String>>>,
+    /// The automata for values without and with quotes. They are built when a scan needs them.
+    automata: [OnceLock<Option<ValueAutomaton>>; 2],
 }
 
 /// A compiled test of one value.
@@ -52,6 +56,12 @@ impl Reader {
     /// Maximum tests. Each takes two bits of a class.
     pub(crate) const TESTS_MAX: usize = 32;
 
+    /// Returns a reader for a label whose exact text is needed.
+    pub(crate) fn new(syntax: Syntax, reads_details: bool, hidden: Option<Arc<BTreeSet<String>>>) -> Self {
+        let (tests, expressions, conversion, automata) = Default::default();
+        Self { syntax, tests, expressions, conversion, reads_details, hidden, automata }
+    }
+
     /// Returns the value of the label, or `None` if some parsers skip the value.
     fn decode<'a>(&self, value: Value<'a>) -> Option<Cow<'a, str>> {
         let is_json = self.syntax == Syntax::Json;
@@ -74,8 +84,7 @@ impl Reader {
 
 impl ValueReader for Reader {
     fn class(&self, value: Value<'_>) -> Option<u64> {
-        // A template fails to copy a longer value.
-        let (tests, text) = (self.tests.as_ref()?, self.decode(value).filter(|text| text.len() < OUTPUT_BYTES_MAX)?);
+        let (tests, text) = (self.tests.as_ref()?, self.decode(value)?);
         // The value may replace others, and must not bring fields into their lines.
         if let Some(families) = &self.hidden {
             hidden_fields(value.text, families).filter(|count| *count <= HIDDEN_FIELDS_MAX)?;
@@ -88,6 +97,14 @@ impl ValueReader for Reader {
 
     fn sample(&self, value: Value<'_>) -> Option<f64> {
         convert(&self.decode(value)?, self.conversion).ok().filter(|sample| !sample.is_nan())
+    }
+
+    fn automaton(&self, is_quoted: bool) -> Option<&dyn Automaton> {
+        // Without quotes, JSON has arrays and `null`.
+        let expressions = self.expressions.as_ref().filter(|_| is_quoted || self.syntax != Syntax::Json)?;
+        let automaton =
+            self.automata[usize::from(is_quoted)].get_or_init(|| ValueAutomaton::new(expressions, is_quoted));
+        Some(automaton.as_ref()?)
     }
 }
 

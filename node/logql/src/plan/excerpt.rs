@@ -18,8 +18,8 @@ use crate::captures::Captures;
 use crate::float::parse_float;
 use crate::groups::Kept;
 use crate::pipeline::{
-    FIELDS_MAX, Filter, Kind, LineTest, Output, Reader, RowLabels, ValueTest, collect_names, family, hidden_fields,
-    live_stages, unescape,
+    FIELDS_MAX, Filter, Kind, LineTest, Output, Reader, RowLabels, ValueTest, collect_names, expressions, family,
+    hidden_fields, live_stages, unescape,
 };
 use uses::{End, Use, Uses, push_key};
 
@@ -73,8 +73,8 @@ impl NeededFields {
         let has_json = uses.parsers.iter().any(|parser| matches!(parser, Stage::Json(_) | Stage::Unpack));
         let hidden = has_logfmt.then(|| Arc::new(uses.fields.keys().cloned().collect()));
         let need = |syntax, label, used: &Use| {
-            let (reads_details, hidden) = (uses.reads_details, hidden.clone().filter(|_| syntax == Syntax::Json));
-            value_need(label, used, Reader { syntax, tests: None, conversion: None, reads_details, hidden })
+            let hidden = hidden.clone().filter(|_| syntax == Syntax::Json);
+            value_need(label, used, Reader::new(syntax, uses.reads_details, hidden))
         };
         let needs = |syntax, first, uses: &BTreeMap<String, Use>, is_read: bool| {
             let uses = (first..).zip(uses).filter(|_| is_read);
@@ -221,6 +221,7 @@ fn value_need(label: usize, used: &Use, mut reader: Reader) -> Option<ValueNeed>
         let labels = used.tests.iter().map(|test| Filter::new(test).map(ValueTest::Label));
         let lines = used.line_tests.iter().map(|test| LineTest::new(test).map(ValueTest::Line));
         reader.tests = Some(labels.chain(lines).collect::<Result<_, _>>().ok()?);
+        reader.expressions = expressions(&used.tests, &used.line_tests);
     }
     reader.conversion = used.sample.flatten();
     Some(ValueNeed {

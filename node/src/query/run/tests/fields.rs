@@ -340,7 +340,7 @@ const STAGES: &[&str] = &[
     " | id7 != \"\" or a_id1 > 0 or status_extracted > 300",
     " | app_extracted != \"\"",
     " | msg !~ \".*after [0-9]{3} ms\"",
-    " | s > 1",
+    " | s > 1 or msg = \"done 1\"",
     " | __error_details__ =~ \".*1.*|\"",
     " |= `1`",
     " |= `done` or `u1`",
