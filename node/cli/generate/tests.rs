@@ -52,7 +52,7 @@ fn the_same_seed_and_end_give_the_same_output() {
 fn the_two_files_of_a_push_have_the_same_records() {
     for kind in ["java", "application", "otlp"] {
         let directory = tempfile::tempdir().unwrap();
-        let write = || parse(&["--kind", kind, "--size", "50KB"]).write_pushes(directory.path());
+        let write = || parse(&["--kind", kind, "--size", "50000"]).write_pushes(directory.path());
         assert!(matches!(write(), Ok(Exit::Done)));
         assert!(write().unwrap_err().to_string().contains("not empty"));
         let read = |extension: &str| std::fs::read(directory.path().join(format!("00000000.{extension}"))).unwrap();
