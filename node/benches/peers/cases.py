@@ -29,7 +29,7 @@ class Query:
     on_fixed_keys: bool = False
     # Whether the query finds an id, which has a bound of its own for ten times the data.
     finds_id: bool = False
-    # Whether the answer is a number of groups, for which the peak memory is measured.
+    # Whether the answer is a number of groups, whose peak memory is reported if there are 5 million.
     counts_groups: bool = False
     # Whether the query was chosen after the tuning. Such rows are reported separately.
     held_out: bool = False

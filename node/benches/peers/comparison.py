@@ -101,8 +101,8 @@ class Comparison:
         self.timings[query.name] = {LOGMESH: ours}
         self.check(query, ours, None)
         rows = []
-        if query.counts_groups and ours.answer:
-            name = f"peak memory while grouping {sum(ours.answer.values()):,.0f} values"
+        if query.counts_groups and ours.answer and ours.answer[()] >= report.GROUPS_MIN:
+            name = f"peak memory while grouping {ours.answer[()]:,.0f} values"
             values, limit = {LOGMESH: node.peak_bytes() / 1e6}, Logmesh.query_memory_max(self.setup.logmesh) / 1e6
             rows.append(Row(self.kind.name, name, report.GROUP_MEMORY, values, self.is_held_out(query), limit))
         for peer in peers:

@@ -32,7 +32,8 @@ TENFOLD = Target("ten times the data", "ms", 11)
 TENFOLD_ID = Target("ten times the data, an id", "ms", 4)
 STORE_MEMORY_MB = 300
 STORE_MEMORY = Target(f"peak memory while storing, against {STORE_MEMORY_MB} MB", "MB", 1, 200 / STORE_MEMORY_MB)
-GROUP_MEMORY = Target("peak memory while grouping, against `query.memory_max`", "MB", 1)
+GROUPS_MIN = 5_000_000
+GROUP_MEMORY = Target("peak memory while grouping 5 million values, against `query.memory_max`", "MB", 1)
 TARGETS = [QUERY, STORE_TEXT, STORE_JSON, DISK, SPELLING, OPTIONAL_KEYS, TENFOLD, TENFOLD_ID]
 TARGETS += [STORE_MEMORY, GROUP_MEMORY]
 
