@@ -41,6 +41,38 @@ fn entries_that_differ_only_in_metadata_are_in_every_answer() {
     (0..2).for_each(|at| check_answers(&mesh.client(at), &time));
 }
 
+#[test]
+fn a_retry_at_another_node_counts_once_among_many_entries_of_the_same_stream() {
+    let _turn = one_at_a_time();
+    let (mesh, first) = (start(|_| ()), now_nanos() - 600 * SECOND);
+    let send = |node: usize, numbers: &mut dyn Iterator<Item = u64>| {
+        let values =
+            numbers.map(|number| json!([(first + number / 2 * SECOND / 200).to_string(), format!("n={number}")]));
+        push_values(&mesh.client(node), values.collect());
+    };
+    (0..2).for_each(|node| send(node, &mut (node as u64..120_000).step_by(2)));
+    let counts = || [SHOP.to_owned(), format!("{SHOP} |= `77`")].map(|query| count(&mesh.client(0), &query));
+    let expected = [120_000, (0..120_000).filter(|number| number.to_string().contains("77")).count() as u64];
+    assert_eq!(counts(), expected);
+    send(0, &mut (7_001..8_000).step_by(2).chain([119_999]));
+    // The second query uses the result of the first.
+    assert_eq!([counts(), counts()], [expected; 2]);
+}
+
+#[test]
+fn entries_that_differ_only_in_the_level_of_the_sender_are_all_shown() {
+    let _turn = one_at_a_time();
+    let (mesh, time) = (start(|_| ()), (now_nanos() - 60 * SECOND).to_string());
+    let levels = ["error", "info", "warn"];
+    for node in 0..2 {
+        push_values(&mesh.client(node), levels.map(|level| json!([time, LINE, { "detected_level": level }])).into());
+    }
+    let found = get(&mesh.client(0), "/loki/api/v1/query_range", &[("query", SHOP)]);
+    let shown =
+        list(&found["data"]["result"]).iter().map(|stream| stream["stream"]["detected_level"].as_str().unwrap());
+    assert_eq!((BTreeSet::from_iter(shown), count(&mesh.client(0), SHOP)), (levels.into(), 3));
+}
+
 /// Checks the answers about [`LINE`], which the users a, b and c have at `time`.
 fn check_answers(client: &Client, time: &str) {
     let query = format!("{SHOP} |= `{LINE}`");
@@ -84,7 +116,10 @@ fn plain_address(time: &str, line: &str) -> String {
 }
 
 fn push(client: &Client, time: &str, line: &str, users: &[&str]) {
-    let values: Vec<Value> = users.iter().map(|user| json!([time, line, { "user": user }])).collect();
+    push_values(client, users.iter().map(|user| json!([time, line, { "user": user }])).collect());
+}
+
+fn push_values(client: &Client, values: Vec<Value>) {
     let body = json!({ "streams": [{ "stream": { "app": "shop" }, "values": values }] }).to_string();
     let reply = client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap();
     assert_eq!(reply.status, 204, "{}", reply.text());

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use logmesh_protocol::record::{DETECTED_LEVEL, Labels, put_metadata};
 use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use twox_hash::XxHash3_64;
 
 use crate::ast::{Expr, LogExpr, Stage};
 use crate::error::PlanError;
@@ -50,7 +51,22 @@ impl Source {
 
     /// Returns the selector of the streams.
     pub fn selector(&self) -> String {
-        Expr::Log(LogExpr { selector: self.log.selector.clone(), stages: Vec::new() }).to_string()
+        self.without_filters().text()
+    }
+
+    /// Returns the selector and the line filters.
+    pub fn text(&self) -> String {
+        Expr::Log(self.log.clone()).to_string()
+    }
+
+    /// Returns whether there are line filters.
+    pub fn has_filters(&self) -> bool {
+        !self.log.stages.is_empty()
+    }
+
+    /// Returns all entries of the streams.
+    pub fn without_filters(&self) -> Self {
+        Self { log: LogExpr { selector: self.log.selector.clone(), stages: Vec::new() }, range: self.range }
     }
 
     /// Returns a query that counts the entries of each stream in 256 steps. Copies of an entry belong to the same
@@ -95,7 +111,7 @@ impl Source {
     pub fn entries(&self, range: TimeRange, limit: u32) -> Result<Part, PlanError> {
         let params = QueryParams::range(range.start, range.end, Duration::from_secs(1));
         let params = QueryParams { limit, direction: Direction::Forward, ..params };
-        part(&Expr::Log(self.log.clone()).to_string(), &params)
+        part(&self.text(), &params)
     }
 
     fn step(&self) -> Duration {
@@ -114,6 +130,26 @@ pub struct Repeated {
 }
 
 impl Repeated {
+    /// Returns the number by which nodes name a stream.
+    pub fn hash_of_stream(labels: &Labels) -> u64 {
+        XxHash3_64::oneshot(&labels.to_bytes())
+    }
+
+    /// Returns a hash of the stream, time, sender's metadata and line of each row. Nodes compare these hashes.
+    pub fn hashes(seed: u64, rows: &Rows) -> Vec<u64> {
+        let fingerprints: Vec<u64> = rows.metadata.iter().map(|metadata| Fingerprint::of(metadata).0).collect();
+        let mut hashes = Vec::with_capacity(rows.len());
+        for stream in &rows.streams {
+            let seed = XxHash3_64::oneshot_with_seed(seed, &stream.labels.to_bytes());
+            hashes.extend(stream.rows.clone().map(|row| {
+                let fingerprint = rows.metadata_at.get(row).map_or(0, |at| fingerprints[*at as usize]);
+                let head = [rows.timestamps[row].as_nanos().to_le_bytes(), fingerprint.to_le_bytes()];
+                XxHash3_64::oneshot_with_seed(XxHash3_64::oneshot_with_seed(seed, head.as_flattened()), rows.line(row))
+            }));
+        }
+        hashes
+    }
+
     /// Adds the results of one query, one per node. Entries that an earlier query found are not counted again.
     pub fn add(&mut self, results: Vec<Partial>) {
         let mut found: BTreeMap<Labels, StreamEntries> = BTreeMap::new();
@@ -135,6 +171,32 @@ impl Repeated {
                 self.entries.entry(labels).or_default().extend(entries);
             }
         }
+    }
+
+    /// Adds the entries of another search.
+    pub fn extend(&mut self, other: &Self) {
+        for (labels, entries) in &other.entries {
+            self.entries.entry(labels.clone()).or_default().extend(entries.clone());
+        }
+    }
+
+    /// Divides the entries by a function of their times.
+    pub fn split(&self, part_of: impl Fn(Timestamp) -> i64) -> BTreeMap<i64, Self> {
+        let mut parts: BTreeMap<i64, Self> = BTreeMap::new();
+        for (labels, entries) in &self.entries {
+            for (entry, copies) in entries {
+                let part = parts.entry(part_of(entry.0)).or_default();
+                part.entries.entry(labels.clone()).or_default().insert(entry.clone(), copies.clone());
+            }
+        }
+        parts
+    }
+
+    /// Returns the approximate size in memory.
+    pub fn size_bytes(&self) -> usize {
+        let entries = self.entries.values().flatten();
+        let entries = entries.map(|((_, line, _), copies)| ENTRY_BYTES + line.len() + copies.concat().len());
+        entries.sum::<usize>() + self.entries.keys().map(Labels::size_bytes).sum::<usize>()
     }
 
     /// Returns all copies of each entry except one, or `None` if there is only one copy of each.
@@ -177,6 +239,8 @@ fn series(partial: &Partial) -> impl Iterator<Item = &SeriesPart> {
 /// Number of steps in which the entries are counted. A guess: enough to distinguish the times before and after a client
 /// switched to another node, and few enough for thousands of streams.
 const STEPS: u32 = 256;
+/// Estimated memory for each repeated entry, without its line and metadata.
+const ENTRY_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {

@@ -2,16 +2,18 @@
 //! deletion covers, and then evaluate the remaining rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use logmesh_logql::{Expr, Interrupt, LogExpr, Predicate, StreamMatcher, parse};
 use logmesh_protocol::deletion::{DeletionId, DeletionTable};
 use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, LineText, Picking, Rows, Shorten};
+use logmesh_protocol::rows::{LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_store::{ReadError, ScanOutcome, ScanRequest, Store};
+use logmesh_store::{Hiding, Needed, ReadError, ScanOutcome, ScanRequest, Store};
+use parking_lot::Mutex;
 use tracing::warn;
 
 /// The deletions that this node applies. Replaced when the table of deletions changes.
@@ -24,7 +26,7 @@ pub(crate) struct Deleted {
 /// The parsed deletions of all tenants.
 #[derive(Debug, Default)]
 pub(crate) struct Masks {
-    tenants: BTreeMap<String, Vec<Rule>>,
+    tenants: BTreeMap<String, Arc<Vec<Rule>>>,
     /// All deletions in the table, and whether each was cancelled.
     known: BTreeMap<DeletionId, bool>,
 }
@@ -34,6 +36,8 @@ struct Rule {
     time: TimeRange,
     log: LogExpr,
     matcher: StreamMatcher,
+    /// A hash of the query and the time range.
+    hash: u64,
 }
 
 impl Masks {
@@ -44,14 +48,19 @@ impl Masks {
         for deletion in table.rows().filter(|deletion| deletion.applies()) {
             match read_query(&deletion.query) {
                 Ok((log, matcher)) => {
-                    let rule = Rule { time: deletion.range(), log, matcher };
+                    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((
+                        &deletion.query,
+                        deletion.start,
+                        deletion.end,
+                    ));
+                    let rule = Rule { time: deletion.range(), log, matcher, hash };
                     tenants.entry(deletion.tenant.clone()).or_default().push(rule);
                 }
                 Err(error) => warn!(id = %deletion.id(), error, "cannot parse a deletion; this node ignores it"),
             }
         }
         let known = table.rows().map(|deletion| (deletion.id(), deletion.is_cancelled)).collect();
-        Self { tenants, known }
+        Self { tenants: tenants.into_iter().map(|(tenant, rules)| (tenant, Arc::new(rules))).collect(), known }
     }
 
     /// Tells whether the table contains this deletion with this value of `is_cancelled`.
@@ -61,10 +70,13 @@ impl Masks {
 
     /// Returns the deletions of `tenant` that overlap with `time`, or `None` if there are none.
     pub(crate) fn mask(&self, tenant: &str, time: TimeRange) -> Option<Mask> {
-        let overlaps = |rule: &&Rule| rule.time.start < time.end && time.start < rule.time.end;
-        let rules: Vec<Rule> = self.tenants.get(tenant)?.iter().filter(overlaps).cloned().collect();
-        let predicates = rules.iter().map(|_| None).collect();
-        (!rules.is_empty()).then_some(Mask { rules, predicates })
+        let all = self.tenants.get(tenant)?;
+        let overlaps = |rule: &Rule| rule.time.start < time.end && time.start < rule.time.end;
+        all.iter().any(overlaps).then(|| Mask {
+            rules: all.clone(),
+            idle: Mutex::default(),
+            interrupt: Interrupt::default(),
+        })
     }
 }
 
@@ -83,41 +95,46 @@ pub(crate) fn read_query(text: &str) -> Result<(LogExpr, StreamMatcher), String>
     Ok((log, matcher))
 }
 
-/// The deletions that apply to a scan of one tenant.
+/// The deletions of one tenant. Threads can share it. It has those outside the range of its scan, too, because the store
+/// remembers the deleted rows of whole blocks.
 #[derive(Debug)]
 pub(crate) struct Mask {
-    rules: Vec<Rule>,
-    /// The compiled filter of each rule. `None` until a stream matches the rule, because most scans have no such
-    /// stream.
-    predicates: Vec<Option<Predicate>>,
+    rules: Arc<Vec<Rule>>,
+    /// The compiled filters of the rules that no thread uses at the moment. A filter is `None` until a stream matches its
+    /// rule, because most scans have no such stream.
+    idle: Mutex<Vec<Vec<Option<Predicate>>>>,
+    interrupt: Interrupt,
 }
 
 impl Mask {
-    /// Returns whether records of this stream may be deleted.
-    pub(crate) fn may_hide(&self, labels: &Labels) -> bool {
-        self.rules.iter().any(|rule| rule.matcher.matches(labels))
+    /// Lets `interrupt` cancel the filters.
+    pub(super) fn until(self, interrupt: &Interrupt) -> Self {
+        Self { interrupt: interrupt.clone(), ..self }
     }
 
-    /// Returns whether a deletion filters by the text of lines. The scan must then read the text.
-    pub(crate) fn needs_lines(&self) -> bool {
-        self.rules.iter().any(|rule| !rule.log.stages.is_empty())
+    /// Returns whether records of this stream may be deleted in `range`.
+    pub(super) fn may_hide_within(&self, labels: &Labels, range: TimeRange) -> bool {
+        let overlaps = |rule: &&Rule| rule.time.start < range.end && range.start < rule.time.end;
+        self.rules.iter().filter(overlaps).any(|rule| rule.matcher.matches(labels))
     }
 
-    /// Returns how a query counts entries if some of them may be deleted.
-    pub(super) fn counting<'a>(&self, query: &'a dyn Counting) -> MaskedCounting<'a> {
-        MaskedCounting {
-            query,
-            times: self.rules.iter().map(|rule| rule.time).collect(),
-            has_filters: self.needs_lines(),
+    /// Removes deleted rows, and streams without any other rows. The caller decides about cancellation.
+    pub(crate) fn apply(&self, rows: &mut Rows) {
+        let deleted = self.deleted(rows);
+        if !deleted.is_empty() {
+            *rows = rows.without(&deleted);
         }
     }
 
-    /// Removes deleted rows, and streams without any other rows.
-    pub(crate) fn apply(&mut self, rows: &mut Rows) {
+    fn deleted(&self, rows: &Rows) -> BTreeSet<usize> {
+        let idle = self.idle.lock().pop();
+        let mut predicates = idle.unwrap_or_else(|| self.rules.iter().map(|_| None).collect());
         let mut deleted = BTreeSet::new();
         for stream in &rows.streams {
-            for (rule, predicate) in self.rules.iter().zip(&mut self.predicates) {
-                if !rule.matcher.matches(&stream.labels) {
+            let times = &rows.timestamps[stream.rows.clone()];
+            let (Some(first), Some(last)) = (times.first(), times.last()) else { continue };
+            for (rule, predicate) in self.rules.iter().zip(&mut predicates) {
+                if !rule.time.overlaps(*first, *last) || !rule.matcher.matches(&stream.labels) {
                     continue;
                 }
                 // This cannot fail, because `read_query` has already compiled the predicate.
@@ -125,45 +142,27 @@ impl Mask {
                 deleted.extend(predicate.passing(rows, stream, rule.time));
             }
         }
-        if !deleted.is_empty() {
-            *rows = rows.without(&deleted);
-        }
+        self.idle.lock().push(predicates);
+        deleted
+    }
+
+    fn covering(&self, first: Timestamp, last: Timestamp) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().filter(move |rule| rule.time.overlaps(first, last))
     }
 }
 
-/// Keeps a scan from combining entries at times at which a deletion can hide some of them.
-pub(super) struct MaskedCounting<'a> {
-    query: &'a dyn Counting,
-    times: Vec<TimeRange>,
-    has_filters: bool,
-}
-
-impl Counting for MaskedCounting<'_> {
-    fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
-        let mut later = self.times.iter().filter(|deleted| time < deleted.end);
-        later.try_fold(self.query.alike_until(time)?, |until, deleted| {
-            (time < deleted.start).then(|| until.min(Timestamp::from_nanos(deleted.start.as_nanos() - 1)))
-        })
+impl Hiding for Mask {
+    fn version(&self, first: Timestamp, last: Timestamp) -> Option<u64> {
+        self.covering(first, last).map(|rule| rule.hash).reduce(u64::wrapping_add)
     }
 
-    fn is_settled(&self, labels: &Labels) -> bool {
-        self.query.is_settled(labels)
+    fn may_hide(&self, labels: &Labels, first: Timestamp, last: Timestamp) -> Option<Needed> {
+        let rules = self.covering(first, last).filter(|rule| rule.matcher.matches(labels));
+        rules.map(|rule| if rule.log.stages.is_empty() { Needed::Times } else { Needed::Lines }).max()
     }
 
-    fn reads_metadata(&self, metadata: &[u8]) -> bool {
-        self.has_filters || self.query.reads_metadata(metadata)
-    }
-
-    fn needs_lengths(&self) -> bool {
-        self.query.needs_lengths()
-    }
-
-    fn shorten(&self) -> Option<&dyn Shorten> {
-        self.query.shorten().filter(|_| !self.has_filters)
-    }
-
-    fn picking(&self) -> Option<&dyn Picking> {
-        self.query.picking()
+    fn hidden(&self, rows: &Rows) -> BTreeSet<usize> {
+        self.interrupt.within(|| self.deleted(rows))
     }
 }
 
@@ -174,18 +173,19 @@ pub(super) fn visible(
     store: &Store,
     (tenant, range): (&str, TimeRange),
     segments: &[SegmentId],
-    mask: &mut Mask,
+    mask: &Mask,
     (streams, cancelled): (&BTreeSet<Labels>, &Interrupt),
 ) -> Result<(BTreeSet<Labels>, ScanOutcome), ReadError> {
     let mut found = BTreeSet::new();
     let request = ScanRequest {
         matches: &|labels| streams.contains(labels),
         newest_first: true,
-        lines: if mask.needs_lines() { LineText::Lines } else { LineText::Lengths },
+        lines: LineText::Lengths,
+        hiding: Some(mask),
+        is_cancelled: &|| cancelled.is_raised(),
         ..ScanRequest::new(tenant, range, segments)
     };
-    let outcome = store.scan(&request, &mut |mut scanned| {
-        mask.apply(&mut scanned.rows);
+    let outcome = store.scan(&request, &mut |scanned| {
         found.extend(scanned.rows.streams.iter().map(|stream| (*stream.labels).clone()));
         if found.len() == streams.len() || cancelled.is_raised() {
             ControlFlow::Break(())
@@ -249,7 +249,7 @@ mod tests {
     fn check(deletions: &[(&str, i64, i64)], expected: &[(&str, i64, &str)]) {
         let mut rows = rows();
         let time = TimeRange { start: at(0), end: at(50) };
-        if let Some(mut mask) = masks(deletions).mask("t", time) {
+        if let Some(mask) = masks(deletions).mask("t", time) {
             mask.apply(&mut rows);
         }
         let mut left = Vec::new();
@@ -279,14 +279,16 @@ mod tests {
     }
 
     #[test]
-    fn a_mask_contains_only_deletions_of_the_tenant_and_time_range() {
+    fn only_deletions_of_the_tenant_and_time_range_apply() {
         let masks = masks(&[("{app=\"a\"}", 10, 20), ("{app=\"b\"} |= \"x\"", 30, 40)]);
         let mask = |start, end| masks.mask("t", TimeRange { start: at(start), end: at(end) });
         assert!(mask(0, 10).is_none() && mask(21, 30).is_none() && masks.mask("other", rows_time()).is_none());
         let first = mask(20, 25).unwrap();
         let labels = rows().streams[0].labels.clone();
-        assert!(first.may_hide(&labels));
-        assert!(!mask(25, 50).unwrap().may_hide(&labels));
+        assert_eq!([20, 21].map(|time| first.may_hide(&labels, at(time), at(50))), [Some(Needed::Times), None]);
+        let versions =
+            [(0, 9), (10, 29), (20, 20), (20, 30), (40, 99)].map(|(from, to)| first.version(at(from), at(to)));
+        assert!(versions[0].is_none() && versions[1] == versions[2] && BTreeSet::from(versions).len() == 4);
     }
 
     fn rows_time() -> TimeRange {

@@ -90,6 +90,7 @@ impl QueryService {
             | Outcome::Streams(_)
             | Outcome::Texts(_)
             | Outcome::Volume(_)
+            | Outcome::Slots(_)
             | Outcome::Samples(_) => Vec::new(),
         };
         let merge =

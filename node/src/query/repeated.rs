@@ -1,9 +1,18 @@
 //! Finds entries that several nodes have received, so that metric queries count them only once.
 
+mod old;
+mod search;
+mod slots;
+
+use std::collections::BTreeSet;
+
 use logmesh_logql::{Part, Partial, Repeated, Source};
 use logmesh_protocol::rows::Rows;
 use tracing::debug;
 
+pub(super) use self::search::KnownSlots;
+use self::search::Search;
+pub(super) use self::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::service::QueryService;
@@ -14,8 +23,7 @@ use super::wire::{Listing, Outcome, Work};
 /// already ignores duplicates among its own entries.
 ///
 /// Searches for these entries separately for each range aggregation of the query. Gives up on an aggregation if a scan
-/// fails, or if more than [`ENTRIES_MAX`] entries or [`RANGES_MAX`] time ranges would have to be compared. The query may
-/// then count some entries twice.
+/// fails, or if too many entries would have to be compared. The query may then count some entries twice.
 ///
 /// Call this before the scan of `part`. In the opposite order, the search could find entries that arrived after the scan,
 /// and their number would be subtracted from a result that does not include them.
@@ -39,55 +47,40 @@ async fn add(
     repeated: &mut Repeated,
 ) -> Result<(), QueryError> {
     let (range, selectors) = (source.range(), vec![source.selector()]);
-    let streams = service.scan(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?;
-    if !has_shared_streams(&streams) {
-        return Ok(());
+    let streams =
+        shared_streams(service.scan(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?);
+    if streams.is_empty() {
+        Ok(())
+    } else if has_old_nodes(service) {
+        old::search(service, scope, source, repeated).await
+    } else {
+        Search::new(service, scope, source, streams).run(repeated).await
     }
-    // Drop the results before the next scan. They hold a permit to run a query, and the next scan needs a permit, too.
-    drop(streams);
-    let activity = service.scan(scope, Work::Part(source.activity().map_err(QueryError::invalid)?)).await?;
-    let (ranges, entries) = source.shared(&partials(activity));
-    if entries > u64::from(ENTRIES_MAX) || ranges.len() > RANGES_MAX {
-        debug!(entries, ranges = ranges.len(), "too many entries to compare; the query may count entries twice");
-        return Ok(());
-    }
-    for range in ranges {
-        let entries =
-            service.scan(scope, Work::Part(source.entries(range, ENTRIES_MAX).map_err(QueryError::invalid)?)).await?;
-        repeated.add(partials(entries));
-    }
-    Ok(())
 }
 
-/// Returns whether two nodes have the same stream.
-fn has_shared_streams(results: &ScanResults) -> bool {
-    let mut seen = std::collections::BTreeSet::new();
-    let lists = results.outcomes.iter().filter_map(|outcome| match outcome {
-        Outcome::Streams(list) => Some(list),
-        Outcome::Partial(_)
-        | Outcome::Texts(_)
-        | Outcome::Volume(_)
-        | Outcome::Patterns(_)
-        | Outcome::LevelPatterns(_)
-        | Outcome::Samples(_) => None,
-    });
-    lists.flatten().any(|labels| !seen.insert(labels))
+/// Returns the hashes of the streams that several nodes have, in ascending order. Drops the results, because they hold a
+/// permit to run a query, and the next scan needs one, too.
+fn shared_streams(results: ScanResults) -> Vec<u64> {
+    let lists = results
+        .outcomes
+        .iter()
+        .filter_map(|outcome| if let Outcome::Streams(list) = outcome { Some(list) } else { None });
+    let mut seen = BTreeSet::new();
+    let shared: BTreeSet<u64> =
+        lists.flatten().filter(|labels| !seen.insert(*labels)).map(Repeated::hash_of_stream).collect();
+    shared.into_iter().collect()
+}
+
+/// Returns whether a live node cannot decode a [`SlotQuery`].
+fn has_old_nodes(service: &QueryService) -> bool {
+    let seen = service.coordinator.seen.borrow();
+    seen.view.peers.iter().any(|(node, peer)| peer.live && seen.version_with(*node).is_some_and(|version| version < 6))
 }
 
 fn partials(results: ScanResults) -> Vec<Partial> {
-    let partials = results.outcomes.into_iter().filter_map(|outcome| match outcome {
-        Outcome::Partial(partial) => Some(partial),
-        Outcome::Streams(_)
-        | Outcome::Texts(_)
-        | Outcome::Volume(_)
-        | Outcome::Patterns(_)
-        | Outcome::LevelPatterns(_)
-        | Outcome::Samples(_) => None,
-    });
-    partials.collect()
+    let partial = |outcome| if let Outcome::Partial(partial) = outcome { Some(partial) } else { None };
+    results.outcomes.into_iter().filter_map(partial).collect()
 }
 
-/// Maximum entries to compare for each aggregation. A guess: about 20 MB of lines.
+/// Maximum entries to fetch with one scan. A guess: about 20 MB of lines.
 const ENTRIES_MAX: u32 = 100_000;
-/// Maximum time ranges to compare for each aggregation, because each range needs its own query. A guess.
-const RANGES_MAX: usize = 16;

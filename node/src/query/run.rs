@@ -1,5 +1,7 @@
 //! Runs a scan: reads the selected batches from the store and evaluates the query on them.
 
+mod slots;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::OnceLock;
@@ -16,7 +18,7 @@ use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_store::{ScanOutcome, ScanRequest, Store};
+use logmesh_store::{Hiding, ScanOutcome, ScanRequest, Store};
 use parking_lot::Mutex;
 
 use super::mask::{Masks, visible};
@@ -161,6 +163,7 @@ impl Run<'_> {
             Work::Patterns(query) => self.patterns(&query),
             Work::Compare(comparison) => self.compare(&comparison),
             Work::Pass(..) => unreachable!("a pass runs as a part with the memory of this node"),
+            Work::Slots(query) => self.slots(&query),
         }
     }
 
@@ -266,11 +269,7 @@ impl Run<'_> {
         receiver: &mut Receiver<'_, '_>,
     ) -> Result<ScanOutcome, String> {
         let tagger = Tagger::new(tenant, self.tenants);
-        let mask = self.masks.mask(tenant, wanted.range);
-        let masked = mask.as_ref().zip(wanted.counting).map(|(mask, counting)| mask.counting(counting));
-        // The store could pick lines that a deletion then hides.
-        let needs_lines =
-            mask.as_ref().is_some_and(|mask| mask.needs_lines() || matches!(wanted.lines, LineText::Picked(_)));
+        let mask = self.masks.mask(tenant, wanted.range).map(|mask| mask.until(self.cancelled));
         let bytes_max = self.readers.max(Limit::ScannedBytes);
         let request = ScanRequest {
             only: Some(self.only),
@@ -279,8 +278,9 @@ impl Run<'_> {
             tests: wanted.tests,
             condition: wanted.condition,
             newest_first: wanted.newest_first,
-            lines: if needs_lines { LineText::Lines } else { wanted.lines },
-            counting: masked.as_ref().map(|masked| masked as &dyn Counting).or(wanted.counting),
+            lines: wanted.lines,
+            counting: wanted.counting,
+            hiding: mask.as_ref().map(|mask| mask as &dyn Hiding),
             metadata_key: |metadata| Fingerprint::of(metadata).0,
             is_cancelled: &|| self.cancelled.is_raised(),
             bytes_max,
@@ -288,9 +288,8 @@ impl Run<'_> {
             uses_filters: self.selector.is_none() || bytes_max == u64::MAX,
             ..ScanRequest::new(tenant, wanted.range, self.ids)
         };
-        let (mask, failed) = (mask.map(Mutex::new), OnceLock::new());
-        let visible = |mut rows: Rows| {
-            mask.iter().for_each(|mask| self.cancelled.within(|| mask.lock().apply(&mut rows)));
+        let failed = OnceLock::new();
+        let tagged = |mut rows: Rows| {
             tagger.tag(&mut rows);
             rows
         };
@@ -299,11 +298,11 @@ impl Run<'_> {
             ControlFlow::Break(())
         };
         let scanned = match receiver {
-            Receiver::Ordered(sink) => self
-                .store
-                .scan(&request, &mut |scanned| sink(&visible(scanned.rows), scanned.rest).unwrap_or_else(fail)),
+            Receiver::Ordered(sink) => {
+                self.store.scan(&request, &mut |scanned| sink(&tagged(scanned.rows), scanned.rest).unwrap_or_else(fail))
+            }
             Receiver::Unordered(sink) => {
-                self.store.scan_unordered(&request, &|rows| sink(&visible(rows)).unwrap_or_else(fail))
+                self.store.scan_unordered(&request, &|rows| sink(&tagged(rows)).unwrap_or_else(fail))
             }
         };
         failed.into_inner().map_or(scanned.map_err(unreadable), Err)
@@ -389,14 +388,16 @@ impl Run<'_> {
         let mut read = ReadStats::default();
         for tenant in self.tenants {
             let tagger = Tagger::new(tenant, self.tenants);
-            let mask = self.masks.mask(tenant, range);
+            let mask = self.masks.mask(tenant, range).map(|mask| mask.until(self.cancelled));
             let mut maybe_deleted = BTreeSet::new();
             let mut sink = |labels: &Labels| {
                 tagger.with(labels, |tagged| {
                     let is_wanted = selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged));
                     if is_wanted && self.may_read(labels) {
                         match &mask {
-                            Some(mask) if mask.may_hide(labels) => _ = maybe_deleted.insert(labels.clone()),
+                            Some(mask) if mask.may_hide_within(labels, range) => {
+                                _ = maybe_deleted.insert(labels.clone())
+                            }
                             Some(_) | None => found.add(tagged, list),
                         }
                     }
@@ -409,9 +410,9 @@ impl Run<'_> {
                 read.add_missing(self.store.streams(tenant, range, ids, &mut sink).map_err(unreadable)?);
             }
             // All records of these streams may be deleted, so search each stream for one that is not.
-            if let Some(mut mask) = mask.filter(|_| !maybe_deleted.is_empty()) {
+            if let Some(mask) = mask.filter(|_| !maybe_deleted.is_empty()) {
                 let wanted = (&maybe_deleted, self.cancelled);
-                let visible = visible(self.store, (tenant, range), self.ids, &mut mask, wanted);
+                let visible = visible(self.store, (tenant, range), self.ids, &mask, wanted);
                 let (streams, outcome) = visible.map_err(unreadable)?;
                 read.add_missing(outcome);
                 for labels in streams {

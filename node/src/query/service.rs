@@ -13,6 +13,7 @@ use super::admit::Admitted;
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
 use super::local::CancelOnDrop;
+use super::repeated::KnownSlots;
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
 use crate::handles::{Join, Policies};
@@ -32,6 +33,7 @@ pub(crate) struct QueryService {
     pub(super) metrics: Arc<Metrics>,
     /// Maximum time for each stage of a query: the wait for admission, a scan, and the merge.
     pub(super) timeout: Duration,
+    pub(super) known_slots: KnownSlots,
 }
 
 /// The result of a query.
@@ -70,7 +72,15 @@ impl QueryService {
         timeout: Duration,
     ) -> Self {
         let limiter = coordinator.local.limiter.clone();
-        Self { coordinator, limiter, policies: policies.clone(), join: join.clone(), metrics: metrics.clone(), timeout }
+        Self {
+            coordinator,
+            limiter,
+            policies: policies.clone(),
+            join: join.clone(),
+            metrics: metrics.clone(),
+            timeout,
+            known_slots: KnownSlots::default(),
+        }
     }
 
     /// Fails while the node looks for the other nodes.

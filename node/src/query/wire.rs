@@ -19,6 +19,7 @@ use logmesh_protocol::version::Versions;
 use logmesh_store::ReadError;
 use serde::{Deserialize, Serialize};
 
+use super::repeated::{Slot, SlotQuery};
 use super::tail::Follow;
 use super::volume::{VolumeQuery, VolumeSeries};
 pub(crate) use frames::{AnswerDecoder, AnswerError, encode_answer, progress};
@@ -79,6 +80,8 @@ pub(crate) enum Work {
     /// Like [`Work::Part`] for a metric query, but the node leaves out groups instead of failing if there are too many.
     /// Nodes that do not support message version 6 get the part alone.
     Pass(Part, Pass),
+    /// Looks for entries that other nodes have, too. Needs message version 6.
+    Slots(SlotQuery),
 }
 
 /// A request for patterns.
@@ -125,6 +128,7 @@ impl Work {
             Self::Volume(query) => query.range,
             Self::Patterns(query) => query.range,
             Self::Compare(comparison) => comparison.range(),
+            Self::Slots(query) => query.part.range(),
         }
     }
 }
@@ -188,6 +192,8 @@ pub(crate) enum Outcome {
     Samples(Samples),
     /// The result of [`Work::Patterns`] if [`PatternsQuery::wants_levels`].
     LevelPatterns(Vec<LevelPart>),
+    /// The counts or hashes of [`Work::Slots`].
+    Slots(Vec<Slot>),
 }
 
 impl Outcome {
@@ -201,6 +207,7 @@ impl Outcome {
             Self::Patterns(part) => part.size_bytes(),
             Self::Samples(samples) => samples.size_bytes(),
             Self::LevelPatterns(list) => list.iter().map(LevelPart::size_bytes).sum(),
+            Self::Slots(list) => list.iter().map(Slot::size_bytes).sum(),
         }
     }
 }

@@ -124,7 +124,7 @@ impl Evaluator {
             }
         }
         let mut rows = columns(streams.into_values());
-        if let Some(mut mask) = masks.mask(&self.tenant, bounds(&rows)?) {
+        if let Some(mask) = masks.mask(&self.tenant, bounds(&rows)?) {
             mask.apply(&mut rows);
         }
         (!rows.is_empty()).then_some(rows)

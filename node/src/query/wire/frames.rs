@@ -7,6 +7,7 @@ use logmesh_protocol::version::Versions;
 use thiserror::Error;
 
 use super::{Answer, Outcome, Scanned, labels_bytes, text_bytes};
+use crate::query::repeated::Slot;
 use crate::query::volume::VolumeSeries;
 
 /// Encodes an answer as frames. Splits a large answer into several of about [`PART_BYTES`] each, so that neither node
@@ -64,6 +65,7 @@ fn split(answer: Answer) -> Vec<Answer> {
         Outcome::Volume(list) => cut(list, VolumeSeries::size_bytes).into_iter().map(Outcome::Volume).collect(),
         Outcome::Patterns(part) => part.split(PART_BYTES).into_iter().map(Outcome::Patterns).collect(),
         Outcome::Samples(samples) => vec![Outcome::Samples(samples)],
+        Outcome::Slots(list) => cut(list, Slot::size_bytes).into_iter().map(Outcome::Slots).collect(),
         Outcome::LevelPatterns(list) => {
             cut(list, LevelPart::size_bytes).into_iter().map(Outcome::LevelPatterns).collect()
         }
