@@ -6,6 +6,7 @@
 mod compare;
 mod events;
 
+mod explain;
 mod explore;
 mod search;
 

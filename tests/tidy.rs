@@ -268,7 +268,7 @@ const NODE_IMPORTS: &[(&str, &[&str])] = &[
     ("handles", &["api", "clock", "config"]),
     ("limits", &["config", "handles", "metrics"]),
     ("rules", &[]),
-    ("query", &["handles", "limits", "metrics"]),
+    ("query", &["api", "handles", "limits", "metrics"]),
     ("intake", &["api", "clock", "config", "handles", "limits", "metrics", "rules"]),
     ("listen", &["config", "handles", "intake", "jobs", "metrics", "tls"]),
     ("auth", &["clock", "config", "handles", "jobs", "tls"]),

@@ -1,6 +1,7 @@
 //! `logmesh query`: runs a LogQL query on the whole mesh, and says if the answer may be incomplete.
 
 pub(super) mod error;
+mod explain;
 mod hints;
 mod replies;
 
@@ -57,6 +58,10 @@ pub(super) struct Query {
     /// Print the whole response of the node as JSON
     #[arg(long, conflicts_with = "output")]
     json: bool,
+    /// After the result, print to the standard error how the query was answered: the blocks skipped and why, the columns
+    /// read, the time by stage and node, and hints for a faster query
+    #[arg(long, conflicts_with = "follow")]
+    explain: bool,
     /// Continue to print new entries as they arrive, like `logmesh tail`
     #[arg(long, short, conflicts_with_all = ["from", "to", "direction", "step", "strict", "json"])]
     follow: bool,
@@ -106,15 +111,19 @@ impl Query {
             let kept = if self.direction == Direction::Backward { "newest" } else { "oldest" };
             warn(&format!("there are more entries; these are the {kept} {} (--limit)", human_count(self.limit)));
         }
-        tell_work(took, &last.data.stats.summary);
+        if self.explain {
+            write!(io::stderr(), "{}", explain::show(last.data.stats.explain.as_ref()))?;
+        } else {
+            tell_work(took, &last.data.stats.summary);
+        }
         Ok(tell_completeness(&last))
     }
 
     fn route(&self) -> Route {
-        // `--strict` and `--json` print all of an answer or nothing.
+        // `--strict` and `--json` print all of an answer or nothing. Slices would count a block several times.
         match parse(&self.logql) {
             _ if self.instant => Route::Instant,
-            Ok(Expr::Log(_)) if !self.strict && !self.json => Route::Search,
+            Ok(Expr::Log(_)) if !self.strict && !self.json && !self.explain => Route::Search,
             Ok(Expr::Log(_) | Expr::Metric(_)) | Err(_) => Route::Range,
         }
     }

@@ -5,6 +5,7 @@
 
 pub mod changes;
 pub mod deletions;
+pub mod explain;
 pub mod limits;
 pub mod members;
 mod open_enum;

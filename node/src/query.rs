@@ -7,6 +7,7 @@ mod coordinate;
 mod counts;
 mod error;
 mod evaluate;
+mod explain;
 mod fields;
 mod largest;
 mod line;

@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use logmesh::api::explain::Explanation;
 use logmesh::api::slices::{SEARCH_PATH, SliceState};
 use serde::Deserialize;
 
@@ -61,6 +62,7 @@ pub(super) struct Data {
 pub(super) struct Stats {
     #[serde(default)]
     pub(super) summary: Summary,
+    pub(super) explain: Option<Explanation>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use logmesh_net::{Net, RequestError};
@@ -18,11 +18,13 @@ use tracing::debug;
 
 use super::admit::{Admission, Admitted, NoMemory};
 use super::error::QueryError;
+use super::explain::{decode_report, for_client};
 use super::local::Local;
 use super::tenants::Scope;
 use super::wire::{
     Answer, AnswerDecoder, AnswerError, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_fault_of_node,
 };
+use crate::api::explain::{Explanation, NodeScan};
 use crate::handles::{Mesh, Seen, SharedSettings};
 
 /// Runs queries over the whole mesh.
@@ -61,6 +63,8 @@ pub(super) struct ScanResults {
     pub(super) blocks: u64,
     /// Number of nodes that took part.
     pub(super) nodes: u64,
+    /// How the query was answered, as far as its scope may know.
+    pub(super) explanation: Explanation,
     /// The memory reserved for the results. `None` if the query needed no scan.
     pub(super) admitted: Option<Admitted>,
 }
@@ -71,13 +75,16 @@ impl Coordinator {
         let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
         let mut results = ScanResults::default();
         loop {
+            let began = Instant::now();
             step = match step {
                 Step::Survey { nodes, except } => {
                     self.survey(&mut query, (work.range(), nodes, except)).await;
+                    results.explanation.seconds.survey += began.elapsed().as_secs_f64();
                     query.next_step()
                 }
                 Step::Scan(orders) => {
                     let scans = self.scan_all((scope, &work), orders, &admitted).await;
+                    results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     results.add_all(&mut query, scans)?;
                     query.next_step()
                 }
@@ -87,7 +94,8 @@ impl Coordinator {
                     query.restart(self.peers().await?)
                 }
                 Step::Done(completeness) => {
-                    return Ok(ScanResults { completeness, admitted: Some(admitted), ..results });
+                    let explanation = for_client(results.explanation, scope, &work);
+                    return Ok(ScanResults { completeness, explanation, admitted: Some(admitted), ..results });
                 }
             };
         }
@@ -111,7 +119,7 @@ impl Coordinator {
         for (node, answers) in join_all(surveys).await {
             match answers.map(|mut answers| answers.pop()) {
                 Ok(Some(Answer::Survey { members, answer })) => query.on_survey(node, members, answer),
-                Ok(Some(Answer::Scanned(_) | Answer::Failed(_) | Answer::Unvouched) | None)
+                Ok(Some(Answer::Scanned(_) | Answer::Failed(_) | Answer::Unvouched | Answer::Report(_)) | None)
                 | Err(Failure::Unvouched) => {}
                 Err(Failure::Silent(reason) | Failure::Work(reason) | Failure::Busy(reason)) => {
                     debug!(%node, reason, "node did not answer a survey");
@@ -125,7 +133,7 @@ impl Coordinator {
         (scope, work): (&Scope, &Work),
         orders: BTreeMap<NodeId, ScanOrder>,
         admitted: &Admitted,
-    ) -> Vec<(NodeId, Result<Vec<Scanned>, Failure>)> {
+    ) -> Vec<(NodeId, Result<Parts, Failure>)> {
         let scans = orders.into_iter().map(|(node, ScanOrder { own, assigned })| {
             let scan = Box::new(Scan { tenants: scope.tenants.clone(), work: work.clone(), own, assigned });
             let scan = match &scope.selector {
@@ -138,17 +146,22 @@ impl Coordinator {
     }
 
     /// Runs a scan on one node, which may split a large result into parts.
-    async fn scan(&self, node: NodeId, scan: Ask, admitted: &Admitted) -> Result<Vec<Scanned>, Failure> {
-        let mut parts = Vec::new();
+    async fn scan(&self, node: NodeId, scan: Ask, admitted: &Admitted) -> Result<Parts, Failure> {
+        let (mut parts, mut report, began) = (Vec::new(), None, Instant::now());
         for answer in self.ask(node, scan, self.silent_after, Some(admitted)).await? {
             match answer {
-                Answer::Scanned(scanned) => parts.push(*scanned),
+                Answer::Scanned(mut scanned) => {
+                    report = report.or(scanned.report.take());
+                    parts.push(*scanned);
+                }
+                Answer::Report(text) => report = decode_report(&text),
                 Answer::Failed(message) => return Err(Failure::Work(message)),
                 Answer::Unvouched => return Err(Failure::Unvouched),
                 Answer::Survey { .. } => return Err(Failure::Silent("answered a scan with a survey".to_owned())),
             }
         }
-        if parts.is_empty() { Err(Failure::Silent("empty answer".to_owned())) } else { Ok(parts) }
+        let scan = NodeScan { node: node.to_string(), seconds: began.elapsed().as_secs_f64(), report };
+        if parts.is_empty() { Err(Failure::Silent("empty answer".to_owned())) } else { Ok(Parts { parts, scan }) }
     }
 
     /// Sends a request to a node, which can be this one, and returns all its answers. Fails if the node sends nothing
@@ -182,6 +195,12 @@ impl Coordinator {
         }
         if decoder.is_at_end() { Ok(answers) } else { Err(Failure::Silent("incomplete answer".to_owned())) }
     }
+}
+
+/// The result of a node.
+struct Parts {
+    parts: Vec<Scanned>,
+    scan: NodeScan,
 }
 
 /// Why a node returned no result.
@@ -222,11 +241,7 @@ impl From<AnswerError> for Failure {
 
 impl ScanResults {
     /// Adds the results of all scans, and reports to `query` which nodes failed.
-    fn add_all(
-        &mut self,
-        query: &mut Query,
-        scans: Vec<(NodeId, Result<Vec<Scanned>, Failure>)>,
-    ) -> Result<(), QueryError> {
+    fn add_all(&mut self, query: &mut Query, scans: Vec<(NodeId, Result<Parts, Failure>)>) -> Result<(), QueryError> {
         for (node, scanned) in scans {
             match scanned {
                 Ok(parts) => query.on_scan(node, self.add(parts)),
@@ -243,7 +258,8 @@ impl ScanResults {
     }
 
     /// Adds the result of one node. Returns the batches that the node could not read.
-    fn add(&mut self, parts: Vec<Scanned>) -> Vec<(SegmentId, SeqSet)> {
+    fn add(&mut self, Parts { parts, scan }: Parts) -> Vec<(SegmentId, SeqSet)> {
+        self.explanation.add_node(scan);
         self.nodes += 1;
         let mut unreadable = Vec::new();
         for scanned in parts {

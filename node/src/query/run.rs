@@ -18,9 +18,10 @@ use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_store::{Hiding, ScanOutcome, ScanRequest, Store};
+use logmesh_store::{Hiding, ScanDetails, ScanOutcome, ScanRequest, Store};
 use parking_lot::Mutex;
 
+use super::explain::report_of;
 use super::mask::{Masks, visible};
 use super::tenants::{Scope, Tagger};
 use super::volume::{VolumeMerge, VolumeQuery};
@@ -42,8 +43,19 @@ pub(super) fn run(
         Selection::Only(seqs) => Some((segment, seqs)),
     });
     let selector = selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
-    let run = Run { store, tenants, selector, ids: &ids, only: &only.collect(), masks, cancelled, readers };
-    cancelled.within(|| run.work(work))
+    let run = Run {
+        store,
+        tenants,
+        selector,
+        ids: &ids,
+        only: &only.collect(),
+        masks,
+        cancelled,
+        readers,
+        details: Mutex::default(),
+    };
+    let scanned = cancelled.within(|| run.work(work))?;
+    Ok(Scanned { report: Some(report_of(run.details.into_inner())), ..scanned })
 }
 
 /// Adds rows to a runner. Returns `Break` if the remaining rows of the scan cannot change the result.
@@ -72,6 +84,8 @@ struct Run<'a> {
     masks: &'a Masks,
     cancelled: &'a Interrupt,
     readers: &'a Readers,
+    /// The details of all scans of the store so far.
+    details: Mutex<ScanDetails>,
 }
 
 /// Which rows to read.
@@ -135,7 +149,7 @@ struct ReadStats {
 impl ReadStats {
     fn with(self, outcome: Outcome) -> Scanned {
         let Self { damaged, unreadable, bytes, rows, rows_kept, blocks } = self;
-        Scanned { outcome, damaged, unreadable, bytes, rows, rows_kept, blocks }
+        Scanned { outcome, damaged, unreadable, bytes, rows, rows_kept, blocks, report: None }
     }
 
     fn add(&mut self, other: Self) {
@@ -284,6 +298,7 @@ impl Run<'_> {
             metadata_key: |metadata| Fingerprint::of(metadata).0,
             is_cancelled: &|| self.cancelled.is_raised(),
             bytes_max,
+            explain: &|details| self.details.lock().add(details),
             // With filters, a refusal for too many bytes would show that a hidden stream contains a word.
             uses_filters: self.selector.is_none() || bytes_max == u64::MAX,
             ..ScanRequest::new(tenant, wanted.range, self.ids)

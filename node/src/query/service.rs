@@ -1,7 +1,7 @@
 //! The entrance to all queries. It admits each scan, limits its time, and says how complete its results are.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use logmesh_logql::Interrupt;
 use logmesh_protocol::query::Completeness;
@@ -16,6 +16,7 @@ use super::local::CancelOnDrop;
 use super::repeated::KnownSlots;
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
+use crate::api::explain::Explanation;
 use crate::handles::{Join, Policies};
 use crate::limits::Limiter;
 use crate::metrics::Metrics;
@@ -48,7 +49,7 @@ pub(crate) struct Evaluated<T> {
 }
 
 /// The cost of a query, as far as its scope may know it (see [`Scope::shows_cost`]).
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Cost {
     /// Bytes of lines and columns that were read.
     pub(crate) bytes: u64,
@@ -60,6 +61,8 @@ pub(crate) struct Cost {
     pub(crate) blocks: u64,
     /// The greatest number of nodes that took part in a scan.
     pub(crate) nodes: u64,
+    /// How the query was answered.
+    pub(crate) explanation: Explanation,
 }
 
 impl QueryService {
@@ -160,6 +163,7 @@ impl QueryService {
         work: Work,
         mut admitted: Option<Admitted>,
     ) -> Result<ScanResults, QueryError> {
+        let began = Instant::now();
         if admitted.is_none() {
             admitted = self.coordinator.admission.admit(&self.limiter.readers(&scope.charged), self.timeout).await?;
         }
@@ -167,8 +171,11 @@ impl QueryService {
             let why = "this node has reached its limit of queries (query.concurrency, query.memory_max)";
             return Err(QueryError::Busy(why.to_owned()));
         };
+        let queued = if scope.shows_cost() { began.elapsed() } else { Duration::ZERO };
         let results = timeout(self.timeout, self.coordinator.run(scope, work, admitted)).await;
-        results.map_err(|_| QueryError::TimedOut(self.timeout))?
+        let mut results = results.map_err(|_| QueryError::TimedOut(self.timeout))??;
+        results.explanation.seconds.queue = queued.as_secs_f64();
+        Ok(results)
     }
 }
 
@@ -190,6 +197,7 @@ impl Cost {
             self.rows += results.rows_kept;
         }
         self.rows_kept += results.rows_kept;
+        self.explanation.add(&results.explanation);
         self.nodes = self.nodes.max(results.nodes);
     }
 }

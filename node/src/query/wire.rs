@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::repeated::{Slot, SlotQuery};
 use super::tail::Follow;
 use super::volume::{VolumeQuery, VolumeSeries};
+use crate::api::explain::ScanReport;
 pub(crate) use frames::{AnswerDecoder, AnswerError, encode_answer, progress};
 
 /// A request of a coordinator.
@@ -152,6 +153,8 @@ pub(crate) enum Answer {
     /// mesh or began to stop. The coordinator must start the query again. An old coordinator that cannot decode this
     /// answer treats the node as silent.
     Unvouched,
+    /// What the node has done for a scan (see [`super::explain`]). It follows [`Answer::Scanned`] from message version 6 on.
+    Report(String),
 }
 
 /// The result of a scan, or a part of it.
@@ -173,6 +176,9 @@ pub(crate) struct Scanned {
     pub(crate) rows_kept: u64,
     /// Sealed blocks that were decompressed.
     pub(crate) blocks: u64,
+    /// What the node has done. It travels as [`Answer::Report`].
+    #[serde(skip)]
+    pub(crate) report: Option<ScanReport>,
 }
 
 /// What a scan has computed.

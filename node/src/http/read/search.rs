@@ -27,7 +27,7 @@ pub(in super::super) async fn search(State(app): State<SharedApp>, request: Http
     let params = limited(&request, &expr, QueryParams::range(range.start, range.end, request.step(&range)?))?;
     let (encoding, metrics) = (request.encoding(), app.metrics.clone());
     let print = move |slice: Slice<'_, Evaluation>| {
-        let stats = QueryStats { begun, cost: slice.progress.cost, returned: slice.query.returned() };
+        let stats = QueryStats { begun, cost: slice.progress.cost.clone(), returned: slice.query.returned() };
         let line = line(&data_json(&slice.result, encoding, &stats), "", slice.progress);
         if slice.progress.is_done {
             metrics.latencies.on_query(begun.elapsed());

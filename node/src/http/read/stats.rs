@@ -1,10 +1,11 @@
 //! The statistics of a query in Loki's format. Clients expect all fields, so those without an equivalent in Logmesh are
-//! zero.
+//! zero. Logmesh adds the field `explain`.
 
 use std::time::Instant;
 
 use serde_json::{Value, json};
 
+use crate::api::explain::{Explanation, QueryStages};
 use crate::query::Cost;
 
 /// The statistics of a query.
@@ -18,7 +19,7 @@ pub(super) struct QueryStats {
 impl QueryStats {
     /// Returns the field `stats` of an answer (Loki documentation, "Loki HTTP API", "Statistics").
     pub(super) fn to_json(&self) -> Value {
-        let Cost { bytes, rows, rows_kept, blocks, nodes } = self.cost;
+        let Cost { bytes, rows, rows_kept, blocks, nodes, .. } = self.cost;
         let seconds = self.begun.elapsed().as_secs_f64();
         let per_second = |count: u64| (count as f64 / seconds.max(1e-9)) as u64;
         let chunk = json!({
@@ -66,7 +67,18 @@ impl QueryStats {
                 "seriesResult": cache(), "labelResult": cache(), "instantMetricResult": cache(),
             },
             "index": { "totalChunks": 0, "postFilterChunks": 0, "shardsDuration": 0, "usedBloomFilters": false },
+            "explain": self.explanation(seconds),
         })
+    }
+
+    /// Returns the explanation of a query that has taken this many seconds.
+    fn explanation(&self, seconds: f64) -> Explanation {
+        let mut explanation = self.cost.explanation.clone();
+        let QueryStages { queue, survey, scan, merge } = &mut explanation.seconds;
+        if !explanation.restricted {
+            *merge = (seconds - *queue - *survey - *scan).max(0.0);
+        }
+        explanation
     }
 }
 

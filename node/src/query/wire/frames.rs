@@ -7,6 +7,7 @@ use logmesh_protocol::version::Versions;
 use thiserror::Error;
 
 use super::{Answer, Outcome, Scanned, labels_bytes, text_bytes};
+use crate::query::explain::encode_report;
 use crate::query::repeated::Slot;
 use crate::query::volume::VolumeSeries;
 
@@ -15,7 +16,9 @@ use crate::query::volume::VolumeSeries;
 pub(crate) fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
     let answer = if version < 5 { downgraded(answer) } else { answer };
     let mut frames = Vec::new();
-    for part in split(answer) {
+    let report = if let Answer::Scanned(scanned) = &answer { scanned.report.as_ref() } else { None };
+    let report = report.filter(|_| version >= 6).map(|report| Answer::Report(encode_report(report)));
+    for part in split(answer).into_iter().chain(report) {
         let whole = codec::encode(version, &part);
         let mut pieces = whole.chunks(PIECE_BYTES).peekable();
         while let Some(piece) = pieces.next() {
@@ -57,7 +60,7 @@ pub(super) enum FrameKind {
 /// Splits a large answer. Only the first part has the cost of the scan and the damaged batches.
 fn split(answer: Answer) -> Vec<Answer> {
     let Answer::Scanned(scanned) = answer else { return vec![answer] };
-    let Scanned { outcome, damaged, unreadable: _, bytes, rows, rows_kept, blocks } = *scanned;
+    let Scanned { outcome, damaged, unreadable: _, bytes, rows, rows_kept, blocks, report: _ } = *scanned;
     let outcomes: Vec<Outcome> = match outcome {
         Outcome::Partial(partial) => partial.split(PART_BYTES).into_iter().map(Outcome::Partial).collect(),
         Outcome::Streams(list) => cut(list, labels_bytes).into_iter().map(Outcome::Streams).collect(),
@@ -78,6 +81,7 @@ fn split(answer: Answer) -> Vec<Answer> {
         rows: 0,
         rows_kept: 0,
         blocks: 0,
+        report: None,
     };
     let mut parts: Vec<Scanned> = outcomes.into_iter().map(without_cost).collect();
     if let Some(first) = parts.first_mut() {

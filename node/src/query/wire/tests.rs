@@ -21,6 +21,7 @@ fn scanned(outcome: Outcome) -> Answer {
         rows: 6,
         rows_kept: 5,
         blocks: 4,
+        report: Some(Default::default()),
     }))
 }
 

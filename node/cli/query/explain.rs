@@ -1,0 +1,89 @@
+//! Prints how a query was answered, for `logmesh query --explain`.
+
+use logmesh::api::explain::{Explanation, NodeScan, QueryStages, ScanReport};
+
+use super::super::output::{human_bytes, human_count, printable, table};
+
+/// Returns an explanation as text. `None` stands for a node that gives none.
+pub(super) fn show(explanation: Option<&Explanation>) -> String {
+    let Some(explanation) = explanation else { return "this node's release cannot explain queries\n".to_owned() };
+    let mut text = match explanation.restricted {
+        true => "the figures are not shown, because this token may read only some streams\n".to_owned(),
+        false => [summary(&explanation.total(), explanation.seconds), nodes(&explanation.nodes)].join("\n"),
+    };
+    text.extend(explanation.hints.iter().map(|hint| format!("hint: {}\n", printable(hint))));
+    text
+}
+
+fn summary(total: &ScanReport, QueryStages { queue, survey, scan, merge }: QueryStages) -> String {
+    let skipped = total.blocks_skipped;
+    let reasons = [
+        (skipped.streams, "of other streams"),
+        (skipped.time, "of other times"),
+        (skipped.text, "without the text"),
+        (skipped.fields, "without the fields or values"),
+    ];
+    let (read, size) = (human_bytes(total.block_bytes_read), human_bytes(total.block_bytes));
+    let columns = total.columns.iter().map(|name| printable(name));
+    let stages = [(queue, "queue"), (survey, "survey"), (scan, "scan"), (merge, "merge")];
+    let rows = [
+        (
+            "blocks skipped",
+            list(reasons.iter().filter(|(count, _)| *count > 0).map(|(count, why)| counted(*count, why))),
+        ),
+        ("blocks counted", counted(total.blocks_counted, "without reading them")),
+        ("blocks read", counted(total.blocks_read, &format!("({read} of their {size})"))),
+        ("without index", counted(total.blocks_without_index, "of these, from an older release")),
+        ("columns read", list(columns)),
+        ("lines rebuilt", counted(total.lines_rebuilt, "from all columns")),
+        ("not sealed yet", format!("{}, searched line by line", human_bytes(total.unsealed_bytes))),
+        ("time", list(stages.iter().map(|(seconds, stage)| format!("{stage} {}", milliseconds(*seconds))))),
+    ];
+    let rows = rows.into_iter().filter(|(name, value)| name.starts_with("blocks") || !value.starts_with("0 "));
+    table(&Vec::from_iter(rows.map(|(name, value)| vec![format!("{name}:"), value])))
+}
+
+fn nodes(scans: &[NodeScan]) -> String {
+    let row = |scan: &NodeScan| {
+        let short = scan.node.get(scan.node.len().saturating_sub(ID_CHARACTERS)..).unwrap_or_default();
+        let mut row = vec![printable(short), milliseconds(scan.seconds)];
+        match &scan.report {
+            Some(ScanReport { seconds, blocks_read, .. }) => {
+                row.extend([seconds.plan, seconds.index, seconds.read].map(milliseconds));
+                row.push(human_count(*blocks_read));
+            }
+            None => row.extend(["unknown"; 4].map(str::to_owned)),
+        }
+        row
+    };
+    let headings = ["NODE", "TOTAL", "PLAN", "INDEX", "READ", "BLOCKS"].map(str::to_owned).to_vec();
+    table(&Vec::from_iter([headings].into_iter().chain(scans.iter().map(row))))
+}
+
+fn counted(count: u64, what: &str) -> String {
+    format!("{} {what}", human_count(count))
+}
+
+fn list(items: impl Iterator<Item = String>) -> String {
+    items.reduce(|all, item| format!("{all}, {item}")).unwrap_or_else(|| "none".to_owned())
+}
+
+fn milliseconds(seconds: f64) -> String {
+    format!("{:.1} ms", seconds * 1e3)
+}
+
+/// Number of characters at the end of a node's id that are shown.
+const ID_CHARACTERS: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_of_an_older_release_has_only_its_total_time() {
+        let nodes = r#"{"nodes":[{"node":"a","seconds":0.002},{"node":"b","report":{"blocks_read":1200,"new":1}}]}"#;
+        let text = show(Some(&serde_json::from_str(nodes).unwrap()));
+        assert!(text.contains("a     2.0 ms  unknown") && text.contains("1,200 (0 B of their 0 B)"), "{text}");
+        assert!(show(None).contains("cannot explain"));
+    }
+}
