@@ -47,13 +47,14 @@ fn an_explanation_tells_nothing_about_hidden_streams() {
     assert!(hidden["restricted"] == true && hidden["nodes"].as_array().unwrap().is_empty(), "{hidden}");
 }
 
-/// Gives each client six blocks of a stream, one for each hour. The user `u0x3` has one line.
+/// Gives each client six blocks of a stream, one for each hour. The user `u0x3` has one line. The current hour is left
+/// out, because the audit trail keeps its segment from becoming quiet.
 fn fill(clients: &[Client]) {
     for (at, client) in clients.iter().enumerate() {
         let line = |number: u64| format!(r#"{{"user":"u{at}x{number}","msg":"checkout of {number} items"}}"#);
         let lines: Vec<String> = (0..120).map(|number| line(if number == 0 { 3 } else { 1_000 + number })).collect();
         let records: Vec<(u64, &str)> =
-            (0..).zip(&lines).map(|(nth, line)| (1 + nth / 20 * 3_600, line.as_str())).collect();
+            (0..).zip(&lines).map(|(nth, line)| ((1 + nth / 20) * 3_600, line.as_str())).collect();
         push(client, "default", &[(&[("team", &format!("team{at}"))], &records)], now_nanos());
     }
     for client in clients {

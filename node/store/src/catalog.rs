@@ -3,7 +3,7 @@
 //! An entry is found by a hash of the stored header, so it cannot be out of date. All entries share one copy of each
 //! stream's labels. Scans can therefore recognise a stream by the address of its labels.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -48,6 +48,8 @@ pub(crate) struct Directory {
     pub(crate) streams: Vec<Arc<Labels>>,
     /// For each label of each stream: a hash of its name and value, and the index of the stream. Sorted.
     index: OnceLock<Vec<(u32, u32)>>,
+    /// The distinct hashes of the names of all labels. Sorted.
+    names: OnceLock<Vec<u32>>,
 }
 
 /// A map whose keys are results of [`address`]. The labels must outlive it, because addresses are reused.
@@ -141,7 +143,7 @@ impl State {
             for labels in std::mem::take(&mut tenant.streams) {
                 streams.push(self.shared(&labels)?);
             }
-            directories.push(Directory { streams, index: OnceLock::new() });
+            directories.push(Directory { streams, index: OnceLock::new(), names: OnceLock::new() });
         }
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
         filed.header.sections.insert(Tag::Notes, Vec::new());
@@ -218,6 +220,15 @@ impl Directory {
             Some(found) => found.iter().map(|(_, stream)| *stream).collect(),
             None => (0..self.streams.len() as u32).collect(),
         }
+    }
+
+    /// Whether a stream may have a label with this name.
+    pub(crate) fn may_have_label(&self, name: &str) -> bool {
+        let names = self.names.get_or_init(|| {
+            let names = self.streams.iter().flat_map(|labels| labels.iter().map(|(name, _)| hash_of((name, ""))));
+            Vec::from_iter(BTreeSet::from_iter(names))
+        });
+        names.binary_search(&hash_of((name, ""))).is_ok()
     }
 
     fn build_index(&self) -> Vec<(u32, u32)> {

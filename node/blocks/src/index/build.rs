@@ -197,12 +197,12 @@ impl Keys {
                 sets[kind.set()].extend_from_slice(keys);
             }
         };
-        let grams_max = (text_bytes / 8).clamp(KEYS_FREE, GRAMS_USUAL + stored_bytes / 32);
+        let grams_max = (text_bytes / 8).clamp(GRAMS_FREE, GRAMS_USUAL + stored_bytes / 32);
         let trigrams = self.take_trigrams();
         add(Kind::Trigram, &trigrams, grams_max);
         add(Kind::Quadgram, &self.grams, grams_max);
         self.grams.clear();
-        let numbers_max = KEYS_FREE + stored_bytes / STORED_BYTES_PER_NUMBER;
+        let numbers_max = NUMBERS_FREE + stored_bytes / STORED_BYTES_PER_NUMBER;
         let lists = [(Kind::Id, &mut self.ids), (Kind::Number, &mut self.numbers), (Kind::Word, &mut self.words)];
         for (kind, keys) in lists {
             sort(keys);
@@ -352,13 +352,15 @@ const BUDGETS: [Budget; SETS] = [
 ];
 /// The bits that a key takes in addition to its precision, rounded.
 const OVERHEAD_BITS: usize = 2;
-/// Number of keys of each kind that even the smallest block may have.
-const KEYS_FREE: usize = 256;
+/// Number of grams of each length that even the smallest block may have.
+const GRAMS_FREE: usize = 256;
+/// Number of numbers that even the smallest block may have keys for.
+const NUMBERS_FREE: usize = 1024;
 /// Maximum keys of each kind in a block.
 const KEYS_MAX: usize = 1 << 18;
 /// Number of grams that words and names can have in a block. Far more come from random letters, and exclude few blocks.
 const GRAMS_USUAL: usize = 12_000;
-/// A block has keys for its numbers if it has this many bytes for each. They then take at most 6 % of its size.
+/// A block has keys for its numbers if it has this many bytes for each. They then take about 6 % of its size.
 const STORED_BYTES_PER_NUMBER: usize = 12;
 const RECENT_HASHES: usize = 1 << 12;
 /// Bytes of text that are scanned at a time. They fit into the processor's fastest cache.

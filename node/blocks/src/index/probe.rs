@@ -17,6 +17,7 @@ pub struct Probe {
     root: Test,
     /// The number of distinct keys.
     key_count: usize,
+    has_id: bool,
 }
 
 /// A test of a block.
@@ -43,7 +44,13 @@ impl Probe {
     pub fn new(condition: &Condition) -> Option<Self> {
         let mut compiler = Compiler::default();
         let root = compiler.compile(condition);
-        (root != ALWAYS).then_some(Self { root, key_count: compiler.slots.len() })
+        let has_id = compiler.slots.keys().any(|(set, _)| *set == Kind::Id.set());
+        (root != ALWAYS).then_some(Self { root, key_count: compiler.slots.len(), has_id })
+    }
+
+    /// Whether the condition asks for an id. It then probably excludes nearly all blocks.
+    pub fn has_id(&self) -> bool {
+        self.has_id
     }
 
     /// Begins to test the blocks of an index.

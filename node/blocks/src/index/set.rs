@@ -1,8 +1,9 @@
-//! Sets of keys for several blocks, as Golomb-coded sequences (Putze, Sanders and Singler, "Cache-, Hash- and Space-Efficient
-//! Bloom Filters", 2007). With false positives of 2⁻ⁿ, a key takes about n + 1.7 bits.
+//! Sets of keys for several blocks, as sorted hashes in the encoding of Elias and Fano (S. Vigna, "Quasi-Succinct Indices",
+//! 2013). With false positives of 2⁻ⁿ, a key takes about n + 2 bits.
 //!
 //! The high bits of a key choose a page. Each block has a range of positions in every page, and the other bits choose one of
-//! them. A page is a checksum and the Rice codes of the gaps between its occupied positions.
+//! them. The positions that differ only in their low bits form a bucket. A page is a checksum, the number of occupied
+//! positions, for each bucket a 1 for each of these and then a 0, and the low bits of each.
 
 use std::ops::Range;
 
@@ -15,7 +16,7 @@ use crate::error::BlockError;
 /// The layout of a set.
 #[derive(Debug)]
 pub(super) struct Set {
-    /// The number of low bits of a gap that are stored as they are.
+    /// The number of low bits of a position that are stored as they are.
     precision: u32,
     /// The number of positions of each block in a page.
     widths: Vec<u32>,
@@ -34,28 +35,20 @@ impl Set {
         widths.iter().for_each(|width| put_u64(head, u64::from(*width)));
         put_u64(head, pages as u64);
         let mut rests: Vec<&[u32]> = keys.iter().map(Vec::as_slice).collect();
+        let mut positions = Vec::new();
         for page in 0..pages {
-            let start = out.len();
-            out.extend([0; CHECKSUM_BYTES]);
-            let (mut writer, mut base, mut next) = (BitWriter { out, bits: 0, len: 0 }, 0, 0);
+            let mut base = 0u64;
             for (rest, width) in rests.iter_mut().zip(&widths) {
-                while let Some((key, others)) = rest.split_first()
-                    && let (found, fraction) = place(*key, pages)
-                    && found == page
-                {
-                    let position = base + scale(fraction, *width);
-                    if let Some(gap) = position.checked_sub(next) {
-                        writer.put_gap(gap, precision);
-                        next = position + 1;
-                    }
-                    *rest = others;
-                }
-                base += u64::from(*width);
+                let count = rest.iter().take_while(|key| place(**key, pages).0 == page).count();
+                positions.extend(rest[..count].iter().map(|key| base + scale(place(*key, pages).1, *width)));
+                (*rest, base) = (&rest[count..], base + u64::from(*width));
             }
-            writer.finish();
-            let (stored, codes) = out[start..].split_at_mut(CHECKSUM_BYTES);
-            stored.copy_from_slice(&checksum(page, codes));
-            put_u64(head, (out.len() - start) as u64);
+            positions.dedup();
+            let bytes = encode_page(&positions, base.div_ceil(1 << precision), precision);
+            out.extend(checksum(page, &bytes));
+            out.extend_from_slice(&bytes);
+            put_u64(head, (CHECKSUM_BYTES + bytes.len()) as u64);
+            positions.clear();
         }
     }
 
@@ -89,18 +82,24 @@ impl Set {
     /// Returns for each block whether it may have a key. `bytes` are those of [`Set::page_of`].
     pub(super) fn find(&self, key: u32, bytes: &[u8]) -> Result<Vec<bool>, BlockError> {
         let (page, fraction) = place(key, self.bounds.len() - 1);
-        let (stored, codes) = bytes.split_first_chunk().ok_or(BlockError::Damaged)?;
-        if *stored != checksum(page, codes) {
+        let (stored, mut bits) = bytes.split_first_chunk().ok_or(BlockError::Damaged)?;
+        if *stored != checksum(page, bits) {
             return Err(BlockError::Damaged);
         }
-        let (mut reader, mut base, mut next) = (BitReader { rest: codes, bits: 0, len: 0 }, 0, 0);
+        let (count, precision) = (u64::from(take_u32(&mut bits)?), u64::from(self.precision));
+        let lows = count + self.widths.iter().map(|width| u64::from(*width)).sum::<u64>().div_ceil(1 << precision);
+        if (lows + count * precision).div_ceil(8) != bits.len() as u64 {
+            return Err(BlockError::Damaged);
+        }
+        // The bucket that begins at the bit `start`, and the first position of the next block.
+        let (mut start, mut bucket, mut base) = (0u64, 0u64, 0u64);
         let has_key = |width: &u32| {
             let position = base + scale(fraction, *width);
             base += u64::from(*width);
-            while *width > 0 && next <= position {
-                next = reader.take_gap(self.precision).map_or(u64::MAX, |gap| next + gap + 1);
-            }
-            *width > 0 && next == position + 1
+            (start, bucket) = (after_zeros(bits, start, (position >> precision) - bucket), position >> precision);
+            let mut members = (start..).take_while(|at| word_at(bits, *at) & 1 == 1).map(|at| at - bucket);
+            *width > 0
+                && members.any(|nth| (word_at(bits, lows + nth * precision) ^ position) & !(!0 << precision) == 0)
         };
         Ok(self.widths.iter().map(has_key).collect())
     }
@@ -123,86 +122,55 @@ fn scale(fraction: u32, width: u32) -> u64 {
     (u64::from(fraction) * u64::from(width)) >> 32
 }
 
-fn checksum(page: usize, codes: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    (XxHash3_64::oneshot(codes) as u32 ^ page as u32).to_le_bytes()
+fn checksum(page: usize, bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    ((XxHash3_64::oneshot(bytes) >> 32) as u32 ^ page as u32).to_le_bytes()
 }
 
-/// Writes bits, the lowest of each byte first.
-struct BitWriter<'a> {
-    out: &'a mut Vec<u8>,
-    bits: u64,
-    /// The number of bits that are not written yet. Less than 32.
-    len: u32,
+/// Returns a page with these ascending positions, without its checksum.
+fn encode_page(positions: &[u64], buckets: u64, precision: u32) -> Vec<u8> {
+    let (count, precision) = (positions.len() as u64, u64::from(precision));
+    let len = count + buckets + count * precision;
+    let mut words = vec![0u64; len as usize / 64 + 2];
+    for (nth, position) in (0u64..).zip(positions.iter().copied()) {
+        let (one, at) = ((position >> precision) + nth, count + buckets + nth * precision);
+        words[one as usize / 64] |= 1 << (one % 64);
+        let low = u128::from(position & !(!0 << precision)) << (at % 64);
+        words[at as usize / 64] |= low as u64;
+        words[at as usize / 64 + 1] |= (low >> 64) as u64;
+    }
+    let mut out = Vec::with_capacity(8 * words.len() + 8);
+    put_u64(&mut out, count);
+    let end = out.len() + len.div_ceil(8) as usize;
+    words.iter().for_each(|word| out.extend_from_slice(&word.to_le_bytes()));
+    out.truncate(end);
+    out
 }
 
-impl BitWriter<'_> {
-    /// Writes the high bits of a gap as that many zeros and a one, and then its low bits.
-    #[inline]
-    fn put_gap(&mut self, gap: u64, precision: u32) {
-        let mut zeros = gap >> precision;
-        while zeros > 8 {
-            self.put(0, 8);
-            zeros -= 8;
+/// Returns the position after the next `zeros` zeros from the bit `at` on.
+#[inline]
+fn after_zeros(bits: &[u8], mut at: u64, mut zeros: u64) -> u64 {
+    while zeros > 0 {
+        let word = !word_at(bits, at) & !(!0 << WORD_BITS);
+        let found = u64::from(word.count_ones());
+        if found >= zeros {
+            return at + u64::from((1..zeros).fold(word, |word, _| word & (word - 1)).trailing_zeros()) + 1;
         }
-        self.put(((gap & !(!0 << precision)) << 1 | 1) << zeros, zeros as u32 + 1 + precision);
+        (at, zeros) = (at + WORD_BITS, zeros - found);
     }
-
-    #[inline]
-    fn put(&mut self, bits: u64, len: u32) {
-        self.bits |= bits << self.len;
-        self.len += len;
-        if self.len >= 32 {
-            self.out.extend_from_slice(&(self.bits as u32).to_le_bytes());
-            (self.bits, self.len) = (self.bits >> 32, self.len - 32);
-        }
-    }
-
-    /// Fills the last byte with zeros, which are not a code.
-    fn finish(self) {
-        self.out.extend_from_slice(&self.bits.to_le_bytes()[..self.len.div_ceil(8) as usize]);
-    }
+    at
 }
 
-/// Reads what [`BitWriter`] has written.
-struct BitReader<'a> {
-    rest: &'a [u8],
-    bits: u64,
-    /// The number of valid bits. All higher bits are zero.
-    len: u32,
+/// Returns at least [`WORD_BITS`] bits from `at` on. The lowest bit of a byte comes first, and zeros follow the last byte.
+#[inline]
+fn word_at(bits: &[u8], at: u64) -> u64 {
+    let rest = bits.get((at / 8) as usize..).unwrap_or_default();
+    let padded = || std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
+    u64::from_le_bytes(rest.first_chunk().copied().unwrap_or_else(padded)) >> (at % 8)
 }
 
-impl BitReader<'_> {
-    /// Returns the next gap, or `None` at the end.
-    #[inline]
-    fn take_gap(&mut self, precision: u32) -> Option<u64> {
-        let mut zeros = 0;
-        loop {
-            let more = self.bits.trailing_zeros();
-            if more + precision < self.len {
-                let low = self.bits >> (more + 1) & !(!0 << precision);
-                (self.bits, self.len) = (self.bits >> (more + 1 + precision), self.len - (more + 1 + precision));
-                return Some((zeros + u64::from(more)) << precision | low);
-            }
-            let more = more.min(self.len);
-            (zeros, self.bits, self.len) = (zeros + u64::from(more), self.bits >> more, self.len - more);
-            self.refill()?;
-        }
-    }
-
-    /// Adds up to five bytes. At most [`PRECISION_MAX`] bits may be left.
-    #[inline]
-    fn refill(&mut self) -> Option<()> {
-        let (word, len) = match self.rest.first_chunk() {
-            Some(word) => (u64::from_le_bytes(*word) & !(!0 << 40), 5),
-            None => (u64::from(*self.rest.first()?), 1),
-        };
-        (self.bits, self.len, self.rest) = (self.bits | word << self.len, self.len + 8 * len as u32, &self.rest[len..]);
-        Some(())
-    }
-}
-
-/// Average number of keys in a page. A search decodes one page, and each page costs six bytes.
-const PAGE_KEYS: usize = 256;
+const WORD_BITS: u64 = 56;
+/// Average number of keys in a page. A search verifies one page, and each page costs eight bytes.
+const PAGE_KEYS: usize = 512;
 const CHECKSUM_BYTES: usize = 4;
 /// Maximum of [`Set::precision`].
 const PRECISION_MAX: u32 = 16;

@@ -30,7 +30,7 @@ pub struct ScanDetails {
     pub lines_rebuilt: u64,
     /// The size of the lines that were searched in batches, because they are not sealed yet.
     pub unsealed_bytes: u64,
-    /// The time for finding the blocks of the matching streams.
+    /// The time for finding the blocks of the matching streams. A search for an id consults most indexes within it.
     pub planning: Duration,
     /// The time for indexes and filters.
     pub skipping: Duration,

@@ -7,6 +7,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 
 use crate::scan::ScanDetails;
+use crate::scan::skip::Verdict;
 
 /// Statistics of a scan, and the batches that it could not read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,6 +55,15 @@ impl Findings {
         self.outcome.blocks_skipped += 1;
         self.details.skipped_by_time += u64::from(has_matching_streams);
         self.details.skipped_by_streams += u64::from(!has_matching_streams);
+    }
+
+    /// Adds the blocks that these verdicts skip.
+    pub(crate) fn add_verdicts(&mut self, verdicts: &[Verdict]) {
+        for verdict in verdicts {
+            self.outcome.blocks_skipped += u64::from(*verdict != Verdict::Read);
+            self.details.skipped_by_text += u64::from(*verdict == Verdict::LacksText);
+            self.details.skipped_by_fields += u64::from(*verdict == Verdict::LacksFields);
+        }
     }
 
     /// Returns the outcome of the scan.

@@ -90,10 +90,7 @@ impl Planner<'_> {
             found.into_iter().zip(&mut blocks).for_each(|(verdict, (.., unit))| verdicts[*unit] = verdict);
             if (self.request.is_cancelled)() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        let count = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count() as u64;
-        findings.details.skipped_by_text += count(Verdict::LacksText);
-        findings.details.skipped_by_fields += count(Verdict::LacksFields);
-        findings.outcome.blocks_skipped += units.len() as u64 - count(Verdict::Read);
+        findings.add_verdicts(&verdicts);
         let mut verdicts = verdicts.into_iter();
         units.retain(|_| verdicts.next() == Some(Verdict::Read));
         findings.details.skipping += began.elapsed();
@@ -152,8 +149,14 @@ impl Planner<'_> {
     fn plan_extent(&self, listed: Arc<Listed>, plan: &mut Plan) {
         let Some(tenant) = listed.tenant(self.request.tenant) else { return };
         let directory = &listed.directories[tenant];
+        let candidates = directory.candidates(self.request.required);
+        if !candidates.is_empty()
+            && let Some(verdicts) = self.skipper.without_id(self.view, &listed, tenant)
+        {
+            return plan.findings.add_verdicts(&verdicts);
+        }
         let mut matches = vec![false; directory.streams.len()];
-        for stream in directory.candidates(self.request.required) {
+        for stream in candidates {
             let labels = &directory.streams[stream as usize];
             let known = plan.streams.entry(address(labels));
             matches[stream as usize] = *known.or_insert_with(|| (self.request.matches)(labels));

@@ -60,14 +60,30 @@ impl Skipper {
             return blocks.iter().map(|at| if passing[*at] { Verdict::Read } else { Verdict::LacksText }).collect();
         }
         let has_label = |at: usize, name: &str, wanted: Option<&str>| {
-            let mut values = chosen.matching(&header.blocks[at]).flatten().filter_map(|labels| labels.value(name));
-            values.any(|value| wanted.is_none_or(|wanted| value.eq_ignore_ascii_case(wanted)))
+            let block = &header.blocks[at];
+            let mut values = chosen.matching(block).flatten().filter_map(|labels| labels.value(name));
+            chosen.listed.directories[block.tenant as usize].may_have_label(name)
+                && values.any(|value| wanted.is_none_or(|wanted| value.eq_ignore_ascii_case(wanted)))
         };
-        let reader = IndexReader::new(view, &chosen.listed, &has_label);
+        self.ask_index(&IndexReader::new(view, &chosen.listed, &has_label), blocks)
+    }
+
+    /// If the scan searches for an id that a tenant lacks in an extent, returns the verdicts for its blocks. This spares such
+    /// a search the work for each stream of the extent.
+    pub(crate) fn without_id(&self, view: &View<'_>, listed: &Listed, tenant: usize) -> Option<Vec<Verdict>> {
+        [&self.text, &self.fields].into_iter().flatten().find(|probe| probe.has_id())?;
+        let blocks = listed.filed.header.blocks.iter().enumerate();
+        let blocks = Vec::from_iter(blocks.filter_map(|(at, block)| (block.tenant as usize == tenant).then_some(at)));
+        let has_label = |_: usize, name: &str, _: Option<&str>| listed.directories[tenant].may_have_label(name);
+        let verdicts = self.ask_index(&IndexReader::new(view, listed, &has_label), &blocks);
+        (!verdicts.contains(&Verdict::Read)).then_some(verdicts)
+    }
+
+    fn ask_index(&self, reader: &IndexReader<'_>, blocks: &[usize]) -> Vec<Verdict> {
         let mut verdicts = vec![Verdict::Read; blocks.len()];
         let Some(index) = reader.head() else { return verdicts };
         for (probe, skipped) in [(&self.text, Verdict::LacksText), (&self.fields, Verdict::LacksFields)] {
-            let Some(mut candidates) = probe.as_ref().map(|probe| probe.candidates(&index, &reader)) else { continue };
+            let Some(mut candidates) = probe.as_ref().map(|probe| probe.candidates(&index, reader)) else { continue };
             for (verdict, at) in verdicts.iter_mut().zip(blocks) {
                 if *verdict == Verdict::Read && !candidates.includes(*at) {
                     *verdict = skipped;
