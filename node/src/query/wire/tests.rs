@@ -33,12 +33,19 @@ fn encode_and_decode(answer: Answer) -> Vec<Scanned> {
         assert!(decoder.add(&progress()).unwrap().is_none());
         match decoder.add(&frame).unwrap() {
             Some(Answer::Scanned(scanned)) => parts.push(*scanned),
+            Some(Answer::Report(_)) => assert!(!parts.is_empty(), "the report follows the result"),
             Some(other) => panic!("{other:?}"),
             None => {}
         }
     }
     assert!(decoder.is_at_end());
     parts
+}
+
+#[test]
+fn only_nodes_of_version_six_get_the_report_of_a_scan() {
+    let frames = |version| encode_answer(version, scanned(Outcome::Texts(Vec::new()))).len();
+    assert_eq!([frames(5), frames(6)], [1, 2]);
 }
 
 fn hex(bytes: &[u8]) -> String {
