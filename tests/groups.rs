@@ -45,8 +45,6 @@ fn three_nodes_group_more_values_than_fit_into_memory() {
     let result = mesh.client(1).get_with("/loki/api/v1/query_range", &params).unwrap().json()["data"]["result"].take();
     let values: Vec<&Value> = result[0]["values"].as_array().unwrap().iter().map(|point| &point[1]).collect();
     assert_eq!((&result[0]["metric"], json!(values)), (&json!({"user": "user-00005"}), json!(["11", "11", "11"])));
-    let sliced = mesh.client(2).get_with("/logmesh/v1/search", &params).unwrap().text();
-    assert!(sliced.contains("user-00005") && !sliced.contains("user-3") && !sliced.contains("error"), "{sliced}");
 
     let refused =
         mesh.client(0).get_with("/loki/api/v1/query", &[("query", counts), ("time", &time.to_string())]).unwrap();

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 
 use logmesh_gossip::{Gossip, Secret};
-use logmesh_logql::{Direction, QueryParams, QueryResult, parse};
+use logmesh_logql::{Budget, Direction, QueryParams, QueryResult, parse};
 use logmesh_net::{Identity, Incoming, Net};
 use logmesh_protocol::id::{Boot, JournalId, NodeId};
 use logmesh_protocol::mesh_settings::MeshSettings;
@@ -74,6 +74,21 @@ async fn slices_add_up_to_the_whole_result() {
         assert!(parts.len() > 1, "{query}: {parts:?}");
         assert_eq!(parts.concat().join(","), node.check(query, &params).await.0, "{query}");
     }
+}
+
+#[tokio::test]
+async fn passes_share_one_permit_and_one_limit_of_scanned_bytes() {
+    let (node, instant) = (Node::start(&[]).await, QueryParams::instant(at(LINES)));
+    let query = r#"count(sum by (n) (count_over_time({app="a"} | pattern "<_> <n>" [1h])))"#;
+    assert_eq!(node.check(query, &instant).await, (LINES.to_string(), None));
+    assert_eq!(node.counted(), (1, 0));
+    let slices = node.service.evaluate_in_slices(scope(), parse(query).unwrap(), instant);
+    let ((counts, rows), _) = slices.next(|slice| (values(&slice.result), slice.progress.cost.rows)).await.unwrap();
+    assert!(counts == [LINES.to_string()] && rows >= 3 * LINES, "{counts:?} from {rows} rows");
+    // The lines have about 700 bytes.
+    let limited = Node::start(&[("query.scanned_bytes_max", "2KiB")]).await;
+    assert!(matches!(limited.error(query).await, QueryError::Exceeded(_)));
+    assert_eq!(limited.check(COUNT, &QueryParams::instant(at(LINES))).await, ("10".to_owned(), None));
 }
 
 #[tokio::test]
@@ -155,7 +170,8 @@ impl Node {
         let (limiter, deleted) = (Arc::new(Limiter::with_rows(rows)), Deleted { masks: Arc::default() });
         let coordinator = Coordinator {
             node,
-            local: Local::new(mesh.clone(), store.clone(), limiter, Arc::default(), watch::channel(deleted).1),
+            local: Local::new(mesh.clone(), store.clone(), limiter, Arc::default(), watch::channel(deleted).1)
+                .within(Budget::new(GROUPS_BYTES)),
             mesh,
             net: Arc::new(net),
             // A single permit shows a scan that waits for the permit of an earlier one.
@@ -292,6 +308,8 @@ fn at(second: u64) -> Timestamp {
 const TENANT: &str = "t";
 const WINDOW: Window = Window(480_000);
 const LINES: u64 = 100;
+/// So little memory that a query with a group for each line needs several passes.
+const GROUPS_BYTES: usize = 1_000;
 const ERRORS: &str = r#"{app="a"} |= "error""#;
 const COUNT: &str = r#"sum(count_over_time({app="a"} |= "error" [1h]))"#;
 const TIMEOUT: Duration = Duration::from_secs(30);
