@@ -84,13 +84,13 @@ impl<T: Value> Cells<T> {
     }
 
     /// Adds a value to a group.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add(&mut self, group: usize, span: Span, value: T) {
         self.update(group, span, |own| own.merge(value));
     }
 
     /// Changes one of the cells of a group with this span.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn update(&mut self, group: usize, span: Span, change: impl FnOnce(&mut T)) {
         let mut slot = self.slot(group, span);
         if self.open.get(slot).is_none_or(|cell| cell.span != span) {
@@ -185,7 +185,7 @@ impl<T: Value> Cells<T> {
     }
 
     /// Opens a cell and returns its index.
-    #[inline]
+    #[inline(never)]
     fn begin(&mut self, group: usize, span: Span) -> usize {
         let cell = Cell { group: group as u32, span, value: T::default() };
         self.groups = self.groups.max(group + 1);

@@ -47,6 +47,12 @@ impl Keys {
         self.place_hashed(key, self.hash(key)) as usize
     }
 
+    /// Like [`Keys::place`], but faster if the table has only this key, as for an aggregation without labels.
+    #[inline]
+    pub(crate) fn place_again(&mut self, key: &[u8]) -> usize {
+        if self.len() == 1 && is_same(self.get(0), key) { 0 } else { self.place(key) }
+    }
+
     /// Like [`Keys::place`] for each key. Appends the indexes to `places`.
     pub(crate) fn place_all(&mut self, keys: &KeyList, places: &mut Vec<u32>) {
         places.reserve(keys.len());
@@ -102,7 +108,7 @@ impl Keys {
     }
 
     /// Returns the index of a key, or the free slot for it.
-    #[inline]
+    #[inline(always)]
     fn probe(&self, key: &[u8], hash: u32) -> Result<u32, usize> {
         let mut at = self.home(hash);
         loop {
@@ -116,7 +122,7 @@ impl Keys {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn place_hashed(&mut self, key: &[u8], hash: u32) -> u32 {
         self.probe(key, hash).unwrap_or_else(|free| {
             self.list.push(key);

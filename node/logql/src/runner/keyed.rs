@@ -3,12 +3,14 @@
 //!
 //! These rows wait until the end of their block, because looking up many keys together is faster.
 
+use std::ops::Range;
+
 use logmesh_protocol::rows::Detached;
 use logmesh_protocol::varint::put_bytes;
 
 use super::series::SeriesTable;
 use crate::error::EvalError;
-use crate::groups::{KeyList, Span};
+use crate::groups::KeyList;
 use crate::pipeline::RowLabels;
 use crate::plan::Origins;
 
@@ -24,7 +26,7 @@ pub(super) struct Keyed<T> {
     places: Vec<u32>,
     /// The other filled keys.
     keys: KeyList,
-    waiting: Vec<Waiting>,
+    waiting: Vec<Run>,
 }
 
 /// The series of all rows with one excerpt.
@@ -44,12 +46,12 @@ struct Template {
     end: Vec<u8>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Waiting {
-    row: u32,
-    steps: Span,
+/// Consecutive rows with the same excerpt and the same steps.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) rows: Range<usize>,
+    pub(super) steps: (usize, usize),
     excerpt: u32,
-    key: u32,
 }
 
 impl<T> Keyed<T> {
@@ -101,50 +103,71 @@ impl<T> Keyed<T> {
     }
 
     /// Lets a row with [`Target::Gaps`] wait for [`Keyed::finish`].
-    #[inline]
-    pub(super) fn defer(
+    #[inline(always)]
+    pub(super) fn defer(&mut self, row: usize, excerpt: u32, steps: (usize, usize)) {
+        match self.waiting.last_mut() {
+            Some(run) if run.rows.end == row && run.excerpt == excerpt && run.steps == steps => run.rows.end += 1,
+            Some(_) | None => self.waiting.push(Run { rows: row..row + 1, steps, excerpt }),
+        }
+    }
+
+    /// Ends a block. Calls `add` for each run of waiting rows, with the index of each row's series and their amount.
+    pub(super) fn finish(
         &mut self,
         table: &mut SeriesTable,
-        (detached, row): (&Detached, usize),
-        excerpt: u32,
-        steps: (usize, usize),
+        detached: &Detached,
+        mut add: impl FnMut(&mut SeriesTable, &Run, &[u32], &T),
     ) -> Result<(), EvalError> {
-        let (at, next) = (self.excerpts[excerpt as usize].0, (self.places.len() + self.keys.len()) as u32);
-        let (template, mut key) = (&self.templates[at as usize], next);
-        if let [(_, column)] = template.gaps[..] {
-            let keys = &detached.keys[column];
-            if self.filled.len() < keys.ends.len() {
-                self.filled.resize(keys.ends.len(), (u32::MAX, 0));
-            }
-            match &mut self.filled[keys.at[row] as usize] {
-                (known, filled) if *known == at => key = *filled,
-                other => *other = (at, next),
-            }
+        if self.waiting.is_empty() {
+            return Ok(());
         }
-        self.waiting.push(Waiting { row: row as u32, steps: Span::steps(steps), excerpt, key });
-        if key == next {
-            self.keys.push_with(|key| template.fill(key, detached, row));
-            if self.keys.size_bytes() > KEYS_BYTES_MAX {
-                table.place_all(&mut self.keys, &mut self.places)?;
-            }
+        let mut of_rows = Vec::with_capacity(self.waiting.iter().map(|run| run.rows.len()).sum());
+        for at in 0..self.waiting.len() {
+            self.fill(table, detached, at, &mut of_rows)?;
+        }
+        table.place_all(&mut self.keys, &mut self.places)?;
+        of_rows.iter_mut().for_each(|key| *key = self.places[*key as usize]);
+        let mut rest = &of_rows[..];
+        for run in &self.waiting {
+            let (series, later) = rest.split_at(run.rows.len());
+            add(table, run, series, &self.excerpts[run.excerpt as usize].1);
+            rest = later;
         }
         Ok(())
     }
 
-    /// Ends a block. Calls `add` for each waiting row with its index, its steps, the index of its series and its amount.
+    /// Appends the index of the filled key of each row of a run to `of_rows`.
     #[inline]
-    pub(super) fn finish(
+    fn fill(
         &mut self,
         table: &mut SeriesTable,
-        mut add: impl FnMut(&mut SeriesTable, (usize, (usize, usize)), usize, &T),
+        detached: &Detached,
+        run: usize,
+        of_rows: &mut Vec<u32>,
     ) -> Result<(), EvalError> {
-        if self.excerpts.is_empty() {
-            return Ok(());
+        let Self { templates, excerpts, filled, places, keys, waiting } = self;
+        let (rows, at) = (waiting[run].rows.clone(), excerpts[waiting[run].excerpt as usize].0);
+        let template = &templates[at as usize];
+        let mut add_key = |row: usize| {
+            if keys.size_bytes() > KEYS_BYTES_MAX {
+                table.place_all(keys, places)?;
+            }
+            keys.push_with(|key| template.fill(key, detached, row));
+            Ok::<_, EvalError>((places.len() + keys.len() - 1) as u32)
+        };
+        let [(_, column)] = template.gaps[..] else {
+            return rows.into_iter().try_for_each(|row| add_key(row).map(|key| of_rows.push(key)));
+        };
+        let values = &detached.keys[column];
+        if filled.len() < values.ends.len() {
+            filled.resize(values.ends.len(), (u32::MAX, 0));
         }
-        table.place_all(&mut self.keys, &mut self.places)?;
-        for Waiting { row, steps, excerpt, key } in self.waiting.drain(..) {
-            let (series, (_, amount)) = (self.places[key as usize], &self.excerpts[excerpt as usize]);
-            add(table, (row as usize, (steps.from.into(), steps.to.into())), series as usize, amount);
+        for (row, code) in rows.clone().zip(&values.at[rows]) {
+            let known = &mut filled[*code as usize];
+            if known.0 != at {
+                *known = (at, add_key(row)?);
+            }
+            of_rows.push(known.1);
         }
         Ok(())
     }

@@ -148,8 +148,13 @@ impl LeafRunner {
                 self.add_stream(rows, stream, range, &selection)?;
             }
         }
-        self.keyed.finish(&mut self.series, |table, (row, steps), series, amount| {
-            amount.add_to((table, series), (rows, row), row, steps);
+        self.keyed.finish(&mut self.series, &rows.detached, |table, run, series, amount| {
+            if matches!(amount, Amount::Line { .. }) && !table.counts_bytes() {
+                return table.count_each(series, run.steps);
+            }
+            for (row, series) in run.rows.clone().zip(series) {
+                amount.add_to((table, *series as usize), (rows, row), row, run.steps);
+            }
         })
     }
 
@@ -262,7 +267,7 @@ impl LeafRunner {
                 None => outcomes.insert(row, self.evaluate((rows, row), stream, outcomes.text(row))?),
             };
             if let Some(outcome) = outcome {
-                self.add_outcome(rows, row, steps, outcome)?;
+                self.add_outcome(rows, row, steps, outcome);
             }
         }
         Ok(())
@@ -283,7 +288,7 @@ impl LeafRunner {
                 continue;
             }
             if let Some(outcome) = self.evaluate((rows, row), stream, line_of(rows, row))? {
-                self.add_outcome(rows, row, steps, outcome)?;
+                self.add_outcome(rows, row, steps, outcome);
             }
         }
         Ok(())
@@ -335,21 +340,14 @@ impl LeafRunner {
 
     /// Adds a row that passes.
     #[inline(always)]
-    fn add_outcome(
-        &mut self,
-        rows: &Rows,
-        row: usize,
-        steps: (usize, usize),
-        outcome: Outcome,
-    ) -> Result<(), EvalError> {
+    fn add_outcome(&mut self, rows: &Rows, row: usize, steps: (usize, usize), outcome: Outcome) {
         self.stats.rows_kept += rows.count_of(row);
         match outcome.target {
             Target::Series(series) => {
                 let first = self.first_entries.get(row).copied().unwrap_or(row);
                 outcome.amount.add_to((&mut self.series, series), (rows, row), first, steps);
-                Ok(())
             }
-            Target::Gaps(excerpt) => self.keyed.defer(&mut self.series, (&rows.detached, row), excerpt, steps),
+            Target::Gaps(excerpt) => self.keyed.defer(row, excerpt, steps),
         }
     }
 }

@@ -111,6 +111,14 @@ impl SeriesTable {
         }
     }
 
+    /// Counts one line for each index in `series`, for the steps `from..to`. The table must only count lines.
+    pub(super) fn count_each(&mut self, series: &[u32], steps: (usize, usize)) {
+        let (Values::Counts(cells), span) = (&mut self.table.values, Span::steps(steps)) else { return };
+        for at in series.iter().filter(|at| **at != NO_GROUP) {
+            cells.add(*at as usize, span, 1);
+        }
+    }
+
     /// Adds samples to the series at index `at`. The ranges of the steps `from..to` contain them.
     #[inline]
     pub(super) fn add_samples(&mut self, at: usize, (from, to): (usize, usize), time: i64, values: &[f64]) {

@@ -25,7 +25,7 @@ impl<'a> Fold<'a> {
 
     #[inline]
     pub(super) fn add(&mut self, series: Series<'_>) {
-        let group = self.keys.place(key::project(series.key, self.grouping, &mut self.scratch));
+        let group = self.keys.place_again(key::project(series.key, self.grouping, &mut self.scratch));
         let Some(function) = summarised_like(self.op) else {
             return series.points.iter().for_each(|(step, _)| self.counts.add(group, Span::pane(*step), 1));
         };

@@ -58,7 +58,7 @@ impl<'a> Choice<'a> {
 
     #[inline]
     pub(super) fn add(&mut self, Series { key, rank, points }: Series<'_>) {
-        let group = self.keys.place(key::project(key, self.grouping, &mut self.scratch));
+        let group = self.keys.place_again(key::project(key, self.grouping, &mut self.scratch));
         self.series += 1;
         let mut identity = None;
         for (step, value) in points {
