@@ -2,6 +2,7 @@
 //! plain lines. Also tests the limit of listings.
 
 mod fields;
+mod keys;
 mod text;
 
 use std::sync::{Arc, mpsc};
