@@ -10,6 +10,7 @@ use crate::bytes::{equal, hash};
 use crate::column::{Column, Format};
 use crate::error::BlockError;
 use crate::frames::Frames;
+use crate::limits::TEXT_BYTES_MAX;
 use crate::load::Loaded;
 use crate::rows::RowSet;
 
@@ -51,6 +52,31 @@ impl Column {
             (_, loaded) => Coded::texts(&loaded, rows.iter(row_count), |_| false),
         })
     }
+
+    /// Returns the values like [`Column::code`]. If few of them repeat, each row gets its own code, which saves comparing them.
+    pub(crate) fn code_loosely(
+        &self,
+        frames: &Frames<'_>,
+        (rows, row_count): (&RowSet, usize),
+    ) -> Result<Coded, BlockError> {
+        let is_printed = matches!(self, Self::Hexadecimal { .. } | Self::Strings(_) | Self::Split(_));
+        if !is_printed || rows.len(row_count) < 4 * PROBE_ROWS {
+            return self.code(frames, (rows, row_count));
+        }
+        let loaded = self.load_rows(frames, rows)?;
+        if Coded::texts(&loaded, rows.iter(row_count).take(PROBE_ROWS), |_| false).len() < PROBE_ROWS / 8 * 7 {
+            return Ok(Coded::texts(&loaded, rows.iter(row_count), |_| false));
+        }
+        let mut coded = Coded { of: Some((0..rows.len(row_count) as u32).collect()), ..Coded::default() };
+        for row in rows.iter(row_count) {
+            loaded.print(row, &mut coded.text);
+            coded.ends.push(coded.text.len() as u32);
+            if coded.text.len() > TEXT_BYTES_MAX {
+                return Err(BlockError::Damaged);
+            }
+        }
+        Ok(coded)
+    }
 }
 
 impl Coded {
@@ -72,6 +98,7 @@ impl Coded {
         is_other: impl Fn(&[u8]) -> bool,
     ) -> Self {
         let (mut coded, mut table) = (Self { of: None, text: Vec::new(), ends: Vec::new() }, HashTable::new());
+        table.reserve(rows.size_hint().0.min(RESERVED_MAX), |(hashed, _): &(u64, u32)| *hashed);
         let (seed, mut other) = (RandomState::new().hash_one(0), None);
         let of = rows.map(|row| {
             let start = coded.text.len();
@@ -180,6 +207,12 @@ pub(crate) fn number(keys: impl Iterator<Item = u64>, end: u64) -> (Vec<u32>, Ve
     };
     (numbers, distinct)
 }
+
+/// Number of rows that tell whether the values of a column repeat.
+const PROBE_ROWS: usize = 512;
+
+/// Maximum values for which a hash table has space from the start.
+const RESERVED_MAX: usize = 7 << 10;
 
 /// Maximum entries of a table that has one for each possible key. More keys need a hash table.
 const TABLE_MAX: u64 = 1 << 16;

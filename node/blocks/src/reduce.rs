@@ -41,7 +41,8 @@ impl Column {
         let is_tested = is_text && need.key.is_none() && need.sample.is_none();
         let coded = match is_tested.then(|| need.reader.automaton(is_quoted)).flatten() {
             Some(automaton) => self.classify(frames, (rows, row_count), automaton)?,
-            None => self.code(frames, (rows, row_count))?,
+            None if need.tested == ValueUse::Text => self.code(frames, (rows, row_count))?,
+            None => self.code_loosely(frames, (rows, row_count))?,
         };
         Ok(coded.reduce(need, is_quoted))
     }

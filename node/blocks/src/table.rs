@@ -29,7 +29,7 @@ use std::cell::OnceCell;
 use logmesh_protocol::rows::Syntax;
 use logmesh_protocol::varint::{take_bytes, take_u64};
 
-use crate::bytes::Span;
+use crate::bytes::{Span, append};
 use crate::column::{Column, Kind, Shape};
 use crate::directory::Reader;
 use crate::error::BlockError;
@@ -235,22 +235,32 @@ impl Table {
         match joint {
             Some(joint) => out.extend_from_slice(joint),
             None => {
-                out.resize(out.len() + self.objects[from].depth - self.objects[common].depth, b'}');
-                let (open, close) = (previous.is_none().then_some(self.open), next.is_none().then_some(self.close));
-                let comma = previous.and(next).map(|_| self.comma);
-                [open, comma, close].into_iter().flatten().for_each(|span| out.extend_from_slice(self.text(span)));
+                (self.objects[common].depth..self.objects[from].depth).for_each(|_| out.push(b'}'));
+                match (previous, next) {
+                    (Some(_), Some(_)) => self.put_text(self.comma, out),
+                    (None, Some(_)) => self.put_text(self.open, out),
+                    (Some(_), None) => self.put_text(self.close, out),
+                    (None, None) => [self.open, self.close].into_iter().for_each(|span| self.put_text(span, out)),
+                }
             }
         }
-        self.put_leads(common, to, out);
-        out.extend_from_slice(next.map_or(&[], |field| self.text(field.lead)));
+        if let Some(next) = next {
+            self.put_leads(common, to, out);
+            self.put_text(next.lead, out);
+        }
     }
 
     /// Appends the leads of the objects that are within `outer`, up to and including `inner`.
     fn put_leads(&self, outer: usize, inner: usize, out: &mut Vec<u8>) {
         if inner != outer {
             self.put_leads(outer, self.objects[inner].parent, out);
-            out.extend_from_slice(self.text(self.objects[inner].lead));
+            self.put_text(self.objects[inner].lead, out);
         }
+    }
+
+    #[inline(always)]
+    fn put_text(&self, span: Span, out: &mut Vec<u8>) {
+        append(out, &self.description, span.start as usize, span.len as usize);
     }
 
     /// Returns the innermost object that is, or contains, each of two objects.

@@ -1,11 +1,12 @@
 //! Tallies: the number of a block's entries for each stream, half minute and level. They are part of the header, so that a
 //! histogram of levels reads no blocks.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use logmesh_protocol::record::{DETECTED_LEVEL, metadata_pairs, put_metadata};
+use foldhash::fast::RandomState;
+use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
 
 use crate::columns::{ColumnError, take_count, take_u32};
@@ -58,14 +59,17 @@ impl Tally {
 
     /// Collects the levels and the other names. Returns the level of each metadata, or `None` if there are too many.
     fn add_metadata(&mut self, distinct: &[&[u8]]) -> Option<Vec<usize>> {
-        let (mut level_of, mut names, mut level) = (Vec::with_capacity(distinct.len()), BTreeSet::new(), Vec::new());
+        let (mut level_of, mut names, mut level) =
+            (Vec::with_capacity(distinct.len()), HashSet::<_, RandomState>::default(), Vec::new());
         for metadata in distinct {
             level.clear();
-            for (name, value) in metadata_pairs(metadata) {
-                if name == DETECTED_LEVEL {
-                    put_metadata(&mut level, name, value);
+            // Each row may have other metadata, so this loop does not allocate or decode text.
+            let rest = &mut &metadata[..];
+            while let (Ok(name), Ok(value)) = (take_bytes(rest), take_bytes(rest)) {
+                if name == DETECTED_LEVEL.as_bytes() {
+                    [name, value].iter().for_each(|text| put_bytes(&mut level, text));
                 } else if names.insert(name) {
-                    put_metadata(&mut self.other_names, name, "");
+                    [name, &[]].iter().for_each(|text| put_bytes(&mut self.other_names, text));
                 }
             }
             level_of.push(self.levels.iter().position(|known| *known == level).unwrap_or_else(|| {

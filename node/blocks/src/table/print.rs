@@ -1,5 +1,7 @@
 //! Rebuilds the rows of a table from its columns.
 
+use std::collections::BTreeSet;
+
 use logmesh_protocol::varint::{put_u64, take_bytes, take_u64};
 
 use super::order::apply_order;
@@ -31,6 +33,9 @@ struct LoadedField<'b> {
     field: &'b Field,
     /// The usual text between another member of the same object and the value.
     gap: Span,
+    /// The parent of the previous field of the table, and the usual text between a member of this object and the value.
+    /// The first field has the text that begins a row.
+    entry: (Option<usize>, Span),
     values: Loaded<'b>,
     is_omitted: bool,
 }
@@ -71,7 +76,16 @@ impl Table {
         rows: &RowSet,
         others: Others<'_>,
     ) -> Result<LoadedTable<'b>, BlockError> {
-        let (mut fields, mut members, mut text) = (Vec::new(), Vec::new(), Vec::new());
+        if let RowSet::Some(listed) = rows
+            && !listed.is_sorted_by(|one, other| one < other)
+        {
+            return self.load(
+                frames,
+                &RowSet::Some(BTreeSet::from_iter(listed).into_iter().copied().collect()),
+                others,
+            );
+        }
+        let (mut fields, mut members, mut text) = (Vec::<LoadedField<'_>>::new(), Vec::new(), Vec::new());
         let omits = matches!(others, Others::Omitted(_));
         // An unusual order refers to all fields of its row.
         let needs_all = !omits || !self.members(frames, &self.orders, rows)?.rows.is_empty();
@@ -83,15 +97,14 @@ impl Table {
             let column = &self.column(&field.cells)?.1;
             let is_needed = others.is_needed(at);
             let values = if is_needed { column.load_rows(frames, &present.rows)? } else { Loaded::Constant(&[0]) };
-            let start = text.len();
-            text.extend_from_slice(self.text(self.comma));
-            text.extend_from_slice(self.text(field.lead));
-            fields.push(LoadedField {
-                field,
-                gap: Span::new(start, text.len()),
-                values,
-                is_omitted: omits && !is_needed,
+            let previous = fields.last().map(|previous| previous.field);
+            let [gap, entry] = [Some(field), previous].map(|previous| {
+                let start = text.len();
+                self.put_gap(previous, Some(field), None, &mut text);
+                Span::new(start, text.len())
             });
+            let entry = (previous.map(|previous| previous.parent), entry);
+            fields.push(LoadedField { field, gap, entry, values, is_omitted: omits && !is_needed });
             members.push((present, field.cells.count));
         }
         let (mut cells, cells_of) = self.cells(rows, &members);
@@ -168,20 +181,25 @@ impl LoadedTable<'_> {
         let mut joints = self.joints_of.get(row).map_or(&[][..], |joints| joints.of(&self.text));
         let mut previous: Option<&Field> = None;
         for (place, cell) in self.cells[start as usize..(start + len) as usize].iter().enumerate() {
-            let LoadedField { field, gap, values, is_omitted: false } = &self.fields[cell.field as usize] else {
+            let LoadedField { field, gap, entry, values, is_omitted: false } = &self.fields[cell.field as usize] else {
                 continue;
             };
-            if joints.is_empty() && previous.is_some_and(|previous| previous.parent == field.parent) {
+            let parent = previous.map(|previous| previous.parent);
+            if joints.is_empty() && (parent == Some(field.parent) || parent == entry.0) {
+                let gap = if parent == entry.0 { entry.1 } else { *gap };
                 append(out, &self.text, gap.start as usize, gap.len as usize);
             } else {
                 self.table.put_gap(previous, Some(field), take_joint(&mut joints, place), out);
             }
             let start = out.len();
+            if field.form == Form::Prefixed {
+                out.push(0);
+            }
             values.print(cell.index as usize, out);
             if field.form == Form::Quoted {
                 out.push(b'"');
             } else if field.form == Form::Prefixed {
-                prefix_length(out, start);
+                put_length(out, start);
             }
             if out.len() > TEXT_BYTES_MAX {
                 return;
@@ -204,12 +222,17 @@ fn take_joint<'a>(joints: &mut &'a [u8], place: usize) -> Option<&'a [u8]> {
     Some(joint)
 }
 
-/// Inserts the length of `out[start..]` before it.
-fn prefix_length(out: &mut Vec<u8>, start: usize) {
-    let end = out.len();
-    put_u64(out, (end - start) as u64);
-    let added = out.len() - end;
-    out[start..].rotate_right(added);
+/// Replaces the byte at `at` by the length of the bytes after it.
+#[inline]
+fn put_length(out: &mut Vec<u8>, at: usize) {
+    let len = out.len() - at - 1;
+    if len < 0x80 {
+        out[at] = len as u8;
+    } else {
+        let mut length = Vec::new();
+        put_u64(&mut length, len as u64);
+        out.splice(at..=at, length);
+    }
 }
 
 static NO_ROWS: RowSet = RowSet::Some(Vec::new());

@@ -150,20 +150,23 @@ pub(crate) struct Query {
     is_narrow: bool,
 }
 
-/// Puts all values into one class.
+/// The label, the path, the form and the text of a value.
+type Found = (usize, Vec<Vec<u8>>, Form, Vec<u8>);
+
+/// Tells whether a plain value is this text. Other values have no class.
 #[derive(Debug)]
-struct OneClass;
+struct IsEqual(Vec<u8>);
 
 impl Query {
     pub(crate) fn new(is_narrow: bool) -> Self {
-        let (reader, key, sample) = (Arc::new(OneClass), None, None);
+        let (reader, key, sample) = (Arc::new(IsEqual(Vec::new())), None, None);
         let need = ValueNeed { label: 0, tested: ValueUse::Text, key, sample, is_plain_sample: false, reader };
         let words = ["a", "b", "level"].map(Vec::from).to_vec();
         Self { needs: [ValueNeed { label: 1, ..need.clone() }, need], words, is_narrow }
     }
 
     /// Returns the needed values of a line or of metadata with their paths, sorted by label only.
-    fn values(&self, syntax: Syntax, text: &[u8]) -> Vec<(usize, Vec<Vec<u8>>, Form, Vec<u8>)> {
+    fn values(&self, syntax: Syntax, text: &[u8]) -> Vec<Found> {
         let (mut members, mut text, mut found) = (Vec::new(), text.to_vec(), Vec::new());
         if syntax == Syntax::Logfmt {
             text = text.trim_ascii_start().to_vec();
@@ -208,9 +211,9 @@ impl Shorten for Query {
     }
 }
 
-impl ValueReader for OneClass {
-    fn class(&self, _: Value<'_>) -> Option<u64> {
-        Some(0)
+impl ValueReader for IsEqual {
+    fn class(&self, value: Value<'_>) -> Option<u64> {
+        value.is_plain().then_some(u64::from(value.text == self.0))
     }
 
     fn sample(&self, _: Value<'_>) -> Option<f64> {
@@ -239,6 +242,31 @@ proptest! {
                 Some(syntax) => prop_assert_eq!(query.values(syntax, excerpt), query.values(syntax, line)),
                 None => prop_assert_eq!(excerpt, line),
             }
+        }
+    }
+
+    #[test]
+    fn a_reduced_value_has_the_class_and_the_key_of_its_row(
+        seed: u64, kind in 0..KINDS, repeats in 1usize..5, mask: u64, wanted: usize, is_key: bool,
+    ) {
+        let mut source = Source::new(seed);
+        let value = |_| if source.deviates() { source.value(9) } else { source.value(kind) };
+        let values = Vec::from_iter((0..if seed.is_multiple_of(16) { 2400 / repeats } else { 70 }).map(value));
+        let values = Vec::from_iter(values.iter().cycle().take(repeats * values.len()));
+        let line = |(text, is_quoted): &&(String, bool)| format!("{{\"level\":{0}{text}{0}}}", if *is_quoted { "\"" } else { "" });
+        let lines = Vec::from_iter(values.iter().map(line).map(String::into_bytes));
+        let (mut query, wanted) = (Query::new(true), values[wanted % values.len()].0.clone());
+        let (reader, tested) = (Arc::new(IsEqual(wanted.clone().into())), ValueUse::Equality(vec![wanted]));
+        query.needs[0] = ValueNeed { reader: reader.clone(), tested, key: is_key.then_some(0), ..query.needs[0].clone() };
+        let (encoded, rows, mut detached) = (encode(&lines), selection(mask, lines.len()), Detached::default());
+        let excerpts = open(&encoded.bytes, lines.len()).unwrap().excerpts(&rows, &query, &mut detached).unwrap();
+        for (place, row) in rows.iter(lines.len()).enumerate().filter(|(_, row)| syntax_of(&lines[*row]).is_some()) {
+            let (_, _, form, text) = query.values(Syntax::Json, excerpts.get(excerpts.at[place] as usize)).remove(0);
+            let found = Value { text: &text[..text.len() - form.end().len()], is_quoted: form == Form::Quoted };
+            let stored = Value { text: values[row].0.as_bytes(), is_quoted: values[row].1 };
+            prop_assert_eq!(reader.class(found), reader.class(stored));
+            let key = detached.keys.first().and_then(|keys| Some(keys.get(keys.code(place)? as usize)));
+            prop_assert!(!is_key && stored.is_plain() || key.unwrap_or(found.text) == stored.text);
         }
     }
 
@@ -285,8 +313,8 @@ fn application(count: u64) -> Vec<Vec<u8>> {
             (0..10u64).filter(|key| row >> key & 1 == 1).map(|key| format!("\"k{key}\":{}", source.below(1 << 60)));
         let mut members = Vec::from_iter(optional);
         members.push(format!("\"level\":{}", ["\"info\"", "\"warn\"", "null"][row as usize % 3]));
-        members.sort_by_cached_key(|_| source.below(if row % 4 == 0 { 99 } else { 1 }));
-        members.extend((row % 8 == 0).then(|| format!("\"{row}\":1")));
+        members.sort_by_cached_key(|_| source.below(if row.is_multiple_of(4) { 99 } else { 1 }));
+        members.extend(row.is_multiple_of(8).then(|| format!("\"{row}\":1")));
         format!("{{{}}}", members.join(",")).into_bytes()
     };
     (0..count).map(line).collect()

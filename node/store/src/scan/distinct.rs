@@ -32,20 +32,26 @@ impl Search<'_> {
         if self.has_exact_counts() {
             return Ok(searchable::unrepeated_rows(self.entry));
         }
-        let (timestamps, keys) = (block.timestamps()?, self.metadata_keys(block)?);
-        // Lines are compared only within the runs of equal times that have different metadata.
-        let (mut copies, mut compared) = (Vec::new(), Vec::new());
+        let (timestamps, mut runs) = (block.timestamps()?, Vec::new());
         for (stream, rows) in self.matching_streams() {
             let mut end = rows.start;
             for same in timestamps[rows].chunk_by(|one, other| one == other) {
                 let run = end..end + same.len();
                 end = run.end;
-                let repeated = if same.len() > 1 { self.repeated_in(&run) } else { &[] };
-                if repeated.is_empty() || run.clone().all(|row| keys.of(row) == keys.of(run.start)) {
-                    copies.extend_from_slice(repeated);
-                } else {
-                    compared.extend(run.map(|row| (stream, row)));
+                if same.len() > 1 && !self.repeated_in(&run).is_empty() {
+                    runs.push((stream, run));
                 }
+            }
+        }
+        let rows = RowSet::Some(runs.iter().flat_map(|(_, run)| run.start as u32..run.end as u32).collect());
+        let keys = self.metadata_keys(block, &rows)?;
+        // Lines are compared only within the runs of equal times that have different metadata.
+        let (mut copies, mut compared) = (Vec::new(), Vec::new());
+        for (stream, run) in runs {
+            if run.clone().all(|row| keys.of(row) == keys.of(run.start)) {
+                copies.extend_from_slice(self.repeated_in(&run));
+            } else {
+                compared.extend(run.map(|row| (stream, row)));
             }
         }
         let text = block.lines(&RowSet::Some(compared.iter().map(|(_, row)| *row as u32).collect()))?;
@@ -65,18 +71,20 @@ impl Search<'_> {
         &self.entry.repeated[before(rows.start)..before(rows.end)]
     }
 
-    /// Reads the metadata of a block.
-    pub(super) fn metadata_keys(&self, block: &Block<'_>) -> Result<MetadataKeys, BlockError> {
-        let metadata = block.metadata()?;
+    /// Reads the metadata of these rows.
+    pub(super) fn metadata_keys(&self, block: &Block<'_>, rows: &RowSet) -> Result<MetadataKeys, BlockError> {
+        let metadata = block.metadata_of(rows)?;
         let distinct = metadata.distinct.iter().map(|pairs| (self.request.metadata_key)(pairs)).collect();
-        Ok(MetadataKeys { distinct, at: metadata.at })
+        let mut at = vec![0; if metadata.at.is_empty() { 0 } else { self.entry.row_count() }];
+        metadata.at.iter().enumerate().for_each(|(place, index)| at[rows.row(place) as usize] = *index);
+        Ok(MetadataKeys { distinct, at })
     }
 }
 
-/// The results of [`ScanRequest::metadata_key`](crate::ScanRequest::metadata_key) for the rows of a block.
+/// The results of [`ScanRequest::metadata_key`](crate::ScanRequest::metadata_key) for some rows of a block.
 pub(super) struct MetadataKeys {
     distinct: Vec<u64>,
-    /// For each row, the index of its key. Empty if no row has metadata.
+    /// For each row of the block, the index of its key, if it was read. Empty if no row has metadata.
     at: Vec<u32>,
 }
 

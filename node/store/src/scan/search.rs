@@ -118,8 +118,8 @@ impl Search<'_> {
         if places.is_empty() {
             return Ok(Vec::new());
         }
-        let text = block.lines(&RowSet::Some(places.iter().map(|(place, _)| selected.row(*place)).collect()))?;
-        let metadata = self.metadata_keys(block)?;
+        let rows = RowSet::Some(places.iter().map(|(place, _)| selected.row(*place)).collect());
+        let (text, metadata) = (block.lines(&rows)?, self.metadata_keys(block, &rows)?);
         let lines = places.into_iter().zip(text.iter());
         let keys = lines.map(|((place, keys), line)| {
             let row = selected.row(place) as usize;
