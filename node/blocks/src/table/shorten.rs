@@ -7,6 +7,7 @@ use logmesh_protocol::varint::put_bytes;
 use super::print::Others;
 use super::search::Union;
 use super::{Field, Form, Table, walk};
+use crate::bytes::equal;
 use crate::codes::{Coded, Codes};
 use crate::error::BlockError;
 use crate::excerpt::{Short, detach};
@@ -31,7 +32,9 @@ impl Table {
         };
         let [whole, printed] = [(); 2].map(|()| Union::new(self.row_count));
         let (is_needed, kept, hidden) = (vec![false; self.fields.len()], Vec::new(), Vec::new());
-        let mut plan = Plan { table: self, frames, rows, shorten, need, kept, is_needed, whole, printed, hidden };
+        let words = shorten.words().filter(|words| words.iter().all(|word| !word.is_empty()));
+        let mut plan =
+            Plan { table: self, frames, rows, shorten, need, words, kept, is_needed, whole, printed, hidden };
         plan.add_fields()?;
         plan.add_rivals()?;
         let Plan { kept, is_needed, whole, printed, .. } = plan;
@@ -146,6 +149,8 @@ struct Plan<'a, 'f> {
     rows: &'a RowSet,
     shorten: &'a dyn Shorten,
     need: LineNeed,
+    /// The result of [`Shorten::words`]. None of them is empty.
+    words: Option<&'a [Vec<u8>]>,
     /// Sorted by label.
     kept: Vec<Kept<'a>>,
     /// For each field, whether printed excerpts have it.
@@ -196,10 +201,20 @@ impl<'a> Plan<'a, '_> {
 
     fn need_of(&self, form: Form, path: &[&[u8]]) -> Need<'a> {
         match (form == Form::Malformed, self.need.skips_malformed) {
+            (false, _) if !path.iter().any(|key| self.may_matter(key)) => Need::Nothing,
             (false, _) => self.shorten.field(self.table.syntax, path),
             (true, true) => Need::Nothing,
             (true, false) => Need::Line,
         }
+    }
+
+    /// Whether a path with this key may be needed. This is much faster than asking the query about each path of a wide table.
+    fn may_matter(&self, key: &[u8]) -> bool {
+        let Some(words) = self.words else { return true };
+        // A word is a whole run of letters and digits, so `ms` does not make the members of `items` candidates.
+        let is_word = |run: &[u8]| words.iter().any(|word| equal(word, run));
+        key.split(|byte| !byte.is_ascii_alphanumeric()).any(is_word)
+            || key.iter().any(|byte| matches!(byte, b'\\' | b'='))
     }
 
     /// Counts the fields inside the values of a field.
@@ -247,7 +262,8 @@ impl<'a> Plan<'a, '_> {
     /// Returns the rows in which a field of rare members may have a needed one.
     fn rest_candidates(&self, field: &Field, path: &[&[u8]]) -> Result<RowSet, BlockError> {
         let is_strict = self.table.syntax == Syntax::Logfmt && !self.need.skips_malformed;
-        let Some(words) = self.shorten.words().filter(|_| !is_strict) else { return Ok(RowSet::All) };
+        let is_open = is_strict || path.iter().any(|key| self.may_matter(key));
+        let Some(words) = self.words.filter(|_| !is_open) else { return Ok(RowSet::All) };
         let (presence, column) = self.table.column(&field.cells)?;
         // Only this escape can stand for a letter or a digit.
         let escape = (self.table.syntax == Syntax::Json).then_some(&b"\\u"[..]);
@@ -255,9 +271,6 @@ impl<'a> Plan<'a, '_> {
         let (searcher, mut found) = (Searcher { frames: self.frames }, RowSet::none());
         for word in words.iter().map(Vec::as_slice).chain(escape).chain(pair) {
             let pattern = Pattern::new(word, Place::Anywhere, false);
-            if word.is_empty() || path.iter().any(|key| pattern.matches(key)) {
-                return Ok(RowSet::All);
-            }
             found = found.union(searcher.search(column, field.cells.count, &pattern, RowSet::All)?);
         }
         presence.rows_of(self.frames, found)

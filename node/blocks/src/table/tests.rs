@@ -141,7 +141,7 @@ impl Source {
     }
 }
 
-/// Needs the values whose last key is `a` or `level`, or begins with `b`. All but those of `level` have one label.
+/// Needs the values whose last key is `a`, `b`, `b.c` or `level`. All but those of `level` have one label.
 #[derive(Debug)]
 pub(crate) struct Query {
     needs: [ValueNeed; 2],
@@ -200,7 +200,7 @@ impl Shorten for Query {
     fn field(&self, syntax: Syntax, path: &[&[u8]]) -> Need<'_> {
         match path {
             [b"level"] => Need::Value(&self.needs[0]),
-            [.., b"a" | [b'b', ..]] if !self.is_narrow => Need::Value(&self.needs[1]),
+            [.., b"a" | b"b" | b"b.c"] if !self.is_narrow => Need::Value(&self.needs[1]),
             [.., b"\\u0061"] if !self.is_narrow && syntax == Syntax::Json => Need::Value(&self.needs[1]),
             _ => Need::Nothing,
         }
@@ -329,6 +329,18 @@ fn one_field_of_lines_with_any_keys_is_read_alone() {
     bytes[len / 4..].fill(0);
     let block = open(&bytes, lines.len()).unwrap();
     assert_eq!(block.excerpts(&RowSet::All, &Query::new(true), &mut Detached::default()).unwrap().ends.len(), 3);
+    assert!(block.lines(&RowSet::All).is_err());
+}
+
+#[test]
+fn ids_are_not_read_because_the_key_of_their_object_contains_a_needed_one() {
+    let mut source = Source::new(2);
+    let line = |_| format!("{{\"level\":1,\"levels\":{{\"{}\":1}}}}", source.below(1 << 60)).into_bytes();
+    let lines = Vec::from_iter((0..4000).map(line));
+    let mut bytes = encode(&lines).bytes;
+    *bytes.last_mut().unwrap() ^= 1;
+    let block = open(&bytes, lines.len()).unwrap();
+    assert!(block.excerpts(&RowSet::All, &Query::new(true), &mut Detached::default()).is_ok());
     assert!(block.lines(&RowSet::All).is_err());
 }
 
