@@ -71,9 +71,18 @@ fn open_store(block_bytes: usize) -> (TempDir, Store) {
 }
 
 fn compare(records: impl Strategy<Value = Vec<Record>>, query: impl Strategy<Value = String>, block_bytes: usize) {
+    compare_times(Config::default().cases, records, query, block_bytes);
+}
+
+fn compare_times(
+    cases: u32,
+    records: impl Strategy<Value = Vec<Record>>,
+    query: impl Strategy<Value = String>,
+    block_bytes: usize,
+) {
     let ((_directory, store), part) = (open_store(block_bytes), std::cell::Cell::new(0));
     let case = (records, any::<[Index; 2]>(), 0..8u8, vec((query, any::<[Index; 4]>(), params()), 1..100));
-    let run = TestRunner::new(Config::default()).run(&case, |(records, cuts, layout, queries)| {
+    let run = TestRunner::new(Config::with_cases(cases)).run(&case, |(records, cuts, layout, queries)| {
         let segment = segment(part.replace(part.get() + 1));
         store_all(&store, &segment, &records, cuts, layout);
         let rows = plain_rows(&records);

@@ -14,15 +14,17 @@ use proptest::collection::vec;
 use proptest::prelude::{Strategy, any};
 use proptest::prop_oneof;
 use proptest::sample::select;
+use proptest::test_runner::Config;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
-use super::{Record, SELECTORS, STREAMS, append, compare, open_store, segment};
+use super::{Record, SELECTORS, STREAMS, append, compare_times, open_store, segment};
 
 #[test]
 fn queries_on_fields_equal_queries_over_plain_lines() {
-    compare(any::<u64>().prop_map(records), query(), BLOCK_BYTES);
+    // Each case has more lines than those of the other comparisons.
+    compare_times(Config::default().cases.div_ceil(4), any::<u64>().prop_map(records), query(), BLOCK_BYTES);
 }
 
 #[test]
