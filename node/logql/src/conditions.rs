@@ -6,11 +6,10 @@ mod hints;
 mod origins;
 mod texts;
 
-use std::net::Ipv4Addr;
-
 use logmesh_protocol::condition::Condition;
 
 use crate::ast::{CompareOp, LabelFilter, LineFilter, LineOp, LinePattern, MatchOp, Matcher, Quantity, Stage};
+use crate::ip::{IpRange, IpSearch};
 use crate::plan::{Part, Work};
 use origins::{Demand, Origins};
 use texts::{literals, values};
@@ -72,7 +71,7 @@ fn of_line_filter(filter: &LineFilter) -> Condition {
     let text = |text: &str| Condition::Text(text.into());
     Condition::any(filter.alternatives.iter().map(|pattern| match (filter.op, pattern) {
         (LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern, _) => Condition::ALWAYS,
-        (_, LinePattern::Ip(range)) => single_address(range).map_or(Condition::ALWAYS, text),
+        (_, LinePattern::Ip(range)) => address_text(range).unwrap_or(Condition::ALWAYS),
         (LineOp::Contains, LinePattern::Text(needle)) => text(needle),
         (LineOp::Match, LinePattern::Text(regex)) => literals(regex),
         (LineOp::Pattern, LinePattern::Text(pattern)) => Condition::all(pattern.split("<_>").map(text)),
@@ -101,8 +100,8 @@ fn of_label_filter(origins: &Origins<'_>, filter: &LabelFilter, errors: Errors) 
             (name, Some(Demand::Number { numbers: least..=greatest, admits_others: errors != Errors::Dropped }))
         }
         LabelFilter::Ip { name, negative, pattern } => {
-            let address = single_address(pattern).filter(|_| !negative && errors != Errors::Possible);
-            (name, address.map(|address| Demand::Contains(Condition::Text(address.into()))))
+            let address = address_text(pattern).filter(|_| !negative && errors != Errors::Possible);
+            (name, address.map(Demand::Contains))
         }
     };
     demand.map_or(Condition::ALWAYS, |demand| origins.of_label(name, &demand))
@@ -118,10 +117,9 @@ fn demand_of(Matcher { op, value, .. }: &Matcher) -> Option<Demand> {
     }
 }
 
-/// Returns the text of the only address in the argument of `ip()`. Only IPv4 addresses have a single spelling.
-fn single_address(range: &str) -> Option<&str> {
-    let address = range.strip_suffix("/32").unwrap_or(range).trim();
-    address.parse::<Ipv4Addr>().is_ok().then_some(address)
+/// Returns the condition for a text that all addresses in the argument of `ip()` contain, if there is one.
+fn address_text(range: &str) -> Option<Condition> {
+    Some(Condition::Text(IpSearch::new(IpRange::new(range).ok()?).literal()?.text))
 }
 
 /// Whether these stages drop every line that has an error after the first of them.
