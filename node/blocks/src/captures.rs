@@ -75,9 +75,22 @@ impl Block<'_> {
 
     /// Returns the selected rows of each shape.
     fn members(&self, rows: &RowSet) -> Result<Vec<Vec<Member>>, BlockError> {
-        let (shapes, places) = (&self.directory.lines.shapes, self.places()?);
-        let capacity = |shape: &Shape| if *rows == RowSet::All { shape.row_count } else { 0 };
-        let mut members: Vec<_> = shapes.iter().map(|shape| Vec::with_capacity(capacity(shape))).collect();
+        let shapes = &self.directory.lines.shapes;
+        let member = |(row, place)| Member { row, place };
+        match (&shapes[..], rows) {
+            ([_], RowSet::All) => return Ok(vec![(0..self.row_count as u32).map(|row| member((row, row))).collect()]),
+            ([_], RowSet::Some(rows)) => return Ok(vec![rows.iter().copied().zip(0..).map(member).collect()]),
+            _ => {}
+        }
+        let places = self.places()?;
+        if *rows == RowSet::All {
+            let mut members: Vec<_> = shapes.iter().map(|shape| vec![member((0, 0)); shape.row_count]).collect();
+            for ((shape, row), place) in places.shape.iter().zip(&places.row).zip(0..) {
+                members[usize::from(*shape)][*row as usize] = member((*row, place));
+            }
+            return Ok(members);
+        }
+        let mut members = vec![Vec::new(); shapes.len()];
         rows.iter(self.row_count).enumerate().for_each(|(place, row)| {
             members[usize::from(places.shape[row])].push(Member { row: places.row[row], place: place as u32 });
         });

@@ -120,6 +120,11 @@ impl RowSet {
             (Self::All, _) | (_, Self::All) => Self::All,
             (Self::Some(rows), Self::Some(others)) if others.is_empty() => Self::Some(rows),
             (Self::Some(rows), Self::Some(others)) if rows.is_empty() => Self::Some(others),
+            (Self::Some(rows), Self::Some(others)) if let Some(end) = dense_end(&rows, &others) => {
+                let mut marks = marks(&rows, end);
+                others.iter().for_each(|row| marks[*row as usize] = true);
+                Self::All.filter(end, |row| marks[row])
+            }
             (Self::Some(mut rows), Self::Some(others)) => {
                 rows.extend(others);
                 // This is fast, because `sort` recognises the two ascending runs and only merges them.
@@ -134,6 +139,10 @@ impl RowSet {
     pub fn intersection(self, other: Self) -> Self {
         match (self, other) {
             (Self::All, rows) | (rows, Self::All) => rows,
+            (Self::Some(rows), Self::Some(others)) if let Some(end) = dense_end(&rows, &others) => {
+                let marks = marks(&others, end);
+                Self::Some(rows).filter(end, |row| marks[row])
+            }
             (Self::Some(mut rows), Self::Some(others)) => {
                 let mut others = others.into_iter().peekable();
                 rows.retain(|row| {
@@ -151,8 +160,8 @@ impl RowSet {
         if rows.is_empty() {
             return Self::All;
         }
-        let mut rows = rows.into_iter().peekable();
-        Self::Some((0..row_count as u32).filter(|row| rows.next_if_eq(row).is_none()).collect())
+        let marks = marks(&rows[..rows.partition_point(|row| (*row as usize) < row_count)], row_count);
+        Self::All.filter(row_count, |row| !marks[row])
     }
 
     /// Returns the rows of the set for which `keeps` is true.
@@ -172,6 +181,23 @@ impl RowSet {
         Self::Some(rows)
     }
 }
+
+/// Returns a number above all rows of both lists, if they have so many of the rows below it that marking them is faster
+/// than merging the lists. A merge has a branch for each row, which the processor cannot predict.
+fn dense_end(rows: &[u32], others: &[u32]) -> Option<usize> {
+    let end = *rows.last().max(others.last())? as usize + 1;
+    (end <= (rows.len() + others.len()) * ROWS_PER_MARK_MAX).then_some(end)
+}
+
+/// Returns for each row below `end` whether it is in `rows`.
+fn marks(rows: &[u32], end: usize) -> Vec<bool> {
+    let mut marks = vec![false; end];
+    rows.iter().for_each(|row| marks[*row as usize] = true);
+    marks
+}
+
+/// Maximum rows of a block for each row of two sets, up to which the sets are combined by marks. A guess.
+const ROWS_PER_MARK_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {

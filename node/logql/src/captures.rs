@@ -4,7 +4,6 @@ mod automaton;
 mod holes;
 mod program;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use logmesh_protocol::captures::{ABSENT, CAPTURE_END, CaptureReader, Capturing, Hole, Part, Progress, Status};
@@ -75,13 +74,29 @@ pub(crate) fn capture_names(stage: &Stage) -> Option<Vec<String>> {
     Some(Syntax::of(stage)?.named().into_iter().map(|(_, name)| name).collect())
 }
 
-/// Returns the names and values of the captures that a scan has returned instead of a line, or `None` for a real line.
-pub(crate) fn excerpt_captures(line: &[u8]) -> Option<impl Iterator<Item = (&str, Cow<'_, str>)>> {
-    let pairs = line.strip_prefix(&[CAPTURE_END])?.split(|byte| *byte == CAPTURE_END);
-    Some(pairs.filter_map(|pair| {
-        let (name, value) = str::from_utf8(pair).ok()?.split_once('=')?;
-        Some((name, if value.contains('\\') { value.replace(r"\\", r"\").into() } else { value.into() }))
-    }))
+/// Returns whether a scan has returned captures instead of this line.
+pub(crate) fn is_captures(line: &[u8]) -> bool {
+    line.first() == Some(&CAPTURE_END)
+}
+
+/// Calls `take` with the name and the value of each capture that a scan has returned instead of a line.
+pub(crate) fn read_captures(excerpt: &[u8], mut take: impl FnMut(&str, &str)) {
+    let (mut start, mut unescaped) = (0, String::new());
+    for end in memchr::memchr_iter(CAPTURE_END, excerpt) {
+        let pair = str::from_utf8(&excerpt[std::mem::replace(&mut start, end + 1)..end]).unwrap_or_default();
+        let Some((name, mut value)) = pair.split_once('=') else { continue };
+        unescaped.clear();
+        while let Some(at) = memchr::memchr(b'\\', value.as_bytes()) {
+            unescaped.reserve(value.len());
+            unescaped.push_str(&value[..=at]);
+            value = value.get(at + 2..).unwrap_or_default();
+        }
+        if !unescaped.is_empty() {
+            unescaped.push_str(value);
+            value = &unescaped;
+        }
+        take(name, value);
+    }
 }
 
 impl Capturing for Captures {

@@ -165,17 +165,21 @@ impl Distinct {
             }
             return Ok(());
         };
-        let mut codes = vec![u32::MAX; keys_end as usize];
-        for member in members {
-            let key = holes.iter().fold(0u64, |key, values| {
-                key.wrapping_mul(values.keys_end.unwrap_or(1)).wrapping_add(values.key(member.row))
-            });
-            let code = codes.get_mut(key as usize).ok_or(BlockError::Damaged)?;
+        let (mut keys, mut codes) = (vec![0u32; members.len()], vec![u32::MAX; keys_end as usize]);
+        for values in holes {
+            let factor = values.keys_end.unwrap_or(1) as u32;
+            for (key, member) in keys.iter_mut().zip(members) {
+                *key = key.wrapping_mul(factor).wrapping_add(values.key(member.row) as u32);
+            }
+        }
+        for (key, member) in keys.iter_mut().zip(members) {
+            let code = codes.get_mut(*key as usize).ok_or(BlockError::Damaged)?;
             if *code == u32::MAX {
                 *code = self.print(sources, member.row)?;
             }
-            self.of.push(*code);
+            *key = *code;
         }
+        self.of.append(&mut keys);
         Ok(())
     }
 

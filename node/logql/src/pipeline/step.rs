@@ -10,7 +10,7 @@ use super::labels::{ERROR, ERROR_DETAILS, Extract, FieldSink, RowLabels, TooMany
 use super::line::LineTest;
 use super::logfmt;
 use crate::ast::{Extraction, LabelPick, Stage};
-use crate::captures::{Matcher, excerpt_captures};
+use crate::captures::{Matcher, is_captures, read_captures};
 use crate::error::PlanError;
 use crate::paths::{PathStep, parse_path};
 use crate::patterns::CapturePattern;
@@ -150,6 +150,8 @@ fn text<'l>(run: &'l Run<'_>) -> std::borrow::Cow<'l, str> {
     let line = run.scratch.line(run.stored);
     match str::from_utf8(line) {
         Ok(text) => text.into(),
+        // A scan returns captures only if no stage needs the text.
+        Err(_) if is_captures(line) => "".into(),
         Err(_) => String::from_utf8_lossy(line),
     }
 }
@@ -240,9 +242,9 @@ fn logfmt_named(strict: bool, fields: &[Extraction], run: &mut Run<'_>, row: &mu
 /// Runs a `pattern` or `regexp`, unless the scan has already done so. `parse` finds the captures in a line.
 fn captures(run: &Run<'_>, row: &mut RowLabels<'_>, parse: impl FnOnce(&str, &mut Extract<'_, '_>)) {
     let mut extract = Extract { row, wanted: run.wanted };
-    match excerpt_captures(run.scratch.line(run.stored)) {
-        Some(found) => found.for_each(|(name, value)| extract.offer(name, &value)),
-        None => parse(&text(run), &mut extract),
+    match run.scratch.line(run.stored) {
+        line if is_captures(line) => read_captures(line, |name, value| extract.offer(name, value)),
+        _ => parse(&text(run), &mut extract),
     }
 }
 
