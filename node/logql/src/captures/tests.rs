@@ -111,7 +111,8 @@ fn a_hole_is_skipped_unless_its_values_matter() {
 #[test]
 fn expressions_beyond_the_limits_use_the_other_engine() {
     let groups: String = (0..40).map(|at| format!("(?P<c{at}>.)")).collect();
-    let letter = |at: u32| if (at * at).wrapping_mul(0x9e37_79b9) >> 31 == 0 { 'a' } else { 'b' };
+    // Most pieces of 15 letters occur only once, so each needs a state of its own.
+    let letter = |at: u32| if twox_hash::XxHash3_64::oneshot(&at.to_le_bytes()) >> 63 == 0 { 'a' } else { 'b' };
     let line: String = (0..8_000).map(letter).chain(['c']).collect();
     for pattern in [&groups, "(?P<x>a[ab]{200})c|(?P<y>c)", "(?P<x>a[ab]{14}c)|(?P<y>c)"] {
         let captures = compile(&Stage::Regexp(pattern.to_owned()), |_| true).unwrap();
