@@ -49,7 +49,7 @@ impl Column {
                 let distinct = distinct.into_iter().map(|difference| bounds.minimum.wrapping_add_unsigned(difference));
                 Coded::numbers(format, Some(of), distinct.collect())
             }
-            (_, loaded) => Coded::texts(&loaded, rows.iter(row_count), |_| false),
+            (_, loaded) => Coded::texts(&loaded, rows.iter(row_count)),
         })
     }
 
@@ -64,8 +64,8 @@ impl Column {
             return self.code(frames, (rows, row_count));
         }
         let loaded = self.load_rows(frames, rows)?;
-        if Coded::texts(&loaded, rows.iter(row_count).take(PROBE_ROWS), |_| false).len() < PROBE_ROWS / 8 * 7 {
-            return Ok(Coded::texts(&loaded, rows.iter(row_count), |_| false));
+        if Coded::texts(&loaded, rows.iter(row_count).take(PROBE_ROWS)).len() < PROBE_ROWS / 8 * 7 {
+            return Ok(Coded::texts(&loaded, rows.iter(row_count)));
         }
         let mut coded = Coded { of: Some((0..rows.len(row_count) as u32).collect()), ..Coded::default() };
         for row in rows.iter(row_count) {
@@ -90,27 +90,15 @@ impl Coded {
         Self { of, text, ends }
     }
 
-    /// Prints the values of `rows` and finds the distinct ones. The first value for which `is_other` is true replaces all
-    /// such values.
-    pub(crate) fn texts(
-        loaded: &Loaded<'_>,
-        rows: impl Iterator<Item = usize>,
-        is_other: impl Fn(&[u8]) -> bool,
-    ) -> Self {
+    /// Prints the values of `rows` and finds the distinct ones.
+    pub(crate) fn texts(loaded: &Loaded<'_>, rows: impl Iterator<Item = usize>) -> Self {
         let (mut coded, mut table) = (Self { of: None, text: Vec::new(), ends: Vec::new() }, HashTable::new());
         table.reserve(rows.size_hint().0.min(RESERVED_MAX), |(hashed, _): &(u64, u32)| *hashed);
-        let (seed, mut other) = (RandomState::new().hash_one(0), None);
+        let seed = RandomState::new().hash_one(0);
         let of = rows.map(|row| {
             let start = coded.text.len();
             loaded.print(row, &mut coded.text);
             let value = &coded.text[start..];
-            if is_other(value) {
-                if let Some(code) = other {
-                    coded.text.truncate(start);
-                    return code;
-                }
-                other = Some(coded.ends.len() as u32);
-            }
             let hashed = hash(value, seed);
             let found = table.find(hashed, |(_, code): &(u64, u32)| equal(coded.value(*code), value));
             if let Some((_, code)) = found {

@@ -84,7 +84,7 @@ impl Block<'_> {
             }
             if !short.text.is_empty() {
                 let short = Loaded::Strings(Texts { text: &short.text, ends: short.ends });
-                let Coded { of, text, ends } = Coded::texts(&short, 0..distinct.len(), |_| false);
+                let Coded { of, text, ends } = Coded::texts(&short, 0..distinct.len());
                 let (codes, indexes) = (of.unwrap_or_default(), at.indexes(&self.frames, distinct.len())?);
                 excerpts = Excerpts { text, ends, at: rows.pick(&indexes, |index| codes[index as usize]) };
             }
@@ -99,7 +99,7 @@ impl Block<'_> {
 
     fn print_metadata(&self, table: &Table, rows: &RowSet) -> Result<Metadata, BlockError> {
         let loaded = Loaded::Table(Box::new(table.load(&self.frames, rows, Others::None)?));
-        let coded = Coded::texts(&loaded, rows.iter(self.row_count), |_| false);
+        let coded = Coded::texts(&loaded, rows.iter(self.row_count));
         if coded.text.len() > TEXT_BYTES_MAX {
             return Err(BlockError::Damaged);
         }

@@ -56,10 +56,13 @@ impl Coded {
         let Some(of) = self.of.take_if(|_| !keeps_text) else { return self.into() };
         let mut coded = Self { of: None, text: Vec::new(), ends: Vec::new() };
         let (mut classes, mut codes) = (Vec::<(u64, u32)>::new(), Vec::with_capacity(self.len()));
-        let (mut samples, mut keys) = (Vec::new(), Vec::new());
+        let (mut samples, mut keys, mut other) = (Vec::new(), Vec::new(), None);
         for code in 0..self.len() as u32 {
             let value = Value { text: self.value(code), is_quoted };
-            let (class, sample) = class_and_sample(need, value).unzip();
+            let is_other = is_other(need, value);
+            let found = other.filter(|_| is_other).or_else(|| class_and_sample(need, value));
+            other = if is_other { found } else { other };
+            let (class, sample) = found.unzip();
             let known = classes.iter().find(|(other, _)| Some(*other) == class).map(|(_, code)| *code);
             codes.push(known.unwrap_or(coded.len() as u32));
             if known.is_none() {
@@ -80,6 +83,13 @@ impl From<Coded> for Reduced {
     fn from(coded: Coded) -> Self {
         Self { coded, samples: Vec::new(), keys: Keys::default() }
     }
+}
+
+/// Whether a value equals none of the texts that the query compares it with. One such value tells the class of all.
+#[inline]
+fn is_other(need: &ValueNeed, value: Value<'_>) -> bool {
+    let ValueUse::Equality(texts) = &need.tested else { return false };
+    need.sample.is_none() && value.is_plain() && texts.iter().all(|text| text.as_bytes() != value.text)
 }
 
 /// Returns the class of a value, and its sample or NaN. Returns `None` if the value must keep its text.

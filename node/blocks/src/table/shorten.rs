@@ -64,7 +64,7 @@ impl Table {
     /// Returns the distinct texts of the rows as their excerpts.
     fn printed(&self, frames: &Frames<'_>, rows: &RowSet, others: Others<'_>) -> Result<Short, BlockError> {
         let loaded = Loaded::Table(Box::new(self.load(frames, rows, others)?));
-        let Coded { of, text, ends } = Coded::texts(&loaded, rows.iter(self.row_count), |_| false);
+        let Coded { of, text, ends } = Coded::texts(&loaded, rows.iter(self.row_count));
         Ok(Short { excerpts: Excerpts { text, ends, at: of.unwrap_or_default() }, detached: Detached::default() })
     }
 
