@@ -255,13 +255,6 @@ proptest! {
     }
 
     #[test]
-    fn order_and_new_labels_do_not_depend_on_partitions(query in sample::select(ORDERED), records in records(), bytes in 3_000usize..9_000) {
-        let plan = planned(&query.replace('X', r#"sum by (a, b) (count_over_time({s="s"} | logfmt [20ns]))"#), None);
-        let evaluate = |budget| Mesh { records: &records, copies: 0, budget, is_mixed: false }.evaluate(&plan).0.unwrap();
-        prop_assert_eq!(evaluate(Budget::new(bytes)), evaluate(Budget::default()));
-    }
-
-    #[test]
     fn damaged_groups_do_not_cause_a_panic(query in query(), records in records(), at: usize, byte: u8) {
         let plan = planned(&query.text(), Some(7));
         let mesh = Mesh { records: &records, copies: 0, budget: Budget::default(), is_mixed: false };
@@ -272,6 +265,18 @@ proptest! {
         if decode(1, &bytes).is_ok_and(|partial| merge.add(partial).is_ok()) {
             let _ = merge.finish();
         }
+    }
+}
+
+#[test]
+fn order_and_new_labels_do_not_depend_on_partitions() {
+    let records: Vec<Record> = (0..250).map(|nth: u8| (20, nth % 37, nth % 61 % 4, 1)).collect();
+    for query in ORDERED {
+        let plan = planned(&query.replace('X', r#"sum by (a, b) (count_over_time({s="s"} | logfmt [20ns]))"#), None);
+        let evaluate = |budget| Mesh { records: &records, copies: 0, budget, is_mixed: false }.evaluate(&plan);
+        let ((whole, one), (divided, passes)) = (evaluate(Budget::default()), evaluate(Budget::new(3_000)));
+        assert_eq!(divided.unwrap(), whole.unwrap(), "{query}");
+        assert!(one == 1 && (2..500).contains(&passes), "{query}: {passes} passes");
     }
 }
 
