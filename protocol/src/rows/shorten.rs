@@ -21,8 +21,8 @@ pub trait Shorten: Sync {
     /// If an object has a key twice, a parser may read only the first one. The excerpt must then keep both apart.
     fn field(&self, syntax: Syntax, path: &[&[u8]]) -> Need<'_>;
 
-    /// Returns texts of which the path of each needed value contains one, unless it has escapes. Returns `None` if there
-    /// are no such texts.
+    /// Returns words of which the path of each needed value has one as a whole run of letters and digits in a key, unless
+    /// a key has a backslash or `=`. Returns `None` if there are no such words.
     fn words(&self) -> Option<&[Vec<u8>]> {
         None
     }
