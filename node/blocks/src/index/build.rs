@@ -14,7 +14,7 @@ use super::set::Set;
 use super::terms::{FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms};
 use super::terms::{address_hash, gram_key, hash, id_key, key, kind_of_value};
 use super::{Kind, SETS, Summary, VERSION};
-use crate::bytes::{self, Values};
+use crate::bytes::Values;
 use crate::rows::Rows;
 
 /// Builds an index from the entries of its blocks.
@@ -23,7 +23,8 @@ pub(crate) struct IndexBuilder {
     pub(crate) fields: FieldRanges,
     scanner: Scanner,
     keys: Keys,
-    /// The hashes of values and strings that were added to the current block.
+    /// The hashes of values and strings that were added to the current block. The texts are not compared, so the hash of
+    /// [`crate::bytes`] would not do: it collides for short texts of different lengths.
     texts: Recent,
     /// Keeps clients from choosing texts whose hashes collide.
     seed: u64,
@@ -82,7 +83,7 @@ impl IndexBuilder {
         self.columns += 1;
         let seed = self.seed.wrapping_add(self.columns.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         for value in values.iter() {
-            if self.texts.insert(bytes::hash(value, seed)) {
+            if self.texts.insert(XxHash3_64::oneshot_with_seed(seed, value)) {
                 visit(value);
                 self.add_part(value);
             }
@@ -119,7 +120,7 @@ impl IndexBuilder {
         loop {
             let pair = rest;
             let (Ok(name), Ok(value)) = (take_bytes(&mut rest), take_bytes(&mut rest)) else { return };
-            if self.texts.insert(bytes::hash(&pair[..pair.len() - rest.len()], self.seed)) {
+            if self.texts.insert(XxHash3_64::oneshot_with_seed(self.seed, &pair[..pair.len() - rest.len()])) {
                 let mut values = FieldValues::NONE;
                 values.add(value);
                 self.fields.add(FieldSource::Metadata, &[name], values);
@@ -132,7 +133,8 @@ impl IndexBuilder {
     /// Adds the strings of a text that have escapes, decoded up to `decodings` times.
     fn add_strings(&mut self, text: &[u8], decodings: u8) {
         escaped_strings(text, |string| {
-            if self.texts.insert(bytes::hash(string, self.seed.rotate_left(8 * u32::from(decodings)))) {
+            if self.texts.insert(XxHash3_64::oneshot_with_seed(self.seed.rotate_left(8 * u32::from(decodings)), string))
+            {
                 let decoded = decode(string);
                 self.add_part(&decoded);
                 if decodings > 1 {
