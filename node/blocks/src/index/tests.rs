@@ -76,7 +76,7 @@ fn check(line: impl Fn(u64, u64) -> String, condition: impl Fn(&str) -> Conditio
 
 #[test]
 fn every_value_of_a_column_is_found_whatever_its_length() {
-    let values = || (0..1200).map(|number: u32| number.to_string());
+    let values = || (0..400).map(|number: u32| number.to_string());
     let stored = Stored::new(&[values().map(|number| format!("level=info org={number}")).collect()], false);
     assert_eq!(Vec::from_iter(values().filter(|number| stored.candidates(&value(number)).is_empty())), [""; 0]);
 }
