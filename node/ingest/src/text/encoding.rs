@@ -51,6 +51,16 @@ pub(crate) fn utf16_of(head: &[u8]) -> Option<&'static Encoding> {
     if is_common(1) { Some(UTF_16LE) } else { is_common(0).then_some(UTF_16BE) }
 }
 
+/// Returns whether the first line is UTF-8, whatever the later ones are. In UTF-16, a line feed is next to a zero byte.
+pub(super) fn begins_with_utf8(head: &[u8]) -> bool {
+    let Some(end) = memchr::memchr(b'\n', head) else { return false };
+    let is_printable = |byte: &u8| *byte >= b' ' || b"\r\t\x1b".contains(byte);
+    end >= 3
+        && head.get(end + 1).is_some_and(|next| *next != 0)
+        && head[..end].iter().all(is_printable)
+        && str::from_utf8(&head[..end]).is_ok()
+}
+
 pub(super) fn is_utf16(encoding: &'static Encoding) -> bool {
     encoding == UTF_16LE || encoding == UTF_16BE
 }
@@ -84,9 +94,11 @@ pub(super) fn stray_utf16(line: &[u8]) -> Option<String> {
 pub(super) fn stray_bytes(line: &[u8]) -> Option<String> {
     let ends_text = |at: usize| {
         let text = line[..at].rsplit(|byte| *byte < b' ' && !b"\r\t\x1b".contains(byte)).next().unwrap_or_default();
-        // The bytes of Chinese and Japanese in UTF-16 are often printable, but hardly ever a word.
+        // The bytes of Chinese and Japanese in UTF-16 are often printable, but hardly ever a word or a time.
         let is_word = |bytes: &[u8]| b" \"".contains(&bytes[0]) && bytes[1..].iter().all(u8::is_ascii_alphabetic);
-        text.len() >= STRAY_BYTES_MIN && str::from_utf8(text).is_ok() && text.windows(5).any(is_word)
+        let is_time = |bytes: &[u8]| matches!(bytes, [b'0'..=b'2', b'0'..=b'9', b':', b'0'..=b'5', b'0'..=b'9']);
+        let is_readable = text.windows(5).any(|bytes| is_word(bytes) || is_time(bytes));
+        text.len() >= STRAY_BYTES_MIN && str::from_utf8(text).is_ok() && is_readable
     };
     memchr::memchr_iter(b'\n', line).any(ends_text).then(|| {
         let bytes: Vec<u8> = line.iter().copied().filter(|byte| !matches!(byte, 0 | b'\r')).collect();

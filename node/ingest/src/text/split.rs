@@ -6,7 +6,7 @@ use std::ops::Range;
 use encoding_rs::{Encoding, UTF_8, UTF_16LE};
 use memchr::{memchr, memchr2};
 
-use super::encoding::{UTF8_MARK, guess, is_utf16, stray_bytes, stray_utf16, utf16_of, zeros};
+use super::encoding::{UTF8_MARK, begins_with_utf8, guess, is_utf16, stray_bytes, stray_utf16, utf16_of, zeros};
 use super::objects::{self, Next};
 
 /// Splits one source into lines. It needs only the first bytes of the source to continue after any line.
@@ -106,7 +106,7 @@ impl Splitter {
             // Programs append Latin-1 even to a file with the mark of UTF-8.
             Some((encoding, _)) if encoding == UTF_8 => self.named.and(Some(UTF_8)),
             Some((encoding, _)) => Some(encoding),
-            None => self.named.or_else(|| utf16_of(head)),
+            None => self.named.or_else(|| utf16_of(head).filter(|_| !begins_with_utf8(head))),
         };
         let units = self.units(head, false);
         let may_be_utf16 = head.len() < 4 && head.contains(&0) && self.encoding.is_none();

@@ -120,6 +120,9 @@ fn lines_that_are_appended_in_another_encoding_stay_readable_and_are_reported() 
     let long = "10:00 a line in UTF-8\n".repeat(60);
     for (bytes, last) in [
         ([long.as_bytes(), &utf16("10:01 first\r\n10:02 Größe 5 €\r\n")].concat(), "10:02 Größe 5 €"),
+        ([&b"one\n"[..], &utf16("\u{feff}two\n")].concat(), "two"),
+        (["10:00 café 日本\r\n".as_bytes(), &utf16("10:01 café 日本\r\n")].concat(), "10:01 café 日本"),
+        ([&utf16("10:00 café 日本\r\n"), "10:01 café 日本\r\n".as_bytes()].concat(), "10:01 café 日本"),
         ([long.as_bytes(), &utf16("\u{feff}10:01 appended\r\n")].concat(), "10:01 appended"),
         ([&utf16("\u{feff}10:00 first\r\n"), "10:01 grün appended\n".as_bytes()].concat(), "10:01 grün appended"),
     ] {
