@@ -36,10 +36,11 @@ pub(super) fn read<'a>(cursor: &mut Cursor<'a>, may_be_host: bool) -> Zone<'a> {
     zone.unwrap_or(Zone::Unstated)
 }
 
-/// Reads `(CET)`, `[CET]` or `[Europe/Berlin]`. A word in square brackets is more likely the name of a component.
+/// Reads `(CET)`, `[CET]`, `[+0200]` or `[Europe/Berlin]`. A word in square brackets is more likely the name of a component.
 fn enclosed<'a>(cursor: &mut Cursor<'a>) -> Option<Zone<'a>> {
     let close = if cursor.one_of(b"([")? == b'(' { b")" } else { b"]" };
-    let zone = named(cursor, true, false)?;
+    let stated = cursor.attempt(|cursor| offset(cursor).filter(|(_, digits)| *digits == 4));
+    let zone = stated.map(|(seconds, _)| Zone::Offset(seconds)).or_else(|| named(cursor, true, false))?;
     cursor.one_of(close)?;
     (close == b")" || !matches!(zone, Zone::Abbreviation(name, _) if WORDS.contains(&name))).then_some(zone)
 }
@@ -48,11 +49,13 @@ fn enclosed<'a>(cursor: &mut Cursor<'a>) -> Option<Zone<'a>> {
 fn lower_case<'a>(cursor: &mut Cursor<'a>) -> Option<Zone<'a>> {
     let letters = Some(cursor.letters()).filter(|letters| matches!(letters.len(), 3 | 4))?;
     cursor.at += letters.len();
+    let universal =
+        matches!(letters, b"utc" | b"gmt").then(|| cursor.attempt(offset).map_or(0, |(seconds, _)| seconds));
     if !matches!(cursor.peek(0), 0 | b' ' | b'\t' | b']' | b',' | b'"') {
         return None;
     }
-    if matches!(letters, b"utc" | b"gmt") {
-        return Some(Zone::Offset(0));
+    if let Some(seconds) = universal {
+        return Some(Zone::Offset(seconds));
     }
     let capitals = letters.iter().map(u8::to_ascii_uppercase);
     let index = ABBREVIATIONS.binary_search_by(|(name, _)| name.bytes().cmp(capitals.clone())).ok()?;
@@ -82,6 +85,9 @@ fn named<'a>(cursor: &mut Cursor<'a>, has_space: bool, may_be_host: bool) -> Opt
             let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || b"/_+-".contains(byte);
             cursor.at += cursor.rest().iter().take_while(is_part).count();
             return std::str::from_utf8(&cursor.text[start..cursor.at]).ok().map(Zone::Name);
+        }
+        _ if cursor.take("5EDT") || cursor.take("6CDT") || cursor.take("7MDT") || cursor.take("8PDT") => {
+            Zone::Name(std::str::from_utf8(&cursor.text[start..cursor.at]).ok()?)
         }
         _ => abbreviation(cursor, letters)?,
     };

@@ -16,7 +16,9 @@ pub(super) fn read<'a>(cursor: &mut Cursor<'a>) -> Option<Zone<'a>> {
         if let Some(ending) = ENDINGS.iter().find(|ending| rest.starts_with(ending.as_bytes())) {
             cursor.at += end + 1 + ending.len();
             let known = PLACES.iter().find(|(place, _)| place.as_bytes() == &text[..end]);
-            return cursor.is_end_of_name().then(|| known.map_or(Zone::Unknown, |(_, name)| Zone::Name(name)));
+            // `Total Time` is no zone.
+            let zone = known.map(|(_, name)| Zone::Name(name)).or((*ending != "Time").then_some(Zone::Unknown));
+            return zone.filter(|_| cursor.is_end_of_name());
         }
         end += 1;
     }
@@ -25,7 +27,7 @@ pub(super) fn read<'a>(cursor: &mut Cursor<'a>) -> Option<Zone<'a>> {
 
 /// Maximum words before the ending.
 const WORDS_MAX: usize = 3;
-const ENDINGS: [&str; 5] = ["Standard Time", "Daylight Time", "Summer Time", "Universal Time", "Mean Time"];
+const ENDINGS: [&str; 6] = ["Time", "Standard Time", "Daylight Time", "Summer Time", "Universal Time", "Mean Time"];
 /// The words before the ending, each with a zone of the IANA database.
 const PLACES: [(&str, &str); 28] = [
     ("Coordinated", "UTC"),
