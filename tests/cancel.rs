@@ -36,7 +36,7 @@ fn running(mesh: &Mesh) -> Vec<f64> {
 /// Returns queries that need minutes for a single block of [`fill_short`]: their templates use the maximum number of
 /// steps on each line. Together, the queries cover all places where LogQL allows templates.
 fn hostile_queries() -> Vec<String> {
-    let loops = "{{range $i := 1000}}{{range $j := 1000}}{{$i}}{{end}}{{end}}";
+    let loops = "{{__line__}}{{range $i := 1000}}{{range $j := 1000}}{{$i}}{{end}}{{end}}";
     let grows = "{{$x := .l}}{{range 1000}}{{$x = printf `%s%s` $x $x}}{{end}}{{$x}}";
     let replaces = "{{regexReplaceAll `([ab]?){900}c` (repeat 8000 .l) `x`}}";
     let mut queries: Vec<String> = [loops, grows, replaces]
@@ -47,10 +47,12 @@ fn hostile_queries() -> Vec<String> {
     queries
 }
 
-/// Pushes many short lines to a node, so that each block contains many of them.
+/// Pushes many short lines to a node, so that each block contains many of them. They differ, because a query evaluates
+/// equal lines once.
 fn fill_short(mesh: &Mesh) {
     let base = now_nanos() - 60_000_000_000;
-    let line = |number: u64| format!("{}{}", "abba".repeat(12), if number.is_multiple_of(3) { "a" } else { "b" });
+    let line =
+        |number: u64| format!("{}{}", "abba".repeat(9), format!("{number:014b}").replace('0', "a").replace('1', "b"));
     for batch in 0..4 {
         let at = base + batch * 1_000_000;
         let records = (0..10_000).map(|number| Record { at: at + number, line: line(number) });
