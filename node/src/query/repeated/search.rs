@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use logmesh_logql::{Repeated, Source};
 use parking_lot::Mutex;
@@ -27,9 +26,14 @@ pub(crate) struct KnownSlots {
 
 #[derive(Default)]
 struct Known {
-    /// By the hash of a search and the number of a slot: the number of its entries, and the repeated ones.
-    slots: HashMap<(u64, i64), (u64, Option<Arc<Repeated>>)>,
+    /// By the hash of a search and the number of a slot.
+    slots: HashMap<(u64, i64), KnownSlot>,
     bytes: usize,
+}
+
+struct KnownSlot {
+    entries: u64,
+    repeated: Option<Repeated>,
 }
 
 /// The search for the repeated entries of one aggregation.
@@ -110,8 +114,8 @@ impl<'a> Search<'a> {
     fn recall(&self, counts: &mut BTreeMap<i64, Count>, repeated: &mut Repeated) {
         let known = self.service.known_slots.state.lock();
         for (slot, count) in counts.iter_mut().filter(|(_, count)| count.nodes > 1) {
-            match known.slots.get(&(self.name, *slot)).filter(|(entries, _)| *entries == count.entries) {
-                Some((_, found)) => found.iter().for_each(|found| repeated.extend(found)),
+            match known.slots.get(&(self.name, *slot)).filter(|known| known.entries == count.entries) {
+                Some(known) => known.repeated.iter().for_each(|found| repeated.extend(found)),
                 None => count.is_new = true,
             }
         }
@@ -121,13 +125,13 @@ impl<'a> Search<'a> {
         let mut by_slot = found.split(|time| self.slots.of(time));
         let known = &mut *self.service.known_slots.state.lock();
         for (slot, count) in counts.filter(|(_, count)| count.is_new) {
-            let found = by_slot.remove(slot).map(Arc::new);
+            let found = by_slot.remove(slot);
             let bytes = SLOT_BYTES + found.as_ref().map_or(0, |found| found.size_bytes());
             if known.bytes + bytes > KNOWN_BYTES_MAX {
                 *known = Known::default();
             }
             known.bytes += bytes;
-            known.slots.insert((self.name, *slot), (count.entries, found));
+            known.slots.insert((self.name, *slot), KnownSlot { entries: count.entries, repeated: found });
         }
     }
 
