@@ -29,7 +29,7 @@ pub(crate) fn read(search: &Search<'_>, bytes: &[u8], outcome: &mut ScanOutcome)
         return Ok(None);
     }
     let block = match request.lines {
-        LineText::Lengths if filter.is_empty() && request.counting.is_none() => {
+        LineText::Lengths if filter.is_empty() && request.counting.is_none() && request.hiding.is_none() => {
             lazy.without_lines(timestamps, decoder)?
         }
         _ => lazy.with_timestamps(timestamps, decoder)?,
