@@ -153,7 +153,11 @@ impl Metadata {
         let is_taken = |name: &str| labels.value(name).is_some() || self.has(name.as_bytes());
         let mut renamed = Self { bytes: Vec::new(), slots: Vec::new(), name_bits: 0, text_bytes: 0, ..self.clone() };
         for (name, value) in metadata_pairs(&self.bytes) {
-            let is_hidden = labels.value(name).is_some() && is_taken(&format!("{name}{EXTRACTED}"));
+            let is_label = |name: &str| labels.value(name).is_some();
+            let is_hidden = match name.strip_suffix(EXTRACTED) {
+                Some(bare) if !is_label(name) => is_label(bare) && self.has(bare.as_bytes()),
+                Some(_) | None => is_label(name) && is_label(&format!("{name}{EXTRACTED}")),
+            };
             let free = is_hidden
                 .then(|| (2..).map(|number: u64| format!("repeat{number}_{name}")).find(|name| !is_taken(name)));
             renamed.append(free.flatten().as_deref().unwrap_or(name), value, Slot::default());

@@ -459,7 +459,7 @@ fn a_level_that_only_the_sender_detects_is_stored_twice() {
 #[test]
 fn metadata_that_queries_would_hide_is_renamed() {
     for (labels, metadata, wanted) in [
-        (json!({"job": "a"}), json!({"job": "b", "job_extracted": "c"}), "repeat2_job=b job_extracted=c"),
+        (json!({"job": "a"}), json!({"job": "b", "job_extracted": "c"}), "job=b repeat2_job_extracted=c"),
         (json!({"job": "a", "job_extracted": "c"}), json!({"job": "b"}), "repeat2_job=b"),
         (json!({"app": "a"}), json!({"job": "b", "job_extracted": "c"}), "job=b job_extracted=c"),
         (json!({"job": "a"}), json!({"job": "b"}), "job=b"),

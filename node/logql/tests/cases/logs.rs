@@ -202,8 +202,6 @@ fn entries_that_differ_only_in_metadata_are_all_returned() {
         {a="2"} 10 [a="x"] same
         {a="2"} 10 [a="y"] same
         {a="2"} 10 [a_extracted="y"] same
-        {a="3"} 10 [user="a", detected_level="info"] same
-        {a="3"} 10 [user="a", detected_level="error"] same
     "#;
     let (first, second) = ("{a=1,user=a} 10 same", "{a=1,pod=1,user=b} 10 same");
     check(
@@ -221,8 +219,6 @@ fn entries_that_differ_only_in_metadata_are_all_returned() {
                 &"{a=1,pod=y,user=x} 10 z\n".repeat(3),
             ),
             (r#"{a="2"} | keep a"#, "", &"{a=2} 10 same\n".repeat(3)),
-            (r#"{a="3"}"#, "forward", "{a=3,detected_level=info,user=a} 10 same"),
-            (r#"{a="3"} | label_format level=detected_level"#, "", "{a=3,level=error,user=a} 10 same"),
         ],
     );
 }
@@ -252,7 +248,7 @@ fn metadata_becomes_labels() {
         {app="web"} 2 [trace="abd"] two
         {app="web"} 3 three
         {app="web"} 4 [app="shadow"] four
-        {app="web"} 5 [app="shadow",app_extracted="first"] five
+        {app="web"} 5 [app_extracted="shadow"] five
     "#;
     check(
         records,

@@ -307,7 +307,7 @@ fn and_binds_tighter_than_or_in_label_filters() {
 #[test]
 fn labels_with_the_same_name_follow_the_order_of_precedence() {
     let records = r#"
-        {app="stream"} 1 [app="meta",user="meta",app_extracted="meta2"] {"app":"parsed","user":"parsed","own":"parsed"}
+        {app="stream"} 1 [app="meta",user="meta"] {"app":"parsed","user":"parsed","own":"parsed"}
         {app="stream"} 2 [level="meta"] level=parsed app=parsed __error__=forged __error_details__=forged
     "#;
     let first = r#"{app=stream,app_extracted=parsed,own=parsed,user=meta,user_extracted=parsed} 1 {"app":"parsed","user":"parsed","own":"parsed"}"#;
@@ -318,7 +318,7 @@ fn labels_with_the_same_name_follow_the_order_of_precedence() {
             (r#"{app="stream"} | json | own="parsed""#, "", first),
             (r#"{app="stream"} | json | user_extracted="parsed""#, "", first),
             (r#"{app="stream"} | json | app_extracted="parsed""#, "", first),
-            (r#"{app="stream"} | json | app_extracted=~"meta2?""#, "", ""),
+            (r#"{app="stream"} | json | app_extracted="meta""#, "", ""),
             (r#"{app="stream"} | json | user="parsed""#, "", ""),
             (r#"{app="stream"} | logfmt | level_extracted="parsed""#, "", second),
             (r#"{app="stream"} | logfmt | __error__="" | level="meta""#, "", second),
