@@ -69,7 +69,7 @@ impl Index {
     }
 }
 
-/// What the head says about a block.
+/// The entry of a block in the head.
 #[derive(Debug, Default)]
 struct Summary {
     /// A bit for each [`Kind`] whose keys are all in their set. Keys that would take too much space are left out.

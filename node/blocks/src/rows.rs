@@ -182,8 +182,8 @@ impl RowSet {
     }
 }
 
-/// Returns a number above all rows of both lists, if they have so many of the rows below it that marking them is faster
-/// than merging the lists. A merge has a branch for each row, which the processor cannot predict.
+/// Returns an upper bound for the rows of both lists, if they are dense enough that marking rows is faster than
+/// merging the lists. A merge has a branch for each row, which the processor cannot predict.
 fn dense_end(rows: &[u32], others: &[u32]) -> Option<usize> {
     let end = *rows.last().max(others.last())? as usize + 1;
     (end <= (rows.len() + others.len()) * ROWS_PER_MARK_MAX).then_some(end)

@@ -56,7 +56,7 @@ fn of_stages(stages: &[Stage]) -> Condition {
     Condition::all(conditions)
 }
 
-/// What happens to the lines that have an error after a filter. Comparisons and `ip()` let such lines pass.
+/// The treatment of lines that have an error after a filter. Comparisons and `ip()` let such lines pass.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Errors {
     /// No line has an error.

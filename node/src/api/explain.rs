@@ -40,11 +40,11 @@ pub struct NodeScan {
     pub node: String,
     /// The time from the request to the end of its answer.
     pub seconds: f64,
-    /// What the node has done. Nodes of older releases do not say.
+    /// The work of the node. Older releases do not report it.
     pub report: Option<ScanReport>,
 }
 
-/// What a node has done for a query.
+/// The work of one node for a query.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ScanReport {

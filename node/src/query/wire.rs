@@ -153,7 +153,7 @@ pub(crate) enum Answer {
     /// mesh or began to stop. The coordinator must start the query again. An old coordinator that cannot decode this
     /// answer treats the node as silent.
     Unvouched,
-    /// What the node has done for a scan (see [`super::explain`]). It follows [`Answer::Scanned`] from message version 6 on.
+    /// The node's report of a scan (see [`super::explain`]). It follows [`Answer::Scanned`] from message version 6 on.
     Report(String),
 }
 
@@ -176,7 +176,7 @@ pub(crate) struct Scanned {
     pub(crate) rows_kept: u64,
     /// Sealed blocks that were decompressed.
     pub(crate) blocks: u64,
-    /// What the node has done. It travels as [`Answer::Report`].
+    /// The node's report of the scan. It is sent as [`Answer::Report`].
     #[serde(skip)]
     pub(crate) report: Option<ScanReport>,
 }

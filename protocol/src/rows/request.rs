@@ -1,4 +1,4 @@
-//! What a query tells a scan about the rows that it needs.
+//! Describes to a scan which rows and columns a query needs.
 
 use super::{Rows, Shorten};
 use crate::record::Labels;

@@ -11,7 +11,7 @@ use crate::automaton::{After, Reader, States};
 use crate::error::BlockError;
 use crate::rows::RowSet;
 
-/// What reading a field does. A row has the greatest effect of its fields.
+/// The effect of reading a field. A row has the greatest effect of its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
     /// The next member begins in a neutral state. If there is none, the line does not match.

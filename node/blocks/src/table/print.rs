@@ -48,7 +48,7 @@ struct Cell {
     index: u32,
 }
 
-/// What becomes of the fields that are not needed. They are not read. A list tells for each field whether it is needed.
+/// The treatment of unneeded fields, which are never read. A list says for each field whether it is needed.
 #[derive(Clone, Copy)]
 pub(crate) enum Others<'a> {
     /// All fields are needed.

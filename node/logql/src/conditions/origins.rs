@@ -19,7 +19,7 @@ pub(super) struct Origins<'a> {
     size_left: Cell<usize>,
 }
 
-/// What a filter demands of a label.
+/// The requirement that a filter puts on a label.
 pub(super) enum Demand {
     /// It exists. It may be empty.
     Exists,

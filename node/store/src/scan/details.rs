@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What a scan has done with the blocks of its tenant, and how long it took. Extents outside its time range are left out.
+/// The work of a scan on the blocks of its tenant, and its duration. Leaves out extents outside its time range.
 #[derive(Clone, Debug, Default)]
 pub struct ScanDetails {
     /// Blocks without a matching stream.

@@ -21,7 +21,7 @@ pub(crate) struct Skipper {
     fields: Option<Probe>,
 }
 
-/// What a scan does with a block.
+/// The decision whether a scan reads a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Read,

@@ -300,7 +300,7 @@ fn is_parser(stage: &Stage) -> bool {
     matches!(stage, Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::Pattern(_) | Stage::Regexp(_))
 }
 
-/// Adds the tests that are not there yet. Stops when there are so many that the exact value is needed anyway.
+/// Adds the missing tests. Stops at the limit above which the exact value is needed anyway.
 fn add_new<T: Clone + PartialEq>(tests: &mut Vec<T>, more: &[T]) {
     for test in more {
         if tests.len() <= Reader::TESTS_MAX && !tests.contains(test) {
