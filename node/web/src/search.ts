@@ -18,6 +18,7 @@ import {
   toMissing,
 } from "./node";
 import { members } from "./members";
+import { type Question, readQuestion, writeQuestion } from "./question";
 import { NodeError } from "./send";
 import { caller } from "./session";
 import { recent } from "./history";
@@ -27,7 +28,8 @@ import { parseLength, parseTime, type Range, rangeOf, type Span, stepOf, writeLe
 /** What an address says. */
 export interface Place {
   view: "logs" | "mesh";
-  tab: "lines" | "patterns";
+  tab: "lines" | "patterns" | "chart";
+  question: Question;
   /** Whether "What is different here?" is open. */
   compare?: boolean;
   /** Empty while the stream of `line` is not known. */
@@ -133,7 +135,8 @@ export function readAddress(): Place {
   const line = /^\d+-[0-9a-f]{8}$/.exec(params.get("line") ?? "")?.[0] ?? null;
   return {
     view: location.pathname.endsWith("/mesh") ? "mesh" : "logs",
-    tab: params.get("view") === "patterns" ? "patterns" : "lines",
+    tab: (["patterns", "chart"] as const).find(tab => tab === params.get("view")) ?? "lines",
+    question: readQuestion(params),
     compare: params.get("compare") === "true",
     query: params.get("query") || (line ? "" : ALL),
     span: from !== null && to !== null && from < to ? { from, to } : since ? { since } : DEFAULT_SPAN,
@@ -143,7 +146,7 @@ export function readAddress(): Place {
 }
 
 /** Returns the address of a place, relative to the page. It uses the names of the API. */
-export function addressFor({ view, tab, compare, query, span, selection, line }: Place): string {
+export function addressFor({ view, tab, question, compare, query, span, selection, line }: Place): string {
   const params = new URLSearchParams();
   if (view === "logs") {
     const iso = (time: number) => new Date(time).toISOString().replace(/\.000Z$/, "Z");
@@ -153,7 +156,8 @@ export function addressFor({ view, tab, compare, query, span, selection, line }:
       [["start", span.from] as const, ["end", span.to] as const].forEach(([name, time]) => params.set(name, iso(time)));
     if (selection) params.set("selection", selection.map(iso).join("/"));
     if (line) params.set("line", line);
-    if (tab === "patterns") params.set("view", tab);
+    if (tab !== "lines") params.set("view", tab);
+    if (tab === "chart" || !isLogQuery(query)) writeQuestion(question, params);
     if (compare) params.set("compare", "true");
   }
   if (tenant.value) params.set("tenant", tenant.value);
@@ -173,8 +177,12 @@ export async function go(change: Partial<Place>): Promise<void> {
 }
 
 export function showTab(tab: Place["tab"]): void {
-  if (tab === place.value.tab) return;
-  place.value = { ...place.value, tab };
+  if (tab !== place.value.tab) adjust({ tab });
+}
+
+/** Changes how the answer is shown, as a step in the browser's history. Does not run the query again. */
+export function adjust(change: Partial<Place>): void {
+  place.value = { ...place.value, ...change };
   history.pushState(null, "", addressFor(place.value));
 }
 
