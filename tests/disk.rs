@@ -28,6 +28,18 @@ fn reads_without_free_descriptors_delete_nothing() {
 }
 
 #[test]
+fn the_disk_of_a_node_that_is_away_is_unknown() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start(2, &[]);
+    let disk = |mesh: &Mesh| mesh.client(0).json("/logmesh/v1/members")[1]["disk"].clone();
+    assert_eq!(disk(&mesh), "writable");
+    mesh.nodes[1].kill9();
+    mesh.wait_member(0, "b", "away");
+    assert_eq!(disk(&mesh), "unknown");
+    assert_eq!(mesh.client(0).metric("logmesh_members_unwritable"), Some(0.0));
+}
+
+#[test]
 fn failed_reads_delete_nothing() {
     let _turn = one_at_a_time();
     let directory = tempfile::tempdir().unwrap();

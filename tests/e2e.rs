@@ -40,3 +40,4 @@ mod three_hosts;
 mod tls;
 mod tokens;
 mod upgrade;
+mod views;

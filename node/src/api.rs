@@ -16,3 +16,4 @@ pub mod settings;
 pub mod slices;
 pub mod status;
 pub mod tokens;
+pub mod views;

@@ -14,6 +14,7 @@ pub(crate) mod replacement;
 pub(crate) mod retention;
 pub(crate) mod shared_settings;
 mod usage;
+pub(crate) mod views;
 
 pub(crate) use announce::{PeerRefusal, Seen, knows_mesh_settings};
 pub(crate) use budget::{Budget, Demand, Exhausted, Share};

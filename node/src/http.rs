@@ -29,6 +29,7 @@ mod sorted_json;
 mod status;
 mod tail;
 mod tokens;
+mod views;
 
 pub(crate) use connections::{Listener, PROTOCOLS, Server};
 pub(crate) use routes::router;

@@ -18,7 +18,7 @@ fn every_route_answers_bad_tokens_as_documented() {
     let [expired, revoked, shop, restricted] = [
         "--right admin --expires 1ms",
         "--right admin",
-        "--right push,read,delete --tenant shop",
+        "--right push,read,save,delete --tenant shop",
         "--right read --tenant shop --selector {team=`cart`}",
     ]
     .map(|flags| create(node, flags));
@@ -26,7 +26,7 @@ fn every_route_answers_bad_tokens_as_documented() {
     let sample = Sample::push(&mesh);
     let mut table = HEAD.to_owned();
     for (path, right) in routes(&client) {
-        let others: Vec<_> = ["push", "read", "delete"].into_iter().filter(|other| *other != right).collect();
+        let others: Vec<_> = ["push", "read", "save", "delete"].into_iter().filter(|other| *other != right).collect();
         let lacking = create(node, &format!("--tenant shop --right {}", others.join(",")));
         let url = client.url(&sample.target(&path, "{team=`hidden`}"));
         let methods = curl("PATCH", &url, ("", "shop"), "%header{allow}").replace("GET,HEAD", "GET");
@@ -146,7 +146,8 @@ fn curl(method: &str, url: &str, (token, tenant): (&str, &str), report: &str) ->
 const SHOP: (&str, &str) = ("x-scope-orgid", "shop");
 const MINUTE: u64 = 60_000_000_000;
 /// Routes for readers that return no stored logs. Tails have their own test.
-const WITHOUT_STORED_LOGS: &[&str] = &["/format_query", "/check", "/drilldown-limits", "/status", "/members", "/tail"];
+const WITHOUT_STORED_LOGS: &[&str] =
+    &["/format_query", "/check", "/drilldown-limits", "/status", "/members", "/tail", "/views"];
 const QUERIES: [&str; 8] = [
     "",
     "{team=\"",

@@ -92,7 +92,7 @@ fn own_problems(mesh: &Mesh) -> Vec<String> {
         )
     }));
     match mesh.disk.state {
-        DiskState::Writable => {}
+        DiskState::Writable | DiskState::Unknown => {}
         DiskState::Full => problems.push(format!(
             "this node's disk is full, so it refuses pushes: {} are free, less than store.disk_reserve{}. Free some space",
             human_bytes(mesh.disk.free_bytes),
@@ -112,7 +112,7 @@ fn member_problems(member: &Member) -> Vec<String> {
     let since = member.since_seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     match member.state {
         MemberState::Live => match member.disk {
-            DiskState::Writable => {}
+            DiskState::Writable | DiskState::Unknown => {}
             DiskState::Full => {
                 problems.push(format!("the disk of {name} is full, so it refuses pushes; free some space there"))
             }

@@ -100,6 +100,8 @@ open_enum! {
         Full = "full",
         /// A write has failed.
         Failed = "failed",
+        /// The node does not answer.
+        Unknown = "unknown",
     }
 }
 

@@ -38,6 +38,8 @@ pub(crate) enum Tenants {
 pub(crate) enum Right {
     Push,
     Read,
+    /// Saves and removes shared views.
+    Save,
     Delete,
     /// Includes the other rights for all tenants, because an admin can create any token.
     Admin,
@@ -93,6 +95,7 @@ impl Right {
         match self {
             Self::Push => "push",
             Self::Read => "read",
+            Self::Save => "save",
             Self::Delete => "delete",
             Self::Admin => "admin",
         }
@@ -103,8 +106,8 @@ impl FromStr for Right {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        let mut all = [Self::Push, Self::Read, Self::Delete, Self::Admin].into_iter();
-        all.find(|right| right.name() == name).ok_or("a right must be push, read, delete or admin")
+        let mut all = [Self::Push, Self::Read, Self::Save, Self::Delete, Self::Admin].into_iter();
+        all.find(|right| right.name() == name).ok_or("a right must be push, read, save, delete or admin")
     }
 }
 

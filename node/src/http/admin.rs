@@ -137,7 +137,8 @@ impl App {
         let word = |member: &Member| MemberState::WORDS.iter().copied().find(|word| *word == member.state.word());
         health.set_members(MemberState::WORDS, members.iter().filter_map(word));
         let remaining = || members.iter().filter(|member| member.state != MemberState::Departed);
-        let unwritable = remaining().filter(|member| member.disk != shown::DiskState::Writable).count();
+        let known = remaining().filter(|member| member.disk != shown::DiskState::Unknown);
+        let unwritable = known.filter(|member| member.disk != shown::DiskState::Writable).count();
         health.unwritable_members.set(number(unwritable as u64));
         health.owed_batches.set(number(remaining().map(|member| member.owed_batches).sum()));
         health.owed_bytes.set(number(remaining().map(|member| member.owed_bytes).sum()));

@@ -13,6 +13,7 @@ use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
     admin, auth, changes, delete, latency, limits, login, page, push, read, retention, rules, settings, tail, tokens,
+    views,
 };
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
@@ -28,7 +29,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
         let handlers = match rule {
             Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
             Rule::Needs(Right::Read) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_query)),
-            Rule::Needs(Right::Delete | Right::Admin) | Rule::AnyToken | Rule::Open => handlers,
+            Rule::Needs(Right::Save | Right::Delete | Right::Admin) | Rule::AnyToken | Rule::Open => handlers,
         };
         router = router.route(path, handlers.route_layer(from_fn_with_state((app.clone(), rule), auth::check)));
     }
@@ -52,6 +53,7 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
         (Rule::Needs(Right::Push), pushes()),
         (Rule::Needs(Right::Push), elasticsearch::pushes()),
         (Rule::Needs(Right::Read), reads()),
+        (Rule::Needs(Right::Save), vec![("/logmesh/v1/view", post(views::save).delete(views::remove))]),
         (Rule::Needs(Right::Delete), vec![("/loki/api/v1/delete", deletions)]),
         (Rule::Needs(Right::Admin), administration()),
         (metrics, vec![("/metrics", get(admin::metrics))]),
@@ -118,6 +120,7 @@ fn reads() -> Routes {
         ("/loki/api/v1/drilldown-limits", get(read::drilldown_limits)),
         ("/logmesh/v1/status", get(admin::status)),
         ("/logmesh/v1/members", get(admin::members)),
+        ("/logmesh/v1/views", get(views::list)),
     ]
 }
 

@@ -38,7 +38,8 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         handles::NodeState::Stopping => NodeState::Stopping,
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
-    let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| !key.starts_with(HISTORY_PREFIX)).count();
+    let is_counted = |key: &str| !key.starts_with(HISTORY_PREFIX) && !key.starts_with(handles::views::PREFIX);
+    let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| is_counted(key)).count();
     let (mut drop_rules, mut drops) = app.intake.drops();
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
     drops.retain(|drops| grant.covers(&drops.tenant));
@@ -114,7 +115,7 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
             owed_bytes: member.owed_bytes,
             disk: match own {
                 true => disk(app).state,
-                false => peer_disk(fact("disk"), &fact("full")),
+                false => peer_disk(fact("disk"), &fact("full"), member.live),
             },
             drops_nearly_all: match own {
                 true => app.intake.drops().1.iter().any(Drops::is_nearly_all),
@@ -260,10 +261,11 @@ fn member_state(member: &MemberStatus) -> MemberState {
 }
 
 /// Returns the state of a peer's disk from its gossip facts `disk` and `full`. A node whose disk is writable sets
-/// neither of them.
-fn peer_disk(state: String, full: &str) -> DiskState {
+/// neither of them, so their absence says nothing about a node that does not answer.
+fn peer_disk(state: String, full: &str, is_live: bool) -> DiskState {
     match (state.as_str(), full) {
-        ("", "") => DiskState::Writable,
+        ("", "") if is_live => DiskState::Writable,
+        ("", "") => DiskState::Unknown,
         ("", _) => DiskState::Full,
         _ => state.into(),
     }

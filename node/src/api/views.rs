@@ -1,0 +1,28 @@
+//! Views: searches and charts of the page that a team shares.
+
+use serde::{Deserialize, Serialize};
+
+/// A saved search or chart. `GET` on [`LIST_PATH`] answers with a list of these.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct View {
+    /// The id, which follows from the tenant, the selector and the name.
+    pub id: String,
+    /// The tenant to which the view belongs.
+    pub tenant: String,
+    /// The selector of the token that has saved the view.
+    pub selector: Option<String>,
+    /// The name, which is plain text.
+    pub name: String,
+    /// The parameters of the page, as in a URL after the `?`.
+    pub parameters: String,
+    /// The name of the token or the person that has saved the view. `None` on a node that requires no token.
+    pub author: Option<String>,
+    /// When the view was saved, in RFC 3339.
+    pub saved: String,
+}
+
+/// The route that lists views.
+pub const LIST_PATH: &str = "/logmesh/v1/views";
+/// The route that saves and removes a view.
+pub const PATH: &str = "/logmesh/v1/view";

@@ -1,0 +1,103 @@
+//! `/logmesh/v1/views` lists the shared views of the page. `/logmesh/v1/view` saves and removes one.
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use logmesh_protocol::replica::Replica;
+
+use super::body;
+use super::caller::Caller;
+use super::params::Params;
+use super::refusal::Refused;
+use super::sorted_json::SortedJson;
+use crate::api::views::View;
+use crate::app::SharedApp;
+use crate::clock::{Clock, rfc3339};
+use crate::handles::views::{Rank, ViewError, Views, id_of};
+
+/// `GET /logmesh/v1/views`
+pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<View>>, Refused> {
+    let (tenants, table) = (caller.scope()?.tenants, app.policies.table());
+    Ok(SortedJson(Views::of(&table).visible(&tenants, caller.grant().selector.as_deref())))
+}
+
+/// `POST /logmesh/v1/view`. Replaces the view with the same name.
+pub(super) async fn save(
+    State(app): State<SharedApp>,
+    caller: Caller,
+    uri: Uri,
+    body: Body,
+) -> Result<SortedJson<View>, Refused> {
+    let params = Params::read(&uri, &body::read_form(body, FORM_BYTES_MAX).await?);
+    caller.audit(&params);
+    let (tenant, grant) = (caller.writable_tenant()?, caller.grant());
+    let name = read_name(params.required("name")?)?;
+    let view = View {
+        id: id_of(&tenant, grant.selector.as_deref(), &name),
+        tenant,
+        selector: grant.selector.clone(),
+        name,
+        parameters: read_parameters(params.required("parameters")?),
+        author: app.auth.as_ref().map(|_| grant.name.clone()),
+        saved: rfc3339(Clock::timestamp()),
+    };
+    let (node, saved) = (app.node, view.clone());
+    let row = move |replica: &Replica, now| {
+        let members = || replica.members_table().members();
+        let rank = Rank { position: members().filter(|row| row.node < node).count(), members: members().count() };
+        Views::of(replica.policies()).put(&saved, rank, replica.clock_status(now).certain).map(Some)
+    };
+    app.policies.change(row).await?;
+    Ok(SortedJson(view))
+}
+
+/// `DELETE /logmesh/v1/view?id=…`
+pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<StatusCode, Refused> {
+    let (tenant, params) = (caller.writable_tenant()?, Params::read(&uri, &Bytes::new()));
+    let id = params.required("id")?;
+    let mut visible = Views::of(&app.policies.table()).visible(&[tenant], caller.grant().selector.as_deref());
+    visible.retain(|view| view.id == id);
+    let view = visible.pop().ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "there is no view with this id"))?;
+    caller.audit(&params.with("name", &view.name));
+    let copies = Views::of(&app.policies.table()).keys_of(&view.id).count();
+    for _ in 0..copies {
+        // The key is looked up again, because another view may have taken it meanwhile.
+        let id = view.id.clone();
+        let row = move |replica: &Replica, _| {
+            let key = Views::of(replica.policies()).keys_of(&id).last();
+            Ok::<_, ViewError>(key.and_then(|key| replica.policies().remove(key)))
+        };
+        app.policies.change(row).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn read_name(text: &str) -> Result<String, Refused> {
+    let name = text.trim();
+    if name.is_empty() || name.chars().count() > NAME_CHARACTERS_MAX || name.contains(char::is_control) {
+        return Err(Refused::bad_request(format!("a name must be one line of 1 to {NAME_CHARACTERS_MAX} characters")));
+    }
+    Ok(name.to_owned())
+}
+
+/// Encodes the parameters again, so that they cannot be read as a path or a host. A view stays in its own tenant.
+fn read_parameters(text: &str) -> String {
+    let pairs = form_urlencoded::parse(text.trim_start_matches('?').as_bytes()).filter(|(name, _)| name != "tenant");
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+}
+
+impl From<ViewError> for Refused {
+    fn from(error: ViewError) -> Self {
+        match error {
+            ViewError::Policy(error) => error.into(),
+            ViewError::TooLarge(_) | ViewError::TenantFull | ViewError::MeshFull => {
+                Self::bad_request(error.to_string())
+            }
+        }
+    }
+}
+
+/// Maximum length of a name.
+const NAME_CHARACTERS_MAX: usize = 100;
+/// Maximum size of the form. Larger than any view, so that the error can name the limit of views.
+const FORM_BYTES_MAX: usize = 64 << 10;
