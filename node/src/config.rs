@@ -84,6 +84,8 @@ pub struct Own {
     pub(crate) allowed_hosts: Vec<String>,
     /// Maximum number of HTTP connections.
     pub(crate) connections_max: usize,
+    /// The address of a trace in a trace viewer, with `{id}` in place of its id. Empty if there is no viewer.
+    pub(crate) trace_url: String,
     /// The address for peers: TCP for streams and UDP for gossip, on the same port number.
     pub mesh: SocketAddr,
     /// The address that peers connect to, if it is not `mesh`.
@@ -248,6 +250,7 @@ impl Default for Own {
             allowed_hosts: Vec::new(),
             // A guess: several connections for each host that pushes to this node.
             connections_max: 4_096,
+            trace_url: String::new(),
             mesh: SocketAddr::from(([127, 0, 0, 1], 7946)),
             advertise: None,
             seeds: Vec::new(),

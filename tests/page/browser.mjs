@@ -112,11 +112,12 @@ export async function order(text) {
 /** Pushes records, each with its labels, to the nodes in turn. */
 export async function push(records, url) {
   const shares = nodes.map(() => new Map());
-  records.forEach(({ time = Date.now(), labels, line }, at) => {
+  records.forEach(({ time = Date.now(), labels, line, metadata }, at) => {
     const streams = shares[at % nodes.length];
     const key = JSON.stringify(labels);
     if (!streams.has(key)) streams.set(key, { stream: labels, values: [] });
-    streams.get(key).values.push([`${Math.round(time)}${String(at % 1e6).padStart(6, "0")}`, line]);
+    const ns = `${Math.round(time)}${String(at % 1e6).padStart(6, "0")}`;
+    streams.get(key).values.push(metadata ? [ns, line, metadata] : [ns, line]);
   });
   for (const [at, streams] of shares.entries()) {
     if (!streams.size) continue;

@@ -35,6 +35,9 @@ pub struct NewToken {
 pub struct Identity {
     /// Whether the node requires tokens. Has no default, because a wrong guess could open a mesh.
     pub authenticated: bool,
+    /// The setting `http.trace_url`, for the page. Absent if it is not set, or if the client may not read logs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace_url: Option<String>,
     /// The rights of the client that asks.
     #[serde(flatten)]
     pub grant: Grant,

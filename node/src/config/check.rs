@@ -16,6 +16,7 @@ pub(super) struct Problem {
 pub(super) fn check(config: &Config) -> Result<(), Problem> {
     check_names(&config.own)?;
     check_addresses(&config.own)?;
+    check_trace_url(&config.own.trace_url)?;
     config.own.tls.check()?;
     super::oidc::check(&config.own)?;
     check_ranges(config)?;
@@ -89,6 +90,17 @@ fn is_host_name(host: &str) -> bool {
     (is_name && !host.is_empty()) || host.parse::<std::net::IpAddr>().is_ok()
 }
 
+/// Ids come from logs, so they must not be able to choose the scheme or the host of the link.
+fn check_trace_url(url: &str) -> Result<(), Problem> {
+    let parts = url.strip_prefix("https://").or(url.strip_prefix("http://")).and_then(|rest| rest.split_once('/'));
+    let is_good = parts.is_some_and(|(host, path)| !host.is_empty() && !host.contains('{') && path.contains("{id}"));
+    if is_good || url.is_empty() {
+        return Ok(());
+    }
+    let why = format!("{url:?} must begin with http:// or https://, a host and a slash, and then contain {{id}}");
+    refuse("http.trace_url", why)
+}
+
 fn check_ranges(config: &Config) -> Result<(), Problem> {
     let outside = SETTINGS.iter().find(|setting| !(setting.is_within)(config));
     let Some((setting, (from, to))) = outside.and_then(|setting| Some((setting, setting.range?))) else {
@@ -157,6 +169,9 @@ mod tests {
             ("node.seeds", |config| config.own.seeds = vec![":7946".to_owned()]),
             ("node.seeds", |config| config.own.seeds = vec!["h:1".to_owned(); SEEDS_MAX + 1]),
             ("http.allowed_hosts", |config| config.own.allowed_hosts = vec!["https://logs.example.com".to_owned()]),
+            ("http.trace_url", |config| config.own.trace_url = "javascript:alert('/{id}')".to_owned()),
+            ("http.trace_url", |config| config.own.trace_url = "https://{id}.example.com/{id}".to_owned()),
+            ("http.trace_url", |config| config.own.trace_url = "https://jaeger.example.com/trace/".to_owned()),
             ("mesh.copies", |config| config.mesh.copies = 0),
             ("mesh.depart_after", |config| config.mesh.depart_after = config.mesh.standin_after),
             ("limits.line_bytes_max", |config| config.limits.body_bytes_max = 1 << 10),

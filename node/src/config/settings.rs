@@ -198,6 +198,9 @@ settings! {
     /// Maximum number of HTTP connections. A new one beyond it closes the one that has been idle the longest. The
     /// limit is lower if the process may not open that many files (ulimit -n).
     "http.connections_max": own.connections_max as count in 16..=1_000_000;
+    /// Address of a trace in your trace viewer, such as `https://jaeger.example.com/trace/{id}`. The page links to it
+    /// from the lines of a trace, with the id of the trace in place of `{id}`.
+    "http.trace_url": own.trace_url as text;
     /// The URL of the provider, exactly as in the claim iss of its tokens. With a provider, all clients need tokens.
     "oidc.issuer": own.oidc.issuer as text;
     /// The id under which the provider knows Logmesh. Register the address of the page as its redirect URI.

@@ -23,7 +23,9 @@ use crate::config::show_duration;
 
 /// `GET /logmesh/v1/whoami`
 pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> SortedJson<Identity> {
-    SortedJson(Identity { authenticated: app.auth.is_some(), grant: show(caller.grant()) })
+    let trace_url =
+        Some(app.config.own.trace_url.clone()).filter(|url| !url.is_empty() && caller.grant().has(Right::Read));
+    SortedJson(Identity { authenticated: app.auth.is_some(), trace_url, grant: show(caller.grant()) })
 }
 
 /// `GET /logmesh/v1/tokens`

@@ -1,7 +1,7 @@
 // The parts of the header that show the tenant and the person who is signed in.
 
 import type { VNode } from "preact";
-import { moment, visible } from "./format";
+import { moment, visible, zoneName } from "./format";
 import { tenant } from "./node";
 import { addressFor, place } from "./search";
 import { caller, may, session, signOut } from "./session";
@@ -52,7 +52,7 @@ export function Account(): VNode | null {
     Rights: rights.join(", "),
     Tenants: tenants?.join(", ") ?? "all",
     Streams: selector,
-    Expires: expires && !session().refresh_token && `${moment(Date.parse(expires))} UTC`,
+    Expires: expires && !session().refresh_token && `${moment(Date.parse(expires))} ${zoneName(Date.parse(expires))}`,
   };
   // The name of a person ends with the provider's id for them.
   const short = visible(name.replace(/ \(.*\)$/, "")) || "Token";

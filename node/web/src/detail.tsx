@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { findFields, labelName, sourcesOf, type Parser } from "./fields";
 import { Value } from "./filter";
-import { count, visible } from "./format";
+import { count, exactTime, visible } from "./format";
 import { type Labels, type Line } from "./lines";
 import type { Source } from "./logql";
 import { addressOf, tenant } from "./node";
@@ -40,10 +40,7 @@ export function Detail({ line }: { line: Line }): VNode {
           Copy address
         </Act>
         <span class="gap" />
-        <span class="dim mono wide">
-          {new Date(line.time).toISOString().slice(0, 20)}
-          {line.ns.slice(-9)}Z
-        </span>
+        <span class="dim mono wide">{exactTime(line)}</span>
       </div>
       <div class="cols">
         {json ? (
@@ -94,6 +91,7 @@ function Group({
           <Value
             key={name}
             class="pair"
+            hasColumn
             filter={{ source, name, value, parser }}
             label={`${name}: ${value.slice(0, 200)}`}
           >
@@ -150,6 +148,7 @@ function Tree({ value, prefix, depth }: { value: object; prefix: string; depth: 
             key={key}
             class={`pair ${typeof inner}`}
             style={indent}
+            hasColumn
             filter={of}
             label={`${key}: ${text.slice(0, 200)}`}
           >

@@ -148,6 +148,7 @@ function Item({ finding, names, scale }: { finding: Finding; names: string[]; sc
   return (
     <Choice
       class="odd"
+      of={finding.kind === "value" ? filterOf(finding, true) : undefined}
       only={() => choose(finding, true)}
       not={() => choose(finding, false)}
       isAmount={finding.kind === "numbers"}

@@ -2,10 +2,12 @@
 
 import { computed, signal } from "@preact/signals";
 import type { VNode } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
+import { analyse } from "./analysis";
+import { ColumnButton, toggleColumn } from "./columns";
 import { amount, countHere, countThere, type Field, QUANTILES, summarise, type Top } from "./fields";
 import { Value } from "./filter";
-import { count, length, share, visible, bytes } from "./format";
+import { count, length, plural, share, visible, bytes } from "./format";
 import type { Lines } from "./lines";
 import { silentSince } from "./members";
 import { NodeError } from "./send";
@@ -26,7 +28,7 @@ const isWhole = computed(
     (live.value || lines.value.rows.value === known.value) &&
     known.value.length <= COUNTED_MAX,
 );
-const fields = computed(() => summarise(isWhole.value ? known.value : known.value.slice(-SAMPLE)));
+export const fields = computed(() => summarise(isWhole.value ? known.value : known.value.slice(-SAMPLE)));
 const same = computed(() => {
   const n = isWhole.value ? known.value.length : 0;
   return new Set(fields.value.filter(field => n > 1 && field.values.size === 1 && field.lines === n));
@@ -139,22 +141,47 @@ const SHOWN = 80;
 function Entry({ field }: { field: Field }): VNode {
   const isShown = isOpen(field);
   const progress = isShown ? progressOf(field) : 1;
-  const kind = field.unit ? "" : field.isUnique ? "all different" : isWhole.value ? count(field.values.size) : "";
+  const onKeyDown = ({ key, ctrlKey, metaKey }: KeyboardEvent) =>
+    key === "v" && !ctrlKey && !metaKey && toggleColumn(field.name);
   return (
     <div class="field">
-      <button type="button" tabIndex={-1} data-stop aria-expanded={isShown} onClick={() => toggle(field)}>
+      <button
+        type="button"
+        tabIndex={-1}
+        data-stop
+        aria-expanded={isShown}
+        onClick={() => toggle(field)}
+        onKeyDown={onKeyDown}
+      >
         <svg class="i" aria-hidden="true" viewBox="0 0 16 16">
           <path d="m6 4 4 4-4 4" />
         </svg>
         <span>{field.name}</span>
-        {progress < 1 ? <span class="progress">{share(progress, 1)} counted</span> : <span>{kind}</span>}
+        {progress < 1 ? <span class="progress">{share(progress, 1)} counted</span> : <Distinct field={field} />}
       </button>
+      <span class="pm">
+        <ColumnButton name={field.name} />
+      </span>
       {isShown && <Values field={field} />}
     </div>
   );
 }
 
+/** The number of values of a field. Until the nodes have counted them, it is the least that there are. */
+function Distinct({ field }: { field: Field }): VNode {
+  if (field.unit) return <span title="Numbers">#</span>;
+  const top = counted.value.get(field.name);
+  const exact = isWhole.value ? countHere(field).distinct : progressOf(field) === 1 ? top?.distinct : undefined;
+  if (exact !== undefined) return <span title={plural(exact, "value")}>{count(exact)}</span>;
+  const least = countHere(field).distinct ?? 0;
+  return <span title={`At least ${plural(least, "value")}. Open the field to count all.`}>{count(least)}+</span>;
+}
+
+/** Values that are shown before one asks for more. */
+const FIRST = 6;
+
 function Values({ field }: { field: Field }): VNode | null {
+  const [isLong, setLong] = useState(false);
   const shown = lines.value;
   const isHere = isWhole.value;
   const top = isHere ? { ...countHere(field), lines: known.value.length, error: "" } : counted.value.get(field.name);
@@ -165,11 +192,23 @@ function Values({ field }: { field: Field }): VNode | null {
   }, [shown, isHere, field.name, isLater]);
   if (top && !top.rows.length) return <p class="note">{top.error ? `Not counted: ${top.error}.` : "No values."}</p>;
   if (!top || (field.unit && top.rows.length !== QUANTILES.length)) {
-    const rows = field.unit ? QUANTILES.length : Math.min(6, field.values.size);
-    return <ul aria-hidden="true" style={{ height: `${20 * rows + 4}px` }} />;
+    const rows = field.unit ? QUANTILES.length : Math.min(FIRST, field.values.size);
+    return <ul aria-hidden="true" style={{ height: `${20 * rows + 24}px` }} />;
   }
   const [source, parser] = [field.source, field.parser];
   const most = Math.max(...top.rows.map(([, n]) => n), 1e-9);
+  const links = (
+    <li class="links">
+      {top.rows.length > FIRST && (
+        <button type="button" tabIndex={-1} data-stop onClick={() => setLong(!isLong)}>
+          {isLong ? "Fewer" : "More"}
+        </button>
+      )}
+      <button type="button" tabIndex={-1} data-stop onClick={() => ((sheet.value = false), analyse(field))}>
+        {field.unit ? "Chart" : "Top list"}
+      </button>
+    </li>
+  );
   if (field.unit)
     return (
       <ul>
@@ -186,11 +225,12 @@ function Values({ field }: { field: Field }): VNode | null {
             <span class="n">{shownAmount(value)}</span>
           </Value>
         ))}
+        {links}
       </ul>
     );
   return (
     <ul>
-      {top.rows.map(([value, n]) => (
+      {top.rows.slice(0, isLong ? undefined : FIRST).map(([value, n]) => (
         <Value
           key={value}
           class="value mono"
@@ -204,6 +244,7 @@ function Values({ field }: { field: Field }): VNode | null {
           <span class="n">{share(n, top.lines)}</span>
         </Value>
       ))}
+      {links}
     </ul>
   );
 }

@@ -1,17 +1,22 @@
 // The fields of lines: finds them in the text, and counts their values, here or on the nodes.
 
+import { parseAccess } from "./access";
 import type { Source } from "./logql";
 import { withParser } from "./logql";
 import type { Labels, Line } from "./lines";
 import { askCounts, bounds, type Growing } from "./node";
 import type { Range } from "./time";
 
-/** The stages that find a field. Some fields occur in lines of both formats. */
-export type Parser = "json" | "logfmt" | "json | logfmt";
+/** The stages that find a field. Some fields occur in lines of several formats. Only `fields` reads access logs. */
+export type Parser = "json" | "logfmt" | "json | logfmt" | "fields";
 
 interface Found {
   parser: Parser | null;
   fields: Labels;
+  /** Whether the line has nothing but these fields and `lists`. */
+  isWhole: boolean;
+  /** The arrays of JSON, which are no fields in LogQL. */
+  lists?: Labels;
   /** The line as JSON, if it is an object. */
   json: Record<string, unknown> | null;
 }
@@ -28,29 +33,39 @@ export function findFields(line: Line): Found {
   return result;
 }
 
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*/g;
+
+/** Keeps numbers as they are written. JavaScript would round long ids, and filters for them would find nothing. */
+const keepDigits = (token: string): string => (token[0] === '"' || String(+token) === token ? token : `"${token}"`);
+
 function parse(text: string): Found {
+  const fields: Labels = Object.create(null);
   if (/^\s*\{/.test(text)) {
     try {
-      const json = JSON.parse(text);
-      const fields: Labels = Object.create(null);
-      flatten(json, "", fields);
-      return { parser: "json", fields, json };
+      const json = JSON.parse(text.replace(STRING_OR_NUMBER, keepDigits));
+      const lists: Labels = Object.create(null);
+      flatten(json, "", fields, lists);
+      return { parser: "json", fields, lists, isWhole: true, json };
     } catch {
       // The line only looks like JSON.
     }
   }
-  const fields: Labels = Object.create(null);
-  for (const [, name, value] of text.matchAll(PAIR))
-    fields[labelName(name)] ??= value[0] === '"' ? unquote(value) : value;
-  return { parser: Object.keys(fields).length ? "logfmt" : null, fields, json: null };
+  const access = parseAccess(text);
+  if (access) return { parser: "fields", ...access, json: null };
+  let isWhole = !text.replace(PAIR, "").trim();
+  for (const [, name, value] of text.matchAll(PAIR)) {
+    if (labelName(name) in fields) isWhole = false;
+    else fields[labelName(name)] = value[0] === '"' ? unquote(value) : value;
+  }
+  return { parser: Object.keys(fields).length ? "logfmt" : null, fields, isWhole, json: null };
 }
 
-function flatten(value: Record<string, unknown>, prefix: string, into: Labels): void {
+function flatten(value: Record<string, unknown>, prefix: string, into: Labels, lists: Labels): void {
   for (const [key, inner] of Object.entries(value)) {
     const name = prefix + labelName(key);
-    if (inner && typeof inner === "object") {
-      if (!Array.isArray(inner)) flatten(inner as Record<string, unknown>, `${name}_`, into);
-    } else if (inner !== null) into[name] ??= String(inner);
+    if (Array.isArray(inner)) lists[name] = inner.length ? JSON.stringify(inner) : "";
+    else if (inner && typeof inner === "object") flatten(inner as Record<string, unknown>, `${name}_`, into, lists);
+    else if (inner !== null) into[name] ??= String(inner);
   }
 }
 
@@ -130,7 +145,7 @@ export function summarise(lines: readonly Line[]): Field[] {
           );
         }
         const parser = source === "parsed" ? findFields(line).parser : null;
-        if (parser) field.parser = field.parser && field.parser !== parser ? "json | logfmt" : parser;
+        if (parser) field.parser = both(field.parser ?? parser, parser);
         const value = sources[source][name];
         field.lines++;
         field.values.set(value, (field.values.get(value) ?? 0) + 1);
@@ -146,8 +161,10 @@ export function summarise(lines: readonly Line[]): Field[] {
   return all.sort((a, b) => rank(a) - rank(b));
 }
 
+const both = (a: Parser, b: Parser): Parser => (a === b ? a : [a, b].includes("fields") ? "fields" : "json | logfmt");
+
 /** Ids look like numbers, but their median says nothing. */
-const ID_NAME = /(^|_)(id|ids|uuid|order|user|port|pid|line|time|ts|timestamp|number|seq)$/i;
+const ID_NAME = /(^|_)(id|ids|uuid|order|user|port|pid|line|time|ts|timestamp|number|seq|status|code)$/i;
 
 function judge(field: Field): void {
   const { size } = field.values;
@@ -167,13 +184,15 @@ export const QUANTILES: [string, number][] = [
 /** A row below a field: a value and its number of lines, or a quantile and its value. */
 export interface Top {
   rows: [value: string, n: number][];
+  /** The number of different values that are not empty. */
+  distinct?: number;
 }
 
 /** Counts the values in these lines. */
 export function countHere(field: Field): Top {
   if (!field.unit) {
-    const rows = [...field.values].sort((a, b) => b[1] - a[1]).slice(0, TOP);
-    return { rows };
+    const all = [...field.values].filter(([value]) => value).sort((a, b) => b[1] - a[1]);
+    return { rows: all.slice(0, TOP), distinct: all.length };
   }
   const sorted = [...field.values].flatMap(([value, n]) => {
     const size = amount(value);
@@ -197,9 +216,10 @@ export function countThere(
   show: (top: Top, result: Growing<{ lines: number }>) => void,
 ): Promise<void> {
   const params = { query: source === "parsed" ? withParser(query, parser) : query, field: name, ...bounds(range) };
+  type Values = { lines: number; distinct: number; values: Top["rows"] };
   if (!unit)
-    return askCounts<{ lines: number; values: Top["rows"] }>("values", { ...params, limit: TOP }, signal, result =>
-      show({ rows: result.data.values }, result),
+    return askCounts<Values>("values", { ...params, limit: TOP }, signal, result =>
+      show({ rows: result.data.values, distinct: result.data.distinct }, result),
     );
   const row = (n: number): [string, number] => {
     const size = +(unit === "duration" ? n * 1000 : n).toPrecision(15);
@@ -212,5 +232,5 @@ export function countThere(
   });
 }
 
-/** Values that are shown below a field. */
-const TOP = 6;
+/** Most values that are shown below a field. */
+const TOP = 25;

@@ -1,14 +1,18 @@
 // Turns clicks on values into filters of the query.
 
 import type { ComponentChildren, VNode } from "preact";
+import { ColumnButton, toggleColumn } from "./columns";
+import { Icon } from "./icon";
 import { focusActive } from "./list";
 import { isLogQuery, withFilter, type Filter } from "./logql";
-import { answer, go, place } from "./search";
+import { answer, go, place, type Place } from "./search";
+import { copy } from "./toast";
 
-export async function filter(change: Filter): Promise<void> {
-  const { query } = place.value;
+/** Adds filters to the search. `more` changes other parts of the place. */
+export async function filter(filters: Filter | Filter[], more: Partial<Place> = {}): Promise<void> {
+  const { query, selection } = place.value;
   if (!isLogQuery(query)) return;
-  await go({ query: withFilter(query, change), span: place.value.span, selection: place.value.selection });
+  await go({ query: [filters].flat().reduce(withFilter, query), selection, ...more });
   // Someone may have begun to type while the nodes were counting.
   if (document.activeElement?.matches("input, #query")) return;
   if (answer.value?.lines?.rows.value.length) focusActive();
@@ -19,6 +23,8 @@ interface ValueProps {
   filter: Omit<Filter, "op">;
   /** Numbers are compared, other values must be equal. */
   isAmount?: boolean;
+  /** Whether it offers to make its field a column. */
+  hasColumn?: boolean;
   style?: Record<string, string | number>;
   /** What a screen reader says. */
   label: string;
@@ -28,17 +34,29 @@ interface ValueProps {
 /** A value of a field, with its buttons. */
 export function Value({ filter: of, ...rest }: ValueProps): VNode {
   const only = () => filter({ ...of, op: rest.isAmount ? ">=" : "=" });
-  return <Choice {...rest} only={only} not={() => filter({ ...of, op: "!=" })} />;
+  return <Choice {...rest} of={of} only={only} not={() => filter({ ...of, op: "!=" })} />;
 }
 
-type ChoiceProps = Omit<ValueProps, "filter"> & { only: () => void; not: () => void };
+interface ChoiceProps extends Omit<ValueProps, "filter"> {
+  /** The field and its value, if the choice is one. */
+  of?: Omit<Filter, "op">;
+  only: () => void;
+  not: () => void;
+}
 
-/** Something that can be included or excluded with two buttons. The keys `i` and `x` do the same. */
-export function Choice({ only, not, isAmount, label, children, ...rest }: ChoiceProps): VNode {
+type Action = [key: string, name: string, face: ComponentChildren, run: () => unknown];
+
+/** Something that can be included or excluded. Each of its buttons has a key. */
+export function Choice({ of, only, not, isAmount, hasColumn, label, children, ...rest }: ChoiceProps): VNode {
+  const actions: Action[] = [isAmount ? ["i", "From here up", "≥", only] : ["i", "Only these", "+", only]];
+  if (!isAmount) actions.push(["x", "Not these", "−", not]);
+  if (of?.value) actions.push(["c", "Copy value", <Icon name="copy" />, () => copy(of.value, "Value")]);
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
-    if (event.key === "i" || (event.key === "Enter" && event.target === event.currentTarget)) only();
-    else if (event.key === "x" && !isAmount) not();
+    const pressed = event.key === "Enter" && event.target === event.currentTarget ? "i" : event.key;
+    const action = actions.find(([key]) => key === pressed);
+    if (action) action[3]();
+    else if (pressed === "v" && of) toggleColumn(of.name);
     else return;
     event.preventDefault();
     event.stopPropagation();
@@ -47,20 +65,12 @@ export function Choice({ only, not, isAmount, label, children, ...rest }: Choice
     <li {...rest} tabIndex={-1} data-stop aria-label={label} onKeyDown={onKeyDown}>
       {children}
       <span class="pm">
-        <button
-          type="button"
-          tabIndex={-1}
-          title={isAmount ? "From here up (i)" : "Only these (i)"}
-          aria-label={isAmount ? "From here up" : "Only these"}
-          onClick={only}
-        >
-          {isAmount ? "≥" : "+"}
-        </button>
-        {!isAmount && (
-          <button type="button" tabIndex={-1} title="Not these (x)" aria-label="Not these" onClick={not}>
-            −
+        {actions.map(([key, name, face, run]) => (
+          <button key={key} type="button" tabIndex={-1} title={`${name} (${key})`} aria-label={name} onClick={run}>
+            {face}
           </button>
-        )}
+        ))}
+        {of && hasColumn && <ColumnButton name={of.name} />}
       </span>
     </li>
   );

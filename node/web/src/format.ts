@@ -1,4 +1,8 @@
-// Numbers, times and text as the page shows them. All times are UTC, as in the output of `logmesh query`.
+// Numbers, times and text as the page shows them. Times are in the zone of `zone.ts`.
+
+import { offset } from "./zone";
+
+export { isUtc, offset, zoneName } from "./zone";
 
 const SECOND = 1000;
 const MINUTE = 60 * SECOND;
@@ -8,15 +12,27 @@ const DAY = 24 * HOUR;
 export const count = (n: number): string => Math.round(n).toLocaleString("en");
 
 /** Returns the time of day. `parts` is the number of characters: 5 for minutes, 8 for seconds, 12 for milliseconds. */
-export const clock = (time: number, parts = 8): string => new Date(time).toISOString().slice(11, 11 + parts);
+export const clock = (time: number, parts = 8): string => wall(time).slice(11, 11 + parts);
+
+/** Returns the date, such as "2026-12-17". */
+export const date = (time: number): string => wall(time).slice(0, 10);
+
+const wall = (time: number): string => new Date(time + offset(time)).toISOString();
+
+/** Returns a time of RFC 3339 with all its digits. */
+export function exactTime({ time, ns }: { time: number; ns: string }): string {
+  const ahead = offset(time);
+  const zone = ahead ? (ahead < 0 ? "-" : "+") + new Date(Math.abs(ahead)).toISOString().slice(11, 16) : "Z";
+  return `${wall(+ns.slice(0, -6)).slice(0, 20)}${ns.slice(-9)}${zone}`;
+}
 
 /** Returns the month and day, such as "Dec 17". */
 export const day = (time: number): string =>
-  new Date(time).toLocaleDateString("en", { month: "short", day: "numeric", timeZone: "UTC" });
+  new Date(time + offset(time)).toLocaleDateString("en", { month: "short", day: "numeric", timeZone: "UTC" });
 
 /** Returns a time with its date, unless that is today. */
 export const moment = (time: number, parts = 8): string =>
-  Math.floor(time / DAY) === Math.floor(Date.now() / DAY) ? clock(time, parts) : `${day(time)} ${clock(time, parts)}`;
+  date(time) === date(Date.now()) ? clock(time, parts) : `${day(time)} ${clock(time, parts)}`;
 
 /** Returns a length of time in at most two units, such as "6 min 20 s". */
 export function length(ms: number): string {

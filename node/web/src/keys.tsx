@@ -12,6 +12,7 @@ import { focusQuery } from "./query";
 import { openRange } from "./range";
 import { busy, go, live, newestFirst, place, select, stop, wrap } from "./search";
 import { openDownload } from "./toolbar";
+import { switchZone } from "./zone";
 
 const dialog = createRef<HTMLDialogElement>();
 export const showHelp = (): void => dialog.current?.showModal();
@@ -28,13 +29,15 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["n N", "Next, previous error"],
   ["g G", "First, last line"],
   ["a", "Lines around this one"],
-  ["c", "Copy line"],
+  ["c", "Copy line or value"],
   ["y", "Copy address of the line"],
   ["f", "Find a field"],
   ["↑ ↓", "Among fields and values"],
   ["i x", "Only, or not, this value"],
+  ["v", "Show this field as a column"],
   ["d", "What is different here?"],
   ["t", "Time range"],
+  ["u", "Local time or UTC"],
   ["z", "Zoom to the selection"],
   ["l", "Live"],
   ["p", "Patterns"],
@@ -49,6 +52,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
 const ANYWHERE: Record<string, () => unknown> = {
   "/": focusQuery,
   "?": showHelp,
+  u: switchZone,
   m: () => go({ view: place.value.view === "mesh" ? "logs" : "mesh" }),
 };
 

@@ -3,14 +3,14 @@
 import { computed, effect, signal, untracked } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { Cells, CHARACTER, chosen, hasDays, taken, template, Titles } from "./columns";
 import { Detail } from "./detail";
-import { clock, count, day, visible } from "./format";
-import { findFields } from "./fields";
+import { clock, count, day } from "./format";
 import { groupOf, type Line } from "./lines";
 import { follow, isPaused, unseen } from "./live";
-import { needles } from "./logql";
 import { NothingFound } from "./nothing";
 import { answer, busy, isReading, isTarget, lines, live, newestFirst, place, readFrom, report, wrap } from "./search";
+import { Text } from "./text";
 import { say } from "./toast";
 
 export const rows = computed<readonly Line[]>(() => {
@@ -32,19 +32,12 @@ const isNarrow = matchMedia("(max-width: 760px)");
 const size = signal({ width: 0, height: 0 });
 const scrolled = signal(0);
 
-/** Widths in pixels: of a character, and of the columns. The service has its own in each mesh. */
-const CHARACTER = 7.2;
-const hasDays = computed(() => !!answer.value && answer.value.range[1] - answer.value.range[0] > 86400e3);
-const timeWidth = computed(() => (hasDays.value ? 140 : 94));
-const serviceWidth = computed(() => {
-  const lengths = (lines.value?.rows.value ?? []).slice(-300).map(({ labels }) => labels.service_name?.length ?? 0);
-  return Math.min(20, Math.max(...lengths, 4)) * CHARACTER + 14;
-});
 /** The number of characters that fit next to the margins and the other columns. */
 const textColumns = computed(() => {
-  const taken = isNarrow.matches ? 24 : 70 + timeWidth.value + serviceWidth.value;
-  return Math.max(20, Math.floor((size.value.width - taken) / CHARACTER));
+  const room = size.value.width - 24 - (isNarrow.matches ? 0 : taken.value);
+  return Math.max(20, Math.floor(room / CHARACTER));
 });
+const context = computed(() => ({ columns: chosen.value, wanted: answer.value?.wanted ?? null }));
 
 /** The distance of each line from the top. The last element is the height of all. */
 const tops = computed<Float64Array>(() => {
@@ -204,7 +197,14 @@ export function resume(): void {
   goToEnd(!newestFirst.value);
 }
 
-export function List(): VNode {
+export const List = (): VNode => (
+  <div class="listing" style={{ "--columns": template.value }}>
+    <Titles width={size.value.width} />
+    <Rows />
+  </div>
+);
+
+function Rows(): VNode {
   const element = useRef<HTMLDivElement>(null);
   const all = rows.value;
   useLayoutEffect(() => {
@@ -245,7 +245,6 @@ export function List(): VNode {
       {...(all.length ? { role: "treegrid", "aria-label": "Lines", "aria-rowcount": all.length } : {})}
       tabIndex={-1}
       onScroll={noteScroll}
-      style={{ "--time": `${timeWidth.value}px`, "--service": `${serviceWidth.value}px` }}
     >
       <div class="sizer" role="none" style={{ height: `${tops.value[all.length]}px` }}>
         {visibleRows.map(at => (
@@ -324,9 +323,15 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
     observer.observe(element.current!);
     return () => observer.disconnect();
   }, [isWhole, line]);
-  const text = useMemo(
-    () => <Text line={line} isWhole={isWhole} isOpen={isOpen} />,
-    [line, isWhole, isOpen, answer.value],
+  const room = isOpen ? "open" : isWrapped ? "wrapped" : textColumns.value - 1;
+  const content = useMemo(
+    () => (
+      <>
+        <Cells line={line} wanted={context.value.wanted} />
+        <Text line={line} room={room} context={context.value} />
+      </>
+    ),
+    [line, room, context.value],
   );
   return (
     <div
@@ -344,10 +349,7 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
         <span class="lv" role="gridcell">
           {LEVELS[line.level] ?? line.level}
         </span>
-        <span class="s" role="gridcell">
-          {line.labels.service_name === "unknown_service" ? "" : line.labels.service_name}
-        </span>
-        {text}
+        {content}
       </div>
       {isOpen && <Detail line={line} />}
     </div>
@@ -368,48 +370,6 @@ function Time({ line, before, isLong }: { line: Line; before: Line | undefined; 
     <span class="t" role="gridcell">
       <i>{text.slice(0, same)}</i>
       {text.slice(same)}
-    </span>
-  );
-}
-
-/** Most characters that are drawn of a line that is wrapped or open. */
-const SHOWN = { wrapped: 4000, open: 300_000 };
-/** An open line with more characters scrolls within itself. */
-const LONG = 3000;
-const KEY = /(^|[\s,{])("(?:[^"\\]|\\.){1,80}":|[A-Za-z_][\w.-]*=)/g;
-
-/** The text of a line: names of fields are paler, and what was looked for is marked. */
-function Text({ line, isWhole, isOpen }: { line: Line; isWhole: boolean; isOpen: boolean }): VNode {
-  const max = isOpen ? SHOWN.open : isWhole ? SHOWN.wrapped : textColumns.value - 1;
-  // Colours and indentation are removed, so more of the line may be needed.
-  let text = visible(line.text.slice(0, max + 600));
-  if (!isWhole) text = text.replace(/\s*\n\s*/g, " ⏎ ");
-  const isCut = text.length > max || line.text.length > max + 600;
-  text = text.slice(0, max);
-  const marks: [from: number, to: number, kind: "k" | "mark"][] = [];
-  if (text.length < 10_000 && findFields(line).parser)
-    for (const match of text.matchAll(KEY))
-      marks.push([match.index + match[1].length, match.index + match[0].length, "k"]);
-  for (const needle of needles(answer.value?.query ?? ""))
-    for (let at = text.indexOf(needle); at >= 0 && marks.length < 500; at = text.indexOf(needle, at + needle.length))
-      marks.push([at, at + needle.length, "mark"]);
-  marks.sort((a, b) => a[0] - b[0]);
-  const parts: (string | VNode)[] = [];
-  let done = 0;
-  for (const [from, to, kind] of marks) {
-    if (from < done) continue;
-    parts.push(
-      text.slice(done, from),
-      kind === "k" ? <span class="k">{text.slice(from, to)}</span> : <mark>{text.slice(from, to)}</mark>,
-    );
-    done = to;
-  }
-  parts.push(text.slice(done));
-  if (isCut) parts.push("…");
-  const isLong = isOpen && text.length > LONG;
-  return (
-    <span class={`tx${isLong ? " long" : ""}`} role="gridcell" tabIndex={isLong ? 0 : undefined}>
-      <bdi dir="ltr">{parts}</bdi>
     </span>
   );
 }

@@ -11,13 +11,13 @@ export interface Token {
 export type Source = "labels" | "metadata" | "parsed";
 
 const TOKEN =
-  /(\s+|#[^\n]*)|("(?:[^"\\\n]|\\.)*"?|`[^`]*`?)|(\d[\w.µ]*)|([A-Za-z_]\w*)|(\|=|\|~|\|>|!>|==|!=|=~|!~|>=|<=|[|=><{}()[\],+\-*/%^])|([^])/gy;
+  /(\s+|#[^\n]*)|("(?:[^"\\\n]|\\.)*"?|`[^`]*`?)|(\d[\w.µ]*)|([A-Za-z_]\w*)|(\|=|\|~|\|>|!>|\|\*|!\*|==|!=|=~|!~|>=|<=|[|=><{}()[\],+\-*/%^])|([^])/gy;
 const KINDS = ["blank", "string", "number", "word", "sign", "other"] as const;
 /** Selects all streams: each has this label. LogQL does not allow an empty selector. */
 const ANY = 'service_name=~".+"';
 export const ALL = `{${ANY}}`;
 
-const PARSERS = ["logfmt", "json", "pattern", "regexp", "unpack"];
+const PARSERS = ["logfmt", "json", "pattern", "regexp", "unpack", "fields"];
 
 export function lex(text: string): Token[] {
   return [...text.matchAll(TOKEN)].map(match => ({
@@ -64,7 +64,15 @@ export const withStage = (query: string, stage: string): string => {
 
 /** Adds the parser that finds the fields of the lines, unless the query already has one. */
 export const withParser = (query: string, parser: string | null): string =>
-  !parser || lex(query).some(token => PARSERS.includes(token.text)) ? query : withStage(query, `| ${parser}`);
+  !parser || hasParser(query) ? query : withStage(query, `| ${parser}`);
+
+const hasParser = (query: string): boolean =>
+  lex(query)
+    .filter(({ kind }) => kind !== "blank")
+    .some(
+      ({ text }, at, all) =>
+        PARSERS.includes(text) && all[at - 1]?.text === "|" && !/^[=<>]/.test(all[at + 1]?.text ?? ""),
+    );
 
 export interface Filter {
   source: Source;
@@ -98,13 +106,26 @@ export function withLevels(query: string, levels: string[]): string {
   return withStage(rest, `| detected_level${levels.length > 1 ? "=~" : "="}"${levels.join("|")}"`);
 }
 
-/** Returns the texts that the query looks for in lines. */
-export function needles(query: string): string[] {
-  const tokens = lex(query).filter(token => token.kind !== "blank");
-  return tokens
-    .filter((token, at) => token.kind === "string" && tokens[at - 1]?.text === "|=" && token.text.length > 2)
-    .map(({ text }) => (text[0] === "`" ? text.slice(1, -1) : safely(text)))
-    .filter(Boolean);
+/** Returns an expression that finds the texts that the query looks for. None if there are none. */
+export function finder(query: string): RegExp | null {
+  const texts: string[] = [];
+  let [filter, flags] = ["", "g"];
+  for (const { kind, text } of lex(query)) {
+    if (kind !== "blank" && kind !== "string" && text !== "or") filter = text;
+    if (kind !== "string" || (filter !== "|=" && filter !== "|*")) continue;
+    const value = text[0] === "`" ? text.slice(1, -1) : safely(text);
+    texts.push(filter === "|=" ? escaped(value) : wholeWords(value));
+    if (filter === "|*") flags = "gi";
+  }
+  const longestFirst = texts.filter(Boolean).sort((a, b) => b.length - a.length);
+  return longestFirst.length ? new RegExp(longestFirst.join("|"), flags) : null;
+}
+
+const escaped = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+
+function wholeWords(text: string): string {
+  const [before, after] = [/^[a-z\d]/i.test(text), /[a-z\d]$/i.test(text)];
+  return `${before ? "(?<![a-z\\d])" : ""}${escaped(text.replace(/^\*|\*$/g, ""))}${after ? "(?![a-z\\d])" : ""}`;
 }
 
 function safely(text: string): string {
@@ -124,7 +145,7 @@ export interface Part {
 /** Returns the filters of a log query, so that the page can say which of them hides everything. */
 export function filtersOf(query: string): Part[] {
   const tokens = lex(query);
-  const begins = (text: string) => ["|", "|=", "|~", "|>", "!=", "!~", "!>"].includes(text);
+  const begins = (text: string) => ["|", "|=", "|~", "|>", "|*", "!=", "!~", "!>", "!*"].includes(text);
   const place = selectorOf(query);
   if (!place) return [];
   const starts: number[] = [];

@@ -23,6 +23,7 @@ import { resume, session } from "./session";
 import { SignIn } from "./signin";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
+import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
 
 function Header(): VNode {
   const { view } = place.value;
@@ -61,6 +62,11 @@ function Header(): VNode {
         {link("mesh", "Mesh")}
       </nav>
       <span class="gap" />
+      {canSwitchZone() && (
+        <button type="button" class="btn wide" title={`Show times in ${otherZoneName()} (u)`} onClick={switchZone}>
+          Times <b>{zoneName()}</b>
+        </button>
+      )}
       <Tenant />
       {self.value && (
         <span class="btn still wide" title="The node that answers. Any other gives the same answers.">

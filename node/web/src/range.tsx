@@ -5,6 +5,7 @@ import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { answer, go, place } from "./search";
 import { describe, parseSpan, type Span } from "./time";
+import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
 
 const isOpen = signal(false);
 const isWrong = signal(false);
@@ -23,7 +24,7 @@ const CHOICES: [string, number][] = [
 
 const reach = (span: Span): void => {
   isOpen.value = false;
-  go({ query: place.value.query, span });
+  go({ span });
 };
 
 export function RangeButton(): VNode {
@@ -86,13 +87,18 @@ export function RangeButton(): VNode {
           <p id="range-note">
             {isWrong.value
               ? "Not a time range. Examples: 45m, 02:55 to 03:01, Dec 17 22:00 to Dec 18 06:00"
-              : "Times are UTC"}
+              : `Times are ${zoneName()}`}
           </p>
           {CHOICES.map(([name, since]) => (
             <button key={name} type="button" onClick={() => reach({ since })}>
               {name}
             </button>
           ))}
+          {canSwitchZone() && (
+            <button type="button" class="zone" onClick={switchZone}>
+              Show times in {otherZoneName()}
+            </button>
+          )}
         </div>
       )}
     </>

@@ -2,7 +2,7 @@
 
 import { batch, computed, effect, signal } from "@preact/signals";
 import { GROUPS, groupOf, type Group, type Line, Lines, SAME_TIME, type Start } from "./lines";
-import { ALL, isLogQuery, selector } from "./logql";
+import { ALL, finder, isLogQuery, selector } from "./logql";
 import {
   ask,
   askCounts,
@@ -38,7 +38,12 @@ export interface Place {
   selection: Range | null;
   /** The address of the line around which to read. */
   line: string | null;
+  /** The fields that have a column in the list. */
+  columns: readonly string[];
 }
+
+/** Most columns of fields. Further ones in an address are ignored. */
+export const COLUMNS_MAX = 12;
 
 const DEFAULT_SPAN: Span = { since: 3600e3 };
 
@@ -69,6 +74,8 @@ export interface Answer {
   asked: number;
   /** None for a metric query. */
   lines: Lines | null;
+  /** Finds the texts that the query looks for. */
+  wanted?: RegExp | null;
   series: Series[];
   bytes: number;
 }
@@ -142,11 +149,13 @@ export function readAddress(): Place {
     span: from !== null && to !== null && from < to ? { from, to } : since ? { since } : DEFAULT_SPAN,
     selection: selection.length === 2 && selection[0] && selection[1] ? [selection[0], selection[1]] : null,
     line,
+    columns: [...new Set(params.get("columns")?.match(/\w+/g))].slice(0, COLUMNS_MAX),
   };
 }
 
 /** Returns the address of a place, relative to the page. It uses the names of the API. */
-export function addressFor({ view, tab, question, compare, query, span, selection, line }: Place): string {
+export function addressFor(of: Place): string {
+  const { view, tab, question, compare, query, span, selection, line, columns } = of;
   const params = new URLSearchParams();
   if (view === "logs") {
     const iso = (time: number) => new Date(time).toISOString().replace(/\.000Z$/, "Z");
@@ -158,10 +167,11 @@ export function addressFor({ view, tab, question, compare, query, span, selectio
     if (line) params.set("line", line);
     if (tab !== "lines") params.set("view", tab);
     if (tab === "chart" || !isLogQuery(query)) writeQuestion(question, params);
+    if (columns.length) params.set("columns", columns.join());
     if (compare) params.set("compare", "true");
   }
   if (tenant.value) params.set("tenant", tenant.value);
-  const text = params.toString().replaceAll("%2F", "/").replaceAll("%3A", ":");
+  const text = params.toString().replaceAll("%2F", "/").replaceAll("%3A", ":").replaceAll("%2C", ",");
   return `${view === "mesh" ? "mesh" : "./"}${text ? `?${text}` : ""}`;
 }
 
@@ -195,7 +205,7 @@ addEventListener("popstate", () => {
   const before = place.value;
   const next = readAddress();
   place.value = next;
-  const same = (of: Place) => addressFor({ ...of, tab: "lines", compare: false, selection: null });
+  const same = (of: Place) => addressFor({ ...of, tab: "lines", compare: false, selection: null, columns: [] });
   if (next.view !== "logs") leave();
   else if (!answer.value || same(before) !== same(next)) run();
   else select(next.selection, false);
@@ -290,7 +300,8 @@ interface Run {
 
 async function readLines({ begun, asked, query, range, signal, replies }: Run, start: Start): Promise<void> {
   const next = new Lines(query, range, start, note);
-  const own: Answer = { run: begun, asked, query, range, lines: next, series: [], bytes: 0 };
+  const wanted = finder(query);
+  const own: Answer = { run: begun, asked, query, range, lines: next, wanted, series: [], bytes: 0 };
   const show = (reply: Reply<QueryData>) => {
     accept(reply, replies);
     own.bytes = bytesOf(reply);

@@ -14,6 +14,7 @@ export interface Caller {
   rights: string[];
   selector: string | null;
   expires: string | null;
+  trace_url?: string;
 }
 
 interface Session extends Partial<Tokens> {
@@ -25,6 +26,8 @@ interface Session extends Partial<Tokens> {
 
 /** None if the node requires no token. */
 export const caller = signal<Caller | null>(null);
+/** The address of a trace in the user's trace viewer, with `{id}` in place of its id. Empty if there is none. */
+export const traceUrl = signal("");
 
 const KEY = `logmesh.session:${HOME.pathname}`;
 /** Pause after a renewal that has failed because the provider does not answer. */
@@ -60,6 +63,7 @@ export async function resume(): Promise<"open" | "closed" | "reloading"> {
   try {
     const who = await withToken(identify);
     caller.value = who.authenticated ? who : null;
+    traceUrl.value = who.trace_url ?? "";
   } catch (error) {
     if (hasStatus(error, 401)) return "closed";
     // A proxy may block this route. Without a token, the first query then shows whether the node answers.

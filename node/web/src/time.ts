@@ -1,6 +1,7 @@
 // Time ranges: as people write them, as the address holds them, and as nodes expect them.
 
-import { clock, length, moment } from "./format";
+import { clock, date, length, moment } from "./format";
+import { fromWall, zoneName } from "./zone";
 
 /** A range that moves with time, or a fixed one. In milliseconds. */
 export type Span = { since: number } | { from: number; to: number };
@@ -55,24 +56,25 @@ export function parseSpan(text: string, now = Date.now()): Span | null {
   if (since) return { since };
   const ends = text.split(/\s+(?:to|until|[-–—])\s+|\s*\/\s*/);
   if (ends.length !== 2) return null;
-  const today = new Date(now).toISOString().slice(0, 10);
-  const read = (part: string, date: string): number => {
+  const today = date(now);
+  const read = (part: string, on: string): number => {
     const time = /^(\d\d?):(\d\d)(:\d\d(?:\.\d+)?)?$/.exec(part.trim());
-    if (time) return Date.parse(`${date}T${time[1].padStart(2, "0")}:${time[2]}${time[3] ?? ":00"}Z`);
-    const written = /[zZ]$|[+-]\d\d:?\d\d$/.test(part) ? part : `${part} UTC`;
-    return Date.parse(/\d{4}/.test(part) ? written : `${today.slice(0, 4)} ${written}`);
+    if (time) return fromWall(Date.parse(`${on}T${time[1].padStart(2, "0")}:${time[2]}${time[3] ?? ":00"}Z`));
+    const written = (/\d{4}/.test(part) ? part : `${today.slice(0, 4)} ${part}`).trim();
+    if (/([zZ]|UTC|:\d\d(\.\d+)? ?[+-]\d\d:?\d\d)$/.test(written)) return Date.parse(written);
+    return fromWall(Date.parse(`${written.replace(/(\d)T(\d)/, "$1 $2")} UTC`));
   };
   const from = read(ends[0], today);
-  const to = read(ends[1], Number.isFinite(from) ? new Date(from).toISOString().slice(0, 10) : today);
+  const to = read(ends[1], Number.isFinite(from) ? date(from) : today);
   return from < to ? { from, to } : null;
 }
 
 /** Describes a range in words: its length, and its bounds. */
 export function describe(span: Span): [string, string] {
   const [from, to] = rangeOf(span);
-  const sameDay = new Date(from).toISOString().slice(0, 10) === new Date(to).toISOString().slice(0, 10);
+  const sameDay = date(from) === date(to);
   const parts = to - from < 5 * 60e3 ? 8 : 5;
-  const bounds = `${moment(from, parts)} – ${sameDay ? clock(to, parts) : moment(to, parts)} UTC`;
+  const bounds = `${moment(from, parts)} – ${sameDay ? clock(to, parts) : moment(to, parts)} ${zoneName(to)}`;
   return ["since" in span ? `Last ${length(span.since)}` : length(to - from), bounds];
 }
 

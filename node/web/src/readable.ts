@@ -1,0 +1,117 @@
+// A line as people read it: its message, then its other fields, without what has a column of its own.
+
+import type { Run } from "./ansi";
+import { findFields, sourcesOf } from "./fields";
+import type { Labels, Line } from "./lines";
+
+/** Names that loggers give to the message, the most certain first. Names are compared as `plain` returns them. */
+const MESSAGES = (
+  "msg message renderedmessage shortmessage fieldsmessage jsonpayloadmessage textpayload m mt messagetemplate " +
+  "event log body text"
+).split(" ");
+const TIME = /^(ts?|time(stamp|millis|local|iso8601)?|date(time)?|asctime|tdate|realtimetimestamp)$/;
+const LEVEL = /^((log)?level(name|value|no)?|lvl|l|(error)?severity(text|number)?)$/;
+/** Labels and metadata that name a host, the most exact first. */
+const HOSTS = [
+  "host",
+  "hostname",
+  "host_name",
+  "k8s_node_name",
+  "node_name",
+  "node",
+  "instance",
+  "k8s_pod_name",
+  "pod",
+];
+/** In a line, `host` often names the site that was requested, or a peer. */
+const HOSTS_IN_LINE = ["hostname", "host_name", "_HOSTNAME"];
+
+/** The fields that people look for first, because the end of a line is cut off. */
+const FIRST = [
+  /(^|_)(status(_?code)?)$|Status$/,
+  /(^|_)(took|duration|latency|elapsed|(request|response)_?time)(_?(ms|us|ns|s|seconds|millis))?$/i,
+  /^(err|error|exception)(_(message|msg))?$/i,
+  /(^|_|request)(method|route|path|uri|url)$/i,
+];
+const LAST = /(trace|span|request|correlation)_?id$|^(v|pid|caller|protocol|referer|_?version)$|agent|stack|thread/i;
+
+const plain = (name: string): string => name.replaceAll("_", "").toLowerCase();
+
+/** Returns the field that names the host of a line, and its value. */
+export function hostOf(line: Line): [name: string, value: string] | null {
+  const among = (names: string[], fields: Labels): [string, string] | null => {
+    const name = names.find(name => fields[name]);
+    return name ? [name, fields[name]] : null;
+  };
+  return among(HOSTS, line.labels) ?? among(HOSTS, line.metadata) ?? among(HOSTS_IN_LINE, sourcesOf(line).parsed);
+}
+
+/** Returns the value of a label, of metadata or of a field in the line. */
+export function valueOf(line: Line, name: string): string | undefined {
+  const { labels, metadata, parsed } = sourcesOf(line);
+  return [labels, metadata, parsed].find(fields => Object.hasOwn(fields, name))?.[name];
+}
+
+/** What the list shows besides the text of its lines. */
+export interface Context {
+  columns: readonly string[];
+  /** Finds what was looked for. */
+  wanted: RegExp | null;
+}
+
+/** Returns the parts of a line in the order in which they are read. None if the line does not consist of fields. */
+export function readable(line: Line, { columns, wanted }: Context): Run[] | null {
+  const found = findFields(line);
+  if (!found.isWhole) return null;
+  const fields = new Map(Object.entries({ ...found.fields, ...found.lists }));
+  const message = found.parser === "fields" ? takeRequest(fields) : takeMessage(fields);
+  const host = hostOf(line)?.[1];
+  const rest = [...fields].filter(
+    ([name, value]) =>
+      value &&
+      !(columns.includes(name) && valueOf(line, name) === value) &&
+      !(TIME.test(plain(name)) && /\d\d:\d\d|^\d{10}/.test(value)) &&
+      !(LEVEL.test(plain(name)) && line.level !== "unknown") &&
+      !(value === host && /host/i.test(name)) &&
+      !(value === line.labels.service_name && /^(service(_?name)?|app)$/.test(name)),
+  );
+  if (!message && !rest.length) return null;
+  const rank = ([name, value]: [string, string]) => {
+    const first = FIRST.findIndex(pattern => pattern.test(name));
+    return wanted && value.search(wanted) >= 0 ? -1 : first >= 0 ? first : FIRST.length + +LAST.test(name);
+  };
+  const ranked = rest.map(field => [rank(field), field] as const).sort((a, b) => a[0] - b[0]);
+  const runs = ranked.flatMap(([, field]) => pair(field));
+  if (message) return [{ text: runs.length ? `${message} ` : message, style: "message" }, ...runs];
+  runs[0].text = runs[0].text.trimStart();
+  return runs;
+}
+
+/** Returns the metadata in which the search has found something that the line itself does not show. */
+export function foundInMetadata({ text, metadata }: Line, { columns, wanted }: Context): Run[] {
+  const isFound = ([name, value]: [string, string]) =>
+    name !== "detected_level" && !columns.includes(name) && value.match(wanted!)?.some(part => !text.includes(part));
+  return wanted ? Object.entries(metadata).filter(isFound).flatMap(pair) : [];
+}
+
+const pair = ([name, value]: [string, string]): Run[] => [
+  { text: ` ${name}=`, style: "k" },
+  { text: /\s/.test(value) && value[0] !== "[" ? `"${value}"` : value, style: "" },
+];
+
+function takeMessage(fields: Map<string, string>): string {
+  const names = new Map([...fields].flatMap(([name, value]) => (value ? [[plain(name), name]] : [])));
+  const name = names.get(MESSAGES.find(name => names.has(name)) ?? "");
+  return name ? take(fields, name).trimEnd() : "";
+}
+
+function takeRequest(fields: Map<string, string>): string {
+  const [method, path, query] = ["method", "path", "query"].map(name => take(fields, name));
+  return `${method} ${path}${query && `?${query}`}`.trim();
+}
+
+function take(fields: Map<string, string>, name: string): string {
+  const value = fields.get(name) ?? "";
+  fields.delete(name);
+  return value;
+}

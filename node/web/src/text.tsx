@@ -1,0 +1,79 @@
+// The text of a line in the list: names of fields are paler, colour codes are colours, and what was looked for is marked.
+
+import type { VNode } from "preact";
+import { colour, type Run } from "./ansi";
+import { findFields } from "./fields";
+import { visible } from "./format";
+import type { Line } from "./lines";
+import { type Context, foundInMetadata, readable } from "./readable";
+
+/** Most characters that are drawn of a line that is wrapped or open. */
+const SHOWN = { wrapped: 4000, open: 300_000 };
+/** An open line with more characters scrolls within itself. */
+const LONG = 3000;
+/** Most marks in a part of a line. */
+const MARKS_MAX = 500;
+const KEY = /(?<=^|[\s,{])("(?:[^"\\]|\\.){1,80}":|[A-Za-z_][\w.-]*=)/;
+
+interface TextProps {
+  line: Line;
+  /** An open line is shown as it is stored. A number is the room of a line that is cut off, in characters. */
+  room: keyof typeof SHOWN | number;
+  context: Context;
+}
+
+export function Text({ line, room, context }: TextProps): VNode {
+  const max = typeof room === "number" ? room : SHOWN[room];
+  const runs =
+    room === "open"
+      ? verbatim(line)
+      : [...(readable(line, context) ?? verbatim(line)), ...foundInMetadata(line, context)];
+  const shown = fit(runs, max, typeof room === "number");
+  const isLong = room === "open" && line.text.length > LONG;
+  return (
+    <span class={`tx${isLong ? " long" : ""}`} role="gridcell" tabIndex={isLong ? 0 : undefined}>
+      <bdi dir="ltr">
+        {shown.map(({ text, style }) => {
+          const parts = marked(text, context.wanted);
+          return style ? <span class={style}>{parts}</span> : parts;
+        })}
+      </bdi>
+    </span>
+  );
+}
+
+function verbatim(line: Line): Run[] {
+  const { text } = line;
+  const hasKeys = text.length < 10_000 && !text.includes("\x1b") && /json|logfmt/.test(findFields(line).parser ?? "");
+  return hasKeys ? text.split(KEY).map((text, at) => ({ text, style: at % 2 ? "k" : "" })) : [{ text, style: "" }];
+}
+
+/** Returns the first `max` characters that are visible, with their colours. */
+function fit(runs: Run[], max: number, isOneLine: boolean): Run[] {
+  const shown: Run[] = [];
+  let left = max;
+  for (const whole of runs) {
+    // Colour codes and indentation take no room, so more of the text may be needed.
+    const part = { ...whole, text: whole.text.slice(0, left + 2000) };
+    for (const run of colour(part)) {
+      const text = isOneLine ? visible(run.text).replace(/[^\S\n]?\n\s*/g, " ⏎ ") : visible(run.text);
+      if (text) shown.push({ ...run, text: text.slice(0, left) });
+      left -= text.length;
+      if (left < 0) break;
+    }
+    if (left < 0 || part.text.length < whole.text.length) return [...shown, { text: "…", style: "" }];
+  }
+  return shown;
+}
+
+export function marked(text: string, wanted: RegExp | null): string | (string | VNode)[] {
+  if (!wanted) return text;
+  const parts: (string | VNode)[] = [];
+  let done = 0;
+  for (const { 0: found, index } of text.matchAll(wanted)) {
+    parts.push(text.slice(done, index), <mark>{found}</mark>);
+    done = index + found.length;
+    if (parts.length >= 2 * MARKS_MAX) break;
+  }
+  return [...parts, text.slice(done)];
+}
