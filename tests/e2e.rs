@@ -32,6 +32,7 @@ mod partition;
 mod reads;
 mod references;
 mod releases;
+mod restarts;
 mod retention;
 mod senders;
 mod tail;

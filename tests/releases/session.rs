@@ -59,11 +59,6 @@ impl Session {
         tar.args(["--no-same-owner", "--touch", "-xzf"]).arg(release.join("data.tar.gz"));
         assert!(tar.current_dir(session.directory.path()).status().unwrap().success());
         session.restart(&[]);
-        // A node can be ready a moment before it has loaded its ledgers. Until then, it marks its answers as incomplete.
-        eventually(LONG_TIMEOUT, "answers are complete", || {
-            let labels = session.call("GET /loki/api/v1/labels start=2016-06-01T10:00:00Z end=2016-06-01T12:00:00Z")?;
-            labels.headers.get("logmesh-complete").filter(|complete| *complete == "true").map(drop)
-        });
         session
     }
 

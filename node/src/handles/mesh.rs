@@ -4,6 +4,7 @@ use logmesh_protocol::replica::{Input, Replica};
 use logmesh_protocol::time::Now;
 use tokio::sync::{mpsc, oneshot};
 
+use super::ledgers::Ledgers;
 use super::push::{Push, Refusal};
 
 /// A request to the mesh task.
@@ -24,13 +25,15 @@ type Question = Box<dyn FnOnce(&Replica, Now) + Send>;
 #[derive(Clone)]
 pub(crate) struct Mesh {
     commands: mpsc::Sender<Command>,
+    /// The ledgers that the state machine waits for.
+    pub(crate) ledgers: Ledgers,
 }
 
 impl Mesh {
     /// Returns a handle to the mesh task, and the receiver of its commands, which must be passed to the task.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Command>) {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
-        (Self { commands }, receiver)
+        (Self { commands, ledgers: Ledgers::default() }, receiver)
     }
 
     /// Passes an input to the state machine. Waits while the task's queue is full.

@@ -107,6 +107,9 @@ impl App {
         if let DiskState::Failed(error) = self.store.disk().state {
             return Some(format!("this node cannot write to its disk ({error}); it still answers queries"));
         }
+        if self.mesh.ledgers.is_starting() {
+            return Some("loading the list of stored logs".to_owned());
+        }
         match *self.state.borrow() {
             NodeState::Left => Some("this node has left the mesh; stop it".to_owned()),
             NodeState::Running | NodeState::Leaving | NodeState::Stopping => self.join.borrow().unready(),

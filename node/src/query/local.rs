@@ -93,6 +93,7 @@ impl Local {
     pub(crate) async fn answer(&self, ask: Ask) -> Answer {
         match ask {
             Ask::Survey { range, except } => {
+                self.mesh.ledgers.wait().await;
                 let survey = self.mesh.ask(move |replica, _| Answer::Survey {
                     members: replica.members_table().rows().cloned().collect(),
                     answer: replica.survey(&range, &except),

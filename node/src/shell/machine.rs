@@ -39,6 +39,7 @@ impl Machine {
     pub(super) fn start(jobs: &Jobs, replica: Replica, clock: Clock, outside: Outside<'_>) -> Self {
         let Outside { store, network, metrics } = outside;
         let (mesh, commands) = Mesh::new();
+        mesh.ledgers.on_start();
         let (stopped_sender, stopped) = oneshot::channel();
         let state = Arc::new(watch::Sender::new(first_state(&replica)));
         // Saved deletions apply from the first query on.
@@ -53,6 +54,7 @@ impl Machine {
             group_commit: GroupCommit::default(),
             performer: Performer::new(store.clone(), sender, network.gossip.clone(), mesh.clone(), told),
             metrics: metrics.clone(),
+            ledgers: mesh.ledgers.clone(),
             storing: false,
             replication: Replication::default(),
             stopped: Some(stopped_sender),

@@ -13,7 +13,7 @@ use super::group_commit::GroupCommit;
 use super::perform::Performer;
 use super::replication::Replication;
 use crate::clock::Clock;
-use crate::handles::{Command, NodeState, Refusal};
+use crate::handles::{Command, Ledgers, NodeState, Refusal};
 use crate::metrics::Metrics;
 
 /// The mesh task.
@@ -23,6 +23,7 @@ pub(crate) struct MeshTask {
     pub(crate) group_commit: GroupCommit,
     pub(crate) performer: Performer,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) ledgers: Ledgers,
     pub(crate) storing: bool,
     pub(crate) replication: Replication,
     pub(crate) stopped: Option<oneshot::Sender<bool>>,
@@ -32,6 +33,8 @@ pub(crate) struct MeshTask {
 impl MeshTask {
     /// Runs until all handles are dropped.
     pub(crate) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
+        // The first call makes the state machine ask for its ledgers.
+        self.replica.handle_timeout(self.clock.now());
         self.drain();
         loop {
             let deadline = self.replica.poll_timeout();
@@ -59,7 +62,7 @@ impl MeshTask {
 
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Input(input) => self.replica.handle_input(self.clock.now(), input),
+            Command::Input(input) => self.on_input(input),
             Command::GroupStored(inputs) => {
                 self.storing = false;
                 self.replication.on_stored();
@@ -71,9 +74,17 @@ impl MeshTask {
         }
     }
 
+    fn on_input(&mut self, input: Input) {
+        if let Input::LedgerLoaded { segment, .. } | Input::Unreadable(segment) = &input {
+            self.ledgers.on_answered(segment);
+        }
+        self.replica.handle_input(self.clock.now(), input);
+    }
+
     /// Executes all outputs, then begins the next group of appends.
     fn drain(&mut self) {
         self.perform_outputs();
+        self.ledgers.on_idle();
         if self.storing || !self.group_commit.is_waiting() {
             return;
         }

@@ -249,6 +249,7 @@ impl Performer {
     }
 
     fn load_ledger(&self, segment: SegmentId) {
+        self.mesh.ledgers.on_requested(segment);
         self.beside(&self.reads, move |store, _| match store.ledger(&segment) {
             Ok(entries) => Some(Input::LedgerLoaded { segment, entries }),
             Err(error) => {

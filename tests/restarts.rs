@@ -1,0 +1,49 @@
+//! The first answers of a node after a restart.
+
+#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
+
+use std::time::Instant;
+
+use crate::harness::{Client, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, now_nanos, one_at_a_time};
+
+#[test]
+fn a_restarted_node_answers_completely_once_it_is_ready() {
+    let _turn = one_at_a_time();
+    let directory = tempfile::tempdir().unwrap();
+    // A node without seeds does not look for others, which would delay its first answer.
+    let mut node = NodePlan::new(directory.path(), "a").start();
+    node.wait_ready();
+    let record = |hours: u64| Record { at: now_nanos() - hours * 3_600_000_000_000, line: format!("line {hours}") };
+    Protocol::LokiProtobuf.push_well(&node.client(), "month", &Vec::from_iter((0..HOURS).map(record)));
+    for waits_until_ready in [false, true] {
+        node.terminate();
+        node.start();
+        let client = node.client();
+        if waits_until_ready {
+            first_success(|| client.get("/ready").ok());
+            let segments = client.json("/logmesh/v1/segments");
+            assert!(segments.as_array().unwrap().iter().all(|segment| segment["root"].is_string()));
+        }
+        let reply = first_success(|| count(&client));
+        assert!(reply.is_complete(), "{}", reply.text());
+        assert_eq!(reply.json()["data"]["result"][0]["value"][1], HOURS.to_string());
+    }
+}
+
+fn count(client: &Client) -> Option<Reply> {
+    client.get_with("/loki/api/v1/query", &[("query", r#"sum(count_over_time({app="month"}[30d]))"#)]).ok()
+}
+
+/// Repeats a request without a pause until it succeeds.
+fn first_success(request: impl Fn() -> Option<Reply>) -> Reply {
+    let begun = Instant::now();
+    loop {
+        if let Some(reply) = request().filter(|reply| reply.status == 200) {
+            return reply;
+        }
+        assert!(begun.elapsed() < SHORT_TIMEOUT, "the node does not answer");
+    }
+}
+
+/// Each hour is a segment with a ledger.
+const HOURS: u64 = 600;
