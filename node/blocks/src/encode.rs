@@ -115,7 +115,9 @@ impl Encoder {
             return Ok(Tables::default());
         }
         self.writer.columns_left = COLUMNS_MAX;
+        self.writer.is_in_table = true;
         let tables = Tables::put(&mut self.writer, &mut self.strings, rows, lines)?;
+        self.writer.is_in_table = false;
         self.writer.directory.clear();
         put_u64(&mut self.writer.directory, self.writer.frames.end_tables() as u64);
         Ok(tables)
@@ -216,7 +218,7 @@ pub(crate) fn put_shapes(
             put_bytes(&mut writer.directory, table);
             continue;
         }
-        writer.filter.add_grams(&found.skeleton);
+        writer.add_grams(&found.skeleton);
         if found.kind != Kind::Text {
             writer.filter.add_tokens(&found.skeleton);
         }

@@ -18,6 +18,8 @@ pub(crate) struct Writer {
     pub(crate) filter: FilterBuilder,
     /// The index of all blocks so far. It replaces their filters from version 3 on.
     pub(crate) index: Option<IndexBuilder>,
+    /// Whether the columns belong to a table, which adds its values to the index itself.
+    pub(crate) is_in_table: bool,
     /// Columns that may still be added to the block.
     pub(crate) columns_left: usize,
     parsed: Parsed,
@@ -39,7 +41,7 @@ impl Writer {
         if first.len() <= CONSTANT_BYTES_MAX && values.are_equal() {
             self.directory.push(CONSTANT);
             put_bytes(&mut self.directory, first);
-            self.filter.add_grams(first);
+            self.add_grams(first);
             self.filter.add_tokens(first);
             return Ok(true);
         }
@@ -80,7 +82,7 @@ impl Writer {
     /// Writes strings, and adds them to the filter. The caller writes the tag, which is the type of the column.
     fn put_searchable(&mut self, values: Values<'_>) -> Result<(), BlockError> {
         for value in values.iter() {
-            self.filter.add_grams(value);
+            self.add_grams(value);
             self.filter.add_tokens(value);
         }
         self.put_strings(values)
@@ -114,7 +116,9 @@ impl Writer {
         put_bytes(&mut self.directory, &first[..common.prefix]);
         put_bytes(&mut self.directory, &first[first.len() - common.suffix..]);
         self.directory.extend_from_slice(&[common.digits, common.decimals]);
-        self.filter.add_number_grams(&first[..common.prefix], &first[first.len() - common.suffix..]);
+        let (prefix, suffix) = (&first[..common.prefix], &first[first.len() - common.suffix..]);
+        self.filter.add_number_grams(prefix, suffix);
+        self.add_letters([prefix, suffix].into_iter());
         put_numbers(&mut self.directory, &mut self.frames, &self.parsed.numbers)?;
         if common.varied {
             let decimals = &self.parsed.decimals_of;
@@ -129,6 +133,7 @@ impl Writer {
         let Some(upper) = hexadecimal_case(values, digits_min) else { return Ok(false) };
         let digits = values.get(0).len();
         self.filter.add_hexadecimal_grams();
+        self.add_letters(values.iter());
         values.iter().filter(|_| digits >= TOKEN_BYTES_MIN).for_each(|value| self.filter.add_token(value));
         self.directory.push(if upper { UPPER_HEXADECIMAL } else { LOWER_HEXADECIMAL });
         put_u64(&mut self.directory, digits as u64);
@@ -141,6 +146,18 @@ impl Writer {
             }
         })?;
         Ok(true)
+    }
+
+    /// Adds the grams of a constant text or a value to the filter or the index.
+    pub(crate) fn add_grams(&mut self, text: &[u8]) {
+        self.filter.add_grams(text);
+        self.add_letters(std::iter::once(text));
+    }
+
+    fn add_letters<'t>(&mut self, texts: impl Iterator<Item = &'t [u8]>) {
+        if let Some(index) = self.index.as_mut().filter(|_| !self.is_in_table) {
+            texts.for_each(|text| index.add_letters(text));
+        }
     }
 
     /// Subtracts from the columns that may still be added. Returns false if there are too few.

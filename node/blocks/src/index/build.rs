@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use super::escapes::{decode, escaped_strings};
 use super::fields::{FieldRanges, FieldValues};
 use super::set::Set;
-use super::terms::{FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms};
+use super::terms::{FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted};
 use super::terms::{address_hash, gram_key, hash, id_key, key, kind_of_value};
 use super::{Kind, SETS, Summary, VERSION};
 use crate::bytes::Values;
@@ -21,7 +21,8 @@ use crate::rows::Rows;
 pub(crate) struct IndexBuilder {
     /// The fields of the current block.
     pub(crate) fields: FieldRanges,
-    scanner: Scanner,
+    /// A scanner for each [`Wanted`].
+    scanners: [Scanner; 3],
     keys: Keys,
     /// The hashes of values and strings that were added to the current block. The texts are not compared, so the hash of
     /// [`crate::bytes`] would not do: it collides for short texts of different lengths.
@@ -48,21 +49,22 @@ pub struct EncodedIndex {
 
 impl Default for IndexBuilder {
     fn default() -> Self {
-        let (fields, scanner, summaries, sets) = Default::default();
+        let (fields, summaries, sets) = Default::default();
+        let scanners = WANTED.map(Scanner::new);
         let (keys, texts, seed) = (Keys::new(), Recent::new(), RandomState::new().hash_one(0));
-        Self { fields, scanner, keys, texts, seed, columns: 0, summaries, sets, stored_bytes: 0 }
+        Self { fields, scanners, keys, texts, seed, columns: 0, summaries, sets, stored_bytes: 0 }
     }
 }
 
 impl IndexBuilder {
-    /// Adds a line. If it `has_columns`, these must be added, too.
+    /// Adds a line. If it `has_columns` in a table, these must be added, too, and otherwise its letters.
     #[inline]
     pub(crate) fn add_line(&mut self, line: &[u8], has_columns: bool) {
         self.add_strings(line, DECODINGS_MAX);
         if has_columns {
             return;
         }
-        self.add_text(b"", line);
+        self.add_text(Wanted::AllButGrams, b"", line);
         if line.trim_ascii_start().starts_with(b"{") {
             self.fields.add_unknown(FieldSource::Json);
         }
@@ -74,7 +76,16 @@ impl IndexBuilder {
     /// Adds a part of a line that neither begins nor ends within a word.
     #[inline]
     pub(crate) fn add_part(&mut self, text: &[u8]) {
-        self.add_text(b"\"", text);
+        self.add_text(Wanted::All, b"\"", text);
+    }
+
+    /// Adds the grams of a part of a line that neither begins nor ends between two letters. Most letters of plain text are
+    /// in skeletons and dictionaries, which are added once for all their lines.
+    #[inline]
+    pub(crate) fn add_letters(&mut self, text: &[u8]) {
+        if text.len() >= 3 {
+            self.add_text(Wanted::Grams, b"", text);
+        }
     }
 
     /// Adds each value like [`IndexBuilder::add_part`], and passes each distinct one to `visit` at least once.
@@ -93,7 +104,7 @@ impl IndexBuilder {
     /// Adds the metadata of a block whose lines were added, and begins the next block.
     pub(crate) fn end_block(&mut self, rows: &Rows<'_>, stored_bytes: usize) {
         rows.metadata.iter().for_each(|metadata| self.add_metadata(metadata));
-        self.drain();
+        WANTED.into_iter().for_each(|wanted| self.drain(wanted));
         let text_bytes = rows.text.len() + rows.metadata.iter().map(|metadata| metadata.len()).sum::<usize>();
         let (mut summary, keys) = self.keys.finish(text_bytes, stored_bytes);
         summary.fields = std::mem::take(&mut self.fields).finish();
@@ -104,7 +115,10 @@ impl IndexBuilder {
     }
 
     /// Returns the index of all blocks.
-    pub(crate) fn finish(self) -> EncodedIndex {
+    pub(crate) fn finish(mut self) -> EncodedIndex {
+        if self.summaries.len() == 1 && self.stored_bytes < SMALL_BYTES {
+            self.keep_few_keys();
+        }
         let (mut head, mut pages) = (vec![VERSION], Vec::new());
         self.summaries.iter().for_each(|summary| summary.put(&mut head));
         for (keys, budget) in self.sets.iter().zip(BUDGETS) {
@@ -114,6 +128,16 @@ impl IndexBuilder {
         }
         let bytes = [&XxHash3_64::oneshot(&head).to_le_bytes(), &head[..], &pages].concat();
         EncodedIndex { head_bytes: bytes.len() - pages.len(), bytes }
+    }
+
+    /// Leaves out all keys but those of ids, unless they are few. In a small extent, they would take a tenth of the space
+    /// and save little time.
+    fn keep_few_keys(&mut self) {
+        let others = [Kind::Trigram.set(), Kind::Word.set()];
+        if others.iter().flat_map(|set| &self.sets[*set]).map(Vec::len).sum::<usize>() > SMALL_KEYS_MAX {
+            others.iter().for_each(|set| self.sets[*set].iter_mut().for_each(Vec::clear));
+            self.summaries.iter_mut().for_each(|summary| summary.kinds &= Kind::Id.bit());
+        }
     }
 
     fn add_metadata(&mut self, mut rest: &[u8]) {
@@ -146,25 +170,27 @@ impl IndexBuilder {
 
     /// Adds a text after an optional `opener`.
     #[inline]
-    fn add_text(&mut self, opener: &[u8], text: &[u8]) {
-        self.scanner.text.extend_from_slice(opener);
-        self.scanner.text.extend_from_slice(text);
+    fn add_text(&mut self, wanted: Wanted, opener: &[u8], text: &[u8]) {
+        let waiting = &mut self.scanners[wanted as usize].text;
+        waiting.extend_from_slice(opener);
+        waiting.extend_from_slice(text);
         // The comma keeps a quote at the end of this text from opening a value in the next.
-        self.scanner.text.extend_from_slice(b"\n,");
-        if self.scanner.text.len() >= BATCH_BYTES {
-            self.drain();
+        waiting.extend_from_slice(b"\n,");
+        if waiting.len() >= BATCH_BYTES {
+            self.drain(wanted);
         }
     }
 
-    fn drain(&mut self) {
-        let text = &self.scanner.text;
+    fn drain(&mut self, wanted: Wanted) {
+        let scanner = &mut self.scanners[wanted as usize];
+        let text = &scanner.text;
         for at in memchr2_iter(FOLDED[0].as_bytes()[0], FOLDED[1].as_bytes()[0], text) {
             let found = FOLDED.iter().position(|folded| text[at..].starts_with(folded.as_bytes()));
             self.keys.summary.folded |= found.map_or(0, |bit| 1 << bit);
         }
-        while !self.scanner.text.is_empty() {
-            self.scanner.drain(&mut self.keys);
-            self.scanner.text.append(&mut self.keys.scalars);
+        while !scanner.text.is_empty() {
+            scanner.drain(&mut self.keys);
+            scanner.text.append(&mut self.keys.scalars);
         }
     }
 }
@@ -352,8 +378,13 @@ const BUDGETS: [Budget; SETS] = [
     Budget { per_mille: 0, precision_min: 10, precision_max: 10 },
     Budget { per_mille: 25, precision_min: 4, precision_max: 10 },
 ];
+const WANTED: [Wanted; 3] = [Wanted::All, Wanted::Grams, Wanted::AllButGrams];
 /// The bits that a key takes in addition to its precision, rounded.
 const OVERHEAD_BITS: usize = 2;
+/// Stored size below which an extent of one block is small. Reading it takes about a tenth of a millisecond.
+const SMALL_BYTES: usize = 16 << 10;
+/// Maximum keys of grams and values in a small extent.
+const SMALL_KEYS_MAX: usize = 320;
 /// Number of grams of each length that even the smallest block may have.
 const GRAMS_FREE: usize = 256;
 /// Number of numbers that even the smallest block may have keys for.

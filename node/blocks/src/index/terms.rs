@@ -33,6 +33,16 @@ pub(super) trait Terms {
 pub(super) struct Scanner {
     pub(super) text: Vec<u8>,
     classes: Vec<Classes>,
+    wanted: Wanted,
+}
+
+/// The terms that a [`Scanner`] finds.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Wanted {
+    #[default]
+    All,
+    Grams,
+    AllButGrams,
 }
 
 /// The classes of 64 bytes, with one bit for each byte.
@@ -50,6 +60,10 @@ struct Classes {
 }
 
 impl Scanner {
+    pub(super) fn new(wanted: Wanted) -> Self {
+        Self { wanted, ..Self::default() }
+    }
+
     /// Passes the terms of the text to `terms`, and removes the text.
     pub(super) fn drain(&mut self, terms: &mut impl Terms) {
         self.text.resize(self.text.len().next_multiple_of(64) + 64, 0);
@@ -58,7 +72,13 @@ impl Scanner {
         let (mut before, mut in_gap) = (Classes::default(), false);
         for (at, [here, next]) in self.classes.array_windows().enumerate() {
             let chunk = Chunk { start: at * 64, before: &before, here, next };
-            self.find_grams(&chunk, terms);
+            if self.wanted != Wanted::AllButGrams {
+                self.find_grams(&chunk, terms);
+            }
+            if self.wanted == Wanted::Grams {
+                before = *here;
+                continue;
+            }
             let long = self.find_tokens(&chunk, terms);
             self.find_addresses(&chunk, terms);
             // The sum carries the bit after each opener to the end of the gap that follows it.
