@@ -64,6 +64,13 @@ fn each_spelling_of_a_filter_skips_most_blocks() {
         |n| format!("user=u{n} n={n}"),
         &[r#"| logfmt | user="u7""#, r#"| logfmt u="user" | u="u7""#, "| logfmt | n > 28"],
     );
+    // Blocks with this many keys have no list of them.
+    let keys = |n| Vec::from_iter((0..400).map(|key| format!(r#""k{key}x{n}":1"#))).join(",");
+    let wide = |n| format!(r#"{{"jobs":{{"c0ffee{n:02}c0ffee":77}},{}}}"#, keys(n));
+    check_skipping(
+        wide,
+        &[r#"| json | jobs_c0ffee07c0ffee != """#, r#"| json j="jobs.c0ffee07c0ffee" | j="77""#, "| size > 28"],
+    );
     let wrapped = |n| serde_json::json!({"log": json(n), "_entry": json(n)}).to_string();
     check_skipping(
         wrapped,

@@ -48,7 +48,8 @@ impl Condition {
 pub struct Field {
     /// Where the field is.
     pub source: FieldSource,
-    /// The name, or in JSON the keys of the path one after the other. Only the ASCII letters and digits matter.
+    /// The name, or in JSON the keys of the path with a separator. Only the ASCII letters and digits matter. A line with the field
+    /// has each run of these in one of its texts.
     pub name: String,
     /// The numbers that the value may be.
     pub numbers: RangeInclusive<f64>,

@@ -47,8 +47,11 @@ struct Entry {
 }
 
 impl FieldRanges {
-    /// Notes that the block may have any field of this source.
+    /// Notes that the block may have any field of this source. Its entries make room for those of other sources.
     pub(crate) fn add_unknown(&mut self, source: FieldSource) {
+        if !self.is_unknown(source) {
+            self.entries.retain(|(id, _)| with_source(*id, source) != *id);
+        }
         self.unknown |= 1 << source as u8;
     }
 
@@ -80,13 +83,13 @@ impl FieldRanges {
 
     /// Returns the fields as an index has them.
     pub(super) fn finish(self) -> StoredFields {
-        let known = self.entries.into_iter().filter(|(id, _)| self.unknown >> (id % 4) & 1 == 0);
-        let mut entries = Vec::from_iter(known.map(|(id, FieldValues { least, greatest, has_others })| {
-            let (low, high) = (least as f32, greatest as f32);
-            let least = if f64::from(low) > least { low.next_down() } else { low };
-            let greatest = if f64::from(high) < greatest { high.next_up() } else { high };
-            Entry { id, least, greatest, has_others }
-        }));
+        let mut entries =
+            Vec::from_iter(self.entries.into_iter().map(|(id, FieldValues { least, greatest, has_others })| {
+                let (low, high) = (least as f32, greatest as f32);
+                let least = if f64::from(low) > least { low.next_down() } else { low };
+                let greatest = if f64::from(high) < greatest { high.next_up() } else { high };
+                Entry { id, least, greatest, has_others }
+            }));
         entries.sort_unstable_by_key(|entry| entry.id);
         StoredFields { unknown: self.unknown, entries }
     }
@@ -124,13 +127,18 @@ impl FieldValues {
 }
 
 impl StoredFields {
+    /// Whether the block may have any field of this source.
+    pub(super) fn is_unknown(&self, source: FieldSource) -> bool {
+        self.unknown >> source as u8 & 1 == 1
+    }
+
     /// Whether the block may have a field with such a value. `id` is the result of [`id_of`].
     pub(super) fn may_have(&self, id: u32, field: &Field) -> bool {
         let entry = self.entries.binary_search_by_key(&id, |entry| entry.id).map(|at| &self.entries[at]);
         let overlaps = |entry: &Entry| {
             f64::from(entry.least).max(*field.numbers.start()) <= f64::from(entry.greatest).min(*field.numbers.end())
         };
-        self.unknown >> field.source as u8 & 1 == 1
+        self.is_unknown(field.source)
             || entry.is_ok_and(|entry| entry.has_others && field.admits_others || overlaps(entry))
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use logmesh_protocol::condition::{Condition, Field};
+use logmesh_protocol::condition::{Condition, Field, FieldSource};
 use memchr::memmem;
 
 use super::fields::id_of;
@@ -36,7 +36,8 @@ enum Test {
     /// The block has the character of [`FOLDED`] with this index.
     Folded(usize),
     Label(String, Option<String>),
-    Field(u32, Field),
+    /// The block has this field. If it has no list of its fields, the test for the words of the name decides.
+    Field(u32, Field, Box<Test>),
 }
 
 impl Probe {
@@ -86,7 +87,8 @@ impl Candidates<'_> {
             Test::LongerId(len) => summary.longest > *len,
             Test::Folded(bit) => summary.folded >> bit & 1 == 1,
             Test::Label(name, value) => self.indexed.has_label(block, name, value.as_deref()),
-            Test::Field(id, field) => summary.fields.may_have(*id, field),
+            Test::Field(_, field, name) if summary.fields.is_unknown(field.source) => self.passes(name, block),
+            Test::Field(id, field, _) => summary.fields.may_have(*id, field),
         }
     }
 }
@@ -112,8 +114,15 @@ impl Compiler {
             Condition::StreamLabel(name, value) => Test::Label(name.clone(), value.clone()),
             Condition::Text(text) => self.text(text),
             Condition::Value(value) => self.text(&[b"\"", &value[..], b"\""].concat()),
-            Condition::Field(field) => Test::Field(id_of(field), field.clone()),
+            Condition::Field(field) => Test::Field(id_of(field), field.clone(), Box::new(self.name(field))),
         }
+    }
+
+    /// Returns the test for the longest word in the name of a field. The names of metadata have no keys.
+    fn name(&mut self, field: &Field) -> Test {
+        let words = field.name.as_bytes().split(|byte| !byte.is_ascii_alphanumeric());
+        let word = words.max_by_key(|word| (word.iter().any(u8::is_ascii_digit) && word.len() >= ID_BYTES, word.len()));
+        word.filter(|_| field.source != FieldSource::Metadata).map_or(ALWAYS, |word| self.text(word))
     }
 
     /// Returns the test for a part of a text. The keys that exclude most blocks come first.

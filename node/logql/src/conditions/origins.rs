@@ -193,10 +193,10 @@ fn extracted(stage: &Stage, line: Option<&Line>, name: &str) -> Option<Vec<Origi
     }
 }
 
-/// Returns the keys of a JSON path one after the other, or `None` if it leads into an array.
+/// Returns the keys of a JSON path with dots between them, or `None` if it leads into an array.
 fn keys_of(path: &str) -> Option<String> {
     let key = |step| if let PathStep::Key(key) = step { Some(key) } else { None };
-    parse_path(path).ok()?.into_iter().map(key).collect()
+    Some(parse_path(path).ok()?.into_iter().map(key).collect::<Option<Vec<String>>>()?.join("."))
 }
 
 /// Returns the label if the template consists of it, as `{{.message}}` does.
