@@ -27,6 +27,12 @@ pub trait Shorten: Sync {
         None
     }
 
+    /// Returns false if the query needs no value within the JSON object at a path, apart from the fields that may be hidden
+    /// in keys and values.
+    fn may_need_within(&self, _path: &[&[u8]]) -> bool {
+        true
+    }
+
     /// Returns how many fields the query may find inside a JSON value, or `None` if it may need one of them. The result is
     /// 0 unless the value has a space, and after it `=`.
     fn hidden_fields(&self, _value: &[u8]) -> Option<usize> {

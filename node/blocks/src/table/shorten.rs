@@ -164,9 +164,15 @@ struct Plan<'a, 'f> {
 impl<'a> Plan<'a, '_> {
     fn add_fields(&mut self) -> Result<(), BlockError> {
         let (table, mut path, mut parent) = (self.table, Vec::new(), 0);
+        // Whether the query needs nothing within each object, once that is known.
+        let mut is_unneeded = vec![None; table.objects.len()];
         for (at, field) in table.fields.iter().enumerate() {
             if std::mem::replace(&mut parent, field.parent) != field.parent {
                 table.path_of(parent, &mut path);
+            }
+            let may_hide = self.need.has_hidden_fields && (field.has_pairs || table.text(field.lead).contains(&b'='));
+            if *is_unneeded[parent].get_or_insert_with(|| self.is_unneeded(&path)) && !may_hide {
+                continue;
             }
             if field.form == Form::Rest {
                 self.add_rest(at, &path)?;
@@ -197,6 +203,11 @@ impl<'a> Plan<'a, '_> {
         }
         self.kept.sort_by_key(|kept| kept.need.label);
         Ok(())
+    }
+
+    /// Whether the query needs nothing within the object at a path. A wide table has most of its fields in such objects.
+    fn is_unneeded(&self, path: &[&[u8]]) -> bool {
+        !path.is_empty() && !path.iter().any(|key| key.contains(&b'=')) && !self.shorten.may_need_within(path)
     }
 
     fn need_of(&self, form: Form, path: &[&[u8]]) -> Need<'a> {

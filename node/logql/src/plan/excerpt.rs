@@ -166,6 +166,18 @@ impl Shorten for NeededFields {
         self.words.as_deref()
     }
 
+    fn may_need_within(&self, path: &[&[u8]]) -> bool {
+        let is_on_the_way = |keys: &Vec<String>| keys.iter().zip(path).all(|(key, raw)| key.as_bytes() == *raw);
+        if path.iter().any(|key| key.contains(&b'\\')) || self.uses.paths.iter().any(is_on_the_way) {
+            return true;
+        }
+        let mut name = String::with_capacity(NAME_BYTES);
+        path.iter().for_each(|key| push_key(&mut name, key));
+        // The name of a member begins with that of its object, and may end with suffixes that its family lacks.
+        let is_suffix = |rest: &str| rest.starts_with('_');
+        self.json.keys().any(|needed| needed.starts_with(&name) || name.strip_prefix(needed).is_some_and(is_suffix))
+    }
+
     fn captures(&self) -> Option<&dyn Capturing> {
         Some(self.captures.as_ref()?)
     }
