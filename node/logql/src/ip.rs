@@ -1,5 +1,6 @@
 //! Finds IP addresses in lines and in the values of labels.
 
+mod expression;
 mod search;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -69,6 +70,13 @@ impl IpRange {
             from = end;
         }
         false
+    }
+
+    /// Returns a regular expression for the whole texts that [`IpRange::is_in`] accepts, if the addresses are IPv4.
+    pub(crate) fn expression(&self) -> Option<String> {
+        let (IpAddr::V4(first), IpAddr::V4(last)) = (self.first, self.last) else { return None };
+        let address = expression::between(&first.octets(), &last.octets());
+        Some(format!(r"(?s)(?:.*[^0-9a-fA-F.])?\.*{address}\.*(?:[^0-9a-fA-F.].*)?"))
     }
 
     /// Returns whether `run` contains an address in this range. All characters of `run` can occur in addresses.

@@ -11,6 +11,7 @@ use regex_automata::util::start;
 use regex_automata::{Anchored, MatchKind};
 
 use crate::ast::{LabelFilter, LineFilter, LineOp, LinePattern, MatchOp};
+use crate::ip::IpRange;
 use crate::regexes::translate_regex;
 
 /// Runs the expressions of all tests at once, and decodes simple escapes. The low bits of a state are a [`Mode`], and the
@@ -88,12 +89,13 @@ impl fmt::Debug for ValueAutomaton {
 
 /// Returns expressions for whole values that together decide these tests. Returns `None` if a test is not about text.
 pub(crate) fn expressions(labels: &[LabelFilter], lines: &[LineFilter]) -> Option<Vec<String>> {
-    let labels = labels.iter().map(|test| {
-        let LabelFilter::Text(matcher) = test else { return None };
-        match matcher.op {
+    let labels = labels.iter().map(|test| match test {
+        LabelFilter::Text(matcher) => match matcher.op {
             MatchOp::Equal | MatchOp::NotEqual => Some(regex::escape(&matcher.value)),
             MatchOp::Match | MatchOp::NotMatch => translate_regex(&matcher.value).ok(),
-        }
+        },
+        LabelFilter::Ip { pattern, .. } => IpRange::new(pattern).ok()?.expression(),
+        _ => None,
     });
     let lines = lines.iter().flat_map(|test| test.alternatives.iter().map(|pattern| (test.op, pattern)));
     let lines = lines.map(|(op, pattern)| match (op, pattern) {
