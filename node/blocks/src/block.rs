@@ -1,5 +1,6 @@
 //! An opened block.
 
+use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use logmesh_protocol::varint::take_u64;
@@ -51,7 +52,8 @@ impl<'a> Block<'a> {
         if !starts_are_valid(stream_starts, row_count) {
             return Err(BlockError::Inconsistent);
         }
-        let header = storage.read(0..HEADER_BYTES)?;
+        let kept = storage.kept_directory().and_then(|kept| kept.split_at_checked(HEADER_BYTES));
+        let header = kept.map_or_else(|| storage.read(0..HEADER_BYTES), |(header, _)| Ok(header.into()))?;
         let (version, rest) = header.split_first().ok_or(BlockError::Unreadable)?;
         let (stored_len, rest) = rest.split_first_chunk().ok_or(BlockError::Unreadable)?;
         let (raw_len, rest) = rest.split_first_chunk().ok_or(BlockError::Unreadable)?;
@@ -64,13 +66,19 @@ impl<'a> Block<'a> {
             return Err(BlockError::Damaged);
         }
         let start = HEADER_BYTES + stored_len;
-        let directory = expand(storage.read(HEADER_BYTES..start)?, raw_len, u64::from_le_bytes(*checksum))?;
-        let input = &mut &directory[..];
+        let stored = match kept {
+            Some((_, directory)) => directory.into(),
+            None => expand(storage.read(HEADER_BYTES..start)?, raw_len, u64::from_le_bytes(*checksum))?,
+        };
+        let input = &mut &stored[..];
         let frames = Frames::take(input, storage, start, *version > 1)?;
         let version = if *version == Version::Fields as u8 { Version::Fields } else { Version::Shapes };
         let layout = frames.layout_after(if version == Version::Fields { take_u64(input)? } else { 0 })?;
         let (directory, layout) = Directory::decode((input, version), layout, row_count, stream_starts.len())?;
         frames.check(&layout)?;
+        if kept.is_none() {
+            storage.offer_directory([&header, &stored]);
+        }
         Ok(Self {
             version,
             directory,
@@ -119,7 +127,7 @@ impl<'a> Block<'a> {
         if rows.is_empty() {
             return Ok(text);
         }
-        let places = self.places()?;
+        let places = &*self.places_of(rows)?;
         text.ends.reserve(rows.len(self.row_count));
         if let RowSet::Some(rows) = rows
             && rows.last().is_some_and(|row| *row as usize >= self.row_count)
@@ -156,6 +164,14 @@ impl<'a> Block<'a> {
             return searcher.search_rows((lines, self.places()?), needle, within);
         }
         Ok(searcher.search_shapes(lines, needle)?.intersection(within))
+    }
+
+    /// Returns [`Block::places`], or places that are valid only for the selected rows if that is faster.
+    pub(crate) fn places_of(&self, rows: &RowSet) -> Result<Cow<'_, Places>, BlockError> {
+        if self.places.get().is_none() && self.directory.lines.shapes.len() > 1 && rows.few(self.row_count).is_some() {
+            return self.directory.lines.places_of(&self.frames, rows).map(Cow::Owned);
+        }
+        self.places().map(Cow::Borrowed)
     }
 
     /// Returns the position of each row: its shape, and its index among the rows of this shape.

@@ -82,7 +82,7 @@ impl Block<'_> {
             ([_], RowSet::Some(rows)) => return Ok(vec![rows.iter().copied().zip(0..).map(member).collect()]),
             _ => {}
         }
-        let places = self.places()?;
+        let places = self.places_of(rows)?;
         if *rows == RowSet::All {
             let mut members: Vec<_> = shapes.iter().map(|shape| vec![member((0, 0)); shape.row_count]).collect();
             for ((shape, row), place) in places.shape.iter().zip(&places.row).zip(0..) {

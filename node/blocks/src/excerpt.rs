@@ -31,8 +31,8 @@ impl Block<'_> {
         }
         let mut excerpts = Excerpts::default();
         let shapes = &self.directory.lines.shapes;
-        let places = if shapes.len() > 1 { Some(self.places()?) } else { None };
-        for (shape, members) in shapes.iter().zip(members(places, shapes.len(), rows)) {
+        let places = if shapes.len() > 1 { Some(self.places_of(rows)?) } else { None };
+        for (shape, members) in shapes.iter().zip(members(places.as_deref(), shapes.len(), rows)) {
             if members.rows.is_empty() {
                 continue;
             }

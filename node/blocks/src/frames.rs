@@ -21,6 +21,14 @@ pub trait Storage {
 
     /// Learns that the column of the field with this path is read without the rest of its lines.
     fn note_column(&self, _path: &[&[u8]]) {}
+
+    /// Receives the verified and decompressed directory in two parts. Keeping them saves time when the block is opened again.
+    fn offer_directory(&self, _parts: [&[u8]; 2]) {}
+
+    /// Returns the concatenated parts of [`Storage::offer_directory`], if they were kept.
+    fn kept_directory(&self) -> Option<&[u8]> {
+        None
+    }
 }
 
 impl Storage for [u8] {

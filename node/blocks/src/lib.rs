@@ -38,6 +38,7 @@ mod reachable;
 mod reduce;
 mod rows;
 mod search;
+mod sparse;
 mod split;
 mod structure;
 mod table;

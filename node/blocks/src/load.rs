@@ -1,6 +1,6 @@
 //! Loads columns: decodes the values of their frames, and checks them, so that printing them cannot fail.
 
-use std::ops::{BitOr, Shl};
+use std::ops::{BitOr, Range, Shl};
 use std::slice::ChunksExact;
 
 use crate::bytes::WIDE;
@@ -61,6 +61,16 @@ impl Planes<'_> {
         }
         self.minimum.wrapping_add(difference)
     }
+
+    /// Returns the wrapping sum of the numbers of some rows.
+    pub(crate) fn sum(&self, rows: Range<usize>) -> i64 {
+        // 256 bytes cannot overflow the narrow sum, which the compiler vectorises.
+        let of_chunk = |bytes: &[u8]| bytes.iter().fold(0u16, |sum, byte| sum.wrapping_add(u16::from(*byte)));
+        let of_plane = |plane: &[u8]| plane[rows.clone()].chunks(256).map(|bytes| i64::from(of_chunk(bytes))).sum();
+        let planes = [self.high, self.low].into_iter().flat_map(|bytes| bytes.chunks_exact(self.high.len().max(1)));
+        let differences = planes.fold(0i64, |sum, plane| (sum << 8).wrapping_add(of_plane(plane)));
+        differences.wrapping_add(self.minimum.wrapping_mul(rows.len() as i64))
+    }
 }
 
 /// Strings in a common buffer.
@@ -105,8 +115,12 @@ impl Column {
             }
             Self::Strings(strings) => Loaded::Strings(strings.load(frames)?),
             Self::Split(split) => {
-                let places = split.places(frames)?;
+                let places = split.places_of(frames, rows)?;
                 Loaded::Split { shapes: split.load_rows(frames, &places, rows)?, places }
+            }
+            Self::Indexed { indexes, count, values } if let Some(few) = rows.few(indexes.count) => {
+                let (indexes, needed) = indexes.indexes_of(frames, *count, few)?;
+                Loaded::Indexed { indexes, values: Box::new(values.load_rows(frames, &needed)?) }
             }
             Self::Indexed { indexes, count, values } => {
                 Loaded::Indexed { indexes: indexes.indexes(frames, *count)?, values: Box::new(values.load(frames)?) }
@@ -213,15 +227,38 @@ impl Numbers {
 
     /// Returns the numbers as indexes of `count` values.
     pub(crate) fn indexes(&self, frames: &Frames<'_>, count: usize) -> Result<Vec<u32>, BlockError> {
-        let indexes = Vec::from_iter(self.load(frames)?.iter().map(|index| *index as u32));
-        if (indexes.iter().copied().fold(0, u32::max) as usize) < count {
-            Ok(indexes)
-        } else {
-            Err(BlockError::Damaged)
+        let mut indexes = self.differences(frames)?.ok_or(BlockError::Damaged)?;
+        if self.minimum != 0 {
+            indexes.iter_mut().for_each(|index| *index = index.wrapping_add(self.minimum as u32));
         }
+        let count = u32::try_from(count).map_err(|_| BlockError::Damaged)?;
+        let are_valid = indexes.iter().fold(true, |all, index| all & (*index < count));
+        if are_valid { Ok(indexes) } else { Err(BlockError::Damaged) }
     }
 
-    fn planes<'b>(&self, frames: &'b Frames<'_>) -> Result<Planes<'b>, BlockError> {
+    /// Returns [`Numbers::indexes`] with 0 for all rows but these, and the distinct indexes of these rows.
+    fn indexes_of(&self, frames: &Frames<'_>, count: usize, rows: &[u32]) -> Result<(Vec<u32>, RowSet), BlockError> {
+        let (planes, mut indexes, mut distinct) = (self.planes(frames)?, vec![0; self.count], Vec::new());
+        for row in rows.iter().map(|row| *row as usize) {
+            let index = u32::try_from(planes.get(row)).ok().filter(|index| (*index as usize) < count);
+            indexes[row] = index.ok_or(BlockError::Damaged)?;
+            distinct.push(indexes[row]);
+        }
+        distinct.sort_unstable();
+        distinct.dedup();
+        Ok((indexes, RowSet::Some(distinct)))
+    }
+
+    /// Returns the difference of each number from the minimum, or `None` if these need more than 32 bits.
+    pub(crate) fn differences(&self, frames: &Frames<'_>) -> Result<Option<Vec<u32>>, BlockError> {
+        Ok(match self.width() {
+            0 => Some(vec![0; self.count]),
+            1..=4 => Some(join(frames.get(self.high)?, frames.get(self.low)?.chunks_exact(self.count.max(1)))),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn planes<'b>(&self, frames: &'b Frames<'_>) -> Result<Planes<'b>, BlockError> {
         Ok(Planes { minimum: self.minimum, high: frames.get(self.high)?, low: frames.get(self.low)? })
     }
 

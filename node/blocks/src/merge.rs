@@ -86,7 +86,7 @@ impl Column {
                 look_up(distinct, frames, (indexes, *count), rows).map(Some)
             }
             Self::Split(split) if split.has_whole_values() => {
-                let (places, mut merged) = (split.places(frames)?, Merged::default());
+                let (places, mut merged) = (split.places_of(frames, rows)?, Merged::default());
                 for (shape, members) in split.shapes.iter().zip(members(Some(&places), split.shapes.len(), rows)) {
                     if !members.rows.is_empty() {
                         let part =

@@ -135,6 +135,12 @@ impl Format {
         borders: &[i64],
         is_sample: bool,
     ) -> Result<Reduced, BlockError> {
+        if !is_sample
+            && !borders.is_empty()
+            && let Some(of) = numbers.classes(frames, rows, borders)?
+        {
+            return Ok(Coded::numbers(self, Some(of), [&[numbers.minimum], borders].concat()).into());
+        }
         let loaded = if borders.is_empty() && !is_sample { Vec::new() } else { numbers.load(frames)? };
         let class = |number: i64| borders.iter().map(|border| u32::from(number >= *border)).sum();
         let of = (!borders.is_empty()).then(|| rows.pick(&loaded, class));
@@ -182,6 +188,23 @@ impl Format {
     /// Returns the number by which the stored integers are multiplied.
     fn unit(&self) -> f64 {
         10u64.pow(u32::from(self.decimals)) as f64
+    }
+}
+
+impl Numbers {
+    /// Returns how many borders the number of each selected row reaches, if narrow integers can tell. The borders must be
+    /// within the range of the numbers.
+    fn classes(&self, frames: &Frames<'_>, rows: &RowSet, borders: &[i64]) -> Result<Option<Vec<u32>>, BlockError> {
+        let Some(mut differences) = self.differences(frames)? else { return Ok(None) };
+        if *rows != RowSet::All {
+            differences = rows.pick(&differences, |difference| difference);
+        }
+        let mut classes = vec![0u32; differences.len()];
+        for border in borders.iter().map(|border| border.wrapping_sub(self.minimum) as u32) {
+            let add = |(class, number): (&mut u32, &u32)| *class = class.wrapping_add(u32::from(*number >= border));
+            classes.iter_mut().zip(&differences).for_each(add);
+        }
+        Ok(Some(classes))
     }
 }
 

@@ -154,6 +154,18 @@ impl RowSet {
         }
     }
 
+    /// Returns the rows of the set that are not in `other`, for a block of `row_count` rows.
+    pub fn difference(self, other: Self, row_count: usize) -> Self {
+        match other {
+            Self::All => Self::none(),
+            Self::Some(others) if others.is_empty() => self,
+            Self::Some(others) => {
+                let marks = marks(&others, row_count);
+                self.filter(row_count, |row| !marks[row])
+            }
+        }
+    }
+
     /// Returns the rows of a block of `row_count` rows that are not in the set.
     pub fn complement(self, row_count: usize) -> Self {
         let Self::Some(rows) = self else { return Self::none() };

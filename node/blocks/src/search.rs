@@ -235,11 +235,14 @@ impl<'b> Searcher<'b, '_> {
             }
         }
         let shape_of = shapes.shape_of(self.frames)?;
-        if shape_of.iter().any(|shape| usize::from(*shape) >= next.len()) || is_found.len() != shapes.row_count {
+        if usize::from(shape_of.iter().copied().fold(0, u16::max)) >= next.len() || is_found.len() != shapes.row_count {
             return Err(BlockError::Damaged);
         }
         let has_found: Vec<bool> = found.iter().map(|rows| !rows.is_empty()).collect();
-        let candidates = RowSet::All.filter(shapes.row_count, |row| has_found[usize::from(shape_of[row])]);
+        let candidates = rows_with(&shape_of, &has_found);
+        if found.iter().all(|rows| rows.is_empty() || *rows == RowSet::All) {
+            return Ok(candidates);
+        }
         Ok(candidates.filter(shapes.row_count, |row| {
             let next = &mut next[usize::from(shape_of[row])];
             *next += 1;
@@ -253,6 +256,28 @@ impl<'b> Searcher<'b, '_> {
         }
         Ok(search_texts(&strings.load(self.frames)?, pattern, within))
     }
+}
+
+/// Returns the rows whose shape is wanted.
+fn rows_with(shape_of: &[u16], is_wanted: &[bool]) -> RowSet {
+    let wanted = Vec::from_iter((0..=u16::MAX).zip(is_wanted).filter(|(_, is_wanted)| **is_wanted).map(|(at, _)| at));
+    if wanted.len() > COMPARED_SHAPES_MAX {
+        return RowSet::All.filter(shape_of.len(), |row| is_wanted[usize::from(shape_of[row])]);
+    }
+    let mut rows = Vec::new();
+    for (first, chunk) in (0u32..).step_by(CHUNK_ROWS).zip(shape_of.chunks(CHUNK_ROWS)) {
+        // The compiler vectorises this test, which most chunks fail if the shapes are rare.
+        if wanted.iter().any(|wanted| chunk.iter().fold(false, |any, shape| any | (shape == wanted))) {
+            let mut len = rows.len();
+            rows.resize(len + chunk.len(), 0);
+            for (row, shape) in (first..).zip(chunk) {
+                rows[len] = row;
+                len += usize::from(is_wanted[usize::from(*shape)]);
+            }
+            rows.truncate(len);
+        }
+    }
+    RowSet::Some(rows)
 }
 
 /// Returns the rows that may contain the hexadecimal digits of a pattern. Each row has `width` bytes of `packed`.
@@ -371,5 +396,8 @@ impl Column {
     }
 }
 
+/// Maximum shapes that [`rows_with`] compares with the shapes of a chunk before it looks at each row.
+const COMPARED_SHAPES_MAX: usize = 8;
+const CHUNK_ROWS: usize = 64;
 /// Minimum digits of a pattern that is searched for in packed digits. Shorter ones occur in too many rows.
 const PACKED_DIGITS_MIN: usize = 3;

@@ -163,7 +163,11 @@ proptest! {
         prop_assert_eq!(block.lengths(&RowSet::All).unwrap(), lengths);
         let rows: Vec<u32> = (0..lines.len() as u32).filter(|row| selected[*row as usize % 200]).collect();
         let some: Vec<Vec<u8>> = rows.iter().map(|row| lines[*row as usize].clone()).collect();
-        prop_assert_eq!(block.lines(&RowSet::Some(rows)).unwrap().text, some.concat());
+        prop_assert_eq!(block.lines(&RowSet::Some(rows.clone())).unwrap().text, some.concat());
+        // A block that has not decoded the places of all rows finds those of a few in another way.
+        let few = RowSet::Some(rows.into_iter().step_by(11).collect());
+        let expected = Vec::from_iter(some.into_iter().step_by(11)).concat();
+        prop_assert_eq!(open(&encoded.bytes, lines.len()).unwrap().lines(&few).unwrap().text, expected);
     }
 
     #[test]
@@ -180,6 +184,10 @@ proptest! {
         let input = Rows { text: b"", ends: &ends, timestamps: &timestamps, stream_starts: &starts, metadata: distinct, metadata_at: &at };
         let encoded = Encoder::new(Version::Fields).unwrap().encode(&input).unwrap();
         let block = Block::open(&encoded.bytes, rows.len(), &starts).unwrap();
+        for first in 0..rows.len() as u32 {
+            let few = RowSet::Some(Vec::from_iter((first..rows.len() as u32).step_by(3).take(2)));
+            prop_assert_eq!(block.timestamps_of(&few).unwrap(), few.pick(&timestamps, |time| time));
+        }
         prop_assert_eq!(block.timestamps().unwrap(), timestamps);
         let metadata = block.metadata().unwrap();
         prop_assert_eq!(metadata.at, at);
@@ -207,7 +215,8 @@ proptest! {
         for (at, change) in changes {
             let bytes = forged(&encoded.bytes, at, change);
             let Ok(block) = open(&bytes, lines.len()) else { continue };
-            for rows in [RowSet::All, RowSet::All.filter(lines.len(), |row| row % 3 == 0)] {
+            for rows in [29, 3].map(|step| RowSet::All.filter(lines.len(), |row| row % step == 2)).into_iter().chain([RowSet::All]) {
+                let _ = block.timestamps_of(&rows);
                 let _ = (block.lines(&rows), block.metadata_of(&rows), block.value_counts(&rows));
                 let _ = block.excerpts(&rows, &crate::table::tests::Query::new(false), &mut Default::default());
             }

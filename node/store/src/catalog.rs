@@ -41,6 +41,8 @@ pub(crate) struct Listed {
     pub(crate) filters: OnceLock<Bytes>,
     /// The value counts of the blocks, if a metric query has needed them and the cache had space.
     pub(crate) value_counts: OnceLock<Bytes>,
+    /// The decompressed directory of each block, if it is large, a query has needed it and the cache had space.
+    pub(crate) block_directories: Box<[OnceLock<Box<[u8]>>]>,
 }
 
 /// The streams of one tenant in an extent.
@@ -59,6 +61,8 @@ struct State {
     /// The headers by extent and hash, and when each was last used.
     headers: HashMap<(ExtentId, u64), (Arc<Listed>, Instant), RandomState>,
     headers_bytes: usize,
+    /// The part of `headers_bytes` that the directories of blocks take.
+    block_directories_bytes: usize,
     /// All labels that are in use, with the hashes of their canonical bytes.
     labels: HashTable<(u64, Arc<Labels>)>,
     labels_bytes: usize,
@@ -71,7 +75,15 @@ impl Catalog {
     /// Returns an empty cache of about `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
         let (headers, labels, hasher) = Default::default();
-        let state = State { headers, headers_bytes: 0, labels, labels_bytes: 0, hasher, swept: (Instant::now(), 0) };
+        let state = State {
+            headers,
+            headers_bytes: 0,
+            block_directories_bytes: 0,
+            labels,
+            labels_bytes: 0,
+            hasher,
+            swept: (Instant::now(), 0),
+        };
         Self { state: Mutex::new(state), bytes_max }
     }
 
@@ -107,14 +119,27 @@ impl Catalog {
     /// headers, which save more time for their size.
     pub(crate) fn keep(&self, field: &OnceLock<Bytes>, bytes: &[u8]) {
         let state = &mut *self.state.lock();
-        if state.bytes() + bytes.len() <= self.bytes_max / 2 && field.set(Bytes::copy_from_slice(bytes)).is_ok() {
+        if state.bytes_without_directories() + bytes.len() <= self.bytes_max / 2
+            && field.set(Bytes::copy_from_slice(bytes)).is_ok()
+        {
             state.headers_bytes += bytes.len();
+        }
+    }
+
+    /// Keeps the parts of a block's directory, unless it is small or the directories fill a quarter of the cache.
+    pub(crate) fn keep_directory(&self, field: &OnceLock<Box<[u8]>>, parts: [&[u8]; 2]) {
+        let (state, bytes) = (&mut *self.state.lock(), parts.iter().map(|part| part.len()).sum::<usize>());
+        let fits =
+            state.block_directories_bytes + bytes <= self.bytes_max / 4 && state.bytes() + bytes <= self.bytes_max;
+        if bytes >= BLOCK_DIRECTORY_BYTES_MIN && fits && field.set(parts.concat().into()).is_ok() {
+            state.headers_bytes += bytes;
+            state.block_directories_bytes += bytes;
         }
     }
 
     /// Whether [`Catalog::keep`] would keep this many bytes.
     pub(crate) fn would_keep(&self, bytes: usize) -> bool {
-        self.state.lock().bytes() + bytes <= self.bytes_max / 2
+        self.state.lock().bytes_without_directories() + bytes <= self.bytes_max / 2
     }
 
     /// Keeps a small part of a [`Listed`] that has `bytes` bytes, unless the cache is full.
@@ -136,6 +161,10 @@ impl State {
         self.headers_bytes + self.labels_bytes
     }
 
+    fn bytes_without_directories(&self) -> usize {
+        self.bytes() - self.block_directories_bytes
+    }
+
     fn list(&mut self, mut filed: Filed) -> Result<Listed, ReadError> {
         let mut directories = Vec::new();
         for tenant in &mut filed.header.tenants {
@@ -148,7 +177,8 @@ impl State {
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
         filed.header.sections.insert(Tag::Notes, Vec::new());
         let (index, filters, value_counts) = Default::default();
-        Ok(Listed { filed, directories, index, filters, value_counts })
+        let block_directories = filed.header.blocks.iter().map(|_| OnceLock::new()).collect();
+        Ok(Listed { filed, directories, index, filters, value_counts, block_directories })
     }
 
     /// Returns the only copy of the labels with these canonical bytes.
@@ -169,6 +199,7 @@ impl State {
         self.labels.retain(|(_, labels)| Arc::strong_count(labels) > 1);
         self.labels.shrink_to_fit(|(hash, _)| *hash);
         self.headers_bytes = self.headers.values().map(|(listed, _)| listed.size_bytes()).sum();
+        self.block_directories_bytes = self.headers.values().map(|(listed, _)| listed.block_directories_bytes()).sum();
         self.labels_bytes = self.labels.iter().map(|(_, labels)| labels.size_bytes() + STREAM_BYTES).sum();
         self.swept = (Instant::now(), self.bytes());
     }
@@ -185,6 +216,10 @@ impl Listed {
         &self.directories[block.tenant as usize].streams[block.streams()]
     }
 
+    fn block_directories_bytes(&self) -> usize {
+        self.block_directories.iter().filter_map(OnceLock::get).map(|directory| directory.len()).sum()
+    }
+
     /// Returns the approximate size in memory, without the labels.
     fn size_bytes(&self) -> usize {
         let block_bytes = |block: &BlockEntry| {
@@ -198,6 +233,7 @@ impl Listed {
         size_of::<Self>()
             + self.filed.header.sections.size_bytes()
             + self.index.size_bytes()
+            + self.block_directories_bytes()
             + self.filters.get().map_or(0, Bytes::len)
             + self.value_counts.get().map_or(0, Bytes::len)
             + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
@@ -252,6 +288,8 @@ fn hash_of(label: (&str, &str)) -> u32 {
 
 /// Estimated memory for each stream in a table, a directory or an index.
 const STREAM_BYTES: usize = 48;
+/// Minimum size of a block's directory that is kept. Smaller ones are decompressed in a few microseconds.
+const BLOCK_DIRECTORY_BYTES_MIN: usize = 8 << 10;
 /// A full cache replaces only headers that were not used for this long. A guess.
 const RECENT: Duration = Duration::from_secs(15);
 /// Headers that were not used for this long are freed. A guess: dashboards refresh more often.

@@ -5,10 +5,12 @@ use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use logmesh_blocks::{Storage, Unreadable};
 use rocksdb::DBPinnableSlice;
 
+use crate::catalog::Listed;
 use crate::db::{ReadError, View};
 use crate::extent::Filed;
 use crate::header::{Header, Layout};
@@ -39,6 +41,8 @@ pub(crate) struct StoredPart<'a> {
     error: RefCell<Option<ReadError>>,
     /// The fields whose columns were read.
     columns: RefCell<BTreeSet<String>>,
+    /// The place in the catalog for the directory of a block.
+    directory: Option<&'a OnceLock<Box<[u8]>>>,
 }
 
 impl<'a> StoredPart<'a> {
@@ -56,7 +60,13 @@ impl<'a> StoredPart<'a> {
             pieces,
             error: RefCell::new(None),
             columns: RefCell::default(),
+            directory: None,
         }
+    }
+
+    /// Returns the block with the index `at`, whose directory the catalog may keep.
+    pub(crate) fn block(view: &'a View<'a>, listed: &'a Listed, at: usize) -> Self {
+        Self { directory: listed.block_directories.get(at), ..Self::new(view, &listed.filed, at + 1) }
     }
 
     /// Returns all bytes of the part.
@@ -123,6 +133,14 @@ impl Storage for StoredPart<'_> {
             self.error.replace(Some(error));
             Unreadable
         })
+    }
+
+    fn offer_directory(&self, parts: [&[u8]; 2]) {
+        self.directory.into_iter().for_each(|field| self.view.db.catalog.keep_directory(field, parts));
+    }
+
+    fn kept_directory(&self) -> Option<&[u8]> {
+        Some(self.directory?.get()?)
     }
 
     fn note_column(&self, path: &[&[u8]]) {

@@ -2,6 +2,7 @@
 //! metadata.
 
 use std::collections::HashMap;
+use std::ops::Range;
 
 use foldhash::fast::RandomState;
 use logmesh_protocol::record::Labels;
@@ -76,6 +77,27 @@ impl<'a, T: Copy> Outcomes<'a, T> {
     fn key(&self, row: usize) -> usize {
         let code = |codes: &[u32]| codes.get(row).map_or(0, |code| *code as usize);
         code(self.metadata_at) * self.excerpt_count + code(self.excerpt_at)
+    }
+}
+
+impl Outcomes<'_, bool> {
+    /// Removes rows from the front of `rows` for as long as their results are found quickly, and writes those that pass to
+    /// `passing`, from the index `count` on. Returns the new count. `passing` must have space for all rows.
+    pub(super) fn take_known(&self, rows: &mut Range<usize>, passing: &mut [u32], mut count: usize) -> usize {
+        let codes = match (self.excerpt_count, self.metadata_at) {
+            (_, []) => self.excerpt_at,
+            (1, metadata_at) => metadata_at,
+            _ => return count,
+        };
+        let (first, results, mut row) = (&self.first[..], &self.results[..], rows.start);
+        for code in codes.get(rows.clone()).unwrap_or_default() {
+            let Some((passes, _)) = first.get(*code as usize).and_then(|at| results.get(*at as usize)) else { break };
+            // Has no branch, because the processor could not predict it.
+            passing[count] = row as u32;
+            (count, row) = (count + usize::from(*passes), row + 1);
+        }
+        rows.start = row;
+        count
     }
 }
 

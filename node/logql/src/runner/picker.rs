@@ -88,7 +88,8 @@ impl Picker {
                 }
                 passes || is_guess
             };
-            for row in stream.rows.clone() {
+            let mut rest = stream.rows.clone();
+            while let Some(row) = rest.next() {
                 let passes = match outcomes.find(row) {
                     Some(known) => known,
                     None if needs_lines => keeps(row, rows.line(row)),
@@ -97,6 +98,9 @@ impl Picker {
                 // Has no branch, because the processor could not predict it.
                 passing[count] = row as u32;
                 count += usize::from(passes);
+                if !needs_lines {
+                    count = outcomes.take_known(&mut rest, &mut passing, count);
+                }
             }
         }
         passing.truncate(count);

@@ -65,7 +65,7 @@ impl<'a> LineFilter<'a> {
             for pattern in &test.patterns {
                 matching = matching.union(pattern.select(block, row_count, &rows)?);
             }
-            rows = if test.negative { matching.complement(row_count).intersection(rows) } else { matching };
+            rows = if test.negative { rows.difference(matching, row_count) } else { matching };
         }
         Ok(rows)
     }

@@ -34,7 +34,7 @@ impl Search<'_> {
             }
             (Needs::Excerpts | Needs::Lines, _) => {
                 let lines = block.lines(&selected)?;
-                rows.timestamps = selected.pick(&block.timestamps()?, Timestamp::from_nanos);
+                rows.timestamps = block.timestamps_of(&selected)?.into_iter().map(Timestamp::from_nanos).collect();
                 (rows.lines, rows.line_ends) = (lines.text.into(), lines.ends);
             }
         }
@@ -46,17 +46,21 @@ impl Search<'_> {
         Ok(RowSet::Some(passing))
     }
 
-    /// Returns the selected rows that can be within the limit. `timestamps` has the time of each row of the block.
-    pub(super) fn within_limit(&self, selected: RowSet, timestamps: &[i64], picking: &dyn Picking) -> RowSet {
+    /// Returns the selected rows that can be within the limit. `timestamps` has their times, and loses those of the others.
+    pub(super) fn within_limit(&self, selected: RowSet, timestamps: &mut Vec<i64>, picking: &dyn Picking) -> RowSet {
         // A result may lack the repeated rows. Without spans, their number is unknown.
         let Some(limit) = picking.limit().filter(|_| self.entry.spans.is_some()) else { return selected };
         let limit = limit + self.entry.repeated.len();
-        if selected.len(timestamps.len()) <= limit {
+        if timestamps.len() <= limit {
             return selected;
         }
         // Keep all rows with the time of the last one, because the query decides their order.
         let position = |time: i64| if self.request.newest_first { !time } else { time };
-        let last = *selected.pick(timestamps, position).select_nth_unstable(limit.saturating_sub(1)).1;
-        selected.filter(timestamps.len(), |row| position(timestamps[row]) <= last)
+        let mut positions = Vec::from_iter(timestamps.iter().copied().map(position));
+        let last = *positions.select_nth_unstable(limit.saturating_sub(1)).1;
+        let mut is_kept = timestamps.iter().map(|time| position(*time) <= last);
+        let selected = selected.filter(self.entry.row_count(), |_| is_kept.next() == Some(true));
+        timestamps.retain(|time| position(*time) <= last);
+        selected
     }
 }

@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
             let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
             return Ok(old::scan::read(&search, &bytes, outcome)?.and_then(|rows| self.visible_with_keys(rows)));
         }
-        let part = StoredPart::new(self.view, &chosen.listed.filed, at + 1);
+        let part = StoredPart::block(self.view, &chosen.listed, at);
         // Without spans, other blocks may contain any row, so the keys of all rows are needed.
         let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
         let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };

@@ -64,12 +64,12 @@ impl Search<'_> {
         {
             return Ok(Read { rows, keys: Vec::new() });
         }
-        let timestamps = block.timestamps()?;
+        let mut timestamps = block.timestamps_of(&selected)?;
         if let LineText::Picked(picking) = self.request.lines {
-            selected = self.within_limit(selected, &timestamps, picking);
+            selected = self.within_limit(selected, &mut timestamps, picking);
         }
         let keys = self.keys(block, &selected, &timestamps, keys)?;
-        Ok(Read { rows: self.rows(block, &selected, &timestamps)?, keys })
+        Ok(Read { rows: self.rows(block, &selected, timestamps)?, keys })
     }
 
     /// Whether all rows of the block are in the requested time range.
@@ -98,7 +98,7 @@ impl Search<'_> {
         Ok(self.without_hidden(selected))
     }
 
-    /// Returns the keys of the selected rows that other blocks may contain, too.
+    /// Returns the keys of the selected rows that other blocks may contain, too. `timestamps` has their times.
     fn keys(
         &self,
         block: &Block<'_>,
@@ -109,11 +109,11 @@ impl Search<'_> {
         let (mut places, starts) = (Vec::new(), self.entry.stream_starts());
         for Shared { stream, times } in self.shared {
             let (start, count) = (starts[*stream] as usize, self.entry.stream_rows[*stream] as usize);
-            let of_stream = &timestamps[start..start + count];
-            let from = start + of_stream.partition_point(|time| time < times.start());
-            let to = start + of_stream.partition_point(|time| time <= times.end());
+            let of_stream = selected.places(&(start..start + count));
+            let from = of_stream.start + timestamps[of_stream.clone()].partition_point(|time| time < times.start());
+            let to = of_stream.start + timestamps[of_stream].partition_point(|time| time <= times.end());
             let keys = keys.of_stream(&self.matching[*stream].ok_or(BlockError::Inconsistent)?.to_bytes());
-            places.extend(selected.places(&(from..to)).map(|place| (place, keys)));
+            places.extend((from..to).map(|place| (place, keys)));
         }
         if places.is_empty() {
             return Ok(Vec::new());
@@ -123,7 +123,7 @@ impl Search<'_> {
         let lines = places.into_iter().zip(text.iter());
         let keys = lines.map(|((place, keys), line)| {
             let row = selected.row(place) as usize;
-            (place, keys.key(timestamps[row], metadata.of(row), line))
+            (place, keys.key(timestamps[place], metadata.of(row), line))
         });
         Ok(keys.collect())
     }
@@ -137,9 +137,10 @@ impl Search<'_> {
         streams.collect()
     }
 
-    /// Returns the selected rows. `timestamps` has the time of each row of the block.
-    fn rows(&self, block: &Block<'_>, selected: &RowSet, timestamps: &[i64]) -> Result<Rows, BlockError> {
-        let mut rows = Rows { timestamps: selected.pick(timestamps, Timestamp::from_nanos), ..Rows::default() };
+    /// Returns the selected rows. `timestamps` has their times.
+    fn rows(&self, block: &Block<'_>, selected: &RowSet, timestamps: Vec<i64>) -> Result<Rows, BlockError> {
+        let mut rows =
+            Rows { timestamps: timestamps.into_iter().map(Timestamp::from_nanos).collect(), ..Rows::default() };
         if rows.is_empty() {
             return Ok(rows);
         }
