@@ -1,6 +1,7 @@
 //! Shortens lines to the values that a query needs, without rebuilding the lines. Only the columns of these values are
 //! read. Many rows have equal values, so there are far fewer distinct excerpts than rows.
 
+use logmesh_protocol::captures::Capturing;
 use logmesh_protocol::rows::{
     Detached, Excerpts, KeptValue, Keys, LineNeed, Shorten, Syntax, Template, TextShape, ValueNeed,
 };
@@ -26,9 +27,58 @@ impl Block<'_> {
         shorten: &dyn Shorten,
         detached: &mut Detached,
     ) -> Result<Excerpts, BlockError> {
-        if let Some(capturing) = shorten.captures() {
-            return self.captures(rows, capturing, detached);
+        match (shorten.captures(), shorten.text_captures()) {
+            (Some(capturing), _) => self.captures(rows, capturing, detached),
+            (None, Some(capturing)) => self.captures_or_fields(rows, (capturing, shorten), detached),
+            (None, None) => self.fields(rows, shorten, detached),
         }
+    }
+
+    /// Returns the captures of the lines that have some, and the fields of the others.
+    fn captures_or_fields(
+        &self,
+        rows: &RowSet,
+        (capturing, shorten): (&dyn Capturing, &dyn Shorten),
+        detached: &mut Detached,
+    ) -> Result<Excerpts, BlockError> {
+        let may_match = |shape: &Shape| {
+            shape.table().is_none() && matches!(shape.kind, Kind::Text | Kind::Quoted) && shape.skeleton.contains(&b'"')
+        };
+        let is_candidate: Vec<bool> = self.directory.lines.shapes.iter().map(may_match).collect();
+        if !is_candidate.contains(&true) {
+            return self.fields(rows, shorten, detached);
+        }
+        let candidates = if is_candidate.contains(&false) {
+            let shapes = &self.places()?.shape;
+            self.some_of(rows, |_, row| is_candidate[usize::from(shapes[row])])
+        } else {
+            Members::all(rows.clone())
+        };
+        let (mut excerpts, mut short) = (Excerpts::default(), Short::default());
+        if !candidates.rows.is_empty() {
+            short.excerpts = self.captures(&candidates.rows, capturing, &mut short.detached)?;
+            short.add_to(&candidates, &mut excerpts, detached);
+        }
+        // The first excerpt has no captures.
+        let others =
+            self.some_of(rows, |place, _| excerpts.at.get(place).is_none_or(|at| matches!(*at, 0 | Keys::NONE)));
+        if !others.rows.is_empty() {
+            let mut short = Short::default();
+            short.excerpts = self.fields(&others.rows, shorten, &mut short.detached)?;
+            short.add_to(&others, &mut excerpts, detached);
+        }
+        Ok(excerpts)
+    }
+
+    /// Returns the selected rows that `keeps` accepts. It gets the place among the selected rows, and the row.
+    fn some_of(&self, rows: &RowSet, keeps: impl Fn(usize, usize) -> bool) -> Members {
+        let kept = rows.iter(self.row_count).enumerate().filter(|(place, row)| keeps(*place, *row));
+        let (places, kept) = kept.map(|(place, row)| (place as u32, row as u32)).unzip();
+        Members::some(kept, places, rows.len(self.row_count))
+    }
+
+    /// Returns the excerpts with the needed fields.
+    fn fields(&self, rows: &RowSet, shorten: &dyn Shorten, detached: &mut Detached) -> Result<Excerpts, BlockError> {
         let mut excerpts = Excerpts::default();
         let shapes = &self.directory.lines.shapes;
         let places = if shapes.len() > 1 { Some(self.places_of(rows)?) } else { None };

@@ -9,9 +9,12 @@ use crate::error::BlockError;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::load::{Loaded, Texts};
 use crate::members::Members;
+use crate::needle::Needle;
 use crate::rows::RowSet;
+use crate::search::Searcher;
 use crate::table::Table;
 use crate::table::print::Others;
+use crate::table::search::find_values;
 use crate::table::walk::{self, Member};
 
 /// The metadata of some rows.
@@ -90,6 +93,40 @@ impl Block<'_> {
             }
         }
         Ok(if excerpts.text.is_empty() { Excerpts::default() } else { excerpts })
+    }
+
+    /// Returns the rows of `within` whose metadata `matches` accepts. Unless `needles` is empty, such metadata must have one
+    /// of them in a value.
+    pub fn find_metadata(
+        &self,
+        needles: &[&Needle],
+        mut within: RowSet,
+        matches: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<RowSet, BlockError> {
+        match &self.directory.metadata {
+            _ if within.is_empty() => {}
+            StoredMetadata::Table(table) if !needles.is_empty() => {
+                let mut candidates = RowSet::none();
+                for needle in needles {
+                    candidates = candidates.union(find_values(Searcher { frames: &self.frames }, table, needle)?);
+                }
+                within = within.intersection(candidates);
+            }
+            StoredMetadata::List { .. } if !self.distinct_metadata()?.iter().any(|metadata| matches(metadata)) => {
+                within = RowSet::none();
+            }
+            StoredMetadata::None | StoredMetadata::List { .. } | StoredMetadata::Table(_) => {}
+        }
+        if within.is_empty() {
+            return Ok(within);
+        }
+        let Metadata { distinct, at } = self.metadata_of(&within)?;
+        if at.is_empty() {
+            return Ok(RowSet::none());
+        }
+        let verdicts: Vec<bool> = distinct.iter().map(|metadata| matches(metadata)).collect();
+        let rows = within.iter(self.row_count).zip(at).filter(|(_, at)| verdicts[*at as usize]);
+        Ok(RowSet::Some(rows.map(|(row, _)| row as u32).collect()))
     }
 
     /// Returns whether reading all metadata takes about as long as reading the lines.

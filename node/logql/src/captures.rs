@@ -4,12 +4,14 @@ mod automaton;
 mod holes;
 mod program;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use logmesh_protocol::captures::{ABSENT, CAPTURE_END, CaptureReader, Capturing, Hole, Part, Progress, Status};
 use logmesh_protocol::rows::{Literal, ValueNeed};
 use parking_lot::Mutex;
 
+use crate::access;
 use crate::ast::Stage;
 use crate::error::PlanError;
 use crate::patterns::CapturePattern;
@@ -43,7 +45,10 @@ struct Expression {
     syntax: Syntax,
     /// The number of each needed capture. The first capture has the number 1.
     groups: Vec<usize>,
+    /// The distinct names of these captures. In access logs, each format has a capture of its own for a name.
     names: Vec<String>,
+    /// The index of each capture's name.
+    name_of: Vec<usize>,
     /// `None` if the expression is too large.
     program: Option<Arc<Program>>,
 }
@@ -51,7 +56,7 @@ struct Expression {
 #[derive(Debug)]
 enum Syntax {
     Pattern(CapturePattern),
-    Regexp(Box<GroupRegex>),
+    Regexp(Arc<GroupRegex>),
 }
 
 /// A matcher that returns to its [`Captures`] after use.
@@ -66,6 +71,17 @@ impl Captures {
         let expression = Expression::new(Syntax::of(stage)?, |name| need(name).is_some());
         let needed = expression.names.iter().map(|name| Some((name.clone(), need(name)?))).collect::<Option<_>>()?;
         Some(Self { expression: Arc::new(expression), needed, idle: Mutex::default() })
+    }
+
+    /// Compiles the fields of access logs that have a need. `presence` is the need of a value that only has to exist.
+    pub(crate) fn access(needs: &BTreeMap<String, ValueNeed>, presence: &ValueNeed) -> Self {
+        let expression = Expression::access(|name| needs.contains_key(name));
+        let need = |name: &String| (name.clone(), needs.get(name).unwrap_or(presence).clone());
+        Self {
+            needed: expression.names.iter().map(need).collect(),
+            expression: Arc::new(expression),
+            idle: Mutex::default(),
+        }
     }
 }
 
@@ -121,7 +137,7 @@ impl Syntax {
     fn of(stage: &Stage) -> Option<Self> {
         match stage {
             Stage::Pattern(pattern) => CapturePattern::new(pattern).ok().map(Self::Pattern),
-            Stage::Regexp(pattern) => grouped(pattern).ok().map(|regex| Self::Regexp(Box::new(regex))),
+            Stage::Regexp(pattern) => grouped(pattern).ok().map(|regex| Self::Regexp(Arc::new(regex))),
             _ => None,
         }
     }
@@ -137,20 +153,54 @@ impl Syntax {
 
 impl Expression {
     fn new(syntax: Syntax, needed: impl Fn(&str) -> bool) -> Self {
-        let (groups, names): (Vec<usize>, _) = syntax.named().into_iter().filter(|(_, name)| needed(name)).unzip();
+        let (mut groups, mut names, mut name_of) = (Vec::new(), Vec::<String>::new(), Vec::new());
+        for (group, name) in syntax.named().into_iter().filter(|(_, name)| needed(name)) {
+            groups.push(group);
+            name_of.push(names.iter().position(|other| *other == name).unwrap_or_else(|| {
+                names.push(name);
+                names.len() - 1
+            }));
+        }
         let (nfa, commits) = match &syntax {
             Syntax::Pattern(pattern) => (pattern.nfa(groups.last().copied().unwrap_or(0)), true),
             Syntax::Regexp(regex) => (Some(regex.regex.nfa().clone()), false),
         };
         let program = nfa.and_then(|nfa| Program::new(nfa, groups.clone(), commits)).map(Arc::new);
-        Self { syntax, groups, names, program }
+        Self { syntax, groups, names, name_of, program }
+    }
+
+    /// Returns the expression for access logs. It has at least one capture, which tells whether a line is of such a log.
+    fn access(needed: impl Fn(&str) -> bool) -> Self {
+        let needs_none = !access::NAMES.iter().any(|name| needed(name));
+        let needed = |name: &str| needed(name) || (needs_none && name == access::STATUS);
+        Self::new(Syntax::Regexp(access::expression(needed)), needed)
+    }
+
+    /// Converts the places of the groups in a match to those of the names. A name whose groups took no part is empty.
+    fn finish(&self, places: &mut Vec<u64>) {
+        if self.names.len() < self.groups.len() {
+            let len = places.len();
+            places.resize(len + 2 * self.names.len(), ABSENT);
+            for (group, name) in self.name_of.iter().enumerate() {
+                if places[2 * group] != ABSENT {
+                    places.copy_within(2 * group..2 * group + 2, len + 2 * name);
+                }
+            }
+            places.drain(..len);
+        }
+        places.iter_mut().filter(|place| **place == ABSENT).for_each(|place| *place = 0);
     }
 }
 
 impl Matcher {
     /// Returns a matcher for all named groups of a regular expression.
     pub(crate) fn regexp(pattern: &str) -> Result<Self, PlanError> {
-        Ok(Self::new(Arc::new(Expression::new(Syntax::Regexp(Box::new(grouped(pattern)?)), |_| true))))
+        Ok(Self::new(Arc::new(Expression::new(Syntax::Regexp(Arc::new(grouped(pattern)?)), |_| true))))
+    }
+
+    /// Returns a matcher for the needed fields of access logs. It finds at least one in each line of such a log.
+    pub(crate) fn access(needed: impl Fn(&str) -> bool) -> Self {
+        Self::new(Arc::new(Expression::access(needed)))
     }
 
     fn new(expression: Arc<Expression>) -> Self {
@@ -171,7 +221,8 @@ impl Matcher {
 
     fn find(&mut self, line: &[u8]) {
         let Self { expression, automaton, places, .. } = self;
-        places.fill(ABSENT);
+        places.clear();
+        places.resize(2 * expression.groups.len(), ABSENT);
         match &expression.syntax {
             Syntax::Pattern(pattern) => {
                 let mut spans = (1..).zip(pattern.spans(line));
@@ -184,7 +235,7 @@ impl Matcher {
                 let Some(start) = regex.first_candidate(line) else { return };
                 let found = automaton.as_mut().and_then(|automaton| search(automaton, line, start, places));
                 if found.unwrap_or_else(|| regex.find(line, &expression.groups, places)) {
-                    fill_unmatched(places);
+                    expression.finish(places);
                 }
             }
         }
@@ -194,12 +245,12 @@ impl Matcher {
     fn settle(&self, progress: &mut Progress) {
         progress.status = match progress.state {
             FAILED => {
-                progress.positions.resize(self.places.len(), ABSENT);
+                progress.positions.resize(2 * self.expression.names.len(), ABSENT);
                 Status::Decided
             }
             MATCHED => {
                 if matches!(self.expression.syntax, Syntax::Regexp(_)) {
-                    fill_unmatched(&mut progress.positions);
+                    self.expression.finish(&mut progress.positions);
                 }
                 Status::Decided
             }
@@ -217,11 +268,6 @@ fn search(automaton: &mut Automaton, line: &[u8], start: usize, places: &mut [u6
         automaton.trace_back(0, start as u64, places);
     }
     (state != GAVE_UP).then_some(state == MATCHED)
-}
-
-/// Gives an empty value to the groups that took no part in a match.
-fn fill_unmatched(places: &mut [u64]) {
-    places.iter_mut().filter(|place| **place == ABSENT).for_each(|place| *place = 0);
 }
 
 impl Lent<'_> {

@@ -10,6 +10,7 @@ use logmesh_protocol::condition::Condition;
 
 use crate::ast::{CompareOp, LabelFilter, LineFilter, LineOp, LinePattern, MatchOp, Matcher, Quantity, Stage};
 use crate::ip::{IpRange, IpSearch};
+use crate::phrase::Phrase;
 use crate::plan::{Part, Work};
 use origins::{Demand, Origins};
 use texts::{literals, values};
@@ -42,6 +43,10 @@ fn of_stages(stages: &[Stage]) -> Condition {
     for (at, stage) in stages.iter().enumerate().take(STAGES_MAX) {
         match stage {
             Stage::LineFilter(filter) => conditions.push(origins.of_line(of_line_filter(filter))),
+            Stage::LabelsOrWords(labels, words) => {
+                let labels = of_label_filter(&origins, labels, Errors::Possible);
+                conditions.push(Condition::any([labels, origins.of_line(of_line_filter(words))]));
+            }
             Stage::LabelFilter(filter) => {
                 let errors = match drops_errors(&stages[at..]) {
                     true => Errors::Dropped,
@@ -70,11 +75,12 @@ enum Errors {
 fn of_line_filter(filter: &LineFilter) -> Condition {
     let text = |text: &str| Condition::Text(text.into());
     Condition::any(filter.alternatives.iter().map(|pattern| match (filter.op, pattern) {
-        (LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern, _) => Condition::ALWAYS,
+        (LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords, _) => Condition::ALWAYS,
         (_, LinePattern::Ip(range)) => address_text(range).unwrap_or(Condition::ALWAYS),
         (LineOp::Contains, LinePattern::Text(needle)) => text(needle),
         (LineOp::Match, LinePattern::Text(regex)) => literals(regex),
         (LineOp::Pattern, LinePattern::Text(pattern)) => Condition::all(pattern.split("<_>").map(text)),
+        (LineOp::Words, LinePattern::Text(words)) => Condition::all(Phrase::new(words).literals().map(text)),
     }))
 }
 
@@ -157,8 +163,8 @@ fn may_fail(stage: &Stage) -> bool {
     match stage {
         Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::LineFormat(_) | Stage::LabelFormat(_) => true,
         Stage::Pattern(text) | Stage::Regexp(text) => text.matches('<').count() > CAPTURES_MAX,
-        Stage::LabelFilter(filter) => compares(filter),
-        Stage::LineFilter(_) | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
+        Stage::LabelFilter(filter) | Stage::LabelsOrWords(filter, _) => compares(filter),
+        Stage::LineFilter(_) | Stage::Fields | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
     }
 }
 

@@ -57,9 +57,10 @@ fn is_word(token: &str) -> bool {
 }
 
 /// The words that begin a stage after `|`, the most common first.
-pub const STAGE_NAMES: [&str; 11] = [
+pub const STAGE_NAMES: [&str; 12] = [
     "json",
     "logfmt",
+    "fields",
     "pattern",
     "regexp",
     "line_format",

@@ -72,7 +72,8 @@ macro_rules! symbols {
 }
 
 symbols! {
-    PipeEqual "|=", PipeMatch "|~", PipePattern "|>", NotPattern "!>", EqualEqual "==", NotEqual "!=", Match "=~", NotMatch "!~", GreaterOrEqual ">=",
+    PipeEqual "|=", PipeMatch "|~", PipePattern "|>", NotPattern "!>", PipeWords "|*", NotWords "!*",
+    EqualEqual "==", NotEqual "!=", Match "=~", NotMatch "!~", GreaterOrEqual ">=",
     LessOrEqual "<=", Pipe "|", Equal "=", Greater ">", Less "<", BraceOpen "{", BraceClose "}", ParenOpen "(",
     ParenClose ")", BracketOpen "[", BracketClose "]", Comma ",", Plus "+", Minus "-", Star "*", Slash "/",
     Percent "%", Caret "^",

@@ -7,7 +7,9 @@
 //! This crate must never do I/O, read a clock, or panic on input from clients or peers.
 
 pub mod compare;
+pub mod words;
 
+mod access;
 mod ast;
 mod budget;
 mod captures;
@@ -29,6 +31,7 @@ mod parser;
 mod partial;
 mod paths;
 mod patterns;
+mod phrase;
 mod pipeline;
 mod plan;
 mod predicate;

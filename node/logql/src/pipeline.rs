@@ -79,7 +79,9 @@ impl Pipeline {
             match stage {
                 // Ignore empty filters. Clients send them before the user has typed a text.
                 Stage::LineFilter(filter) if filter.keeps_all() => {}
-                Stage::LineFilter(filter) if !line_changed => line_tests.push(LineTest::new(filter)?),
+                Stage::LineFilter(filter) if !line_changed && !filter.searches_metadata() => {
+                    line_tests.push(LineTest::new(filter)?)
+                }
                 stage => steps.push(Step::new(stage)?),
             }
             line_changed |= stage.changes_line();
@@ -202,8 +204,9 @@ struct NeededLabels {
 
 impl NeededLabels {
     fn add(&mut self, stage: &Stage) -> Result<(), PlanError> {
+        self.all |= stage.searches_metadata();
         match stage {
-            Stage::LabelFilter(filter) => collect_names(filter, &mut self.names),
+            Stage::LabelFilter(filter) | Stage::LabelsOrWords(filter, _) => collect_names(filter, &mut self.names),
             Stage::LineFormat(template) => self.add_template("line", template)?,
             Stage::LabelFormat(formats) => {
                 for format in formats {
@@ -223,6 +226,7 @@ impl NeededLabels {
             Stage::LineFilter(_)
             | Stage::Json(_)
             | Stage::Logfmt { .. }
+            | Stage::Fields
             | Stage::Pattern(_)
             | Stage::Regexp(_)
             | Stage::Unpack

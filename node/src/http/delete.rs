@@ -36,7 +36,14 @@ pub(super) async fn create(State(app): State<SharedApp>, request: Request) -> Re
         let message = format!("parameter query: longer than the maximum of {} bytes", deletion::QUERY_BYTES_MAX);
         return Err(Refused::bad_request(message));
     }
-    read_query(query).map_err(|error| Refused::bad_request(format!("parameter query: {error}")))?;
+    let (log, _) = read_query(query).map_err(|error| Refused::bad_request(format!("parameter query: {error}")))?;
+    // Older releases could not apply the deletion, and later ones may read more formats.
+    if log.stages.iter().any(logmesh_logql::Stage::is_addition) {
+        let instead = "use |= or |~, and a parser such as json";
+        return Err(Refused::bad_request(format!(
+            "parameter query: a deletion cannot use |*, !* or fields; {instead}"
+        )));
+    }
     let created = Clock::timestamp();
     params.required("start")?;
     let start = time(&params, "start")?.unwrap_or(created);

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::record::DETECTED_LEVEL;
+
 /// A condition on the text of lines. A scan applies it before returning rows, and reads only the data that the
 /// condition needs.
 pub struct LineTest<'a> {
@@ -9,6 +11,14 @@ pub struct LineTest<'a> {
     pub negative: bool,
     /// The alternatives. A line matches if it matches one of them.
     pub patterns: Vec<LinePattern<'a>>,
+    /// Whether a line also matches if a value of its metadata does (see [`is_searched`]).
+    pub in_metadata: bool,
+}
+
+/// Returns whether [`LineTest::in_metadata`] applies to metadata with this name. The level that a node has detected is not
+/// text of the sender.
+pub fn is_searched(name: &[u8]) -> bool {
+    !name.starts_with(DETECTED_LEVEL.as_bytes())
 }
 
 /// One alternative of a [`LineTest`].
@@ -62,6 +72,8 @@ impl fmt::Debug for LinePattern<'_> {
 
 impl fmt::Debug for LineTest<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LineTest").field("negative", &self.negative).field("patterns", &self.patterns).finish()
+        let Self { negative, patterns, in_metadata } = self;
+        let mut test = f.debug_struct("LineTest");
+        test.field("negative", negative).field("patterns", patterns).field("in_metadata", in_metadata).finish()
     }
 }

@@ -48,6 +48,11 @@ pub trait Shorten: Sync {
     fn captures(&self) -> Option<&dyn Capturing> {
         None
     }
+
+    /// Returns captures that replace only the lines that have them. Such a line has a quote, and is neither JSON nor logfmt.
+    fn text_captures(&self) -> Option<&dyn Capturing> {
+        None
+    }
 }
 
 /// The syntax of fields.

@@ -3,10 +3,10 @@
 //! The columns decide whether the needle lies within one member. If it can also span a joint, they only yield candidates,
 //! because they do not tell which members are neighbours. The candidates are printed, without the fields that play no part.
 
-use logmesh_protocol::rows::Syntax;
+use logmesh_protocol::rows::{Syntax, is_searched};
 
 use super::print::Others;
-use super::{Field, Form, Table};
+use super::{Field, Form, Table, walk};
 use crate::column::Column;
 use crate::error::BlockError;
 use crate::needle::{Needle, Pattern, Place};
@@ -35,6 +35,23 @@ pub(crate) fn find<'b>(searcher: Searcher<'b, '_>, table: &'b Table, needle: &Ne
         if is_short && !needle.bytes.contains(&0) { Others::Masked(&search.is_involved) } else { Others::None };
     let loaded = table.load(searcher.frames, &candidates, others)?;
     Ok(found.union(search_printed(table.row_count, &pattern, candidates, |row, out| loaded.print(row, out))?))
+}
+
+/// Returns the rows of a table of metadata that may have the needle in a searched value.
+pub(crate) fn find_values<'b>(
+    searcher: Searcher<'b, '_>,
+    table: &'b Table,
+    needle: &Needle,
+) -> Result<RowSet, BlockError> {
+    let is_involved = vec![false; table.fields.len()];
+    let mut search = Search { searcher, table, needle, starts: Vec::new(), is_involved };
+    let mut found = Union::new(table.row_count);
+    for (at, field) in table.fields.iter().enumerate() {
+        if field.form == Form::Rest || is_searched(walk::key(Syntax::Metadata, table.text(field.lead))) {
+            found.add(search.values(at, &needle.bytes, Place::Anywhere)?);
+        }
+    }
+    Ok(found.finish())
 }
 
 struct Search<'b, 'a, 'n> {

@@ -58,6 +58,8 @@ pub enum Stage {
         /// The labels to extract, or all if the list is empty.
         fields: Vec<Extraction>,
     },
+    /// Extracts labels from a line of JSON, an access log or logfmt, whichever it is. Never sets an error.
+    Fields,
     /// Extracts labels with a pattern of literals and captures, such as `<method> <path>`.
     Pattern(String),
     /// Extracts labels with the named groups of a regular expression.
@@ -69,6 +71,8 @@ pub enum Stage {
     Decolorize,
     /// Filters lines by their labels.
     LabelFilter(LabelFilter),
+    /// Keeps the lines that pass one of two filters. The second one has the operator [`LineOp::Words`].
+    LabelsOrWords(LabelFilter, LineFilter),
     /// Replaces the line by the output of a template.
     LineFormat(String),
     /// Renames labels, or sets them with templates.
@@ -106,6 +110,8 @@ impl Stage {
             Stage::LineFilter(filter) => !filter.keeps_all(),
             Stage::Json(_)
             | Stage::Logfmt { .. }
+            | Stage::Fields
+            | Stage::LabelsOrWords(..)
             | Stage::Pattern(_)
             | Stage::Regexp(_)
             | Stage::Unpack
@@ -117,6 +123,21 @@ impl Stage {
         }
     }
 
+    /// Returns whether the stage can drop lines.
+    pub(crate) fn is_filter(&self) -> bool {
+        matches!(self, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::LabelsOrWords(..))
+    }
+
+    /// Returns whether the stage searches all values of the metadata.
+    pub(crate) fn searches_metadata(&self) -> bool {
+        matches!(self, Stage::LineFilter(filter) | Stage::LabelsOrWords(_, filter) if filter.searches_metadata())
+    }
+
+    /// Returns whether the stage is an addition to Loki's LogQL, which nodes of older releases cannot read.
+    pub fn is_addition(&self) -> bool {
+        *self == Stage::Fields || self.searches_metadata()
+    }
+
     /// Returns whether the stage can change the line.
     pub(crate) fn changes_line(&self) -> bool {
         match self {
@@ -126,7 +147,9 @@ impl Stage {
             | Stage::Logfmt { .. }
             | Stage::Pattern(_)
             | Stage::Regexp(_)
+            | Stage::Fields
             | Stage::LabelFilter(_)
+            | Stage::LabelsOrWords(..)
             | Stage::LabelFormat(_)
             | Stage::Drop(_)
             | Stage::Keep(_) => false,
@@ -186,12 +209,17 @@ impl LineFilter {
         let empty = |pattern: &LinePattern| matches!(pattern, LinePattern::Text(text) if text.is_empty());
         matches!(self.op, LineOp::Contains | LineOp::Match) && self.alternatives.iter().any(empty)
     }
+
+    /// Returns whether a line also matches if a value of its metadata does.
+    pub(crate) fn searches_metadata(&self) -> bool {
+        matches!(self.op, LineOp::Words | LineOp::NotWords)
+    }
 }
 
 /// An alternative of a line filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinePattern {
-    /// A literal, a regular expression or a pattern, depending on the operator.
+    /// A literal, a regular expression, a pattern or a phrase, depending on the operator.
     Text(String),
     /// An IP address, range or network. Only for `|=` and `!=`.
     Ip(String),
@@ -212,6 +240,10 @@ pub enum LineOp {
     Pattern,
     /// `!>`
     NotPattern,
+    /// `|*`, which finds whole words in any case, in the line or in a value of its metadata.
+    Words,
+    /// `!*`
+    NotWords,
 }
 
 /// Filters lines by their labels.

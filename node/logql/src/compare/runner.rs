@@ -111,7 +111,7 @@ impl SetRunner {
         let compile = |stages: &[Stage], output| {
             Pipeline::new(stages, output).map(|pipeline| pipeline.at(range.end).until(interrupt.clone()))
         };
-        let only_filters = log.stages.iter().all(|stage| matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_)));
+        let only_filters = log.stages.iter().all(Stage::is_filter);
         let extractor = |source, parser| match only_filters {
             true => compile(&[parser], &Output::All).map(|pipeline| (source, pipeline)),
             false => compile(&log.stages, &Output::All).map(|pipeline| (FieldSource::Query, pipeline)),

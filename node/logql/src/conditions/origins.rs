@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use logmesh_protocol::condition::{Condition, DECODINGS_MAX, Field, FieldSource};
 
+use crate::access;
 use crate::ast::{Extraction, FormatValue, LabelFormat, Stage};
 use crate::paths::{PathStep, parse_path};
 use crate::pipeline::bare_name;
@@ -186,6 +187,11 @@ fn extracted(stage: &Stage, line: Option<&Line>, name: &str) -> Option<Vec<Origi
         }
         Stage::Logfmt { fields, .. } => {
             fields.iter().filter(named).map(|field| member(FieldSource::Logfmt, &field.expression, true)).collect()
+        }
+        Stage::Fields => {
+            let members = [member(FieldSource::Json, name, false)?, member(FieldSource::Logfmt, name, false)?];
+            let captured = if access::NAMES.contains(&name) { part(Place::anywhere())? } else { Vec::new() };
+            Some(members.into_iter().chain(captured).collect())
         }
         Stage::Pattern(pattern) if is_captured(pattern) => part(Place::of_capture(pattern, name, line?.is_part)),
         Stage::Regexp(regex) if is_captured(regex) => part(Place::anywhere()),

@@ -8,6 +8,7 @@ use crate::error::ParseError;
 use crate::ip::IpRange;
 use crate::lexer::{Symbol, TokenKind};
 use crate::patterns::LineShape;
+use crate::phrase::Phrase;
 use crate::regexes::{anchored, unanchored};
 
 impl Parser<'_> {
@@ -75,12 +76,14 @@ impl Parser<'_> {
             let stage = match symbol {
                 Symbol::Pipe if self.unwrap_follows() => break,
                 Symbol::Pipe => self.pipe_stage()?,
-                Symbol::PipeEqual => self.line_filter(LineOp::Contains)?,
-                Symbol::NotEqual => self.line_filter(LineOp::NotContains)?,
-                Symbol::PipeMatch => self.line_filter(LineOp::Match)?,
-                Symbol::NotMatch => self.line_filter(LineOp::NotMatch)?,
-                Symbol::PipePattern => self.line_filter(LineOp::Pattern)?,
-                Symbol::NotPattern => self.line_filter(LineOp::NotPattern)?,
+                Symbol::PipeEqual => Stage::LineFilter(self.line_filter(LineOp::Contains)?),
+                Symbol::NotEqual => Stage::LineFilter(self.line_filter(LineOp::NotContains)?),
+                Symbol::PipeMatch => Stage::LineFilter(self.line_filter(LineOp::Match)?),
+                Symbol::NotMatch => Stage::LineFilter(self.line_filter(LineOp::NotMatch)?),
+                Symbol::PipePattern => Stage::LineFilter(self.line_filter(LineOp::Pattern)?),
+                Symbol::NotPattern => Stage::LineFilter(self.line_filter(LineOp::NotPattern)?),
+                Symbol::PipeWords => Stage::LineFilter(self.line_filter(LineOp::Words)?),
+                Symbol::NotWords => Stage::LineFilter(self.line_filter(LineOp::NotWords)?),
                 _ => break,
             };
             self.count_term()?;
@@ -89,7 +92,8 @@ impl Parser<'_> {
         Ok(stages)
     }
 
-    fn line_filter(&mut self, op: LineOp) -> Result<Stage, ParseError> {
+    /// Parses a line filter from its operator.
+    pub(super) fn line_filter(&mut self, op: LineOp) -> Result<LineFilter, ParseError> {
         self.take();
         let mut alternatives = vec![self.line_pattern(op)?];
         while self.peek_word() == Some("or") && (matches!(self.peek_at(1), TokenKind::Text(_)) || self.ip_at(1)) {
@@ -97,7 +101,7 @@ impl Parser<'_> {
             self.count_term()?;
             alternatives.push(self.line_pattern(op)?);
         }
-        Ok(Stage::LineFilter(LineFilter { op, alternatives }))
+        Ok(LineFilter { op, alternatives })
     }
 
     fn line_pattern(&mut self, op: LineOp) -> Result<LinePattern, ParseError> {
@@ -113,6 +117,7 @@ impl Parser<'_> {
             LineOp::Contains | LineOp::NotContains => {}
             LineOp::Match | LineOp::NotMatch => self.check_regex(at, unanchored(&pattern))?,
             LineOp::Pattern | LineOp::NotPattern => self.check(at, LineShape::new(&pattern))?,
+            LineOp::Words | LineOp::NotWords => self.check_regex(at, Phrase::new(&pattern).compile())?,
         }
         Ok(LinePattern::Text(pattern))
     }
@@ -142,11 +147,16 @@ impl Parser<'_> {
     /// Parses label filters joined by `and`, `or`, a comma or nothing. `or` has the lowest precedence.
     pub(super) fn label_filter(&mut self) -> Result<LabelFilter, ParseError> {
         let mut filter = self.label_conjunction()?;
-        while self.take_word("or") {
+        while !self.words_follow() && self.take_word("or") {
             self.count_term()?;
             filter = LabelFilter::Or(Box::new(filter), Box::new(self.label_conjunction()?));
         }
         Ok(filter)
+    }
+
+    /// Returns whether `or |*` follows.
+    pub(super) fn words_follow(&self) -> bool {
+        self.peek_word() == Some("or") && *self.peek_at(1) == TokenKind::Symbol(Symbol::PipeWords)
     }
 
     /// Parses label filters that must all match, joined by `and`, a comma or nothing.

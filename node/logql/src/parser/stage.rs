@@ -2,7 +2,7 @@
 
 use super::Parser;
 use super::log::match_op;
-use crate::ast::{Extraction, FormatValue, LabelFormat, LabelPick, Stage};
+use crate::ast::{Extraction, FormatValue, LabelFormat, LabelPick, LineOp, Stage};
 use crate::error::ParseError;
 use crate::lexer::{Symbol, TokenKind};
 use crate::paths::parse_path;
@@ -26,6 +26,7 @@ impl Parser<'_> {
             Some("decolorize") => return Ok(self.taken(Stage::Decolorize)),
             // Any other word before a comparison operator is a label, even if it is also the name of a stage.
             Some(_) if self.comparison_at(1) => Self::label_filter_stage,
+            Some("fields") => return Ok(self.taken(Stage::Fields)),
             Some("pattern") => Self::pattern,
             Some("regexp") => Self::regexp,
             Some("line_format") => Self::line_format,
@@ -48,7 +49,12 @@ impl Parser<'_> {
     }
 
     fn label_filter_stage(&mut self) -> Result<Stage, ParseError> {
-        Ok(Stage::LabelFilter(self.label_filter()?))
+        let labels = self.label_filter()?;
+        if !self.words_follow() {
+            return Ok(Stage::LabelFilter(labels));
+        }
+        self.take();
+        Ok(Stage::LabelsOrWords(labels, self.line_filter(LineOp::Words)?))
     }
 
     fn json(&mut self) -> Result<Stage, ParseError> {

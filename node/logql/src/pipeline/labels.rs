@@ -350,6 +350,14 @@ impl Wanted {
         Wanted::Names(names)
     }
 
+    /// Returns whether a field with this name is needed.
+    pub(super) fn has(&self, name: &str) -> bool {
+        match self {
+            Wanted::All => true,
+            Wanted::Names(names) => names.iter().any(|wanted| wanted == name),
+        }
+    }
+
     /// Returns whether metadata with this name may become a wanted label, or may clash with one.
     pub(super) fn may_depend_on(&self, name: &[u8]) -> bool {
         let Wanted::Names(names) = self else { return true };
@@ -413,10 +421,7 @@ impl Extract<'_, '_> {
 impl FieldSink for Extract<'_, '_> {
     fn wants(&mut self, name: &str) -> Result<bool, TooManyFields> {
         self.count()?;
-        Ok(match self.wanted {
-            Wanted::All => true,
-            Wanted::Names(names) => names.iter().any(|wanted| wanted == name),
-        })
+        Ok(self.wanted.has(name))
     }
 
     fn rules_out(&mut self, name_len: usize) -> Result<bool, TooManyFields> {

@@ -6,11 +6,13 @@ use std::ops::Range;
 use logmesh_protocol::rows::{self, LineCheck, Literal, Rows};
 use memchr::memmem::Finder;
 
+use super::labels::Pairs;
 use crate::ast::{LineFilter, LineOp, LinePattern};
 use crate::error::PlanError;
 use crate::interrupt::Interrupt;
 use crate::ip::{IpRange, IpSearch};
 use crate::patterns::LineShape;
+use crate::phrase::Phrase;
 use crate::regexes::{LineRegex, unanchored};
 
 /// A compiled line filter.
@@ -18,6 +20,8 @@ use crate::regexes::{LineRegex, unanchored};
 pub(crate) struct LineTest {
     /// Whether to drop matching lines instead of keeping them.
     negative: bool,
+    /// Whether a line also matches if a value of its metadata does.
+    in_metadata: bool,
     /// The alternatives. A line must match one of them.
     patterns: Vec<Pattern>,
 }
@@ -36,11 +40,11 @@ enum Pattern {
 impl LineTest {
     pub(crate) fn new(filter: &LineFilter) -> Result<Self, PlanError> {
         let negative = match filter.op {
-            LineOp::Contains | LineOp::Match | LineOp::Pattern => false,
-            LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern => true,
+            LineOp::Contains | LineOp::Match | LineOp::Pattern | LineOp::Words => false,
+            LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords => true,
         };
         let patterns = filter.alternatives.iter().map(|pattern| Pattern::new(filter.op, pattern));
-        Ok(Self { negative, patterns: patterns.collect::<Result<_, _>>()? })
+        Ok(Self { negative, in_metadata: filter.searches_metadata(), patterns: patterns.collect::<Result<_, _>>()? })
     }
 
     /// Returns the approximate relative cost of the filter. Long literals are cheap, because they exclude most lines.
@@ -62,10 +66,17 @@ impl LineTest {
     /// Returns the filter in the form that a scan of the store applies. `interrupt` cancels it.
     pub(crate) fn for_scan<'a>(&'a self, interrupt: &'a Interrupt) -> rows::LineTest<'a> {
         let patterns = self.patterns.iter().map(|pattern| pattern.for_scan(interrupt)).collect();
-        rows::LineTest { negative: self.negative, patterns }
+        rows::LineTest { negative: self.negative, patterns, in_metadata: self.in_metadata }
     }
 
-    /// Returns whether a line passes.
+    /// Returns whether a line with this metadata passes.
+    pub(super) fn passes(&self, line: &[u8], metadata: &Pairs) -> bool {
+        let has_match = |text: &[u8]| self.patterns.iter().any(|pattern| pattern.matches(text));
+        let is_found = |(name, value): (&str, &str)| rows::is_searched(name.as_bytes()) && has_match(value.as_bytes());
+        (has_match(line) || (self.in_metadata && metadata.iter().any(is_found))) != self.negative
+    }
+
+    /// Returns whether a line without metadata passes.
     pub(crate) fn matches(&self, line: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(line)) != self.negative
     }
@@ -92,13 +103,14 @@ impl Pattern {
             }
             LinePattern::Text(text) => text,
         };
+        let regex = |compiled: LineRegex| {
+            let finder = finder(compiled.literal());
+            Pattern::Regex(Box::new(compiled), finder)
+        };
         Ok(match op {
             LineOp::Contains | LineOp::NotContains => Pattern::Needle(finder(text.as_bytes())),
-            LineOp::Match | LineOp::NotMatch => {
-                let compiled = unanchored(text)?;
-                let finder = finder(compiled.literal());
-                Pattern::Regex(Box::new(compiled), finder)
-            }
+            LineOp::Match | LineOp::NotMatch => regex(unanchored(text)?),
+            LineOp::Words | LineOp::NotWords => regex(Phrase::new(text).compile()?),
             LineOp::Pattern | LineOp::NotPattern => {
                 let shape = LineShape::new(text)?;
                 let finder = finder(shape.literal());

@@ -29,7 +29,9 @@ pub(crate) fn live_stages(stages: &[Stage], output: &Output<'_>, mut needs_line:
             | Stage::Pattern(_)
             | Stage::Regexp(_)
             | Stage::Unpack
+            | Stage::Fields
             | Stage::LabelFilter(_)
+            | Stage::LabelsOrWords(..)
             | Stage::Drop(_)
             | Stage::Keep(_) => true,
         };

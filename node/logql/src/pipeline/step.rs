@@ -22,12 +22,14 @@ pub(super) enum Step {
     Json,
     JsonPaths { labels: Vec<String>, paths: Vec<Vec<PathStep>> },
     Logfmt { strict: bool, keep_empty: bool, fields: Vec<Extraction> },
+    Fields(Option<Box<Matcher>>),
     Pattern(CapturePattern),
     Regexp(Box<Matcher>),
     Unpack,
     Decolorize,
     LineTest(LineTest),
     Filter(Filter),
+    LabelsOrWords(Filter, LineTest),
     LineFormat(LineFormat),
     LabelFormat(Formats),
     Drop(Vec<Pick>),
@@ -102,6 +104,8 @@ impl Step {
             }
             Stage::Pattern(pattern) => Step::Pattern(CapturePattern::new(pattern)?),
             Stage::Regexp(pattern) => Step::Regexp(Box::new(Matcher::regexp(pattern)?)),
+            Stage::Fields => Step::Fields(None),
+            Stage::LabelsOrWords(labels, words) => Step::LabelsOrWords(Filter::new(labels)?, LineTest::new(words)?),
             Stage::Unpack => Step::Unpack,
             Stage::Decolorize => Step::Decolorize,
             Stage::LabelFilter(filter) => Step::Filter(Filter::new(filter)?),
@@ -114,7 +118,7 @@ impl Step {
 
     /// Returns whether the step can drop lines.
     pub(super) fn filters(&self) -> bool {
-        matches!(self, Step::Filter(_) | Step::LineTest(_))
+        matches!(self, Step::Filter(_) | Step::LineTest(_) | Step::LabelsOrWords(..))
     }
 
     /// Runs the step and returns whether the line passes.
@@ -132,9 +136,13 @@ impl Step {
             Step::Regexp(regex) => {
                 captures(run, row, |line, extract| regex.captures(line, |name, value| extract.offer(name, value)));
             }
+            Step::Fields(access) => any_fields(access, run, row),
             Step::Unpack => unpack(run, row),
             Step::Decolorize => decolorize(run),
-            Step::LineTest(test) => return test.matches(run.scratch.line(run.stored)),
+            Step::LineTest(test) => return test.passes(run.scratch.line(run.stored), row.metadata),
+            Step::LabelsOrWords(labels, words) => {
+                return words.passes(run.scratch.line(run.stored), row.metadata) || labels.passes(row);
+            }
             Step::Filter(filter) => return filter.passes(row),
             Step::LineFormat(format) => line_format(format, run, row),
             Step::LabelFormat(formats) => formats.apply(&text(run), run.now, row),
@@ -236,6 +244,33 @@ fn logfmt_named(strict: bool, fields: &[Extraction], run: &mut Run<'_>, row: &mu
     }
     if let Err(error) = scanned {
         row.fields.set_error(LOGFMT_ERROR, error.to_string());
+    }
+}
+
+/// Reads a line as JSON, as an access log or as logfmt. `access` is built when a line first needs it.
+fn any_fields(access: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
+    let (had_error, line) = (row.fields.error().is_some(), run.scratch.line(run.stored));
+    let (is_object, mut is_access) = (line.trim_ascii_start().starts_with(b"{"), false);
+    let mut extract = Extract { row: &mut *row, wanted: run.wanted };
+    let mut take = |name: &str, value: &str| {
+        is_access = true;
+        if !value.is_empty() {
+            extract.offer(name, value);
+        }
+    };
+    if is_captures(line) {
+        read_captures(line, &mut take);
+    } else if !is_object && memchr::memchr(b'"', line).is_some() {
+        let is_wanted = |name: &str| run.wanted.has(name);
+        access.get_or_insert_with(|| Box::new(Matcher::access(is_wanted))).captures(&text(run), &mut take);
+    }
+    if is_object {
+        json(run, row);
+    } else if !is_access {
+        logfmt_all(false, false, run, row);
+    }
+    if !had_error {
+        row.fields.clear_error();
     }
 }
 

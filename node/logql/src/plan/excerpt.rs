@@ -38,6 +38,8 @@ pub(crate) struct NeededFields {
     words: Option<Vec<Vec<u8>>>,
     /// The needed captures, if the only parser is a `pattern` or `regexp`.
     captures: Option<Captures>,
+    /// The needed fields of access logs, if the only parser is `fields`.
+    access: Option<Captures>,
 }
 
 /// The columns in which a scan may return the values of an aggregation's labels, by the kind and family of the label.
@@ -80,7 +82,11 @@ impl NeededFields {
             let uses = (first..).zip(uses).filter(|_| is_read);
             uses.map(|(label, (name, used))| Some((name.clone(), need(syntax, label, used)?))).collect::<Option<_>>()
         };
+        let has_fields = uses.parsers.contains(&Stage::Fields);
+        let json: BTreeMap<String, ValueNeed> = needs(Syntax::Json, 0, &uses.fields, has_json || has_fields)?;
+        let obstacle = need(Syntax::Json, uses.fields.len() + uses.metadata.len(), &Use::default())?;
         let captures = match &uses.parsers[..] {
+            [_, _, ..] if has_fields => return None,
             parsers if !parsers.iter().any(|parser| matches!(parser, Stage::Pattern(_) | Stage::Regexp(_))) => None,
             [parser] => {
                 let needs: BTreeMap<String, ValueNeed> = needs(Syntax::Json, 0, &uses.fields, true)?;
@@ -90,10 +96,11 @@ impl NeededFields {
         };
         Some(Self {
             captures,
-            json: needs(Syntax::Json, 0, &uses.fields, has_json)?,
-            logfmt: needs(Syntax::Logfmt, 0, &uses.fields, has_logfmt)?,
+            access: has_fields.then(|| Captures::access(&json, &obstacle)),
+            json,
+            logfmt: needs(Syntax::Logfmt, 0, &uses.fields, has_logfmt || has_fields)?,
             metadata: needs(Syntax::Metadata, uses.fields.len(), &uses.metadata, true)?,
-            obstacle: need(Syntax::Json, uses.fields.len() + uses.metadata.len(), &Use::default())?,
+            obstacle,
             words: words(&uses),
             hidden,
             uses,
@@ -180,6 +187,10 @@ impl Shorten for NeededFields {
 
     fn captures(&self) -> Option<&dyn Capturing> {
         Some(self.captures.as_ref()?)
+    }
+
+    fn text_captures(&self) -> Option<&dyn Capturing> {
+        Some(self.access.as_ref()?)
     }
 
     fn hidden_fields(&self, value: &[u8]) -> Option<usize> {

@@ -136,16 +136,20 @@ impl Picking for Picker {
 
 /// Returns the stages that decide whether a line passes.
 pub(super) fn filter_stages(stages: &[Stage]) -> Vec<Stage> {
-    live_stages(&stages[..stages.iter().rposition(is_filter).map_or(0, |last| last + 1)], &Output::FilterOnly, false)
+    live_stages(
+        &stages[..stages.iter().rposition(Stage::is_filter).map_or(0, |last| last + 1)],
+        &Output::FilterOnly,
+        false,
+    )
 }
 
 /// Returns the longest beginning of the stages that ends with a filter and needs no whole lines, and its fields. Stops
 /// before a line is parsed again if a label is tested before that, because each changed line runs through the pipeline.
 fn first_filters(stages: &[Stage]) -> Option<(Vec<Stage>, NeededFields)> {
     let mut after_change = stages.iter().enumerate().skip_while(|(_, stage)| !stage.changes_line()).skip(1);
-    let reparsed = after_change.find(|(_, stage)| stage.reads_line() && !is_filter(stage)).map(|(at, _)| at);
+    let reparsed = after_change.find(|(_, stage)| stage.reads_line() && !stage.is_filter()).map(|(at, _)| at);
     let len = reparsed.filter(|at| stages[..*at].iter().any(tests_label)).unwrap_or(stages.len());
-    let ends = (1..=len).rev().filter(|end| is_filter(&stages[end - 1]));
+    let ends = (1..=len).rev().filter(|end| stages[end - 1].is_filter());
     ends.take(ATTEMPTS_MAX).find_map(|end| Some((stages[..end].to_vec(), NeededFields::of_filters(&stages[..end])?)))
 }
 
@@ -156,10 +160,6 @@ fn tests_label(stage: &Stage) -> bool {
         collect_names(filter, &mut names);
     }
     names.iter().any(|name| name != ERROR)
-}
-
-fn is_filter(stage: &Stage) -> bool {
-    matches!(stage, Stage::LabelFilter(_) | Stage::LineFilter(_))
 }
 
 /// Maximum beginnings of a pipeline that are examined, so that planning a long one takes linear time.

@@ -228,8 +228,11 @@ fn scan(store: &Store) -> f64 {
 /// Counts the lines that contain `text`. Returns the median wall time in seconds.
 fn search(store: &Store, text: &str) -> f64 {
     let literals = vec![Literal { text: text.into(), ignore_case: false }];
-    let tests =
-        [LineTest { negative: false, patterns: vec![LinePattern { literals, confirm: None, automaton: None }] }];
+    let tests = [LineTest {
+        in_metadata: false,
+        negative: false,
+        patterns: vec![LinePattern { literals, confirm: None, automaton: None }],
+    }];
     let request = ScanRequest {
         segments: &[segment()],
         tests: &tests,

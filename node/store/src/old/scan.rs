@@ -65,7 +65,10 @@ fn stretches(
 fn passing(block: &BlockRows, stretches: Vec<Stretch>, filter: &LineFilter<'_>) -> Vec<Stretch> {
     let mut passing = Vec::new();
     for Stretch { labels, rows } in stretches {
-        let found = rows.filter(|row| filter.passes(block.row(*row, 0).line));
+        let found = rows.filter(|row| {
+            let row = block.row(*row, 0);
+            filter.passes(row.line, row.metadata)
+        });
         for row in found {
             match passing.last_mut() {
                 Some(Stretch { labels: last, rows }) if rows.end == row && Arc::ptr_eq(last, &labels) => rows.end += 1,

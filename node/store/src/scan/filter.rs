@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use logmesh_blocks::{Block, BlockError, Filter, Needle, RowSet};
-use logmesh_protocol::rows::{Automaton, LineCheck, LinePattern, LineTest, Literal};
+use logmesh_protocol::rows::{Automaton, LineCheck, LinePattern, LineTest, Literal, is_searched};
+use logmesh_protocol::varint::take_bytes;
 use memchr::memmem::Finder;
 
 /// The compiled line tests of a scan. A line passes if it passes all of them.
@@ -12,6 +13,7 @@ pub(crate) struct LineFilter<'a>(Vec<Test<'a>>);
 struct Test<'a> {
     negative: bool,
     patterns: Vec<Pattern<'a>>,
+    in_metadata: bool,
 }
 
 struct Pattern<'a> {
@@ -33,6 +35,7 @@ impl<'a> LineFilter<'a> {
         let test = |test: &'a LineTest<'a>| Test {
             negative: test.negative,
             patterns: test.patterns.iter().map(Pattern::new).collect(),
+            in_metadata: test.in_metadata,
         };
         Self(tests.iter().map(test).collect())
     }
@@ -42,9 +45,10 @@ impl<'a> LineFilter<'a> {
         self.0.is_empty()
     }
 
-    /// Whether a line passes.
-    pub(crate) fn passes(&self, line: &[u8]) -> bool {
-        self.0.iter().all(|test| test.patterns.iter().any(|pattern| pattern.matches(line)) != test.negative)
+    /// Whether a line with this metadata passes.
+    pub(crate) fn passes(&self, line: &[u8], metadata: &[u8]) -> bool {
+        let matches = |test: &Test<'_>| test.matches(line) || (test.in_metadata && test.matches_metadata(metadata));
+        self.0.iter().all(|test| matches(test) != test.negative)
     }
 
     /// Whether a line of a block with this filter may pass. If this is false, none does.
@@ -52,7 +56,8 @@ impl<'a> LineFilter<'a> {
         let may_match = |pattern: &Pattern<'_>| {
             pattern.literals.is_empty() || pattern.literals.iter().any(|text| filter.may_contain(&text.needle))
         };
-        self.0.iter().filter(|test| !test.negative).all(|test| test.patterns.iter().any(may_match))
+        // The filter does not cover metadata.
+        self.0.iter().filter(|test| !test.negative && !test.in_metadata).all(|test| test.patterns.iter().any(may_match))
     }
 
     /// Returns the rows of `rows` whose lines pass.
@@ -65,9 +70,32 @@ impl<'a> LineFilter<'a> {
             for pattern in &test.patterns {
                 matching = matching.union(pattern.select(block, row_count, &rows)?);
             }
+            if test.in_metadata {
+                let others = rows.clone().difference(matching.clone(), row_count);
+                matching = matching.union(test.select_by_metadata(block, others)?);
+            }
             rows = if test.negative { rows.difference(matching, row_count) } else { matching };
         }
         Ok(rows)
+    }
+}
+
+impl Test<'_> {
+    fn matches(&self, text: &[u8]) -> bool {
+        self.patterns.iter().any(|pattern| pattern.matches(text))
+    }
+
+    fn matches_metadata(&self, mut metadata: &[u8]) -> bool {
+        let mut pairs = std::iter::from_fn(|| take_bytes(&mut metadata).ok().zip(take_bytes(&mut metadata).ok()));
+        pairs.any(|(name, value)| is_searched(name) && self.matches(value))
+    }
+
+    /// Returns the rows of `rows` whose metadata matches.
+    fn select_by_metadata(&self, block: &Block<'_>, rows: RowSet) -> Result<RowSet, BlockError> {
+        let needles = self.patterns.iter().flat_map(|pattern| &pattern.literals).map(|text| &text.needle);
+        let are_certain = self.patterns.iter().all(|pattern| !pattern.literals.is_empty());
+        let needles = if are_certain { needles.collect() } else { Vec::new() };
+        block.find_metadata(&needles, rows, &|metadata| self.matches_metadata(metadata))
     }
 }
 

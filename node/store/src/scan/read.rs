@@ -260,7 +260,7 @@ impl Streams<'_> {
             let mut sieve = condition.and_then(|condition| Sieve::new(condition, &labels));
             let passes = |at: &&u32| {
                 let row = &tenant.rows[**at as usize];
-                (filter.is_empty() || filter.passes(row.line))
+                (filter.is_empty() || filter.passes(row.line, row.metadata))
                     && sieve.as_mut().is_none_or(|sieve| sieve.keeps(row.line, row.metadata))
             };
             wanted.extend(order[rows].iter().filter(passes));

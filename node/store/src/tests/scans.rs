@@ -124,7 +124,7 @@ proptest! {
             let text: Vec<u8> = line.bytes().skip(row % (line.len() + 1)).take(*length).collect();
             let literal = Literal { text, ignore_case: *ignore_case };
             let literals = if literal.text.is_empty() { Vec::new() } else { vec![literal] };
-            LineTest { negative: *negative, patterns: vec![LinePattern {
+            LineTest { in_metadata: false, negative: *negative, patterns: vec![LinePattern {
                 literals,
                 confirm: confirms.then(|| Box::new(is_even) as LineCheck<'_>),
                 automaton: (*confirms && row % 2 == 0).then_some(&Parity as &dyn Automaton),
@@ -316,8 +316,11 @@ fn the_first_rows_of_a_busy_window_do_not_wait_for_all_filters() {
     world.append(&segment(0), 0, &[BatchRows { tenant: "default", chunks: vec![rows] }]);
     world.store.seal(&segment(0), 0..1).unwrap();
     let literals = vec![Literal { text: b"quokka".to_vec(), ignore_case: false }];
-    let tests =
-        [LineTest { negative: false, patterns: vec![LinePattern { literals, confirm: None, automaton: None }] }];
+    let tests = [LineTest {
+        in_metadata: false,
+        negative: false,
+        patterns: vec![LinePattern { literals, confirm: None, automaton: None }],
+    }];
     let segments = [segment(0)];
     for newest_first in [false, true] {
         let request = ScanRequest { tests: &tests, newest_first, ..ScanRequest::new("default", ALWAYS, &segments) };

@@ -12,7 +12,16 @@ use crate::duration::write_byte_size;
 impl Display for LogExpr {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         self.selector.fmt(f)?;
-        self.stages.iter().try_for_each(|stage| write!(f, " {stage}"))
+        for (at, stage) in self.stages.iter().enumerate() {
+            write!(f, " {stage}")?;
+            // `| fields != "x"` would compare a label.
+            if let [Stage::Fields, Stage::LineFilter(next), ..] = &self.stages[at..]
+                && matches!(next.op, LineOp::NotContains | LineOp::NotMatch)
+            {
+                f.write_str(" |= \"\"")?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -53,6 +62,8 @@ impl Display for Stage {
             }
             Stage::Pattern(pattern) => write!(f, "| pattern {}", Quoted(pattern)),
             Stage::Regexp(pattern) => write!(f, "| regexp {}", Quoted(pattern)),
+            Stage::Fields => f.write_str("| fields"),
+            Stage::LabelsOrWords(labels, words) => write!(f, "| {labels} or {words}"),
             Stage::Unpack => f.write_str("| unpack"),
             Stage::Decolorize => f.write_str("| decolorize"),
             Stage::LabelFilter(filter) => write!(f, "| {filter}"),
@@ -124,6 +135,8 @@ impl Display for LineOp {
             LineOp::NotMatch => "!~",
             LineOp::Pattern => "|>",
             LineOp::NotPattern => "!>",
+            LineOp::Words => "|*",
+            LineOp::NotWords => "!*",
         })
     }
 }

@@ -15,6 +15,7 @@ impl NeededFields {
             Stage::Json(paths) => first == Some(&b'{') || (first == Some(&b'[') && !paths.is_empty()),
             Stage::Unpack => first == Some(&b'{'),
             Stage::Logfmt { .. } => shape.has_quoted_values || self.reads_words(),
+            Stage::Fields => first == Some(&b'{') || shape.has_quoted_values,
             _ => true,
         };
         if self.uses.parsers.iter().any(may_read) {
@@ -23,7 +24,7 @@ impl NeededFields {
         // For `unpack`, only an empty line is not an error. The first word hides what the first key begins with.
         let end = if shape.skeleton.is_empty() { Vec::new() } else { b"-".to_vec() };
         let mut template = Template { values: Vec::new(), end };
-        if self.hidden.is_some() && shape.skeleton.contains(&b'=') {
+        if (self.hidden.is_some() || self.access.is_some()) && shape.skeleton.contains(&b'=') {
             self.add_pairs(shape.skeleton, &mut template)?;
         }
         Some(template)

@@ -115,6 +115,7 @@ impl Uses {
                 }
                 Stage::Json(_) | Stage::Unpack => json += 1,
                 Stage::Logfmt { .. } => logfmt += 1,
+                Stage::Fields => (json, logfmt) = (json + 1, logfmt + 1),
                 _ => {}
             }
             if is_parser(stage) && !self.parsers.contains(stage) {
@@ -158,7 +159,7 @@ impl<'a> Flow<'a> {
 
     /// Adds the previous stage. `sees_stored` tells whether its line can be the stored one.
     fn add_stage(&mut self, stage: &Stage, sees_stored: bool) -> Option<()> {
-        if !stage.ignores_time() || (sees_stored && stage.prints_line()) {
+        if !stage.ignores_time() || (sees_stored && stage.prints_line()) || stage.searches_metadata() {
             return None;
         }
         match stage {
@@ -176,14 +177,14 @@ impl<'a> Flow<'a> {
             Stage::Logfmt { fields, .. } if !fields.is_empty() => {
                 fields.iter().for_each(|field| _ = self.add_source(&field.label, [&field.expression], false));
             }
-            Stage::Json(_) | Stage::Logfmt { .. } => self.add_all_sources()?,
+            Stage::Json(_) | Stage::Logfmt { .. } | Stage::Fields => self.add_all_sources()?,
             Stage::Unpack => {
                 self.add_all_sources()?;
                 let entry = Use { is_exact: self.reads_line, ..Use::default() };
                 self.sources.push((ENTRY.to_owned(), ENTRY.to_owned(), entry));
             }
             Stage::Pattern(_) | Stage::Regexp(_) => self.add_captures(&capture_names(stage)?)?,
-            Stage::LineFilter(_) | Stage::Decolorize => return None,
+            Stage::LineFilter(_) | Stage::LabelsOrWords(..) | Stage::Decolorize => return None,
         }
         self.reads_line |= stage.reads_line();
         Some(())
@@ -297,7 +298,10 @@ impl<'a> Flow<'a> {
 }
 
 fn is_parser(stage: &Stage) -> bool {
-    matches!(stage, Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::Pattern(_) | Stage::Regexp(_))
+    matches!(
+        stage,
+        Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields
+    )
 }
 
 /// Adds the missing tests. Stops at the limit above which the exact value is needed anyway.

@@ -1,0 +1,183 @@
+//! The formats of access logs that the stage `fields` reads, as one regular expression.
+//!
+//! A match never begins with a brace or a space, and has a quote between a space and another character. No line of valid
+//! JSON or logfmt looks like that, so the store need not try them.
+
+use std::sync::{Arc, OnceLock};
+
+use crate::regexes::{GroupRegex, grouped};
+
+/// The fields of all formats.
+pub(crate) const NAMES: [&str; 24] = [
+    "backend",
+    "bytes",
+    "client",
+    "duration",
+    "duration_ms",
+    "flags",
+    "forwarded_for",
+    "frontend",
+    "method",
+    "path",
+    "protocol",
+    "query",
+    "referer",
+    "request_id",
+    "request_time",
+    "server",
+    STATUS,
+    "upstream",
+    "upstream_status",
+    "upstream_time",
+    "upstream_time_ms",
+    "user",
+    "user_agent",
+    "vhost",
+];
+/// A field that all formats have.
+pub(crate) const STATUS: &str = "status";
+
+/// Returns an expression with the needed fields. Several groups can have the same name. The lines that match do not depend
+/// on the need, but a scan reads fewer columns for a shorter expression.
+pub(crate) fn expression(needed: impl Fn(&str) -> bool) -> Arc<GroupRegex> {
+    static COMPILED: [OnceLock<Arc<GroupRegex>>; 8] = [const { OnceLock::new() }; 8];
+    let is_needed = |part: &str| NAMES.iter().any(|name| needed(name) && part.contains(&format!("<{name}>")));
+    let parts = [REQUEST_PARTS, COMBINED_END, ENVOY_END].map(|part| if is_needed(part) { part } else { "" });
+    let variant = parts.iter().fold(0, |bits, part| bits << 1 | usize::from(!part.is_empty()));
+    COMPILED[variant].get_or_init(|| Arc::new(compile(parts))).clone()
+}
+
+fn compile([request_parts, combined_end, envoy_end]: [&str; 3]) -> GroupRegex {
+    let request = format!(r#""(?:{request_parts}(?:[^" \\]|\\.)TEXT|)""#);
+    let text = format!("^{SYSLOG}(?:{COMMON}{combined_end}|{HAPROXY}|{ENVOY}{envoy_end})").replace("REQUEST", &request);
+    let text = TERMS.iter().fold(text, |text, (term, meaning)| text.replace(term, meaning));
+    // The names of groups must differ.
+    let mut parts = text.split("(?P<");
+    let start = parts.next().unwrap_or_default().to_owned();
+    let text = parts.enumerate().fold(start, |text, (number, part)| format!("{text}(?P<n{number}_{part}"));
+    let mut regex = grouped(&text).expect("the expression is a constant");
+    for (_, name) in &mut regex.groups {
+        name.drain(..=name.find('_').expect("each name has a number"));
+    }
+    regex
+}
+
+/// The header that a syslog daemon writes to its files.
+const SYSLOG: &str = r"(?:(?:[A-Z][a-z][a-z] +[0-9]+ )?[0-9][^ ]* [^ ]+ [^ ]+: )?";
+/// The common format of Apache and nginx, after an optional virtual host.
+const COMMON: &str = concat!(
+    r"(?:(?P<vhost>FIRST) )?(?P<client>FIRST)(?:, [^ ,]+)* [^ ]+ (?P<user>[^ ]+) \[[^\]]*\] ",
+    r"REQUEST (?P<status>[0-9]+) (?P<bytes>[-0-9]+)",
+);
+/// The combined format, and after it the fields of ingress-nginx, or forwarded addresses and times.
+const COMBINED_END: &str = concat!(
+    r#"(?: "(?P<referer>TEXT)" "(?P<user_agent>TEXT)")?(?:"#,
+    r" [0-9]+ (?P<request_time>[.0-9]+) \[(?P<backend>[^\]]*)\] (?:\[[^\]]*\] )?",
+    r"(?P<upstream>LIST) LIST (?P<upstream_time>LIST) (?P<upstream_status>LIST)(?: (?P<request_id>[^ ]+))?",
+    r#"|(?: "(?P<forwarded_for>-|[0-9a-f]*(?::[0-9a-f]*:|\.[0-9]+\.)[^"]*)")?"#,
+    r#"(?:OTHERS (?:rt=|request_time=)?"?(?P<request_time>SECONDS)"?"#,
+    r#"(?:OTHERS (?:urt=|upstream_response_time=)?"?(?P<upstream_time>SECONDS))?"#,
+    r"|OTHERS (?P<duration>[0-9]+)$)?)",
+);
+/// The HTTP log of HAProxy.
+const HAPROXY: &str = concat!(
+    r"(?P<client>FIRST):[0-9]+ \[[^\]]*\] (?P<frontend>[^ ]+) (?P<backend>[^ /]+)/(?P<server>[^ ]+) ",
+    r"[^ /]+/[^ /]+/[^ /]+/[^ /]+/\+?(?P<duration_ms>[0-9]+) (?P<status>-?[0-9]+) \+?(?P<bytes>[0-9]+) ",
+    r"[^ ]+ [^ ]+ (?P<flags>[^ ]+) [^ ]+ [^ ]+ (?:\{[^}]*\} )*REQUEST",
+);
+/// The default format of Envoy. Django's server begins its lines alike.
+const ENVOY: &str = r"\[[^\]]*\] REQUEST (?P<status>[0-9]+)";
+/// The rest of Envoy's line, which has three more fields in Istio, or the rest of Django's.
+const ENVOY_END: &str = concat!(
+    r#"(?: (?P<flags>[^ ]+) (?:[^ ]+ [^ ]+ "TEXT" )?[0-9]+ (?P<bytes>[0-9]+) (?P<duration_ms>[0-9]+) "#,
+    r#"(?P<upstream_time_ms>[^ ]+) "(?P<forwarded_for>(?P<client>[^ ,"]*)[^"]*)" "(?P<user_agent>TEXT)" "#,
+    r#""(?P<request_id>TEXT)" "(?P<vhost>TEXT)" "(?P<upstream>TEXT)"| (?P<bytes>[0-9]+)$)?"#,
+);
+/// A valid request line, as an alternative to any other text.
+const REQUEST_PARTS: &str = concat!(
+    r#"(?P<method>[A-Z]+) (?P<path>(?:[^ "?\\]|\\[^ ?])*)(?:\?(?P<query>(?:[^ "\\]|\\[^ ])*))?"#,
+    r"(?: (?P<protocol>TEXT))?|",
+);
+/// The abbreviations in the expressions above.
+const TERMS: [(&str, &str); 5] = [
+    ("OTHERS", r#"(?: (?:[a-z_]+=)?"TEXT"| [a-z_]+=[^ "]*)*?"#),
+    ("FIRST", r#"[^\x00- ,{\["][^ ,]*"#),
+    ("LIST", r"[^ ,]+(?:, [^ ,]+)*"),
+    ("SECONDS", r"[0-9]+\.[0-9]+"),
+    ("TEXT", r#"(?:[^"\\]|\\.)*"#),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::captures::Matcher;
+
+    fn fields(line: &str, needed: impl Fn(&str) -> bool) -> Vec<String> {
+        let mut found = Vec::new();
+        Matcher::access(needed).captures(line, |name, value| {
+            found.extend((!value.is_empty()).then(|| format!("{name}={value}")));
+        });
+        found.sort();
+        found
+    }
+
+    const CASES: [(&str, &str); 13] = [
+        (
+            r#"::1 - bob [26/Dec/2026:01:26:48 -0300] "GET /a?b=c HTTP/1.0" 200 -"#,
+            "bytes=-|client=::1|method=GET|path=/a|protocol=HTTP/1.0|query=b=c|status=200|user=bob",
+        ),
+        (
+            r#"shop:80 10.0.0.1 - - [t] "GET /\" HTTP/1.1" 403 4 "-" "a \"b\"" 1520"#,
+            r#"bytes=4|client=10.0.0.1|duration=1520|method=GET|path=/\"|protocol=HTTP/1.1|referer=-|status=403|user=-|user_agent=a \"b\"|vhost=shop:80"#,
+        ),
+        (
+            r#"10.0.0.1, 10.0.0.2 - - [t] "\x16\x03" 400 0 "-" "-" "192.0.2.4, 10.1.1.1" 0.120 0.100"#,
+            "bytes=0|client=10.0.0.1|forwarded_for=192.0.2.4, 10.1.1.1|referer=-|request_time=0.120|status=400|upstream_time=0.100|user=-|user_agent=-",
+        ),
+        (
+            r#"h - - [t] "" 400 0 "-" "-" "-" rt=0.5 uct="-" urt="0.4""#,
+            "bytes=0|client=h|forwarded_for=-|referer=-|request_time=0.5|status=400|upstream_time=0.4|user=-|user_agent=-",
+        ),
+        (
+            r#"h - - [t] "PUT /" 502 1 "r" "u" 85 0.003 [shop-80] [] a:1, b:2 0, 1 0.001, 0.002 502, 502 7f1c"#,
+            "backend=shop-80|bytes=1|client=h|method=PUT|path=/|referer=r|request_id=7f1c|request_time=0.003|status=502|upstream=a:1, b:2|upstream_status=502, 502|upstream_time=0.001, 0.002|user=-|user_agent=u",
+        ),
+        (
+            r#"127.0.0.1:58296 [t] shop~ pay/<NOSRV> 0/-1/-1/-1/7 503 217 - - SC-- 1/1/0/0/0 0/0 {a|b} "GET /cart HTTP/1.1""#,
+            "backend=pay|bytes=217|client=127.0.0.1|duration_ms=7|flags=SC--|frontend=shop~|method=GET|path=/cart|protocol=HTTP/1.1|server=<NOSRV>|status=503",
+        ),
+        (
+            r#"Dec  6 01:26:48 lb haproxy[11]: ::1:5 [t] f b/s 0/0/0/0/1 200 2 - - ---- 1/1/0/0/0 0/0 "<BADREQ>""#,
+            "backend=b|bytes=2|client=::1|duration_ms=1|flags=----|frontend=f|server=s|status=200",
+        ),
+        (
+            r#"[t] "POST /cart HTTP/2" 503 UF 0 91 2 - "192.0.2.4,10.0.0.9" "curl" "7f1c" "shop" "10.0.0.1:80""#,
+            "bytes=91|client=192.0.2.4|duration_ms=2|flags=UF|forwarded_for=192.0.2.4,10.0.0.9|method=POST|path=/cart|protocol=HTTP/2|request_id=7f1c|status=503|upstream=10.0.0.1:80|upstream_time_ms=-|user_agent=curl|vhost=shop",
+        ),
+        (
+            r#"[t] "GET / HTTP/2" 200 - via_upstream - "-" 0 1 4 3 "-" "c" "i" "h" "u" outbound a b c - default"#,
+            "bytes=1|client=-|duration_ms=4|flags=-|forwarded_for=-|method=GET|path=/|protocol=HTTP/2|request_id=i|status=200|upstream=u|upstream_time_ms=3|user_agent=c|vhost=h",
+        ),
+        (r#"[t] "GET /info HTTP/1.1" 500 145"#, "bytes=145|method=GET|path=/info|protocol=HTTP/1.1|status=500"),
+        (r#"2026/12/26 01:26:48 [error] 16#16: failed, request: "GET /cart HTTP/1.1", host: "h""#, ""),
+        (r#"a="x - - [t] " b=" 400 0""#, ""),
+        (r#"{x - - [t] "GET /" 200 1"#, ""),
+    ];
+
+    #[test]
+    fn the_usual_formats_are_read() {
+        for (line, expected) in CASES {
+            assert_eq!(fields(line, |_| true).join("|"), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_field_does_not_depend_on_the_other_needed_ones() {
+        for name in NAMES {
+            for (line, expected) in CASES {
+                let expected = expected.split('|').filter(|pair| pair.starts_with(&format!("{name}=")));
+                assert_eq!(fields(line, |other| other == name), Vec::from_iter(expected), "{line}");
+            }
+        }
+    }
+}
