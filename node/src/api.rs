@@ -17,3 +17,4 @@ pub mod slices;
 pub mod status;
 pub mod tokens;
 pub mod views;
+pub mod words;

@@ -23,11 +23,12 @@ mod tail;
 mod tenants;
 mod volume;
 mod wire;
+mod words;
 
 pub(crate) use admit::Admission;
 pub(crate) use completeness::require_complete;
 pub(crate) use coordinate::Coordinator;
-pub(crate) use counts::{Count, Histogram, Tally};
+pub(crate) use counts::{Count, Histogram, Tally, Totals};
 pub(crate) use error::QueryError;
 pub(crate) use evaluate::{Evaluation, result_len};
 pub(crate) use fields::{Field, FieldTable};
@@ -42,3 +43,4 @@ pub(crate) use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent}
 pub(crate) use tenants::Scope;
 pub(crate) use volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
 pub(crate) use wire::{Ask, PatternsQuery, decode_ask, encode_answer, progress};
+pub(crate) use words::WordSearch;

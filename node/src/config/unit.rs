@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Parses a duration. A number without a unit is an error, because its unit would be a guess.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let refuse = || format!("{text:?} is not a duration; write it like 250ms, 30s, 5m, 24h or 14d");
+    let refuse = || format!("{text:?} is not a duration; write it like 250ms, 30s, 5m, 24h, 14d, 2w or 1y");
     let mut rest = text.trim();
     let mut millis: u64 = 0;
     if rest.is_empty() {
@@ -12,7 +12,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     }
     while !rest.is_empty() {
         let (number, unit, after) = number_and_unit(rest).ok_or_else(refuse)?;
-        let (_, unit_millis) = DURATION_UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(refuse)?;
+        let (_, unit_millis) =
+            DURATION_UNITS.iter().chain(LONG_UNITS).find(|(name, _)| *name == unit).ok_or_else(refuse)?;
         let part = number.checked_mul(*unit_millis).ok_or_else(refuse)?;
         millis = millis.checked_add(part).ok_or_else(refuse)?;
         rest = after;
@@ -58,6 +59,9 @@ fn number_and_unit(text: &str) -> Option<(u64, &str, &str)> {
 /// The units and their lengths in milliseconds, the largest first.
 const DURATION_UNITS: &[(&str, u64)] = &[("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
+/// Units that are read but never shown, because older releases cannot read them. A year has 365 days.
+const LONG_UNITS: &[(&str, u64)] = &[("w", 7 * 86_400_000), ("y", 365 * 86_400_000)];
+
 const SIZE_UNITS: &[(&str, u64)] = &[("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 const DECIMAL_SIZE_UNITS: &[(&str, u64)] =
@@ -75,6 +79,8 @@ mod tests {
             ("60 s", 60_000, "1m"),
             ("24h", 86_400_000, "1d"),
             ("30d1h", 721 * 3_600_000, "721h"),
+            ("1w", 7 * 86_400_000, "7d"),
+            ("1y1d", 366 * 86_400_000, "366d"),
             ("0s", 0, "0ms"),
         ] {
             let duration = parse_duration(text).unwrap();
@@ -82,7 +88,7 @@ mod tests {
             assert_eq!(show_duration(duration), shown, "{text}");
             assert_eq!(parse_duration(shown), Ok(duration), "{text}");
         }
-        for bad in ["", "30", "s", "-1s", "1.5h", "1y", "99999999999999999d", "1h2", "é"] {
+        for bad in ["", "30", "s", "-1s", "1.5h", "1x", "99999999999999999d", "1h2", "é"] {
             assert!(parse_duration(bad).is_err(), "{bad:?} was read");
         }
     }

@@ -17,6 +17,7 @@ mod slices;
 mod stats;
 mod steps;
 mod volume;
+mod words;
 
 pub(super) use about::{build_info, config, drilldown_limits, format_query};
 pub(super) use compare::compare;
@@ -30,3 +31,4 @@ pub(super) use queries::{query, query_range};
 pub(super) use request::COMPLETE;
 pub(super) use search::search;
 pub(super) use volume::{index_stats, volume, volume_range};
+pub(super) use words::{why, words};

@@ -113,6 +113,8 @@ fn reads() -> Routes {
         ("/logmesh/v1/check", get_or_form(read::check)),
         ("/logmesh/v1/complete", get_or_form(read::complete)),
         ("/logmesh/v1/search", get_or_form(read::search)),
+        ("/logmesh/v1/words", get_or_form(read::words)),
+        ("/logmesh/v1/words/why", get_or_form(read::why)),
         ("/logmesh/v1/counts/{kind}", get_or_form(read::counts)),
         ("/logmesh/v1/addresses", get_or_form(read::addresses)),
         ("/logmesh/v1/line/{address}", get_or_form(read::line)),

@@ -1,6 +1,7 @@
 //! Counts of levels, field values and percentiles, as a result that grows while the query runs.
 //!
-//! Each slice of the time range is an ordinary metric query, newest first. The sum does not depend on the slicing.
+//! Each slice of the time range is an ordinary metric query, newest first. The sum does not depend on the slicing. If a field
+//! has too many values to add them up, one query for the whole range finds the most frequent ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub(crate) struct Count {
     log: LogExpr,
     range: TimeRange,
     tally: Tally,
+    /// Whether the slices have found too many values.
+    has_many_values: bool,
 }
 
 /// The result so far.
@@ -30,9 +33,17 @@ pub(crate) enum Tally {
     /// Lines by level and step.
     Levels { step_nanos: u64, lines: BTreeMap<String, Vec<u64>> },
     /// Lines by the value of a field. Lines without the field have the empty value. The caller shows `limit` values.
-    Values { field: String, limit: usize, lines: BTreeMap<String, u64> },
+    /// With `totals`, the other values are left out.
+    Values { field: String, limit: usize, lines: BTreeMap<String, u64>, totals: Option<Totals> },
     /// The numbers that `stages` unwrap.
     Percentiles { stages: String, numbers: Histogram },
+}
+
+/// The numbers of all lines and of their distinct values.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Totals {
+    pub(crate) lines: u64,
+    pub(crate) distinct: u64,
 }
 
 impl QueryService {
@@ -43,7 +54,7 @@ impl QueryService {
             self.clone(),
             scope,
             Cursor::new(range, Direction::Backward, step_nanos),
-            Count { log, range, tally },
+            Count { log, range, tally, has_many_values: false },
         )
     }
 }
@@ -66,6 +77,9 @@ impl Sliced for Count {
         let whole = slice.nanos();
         let (text, step) = match tally {
             Tally::Levels { step_nanos, .. } => by(LEVEL, whole.min(*step_nanos)),
+            Tally::Values { field, limit, .. } if self.has_many_values => {
+                (top_query(&log, field, *limit, whole), whole)
+            }
             Tally::Values { field, .. } => by(field, whole),
             Tally::Percentiles { stages, .. } => {
                 (format!("quantile_over_time(0.5, {log} {stages} [{whole}ns]) by ()"), whole)
@@ -87,7 +101,13 @@ impl Sliced for Count {
             };
         match &mut self.tally {
             Tally::Levels { step_nanos, lines } => add_levels(lines, self.range, *step_nanos, series(passes)?),
-            Tally::Values { field, lines, .. } => add_values(lines, field, series(passes)?)?,
+            Tally::Values { field, lines, totals, .. } if self.has_many_values => {
+                (*lines, *totals) = read_top(field, series(passes)?);
+            }
+            Tally::Values { field, lines, .. } => match series(passes) {
+                Err(error) if error == QueryError::invalid(TOO_MANY) => self.has_many_values = true,
+                series => self.has_many_values = !add_values(lines, field, series?),
+            },
             Tally::Percentiles { numbers, .. } => {
                 passes.outcomes.iter().for_each(|outcome| numbers.add_outcome(outcome))
             }
@@ -96,14 +116,25 @@ impl Sliced for Count {
     }
 
     fn takes_passes(&self) -> bool {
-        false
+        self.has_many_values
+    }
+
+    fn needs_whole_range(&self) -> bool {
+        self.has_many_values && matches!(self.tally, Tally::Values { totals: None, .. })
     }
 
     fn subtracts_repeated(&self) -> bool {
         !matches!(self.tally, Tally::Percentiles { .. })
     }
 
-    fn on_failed_scan(&self, slice: TimeRange, error: QueryError) -> Result<(), QueryError> {
+    fn on_failed_scan(&mut self, slice: TimeRange, error: QueryError) -> Result<(), QueryError> {
+        if self.has_many_values {
+            return Err(in_terms_of_counts(error));
+        }
+        if matches!(self.tally, Tally::Values { .. }) && error.is(&EvalError::SeriesMax(DISTINCT_MAX)) {
+            self.has_many_values = true;
+            return Ok(());
+        }
         let is_too_long = error.is(&EvalError::ValuesMax(logql::VALUES_MAX)) && slice.nanos() > 1;
         if is_too_long { Ok(()) } else { Err(in_terms_of_counts(error)) }
     }
@@ -125,15 +156,36 @@ fn add_levels(lines: &mut BTreeMap<String, Vec<u64>>, range: TimeRange, step_nan
     }
 }
 
-fn add_values(lines: &mut BTreeMap<String, u64>, field: &str, series: Vec<SeriesPoints>) -> Result<(), QueryError> {
+/// Returns whether the values are still few enough.
+fn add_values(lines: &mut BTreeMap<String, u64>, field: &str, series: Vec<SeriesPoints>) -> bool {
     for SeriesPoints { labels, points } in series {
         let count: u64 = points.iter().map(|(_, count)| *count as u64).sum();
         *lines.entry(labels.value(field).unwrap_or_default().to_owned()).or_default() += count;
     }
-    if lines.len() > DISTINCT_MAX as usize || lines.keys().map(String::len).sum::<usize>() > DISTINCT_BYTES_MAX {
-        return Err(QueryError::invalid(TOO_MANY));
+    lines.len() <= DISTINCT_MAX as usize && lines.keys().map(String::len).sum::<usize>() <= DISTINCT_BYTES_MAX
+}
+
+/// Returns the query for the most frequent values and the totals. A total has its name in a label that is not the field.
+fn top_query(log: &str, field: &str, limit: usize, nanos: u64) -> String {
+    let values = format!("sum by ({field}) (count_over_time({log} | {field}!=\"\" [{nanos}ns]))");
+    let total =
+        |name: &str, query: String| format!(r#"label_replace({query}, "{field}_total", "{name}", "{field}", "")"#);
+    let distinct = total(DISTINCT, format!("count({values})"));
+    let lines = total("lines", format!("sum(count_over_time({log} [{nanos}ns]))"));
+    format!("topk({}, {values}) or {distinct} or {lines}", limit.min(DISTINCT_MAX as usize - 2))
+}
+
+fn read_top(field: &str, series: Vec<SeriesPoints>) -> (BTreeMap<String, u64>, Option<Totals>) {
+    let (mut lines, mut totals, total_label) = (BTreeMap::new(), Totals::default(), format!("{field}_total"));
+    for SeriesPoints { labels, points } in series {
+        let count = points.iter().map(|(_, count)| *count as u64).sum();
+        match labels.value(&total_label) {
+            None => _ = lines.insert(labels.value(field).unwrap_or_default().to_owned(), count),
+            Some(DISTINCT) => totals.distinct = count,
+            Some(_) => totals.lines = count,
+        }
     }
-    Ok(())
+    (lines, Some(totals))
 }
 
 /// Numbers in buckets that are less than 1 % wide. Each bucket has its count and its greatest number.
@@ -178,10 +230,11 @@ impl Histogram {
 }
 
 const TOO_MANY: &str = "the field has too many different values; select fewer lines";
+const DISTINCT: &str = "distinct";
 const LEVEL: &str = "detected_level";
 /// Maximum different levels, because clients can invent their own. Further ones count as unknown.
 const LEVELS_MAX: usize = 32;
-/// Maximum different values of a field. A count that finds more fails.
+/// Maximum different values of a field that are added up slice by slice.
 const DISTINCT_MAX: u32 = logql::INNER_SERIES_MAX;
 /// Maximum total size of these values.
 const DISTINCT_BYTES_MAX: usize = 4 << 20;

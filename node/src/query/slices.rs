@@ -61,8 +61,13 @@ pub(crate) trait Sliced: Send + Sync + 'static {
     }
 
     /// Handles the failed scan of a slice. Returns an empty result to continue with a shorter slice.
-    fn on_failed_scan(&self, _slice: TimeRange, error: QueryError) -> Result<Self::Output, QueryError> {
+    fn on_failed_scan(&mut self, _slice: TimeRange, error: QueryError) -> Result<Self::Output, QueryError> {
         Err(error)
+    }
+
+    /// Returns whether the query gives up its slices, and reads the whole range at once.
+    fn needs_whole_range(&self) -> bool {
+        false
     }
 
     /// Returns whether the query needs no further slices.
@@ -186,6 +191,9 @@ impl<Q: Sliced> Slices<Q> {
         admitted: Option<Admitted>,
         convert: impl FnOnce(Slice<'_, Q>) -> T,
     ) -> (T, Option<Self>) {
+        if self.query.needs_whole_range() {
+            (self.cursor.left_nanos, self.cursor.slice_nanos) = (self.cursor.range.nanos(), u64::MAX);
+        }
         let is_done = self.cursor.is_at_end() || self.query.is_satisfied();
         self.progress.is_done = is_done;
         self.progress.share = if is_done { 1.0 } else { self.cursor.share() };

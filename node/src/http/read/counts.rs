@@ -15,7 +15,7 @@ use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::slices::{line, respond};
 use crate::app::SharedApp;
-use crate::query::{Count, Histogram, Slice, Tally};
+use crate::query::{Count, Histogram, Slice, Tally, Totals};
 
 /// `/logmesh/v1/counts/{kind}`
 pub(in super::super) async fn counts(
@@ -38,7 +38,7 @@ fn empty_tally(kind: &str, request: &ReadRequest, range: TimeRange) -> Result<Ta
         "levels" => Tally::Levels { step_nanos: step_nanos(request, range)?, lines: BTreeMap::new() },
         "values" => {
             let (field, limit) = (field(request)?.to_owned(), request.limit(VALUES_LIMIT)? as usize);
-            Tally::Values { field, limit, lines: BTreeMap::new() }
+            Tally::Values { field, limit, lines: BTreeMap::new(), totals: None }
         }
         "percentiles" => Tally::Percentiles { stages: unwrap_stages(request)?, numbers: Histogram::default() },
         _ => return Err(Refused::new(StatusCode::NOT_FOUND, "there are counts of levels, values and percentiles")),
@@ -78,7 +78,7 @@ fn print(Slice { query, progress, .. }: Slice<'_, Count>) -> Bytes {
 fn to_json(tally: &Tally) -> Value {
     match tally {
         Tally::Levels { step_nanos, lines } => json!({ "step": *step_nanos as f64 / 1e9, "levels": lines }),
-        Tally::Values { limit, lines, .. } => most_frequent(lines, *limit),
+        Tally::Values { limit, lines, totals, .. } => most_frequent(lines, *limit, *totals),
         Tally::Percentiles { numbers, .. } => {
             let [p50, p95, p99, max] = [50, 95, 99, 100].map(|percent| numbers.percentile(percent));
             json!({ "lines": numbers.count(), "p50": p50, "p95": p95, "p99": p99, "max": max })
@@ -86,10 +86,12 @@ fn to_json(tally: &Tally) -> Value {
     }
 }
 
-fn most_frequent(lines: &BTreeMap<String, u64>, limit: usize) -> Value {
+fn most_frequent(lines: &BTreeMap<String, u64>, limit: usize, totals: Option<Totals>) -> Value {
     let mut values: Vec<(&String, &u64)> = lines.iter().filter(|(value, _)| !value.is_empty()).collect();
     values.sort_by_key(|(_, count)| Reverse(**count));
-    json!({ "lines": lines.values().sum::<u64>(), "distinct": values.len(), "values": values[..limit.min(values.len())] })
+    let Totals { lines, distinct } =
+        totals.unwrap_or(Totals { lines: lines.values().sum(), distinct: values.len() as u64 });
+    json!({ "lines": lines, "distinct": distinct, "values": values[..limit.min(values.len())] })
 }
 
 /// Default number of values in an answer.

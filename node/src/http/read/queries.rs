@@ -79,7 +79,8 @@ pub(super) fn data_json(result: &QueryResult, encoding: Encoding, stats: &QueryS
 pub(super) fn limited(request: &ReadRequest, expr: &Expr, params: QueryParams) -> Result<QueryParams, Refused> {
     let limit = request.limit(params.limit.min(request.readers.count_max(Limit::Entries)))?;
     // Clients send `limit` with metric queries, too, where it has no effect.
-    if matches!(expr, Expr::Log(_)) {
+    // Paging cannot divide the entries of one nanosecond. The limit for the bytes of an answer still applies to them.
+    if matches!(expr, Expr::Log(_)) && params.end.as_nanos().abs_diff(params.start.as_nanos()) != 1 {
         request.readers.check_entries("limit", limit)?;
     }
     let direction = match request.params.first("direction").map(str::to_ascii_lowercase).as_deref() {

@@ -1,0 +1,40 @@
+//! `words` and `words/why`: translates a search in plain words to LogQL, and says why it finds nothing.
+
+use axum::extract::State;
+use axum::response::Response;
+use logmesh_logql::words::{all_streams, is_meant_as_logql};
+use logmesh_protocol::query::Completeness;
+use serde_json::json;
+
+use super::super::refusal::Refused;
+use super::request::{HOUR, HttpRequest, ReadRequest};
+use crate::api::words::Translation;
+use crate::app::{App, SharedApp};
+use crate::query::WordSearch;
+
+/// `/logmesh/v1/words`
+pub(in super::super) async fn words(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
+    let request = ReadRequest::read(&app, request).await?;
+    let text = request.params.first("words").unwrap_or_default();
+    let translation = match is_meant_as_logql(text) && !request.params.flag("force")? {
+        true => Translation { query: text.to_owned(), is_logql: true, ..Translation::default() },
+        false => search(&app, &request)?.translate(text).await?,
+    };
+    // The translation contains no records. The answer to the query says whether it is complete.
+    request.answer_bare(json!(translation), &Completeness::default())
+}
+
+/// `/logmesh/v1/words/why`
+pub(in super::super) async fn why(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
+    let request = ReadRequest::read(&app, request).await?;
+    let (why, completeness) = search(&app, &request)?.why(request.params.first("words").unwrap_or_default()).await?;
+    request.answer_bare(json!(why), &completeness)
+}
+
+fn search<'a>(app: &'a App, request: &'a ReadRequest) -> Result<WordSearch<'a>, Refused> {
+    let within = match request.params.first("query") {
+        None | Some("") => all_streams(),
+        Some(_) => request.log_query()?,
+    };
+    Ok(WordSearch::new(&app.queries, &request.scope, within, request.range(HOUR)?))
+}
