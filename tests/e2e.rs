@@ -42,3 +42,4 @@ mod tls;
 mod tokens;
 mod upgrade;
 mod views;
+mod words;

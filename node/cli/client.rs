@@ -298,6 +298,12 @@ pub(super) enum ClientError {
         /// The reason that the node gave.
         why: String,
     },
+    /// The node refused a request that accepts only a complete answer.
+    #[error("{why}")]
+    Incomplete {
+        /// The reason that the node gave.
+        why: String,
+    },
     /// The response does not have the format of a node's response.
     #[error("the response from {node} cannot be read. Is it a Logmesh node?")]
     NotJson {
@@ -314,6 +320,7 @@ impl ClientError {
         match self {
             Self::Address { .. } | Self::Credentials(_) => Exit::Usage,
             Self::Unreachable { .. } => Exit::Unreachable,
+            Self::Incomplete { .. } => Exit::Incomplete,
             Self::Tls { .. } | Self::Refused { .. } | Self::NotJson { .. } => Exit::Failed,
         }
     }

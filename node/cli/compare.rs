@@ -10,7 +10,8 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
 
 use super::client::Target;
-use super::output::{human_bytes, human_count, printable, table, warn};
+use super::node_names::warn_with_names;
+use super::output::{human_bytes, human_count, printable, table};
 use super::period::{Period, now};
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, Waiting};
@@ -75,14 +76,14 @@ impl Compare {
         waiting.end();
         let answer = answer?;
         if self.strict && answer.status == 503 && answer.complete == Some(false) {
-            warn(&answer.text());
+            warn_with_names(&client, self.tenant.as_deref(), &[answer.text()]);
             return Ok(Exit::Incomplete);
         }
         let answer = answer.accepted(&client).map_err(|error| located(&self.logql, error))?;
         let reply: Reply = answer.json(&client)?;
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show(&reply.data) };
         writeln!(io::stdout(), "{}", text.trim_end())?;
-        reply.warnings.iter().for_each(|warning| warn(&printable(warning)));
+        warn_with_names(&client, self.tenant.as_deref(), &reply.warnings);
         Ok(Exit::Done)
     }
 

@@ -54,6 +54,11 @@ impl StreamEntries {
         self.values.len()
     }
 
+    /// Returns the time of each entry, in nanoseconds since 1970.
+    pub(super) fn times(&self) -> impl Iterator<Item = i64> {
+        self.values.iter().map(|entry| entry.nanos.parse().unwrap_or(0))
+    }
+
     /// Removes the entries for which `keeps` returns false. It gets the labels, the nanoseconds since 1970 and the line.
     pub(super) fn retain(&mut self, mut keeps: impl FnMut(&BTreeMap<String, String>, i64, &str) -> bool) {
         self.values.retain(|entry| keeps(&self.stream, entry.nanos.parse().unwrap_or(0), &entry.line));

@@ -27,10 +27,12 @@ mod invitation;
 mod invite;
 mod join;
 mod keygen;
+mod labels;
 mod leave;
 mod limits;
 mod loki_push;
 mod manual;
+mod node_names;
 mod output;
 mod period;
 mod pieces;
@@ -45,7 +47,9 @@ mod set;
 mod status;
 mod tail;
 mod token;
+mod top;
 mod undo;
+mod words;
 
 /// The allocator of the C library keeps freed buffers for each thread that has sealed or scanned, which nearly doubles the
 /// memory of a busy node. `allocator.c` has the settings.
@@ -74,6 +78,12 @@ enum Command {
     Query(query::Query),
     /// Print new log entries of all nodes as they arrive
     Tail(tail::Tail),
+    /// List the most frequent values of a field
+    ///
+    /// The counts are exact. A share refers to the selected lines that have the field.
+    Top(top::Top),
+    /// List the labels of streams, or the values of one
+    Labels(labels::Labels),
     /// Show in which fields two sets of log entries differ
     ///
     /// Compares the entries of a query with a baseline: by default, with those of the preceding time range of the same
@@ -153,6 +163,8 @@ impl Cli {
             Command::Push(push) => push.run(),
             Command::Query(query) => query.run(),
             Command::Tail(tail) => tail.run(),
+            Command::Top(top) => top.run(),
+            Command::Labels(labels) => labels.run(),
             Command::Compare(compare) => compare.run(),
             Command::Delete(delete) => delete.run(),
             Command::Generate(generate) => generate.run(),
@@ -261,7 +273,7 @@ const AFTER_HELP: &str = "\
 Start with:
   logmesh run                                  # a node on this machine
   echo 'hello world' | logmesh push            # in another terminal
-  logmesh query '{job=\"push\"}'
+  logmesh query hello
 
 These commands need no running node: run, keygen, import, config, completions.
 Neither do generate without --to, and rules test with --drop or --redact.

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::tz::TimeZone;
-use logmesh::config::parse_duration;
+use logmesh::config::{parse_duration, show_duration};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 /// The time range that a command searches.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Period {
-    /// How far back to search, such as 15m, 6h or 7d
+    /// How far back to search, such as 15m, 6h, 7d or 1w
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration, conflicts_with = "from")]
     pub(super) since: Duration,
     /// Search from this time, such as '2026-11-23 14:00' (local time) or 2026-11-23T14:00:00Z
@@ -27,6 +27,12 @@ impl Period {
         let end = self.to.map_or(now, Timestamp::from_nanos);
         let start = self.from.map_or_else(|| end.min(now).saturating_sub(self.since), Timestamp::from_nanos);
         TimeRange { start, end }
+    }
+
+    /// Returns the range as the parameters of a request. What the user has left out depends on the clock of the node.
+    pub(super) fn parameters(&self) -> Vec<(&'static str, String)> {
+        let start = self.from.map_or_else(|| ("since", show_duration(self.since)), |from| ("start", from.to_string()));
+        [start].into_iter().chain(self.to.map(|to| ("end", to.to_string()))).collect()
     }
 }
 

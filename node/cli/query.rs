@@ -1,8 +1,9 @@
-//! `logmesh query`: runs a LogQL query on the whole mesh, and says if the answer may be incomplete.
+//! `logmesh query`: runs a search in words or a LogQL query on the whole mesh, and says if the answer may be incomplete.
 
 pub(super) mod error;
 mod explain;
 mod hints;
+mod pages;
 mod replies;
 
 use std::collections::BTreeMap;
@@ -12,30 +13,37 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use logmesh::config::{parse_duration, show_duration};
-use logmesh_logql::{Expr, dynamic_step, parse};
+use logmesh_logql::{Expr, MetricExpr, VectorOp, dynamic_step, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use self::error::located;
 use self::hints::Asked;
+use self::pages::{PAGE_ENTRIES_MAX, Pages};
+pub(super) use self::replies::get_when_ready;
 use self::replies::{Found, Replies, Reply, Request, Route, Summary};
-use super::client::{Client, Target};
+use super::client::{Client, ClientError, Target};
 use super::entries::{self, Direction, Output};
-use super::output::{Colour, Paint, human_bytes, human_count, human_duration, printable, warn};
+use super::node_names::{NodeNames, warn_with_names};
+use super::output::{Colour, Paint, human_bytes, human_count, human_duration, warn};
 use super::period::{Period, now};
 use super::samples;
 use super::tail::Follow;
+use super::words::{Searching, is_words, warn_of_arithmetic};
 use super::{Exit, Failure};
 
 /// Searches the logs of all nodes.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct Query {
-    /// The query in LogQL, such as '{app="web"} |= "error"'
+    /// Words to search for, such as 'timeout -health status:>=500', or LogQL, such as '{app="web"} |= "error"'
     #[arg(value_name = "QUERY")]
     logql: String,
+    /// Read QUERY as words, even if it is valid LogQL or looks like it
+    #[arg(long)]
+    words: bool,
     #[command(flatten)]
     period: Period,
-    /// Maximum number of log entries to print
+    /// Maximum number of log entries to print. Any number is possible, except with --json and --explain
     #[arg(long, default_value_t = 100)]
     limit: u64,
     /// Print the newest entries first (backward) or the oldest first (forward). If there are more than --limit, only
@@ -78,82 +86,140 @@ pub(super) struct Query {
 
 impl Query {
     /// Runs the query, prints the result, and warns if it may be incomplete.
-    pub(super) fn run(self) -> Result<Exit, Failure> {
+    pub(super) fn run(mut self) -> Result<Exit, Failure> {
         if self.follow {
-            let (logql, tenant, target) = (self.logql.as_str(), self.tenant.as_deref(), &self.target);
-            let Self { period: Period { since, .. }, limit, delay_for, output, .. } = self;
-            return Follow { logql, since, limit, delay_for, output, tenant, target }.run();
+            let (typed, tenant, target) = (self.logql.as_str(), self.tenant.as_deref(), &self.target);
+            let Self { period: Period { since, .. }, words, limit, delay_for, output, .. } = self;
+            return Follow { typed, words, since, limit, delay_for, output, tenant, target }.run();
         }
-        if self.instant && matches!(parse(&self.logql), Ok(Expr::Log(_))) {
+        let is_words = self.words || is_words(&self.logql);
+        if self.instant && (is_words || matches!(parse(&self.logql), Ok(Expr::Log(_)))) {
             let example = "'sum(count_over_time({app=\"web\"}[1h]))'";
             return Err(Failure::Usage(format!("--instant needs a metric query, such as {example}")));
         }
-        let client = self.target.client(ANSWER_TIMEOUT)?;
-        let parameters = self.parameters(now());
-        // One more entry than the limit shows whether there are more.
-        let spare = u64::from(!self.json && self.limit > 0);
-        let (route, tenant) = (self.route(), self.tenant.as_deref());
-        let request = Request { client: &client, route, parameters: &parameters, tenant, limit: self.limit, spare };
-        let waiting = Waiting::begin();
-        let replies = match request.send()? {
-            Replies::Whole(answer) if self.strict && answer.status == 503 && answer.complete == Some(false) => {
-                waiting.end();
-                warn(&answer.text());
-                return Ok(Exit::Incomplete);
-            }
-            replies => replies,
-        };
-        let (last, count) = self.print_all(&client, replies, &waiting)?;
+        let (client, range, tenant) =
+            (self.target.client(ANSWER_TIMEOUT)?, self.period.parameters(), self.tenant.clone());
+        let (searching, typed) =
+            (Searching { client: &client, tenant: tenant.as_deref(), range: &range }, self.logql.clone());
+        if is_words {
+            self.logql = searching.translate_aloud(&typed)?;
+        }
+        warn_of_arithmetic(&self.logql);
+        let (parameters, waiting) = (self.parameters(now()), Waiting::begin());
+        let Some((last, count)) = self.print_all(&client, &parameters, &waiting)? else { return Ok(Exit::Incomplete) };
         let took = waiting.end();
         if count == 0 {
-            warn(&self.explain_no_data(&client, &parameters));
+            let why = is_words.then(|| searching.why(&typed).ok()).flatten().filter(|why| !why.is_empty());
+            let why = why.or_else(|| self.explain_no_data(&client, &parameters));
+            let why = why.map_or_else(String::new, |why| format!(": {why}"));
+            warn(&format!("the query found no data in this time range{why}"));
         } else if count > self.limit && matches!(last.data.found, Found::Streams(_)) {
             let kept = if self.direction == Direction::Backward { "newest" } else { "oldest" };
             warn(&format!("there are more entries; these are the {kept} {} (--limit)", human_count(self.limit)));
         }
         if self.explain {
-            write!(io::stderr(), "{}", explain::show(last.data.stats.explain.as_ref()))?;
+            let names = NodeNames::of(&client, tenant.as_deref());
+            write!(io::stderr(), "{}", explain::show(last.data.stats.explain.as_ref(), &names))?;
         } else {
             tell_work(took, &last.data.stats.summary);
         }
-        Ok(tell_completeness(&last))
-    }
-
-    fn route(&self) -> Route {
-        // `--strict` and `--json` print all of an answer or nothing. Slices would count a block several times.
-        match parse(&self.logql) {
-            _ if self.instant => Route::Instant,
-            Ok(Expr::Log(_)) if !self.strict && !self.json && !self.explain => Route::Search,
-            Ok(Expr::Log(_) | Expr::Metric(_)) | Err(_) => Route::Range,
+        // The exit code reports success even if records may be missing, because the user did not ask for `--strict`.
+        warn_with_names(&client, tenant.as_deref(), &last.warnings);
+        if !last.state.complete && last.warnings.is_empty() {
+            warn("the answer may be incomplete");
         }
+        Ok(Exit::Done)
     }
 
-    /// Prints each reply when it arrives. Returns the last one, and the number of entries or series in all of them.
-    fn print_all(&self, client: &Client, mut replies: Replies<'_>, waiting: &Waiting) -> Result<(Reply, u64), Failure> {
-        let (mut out, mut count) = (io::BufWriter::new(io::stdout().lock()), 0);
+    /// Sends the query, in pages if it asks for more entries than a node returns at once.
+    fn send<'a>(
+        &'a self,
+        client: &'a Client,
+        parameters: &'a [(&'static str, String)],
+    ) -> Result<Replies<'a>, Failure> {
+        // One more entry than the limit shows whether there are more.
+        let spare = u64::from(!self.json && self.limit > 0);
+        let is_paged = matches!(parse(&self.logql), Ok(Expr::Log(_))) && !self.json && !self.explain;
+        // `--strict` and `--json` print all of an answer or nothing. Slices would count a block several times.
+        let route = match (self.instant, is_paged && !self.strict) {
+            (true, _) => Route::Instant,
+            (false, true) => Route::Search,
+            (false, false) => Route::Range,
+        };
+        let request = Request { client, route, parameters, tenant: self.tenant.as_deref(), limit: self.limit, spare };
+        let pages = || {
+            let request = Request { route: Route::Range, ..request };
+            Replies::Pages(Pages::new(request, self.direction, self.period.range(now()), self.period.to.is_some()))
+        };
+        if is_paged && self.limit >= PAGE_ENTRIES_MAX {
+            return Ok(pages());
+        }
+        Ok(match request.send()? {
+            Replies::Whole(answer) if is_paged && answer.status == 400 && self.limit > 1 => pages(),
+            replies => replies,
+        })
+    }
+
+    /// Prints each reply when it arrives. Returns the last one with all warnings, and the number of entries or series in all
+    /// of them. With `--strict`, prints only at the end, and returns `None` if the answer is incomplete.
+    fn print_all(
+        &self,
+        client: &Client,
+        parameters: &[(&'static str, String)],
+        waiting: &Waiting,
+    ) -> Result<Option<(Reply, u64)>, Failure> {
+        let (mut replies, mut text, mut count) = (self.send(client, parameters)?, Vec::new(), 0);
+        let (mut warnings, mut is_complete) = (Vec::new(), true);
         loop {
-            let reply = replies.next(client).map_err(|error| located(&self.logql, error))?;
-            waiting.suspend(|| {
-                match &replies {
-                    Replies::Whole(answer) if self.json => out.write_all(&answer.body).and_then(|()| writeln!(out))?,
-                    Replies::Whole(_) | Replies::Parts(_) => {
-                        self.print(&mut out, &reply.data.found, self.limit.saturating_sub(count), Paint::stdout())?;
-                    }
+            let mut reply = match replies.next(client) {
+                Err(ClientError::Incomplete { why }) if self.strict => {
+                    waiting.suspend(|| warn_with_names(client, self.tenant.as_deref(), &[why]));
+                    return Ok(None);
                 }
-                out.flush()
-            })?;
+                reply => reply.map_err(|error| located(&self.logql, error))?,
+            };
+            self.rank(&mut reply.data.found);
+            match &replies {
+                Replies::Whole(answer) if self.json => text = [&answer.body[..], b"\n"].concat(),
+                Replies::Whole(_) | Replies::Parts(_) | Replies::Pages(_) => {
+                    self.print(&mut text, &reply.data.found, self.limit.saturating_sub(count), Paint::stdout())?;
+                }
+            }
+            if !self.strict || reply.state.done {
+                let (mut out, text) = (io::stdout().lock(), std::mem::take(&mut text));
+                waiting.suspend(|| out.write_all(&text).and_then(|()| out.flush()))?;
+            }
             count += reply.data.found.len();
+            if matches!(replies, Replies::Pages(_)) {
+                reply.warnings.retain(|warning| !warnings.contains(warning));
+                warnings.append(&mut reply.warnings);
+                is_complete &= reply.state.complete;
+                (reply.warnings, reply.state.complete) = (warnings.clone(), is_complete);
+            }
             if reply.state.done {
-                return Ok((reply, count));
+                return Ok(Some((reply, count)));
             }
         }
     }
 
-    fn explain_no_data(&self, client: &Client, parameters: &[(&'static str, String)]) -> String {
+    /// Sorts the result of `topk` or `bottomk` by its values. A node sorts it by its labels.
+    fn rank(&self, found: &mut Found) {
+        let Ok(Expr::Metric(MetricExpr::Vector(outer))) = parse(&self.logql) else { return };
+        let sign = match outer.op {
+            VectorOp::Topk | VectorOp::ApproxTopk => 1.0,
+            VectorOp::Bottomk => -1.0,
+            _ => return,
+        };
+        match found {
+            Found::Matrix(series) => samples::rank_matrix(series, sign),
+            Found::Vector(vector) => samples::rank_vector(vector, sign),
+            Found::Streams(_) | Found::Scalar(_) => {}
+        }
+    }
+
+    fn explain_no_data(&self, client: &Client, parameters: &[(&'static str, String)]) -> Option<String> {
         let parameters = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let asked = Asked { client, logql: &self.logql, tenant: self.tenant.as_deref(), parameters };
-        let reason = asked.explain().map_or_else(String::new, |reason| format!(": {reason}"));
-        format!("the query found no data in this time range{reason}")
+        Asked { client, logql: &self.logql, tenant: self.tenant.as_deref(), parameters }.explain()
     }
 
     fn parameters(&self, now: Timestamp) -> Vec<(&'static str, String)> {
@@ -175,13 +241,7 @@ impl Query {
     }
 
     fn time_as_typed(&self) -> Vec<(&'static str, String)> {
-        let start = match self.period.from {
-            Some(from) => ("start", from.to_string()),
-            None => ("since", show_duration(self.period.since)),
-        };
-        let end = self.period.to.map(|to| ("end", to.to_string()));
-        let step = self.step.map(|step| ("step", show_duration(step)));
-        [Some(start), end, step].into_iter().flatten().collect()
+        self.period.parameters().into_iter().chain(self.step.map(|step| ("step", show_duration(step)))).collect()
     }
 
     /// Returns the time range and the step of a metric query, or `None` if the node would refuse them.
@@ -253,19 +313,12 @@ fn tell_work(took: Duration, summary: &Summary) {
     let _ = writeln!(io::stderr(), "{}", Paint::stderr().paint(Colour::Dim, &text));
 }
 
-/// Warns if records may be missing. The exit code still reports success, because the user did not ask for `--strict`.
-fn tell_completeness(reply: &Reply) -> Exit {
-    for warning in &reply.warnings {
-        warn(&printable(warning));
-    }
-    if !reply.state.complete && reply.warnings.is_empty() {
-        warn("the answer may be incomplete");
-    }
-    Exit::Done
-}
-
 const EXAMPLES: &str = "\
 Examples:
+  # the lines of the last hour with both words, in any order and case
+  logmesh query 'connection refused'
+  # a phrase, without a word, and with a field above a number
+  logmesh query '\"card declined\" -test status:>=500'
   # the entries of the last hour with the label app=web
   logmesh query '{app=\"web\"}'
   # the lines of the last day that contain \"error\"

@@ -32,6 +32,23 @@ pub(super) struct Row<'a> {
     point: &'a Point,
 }
 
+/// Sorts series by the sum of their values: the greatest first if `sign` is 1, the least first if it is -1.
+pub(super) fn rank_matrix(series: &mut [Series], sign: f64) {
+    let sum = |one: &Series| sign * one.values.iter().map(Point::number).sum::<f64>();
+    series.sort_by(|one, other| sum(other).total_cmp(&sum(one)));
+}
+
+/// Like [`rank_matrix`], for a vector.
+pub(super) fn rank_vector(samples: &mut [Sample], sign: f64) {
+    samples.sort_by(|one, other| (sign * other.value.number()).total_cmp(&(sign * one.value.number())));
+}
+
+impl Point {
+    fn number(&self) -> f64 {
+        self.1.parse().unwrap_or(f64::NAN)
+    }
+}
+
 /// Returns the numbers of series, series by series.
 pub(super) fn of_matrix(series: &[Series]) -> Vec<Row<'_>> {
     series.iter().flat_map(|one| one.values.iter().map(|point| Row { labels: &one.metric, point })).collect()

@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use logmesh::config::parse_duration;
+use logmesh::config::{parse_duration, show_duration};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tungstenite::Message;
@@ -15,16 +15,22 @@ use tungstenite::Message;
 use self::position::Position;
 use super::client::{Client, ClientError, Target, WebSocket};
 use super::entries::{self, Direction, Output, StreamEntries};
+use super::node_names::NodeNames;
 use super::output::{Paint, human_count, warn};
+use super::query::ANSWER_TIMEOUT;
 use super::query::error::located;
+use super::words::{Searching, is_words};
 use super::{Exit, Failure};
 
 /// Prints new log entries of all nodes as they arrive.
 #[derive(Debug, Args)]
 pub(super) struct Tail {
-    /// A LogQL query that selects the entries to print, such as '{app="web"} |= "error"'
+    /// The entries to print, in words, such as 'timeout -health', or in LogQL, such as '{app="web"} |= "error"'
     #[arg(value_name = "QUERY")]
     logql: String,
+    /// Read QUERY as words, even if it is valid LogQL or looks like it
+    #[arg(long)]
+    words: bool,
     /// How far back to look for older entries, such as 15m or 6h. They are printed first
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
     since: Duration,
@@ -49,7 +55,9 @@ pub(super) struct Tail {
 /// The parameters that `logmesh tail` and `logmesh query --follow` have in common.
 #[derive(Debug)]
 pub(super) struct Follow<'a> {
-    pub(super) logql: &'a str,
+    pub(super) typed: &'a str,
+    /// Whether `typed` is words, whatever it looks like.
+    pub(super) words: bool,
     pub(super) since: Duration,
     pub(super) limit: u64,
     pub(super) delay_for: Duration,
@@ -73,9 +81,9 @@ struct Frame {
 impl Tail {
     /// Follows until the process ends.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let Self { since, limit, delay_for, output, .. } = self;
-        let (logql, tenant, target) = (self.logql.as_str(), self.tenant.as_deref(), &self.target);
-        Follow { logql, since, limit, delay_for, output, tenant, target }.run()
+        let Self { words, since, limit, delay_for, output, .. } = self;
+        let (typed, tenant, target) = (self.logql.as_str(), self.tenant.as_deref(), &self.target);
+        Follow { typed, words, since, limit, delay_for, output, tenant, target }.run()
     }
 }
 
@@ -86,14 +94,15 @@ impl Follow<'_> {
         if self.delay_for.as_secs() > 5 || self.delay_for.subsec_nanos() > 0 {
             return Err(Failure::Usage("--delay-for must be a whole number of seconds, at most 5".to_owned()));
         }
-        let client = self.target.client(CONNECT_TIMEOUT)?;
+        let (client, logql) = (self.target.client(CONNECT_TIMEOUT)?, &self.logql()?);
         let begun = jiff::Timestamp::now().as_nanosecond() - self.since.as_nanos() as i128;
         let (mut position, mut limit) = (Position::new(i64::try_from(begun).unwrap_or(0)), self.limit);
-        let mut socket = self.connect(&client, position.resume(), limit).map_err(|error| located(self.logql, error))?;
+        let mut socket =
+            self.connect(&client, logql, position.resume(), limit).map_err(|error| located(logql, error))?;
         let mut told = String::new();
         loop {
             let connected_at = Instant::now();
-            let lost = self.show(&mut socket, &mut position)?;
+            let lost = self.show(&client, &mut socket, &mut position)?;
             // A node can accept connections and close each of them at once. Give its reason only once.
             if lost != told || connected_at.elapsed() > RECONNECT_MAX {
                 warn(&format!("the connection was lost ({lost}); connecting again"));
@@ -104,7 +113,7 @@ impl Follow<'_> {
             limit = limit.max(CATCH_UP_LIMIT);
             let gave_up = Instant::now() + RECONNECT_MAX;
             socket = loop {
-                match self.connect(&client, position.resume(), limit) {
+                match self.connect(&client, logql, position.resume(), limit) {
                     Err(ClientError::Unreachable { .. } | ClientError::Refused { status: 429 | 500.., .. })
                         if Instant::now() < gave_up =>
                     {
@@ -116,16 +125,24 @@ impl Follow<'_> {
         }
     }
 
-    fn connect(&self, client: &Client, start: i64, limit: u64) -> Result<WebSocket, ClientError> {
+    fn logql(&self) -> Result<String, Failure> {
+        if !self.words && !is_words(self.typed) {
+            return Ok(self.typed.to_owned());
+        }
+        let (client, range) = (&self.target.client(ANSWER_TIMEOUT)?, &[("since", show_duration(self.since))]);
+        Searching { client, tenant: self.tenant, range }.translate_aloud(self.typed)
+    }
+
+    fn connect(&self, client: &Client, logql: &str, start: i64, limit: u64) -> Result<WebSocket, ClientError> {
         let (start, limit) = (start.to_string(), limit.to_string());
         let delay = self.delay_for.as_secs().to_string();
-        let parameters = [("query", self.logql), ("start", &start), ("limit", &limit), ("delay_for", &delay)];
+        let parameters = [("query", logql), ("start", &start), ("limit", &limit), ("delay_for", &delay)];
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
         client.websocket(&format!("/loki/api/v1/tail?{query}"), self.tenant)
     }
 
     /// Prints entries until the connection is lost. Returns the reason.
-    fn show(&self, socket: &mut WebSocket, position: &mut Position) -> Result<String, Failure> {
+    fn show(&self, client: &Client, socket: &mut WebSocket, position: &mut Position) -> Result<String, Failure> {
         let mut out = io::BufWriter::new(io::stdout().lock());
         let mut warned = Vec::new();
         loop {
@@ -148,7 +165,7 @@ impl Follow<'_> {
             entries::print(&mut out, &frame.streams, (Direction::Forward, u64::MAX), (self.output, Paint::stdout()))?;
             out.flush()?;
             if frame.warnings != warned {
-                tell(&warned, &frame.warnings);
+                tell(&warned, &frame.warnings, &NodeNames::of(client, self.tenant));
                 warned = frame.warnings;
             }
             let dropped = frame.dropped_entries.map_or(0, |dropped| dropped.len());
@@ -163,9 +180,9 @@ impl Follow<'_> {
 }
 
 /// Prints a warning for each new reason why entries may be missing, and a message if no reason remains.
-fn tell(before: &[String], now: &[String]) {
+fn tell(before: &[String], now: &[String], names: &NodeNames) {
     for warning in now.iter().filter(|warning| !before.contains(warning)) {
-        warn(&format!("entries may be missing: {warning}"));
+        warn(&format!("entries may be missing: {}", names.apply(warning)));
     }
     if now.is_empty() {
         warn("the entries of all nodes are shown again");

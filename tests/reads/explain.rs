@@ -28,7 +28,7 @@ fn a_query_says_what_each_node_has_skipped_and_read() {
     let command = |query| run_logmesh(&["query", query, "--since", "9h", "--explain", "--node", &client.url("")]);
     let (_, lines, told) = command(r#"{team=~".+"} | json | user="u0x3""#);
     assert_eq!(lines.lines().count(), 1, "{lines}");
-    for expected in ["without the fields or values", "columns read:", "user", &mesh.nodes[1].short_id()] {
+    for expected in ["without the fields or values", "columns read:", "user", "\nb  "] {
         assert!(told.contains(expected) && !told.contains("hint"), "{expected}: {told}");
     }
     let (_, _, told) = command(r#"{team=~".+"} |= "u0x3""#);

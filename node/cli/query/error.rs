@@ -33,7 +33,8 @@ fn show(logql: &str, why: &str) -> Option<String> {
         String::new()
     };
     let message = in_plain_words(message.trim_end());
-    Some(format!("the query is not valid LogQL: {message}\n  {}\n  {before}^{hint}", printable(text)))
+    let words = if logql.contains('{') { "" } else { "\nTo search for this text, use `logmesh query --words`." };
+    Some(format!("the query is not valid LogQL: {message}\n  {}\n  {before}^{hint}{words}", printable(text)))
 }
 
 /// Suggests quotes around the word that `rest` begins with.

@@ -2,14 +2,15 @@
 
 use logmesh::api::explain::{Explanation, NodeScan, QueryStages, ScanReport};
 
+use super::super::node_names::NodeNames;
 use super::super::output::{human_bytes, human_count, printable, table};
 
 /// Returns an explanation as text. `None` stands for a node that gives none.
-pub(super) fn show(explanation: Option<&Explanation>) -> String {
+pub(super) fn show(explanation: Option<&Explanation>, names: &NodeNames) -> String {
     let Some(explanation) = explanation else { return "this node's release cannot explain queries\n".to_owned() };
     let mut text = match explanation.restricted {
         true => "the figures are not shown, because this token may read only some streams\n".to_owned(),
-        false => [summary(&explanation.total(), explanation.seconds), nodes(&explanation.nodes)].join("\n"),
+        false => [summary(&explanation.total(), explanation.seconds), nodes(&explanation.nodes, names)].join("\n"),
     };
     text.extend(explanation.hints.iter().map(|hint| format!("hint: {}\n", printable(hint))));
     text
@@ -43,10 +44,9 @@ fn summary(total: &ScanReport, QueryStages { queue, survey, scan, merge }: Query
     table(&Vec::from_iter(rows.map(|(name, value)| vec![format!("{name}:"), value])))
 }
 
-fn nodes(scans: &[NodeScan]) -> String {
+fn nodes(scans: &[NodeScan], names: &NodeNames) -> String {
     let row = |scan: &NodeScan| {
-        let short = scan.node.get(scan.node.len().saturating_sub(ID_CHARACTERS)..).unwrap_or_default();
-        let mut row = vec![printable(short), milliseconds(scan.seconds)];
+        let mut row = vec![names.name(&scan.node), milliseconds(scan.seconds)];
         match &scan.report {
             Some(ScanReport { seconds, blocks_read, .. }) => {
                 row.extend([seconds.plan, seconds.index, seconds.read].map(milliseconds));
@@ -72,9 +72,6 @@ fn milliseconds(seconds: f64) -> String {
     format!("{:.1} ms", seconds * 1e3)
 }
 
-/// Number of characters at the end of a node's id that are shown.
-const ID_CHARACTERS: usize = 8;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,8 +79,8 @@ mod tests {
     #[test]
     fn a_node_of_an_older_release_has_only_its_total_time() {
         let nodes = r#"{"nodes":[{"node":"a","seconds":0.002},{"node":"b","report":{"blocks_read":1200,"new":1}}]}"#;
-        let text = show(Some(&serde_json::from_str(nodes).unwrap()));
+        let text = show(Some(&serde_json::from_str(nodes).unwrap()), &NodeNames::default());
         assert!(text.contains("a     2.0 ms  unknown") && text.contains("1,200 (0 B of their 0 B)"), "{text}");
-        assert!(show(None).contains("cannot explain"));
+        assert!(show(None, &NodeNames::default()).contains("cannot explain"));
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use logmesh::config::{nearest, parse_duration, show_duration};
-use logmesh_logql::{Expr, MatchOp, Matcher, MetricExpr, Nanoseconds, Selector, StreamMatcher, parse};
+use logmesh_logql::{Expr, MatchOp, Matcher, MetricExpr, Nanoseconds, Selector, Stage, StreamMatcher, parse};
 use logmesh_protocol::record::Labels;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -23,6 +23,7 @@ pub(super) struct Asked<'a> {
 /// A selector of a query.
 struct Source<'a> {
     selector: &'a Selector,
+    stages: &'a [Stage],
     /// In a metric query, the time that each result covers.
     range: Option<Nanoseconds>,
 }
@@ -71,7 +72,11 @@ impl Asked<'_> {
         }
         let text = selector.to_string();
         if self.has_entries(&text, self.searched(source))? {
-            let why = self.explain_gaps(source).unwrap_or_else(|| "none passes the rest of the query".to_owned());
+            let why = self.explain_gaps(source).unwrap_or_else(|| {
+                let culprit =
+                    self.culprit(source).map(|stage| format!(": `{}` removes the last ones", printable(&stage)));
+                format!("none passes the rest of the query{}", culprit.unwrap_or_default())
+            });
             return Ok(format!("{text} has entries in this time range, but {why}"));
         }
         if self.has_entries(&text, self.wide())? {
@@ -83,6 +88,18 @@ impl Asked<'_> {
             return Ok(format!("{text} has older entries; {finds_them}"));
         }
         Ok(format!("no stream matches {text}"))
+    }
+
+    /// Returns the first stage after which no entry is left.
+    fn culprit(&self, source: &Source<'_>) -> Option<String> {
+        let mut query = source.selector.to_string();
+        for stage in source.stages.iter().take(STAGES_MAX).map(ToString::to_string) {
+            query = format!("{query} {stage}");
+            if !self.has_entries(&query, self.searched(source)).ok()? {
+                return Some(stage);
+            }
+        }
+        None
     }
 
     /// Explains that the results of a metric query do not cover all of its time range, if so.
@@ -136,7 +153,7 @@ impl Asked<'_> {
 /// Returns the selectors of a query.
 fn sources(expr: &Expr) -> Vec<Source<'_>> {
     let mut metrics: Vec<&MetricExpr> = match expr {
-        Expr::Log(log) => return vec![Source { selector: &log.selector, range: None }],
+        Expr::Log(log) => return vec![Source { selector: &log.selector, stages: &log.stages, range: None }],
         Expr::Metric(metric) => vec![metric],
     };
     let mut found = Vec::new();
@@ -144,7 +161,11 @@ fn sources(expr: &Expr) -> Vec<Source<'_>> {
         match metric {
             MetricExpr::Literal(_) | MetricExpr::VectorOf(_) => {}
             MetricExpr::Range(range) => {
-                found.push(Source { selector: &range.log.selector, range: Some(range.range) });
+                found.push(Source {
+                    selector: &range.log.selector,
+                    stages: &range.log.stages,
+                    range: Some(range.range),
+                });
             }
             MetricExpr::Vector(vector) => metrics.push(&vector.of),
             MetricExpr::Binary(binary) => metrics.extend([&*binary.right, &*binary.left]),
@@ -178,6 +199,8 @@ fn suggestion(typed: &str, known: &[String]) -> String {
 /// How far back to search for labels. Nodes accept this range by default, because `query.range_max` is longer.
 const WIDE: Duration = Duration::from_secs(30 * 86_400);
 const SUGGESTIONS_MAX: usize = 10;
+/// Maximum stages that are tried, each with a query.
+const STAGES_MAX: usize = 12;
 
 #[cfg(test)]
 mod tests {

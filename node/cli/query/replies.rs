@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::super::client::{Answer, Client, ClientError, Lines};
 use super::super::entries::StreamEntries;
 use super::super::samples::{Point, Sample, Series};
+use super::pages::Pages;
 
 /// A query to send.
 #[derive(Clone, Copy)]
@@ -38,6 +39,8 @@ pub(super) enum Replies<'a> {
     Whole(Answer),
     /// Replies that arrive one after the other.
     Parts(Lines<'a>),
+    /// Replies to several requests. Each has its own warnings.
+    Pages(Pages<'a>),
 }
 
 /// The fields of a reply that are shown. All except the results cover the earlier replies, too.
@@ -88,17 +91,14 @@ impl<'a> Request<'a> {
         loop {
             let answer = match self.send_once()? {
                 Replies::Whole(answer) => answer,
-                parts @ Replies::Parts(_) => return Ok(parts),
+                parts @ (Replies::Parts(_) | Replies::Pages(_)) => return Ok(parts),
             };
-            match (answer.status.as_u16(), answer.retry_after) {
+            match answer.status.as_u16() {
                 // The previous release lacks this route.
-                (404, _) if self.route == Route::Search => self.route = Route::Range,
+                404 if self.route == Route::Search => self.route = Route::Range,
                 // The spare entries may exceed the node's maximum.
-                (400, _) if self.spare > 0 => self.spare = 0,
-                // A node that has just started refuses queries until it has found the other nodes.
-                (503, Some(pause)) if answer.complete.is_none() && Instant::now() < deadline => {
-                    sleep(pause.min(RETRY_PAUSE_MAX));
-                }
+                400 if self.spare > 0 => self.spare = 0,
+                _ if waits_for_start(&answer, deadline) => {}
                 _ => return Ok(Replies::Whole(answer)),
             }
         }
@@ -121,6 +121,28 @@ impl<'a> Request<'a> {
     }
 }
 
+/// Sends a GET request. Repeats it while the node starts.
+pub(crate) fn get_when_ready(
+    client: &Client,
+    path: &str,
+    parameters: &[(&str, &str)],
+    tenant: Option<&str>,
+) -> Result<Answer, ClientError> {
+    let (deadline, tenant) = (Instant::now() + START_MAX, tenant.map(|tenant| ("X-Scope-OrgID", tenant)));
+    loop {
+        let answer = client.get(path, parameters, tenant.as_slice())?;
+        if !waits_for_start(&answer, deadline) {
+            return Ok(answer);
+        }
+    }
+}
+
+/// Pauses and returns true if a node refuses queries because it has not found the other nodes yet.
+fn waits_for_start(answer: &Answer, deadline: Instant) -> bool {
+    let is_starting = answer.status == 503 && answer.complete.is_none() && Instant::now() < deadline;
+    answer.retry_after.filter(|_| is_starting).map(|pause| sleep(pause.min(RETRY_PAUSE_MAX))).is_some()
+}
+
 impl Replies<'_> {
     /// Waits for the next reply. Call it only until [`SliceState::done`] says that none follows.
     pub(super) fn next(&mut self, client: &Client) -> Result<Reply, ClientError> {
@@ -129,8 +151,12 @@ impl Replies<'_> {
                 let state = SliceState { complete: answer.complete != Some(false), ..SliceState::default() };
                 Ok(Reply { state, ..answer.json(client)? })
             }
+            Self::Whole(answer) if answer.status == 503 && answer.complete == Some(false) => {
+                Err(ClientError::Incomplete { why: answer.text() })
+            }
             Self::Whole(answer) => Err(client.refused(answer.status.as_u16(), &answer.text())),
             Self::Parts(lines) => lines.next(),
+            Self::Pages(pages) => pages.next(),
         }
     }
 }

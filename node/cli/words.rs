@@ -1,0 +1,87 @@
+//! The query of a command, in LogQL or in plain words. The node translates words.
+
+use std::io::{self, IsTerminal, Write};
+
+use logmesh::api::words::{Translation, WHY_PATH, WORDS_PATH, Why};
+use logmesh_logql::parse;
+use logmesh_logql::words::{is_bare_matcher, is_meant_as_logql};
+
+use super::Failure;
+use super::client::{Client, ClientError};
+use super::output::{Colour, Paint, human_count, printable, warn};
+use super::query::error::located;
+use super::query::get_when_ready;
+
+/// The node, the tenant and the time range in which words are searched.
+pub(super) struct Searching<'a> {
+    pub(super) client: &'a Client,
+    pub(super) tenant: Option<&'a str>,
+    /// The parameters of the time range.
+    pub(super) range: &'a [(&'static str, String)],
+}
+
+/// Returns whether a typed query is words. LogQL with a mistake is not, so that it gets its error.
+pub(super) fn is_words(typed: &str) -> bool {
+    !typed.trim().is_empty() && parse(typed).is_err() && !is_meant_as_logql(typed) && !is_bare_matcher(typed)
+}
+
+/// Warns if a query is valid LogQL only by chance, as a status code or a date is.
+pub(super) fn warn_of_arithmetic(typed: &str) {
+    if io::stderr().is_terminal() && !is_meant_as_logql(typed) && parse(typed).is_ok() {
+        warn("this is a calculation in LogQL; --words searches for it");
+    }
+}
+
+impl Searching<'_> {
+    /// Returns the LogQL for words within the lines of a query. An empty query stands for all lines.
+    pub(super) fn translate(&self, words: &str, within: &str) -> Result<String, Failure> {
+        let parameters = self.parameters(&[("words", words), ("query", within), ("force", "true")]);
+        let answer = get_when_ready(self.client, WORDS_PATH, &parameters, self.tenant)?;
+        if answer.status == 404 {
+            return Err(Failure::NotDone("this node's release cannot search for words; write LogQL".to_owned()));
+        }
+        let answer = answer.accepted(self.client).map_err(|error| located(within, error))?;
+        let Translation { query, notes, .. } = answer.json(self.client)?;
+        notes.iter().for_each(|note| warn(&printable(note)));
+        Ok(query)
+    }
+
+    /// Like [`Searching::translate`] for all lines, and shows the LogQL in a terminal.
+    pub(super) fn translate_aloud(&self, words: &str) -> Result<String, Failure> {
+        let logql = self.translate(words, "")?;
+        if io::stderr().is_terminal() {
+            writeln!(io::stderr(), "{}", Paint::stderr().paint(Colour::Dim, &printable(&logql)))?;
+        }
+        Ok(logql)
+    }
+
+    /// Returns why words find nothing, and on further lines the searches that find something.
+    pub(super) fn why(&self, words: &str) -> Result<String, ClientError> {
+        let answer = get_when_ready(self.client, WHY_PATH, &self.parameters(&[("words", words)]), self.tenant)?;
+        let Why { message, hints } = answer.accepted(self.client)?.json(self.client)?;
+        let hints = hints.iter().filter(|hint| !hint.words.is_empty()).map(|hint| {
+            let lines = if hint.lines == 1 { "line" } else { "lines" };
+            format!("\n  {} {lines} for: {}", human_count(hint.lines), printable(&hint.words))
+        });
+        Ok([printable(&message)].into_iter().chain(hints).collect())
+    }
+
+    fn parameters<'p>(&'p self, more: &[(&'p str, &'p str)]) -> Vec<(&'p str, &'p str)> {
+        self.range.iter().map(|(name, value)| (*name, value.as_str())).chain(more.iter().copied()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_text_without_the_marks_of_logql_is_words() {
+        for typed in ["error", "status:502 -health", "\"card declined\"", r#"{"level":"info"}"#, "10.0.0.1", "a=b"] {
+            assert!(is_words(typed), "{typed}");
+        }
+        for typed in ["", "502", "1 + 1", r#"{a="b"}"#, "{a=b}", r#"app="web""#, r#"sum(rate({a="b"}))"#] {
+            assert!(!is_words(typed), "{typed}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The commands `query`, `tail`, `top` and `labels` with words.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+
+use super::{ALL, filled, push, push_entries};
+use crate::harness::{Mesh, binary, now_nanos, one_at_a_time, run_logmesh};
+
+#[test]
+fn commands_take_words_and_keep_logql() {
+    let _turn = one_at_a_time();
+    let mut mesh = filled(&[]);
+    let raw = |arguments: &[&str]| run(&mesh, &[&["query", "--limit", "1", "--output", "raw"], arguments].concat()).1;
+    assert_eq!(raw(&["Failed PAYMENT", "--since", "1w"]), "payment failed\n");
+    assert_eq!(raw(&["15023", "--instant"]), "15023\n");
+    assert!(raw(&["15023", "--words"]).contains("timeouts=15023"));
+    let (code, _, errors) = run(&mesh, &["query", "{service_name=pay}"]);
+    assert!(code == Some(1) && errors.contains("not valid LogQL"), "{errors}");
+    let errors = run(&mesh, &["query", "payment faild"]).2;
+    assert!(errors.contains("no line has \"faild\"\n  12 lines for: payment"), "{errors}");
+    let errors = run(&mesh, &["query", &format!(r#"{ALL} |= "pay" |= "faild" | json"#)]).2;
+    assert!(errors.contains(r#"`|= "faild"` removes"#), "{errors}");
+
+    let ranked = |op| format!("{op}(3, sum by (service_name) (count_over_time({ALL} !* `colour` [1h])))");
+    let values = |op| run(&mesh, &["query", &ranked(op), "--instant", "--output", "raw"]).1;
+    assert_eq!([values("topk"), values("bottomk")], ["72\n60\n60\n", "48\n60\n60\n"]);
+
+    let expected = "LINES  SHARE  status\n24     40.0%  200\n24     40.0%  503\n3 values in 60 lines\n";
+    assert_eq!(run(&mesh, &["top", "status", "service_name:proxy", "--limit", "2"]).1, expected);
+    assert!(run(&mesh, &["top", "http.status"]).1.contains("100.0%  402"));
+    assert!(run(&mesh, &["top", "service_name", "502"]).1.ends_with("2 values in 24 lines\n"));
+    assert!(run(&mesh, &["top", "stauts"]).2.contains("has the field stauts"));
+    assert_eq!(run(&mesh, &["labels"]).1, "service_name\n");
+    assert_eq!(run(&mesh, &["labels", "service_name", "--query", "{service_name=~`p.*`}"]).1, "pay\nproxy\n");
+
+    let mut tail = Command::new(binary());
+    let tail = tail.args(["tail", "trace_id:4bf* -refund", "--output", "raw", "--node", &mesh.client(0).url("")]);
+    let mut tail = tail.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(tail.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "payment failed");
+    push(&mesh.client(1), "pay", &[json!(["refund", { "trace_id": "4bf" }]), json!(["new", { "trace_id": "4BF0" }])]);
+    assert_eq!(lines.find(|line| line != "payment failed").unwrap(), "new");
+    tail.kill().and_then(|()| tail.wait()).unwrap();
+
+    mesh.nodes[1].kill9();
+    mesh.wait_member(0, "b", "away");
+    for command in ["query", "top"] {
+        let (code, found, errors) = run(&mesh, &[command, "status", "--strict"]);
+        assert!(code == Some(4) && found.is_empty() && errors.contains("node b "), "{errors}");
+    }
+}
+
+#[test]
+fn pages_lose_and_double_nothing_at_equal_times() {
+    let _turn = one_at_a_time();
+    let mesh = Mesh::start(1, &[("LOGMESH_QUERY_ENTRIES_MAX", "10")]);
+    let (start, sizes) = (now_nanos() - 1_000_000_000, [3, 1, 25, 4, 4, 5, 1, 12]);
+    let times = (0..).zip(sizes).flat_map(|(time, size)| std::iter::repeat_n(start + time, size));
+    let entries: Vec<Value> = times.zip(0..).map(|(time, at)| json!([time.to_string(), format!("{at:02}")])).collect();
+    push_entries(&mesh.client(0), "pages", entries);
+    for (direction, limit, count) in
+        [("forward", 9_999, 55), ("backward", 55, 55), ("forward", 20, 20), ("backward", 54, 54)]
+    {
+        let arguments = ["query", ALL, "--output", "jsonl", "--direction", direction, "--limit", &limit.to_string()];
+        let (code, found, errors) = run(&mesh, &arguments);
+        let entry = |line| serde_json::from_str::<Value>(line).unwrap();
+        let times = Vec::from_iter(found.lines().map(|line| entry(line)["timestamp"].to_string()));
+        assert!(times.is_sorted_by(|one, next| one == next || (one < next) == (direction == "forward")));
+        let distinct = std::collections::BTreeSet::from_iter(found.lines()).len();
+        assert_eq!((code, times.len(), distinct), (Some(0), count, count), "{direction} {limit}: {errors}");
+        assert_eq!(errors.contains("there are more entries"), limit < 55, "{errors}");
+    }
+}
+
+#[test]
+fn the_values_of_a_field_are_counted_however_many_they_are() {
+    let _turn = one_at_a_time();
+    let mesh = Mesh::start(1, &[]);
+    let ids = (0..21_000).chain([7, 7, 20_500]).map(|id| json!([format!("id={id}")]));
+    push(&mesh.client(0), "ids", &Vec::from_iter(ids.chain([json!(["none"])])));
+    let (_, found, errors) = run(&mesh, &["top", "id", "--limit", "2", "--json"]);
+    let expected = json!({ "lines": 21_003, "distinct": 21_000, "values": [["7", 3], ["20500", 2]] });
+    assert_eq!(serde_json::from_str::<Value>(&found).ok(), Some(expected), "{errors}");
+}
+
+/// Runs a command on the first node. Returns its exit code, its output and its errors.
+fn run(mesh: &Mesh, arguments: &[&str]) -> (Option<i32>, String, String) {
+    let (status, output, errors) = run_logmesh(&[arguments, &["--node", &mesh.client(0).url("")]].concat());
+    (status.code(), output, errors)
+}
