@@ -42,6 +42,18 @@ fn the_page_is_fast_with_ten_million_lines() {
 }
 
 #[test]
+fn top_lists_tables_and_charts_need_only_clicks() {
+    let _turn = one_at_a_time();
+    run_script("charts", &mut Mesh::start(3, &[]));
+}
+
+#[test]
+fn a_saved_view_opens_for_others_on_every_node() {
+    let _turn = one_at_a_time();
+    run_script("views", &mut Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens")]));
+}
+
+#[test]
 fn hostile_lines_are_only_text() {
     let _turn = one_at_a_time();
     run_script("hostile", &mut Mesh::start(3, &[]));
@@ -102,6 +114,8 @@ fn run_script(name: &str, mesh: &mut Mesh) {
     command.env("REPOSITORY", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     if let Some(tls) = &mesh.nodes[0].plan.tls {
         command.envs([("TLS_CERT", &tls.cert), ("TLS_KEY", &tls.key), ("NODE_EXTRA_CA_CERTS", &tls.cert)]);
+    }
+    if mesh.nodes[0].plan.settings.iter().any(|(name, _)| name == "LOGMESH_HTTP_AUTH") {
         command.env("ADMIN_TOKEN", mesh.token("admin")).envs(mesh.nodes[0].plan.settings.clone());
     }
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Node.js is installed");

@@ -7,6 +7,8 @@ import { createInterface } from "node:readline";
 import { chromium } from "playwright-core";
 
 export const nodes = process.argv.slice(2);
+/** The headers with the right to do everything. */
+export const admin = process.env.ADMIN_TOKEN ? { authorization: `Bearer ${process.env.ADMIN_TOKEN}` } : {};
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
@@ -124,7 +126,7 @@ export async function push(records, url) {
     const body = JSON.stringify({ streams: [...streams.values()] });
     const reply = await fetch(`${url ?? nodes[at]}/loki/api/v1/push`, {
       method: "POST",
-      headers: { "content-type": "application/json" },
+      headers: { "content-type": "application/json", ...admin },
       body,
     });
     assert.equal(reply.status, 204, await reply.text());

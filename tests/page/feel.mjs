@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { promisify } from "node:util";
-import { eventually, found, nodes, run } from "./browser.mjs";
+import { eventually, found, nodes, run, settled } from "./browser.mjs";
 
 const LINES = 10e6;
 /** A little more than the average size of a generated line. */
@@ -21,6 +21,7 @@ await run(async open => {
   await scroll(page);
   await click(page);
   await page.context().close();
+  await topList(await open(`${nodes[0]}/mesh`));
   await follow(await open());
   assert.deepEqual(missed, []);
 });
@@ -138,6 +139,37 @@ async function click(page) {
     }
     report(`click on ${name}, goal 50`, times, "ms", ms => ms < 50);
   }
+}
+
+/** Measures the time from choosing a field to the painted list. `user_id` has many values, and `route` few. */
+async function topList(page) {
+  page.setDefaultTimeout(120e3);
+  for (const [name, field, measure] of [
+    ["a top list of routes, goal 1000", "route", ""],
+    ["a top list of users, goal 1000", "user_id", ""],
+    ["the slowest routes", "route", "&measure=p95&of=duration_ms"],
+  ]) {
+    const times = [];
+    for (let n = 0; n < 5; n++) {
+      await page.goto(`${nodes[0]}/?view=chart&show=top${measure}`);
+      await page.locator(".ranking").waitFor();
+      await settled(page);
+      await page.getByRole("button", { name: "Group by", exact: true }).click();
+      await page.keyboard.type(field);
+      await page.evaluate(() => {
+        const look = (begun, done) =>
+          document.querySelectorAll(".ranking tbody tr").length > 1
+            ? setTimeout(() => done(performance.now() - begun))
+            : requestAnimationFrame(() => look(begun, done));
+        window.took = new Promise(done => addEventListener("submit", ({ timeStamp }) => look(timeStamp, done), true));
+      });
+      await page.keyboard.press("Enter");
+      times.push(await page.evaluate(() => window.took));
+    }
+    report(name, times, "ms", ms => !!measure || ms <= 1000);
+  }
+  await page.screenshot({ path: `${process.env.SHOTS}/top-list.png` });
+  await page.context().close();
 }
 
 async function follow(page) {

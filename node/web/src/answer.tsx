@@ -144,10 +144,10 @@ let firstVersion: string | undefined;
 
 function Stats(): VNode | null {
   if (!answer.value || (answer.value.lines && total.value === null)) return null;
-  const { lines, series, bytes: size } = answer.value;
+  const { lines, metric, bytes: size } = answer.value;
   return (
     <span class="stats wide">
-      {lines ? `${plural(total.value ?? 0, "line")} found` : `${plural(series.length, "series", "series")}`},{" "}
+      {lines ? `${plural(total.value ?? 0, "line")} found` : `${plural(metric!.curves.length, "series", "series")}`},{" "}
       {bytes(size + (bars.value?.bytes ?? 0))} read in {length(took.value)}
     </span>
   );

@@ -5,6 +5,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import type { RefObject } from "preact";
 import { clock, day } from "./format";
 import type { Range } from "./time";
+import { fromWall, offset } from "./zone";
 
 export const theme = signal<"light" | "dark">("light");
 
@@ -46,9 +47,11 @@ const EVERY = [1 / 60, 1 / 12, 1 / 6, 1 / 2, 1, 2, 5, 10, 15, 30, 60, 120, 180, 
 export function axis([from, to]: Range, width: number): { time: number; text: string }[] {
   const every = EVERY.find(every => ((to - from) / every) * 84 <= width) ?? EVERY[EVERY.length - 1];
   const marks = [];
-  for (let time = Math.ceil(from / every) * every; time <= to; time += every) {
+  // Marks are round on the shown clock.
+  for (let wall = Math.ceil((from + offset(from)) / every) * every; wall <= to + offset(to); wall += every) {
+    const time = fromWall(wall);
     const share = (time - from) / (to - from);
-    const isDay = time % (1440 * MINUTE) === 0;
+    const isDay = wall % (1440 * MINUTE) === 0;
     if (share * width > 20 && (1 - share) * width > 20)
       marks.push({ time, text: isDay || every > 720 * MINUTE ? day(time) : clock(time, every < MINUTE ? 8 : 5) });
   }

@@ -25,12 +25,17 @@ export async function download(format: Format): Promise<void> {
   const rows = [...all.rows.value];
   while (all.hasNewer.value && rows.length < LINES_MAX) rows.push(...(await all.more(1, PAGE)));
   const [name, kind, text] = WRITERS[format];
+  saveFile(name, shown.range[0], new Blob(text(rows), { type: kind }));
+  say(all.hasNewer.value ? `Saved the first ${count(rows.length)} lines` : `Saved ${count(rows.length)} lines`);
+}
+
+/** Saves a file whose name begins with a time. */
+export function saveFile(name: string, time: number, content: Blob): void {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob(text(rows), { type: kind }));
-  link.download = `${new Date(shown.range[0]).toISOString().slice(0, 16).replace(":", "")}-${name}`;
+  link.href = URL.createObjectURL(content);
+  link.download = `${new Date(time).toISOString().slice(0, 16).replace(":", "")}-${name}`;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60e3);
-  say(all.hasNewer.value ? `Saved the first ${count(rows.length)} lines` : `Saved ${count(rows.length)} lines`);
 }
 
 const timeOf = ({ time, ns }: Line): string => `${new Date(time).toISOString().slice(0, 20)}${ns.slice(-9)}Z`;
@@ -55,16 +60,19 @@ function toCsv(rows: readonly Line[]): string[] {
     return { ...parsed, ...metadata, ...labels };
   });
   const names = [...new Set(records.flatMap(record => Object.keys(record)))].slice(0, COLUMNS_MAX);
+  return [
+    csvRow(["time", ...names, "line"]),
+    ...rows.map((line, at) => csvRow([timeOf(line), ...names.map(name => records[at][name]), line.text])),
+  ];
+}
+
+export function csvRow(cells: (string | undefined)[]): string {
   // Spreadsheets run a cell that begins with one of these characters as a formula.
   const cell = (text = "") => {
     const safe = /^[=+\-@\t\r]/.test(text) && Number.isNaN(+text) ? `'${text}` : text;
     return /[",\n\r]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
   };
-  const row = (cells: (string | undefined)[]) => `${cells.map(cell).join(",")}\n`;
-  return [
-    row(["time", ...names, "line"]),
-    ...rows.map((line, at) => row([timeOf(line), ...names.map(name => records[at][name]), line.text])),
-  ];
+  return `${cells.map(cell).join(",")}\n`;
 }
 
 const COLUMNS_MAX = 200;

@@ -1,158 +1,103 @@
-// The result of a metric query: a graph, and a table with the same series. Colour means level, so a series has a colour
-// of its own only if it is one; otherwise the chosen series has the accent.
+// The result of a typed metric query: a chart with its legend, or a top list.
 
-import { signal } from "@preact/signals";
 import type { VNode } from "preact";
-import { useLayoutEffect, useRef } from "preact/hooks";
-import { axis, pen, theme, useWidth } from "./canvas";
-import { moment } from "./format";
-import { groupOf } from "./lines";
-import type { Series } from "./node";
-import { answer } from "./search";
+import { useMemo } from "preact/hooks";
+import { Switch } from "./controls";
+import { count, length, moment } from "./format";
+import type { Labels } from "./lines";
+import { type Curve, numbersOf } from "./metric";
+import { Chart } from "./plot";
+import { COUNT } from "./question";
+import { Ranking } from "./ranking";
+import { answer, go, place } from "./search";
 import type { Range } from "./time";
+import { linesOf, type Metric, scaleOfQuery } from "./typed";
 
-const chosen = signal<number>(0);
-/** The time under the cursor. The table shows the values at that time. */
-const pointed = signal<number | null>(null);
-const MARGIN = 12;
 /** Most series that are drawn and listed. */
 const SERIES_MAX = 200;
 
-const number = (n: number): string =>
-  !Number.isFinite(n)
-    ? String(n)
-    : Math.abs(n) >= 1000
-      ? Math.round(n).toLocaleString("en")
-      : String(+n.toPrecision(4));
-
-const nameOf = ({ metric }: Series): string =>
-  Object.entries(metric)
-    .map(([name, value]) => `${name}=${JSON.stringify(value)}`)
-    .join(", ") || "all";
-
 export function Graph(): VNode {
-  const box = useRef<HTMLDivElement>(null);
-  const canvas = useRef<HTMLCanvasElement>(null);
-  const width = useWidth(box) - 2 * MARGIN;
-  const { series: all, range } = answer.value!;
-  const series = [...all].sort((a, b) => last(b) - last(a));
-  const shown = series.slice(0, SERIES_MAX);
-  const values = shown.flatMap(one => one.values.map(([, n]) => +n).filter(Number.isFinite));
-  const top = Math.max(...values, 0) || 1;
-  const low = Math.min(...values, 0);
-  useLayoutEffect(() => void (chosen.value = 0), [all]);
-  useLayoutEffect(() => {
-    if (canvas.current && width > 0) draw(canvas.current, shown, range, [low, top], chosen.value);
-  }, [all, width, theme.value, chosen.value]);
-  const at = pointed.value;
-  const x = (time: number) => MARGIN + ((time - range[0]) / (range[1] - range[0])) * width;
-  const point = (event: PointerEvent) => {
-    const left = box.current!.getBoundingClientRect().left + MARGIN;
-    pointed.value = range[0] + Math.min(1, Math.max(0, (event.clientX - left) / width)) * (range[1] - range[0]);
-  };
-  if (!all.length)
-    return (
-      <div class="none-found">
-        <b>No values</b>
-        <p>No line in this range contributes to the query.</p>
-      </div>
-    );
+  const { query, range, metric } = answer.value!;
+  const isOnce = metric!.points.length === 1;
+  const [from, to] = metric!.points.at(-1)!.window;
   return (
-    <section class="metric" aria-label="Metric">
+    <section class="analysis" aria-label="Metric">
       <h1 class="sr">Metric</h1>
-      <div ref={box} class="plot tall" onPointerMove={point} onPointerLeave={() => (pointed.value = null)}>
-        <span class="ymax">{number(top)}</span>
-        <canvas ref={canvas} role="img" aria-label="The series over time. The table has their values." />
-        <div class="axis" aria-hidden="true">
-          {axis(range, width).map(({ time, text }) => (
-            <span key={time} style={{ left: `${x(time)}px` }}>
-              {text}
-            </span>
-          ))}
-        </div>
-        {at !== null && <div class="cursor" style={{ left: `${x(at)}px` }} />}
+      <div class="question">
+        <span class="dim">
+          {from < to &&
+            (isOnce ? `The ${length(to - from)} before ${moment(to)}` : `Each point covers ${length(to - from)}`)}
+        </span>
+        <span class="gap" />
+        <Switch
+          shows={["top", "time"]}
+          chosen={isOnce ? "top" : "time"}
+          choose={show => go({ tab: "lines", question: { ...COUNT, show } })}
+        />
       </div>
-      <Table series={shown} rest={all.length - shown.length} />
+      <div class="values" tabIndex={0} role="region" aria-label="Series">
+        {metric!.isCut && (
+          <p class="answer warn">
+            The query has too many series. These are the {count(metric!.curves.length)} highest at the end of the range.
+          </p>
+        )}
+        {metric!.curves.length ? (
+          <Series key={`${isOnce} ${query}`} query={query} range={range} metric={metric!} />
+        ) : (
+          <div class="none-found">
+            <b>No values</b>
+            <p>No line in {isOnce ? "this time" : "this range"} contributes to the query.</p>
+          </div>
+        )}
+      </div>
     </section>
   );
 }
 
-const last = ({ values }: Series): number => +values[values.length - 1][1];
-
-function Table({ series, rest }: { series: Series[]; rest: number }): VNode {
-  const at = pointed.value;
+function Series({ query, range, metric }: { query: string; range: Range; metric: Metric }): VNode {
+  const { points } = metric;
+  const isLowestFirst = /^\s*(bottomk|sort)\b/.test(query);
+  const curves = useMemo(() => {
+    const ranked = metric.curves.map(curve => [numbersOf(curve).reduce((sum, n) => sum + n, 0), curve] as const);
+    ranked.sort(([a], [b]) => (isLowestFirst ? a - b : b - a));
+    return ranked.slice(0, SERIES_MAX).map(([, curve]) => curve);
+  }, [metric]);
+  const names = [...new Set(curves.flatMap(({ labels }) => Object.keys(labels)))];
+  const scale = scaleOfQuery(query);
+  const show = (labels: Labels, window = points.length === 1 ? points[0].window : undefined) => {
+    const before = place.value.span;
+    const isRange = !window || ("since" in before && window[1] === range[1] && window[1] - window[0] === before.since);
+    const span = isRange ? before : { from: window[0], to: window[1] };
+    go({ query: linesOf(query, labels)!, tab: "lines", question: COUNT, span });
+  };
+  const open = linesOf(query, {}) ? show : null;
+  const rest = metric.curves.length - curves.length;
+  const columns = (...titles: string[]) => titles.map(title => ({ title, scale }));
+  const legend = { names, isLowestFirst, columns: columns("Mean", "Min", "Max", "Last"), rows: curves.map(summarise) };
   return (
-    <div class="values" tabIndex={0} role="region" aria-label="Series">
-      <table class="nodes">
-        <thead>
-          <tr>
-            <th>Series</th>
-            <th class="num">{at === null ? "Last" : `At ${moment(at)}`}</th>
-            <th class="num wide">Min</th>
-            <th class="num wide">Mean</th>
-            <th class="num">Max</th>
-          </tr>
-        </thead>
-        <tbody>
-          {series.map((one, index) => {
-            const numbers = one.values.map(([, n]) => +n);
-            return (
-              <tr
-                key={nameOf(one)}
-                class={index === chosen.value ? "chosen" : ""}
-                onPointerEnter={() => (chosen.value = index)}
-              >
-                <td class="mono name">
-                  <button type="button" aria-pressed={index === chosen.value} onFocus={() => (chosen.value = index)}>
-                    <i class={`fill ${levelOf(one) ?? ""}`} />
-                    {nameOf(one)}
-                  </button>
-                </td>
-                <td class="num">{number(at === null ? last(one) : near(one, at))}</td>
-                <td class="num wide">{number(Math.min(...numbers))}</td>
-                <td class="num wide">{number(numbers.reduce((sum, n) => sum + n, 0) / numbers.length)}</td>
-                <td class="num">{number(Math.max(...numbers))}</td>
-              </tr>
-            );
-          })}
-        </tbody>
-      </table>
-      {rest > 0 && <p class="note">{rest} more series. Use topk to choose some.</p>}
-    </div>
+    <>
+      {points.length === 1 ? (
+        <Ranking {...{ names, open, isLowestFirst }} columns={columns("Value")} rows={curves} hasBars />
+      ) : (
+        <Chart
+          {...{ curves, points, range, scale, legend, open }}
+          isAdditive={false}
+          title={`One point every ${length(points[1].time - points[0].time)}`}
+        />
+      )}
+      <footer>
+        <p>
+          {rest > 0 && `${count(rest)} more series are not shown. Use topk to choose some. `}
+          {open && `Click a row${points.length > 1 ? " or the chart" : ""} for its lines.`}
+        </p>
+      </footer>
+    </>
   );
 }
 
-function near({ values }: Series, time: number): number {
-  const distance = ([at]: [number, string]) => Math.abs(at * 1000 - time);
-  return +values.reduce((best, one) => (distance(one) < distance(best) ? one : best))[1];
-}
-
-function levelOf({ metric }: Series): string | null {
-  const level = metric.detected_level ?? metric.level;
-  return level && Object.keys(metric).length === 1 ? groupOf(level) : null;
-}
-
-function draw(canvas: HTMLCanvasElement, series: Series[], [from, to]: Range, [low, top]: Range, chosen: number): void {
-  const { pen: context, width, height, colour } = pen(canvas);
-  const x = (time: number) => ((time * 1000 - from) / (to - from)) * width;
-  const y = (n: number) => height - 1.5 - ((n - low) / (top - low)) * (height - 3);
-  const steps = series.flatMap(({ values }) => values.slice(1, 2).map(([time]) => time - values[0][0]));
-  const gap = 1.5 * Math.min(...steps);
-  context.lineJoin = "round";
-  const line = (one: Series, isChosen: boolean) => {
-    const level = levelOf(one);
-    context.strokeStyle = colour(level ? `${level}-fill` : isChosen ? "accent" : "info-fill");
-    context.lineWidth = isChosen ? 2 : 1;
-    context.beginPath();
-    let before = -Infinity;
-    for (const [time, n] of one.values) {
-      // A missing point is a gap, not a straight line.
-      if (time - before > gap) context.moveTo(x(time) - 0.5, y(+n));
-      context.lineTo(x(time), y(+n));
-      before = time;
-    }
-    context.stroke();
-  };
-  series.forEach((one, at) => at !== chosen && line(one, false));
-  if (series[chosen]) line(series[chosen], true);
+function summarise(curve: Curve): Curve {
+  const numbers = numbersOf(curve);
+  const mean = numbers.reduce((sum, n) => sum + n, 0) / numbers.length;
+  const values = [mean, Math.min(...numbers), Math.max(...numbers), curve.values.at(-1)];
+  return { labels: curve.labels, values: numbers.length ? values : values.map(() => undefined) };
 }

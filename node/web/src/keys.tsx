@@ -10,7 +10,7 @@ import type { Line } from "./lines";
 import { togglePatterns } from "./patterns";
 import { focusQuery } from "./query";
 import { openRange } from "./range";
-import { busy, go, live, newestFirst, place, select, stop, wrap } from "./search";
+import { busy, go, live, newestFirst, place, select, showTab, stop, wrap } from "./search";
 import { openDownload } from "./toolbar";
 import { switchZone } from "./zone";
 
@@ -41,6 +41,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["z", "Zoom to the selection"],
   ["l", "Live"],
   ["p", "Patterns"],
+  ["b", "Top list or chart"],
   ["s", "Download"],
   ["o", "Order"],
   ["w", "Wrap"],
@@ -72,6 +73,7 @@ const IN_LOGS: Record<string, () => unknown> = {
   z: zoom,
   l: toggleLive,
   p: togglePatterns,
+  b: () => showTab(place.value.tab === "chart" ? "lines" : "chart"),
   s: openDownload,
   o: () => (newestFirst.value = !newestFirst.value),
   w: () => (wrap.value = !wrap.value),
@@ -94,6 +96,7 @@ function back(): void {
   const line = active.value;
   if (busy.value) stop();
   else if (place.value.tab === "patterns") togglePatterns();
+  else if (place.value.tab === "chart") showTab("lines");
   else if (line && opened.value.has(line)) toggle(line);
   else if (live.value) live.value = false;
   else if (place.value.selection) select(null);
@@ -118,7 +121,7 @@ function onKey(event: KeyboardEvent): void {
   if (!dialog.current || dialog.current.open || document.querySelector(":popover-open")) return;
   const group = target.closest(".levels, .fields, .patterns, .detail, .diff");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
-  const isTyping = target.matches("input, #query");
+  const isTyping = target.matches("input, select, #query");
   let act: (() => unknown) | undefined;
   if (group && by) act = () => moveWithin(group, target, by);
   else if (key === "Escape") act = !busy.value && (isTyping || target.closest(".detail")) ? focusActive : back;

@@ -3,6 +3,7 @@
 import { effect } from "@preact/signals";
 import { render, type VNode } from "preact";
 import { Account, Tenant } from "./account";
+import { Analysis } from "./analysis";
 import { Answer } from "./answer";
 import { theme } from "./canvas";
 import { Differences } from "./differences";
@@ -13,7 +14,7 @@ import { Histogram, Levels } from "./histogram";
 import { Help, showHelp } from "./keys";
 import { List } from "./list";
 import { Mesh } from "./mesh";
-import { present, self, watchMembers } from "./members";
+import { isAnswering, present, self, watchMembers } from "./members";
 import { nameOf } from "./node";
 import { Patterns } from "./patterns";
 import { Query } from "./query";
@@ -23,12 +24,14 @@ import { resume, session } from "./session";
 import { SignIn } from "./signin";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
+import { Views } from "./views";
 import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
 
 function Header(): VNode {
   const { view } = place.value;
   const nodes = present.value;
-  const away = nodes.filter(({ state }) => state !== "live" && state !== "leaving");
+  const away = nodes.filter(node => !isAnswering(node));
+  const dots = Math.min(DOTS_MAX, nodes.length || 1);
   const visit = (view: "logs" | "mesh") => (event: Event) => {
     event.preventDefault();
     go({ ...place.value, view });
@@ -51,16 +54,17 @@ function Header(): VNode {
         onClick={visit("mesh")}
       >
         <span class={`glyph${nodes.length < 2 ? " one" : nodes.length < 5 ? " few" : ""}`} aria-hidden="true">
-          {(nodes.length ? nodes : [null]).slice(0, DOTS_MAX).map((node, at) => (
-            <i key={at} class={node && away.includes(node) ? "away" : ""} />
+          {Array.from({ length: dots }, (_, at) => (
+            <i key={at} class={(dots - at - 1) * nodes.length < away.length * dots ? "away" : ""} />
           ))}
         </span>
         Logmesh
       </a>
-      <nav aria-label="Views">
+      <nav aria-label="Pages">
         {link("logs", "Logs")}
         {link("mesh", "Mesh")}
       </nav>
+      <Views />
       <span class="gap" />
       {canSwitchZone() && (
         <button type="button" class="btn wide" title={`Show times in ${otherZoneName()} (u)`} onClick={switchZone}>
@@ -87,8 +91,8 @@ function Header(): VNode {
   );
 }
 
-/** Nodes that have a dot of their own in the header. */
-const DOTS_MAX = 60;
+/** Most dots in the header. In a larger mesh, each stands for several nodes. */
+const DOTS_MAX = 12;
 
 function Logs(): VNode {
   const isMetric = answer.value && !answer.value.lines;
@@ -108,7 +112,7 @@ function Logs(): VNode {
           <FieldList />
           <section class="main">
             <Toolbar />
-            {place.value.tab === "patterns" ? <Patterns /> : <List />}
+            {place.value.tab === "patterns" ? <Patterns /> : place.value.tab === "chart" ? <Analysis /> : <List />}
             <Unseen />
             <Differences />
           </section>

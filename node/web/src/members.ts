@@ -1,7 +1,7 @@
 // The nodes of the mesh, as the node that serves this page sees them.
 
 import { computed, signal } from "@preact/signals";
-import { getJson, type Member } from "./node";
+import { getJson, type Member, nameOf } from "./node";
 
 export const members = signal<readonly Member[]>([]);
 /** Since when the node that serves this page has not answered; 0 if it answers. */
@@ -9,6 +9,14 @@ export const silentSince = signal(0);
 
 export const present = computed(() => members.value.filter(({ state }) => state !== "departed"));
 export const self = computed(() => members.value.find(member => member.self));
+
+export const isAnswering = ({ state }: Member): boolean => state === "live" || state === "leaving";
+
+/** Lists the names of the first nodes, and counts the others. */
+export function namesOf(nodes: readonly Member[], most = 3): string {
+  const names = nodes.map(nameOf).sort();
+  return names.slice(0, most).join(", ") + (names.length > most ? ` and ${names.length - most} more` : "");
+}
 
 const PAUSE = 1500;
 

@@ -6,7 +6,8 @@ import { useEffect } from "preact/hooks";
 import { Events } from "./events";
 import { bytes, count, length, plural, share } from "./format";
 import { getJson, type Member, nameOf } from "./node";
-import { silentSince } from "./members";
+import { isAnswering, namesOf, silentSince } from "./members";
+import { Nodes, used } from "./nodes";
 import { type Collection, Sources } from "./sources";
 import { copy } from "./toast";
 
@@ -51,7 +52,9 @@ export function Mesh(): VNode {
       {silentSince.value > 0 && <p class="answer bad">This node does not answer. Below is what it last said.</p>}
       {shown?.unready_reason && <p class="answer warn">This node is not ready: {shown.unready_reason}</p>}
       {shown && <Figures status={shown} />}
-      {shown && <Nodes status={shown} />}
+      {shown && <Away members={shown.members} />}
+      {shown && <GivenUp members={shown.members} />}
+      {shown && <Nodes members={shown.members} refused={shown.refused} />}
       {shown?.collect && <Sources collection={shown.collect} />}
       {shown && <Events />}
     </main>
@@ -61,24 +64,24 @@ export function Mesh(): VNode {
 function Figures({ status }: { status: Status }): VNode {
   const { expiry, repair } = status;
   const members = status.members.filter(({ state }) => state !== "departed");
-  const live = members.filter(({ state }) => state === "live");
-  const away = members.filter(({ state }) => state === "away");
+  const live = members.filter(isAnswering);
+  const silent = members.filter(member => !isAnswering(member));
   const owed = members.filter(member => member.owed_bytes || member.owed_batches);
   const figures: [string, string, string][] = [
     [
       "Nodes",
-      away.length ? `${live.length} of ${members.length} live` : `${live.length} live`,
-      away.length
-        ? `${away.map(nameOf).join(", ")} away`
+      silent.length ? `${live.length} of ${members.length} live` : `${live.length} live`,
+      silent.length
+        ? `${namesOf(silent)} ${silent.every(({ state }) => state === "away") ? "away" : "away or refused"}`
         : members.length > 1
           ? "all nodes answer"
           : "one node, so no copies",
     ],
-    ["Copies", ...copiesOf(status, members.length)],
+    ["Copies", ...copiesOf(status, members.length, silent.length)],
     [
       "To replicate",
       owed.length ? bytes(owed.reduce((sum, member) => sum + member.owed_bytes, 0)) : "Nothing",
-      owed.length ? `to ${owed.map(nameOf).join(", ")}` : "every node has what it should hold",
+      owed.length ? `from this node to ${namesOf(owed)}` : "from this node to the others",
     ],
     ["Disk", ...disks(live)],
     [
@@ -104,22 +107,20 @@ function Figures({ status }: { status: Status }): VNode {
   );
 }
 
-function copiesOf({ copies, segments }: Status, nodes: number): [string, string] {
+function copiesOf({ copies, segments }: Status, nodes: number, silent: number): [string, string] {
   if (nodes < copies) return [`At most ${nodes}`, `add ${plural(copies - nodes, "node")} for ${copies} copies`];
   const all = plural(segments.count, "segment");
-  if (!segments.under_copied) return [`All on ${plural(copies, "node")}`, `${all} known here`];
+  const note = silent ? "; some on nodes that do not answer" : "";
+  if (!segments.under_copied) return [`All on ${plural(copies, "node")}`, `${all} known here${note}`];
   const percent = Math.floor((1000 * (segments.count - segments.under_copied)) / segments.count) / 10;
   return [`${percent}% on ${copies}`, `${count(segments.under_copied)} of ${all} on fewer`];
 }
 
-/** Returns the used part of a node's disk, from 0 to 1. */
-const used = ({ usage }: Member): number => (usage?.disk_bytes ? 1 - usage.free_bytes / usage.disk_bytes : 0);
-/** A disk that is fuller than this is marked. */
-const NEARLY_FULL = 0.85;
-
 /** Describes the fullest disk. A sum would hide it, and would count a disk twice that two nodes share. */
 function disks(members: Member[]): [figure: string, note: string] {
-  const [fullest] = [...members].sort((a, b) => used(b) - used(a));
+  const unable = members.filter(({ disk }) => disk === "full" || disk === "failed");
+  if (unable.length) return [`${count(unable.length)} not writable`, `full or failed on ${namesOf(unable)}`];
+  const [fullest] = [...members].sort((a, b) => (used(b) ?? -1) - (used(a) ?? -1));
   if (!fullest?.usage) return ["–", "not known yet"];
   const { free_bytes: free, disk_bytes: size } = fullest.usage;
   return [
@@ -128,130 +129,55 @@ function disks(members: Member[]): [figure: string, note: string] {
   ];
 }
 
-function UsageCells({ member }: { member: Member }): VNode {
-  const { usage, state } = member;
-  const rates = state === "away" ? null : usage;
-  const none = <span class="dim">–</span>;
+/** Says what to do about nodes that are away. `forget` comes last, because it rules out `--replace`. */
+function Away({ members }: { members: Member[] }): VNode | null {
+  const away = members.filter(({ state }) => state === "away");
+  if (!away.length) return null;
+  const [one] = away.length === 1 ? away : [];
+  const name = one ? argumentFor(one, members) : "NAME";
   return (
-    <>
-      <td class="num wide">{rates ? rates.lines_per_second.toLocaleString("en") : none}</td>
-      <td class="num wide">{rates ? `${bytes(rates.bytes_per_second)}/s` : none}</td>
-      <td class="num wide">{usage ? bytes(usage.stored_bytes) : none}</td>
-      <td>
-        {usage?.disk_bytes ? (
-          <span class="disk">
-            <i class={`meter wide${used(member) > NEARLY_FULL ? " full" : ""}`} style={{ "--share": used(member) }} />
-            {bytes(usage.free_bytes)}
-            <span class="dim wide">of {bytes(usage.disk_bytes)}</span>
-          </span>
-        ) : (
-          none
-        )}
-      </td>
-    </>
+    <section class="away-advice" aria-label="Nodes that are away">
+      <p>
+        <b>{one ? `${nameOf(one)} is away.` : `${count(away.length)} nodes are away.`}</b>{" "}
+        {one ? "Start it again, and it receives what it missed." : "Check the network, and start them again."}{" "}
+        {away.every(({ clean }) => clean) && `${one ? "It was" : "They were"} stopped cleanly, so nothing is missing. `}
+        Only if {one ? "its" : "a"} disk is lost, do one of these:
+      </p>
+      <Command text={`logmesh run --replace ${name}`}>on a new host, which takes its place. Less data moves.</Command>
+      <Command text={`logmesh forget ${name}`}>
+        if there is no new host. The other nodes restore the copies, and it can no longer be replaced.
+      </Command>
+    </section>
   );
 }
 
-function Nodes({ status }: { status: Status }): VNode {
-  const members = status.members
-    .filter(({ state }) => state !== "departed")
-    .sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
-  const zones = [...new Set(members.map(({ zone }) => zone))].sort();
-  const departed = status.members.filter(({ state }) => state === "departed");
+function GivenUp({ members }: { members: Member[] }): VNode | null {
+  const lost = members.filter(({ given_up }) => given_up);
+  if (!lost.length) return null;
   return (
-    <>
-      <table class="nodes">
-        <thead>
-          <tr>
-            <th>Node</th>
-            <th>State</th>
-            <th class="num wide">Lines/s</th>
-            <th class="num wide">Ingested</th>
-            <th class="num wide">Stored</th>
-            <th>Free disk</th>
-            <th class="num">To replicate</th>
-            <th class="wide">Version</th>
-            <th class="wide">Address</th>
-            <th class="wide">Id</th>
-          </tr>
-        </thead>
-        {zones.map(zone => {
-          const inside = members.filter(member => member.zone === zone);
-          const live = inside.filter(({ state }) => state === "live").length;
-          return (
-            <tbody key={zone}>
-              {zones.length > 1 && (
-                <tr class="zone">
-                  <th scope="rowgroup">{zone || "no zone"}</th>
-                  <td colSpan={9}>{live === inside.length ? "" : `${live} of ${inside.length} live`}</td>
-                </tr>
-              )}
-              {inside.map(member => (
-                <Node
-                  key={member.node}
-                  member={member}
-                  reason={status.refused.find(({ node }) => node === member.node)?.reason}
-                />
-              ))}
-            </tbody>
-          );
-        })}
-      </table>
-      {departed.length > 0 && <p class="note">Departed: {departed.map(nameOf).join(", ")}</p>}
-    </>
+    <section class="away-advice" aria-label="Nodes that were given up">
+      <p>
+        <b>The mesh has given up {namesOf(lost)}.</b> Answers are incomplete until each returns or is forgotten.
+      </p>
+      <Command text={`logmesh forget ${lost.length > 1 ? "NAME" : argumentFor(lost[0], members)}`}>
+        if it will not return.
+      </Command>
+    </section>
   );
 }
 
-function Node({ member, reason }: { member: Member; reason: string | undefined }): VNode {
-  const { state, since_seconds: since, owed_bytes: owed, owed_batches: batches, disk } = member;
-  const isFine = state === "live" && disk === "writable";
-  return (
-    <>
-      <tr class={isFine ? "" : "away"}>
-        <td>
-          <span class="dot" />
-          <b>{nameOf(member)}</b>
-          {member.self && <span class="dim wide"> answers this page</span>}
-        </td>
-        <td class="st">
-          {state === "away" && member.clean ? "stopped" : state}
-          {since !== null && ` ${length(since * 1000)}`}
-          {disk !== "writable" && `, disk ${disk}`}
-        </td>
-        <UsageCells member={member} />
-        <td class="num" title={batches ? plural(batches, "batch", "batches") : undefined}>
-          {batches || owed ? bytes(owed) : <span class="dim">–</span>}
-        </td>
-        <td class="dim wide">{member.version || "–"}</td>
-        <td class="dim mono wide">{member.address || "–"}</td>
-        <td class="dim mono wide" title={member.node}>
-          {member.node.slice(-8)}
-        </td>
-      </tr>
-      {state === "away" && <Away member={member} />}
-      {reason && (
-        <tr class="advice">
-          <td colSpan={10}>This node refuses it: {reason}</td>
-        </tr>
-      )}
-    </>
-  );
-}
+const Command = ({ text, children }: { text: string; children: string }): VNode => (
+  <p class="cmd">
+    <code>{text}</code>
+    <button type="button" class="btn" aria-label={`Copy ${text}`} onClick={() => copy(text, "Command")}>
+      Copy
+    </button>
+    <span>{children}</span>
+  </p>
+);
 
-function Away({ member }: { member: Member }): VNode {
-  const command = `logmesh forget ${nameOf(member)}`;
-  return (
-    <tr class="advice">
-      <td colSpan={10}>
-        <span class="cmd">
-          Start it again, and it receives what it missed.{" "}
-          {member.clean ? "It was stopped cleanly, so nothing is missing. " : ""}If its disk is lost, run
-          <code>{command}</code>
-          <button type="button" class="btn" onClick={() => copy(command, "Command")}>
-            Copy
-          </button>
-        </span>
-      </td>
-    </tr>
-  );
+/** Returns the name of a node for a command, or its id if a shell would read the name, or if two nodes have it. */
+function argumentFor({ name, node }: Member, all: Member[]): string {
+  const isUnique = all.filter(other => other.name === name).length === 1;
+  return isUnique && /^\w[\w.-]*$/.test(name) ? name : node.slice(-8);
 }

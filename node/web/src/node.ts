@@ -56,23 +56,33 @@ export function addressOf(path: string, params: Params = {}): URL {
   return url;
 }
 
-async function request(path: string, params: Params, signal?: AbortSignal, of = tenant.value): Promise<Response> {
+async function request(path: string, params: Params, options: RequestInit, of = tenant.value): Promise<Response> {
   const headers: Record<string, string> = { "X-Loki-Response-Encoding-Flags": "categorize-labels" };
   if (of) headers["X-Scope-OrgID"] = of;
-  return withToken(token => send(addressOf(path, params), { headers, signal }, token));
+  const address = addressOf(path, params);
+  const body = options.method === "POST" ? new URLSearchParams(address.search) : undefined;
+  return withToken(token => send(body ? path : address, { ...options, headers, body }, token));
 }
 
 export async function getJson<T>(path: string, signal?: AbortSignal): Promise<T> {
-  return (await request(path, {}, signal)).json();
+  return (await request(path, {}, { signal })).json();
 }
 
 /** Sends a query to one of the routes under `/loki/api/v1`. */
 export const ask = <T>(path: string, params: Params, signal?: AbortSignal, tenant?: string): Promise<Reply<T>> =>
-  request(`loki/api/v1/${path}`, params, signal, tenant).then(readReply<T>);
+  request(`loki/api/v1/${path}`, params, { signal }, tenant).then(readReply<T>);
+
+/** Like `ask`, for a query that can be too long for an address. */
+export const askInForm = <T>(path: string, params: Params, signal: AbortSignal): Promise<Reply<T>> =>
+  request(`loki/api/v1/${path}`, params, { signal, method: "POST" }).then(readReply<T>);
+
+/** Changes something through one of the routes under `/logmesh/v1`. */
+export const change = (method: "POST" | "DELETE", path: string, params: Params): Promise<Response> =>
+  request(`logmesh/v1/${path}`, params, { method });
 
 /** Sends a query to one of the routes under `/logmesh/v1`. */
 export const askOwn = <T>(path: string, params: Params, signal?: AbortSignal): Promise<Reply<T>> =>
-  request(`logmesh/v1/${path}`, params, signal).then(readReply<T>);
+  request(`logmesh/v1/${path}`, params, { signal }).then(readReply<T>);
 
 async function readReply<T>(response: Response): Promise<Reply<T>> {
   const body = await response.json();
@@ -110,7 +120,7 @@ export async function askParts<P extends Part<unknown>>(
   { take, show }: { take?: (part: P) => void; show: (part: P) => void },
 ): Promise<void> {
   const due = performance.now() + QUIET;
-  const response = await request(`logmesh/v1/${path}`, params, signal);
+  const response = await request(`logmesh/v1/${path}`, params, { signal });
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = "", timer = 0; ;) {
     const { value } = await reader.read().catch(() => ({ value: undefined }));
@@ -176,6 +186,7 @@ export interface Member {
   version: string;
   since_seconds: number | null;
   clean: boolean;
+  given_up: boolean;
   owed_batches: number;
   owed_bytes: number;
   disk: string;

@@ -24,6 +24,7 @@ import { caller } from "./session";
 import { recent } from "./history";
 import { findAddress, findTarget, isLine, type Target } from "./target";
 import { parseLength, parseTime, type Range, rangeOf, type Span, stepOf, writeLength } from "./time";
+import { askMetric, type Metric } from "./typed";
 
 /** What an address says. */
 export interface Place {
@@ -76,7 +77,7 @@ export interface Answer {
   lines: Lines | null;
   /** Finds the texts that the query looks for. */
   wanted?: RegExp | null;
-  series: Series[];
+  metric?: Metric;
   bytes: number;
 }
 
@@ -136,12 +137,17 @@ export function within({ range, step, bars }: Bars, selection: Range | null): Re
 export function readAddress(): Place {
   const params = new URLSearchParams(location.search);
   tenant.value = params.get("tenant") || (caller.value?.tenants?.[0] ?? "");
+  return { ...placeOf(params), view: location.pathname.endsWith("/mesh") ? "mesh" : "logs" };
+}
+
+/** Reads the parameters of a search. */
+export function placeOf(params: URLSearchParams): Place {
   const [from, to] = [parseTime(params.get("start")), parseTime(params.get("end"))];
   const since = parseLength(params.get("since") ?? "");
   const selection = (params.get("selection") ?? "").split("/").map(parseTime);
   const line = /^\d+-[0-9a-f]{8}$/.exec(params.get("line") ?? "")?.[0] ?? null;
   return {
-    view: location.pathname.endsWith("/mesh") ? "mesh" : "logs",
+    view: "logs",
     tab: (["patterns", "chart"] as const).find(tab => tab === params.get("view")) ?? "lines",
     question: readQuestion(params),
     compare: params.get("compare") === "true",
@@ -301,7 +307,7 @@ interface Run {
 async function readLines({ begun, asked, query, range, signal, replies }: Run, start: Start): Promise<void> {
   const next = new Lines(query, range, start, note);
   const wanted = finder(query);
-  const own: Answer = { run: begun, asked, query, range, lines: next, wanted, series: [], bytes: 0 };
+  const own: Answer = { run: begun, asked, query, range, lines: next, wanted, bytes: 0 };
   const show = (reply: Reply<QueryData>) => {
     accept(reply, replies);
     own.bytes = bytesOf(reply);
@@ -335,13 +341,13 @@ function firstBars(run: number): Promise<void> {
 }
 
 async function readSeries({ begun, asked, query, range, signal, replies }: Run): Promise<void> {
-  const reply = await ask<QueryData>("query_range", { query, ...bounds(range) }, signal);
+  const { tab, question } = place.value;
+  const metric = await askMetric(query, range, tab === "chart" ? null : question.show, signal);
   batch(() => {
-    accept(reply, replies);
+    accept(metric, replies);
     bars.value = null;
     lines.value = null;
-    const series = reply.data.resultType === "matrix" ? reply.data.result : [];
-    answer.value = { run: begun, asked, query, range, lines: null, series, bytes: bytesOf(reply) };
+    answer.value = { run: begun, asked, query, range, lines: null, metric, bytes: metric.bytes };
   });
 }
 

@@ -32,6 +32,15 @@ export function Toolbar(): VNode {
         Patterns
         {patterns.value && <span>{count(patterns.value.length)}</span>}
       </button>
+      <button
+        type="button"
+        class="tab"
+        title="Count and measure: a top list, a table or a chart (b)"
+        aria-pressed={tab === "chart"}
+        onClick={() => showTab("chart")}
+      >
+        Chart
+      </button>
       {line ? <AroundChip id={line} /> : selection && <SelectionChip from={selection[0]} to={selection[1]} />}
       <span class="gap" />
       <DifferencesButton />
@@ -41,6 +50,7 @@ export function Toolbar(): VNode {
       <button
         type="button"
         class="btn wide"
+        hidden={tab === "chart"}
         title="Change the order (o)"
         onClick={() => (newestFirst.value = !newestFirst.value)}
       >
@@ -49,6 +59,7 @@ export function Toolbar(): VNode {
       <button
         type="button"
         class="btn wide"
+        hidden={tab === "chart"}
         title="Show whole lines (w)"
         aria-pressed={wrap.value}
         onClick={() => (wrap.value = !wrap.value)}

@@ -1,0 +1,137 @@
+// Answers a question about lines: writes its LogQL, and lets the nodes evaluate it.
+
+import type { Labels } from "./lines";
+import { lex, quote, withStage } from "./logql";
+import { askEvery, askOnce, type Curve, type Curves, keyOf, type Point, withPoint } from "./metric";
+import { type Measure, needsNumbers, type Question, type Show } from "./question";
+import { type Range, stepOf, writeLength } from "./time";
+
+export interface Asked extends Question {
+  show: Show;
+  /** A log query whose lines have the fields of the question. */
+  lines: string;
+  range: Range;
+}
+
+export interface Measured {
+  asked: Asked;
+  /** The measures in the rows. The first one has chosen the groups. */
+  measures: Measure[];
+  rows: Curve[];
+  /** The number of all groups; none while it is not known. */
+  groups: number | null;
+  /** The groups over time; none unless they were asked for. */
+  chart: (OverTime & { curves: Curve[] }) | null;
+  complete: boolean;
+  isDone: boolean;
+}
+
+export interface OverTime {
+  points: Point[];
+  step: number;
+  query: string;
+}
+
+/** Most series in a chart, so that each has a colour of its own. */
+export const SERIES_MAX = 10;
+
+export const limitOf = ({ show, top }: Asked): number =>
+  Math.min(Math.abs(top), show === "time" ? SERIES_MAX : Infinity);
+
+/** Returns the query that chooses the groups, with their values in windows of this length. */
+export function queryOf(asked: Asked, window: number): string {
+  const all = measureOf(asked, asked.measure, window);
+  return asked.by.length ? `${asked.top < 0 ? "bottomk" : "topk"}(${limitOf(asked)}, ${all})` : all;
+}
+
+/** Calls `show` each time the answer has grown, and `note` with each reply. */
+export async function measure(
+  asked: Asked,
+  signal: AbortSignal,
+  { show, note }: { show: (measured: Measured) => void; note: (reply: Curves) => void },
+): Promise<void> {
+  const [from, to] = asked.range;
+  let complete = true;
+  const take = (reply: Curves): Curve[] => {
+    note(reply);
+    complete &&= reply.complete;
+    return reply.curves;
+  };
+  const once = async (query: string) => take(await askOnce(query, to, signal));
+  let rows = await once(queryOf(asked, to - from));
+  rows.sort((a, b) => Math.sign(asked.top) * (b.values[0]! - a.values[0]!));
+  let groups = !asked.by.length || rows.length < limitOf(asked) ? rows.length : null;
+  const chosen = groups === null ? { ...asked, lines: only(asked, rows) } : asked;
+  const measures = [...new Set([asked.measure, ...(asked.show === "table" ? furtherMeasures(asked) : [])])];
+  const overTime = asked.show === "time" && rows.length ? await askOverTime(chosen, signal) : null;
+  const chart = overTime && { ...overTime, curves: take(overTime) };
+  const update = (isDone: boolean) => show({ asked, measures, rows, groups, chart, complete, isDone });
+  for (const further of rows.length ? measures.slice(1) : []) {
+    update(false);
+    const found = new Map((await once(measureOf(chosen, further, to - from))).map(row => [keyOf(row.labels), row]));
+    rows = rows.map(({ labels, values }) => ({ labels, values: [...values, found.get(keyOf(labels))?.values[0]] }));
+  }
+  if (groups === null) {
+    update(false);
+    const cheapest = needsNumbers(asked.measure) ? "max" : "count";
+    const lines = asked.measure === "distinct" ? withStage(asked.lines, `| ${asked.of}!=""`) : asked.lines;
+    groups = (await once(`count(${measureOf({ ...asked, lines }, cheapest, to - from)})`))[0]?.values[0] ?? null;
+  }
+  update(true);
+}
+
+const furtherMeasures = ({ measure }: Asked): Measure[] =>
+  needsNumbers(measure) ? ["count", "mean", "p50", "p95", "max"] : ["count"];
+
+/** The last step can be shorter than the others. It has its own query, so that it counts no lines after the range. */
+async function askOverTime(asked: Asked, signal: AbortSignal): Promise<Curves & OverTime> {
+  const [from, to] = asked.range;
+  const step = Math.min(stepOf(2 * (to - from)), to - from);
+  const [count, rest] = [Math.floor((to - from) / step), (to - from) % step];
+  const query = measureOf(asked, asked.measure, step);
+  const [whole, last] = await Promise.all([
+    askEvery(query, { first: from + step, step, count }, signal),
+    rest ? askOnce(measureOf(asked, asked.measure, rest), to, signal) : null,
+  ]);
+  const points = Array.from({ length: count + Math.sign(rest) }, (_, at): Point => {
+    const window: Range = [from + at * step, Math.min(to, from + (at + 1) * step)];
+    return { time: (window[0] + window[1]) / 2, window };
+  });
+  return { ...(last ? withPoint(whole, last, count) : whole), points, step, query };
+}
+
+function measureOf({ lines, by, of, unit }: Asked, measure: Measure, window: number): string {
+  const needed = measure === "distinct" ? [...new Set([...by, of])] : by;
+  const stages = needed.map(name => `| ${name}!=""`);
+  if (mayHaveErrors(lines)) stages.push("| drop __error__, __error_details__");
+  if (needsNumbers(measure)) stages.push(`| unwrap ${unit === "number" ? of : `${unit}(${of})`} | __error__=""`);
+  const samples = [...stages, `[${window % 1000 ? `${window}ms` : writeLength(window)}]`].reduce(withStage, lines);
+  const grouped = (outer: string, names: string[], inner: string) =>
+    `${outer}${names.length ? ` by (${names.join(", ")}) ` : ""}(${inner})`;
+  if (measure === "count") return grouped("sum", by, `count_over_time(${samples})`);
+  if (measure === "distinct") return grouped("count", by, grouped("sum", needed, `count_over_time(${samples})`));
+  if (measure === "sum") return grouped("sum", by, `sum_over_time(${samples})`);
+  const call = measure.startsWith("p")
+    ? `quantile_over_time(${+measure.slice(1) / 100}, `
+    : `${measure === "mean" ? "avg" : measure}_over_time(`;
+  return `${call}${samples}) by (${by.join(", ")})`;
+}
+
+/** The list shows lines on which a stage has failed, so they count. A metric query would refuse them. */
+function mayHaveErrors(query: string): boolean {
+  const tokens = lex(query).filter(({ kind }) => kind !== "blank");
+  return tokens.some(({ text }, at) => FALLIBLE.includes(text) || (text === "=" && tokens[at + 1]?.kind === "number"));
+}
+
+const FALLIBLE = "json logfmt unpack line_format label_format ip == > >= < <=".split(" ");
+
+/** Returns the log query for the lines of these groups. */
+function only({ lines, by }: Asked, rows: Curve[]): string {
+  const test = (labels: Labels) => by.map(name => `${name}=${quote(labels[name] ?? "")}`).join(" and ");
+  // Halves keep the expression shallow, because nodes limit its depth.
+  const any = (some: Curve[]): string => {
+    const half = some.length >> 1;
+    return half ? `(${any(some.slice(0, half))} or ${any(some.slice(half))})` : test(some[0].labels);
+  };
+  return withStage(lines, `| ${any(rows)}`);
+}

@@ -1,0 +1,102 @@
+// A button that opens a panel below it, and the panel in which a field is chosen.
+
+import type { ComponentChildren, VNode } from "preact";
+import { useId, useRef, useState } from "preact/hooks";
+import { isName } from "./question";
+
+interface PopoverProps {
+  class: string;
+  /** The content of the button. */
+  label: ComponentChildren;
+  /** The name of the button, if its content is not enough. */
+  name?: string;
+  /** The width of the panel. */
+  width: number;
+  onOpen: () => void;
+  children: (close: () => void) => ComponentChildren;
+}
+
+export function Popover({ class: kind, label, name, width, onOpen, children }: PopoverProps): VNode {
+  const id = useId();
+  const button = useRef<HTMLButtonElement>(null);
+  const panel = useRef<HTMLDivElement>(null);
+  const position = () => {
+    const { left, bottom } = button.current!.getBoundingClientRect();
+    const fitted = Math.min(width, innerWidth - 16);
+    Object.assign(panel.current!.style, {
+      left: `${Math.min(left, innerWidth - fitted - 8)}px`,
+      top: `${bottom + 4}px`,
+      width: `${fitted}px`,
+      maxHeight: `${Math.min(480, innerHeight - bottom - 12)}px`,
+    });
+    onOpen();
+  };
+  const onKeyDown = (event: KeyboardEvent) => {
+    const move = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (!move) return;
+    const stops = [...panel.current!.querySelectorAll<HTMLElement>("input, a, .choice")];
+    stops[stops.indexOf(event.target as HTMLElement) + move]?.focus();
+    event.preventDefault();
+  };
+  return (
+    <>
+      <button ref={button} type="button" class={kind} popovertarget={id} aria-label={name} onClick={position}>
+        {label}
+      </button>
+      <div ref={panel} id={id} class="panel" popover="auto" onKeyDown={onKeyDown}>
+        {children(() => panel.current!.hidePopover())}
+      </div>
+    </>
+  );
+}
+
+interface PickerProps extends Pick<PopoverProps, "class" | "label" | "name"> {
+  /** The names of fields, each with a sample of its values. */
+  choices: [name: string, sample: string][];
+  choose: (name: string) => void;
+}
+
+/** Most fields in the panel. */
+const SHOWN_MAX = 60;
+
+/** The choices come from a sample of the lines, so any other name can be typed. */
+export function FieldPicker({ choices, choose, ...button }: PickerProps): VNode {
+  const [typed, setTyped] = useState("");
+  const wanted = typed.trim().replace(/\W/g, "_");
+  const found = choices.filter(([name]) => name.toLowerCase().includes(wanted.toLowerCase()));
+  found.sort(([a], [b]) => +(b === wanted) - +(a === wanted));
+  const shown = found.slice(0, SHOWN_MAX);
+  if (isName(wanted) && shown[0]?.[0] !== wanted) shown.push([wanted, "as typed"]);
+  const panel = (close: () => void) => {
+    const take = (name: string) => {
+      close();
+      choose(name);
+    };
+    const submit = (event: Event) => {
+      event.preventDefault();
+      if (shown.length) take(shown[0][0]);
+    };
+    return (
+      <form onSubmit={submit}>
+        <input
+          aria-label="Name of a field"
+          placeholder="Name of a field"
+          autofocus
+          value={typed}
+          onInput={event => setTyped(event.currentTarget.value)}
+        />
+        {shown.map(([name, sample]) => (
+          <button key={name} type="button" class="choice" onClick={() => take(name)}>
+            <span class="mono">{name}</span>
+            <bdi>{sample}</bdi>
+          </button>
+        ))}
+      </form>
+    );
+  };
+  return (
+    <Popover {...button} width={380} onOpen={() => setTyped("")}>
+      {panel}
+    </Popover>
+  );
+}

@@ -1,0 +1,241 @@
+// A chart over time with its legend. Series have colours; those that are levels keep the colours of their levels.
+
+import type { VNode } from "preact";
+import { useMemo, useRef, useState } from "preact/hooks";
+import { axis, useWidth } from "./canvas";
+import { clock, moment } from "./format";
+import { groupOf, type Labels } from "./lines";
+import { type Curve, keyOf, numbersOf, type Point } from "./metric";
+import { nameOf, Ranking, type RankingProps } from "./ranking";
+import type { Range } from "./time";
+import { marksOf, type Scale, write } from "./units";
+
+interface ChartProps {
+  /** The most important first. */
+  curves: Curve[];
+  points: Point[];
+  range: Range;
+  scale: Scale;
+  /** Whether the values of a point add up, so that they can be stacked as bars. */
+  isAdditive: boolean;
+  /** Says what the values are. */
+  title: string;
+  legend: Pick<RankingProps, "names" | "columns" | "rows" | "isLowestFirst">;
+  /** Shows the lines of a series, at one point or in the whole range. */
+  open: ((labels: Labels, window?: Range) => void) | null;
+}
+
+interface Drawn extends Curve {
+  key: string;
+  colour: string;
+}
+
+/** Series that have a colour of their own. Further ones are grey. */
+const COLOURS = 10;
+const [LEFT, RIGHT, TOP, BOTTOM] = [64, 16, 8, 22];
+
+export function Chart(props: ChartProps): VNode {
+  const [hidden, setHidden] = useState<ReadonlySet<string>>(new Set());
+  const [pointed, point] = useState<string | null>(null);
+  const all = useMemo(() => colour(props.curves), [props.curves]);
+  const shown = useMemo(() => all.filter(({ key }) => !hidden.has(key)), [all, hidden]);
+  const swatch = (labels: Labels): VNode => {
+    const key = keyOf(labels);
+    const toggle = (event: Event) => {
+      event.stopPropagation();
+      const next = new Set(hidden);
+      if (!next.delete(key)) next.add(key);
+      setHidden(next);
+    };
+    return (
+      <button
+        type="button"
+        class="swatch"
+        style={{ color: all.find(curve => curve.key === key)?.colour }}
+        title="Show or hide this series"
+        aria-label={`Draw ${nameOf(labels, props.legend.names)}`}
+        aria-pressed={!hidden.has(key)}
+        onClick={toggle}
+      />
+    );
+  };
+  return (
+    <>
+      <h2 class="caption">{props.title}</h2>
+      <Plot {...props} drawn={shown} pointed={pointed} />
+      <Ranking {...props.legend} open={props.open} legend={{ swatch, point }} />
+    </>
+  );
+}
+
+function colour(curves: Curve[]): Drawn[] {
+  const levelOf = ({ labels }: Curve) => Object.keys(labels).length === 1 && (labels.detected_level ?? labels.level);
+  const groups = curves.map(curve => groupOf(levelOf(curve) || ""));
+  const areLevels = curves.every(levelOf) && new Set(groups).size === curves.length;
+  return curves.map((curve, at) => {
+    const name = areLevels ? `level-${groups[at]}` : at < COLOURS ? `series-${at}` : "info-fill";
+    return { ...curve, key: keyOf(curve.labels), colour: `var(--${name})` };
+  });
+}
+
+/** Where times and values are in the picture. */
+interface Frame {
+  x: (time: number) => number;
+  y: (n: number) => number;
+  /** For each series and point, the upper end of its bar, or the height of its line. */
+  tops: (number | undefined)[][];
+  isStacked: boolean;
+  marks: ReturnType<typeof marksOf>;
+}
+
+function frameOf(drawn: Drawn[], { points, range, scale, isAdditive }: ChartProps, [width, height]: number[]): Frame {
+  const values = drawn.flatMap(numbersOf);
+  const low = values.reduce((a, b) => Math.min(a, b), 0);
+  const isStacked = isAdditive && low === 0;
+  const sums = points.map(() => 0);
+  const tops = drawn.map(({ values }) =>
+    points.map((_, at) =>
+      !Number.isFinite(values[at]) ? undefined : isStacked ? (sums[at] += values[at]!) : values[at],
+    ),
+  );
+  const high = (isStacked ? sums : values).reduce((a, b) => Math.max(a, b), 0);
+  const marks = marksOf(low, high, scale, values.every(Number.isInteger));
+  const [least, most] = [marks[0].n, marks.at(-1)!.n];
+  return {
+    x: time => +(LEFT + ((time - range[0]) / (range[1] - range[0])) * (width - LEFT - RIGHT)).toFixed(1),
+    y: n => +(TOP + ((most - n) / (most - least)) * (height - TOP - BOTTOM)).toFixed(1),
+    tops,
+    isStacked,
+    marks,
+  };
+}
+
+function Plot({ drawn, pointed, ...props }: ChartProps & { drawn: Drawn[]; pointed: string | null }): VNode {
+  const box = useRef<HTMLDivElement>(null);
+  const width = useWidth(box);
+  const height = width < 600 ? 180 : 260;
+  const { points, range, open } = props;
+  const frame = useMemo(() => frameOf(drawn, props, [width, height]), [drawn, width]);
+  const paths = useMemo(() => drawn.map((curve, at) => pathOf(curve, frame.tops[at], points, frame)), [frame]);
+  const [cursor, setCursor] = useState<Cursor | null>(null);
+  const locate = ({ clientX, clientY }: MouseEvent) => {
+    const { left, top } = box.current!.getBoundingClientRect();
+    return nearest(frame, points, clientX - left, clientY - top);
+  };
+  const onClick = (event: MouseEvent) => {
+    const { at, series } = locate(event);
+    if (drawn[series]) open?.(drawn[series].labels, points[at].window);
+  };
+  const here = cursor && points[cursor.at] ? cursor : null;
+  const chosen = drawn.some(({ key }) => key === pointed) ? pointed : null;
+  return (
+    <div
+      ref={box}
+      class={`chart${open ? " opens-lines" : ""}`}
+      onPointerMove={event => setCursor(locate(event))}
+      onPointerLeave={() => setCursor(null)}
+      onClick={onClick}
+    >
+      <svg width={width} height={height} role="img" aria-label={`${props.title}. The table below has the values.`}>
+        {width > 0 && <Grid frame={frame} range={range} width={width} height={height} />}
+        {here && <path class="pointer" d={`M${frame.x(points[here.at].time)} ${TOP}V${height - BOTTOM}`} />}
+        {drawn
+          .map(({ key, colour }, at) => (
+            <path
+              key={key}
+              class={`${frame.isStacked ? "stack" : "curve"}${chosen && chosen !== key ? " faint" : ""}`}
+              style={{ color: colour }}
+              d={paths[at]}
+            />
+          ))
+          .reverse()}
+      </svg>
+      {here && <Readout {...props} drawn={drawn} cursor={here} left={frame.x(points[here.at].time)} width={width} />}
+    </div>
+  );
+}
+
+const Grid = ({
+  frame,
+  range,
+  width,
+  height,
+}: {
+  frame: Frame;
+  range: Range;
+  width: number;
+  height: number;
+}): VNode => (
+  <g class="grid">
+    {frame.marks.map(({ n, text }) => (
+      <g key={n}>
+        <path class={n ? "" : "zero"} d={`M${LEFT} ${frame.y(n)}H${width - RIGHT}`} />
+        <text class="amount" x={LEFT - 8} y={frame.y(n) + 4}>
+          {text}
+        </text>
+      </g>
+    ))}
+    {axis(range, width - LEFT - RIGHT).map(({ time, text }) => (
+      <g key={time}>
+        <path d={`M${frame.x(time)} ${TOP}V${height - BOTTOM + 4}`} />
+        <text x={frame.x(time)} y={height - 4}>
+          {text}
+        </text>
+      </g>
+    ))}
+  </g>
+);
+
+function pathOf({ values }: Curve, tops: Frame["tops"][number], points: Point[], { x, y, isStacked }: Frame): string {
+  const parts = tops.map((top, at) => {
+    if (top === undefined) return "";
+    const { time, window } = points[at];
+    if (isStacked) {
+      const right = Math.max(x(window[0]) + 1, x(window[1]) - 2);
+      return `M${x(window[0])} ${y(top)}H${right}V${y(top - values[at]!)}H${x(window[0])}z`;
+    }
+    if (tops[at - 1] !== undefined) return `L${x(time)} ${y(top)}`;
+    // A missing point is a gap, not a straight line. A single point is a dot.
+    return `M${x(time)} ${y(top)}${tops[at + 1] === undefined ? "m-1 0a1 1 0 1 1 2 0a1 1 0 1 1-2 0" : ""}`;
+  });
+  return parts.join("");
+}
+
+/** The index of a point and that of a series; -1 if no series has a value there. */
+interface Cursor {
+  at: number;
+  series: number;
+}
+
+function nearest({ x, y, tops, isStacked }: Frame, points: Point[], left: number, top: number): Cursor {
+  const least = (distances: number[]) => {
+    const min = Math.min(...distances);
+    return min < Infinity ? distances.indexOf(min) : -1;
+  };
+  const at = least(points.map(({ time }) => Math.abs(x(time) - left)));
+  const heights = tops.map(ofSeries => (ofSeries[at] === undefined ? Infinity : y(ofSeries[at])));
+  const inside = isStacked ? heights.findIndex(height => height <= top) : -1;
+  return { at, series: inside >= 0 ? inside : least(heights.map(height => Math.abs(height - top))) };
+}
+
+type ReadoutProps = ChartProps & { drawn: Drawn[]; cursor: Cursor; left: number; width: number };
+
+function Readout({ drawn, cursor: { at, series }, left, width, points, scale, legend, open }: ReadoutProps): VNode {
+  const [from, to] = points[at].window;
+  const rows = drawn.filter(({ values }, index) => values[at] !== undefined && (index < COLOURS || index === series));
+  rows.sort((a, b) => b.values[at]! - a.values[at]!);
+  const side = left < width / 2 ? { left: `${left + 12}px` } : { right: `${width - left + 12}px` };
+  return (
+    <div class="readout" style={side} aria-hidden="true">
+      <p class="dim">{from < to ? `${moment(from)} – ${clock(to)}` : moment(to)}</p>
+      {rows.map(curve => (
+        <p key={curve.key} class={curve === drawn[series] ? "on" : ""}>
+          <i class="fill" style={{ background: curve.colour }} />
+          <bdi class="mono">{nameOf(curve.labels, legend.names)}</bdi>
+          <span>{write(curve.values[at], scale)}</span>
+        </p>
+      ))}
+      <p class="dim">{!rows.length ? "No values" : open && "Click for these lines"}</p>
+    </div>
+  );
+}

@@ -1,0 +1,95 @@
+// A table of groups and their values. It is the top list, the table, and the legend of a chart.
+
+import type { VNode } from "preact";
+import { share, visible } from "./format";
+import type { Labels } from "./lines";
+import { type Curve, keyOf } from "./metric";
+import { useSorting } from "./sorting";
+import { type Scale, write } from "./units";
+
+export interface Column {
+  title: string;
+  scale: Scale;
+}
+
+export interface RankingProps {
+  /** The labels that get a column each. */
+  names: string[];
+  columns: Column[];
+  /** Each row has a value for each column. */
+  rows: Curve[];
+  /** Shows the lines of a group. None if the query has no lines. */
+  open: ((labels: Labels) => void) | null;
+  isLowestFirst?: boolean;
+  /** Whether the first column is also drawn as bars. */
+  hasBars?: boolean;
+  /** The number of which the first column is a share. */
+  whole?: number | null;
+  /** Makes the table the legend of a chart. */
+  legend?: { swatch: (labels: Labels) => VNode; point: (key: string | null) => void };
+}
+
+/** Most characters of a value that are shown. */
+const VALUE_MAX = 300;
+/** Most labels that get a column each. More share one. */
+const NAMES_MAX = 4;
+
+const shown = (value: string | undefined): string => visible((value ?? "").slice(0, VALUE_MAX)) || "(none)";
+
+/** Returns the name of a group. */
+export const nameOf = (labels: Labels, names: string[]): string =>
+  names.length > NAMES_MAX
+    ? names.flatMap(name => (labels[name] ? [`${name}=${shown(labels[name])}`] : [])).join(" ")
+    : names.map(name => shown(labels[name])).join(" · ") || "All lines";
+
+export function Ranking({ names, columns, rows, open, isLowestFirst, hasBars, whole, legend }: RankingProps): VNode {
+  const parts = names.length && names.length <= NAMES_MAX ? names.map(name => [name]) : [names];
+  const { sort, head } = useSorting(parts.length, !isLowestFirst);
+  const sorted = sort(rows, (row, at) => (parts[at] ? nameOf(row.labels, parts[at]) : row.values[at - parts.length]));
+  const most = Math.max(...rows.map(({ values }) => Math.abs(values[0] ?? 0)).filter(Number.isFinite), 0) || 1;
+  const isWide = (at: number) => (at > 0 && at < columns.length - 1 ? "num wide" : "num");
+  const cell = (labels: Labels, part: string[], at: number) => {
+    const text = <bdi>{nameOf(labels, part)}</bdi>;
+    return (
+      <td key={at} class="name mono" title={nameOf(labels, part)}>
+        <div>
+          {!at && legend?.swatch(labels)}
+          {open && !at ? <button type="button">{text}</button> : text}
+        </div>
+      </td>
+    );
+  };
+  return (
+    <table
+      class={`nodes ranking${hasBars ? " bars" : ""}${open ? " opens-lines" : ""}`}
+      style={{ "--longest": Math.max(...rows.map(({ labels }) => nameOf(labels, names).length)) + 6 * parts.length }}
+    >
+      <thead>
+        <tr>
+          {parts.map((part, at) => head(at, part.length === 1 ? part[0] : "Series", "name"))}
+          {columns.map(({ title }, at) => head(parts.length + at, title, isWide(at)))}
+          {!!whole && <th class="num">Share</th>}
+          {hasBars && <td class="bar" />}
+        </tr>
+      </thead>
+      <tbody onPointerLeave={() => legend?.point(null)}>
+        {sorted.map(({ labels, values }) => (
+          <tr key={keyOf(labels)} onClick={() => open?.(labels)} onPointerEnter={() => legend?.point(keyOf(labels))}>
+            {parts.map((part, at) => cell(labels, part, at))}
+            {columns.map(({ title, scale }, at) => (
+              <td key={title} class={isWide(at)}>
+                {at < values.length ? write(values[at], scale) : "…"}
+              </td>
+            ))}
+            {!!whole && <td class="num dim">{share(values[0] ?? 0, whole)}</td>}
+            {hasBars && (
+              <td class="bar">
+                <i style={{ "--share": Math.min(1, Math.abs(values[0] || 0) / most) }} />
+              </td>
+            )}
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  );
+}

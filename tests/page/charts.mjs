@@ -1,0 +1,265 @@
+// Everyday questions are answered by clicking: top lists, tables and charts. Each answer is compared with one that is
+// computed here from the lines that were sent.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { eventually, finds, look, nodes, push, run, search, settled } from "./browser.mjs";
+import { loadReal } from "./real.mjs";
+
+const SLOW = ["/export", "/search", "/checkout", "/cart", "/login", "/"];
+const ODD = ['<img src=x onerror="alert(1)">', 'a" or b!="', "back`tick\\", "=1+1", "é ☃ # }"];
+
+await run(async open => {
+  const { access, application } = await loadReal();
+  const page = await open();
+  await topAddresses(page, access);
+  await slowestRoutes(page, application);
+  const served = await loadServed();
+  await unitsAndTable(page, served);
+  await overTime(page, served);
+  const chart = page.url();
+  await oddValues(page);
+  await typed(page, access, application);
+  for (const [name, options] of Object.entries({ dark: { colorScheme: "dark" }, narrow: { width: 420 } })) {
+    const other = await open(chart.replace(nodes[0], nodes[2]), options);
+    await other.locator(".curve").first().waitFor();
+    await look(other, `${name}-chart`);
+    await button(other, "Top list").click();
+    await other.locator(".ranking.bars").waitFor();
+    await look(other, `${name}-top`);
+    await other.context().close();
+  }
+});
+
+function button(page, name) {
+  return page.locator(".analysis").getByRole("button", { name, exact: true });
+}
+
+function choice(page, name) {
+  return page.locator(".choice:visible").getByText(name, { exact: true });
+}
+
+/** Waits until the table has these rows. Compares only as many cells as the expected rows have. */
+async function shows(page, expected) {
+  const read = rows => rows.map(row => [...row.cells].map(cell => cell.textContent));
+  await eventually(async () => {
+    const rows = await page.locator(".ranking tbody tr").evaluateAll(read);
+    assert.deepEqual(
+      rows.map(row => row.slice(0, expected[0].length)),
+      expected,
+    );
+  });
+  await settled(page);
+}
+
+/** Returns the keys with the highest measures, each with its measure and its items. */
+function top(items, keyOf, measure, limit = 10) {
+  const groups = new Map();
+  for (const item of items) groups.set(keyOf(item), [...(groups.get(keyOf(item)) ?? []), item]);
+  const rows = [...groups].map(([key, some]) => [key, measure(some), some]);
+  return rows.sort((a, b) => b[1] - a[1] || (a[0] < b[0] ? -1 : 1)).slice(0, limit);
+}
+
+function quantile(q, numbers) {
+  const sorted = [...numbers].sort((a, b) => a - b);
+  const at = q * (sorted.length - 1);
+  return sorted[Math.floor(at)] + (at % 1) * (sorted[Math.ceil(at)] - sorted[Math.floor(at)]);
+}
+
+function digits(n) {
+  return n.toLocaleString("en", n >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 });
+}
+
+function clientOf({ line }) {
+  return line.split(" ")[0];
+}
+
+async function openField(page, name) {
+  const field = page.locator(".field", { has: page.getByText(name, { exact: true }) });
+  await field.locator("> button").waitFor();
+  if ((await field.locator("> button").getAttribute("aria-expanded")) === "false")
+    await field.locator("> button").click();
+  return field;
+}
+
+/** Three clicks: the service, the field, and its top list. */
+async function topAddresses(page, access) {
+  const nginx = page.locator(".fields .value", { hasText: "nginx" });
+  await nginx.hover();
+  await nginx.getByRole("button", { name: "Only these" }).click();
+  await finds(page, access.length);
+  await (await openField(page, "client")).getByRole("button", { name: "Top list" }).click();
+  const all = top(access, clientOf, some => some.length, Infinity);
+  const rows = all.slice(0, 10).map(([client, n]) => [client, digits(n)]);
+  await shows(page, rows);
+  await page.getByText(`The top 10 of ${digits(all.length)} values`).waitFor();
+  await look(page, "addresses");
+  await page.locator(".ranking .bar i").nth(2).click();
+  await finds(page, all[2][1]);
+  await page.goBack();
+  await shows(page, rows);
+  await page.getByLabel("Measure", { exact: true }).selectOption("Distinct count");
+  await page.getByRole("button", { name: "Measured field" }).click();
+  await page.keyboard.type("path\n");
+  const paths = some => new Set(some.map(({ line }) => line.split(" ")[6].split("?")[0])).size;
+  await shows(
+    page,
+    top(access, clientOf, paths).map(([client, n]) => [client, digits(n)]),
+  );
+}
+
+/** Four clicks: the field, its chart, and two for the groups. A fifth makes it a list. */
+async function slowestRoutes(page, application) {
+  await page.goto(`${nodes[0]}/?query={service_name="api"}`);
+  await finds(page, application.length);
+  await (await openField(page, "took")).getByRole("button", { name: "Chart" }).click();
+  await button(page, "Group by").click();
+  await choice(page, "http_request_path").waitFor();
+  await look(page, "picker");
+  await choice(page, "http_request_path").click();
+  const requests = application.map(({ line }) => JSON.parse(line)).filter(({ http, took }) => http && took >= 0);
+  const p95 = some =>
+    quantile(
+      0.95,
+      some.map(({ took }) => took),
+    );
+  await shows(
+    page,
+    top(requests, ({ http }) => http.request.path, p95).map(([path, n]) => [path, digits(n)]),
+  );
+  await look(page, "routes");
+}
+
+/** Sends the requests of a server that writes durations and sizes with units, as Go's loggers do. */
+async function loadServed() {
+  const now = Date.now();
+  const served = Array.from({ length: 1800 }, (_, n) => {
+    const [route, took] = [SLOW[n % 6], Math.round((1400 / 2 ** (n % 6)) * (1.3 + Math.sin(n / 97 + (n % 6)) / 4))];
+    const written = took >= 1000 ? `${took / 1000}s` : `${took}ms`;
+    const line = `level=info msg=served route=${route} took=${written} size=${1 + (n % 6)}kB`;
+    return { time: now - 1000 * (1800 - n), labels: { service_name: "server" }, line, route, took };
+  });
+  const odd = ODD.flatMap((value, at) => Array(ODD.length - at).fill(JSON.stringify({ value })));
+  await push([...served, ...odd.map(line => ({ time: now - 1000, labels: { service_name: "odd" }, line }))]);
+  return served;
+}
+
+async function unitsAndTable(page, served) {
+  await page.goto(`${nodes[0]}/?query={service_name="server"}&start=${iso(served[0].time)}&end=${iso(Date.now())}`);
+  await finds(page, served.length);
+  await page.locator(".tabs").getByRole("button", { name: "Chart" }).click();
+  await button(page, "route").click();
+  await page.getByLabel("Measure", { exact: true }).selectOption("Sum");
+  await shows(
+    page,
+    SLOW.map((route, at) => [route, `${at < 3 ? `${300 * (at + 1)} k` : `${(3 * (at + 1)) / 10} M`}B`]).reverse(),
+  );
+  await page.getByLabel("Measure", { exact: true }).selectOption("Mean");
+  await page.getByRole("button", { name: "Measured field" }).click();
+  await choice(page, "took").click();
+  await button(page, "Table").click();
+  const mean = some => some.reduce((sum, { took }) => sum + took, 0) / some.length;
+  const shown = ms => (ms >= 1000 ? `${digits(ms / 1000)} s` : `${digits(ms)} ms`);
+  const rows = top(served, ({ route }) => route, mean).map(([route, ms]) => [route, shown(ms), "300"]);
+  await shows(page, rows);
+  await look(page, "table");
+  await button(page, "Max").click();
+  await button(page, "Max").click();
+  await shows(page, [...rows].reverse());
+  await button(page, "route").click();
+  await shows(page, [...rows].sort());
+}
+
+function iso(time) {
+  return new Date(time).toISOString();
+}
+
+async function overTime(page, served) {
+  await button(page, "Over time").click();
+  await page.locator(".curve").nth(5).waitFor({ state: "attached" });
+  const colours = await page.locator(".curve").evaluateAll(all => all.map(one => getComputedStyle(one).stroke));
+  assert.equal(new Set(colours).size, SLOW.length);
+  assert.deepEqual(await page.locator(".grid .amount").allTextContents(), [
+    "0",
+    "0.5 s",
+    "1 s",
+    "1.5 s",
+    "2 s",
+    "2.5 s",
+  ]);
+  await page.locator(".chart").hover({ position: { x: 400, y: 40 } });
+  await look(page, "chart");
+  await button(page, "Draw /export").click();
+  await eventually(async () => assert.equal(await page.locator(".curve").count(), SLOW.length - 1));
+  await button(page, "Draw /export").click();
+
+  // A bar leads to exactly the lines that it counts, also the last one, which is shorter.
+  await page.getByLabel("Measure", { exact: true }).selectOption("Count");
+  await page.locator(".stack").first().waitFor();
+  await settled(page);
+  const position = { x: 400, y: 230 };
+  await page.locator(".chart").hover({ position });
+  const counted = +(await page.locator(".readout .on span").innerText());
+  await look(page, "bars");
+  await page.locator(".chart").click({ position });
+  await finds(page, counted);
+  assert(counted > 0 && counted < served.length / 100);
+  await page.goBack();
+  await page.goBack();
+  await page.locator(".curve").first().waitFor();
+}
+
+async function oddValues(page) {
+  for (const show of ["table", "time"]) {
+    await page.goto(`${nodes[0]}/?query={service_name="odd"}&view=chart&by=value,service_name&show=${show}`);
+    await shows(
+      page,
+      ODD.map((value, at) => [value, "odd", `${ODD.length - at}`]),
+    );
+  }
+  await look(page, "odd");
+  await button(page, "Table").click();
+  await page.locator(".stack").first().waitFor({ state: "detached" });
+  const [file] = await Promise.all([page.waitForEvent("download"), button(page, "Save as CSV").click()]);
+  const csv = readFileSync(await file.path(), "utf8").split("\n");
+  assert.deepEqual([csv[0], csv[2], csv[4]], ["value,service_name,lines", '"a"" or b!=""",odd,4', "'=1+1,odd,2"]);
+  await button(page, ODD[1]).click();
+  await finds(page, ODD.length - 1);
+  await page.goto(`${nodes[0]}/?query={service_name="odd"}&view=chart&by=value)%20or%20(a&measure=sum&of=value`);
+  await page.getByText("None of these lines has a number in value.").waitFor();
+}
+
+async function typed(page, access, application) {
+  const counts = 'sum by (client) (count_over_time({service_name="nginx"} | pattern "<client> <_>" [1h]))';
+  await page.goto(nodes[0]);
+  await search(page, `topk(10, ${counts})`);
+  const all = top(access, clientOf, some => some.length);
+  await shows(
+    page,
+    all.map(([client, n]) => [client, digits(n)]),
+  );
+  await button(page, all[0][0]).click();
+  await finds(page, all[0][1]);
+
+  await page.goto(nodes[0]);
+  await search(page, 'sum by (request_id) (count_over_time({service_name="api"} | json [1h]))');
+  await page.getByText("These are the 100 highest").waitFor();
+  assert(application.length > 500, "a query may return 500 series");
+
+  await page.goto(nodes[0]);
+  await search(page, 'sum by (host) (bytes_rate({host=~"app.*|edge.*"}[1m]))');
+  await page.locator(".curve").nth(4).waitFor({ state: "attached" });
+  assert.match(await page.locator(".grid .amount").last().textContent(), /B\/s$/);
+  await look(page, "typed");
+  await button(page, "app-1").click();
+  await finds(page, application.filter(({ labels }) => labels.host === "app-1").length);
+
+  const advice = "the query needs more than 9 series points in memory; use a longer step or fewer series";
+  await page.route("**/loki/api/v1/query", route => route.fulfill({ status: 400, body: advice }));
+  await page.keyboard.press("b");
+  await page.getByRole("alert").getByText("in memory; choose a shorter range or fewer lines").waitFor();
+  await look(page, "failed");
+  await page.unrouteAll();
+  await button(page, "Try again").click();
+  await page.locator(".stack").waitFor();
+}

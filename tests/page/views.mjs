@@ -1,0 +1,69 @@
+// A view that one person saves on one node opens for another person on another node.
+
+import assert from "node:assert/strict";
+import { admin, eventually, look, nodes, run } from "./browser.mjs";
+import { loadReal } from "./real.mjs";
+
+const NAME = '<img src=x onerror="alert(1)"> Busiest hosts';
+
+await run(async open => {
+  for (const url of nodes) await accepts(url, admin);
+  const { access } = await loadReal();
+  const signIn = async (url, rights, options) => {
+    const created = await fetch(`${nodes[0]}/logmesh/v1/tokens?${rights}`, { method: "POST", headers: admin });
+    const { token } = await created.json();
+    await accepts(url, { authorization: `Bearer ${token}` });
+    const page = await open(url, options);
+    await page.fill("#token", token);
+    await page.keyboard.press("Enter");
+    await page.locator(".row").first().waitFor();
+    return page;
+  };
+  const anna = await signIn(nodes[0], "right=read&right=save&name=anna");
+  await anna.goto(`${nodes[0]}/?query={service_name="nginx"}&since=2h&view=chart&by=host`);
+  await anna.getByRole("button", { name: "Views" }).click();
+  await anna.getByText("No views yet").waitFor();
+  await anna.keyboard.type(`${NAME}\n`);
+  await anna.getByRole("link", { name: NAME }).waitFor();
+  const body = new URLSearchParams({ name: "Elsewhere", parameters: "//elsewhere.example/mesh?a=b&tenant=bank" });
+  assert((await fetch(`${nodes[0]}/logmesh/v1/view`, { method: "POST", headers: admin, body })).ok);
+  await look(anna, "saved");
+
+  const reader = await signIn(nodes[2], "right=read", { width: 420, colorScheme: "dark" });
+  await lists(reader, ["<img", "Elsewhere"]);
+  assert.equal(await reader.locator(".views button").count(), 0, "a reader can neither save nor remove");
+  await look(reader, "narrow-reader");
+  await reader.getByRole("link", { name: NAME }).click();
+  await reader
+    .locator(".ranking tr", { hasText: `edge-1${Math.ceil(access.length / 2).toLocaleString("en")}` })
+    .waitFor();
+  assert.match(reader.url(), /since=2h&view=chart&by=host&tenant=default$/);
+  await lists(reader, ["<img", "Elsewhere"]);
+  const elsewhere = await reader.getByRole("link", { name: "Elsewhere" }).evaluate(link => link.href);
+  assert(elsewhere.startsWith(`${nodes[2]}/?query=`) && !/elsewhere|bank/.test(elsewhere), elsewhere);
+
+  const restricted = await signIn(nodes[0], 'right=read&selector={service_name="api"}');
+  await restricted.getByRole("button", { name: "Views" }).click();
+  await restricted.getByText("No views yet").waitFor();
+
+  await anna.getByRole("button", { name: `Remove ${NAME}` }).click();
+  await anna.getByRole("button", { name: "Remove for all" }).click();
+  await lists(reader, ["Elsewhere"]);
+});
+
+function accepts(url, headers) {
+  return eventually(async () => assert((await fetch(`${url}/logmesh/v1/whoami`, { headers })).ok));
+}
+
+/** Opens the panel until it has views whose names begin with these words. */
+function lists(page, words) {
+  return eventually(async () => {
+    if (await page.locator(".views").isVisible()) await page.keyboard.press("Escape");
+    await page.getByRole("button", { name: "Views" }).click();
+    const names = await page.locator(".views li bdi").allTextContents();
+    assert.deepEqual(
+      names.map(name => name.split(" ")[0]),
+      words,
+    );
+  });
+}
