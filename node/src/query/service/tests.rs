@@ -223,7 +223,7 @@ impl Node {
 
     fn count(&self) -> Slices<impl Sliced> {
         let logmesh_logql::Expr::Log(log) = parse(ERRORS).unwrap() else { panic!("this is a log query") };
-        let tally = Tally::Values { field: "app".to_owned(), limit: 1, lines: BTreeMap::new() };
+        let tally = Tally::Values { field: "app".to_owned(), limit: 1, lines: BTreeMap::new(), totals: None };
         self.service.count(scope(), log, TimeRange { start: at(0), end: at(LINES) }, tally)
     }
 
