@@ -5,12 +5,14 @@
 //! callers carry the messages and read the data. No batch may be scanned twice, and an answer may be called complete
 //! only if it contains all records that any node acknowledged before the query began.
 
+mod brief;
 mod completeness;
 mod coordinator;
 mod local_scan;
 mod peers;
 mod plan;
 
+pub use brief::BriefSurvey;
 pub use completeness::{Completeness, MissingFrom, Reason};
 pub use coordinator::{Query, ScanOrder, Step};
 pub use local_scan::{LocalScan, Selection};

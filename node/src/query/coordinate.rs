@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use logmesh_net::{Net, RequestError};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::{Completeness, Peers, Query, ScanOrder, Step};
+use logmesh_protocol::query::{BriefSurvey, Completeness, Peers, Query, ScanOrder, Step};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
@@ -112,14 +112,21 @@ impl Coordinator {
     }
 
     async fn survey(&self, query: &mut Query, (range, nodes, except): (TimeRange, Vec<NodeId>, Vec<NodeId>)) {
-        let surveys = nodes.into_iter().map(|node| {
-            let ask = Ask::Survey { range, except: except.clone() };
-            async move { (node, self.ask(node, ask, self.survey_timeout, None).await) }
+        let (brief, except) = (&BriefSurvey::new(query.table(), range, &except), &except);
+        let surveys = nodes.into_iter().map(|node| async move {
+            if node == self.node || self.seen.borrow().version_with(node) >= Some(6) {
+                let answers = self.ask(node, Ask::Brief(brief.clone()), self.survey_timeout, None).await;
+                if !matches!(answers.as_deref(), Ok([Answer::OtherMembers])) {
+                    return (node, answers);
+                }
+            }
+            (node, self.ask(node, Ask::Survey { range, except: except.clone() }, self.survey_timeout, None).await)
         });
         for (node, answers) in join_all(surveys).await {
             match answers.map(|mut answers| answers.pop()) {
                 Ok(Some(Answer::Survey { members, answer })) => query.on_survey(node, members, answer),
                 Ok(Some(Answer::Scanned(_) | Answer::Failed(_) | Answer::Unvouched | Answer::Report(_)) | None)
+                | Ok(Some(Answer::OtherMembers))
                 | Err(Failure::Unvouched) => {}
                 Err(Failure::Silent(reason) | Failure::Work(reason) | Failure::Busy(reason)) => {
                     debug!(%node, reason, "node did not answer a survey");
@@ -157,7 +164,9 @@ impl Coordinator {
                 Answer::Report(text) => report = decode_report(&text),
                 Answer::Failed(message) => return Err(Failure::Work(message)),
                 Answer::Unvouched => return Err(Failure::Unvouched),
-                Answer::Survey { .. } => return Err(Failure::Silent("answered a scan with a survey".to_owned())),
+                Answer::Survey { .. } | Answer::OtherMembers => {
+                    return Err(Failure::Silent("answered a scan with a survey".to_owned()));
+                }
             }
         }
         let scan = NodeScan { node: node.to_string(), seconds: began.elapsed().as_secs_f64(), report };

@@ -100,6 +100,10 @@ impl Local {
                 });
                 survey.await.unwrap_or_else(|| Answer::Failed("the node is stopping".to_owned()))
             }
+            Ask::Brief(survey) => match self.mesh.ask(move |replica, _| survey.answer(replica)).await.flatten() {
+                Some(answer) => Answer::Survey { members: Vec::new(), answer },
+                None => Answer::OtherMembers,
+            },
             Ask::Scan(scan) => self.scan(*scan, None).await,
             Ask::ScanWithin(scan, selector) => self.scan(*scan, Some(selector)).await,
             Ask::Follow(_) => Answer::Failed("a tail request cannot have a single answer".to_owned()),

@@ -10,7 +10,7 @@ use logmesh_logql::{LevelPart, Part, Partial, Pass, PatternPart};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;
-use logmesh_protocol::query::{OwnScan, SurveyAnswer};
+use logmesh_protocol::query::{BriefSurvey, OwnScan, SurveyAnswer};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
@@ -43,6 +43,8 @@ pub(crate) enum Ask {
     /// Like [`Ask::Scan`], but only for the streams that match a selector. An older release cannot decode this and stays
     /// silent, so it never returns other streams.
     ScanWithin(Box<Scan>, String),
+    /// Like [`Ask::Survey`], but only for a node with the coordinator's member table. Needs message version 6.
+    Brief(BriefSurvey),
 }
 
 /// A request to scan batches.
@@ -139,7 +141,8 @@ impl Work {
 pub(crate) enum Answer {
     /// The answer to a survey.
     Survey {
-        /// The member table of the node, which may contain members that the coordinator does not know yet.
+        /// The member table of the node, which may contain members that the coordinator does not know yet. Empty in the
+        /// answer to [`Ask::Brief`].
         members: Vec<MemberRow>,
         /// The batches that the node has.
         answer: SurveyAnswer,
@@ -155,6 +158,8 @@ pub(crate) enum Answer {
     Unvouched,
     /// The node's report of a scan (see [`super::explain`]). It follows [`Answer::Scanned`] from message version 6 on.
     Report(String),
+    /// The node cannot answer [`Ask::Brief`], because its member table differs.
+    OtherMembers,
 }
 
 /// The result of a scan, or a part of it.

@@ -89,7 +89,9 @@ impl Peers {
     /// Adds the members that another node knows. Members that only that node knows count as away until this node meets
     /// them.
     pub(super) fn merge_members(&mut self, rows: Vec<MemberRow>) {
-        self.table.merge(rows);
+        if !rows.is_empty() {
+            self.table.merge(rows);
+        }
     }
 
     /// Returns the nodes to ask: those that are up and not `silent`.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::member::MemberRow;
-use logmesh_protocol::query::{Completeness, LocalScan, Peers, Query, Reason, ScanOrder, Selection, Step, SurveyRow};
+use logmesh_protocol::query::{
+    BriefSurvey, Completeness, LocalScan, Peers, Query, Reason, ScanOrder, Selection, Step, SurveyRow,
+};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
@@ -47,7 +49,7 @@ pub(super) struct PendingQuery {
 }
 
 enum Request {
-    Survey { except: Vec<NodeId> },
+    Survey { except: Vec<NodeId>, brief: BriefSurvey },
     Scan(BTreeMap<NodeId, ScanOrder>),
 }
 
@@ -127,7 +129,7 @@ impl World {
             query,
             step: 0,
             step_began: self.nanos,
-            request: Request::Survey { except: Vec::new() },
+            request: Request::Scan(BTreeMap::new()),
             scans: BTreeMap::new(),
             surveyed: BTreeMap::new(),
             found: BTreeMap::new(),
@@ -151,7 +153,8 @@ impl World {
         match step {
             Step::Survey { nodes, except } => {
                 pending.surveyed.clear();
-                pending.request = Request::Survey { except };
+                let brief = BriefSurvey::new(pending.query.table(), pending.range, &except);
+                pending.request = Request::Survey { except, brief };
                 Next::Ask(nodes)
             }
             Step::Scan(orders) => {
@@ -250,9 +253,10 @@ impl World {
         let is_paused = self.hosts.paused_until(slot_of(other)) > self.nanos;
         let Some(replica) = host.replica.as_ref().filter(|_| !is_paused) else { return };
         match &pending.request {
-            Request::Survey { except } => {
-                let rows = replica.members_table().rows().cloned().collect();
-                let answer = replica.survey(&pending.range, except);
+            Request::Survey { except, brief } => {
+                let plain =
+                    || (replica.members_table().rows().cloned().collect(), replica.survey(&pending.range, except));
+                let (rows, answer) = brief.answer(replica).map_or_else(plain, |answer| (Vec::new(), answer));
                 pending.surveyed.insert(other, answer.rows.clone());
                 pending.query.on_survey(other, rows, answer);
             }
