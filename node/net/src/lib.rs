@@ -13,6 +13,7 @@ mod members;
 mod net;
 mod peer;
 mod peer_id;
+mod pings;
 mod queue;
 mod reader;
 mod receive;

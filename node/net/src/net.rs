@@ -84,7 +84,7 @@ impl Net {
             strangers: strangers.clone(),
             members: members_changed,
             dials: dial_requests,
-            last_responses: BTreeMap::new(),
+            connections: BTreeMap::new(),
             settings: settings.clone(),
         };
         let swarm = tokio::spawn(task.run());
@@ -98,6 +98,9 @@ impl Net {
     /// Discards the queued frames of former members and closes their connections.
     pub fn set_members(&self, mut members: BTreeMap<NodeId, SocketAddr>) {
         members.remove(&self.own);
+        if *self.members.borrow() == members {
+            return;
+        }
         let before = self.members.borrow().clone();
         let mut peers = self.peers.0.lock();
         peers.retain(|node, _| members.contains_key(node));
@@ -121,6 +124,7 @@ impl Net {
     pub fn retry_now(&self, node: NodeId) {
         if let Some(entry) = self.peers.0.lock().get(&node) {
             entry.peer.queue.reset_backoff();
+            entry.peer.note_use();
             entry.peer.link.send_modify(|link| link.wakeups += 1);
         }
     }

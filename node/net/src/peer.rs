@@ -1,6 +1,7 @@
 //! The state of one member: its send queue and its connection. Also opens streams to the member.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +25,10 @@ pub(crate) struct Peer {
     pub(crate) queue: Queue,
     pub(crate) link: watch::Sender<Link>,
     pub(crate) counts: PeerCounts,
+    /// Whether a frame was sent, or the member has returned, since the last [`Peer::take_use`].
+    was_used: AtomicBool,
+    /// Shared with each [`Waiting`].
+    waiting: Arc<()>,
     peer: PeerId,
     /// Opens streams. Locked while a stream is being opened, because libp2p-stream can drop streams that are opened at
     /// the same time.
@@ -46,6 +51,11 @@ pub(crate) struct Link {
     /// Number of connections closed because pings went unanswered. Streams on such a connection may hang and must be
     /// reopened.
     pub(crate) timeouts: u64,
+}
+
+/// Marks an operation that would hang if the connection broke unnoticed. The member gets pings until this is dropped.
+pub(crate) struct Waiting {
+    _count: Arc<()>,
 }
 
 /// A request to the swarm task for a connection.
@@ -72,11 +82,28 @@ impl Peer {
             queue: Queue::new(settings.send_queue_bytes_max, settings.backoff_max),
             link: watch::channel(Link::default()).0,
             counts: PeerCounts::default(),
+            was_used: AtomicBool::new(false),
+            waiting: Arc::default(),
             peer: peer_of(node),
             opener: tokio::sync::Mutex::new(control),
             dials,
             settings,
         }
+    }
+
+    /// Asks for one ping on the connections of this member.
+    pub(crate) fn note_use(&self) {
+        self.was_used.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks for pings on the connections of this member, until the result is dropped.
+    pub(crate) fn begin_waiting(&self) -> Waiting {
+        Waiting { _count: self.waiting.clone() }
+    }
+
+    /// Tells whether the connections of this member need a ping now.
+    pub(crate) fn take_use(&self) -> bool {
+        self.was_used.swap(false, Ordering::Relaxed) || Arc::strong_count(&self.waiting) > 1
     }
 
     /// Waits until a connection with this member is closed because of unanswered pings.
@@ -90,9 +117,12 @@ impl Peer {
 
     /// Opens a stream, writes `hello` to it and waits until the peer has accepted it.
     pub(crate) async fn open(&self, protocol: StreamProtocol, hello: &[Bytes]) -> Result<Reader<Stream>, OpenError> {
-        let mut failed = OpenError::Refused;
+        let (mut failed, _waiting) = (OpenError::Refused, self.begin_waiting());
         for (attempt, pause) in RETRY_PAUSES.into_iter().enumerate() {
-            sleep(pause).await;
+            // Even a sleep without a duration waits for the next tick of the timer.
+            if attempt > 0 {
+                sleep(pause).await;
+            }
             self.connect(attempt >= ATTEMPTS_BEFORE_FORCED_DIAL).await?;
             let mut link = self.link.subscribe();
             let opened = tokio::select! {

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use libp2p::Stream;
 use thiserror::Error;
 
-use crate::peer::{OpenError, Peer, REQUESTS};
+use crate::peer::{OpenError, Peer, REQUESTS, Waiting};
 use crate::reader::{ReadError, Reader};
 
 /// A response that arrives in pieces. Dropping it cancels the request at the other node.
@@ -17,6 +17,7 @@ pub struct Response {
     timed_out: BoxFuture<'static, ()>,
     piece_bytes_max: usize,
     ended: bool,
+    _waiting: Waiting,
 }
 
 impl Response {
@@ -66,7 +67,8 @@ pub(crate) async fn send_request(
         OpenError::Refused => RequestError::Busy,
     })?;
     peer.counts.requests_out.add(1);
-    Ok(Response { reader, peer, timed_out: Box::pin(timed_out), piece_bytes_max, ended: false })
+    let _waiting = peer.begin_waiting();
+    Ok(Response { reader, peer, timed_out: Box::pin(timed_out), piece_bytes_max, ended: false, _waiting })
 }
 
 /// Why there is no response, or only a part of one.

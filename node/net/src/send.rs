@@ -45,7 +45,7 @@ async fn pause(peer: &Peer) {
 
 /// Writes frames until the stream fails.
 async fn write_queue(peer: &Peer, stream: &mut Stream) -> io::Error {
-    let mut pending = Vec::with_capacity(PENDING_BYTES);
+    let (mut pending, mut waiting) = (Vec::with_capacity(PENDING_BYTES), None);
     loop {
         let frame = match peer.queue.pop() {
             Some(frame) => frame,
@@ -53,6 +53,9 @@ async fn write_queue(peer: &Peer, stream: &mut Stream) -> io::Error {
                 if let Err(error) = write_pending(stream, &mut pending).await {
                     return error;
                 }
+                // Written frames may still be on their way, so one more ping follows them.
+                peer.note_use();
+                waiting = None;
                 let mut nothing = [0; 1];
                 tokio::select! {
                     frame = peer.queue.next() => frame,
@@ -61,6 +64,7 @@ async fn write_queue(peer: &Peer, stream: &mut Stream) -> io::Error {
                 }
             }
         };
+        waiting.get_or_insert_with(|| peer.begin_waiting());
         if let Err(error) = write_frame(stream, &frame, &mut pending).await {
             peer.counts.frames_lost.add(1);
             return error;

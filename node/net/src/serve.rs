@@ -122,7 +122,7 @@ impl RequestServer {
     }
 
     async fn answer(self, peer: Arc<Peer>, stream: Stream, _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit)) {
-        let mut reader = Reader::new(stream);
+        let (mut reader, _waiting) = (Reader::new(stream), peer.begin_waiting());
         let read = timeout(self.settings.stream_timeout, self.read_request(&mut reader)).await;
         let body = match read {
             Ok(Ok(Some(body))) => body,

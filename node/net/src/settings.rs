@@ -36,8 +36,10 @@ pub struct Settings {
     pub stream_timeout: Duration,
     /// Time after which a connection without streams is closed.
     pub idle_timeout: Duration,
-    /// Interval between pings on each connection.
+    /// Interval between pings on the connections of a peer while this node sends to it, or waits for it.
     pub ping_interval: Duration,
+    /// Interval between pings on other connections.
+    pub unused_ping_interval: Duration,
     /// Time limit for the response to a ping. A connection that exceeds it is closed.
     pub ping_timeout: Duration,
     /// Maximum pause between two attempts to connect to a peer. The first pause is one fiftieth of this.
@@ -74,6 +76,8 @@ impl Settings {
             // saturated for 15 s.
             ping_interval: Duration::from_secs(5),
             ping_timeout: Duration::from_secs(15),
+            // A guess: less than the four minutes after which some firewalls forget a silent connection.
+            unused_ping_interval: Duration::from_secs(200),
             // A guess. A long pause does little harm, because a returning peer connects to this node, which ends the
             // pause.
             backoff_max: Duration::from_secs(5),

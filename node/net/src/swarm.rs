@@ -1,6 +1,6 @@
 //! The task that owns libp2p's swarm. It dials, admits members and closes connections that no longer respond.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::core::multiaddr::{Multiaddr, Protocol};
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{ConnectionId, DialError, ListenError, NetworkBehaviour, SwarmEvent};
-use libp2p::{PeerId, Swarm, SwarmBuilder, noise, ping, tcp, yamux};
+use libp2p::{PeerId, Swarm, SwarmBuilder, noise, tcp, yamux};
 use logmesh_protocol::id::NodeId;
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, error};
@@ -22,6 +22,7 @@ use crate::members::Members;
 use crate::net::Peers;
 use crate::peer::Dial;
 use crate::peer_id::{node_of, peer_of};
+use crate::pings::{Pings, Sign};
 use crate::settings::Settings;
 
 /// The libp2p behaviours of a node. libp2p-stream keeps some memory for every connection that it sees, so the
@@ -31,7 +32,7 @@ pub(crate) struct Behaviour {
     handshakes: Handshakes,
     limits: connection_limits::Behaviour,
     members: Members,
-    ping: ping::Behaviour,
+    pings: Pings,
     pub(crate) streams: libp2p_stream::Behaviour,
 }
 
@@ -41,14 +42,17 @@ pub(crate) struct SwarmTask {
     pub(crate) strangers: Arc<StrangerCounts>,
     pub(crate) members: watch::Receiver<BTreeMap<NodeId, SocketAddr>>,
     pub(crate) dials: mpsc::Receiver<Dial>,
-    pub(crate) last_responses: BTreeMap<ConnectionId, LastResponse>,
+    pub(crate) connections: BTreeMap<ConnectionId, Connection>,
     pub(crate) settings: Arc<Settings>,
 }
 
-/// When a peer last responded on a connection.
-pub(crate) struct LastResponse {
+/// What is known about the health of a connection.
+pub(crate) struct Connection {
     node: NodeId,
-    at: Instant,
+    /// When the connection was established or last carried a ping.
+    heard_at: Instant,
+    /// Number of ping intervals since the first unanswered ping. None if all were answered.
+    unanswered: Option<u32>,
 }
 
 impl SwarmTask {
@@ -64,7 +68,10 @@ impl SwarmTask {
                     Err(_) => return,
                 },
                 Some(dial) = self.dials.recv() => self.dial(&dial),
-                _ = ticks.tick() => self.close_unresponsive(),
+                _ = ticks.tick() => {
+                    self.close_unresponsive();
+                    self.send_pings();
+                }
             }
         }
     }
@@ -104,20 +111,18 @@ impl SwarmTask {
 
     fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
-            SwarmEvent::Behaviour(BehaviourEvent::Ping(event)) => {
-                if event.result.is_ok()
-                    && let Some(last) = self.last_responses.get_mut(&event.connection)
-                {
-                    last.at = Instant::now();
-                }
+            SwarmEvent::Behaviour(BehaviourEvent::Pings((id, sign))) => {
+                let Some(connection) = self.connections.get_mut(&id) else { return };
+                connection.heard_at = Instant::now();
+                connection.unanswered.take_if(|_| matches!(sign, Sign::Answered));
             }
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
                 let Some(node) = node_of(&peer_id) else { return };
-                self.last_responses.insert(connection_id, LastResponse { node, at: Instant::now() });
+                self.connections.insert(connection_id, Connection { node, heard_at: Instant::now(), unanswered: None });
                 self.on_connected(node, endpoint.is_listener());
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, num_established, cause, .. } => {
-                self.last_responses.remove(&connection_id);
+                self.connections.remove(&connection_id);
                 debug!(peer = %peer_id, ?cause, "connection closed");
                 if num_established == 0 {
                     self.on_disconnected(peer_id);
@@ -176,17 +181,37 @@ impl SwarmTask {
         }
     }
 
+    /// Pings the connections of peers that are in use, and those that have been silent for long.
+    fn send_pings(&mut self) {
+        let nodes = self.connections.values().map(|connection| connection.node);
+        let used: BTreeSet<NodeId> =
+            nodes.filter(|node| self.peers.get(*node).is_some_and(|peer| peer.take_use())).collect();
+        let now = Instant::now();
+        for (id, connection) in &mut self.connections {
+            let is_silent = now - connection.heard_at >= self.settings.unused_ping_interval;
+            if is_silent || connection.unanswered.is_some() || used.contains(&connection.node) {
+                connection.unanswered.get_or_insert(0);
+                self.swarm.behaviour_mut().pings.ping(peer_of(connection.node), *id);
+            }
+        }
+    }
+
     /// Closes connections on which recent pings were not answered. Immediately notifies the tasks that use these
     /// connections, because libp2p may take long to close a broken connection.
     fn close_unresponsive(&mut self) {
-        let limit = self.settings.ping_interval + self.settings.ping_timeout;
-        let unresponsive: Vec<ConnectionId> =
-            self.last_responses.iter().filter(|(_, last)| last.at.elapsed() > limit).map(|(id, _)| *id).collect();
+        let mut unresponsive = Vec::new();
+        for (id, connection) in &mut self.connections {
+            let Some(intervals) = &mut connection.unanswered else { continue };
+            *intervals += 1;
+            if self.settings.ping_interval * *intervals >= self.settings.ping_timeout {
+                unresponsive.push(*id);
+            }
+        }
         for id in unresponsive {
             self.swarm.close_connection(id);
-            let Some(LastResponse { node, .. }) = self.last_responses.remove(&id) else { continue };
+            let Some(Connection { node, .. }) = self.connections.remove(&id) else { continue };
             debug!(peer = ?node, "peer does not respond, connection closed");
-            let another = self.last_responses.values().any(|last| last.node == node);
+            let another = self.connections.values().any(|other| other.node == node);
             if let Some(peer) = self.peers.get(node) {
                 peer.link.send_modify(|link| {
                     link.connected = another;
@@ -203,12 +228,11 @@ pub(crate) fn build_swarm(identity: &Identity, settings: &Settings) -> Result<Sw
     let limits = ConnectionLimits::default()
         .with_max_established_incoming(Some(settings.connections_max))
         .with_max_established_per_peer(Some(CONNECTIONS_PER_PEER_MAX));
-    let ping = ping::Config::new().with_interval(settings.ping_interval).with_timeout(settings.ping_timeout);
     let behaviour = Behaviour {
         handshakes: Handshakes::new(settings.handshakes_max, settings.handshakes_per_address_max),
         limits: connection_limits::Behaviour::new(limits),
         members: Members::default(),
-        ping: ping::Behaviour::new(ping),
+        pings: Pings::default(),
         streams: libp2p_stream::Behaviour::new(),
     };
     let (idle, connect) = (settings.idle_timeout, settings.connect_timeout);

@@ -340,6 +340,30 @@ async fn a_peer_that_stops_responding_is_detected_and_reconnected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_broken_connection_is_found_by_a_sender_and_later_without_use() {
+    let (ping_interval, ping_timeout) = (Duration::from_millis(100), Duration::from_millis(400));
+    let quick = || Settings { ping_interval, ping_timeout, ..settings() };
+    for (is_used, unused_ping_interval) in [(true, DEADLINE * 2), (false, ping_timeout)] {
+        let one = start_with(Identity::generate(), Settings { unused_ping_interval, ..quick() }).await;
+        let mut two =
+            start_with(Identity::generate(), Settings { unused_ping_interval: DEADLINE * 2, ..quick() }).await;
+        let (open, gate) = watch::channel(true);
+        one.net.set_members([(two.node, wire(two.net.local_addr(), gate).await)].into());
+        two.net.set_members([(one.node, one.net.local_addr())].into());
+        one.net.try_send(two.node, frame(1)).unwrap();
+        two.recv().await;
+        // Lets the ping pass that follows the frame.
+        tokio::time::sleep(ping_interval * 3).await;
+        open.send_replace(false);
+        if is_used {
+            one.net.try_send(two.node, frame(2)).unwrap();
+        }
+        poll_until(|| !one.net.counters().peers[&two.node].connected).await;
+        assert!(two.net.counters().peers[&one.node].connected, "the other node does not use it, so it sends no pings");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn invalid_connections_do_not_block_the_port() {
     let (one, mut two) = two().await;
     let address = two.net.local_addr();
