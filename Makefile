@@ -16,6 +16,7 @@ help:
 	@echo "make image   build the container image, likewise (IMAGE=NAME:TAG, ENGINE=docker or podman)"
 	@echo "make test    run all tests, including the end-to-end tests with real processes"
 	@echo "make bench   compare speed and disk usage with ClickHouse (VICTORIALOGS=FILE: and with it; GB=0.1: fewer logs)"
+	@echo "make bench-fleet  measure idle cost, failure detection and queries with 10 and 100 nodes"
 	@echo "make soak    run millions of random queries, and measure the page for 10 minutes (make bench-page: briefly)"
 	@echo "make lint    check formatting, clippy and documentation (make lint-scripts: the other languages)"
 	@echo "make sim     run the simulator (ARGS='--help' lists its commands)"
@@ -126,6 +127,10 @@ endif
 
 # The long end-to-end tests measure, so they use the release profile.
 E2E := cargo test --release --workspace --test e2e
+
+.PHONY: bench-fleet
+bench-fleet: setup-tests
+	$(E2E) fleet:: -- --ignored --nocapture
 
 bench-page: setup-tests
 	$(E2E) page:: -- --ignored --nocapture

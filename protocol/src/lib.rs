@@ -19,6 +19,7 @@ pub mod member;
 pub mod merkle;
 pub mod mesh_settings;
 pub mod message;
+pub mod pace;
 pub mod placement;
 #[cfg(feature = "planted")]
 pub mod planted;

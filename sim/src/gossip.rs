@@ -1,10 +1,10 @@
-//! A model of gossip, based on chitchat 0.11 as `node/gossip` configures it. It covers peer selection, lost datagrams
-//! and phi-accrual failure detection.
+//! A model of gossip, based on chitchat 0.11 as `node/gossip` runs it. It covers the pace of rounds, peer selection, lost
+//! datagrams and failure detection. It leaves out that a large mesh keeps the pace of a small one for an older release.
 //!
 //! Each node stores the latest heartbeat and the latest announcement version of every other node. An exchange takes the
 //! maximum of both sides, which equals scuttlebutt reconciliation as long as everything fits into one datagram.
 //!
-//! 1,000 nodes perform 12,000 exchanges per second with 1,000 entries each. The data is therefore stored in arrays of
+//! 1,000 nodes perform over 1,000 exchanges per second with 1,000 entries each. The data is therefore stored in arrays of
 //! small integers, and heartbeats are not processed while all nodes are healthy (see `gossip/deferred.rs`).
 
 use std::time::Duration;
@@ -112,9 +112,11 @@ impl Gossip {
 
     /// Runs one gossip interval of a host. Returns the nodes that it contacts.
     pub(crate) fn tick(&mut self, slot: u16, now: u64, rng: &mut ChaCha8Rng) -> Vec<u16> {
+        if !self.states[usize::from(slot)].begin_round() {
+            return Vec::new();
+        }
         let (heartbeat, is_quiet, now) = (self.next_heartbeat(slot), self.is_quiet(now), millis(now));
         let state = &mut self.states[usize::from(slot)];
-        state.ticks += 1;
         if let Some(deferred) = &mut self.deferred {
             deferred.note_interval(slot, heartbeat, now);
         } else {
@@ -132,17 +134,21 @@ impl Gossip {
     /// Selects the nodes that a host contacts.
     fn calls(&self, slot: u16, rng: &mut ChaCha8Rng) -> Vec<u16> {
         let state = &self.states[usize::from(slot)];
-        let mut called = Vec::new();
+        let (mut called, pace) = (Vec::new(), state.present_pace());
         let usual = if state.live.is_empty() { &state.dead } else { &state.live };
-        sample(usual, GOSSIP_COUNT, rng, &mut called);
-        // Chitchat contacts a dead node with probability dead / (live + 1).
+        sample(usual, pace.calls, rng, &mut called);
+        // A dead node is contacted with probability dead / (live + 1).
         if !state.dead.is_empty() && rng.random_range(0..state.live.len() + 1) < state.dead.len() {
             called.push(state.dead[rng.random_range(0..state.dead.len())]);
         }
+        sample(&state.suspects, 1, rng, &mut called);
         // `node/gossip` also contacts nodes that are not live but whose addresses are known. It does this more often
         // while no node is live.
-        let calls =
-            if state.live.is_empty() { CALLS_ALONE } else { usize::from(state.ticks.is_multiple_of(CALL_TICKS)) };
+        let calls = if state.live.is_empty() {
+            CALLS_ALONE
+        } else {
+            usize::from(state.ticks.is_multiple_of(pace.contact_rounds))
+        };
         sample(&state.unreachable, calls, rng, &mut called);
         called
     }
@@ -204,7 +210,8 @@ impl Gossip {
     /// expensive.
     pub(crate) fn news(&mut self, slot: u16, now: u64) -> Vec<(NodeId, Peer)> {
         let is_quiet = self.is_quiet(now);
-        let pause = (self.states.len() / NODES_PER_NEWS_TICK).clamp(1, NEWS_TICKS_MAX) as u64;
+        let intervals = self.states[usize::from(slot)].pace.intervals as usize;
+        let pause = ((self.states.len() / NODES_PER_NEWS_TICK).min(NEWS_TICKS_MAX) / intervals).max(1) as u64;
         let news = self.states[usize::from(slot)].news(slot, is_quiet, pause);
         let tell = |(at, live, version)| {
             let (boot, said) = self.announcements[usize::from(at)].of(version);
@@ -268,12 +275,8 @@ fn millis(nanos: u64) -> i32 {
     i32::try_from(nanos / 1_000_000).unwrap_or(i32::MAX)
 }
 
-/// Time between the gossip rounds of a node: `gossip_interval` in `node/gossip`.
+/// Time between the gossip rounds of a node in a small mesh: `gossip_interval` in `node/gossip`.
 pub const INTERVAL: Duration = Duration::from_millis(250);
-/// Number of live nodes that a node contacts per interval: chitchat's `GOSSIP_COUNT`.
-const GOSSIP_COUNT: usize = 3;
-/// Number of intervals between two contacts with nodes that are not live, as in `node/gossip`.
-const CALL_TICKS: u64 = 4;
 /// Number of nodes that are contacted per interval while no node is live, as in `node/gossip`.
 const CALLS_ALONE: usize = 3;
 /// In a large mesh, a node learns of new heads only every `nodes / NODES_PER_NEWS_TICK` intervals.

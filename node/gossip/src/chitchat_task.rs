@@ -1,22 +1,21 @@
-//! The task that owns chitchat. It publishes facts, contacts other nodes, takes snapshots, and restarts chitchat after
-//! a failure.
+//! The task that owns chitchat. It publishes facts, runs the rounds, takes snapshots, and restarts chitchat after a
+//! failure.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
-use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat};
-use rand::SeedableRng;
-use rand::rngs::StdRng;
-use tokio::net::UdpSocket;
+use chitchat::{
+    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, Deserializable, FailureDetectorConfig, Heartbeat,
+    spawn_chitchat,
+};
 use tokio::sync::watch;
-use tokio::time::{Interval, MissedTickBehavior};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::error;
 
 use crate::duplicate::Duplicates;
 use crate::gossip::Shared;
 use crate::message::CLUSTER;
+use crate::port::Port;
+use crate::rounds::Rounds;
 use crate::settings::Settings;
 use crate::snapshot::{Snapshot, Snapshots};
 use crate::socket::EncryptedTransport;
@@ -30,8 +29,7 @@ pub(crate) struct ChitchatTask {
     snapshots: Snapshots,
     duplicates: Duplicates,
     handle: ChitchatHandle,
-    random: StdRng,
-    ticks: u64,
+    rounds: Rounds,
     starts: u64,
 }
 
@@ -39,47 +37,43 @@ impl ChitchatTask {
     pub(crate) async fn start(
         settings: Settings,
         shared: Arc<Shared>,
-        udp: UdpSocket,
+        udp: Arc<dyn Port>,
         publish: watch::Sender<Arc<Snapshot>>,
     ) -> anyhow::Result<Self> {
         let facts = shared.facts.lock().take_all();
         let config = chitchat_config(&settings, 0);
         let (secrets, counts) = (settings.secrets.clone(), shared.counts.clone());
-        let transport = EncryptedTransport { udp: Arc::new(udp), secrets, counts, own: config.chitchat_id.clone() };
+        let own = config.chitchat_id.clone();
+        let transport = EncryptedTransport { udp, exchanges: Arc::default(), secrets, counts, own };
         let handle = spawn_chitchat(config, facts, &transport).await?;
         let snapshots = Snapshots::new(settings.gossip_interval * SILENT_INTERVALS);
         let duplicates = Duplicates::new(settings.gossip_interval);
-        let random = StdRng::from_os_rng();
-        Ok(Self { settings, shared, transport, publish, snapshots, duplicates, handle, random, ticks: 0, starts: 0 })
+        let rounds = Rounds::new(&settings);
+        Ok(Self { settings, shared, transport, publish, snapshots, duplicates, handle, rounds, starts: 0 })
     }
 
     /// Runs until `stop` closes.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<()>) {
-        let mut ticks = ticks(&self.settings);
-        let mut changes = self.live_changes().await;
+        let mut next_round = Instant::now();
         let mut failure = Box::pin(self.handle.termination_watcher());
         loop {
             tokio::select! {
                 closed = stop.changed() => if closed.is_err() { break },
                 _ = &mut failure => {
-                    ticks.tick().await;
+                    sleep(self.settings.gossip_interval).await;
                     self.restart().await;
-                    changes = self.live_changes().await;
                     failure = Box::pin(self.handle.termination_watcher());
                 }
                 () = self.shared.facts_changed.notified() => self.publish_facts().await,
-                Ok(()) = changes.changed() => self.refresh().await,
-                _ = ticks.tick() => {
-                    self.refresh().await;
-                    self.contact_peers().await;
+                () = sleep_until(next_round) => {
+                    self.run_round().await;
+                    // Rounds that a busy host has missed are skipped.
+                    let pause = self.rounds.pause();
+                    next_round = (next_round + pause).max(Instant::now() + pause / 2);
                 }
             }
         }
         let _ = self.handle.shutdown().await;
-    }
-
-    async fn live_changes(&self) -> watch::Receiver<impl Sized + use<>> {
-        self.handle.chitchat().lock().await.live_nodes_watcher()
     }
 
     /// Restarts chitchat, which panics on some invalid messages. A faulty peer must not stop this node's gossip. The
@@ -93,7 +87,7 @@ impl ChitchatTask {
         self.transport.own = config.chitchat_id.clone();
         match spawn_chitchat(config, facts, &self.transport).await {
             Ok(handle) => self.handle = handle,
-            // The next tick retries, because the old handle still reports that chitchat has stopped.
+            // The loop retries, because the old handle still reports that chitchat has stopped.
             Err(reason) => error!(%reason, "cannot restart chitchat"),
         }
     }
@@ -113,49 +107,41 @@ impl ChitchatTask {
         }
     }
 
-    async fn refresh(&mut self) {
+    async fn run_round(&mut self) {
         let chitchat = self.handle.chitchat();
-        let chitchat = chitchat.lock().await;
-        let duplicate = self.duplicates.refresh(&chitchat, Instant::now());
-        let snapshot = self.snapshots.refresh(&chitchat, self.settings.node);
+        let mut chitchat = chitchat.lock().await;
+        let now = Instant::now();
+        beat(&mut chitchat);
+        self.rounds.begin(&chitchat, &mut self.transport.exchanges.lock().detectors, now);
+        let duplicate = self.duplicates.refresh(&chitchat, now.into_std());
+        let snapshot = self.snapshots.refresh(&chitchat, self.rounds.runs(), self.settings.node, now);
         drop(chitchat);
         self.shared.duplicate.send_if_modified(|known| std::mem::replace(known, duplicate) != duplicate);
-        let Some(snapshot) = snapshot else { return };
-        let mut contacts = self.shared.contacts.lock();
-        for peer in &snapshot.peers {
-            contacts.learn(peer.node, peer.address);
+        if let Some(snapshot) = snapshot {
+            let mut contacts = self.shared.contacts.lock();
+            snapshot.peers.iter().for_each(|peer| contacts.learn(peer.node, peer.address));
+            drop(contacts);
+            self.publish.send_replace(Arc::new(snapshot));
         }
-        drop(contacts);
-        self.publish.send_replace(Arc::new(snapshot));
-    }
-
-    /// Contacts a few random addresses at which no node is live. Without a live peer, this happens at every tick.
-    /// Otherwise it happens less often, because the live peers contact these addresses too.
-    async fn contact_peers(&mut self) {
-        self.ticks += 1;
-        let snapshot = self.publish.borrow().clone();
-        let live = snapshot.peers.iter().filter(|peer| peer.live).map(|peer| peer.address);
-        let mut live: BTreeSet<SocketAddr> = live.collect();
-        if !live.is_empty() && !self.ticks.is_multiple_of(CONTACT_TICKS) {
-            return;
-        }
-        let count = if live.is_empty() { CONTACTS_WHILE_ISOLATED } else { CONTACTS_WHILE_CONNECTED };
-        live.insert(self.settings.advertise);
-        let contacted = self.shared.contacts.lock().draw(count, &live, &mut self.random);
-        for address in contacted {
-            let _ = self.handle.gossip(address);
+        let calls = self.rounds.calls(&self.shared.contacts.lock(), now);
+        let waiting = &mut self.transport.exchanges.lock().calls;
+        waiting.drain(..waiting.len().saturating_sub(CALLS_WAITING_MAX));
+        for call in calls {
+            waiting.push_back(call);
+            let _ = self.handle.gossip(call.to);
         }
     }
 }
 
-fn ticks(settings: &Settings) -> Interval {
-    let mut ticks = tokio::time::interval(settings.gossip_interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
+/// Increments the heartbeat of this node. Chitchat does so for each message that it receives.
+fn beat(chitchat: &mut Chitchat) {
+    let own = chitchat.self_node_state();
+    let next = (u64::from(own.heartbeat()) + 1).to_le_bytes();
+    own.try_set_heartbeat(Heartbeat::deserialize(&mut &next[..]).expect("a heartbeat has eight bytes"));
 }
 
 /// Returns chitchat's configuration. `starts` is how often chitchat has been restarted since the node started.
-pub fn chitchat_config(settings: &Settings, starts: u64) -> ChitchatConfig {
+pub(crate) fn chitchat_config(settings: &Settings, starts: u64) -> ChitchatConfig {
     let (time, _) = settings.boot.as_bytes().split_first_chunk::<8>().expect("a boot has 16 bytes");
     // Each instance of chitchat needs a higher generation than the one before. The generation is therefore the start
     // time of the node in nanoseconds, plus the number of restarts of chitchat.
@@ -163,30 +149,30 @@ pub fn chitchat_config(settings: &Settings, starts: u64) -> ChitchatConfig {
     ChitchatConfig {
         chitchat_id: ChitchatId::new(settings.node.to_string(), generation, settings.advertise),
         cluster_id: CLUSTER.to_owned(),
-        gossip_interval: settings.gossip_interval,
+        // Chitchat's own rounds only forget old nodes and facts. The socket drops their calls.
+        gossip_interval: (settings.dead_node_grace / TIDYINGS_IN_GRACE).max(settings.gossip_interval),
         listen_addr: settings.bind,
         // Empty, because chitchat would not start before it has resolved all seeds. `ChitchatTask` contacts them
         // instead.
         seed_nodes: Vec::new(),
         failure_detector_config: FailureDetectorConfig {
             phi_threshold: settings.phi_threshold,
-            // The expected interval between heartbeats of a new peer, until measured intervals replace it. With
-            // chitchat's default of 5 s, a node that dies soon after its discovery would count as live for a minute.
+            max_interval: settings.gossip_interval * 2 * SILENT_INTERVALS,
             initial_interval: settings.gossip_interval,
             dead_node_grace_period: settings.dead_node_grace,
             ..FailureDetectorConfig::default()
         },
         marked_for_deletion_grace_period: settings.tombstone_grace,
         catchup_callback: None,
-        extra_liveness_predicate: None,
+        // Otherwise, chitchat copies the facts of all nodes after each change, for a watch that this crate does not use.
+        extra_liveness_predicate: Some(Box::new(|_| false)),
     }
 }
 
 /// Number of gossip intervals without a sign of life after which a run of a node counts as silent: 5 s at 250 ms each.
 /// If the latest run is silent, the snapshot shows an earlier run that still responds.
 const SILENT_INTERVALS: u32 = 20;
-/// While some peer is live, this node contacts other addresses only at every fourth tick: once per second at 250 ms per
-/// tick.
-const CONTACT_TICKS: u64 = 4;
-const CONTACTS_WHILE_ISOLATED: usize = 3;
-const CONTACTS_WHILE_CONNECTED: usize = 1;
+/// Number of chitchat's own rounds in the grace period of a dead node: one every 5 s.
+const TIDYINGS_IN_GRACE: u32 = 120;
+/// Maximum calls of earlier rounds that wait for chitchat. Older ones are dropped.
+const CALLS_WAITING_MAX: usize = 16;

@@ -24,7 +24,9 @@ use tracing::{debug, warn};
 pub(crate) struct Contacts {
     seeds: Vec<Seed>,
     kept: BTreeSet<SocketAddr>,
-    learned: BTreeMap<NodeId, SocketAddr>,
+    /// The address of each node, and the value of `learned_count` when gossip last listed the node.
+    learned: BTreeMap<NodeId, (SocketAddr, u64)>,
+    learned_count: u64,
 }
 
 /// A configured seed and the result of its last lookup.
@@ -74,11 +76,19 @@ impl Contacts {
         self.kept = kept.into_iter().take(CONTACTS_MAX).collect();
     }
 
-    /// Remembers the address of `node`. Once [`CONTACTS_MAX`] nodes are known, new nodes are ignored.
+    /// Remembers the address of `node`. Once [`CONTACTS_MAX`] nodes are known, forgets the one that was listed longest ago.
     pub(crate) fn learn(&mut self, node: NodeId, address: SocketAddr) {
-        if self.learned.len() < CONTACTS_MAX || self.learned.contains_key(&node) {
-            self.learned.insert(node, address);
+        self.learned_count += 1;
+        self.learned.insert(node, (address, self.learned_count));
+        if self.learned.len() > CONTACTS_MAX {
+            let oldest = self.learned.values().map(|(_, count)| *count).min();
+            self.learned.retain(|_, (_, count)| Some(*count) != oldest);
         }
+    }
+
+    /// Forgets the address that was learned for `node`.
+    pub(crate) fn forget(&mut self, node: NodeId) {
+        self.learned.remove(&node);
     }
 
     /// Returns at most `count` random addresses that are not in `live`.
@@ -88,7 +98,7 @@ impl Contacts {
             .iter()
             .flat_map(|seed| &seed.addresses)
             .chain(&self.kept)
-            .chain(self.learned.values())
+            .chain(self.learned.values().map(|(address, _)| address))
             .copied()
             .collect();
         all.difference(live).copied().choose_multiple(random, count)
@@ -166,5 +176,6 @@ mod tests {
             contacts.learn(NodeId::from_bytes(bytes), address(node));
         }
         assert_eq!((contacts.kept.len(), contacts.learned.len()), (CONTACTS_MAX, CONTACTS_MAX));
+        assert!(contacts.learned.values().all(|(address, _)| address.port() > 3_900), "the latest are kept");
     }
 }

@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
-use chitchat::ChitchatId;
+use chitchat::{ChitchatId, Serializable};
 
+use crate::abridge::{Abridger, Form, Restored};
 use crate::encryption::Cipher;
 use crate::fragment::{Reassembly, split};
 use crate::message::{self, Kind};
@@ -25,6 +26,7 @@ pub(crate) struct Datagrams {
     session: Session,
     reassembly: Reassembly,
     old: OldRelease,
+    abridger: Abridger,
     /// The most recent SYNs of this node, which are the first messages of a gossip exchange. If a peer drops a SYN and
     /// answers with a greeting, this node sends the SYN again.
     syns: VecDeque<Sent>,
@@ -66,22 +68,25 @@ impl Datagrams {
             session: Session::new(),
             reassembly: Reassembly::default(),
             old: OldRelease::new(own),
+            abridger: Abridger::new(&own.serialize_to_vec()),
             syns: VecDeque::new(),
             own_syn_bytes: 0,
             plain: Vec::new(),
         })
     }
 
-    /// Returns the datagrams that carry `message` to the node at `to`, or `None` if it is too long.
-    pub(crate) fn encode(&mut self, to: SocketAddr, message: &[u8], now: Instant) -> Option<Vec<Vec<u8>>> {
+    /// Returns the datagrams that carry `message` to the node at `to`, or `None` if it is too long. Only a SYN
+    /// uses `form`.
+    pub(crate) fn encode(&mut self, to: SocketAddr, message: &[u8], form: Form, now: Instant) -> Option<Vec<Vec<u8>>> {
         let first = self.session.next_counter();
-        let datagrams = self.wrap(to, message, now)?;
+        let sent = self.abridger.abridge(message, form).unwrap_or_else(|| message.to_vec());
+        let datagrams = self.wrap(to, &sent, now)?;
         if message::kind(message) == Some(Kind::Syn) {
             self.own_syn_bytes = message.len();
             self.old.note_own_syn(message, now);
             self.syns.truncate(SYNS_MAX - 1);
             let counters = first..self.session.next_counter();
-            self.syns.push_front(Sent { to, counters, message: message.to_vec() });
+            self.syns.push_front(Sent { to, counters, message: sent });
         }
         Some(datagrams)
     }
@@ -134,7 +139,7 @@ impl Datagrams {
 
     fn on_fragment(&mut self, from: SocketAddr) -> Received {
         match self.reassembly.handle_fragment(from, &self.plain) {
-            Ok(Some(message)) => Received::Message(self.answerable(message)),
+            Ok(Some(message)) => self.on_message(message),
             Ok(None) => Received::Part,
             Err(_) => Received::Malformed,
         }
@@ -144,7 +149,7 @@ impl Datagrams {
         match self.old.handle_fragment(from, &self.plain) {
             Ok(Some((Judgement::Accept, message))) => {
                 self.session.learn(from, 0, secret, now);
-                Received::Message(self.answerable(message))
+                self.on_message(message)
             }
             Ok(Some((Judgement::Refuse, _))) => Received::Unproven(Vec::new()),
             Ok(Some((Judgement::Ask(syn), _))) => Received::Unproven(self.wrap(from, &syn, now).unwrap_or_default()),
@@ -153,20 +158,23 @@ impl Datagrams {
         }
     }
 
-    /// Replaces a SYN that would make chitchat fail. Chitchat answers a SYN with a digest of all nodes, and fails if
+    /// Restores a complete message. Replaces a SYN that would make chitchat fail. Chitchat answers a SYN with a digest of all nodes, and fails if
     /// this answer exceeds the size of a UDP datagram, at about 700 nodes. Near this limit, the SYN is replaced by a
     /// message that chitchat answers without a digest. Peers still get the digest from this node's own SYNs.
-    fn answerable(&self, mut message: Vec<u8>) -> Vec<u8> {
-        if self.own_syn_bytes + message.len() > DIGESTS_BYTES_MAX {
+    fn on_message(&mut self, message: Vec<u8>) -> Received {
+        let Some(Restored { mut message, new_bytes }) = self.abridger.restore(message) else {
+            return Received::Malformed;
+        };
+        if self.own_syn_bytes + new_bytes > DIGESTS_BYTES_MAX {
             message::ask_for_delta_only(&mut message);
         }
-        message
+        Received::Message(message)
     }
 }
 
 /// Maximum SYNs to remember. A guess: this covers the last two rounds of gossip.
 const SYNS_MAX: usize = 16;
-/// If a received SYN and this node's own SYN together have more bytes than this, chitchat must not answer with a
+/// If the new part of a received SYN and this node's own SYN together have more bytes than this, chitchat must not answer with a
 /// digest. The answer might not fit into a UDP datagram (65,507 bytes).
 const DIGESTS_BYTES_MAX: usize = 65_000;
 
@@ -191,7 +199,7 @@ mod tests {
 
     impl Node {
         fn encode(&mut self, to: &Node, message: &[u8]) -> Vec<Vec<u8>> {
-            self.datagrams.encode(to.address, message, Instant::now()).unwrap()
+            self.datagrams.encode(to.address, message, Form::Plain, Instant::now()).unwrap()
         }
 
         /// Receives datagrams of the node `from`, and delivers all responses in both directions. Returns the messages

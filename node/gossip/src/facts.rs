@@ -58,6 +58,10 @@ impl Facts {
         }
     }
 
+    pub(crate) fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
     /// Returns the changes since the last call. Removed keys have the value `None`.
     pub(crate) fn take_changed(&mut self) -> BTreeMap<String, Option<String>> {
         std::mem::take(&mut self.changed)

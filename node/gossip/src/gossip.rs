@@ -5,17 +5,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
+use logmesh_protocol::id::NodeId;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::net::UdpSocket;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
+use crate::abridge::ABRIDGED_KEY;
 use crate::chitchat_task::ChitchatTask;
 use crate::contacts::{Contacts, Seed, look_up_seeds};
 use crate::counters::{Counters, Counts};
 use crate::duplicate::Duplicate;
 use crate::facts::{FactError, Facts};
+use crate::port::Port;
 use crate::settings::Settings;
 use crate::snapshot::{BOOT_KEY, Snapshot};
 
@@ -41,7 +44,7 @@ pub(crate) struct Shared {
 
 impl Gossip {
     /// Binds the UDP port and starts to gossip.
-    pub async fn start(mut settings: Settings) -> Result<Gossip, StartError> {
+    pub async fn start(settings: Settings) -> Result<Gossip, StartError> {
         if settings.secrets.is_empty() {
             return Err(StartError::NoSecret);
         }
@@ -54,6 +57,11 @@ impl Gossip {
         let bind = settings.bind;
         let udp = UdpSocket::bind(bind).await.map_err(|source| StartError::Bind { bind, source })?;
         let local = udp.local_addr().map_err(|source| StartError::Bind { bind, source })?;
+        Self::start_on(settings, Arc::new(udp), local).await
+    }
+
+    /// Starts to gossip on a port that is bound to `local`. Does not check the settings.
+    pub async fn start_on(mut settings: Settings, udp: Arc<dyn Port>, local: SocketAddr) -> Result<Gossip, StartError> {
         if settings.advertise.port() == 0 {
             settings.advertise.set_port(local.port());
         }
@@ -64,8 +72,9 @@ impl Gossip {
             counts: Arc::default(),
             duplicate: watch::Sender::default(),
         });
-        let boot = settings.boot.to_string();
-        shared.facts.lock().set_reserved(BOOT_KEY, boot, Instant::now()).expect("the first fact is below all limits");
+        for (key, value) in [(ABRIDGED_KEY, String::new()), (BOOT_KEY, settings.boot.to_string())] {
+            shared.facts.lock().set_reserved(key, value, Instant::now()).expect("the first facts are below all limits");
+        }
         let (stop, stopped) = watch::channel(());
         let (publish, snapshots) = watch::channel(Arc::default());
         shared.contacts.lock().set_seeds(&settings.seeds);
@@ -80,19 +89,30 @@ impl Gossip {
     /// Publishes the fact `key` = `value` of this node to the whole mesh. Does nothing if the value is unchanged.
     pub fn set_fact(&self, key: &str, value: String) -> Result<(), FactError> {
         self.shared.facts.lock().set(key, value, Instant::now())?;
-        self.shared.facts_changed.notify_one();
+        self.notify_changes();
         Ok(())
     }
 
     /// Removes the fact `key` of this node, if it exists.
     pub fn remove_fact(&self, key: &str) {
         self.shared.facts.lock().remove(key, Instant::now());
-        self.shared.facts_changed.notify_one();
+        self.notify_changes();
+    }
+
+    fn notify_changes(&self) {
+        if self.shared.facts.lock().has_changed() {
+            self.shared.facts_changed.notify_one();
+        }
     }
 
     /// Replaces the addresses that this node contacts in addition to the seeds. Only the first 1,024 are used.
     pub fn set_contacts(&self, contacts: Vec<SocketAddr>) {
         self.shared.contacts.lock().set_kept(contacts);
+    }
+
+    /// Stops calling `node` once gossip no longer lists it. For nodes that call the others themselves if they return.
+    pub fn forget_contact(&self, node: NodeId) {
+        self.shared.contacts.lock().forget(node);
     }
 
     /// Returns a watch of the state of all other nodes. It notifies of every change.

@@ -1,5 +1,5 @@
-//! Liveness, addresses and facts of nodes: chitchat (scuttlebutt gossip, phi-accrual failure detection) over encrypted
-//! UDP.
+//! Liveness, addresses and facts of nodes: chitchat (scuttlebutt gossip) over encrypted UDP, in rounds that become smaller
+//! and rarer as the mesh grows.
 //!
 //! This crate tells the shell which nodes are live, at which addresses, and which facts they publish. It does not
 //! decide who is a member; the member table in `protocol` does. It must never send or accept a datagram that is not
@@ -8,10 +8,12 @@
 //! Replayed datagrams have no effect (see `session`). Otherwise, an attacker could replay old datagrams to make dead
 //! nodes appear live, or to make a node send up to 64 KiB to any address.
 
+mod abridge;
 mod chitchat_task;
 mod contacts;
 mod counters;
 mod datagrams;
+mod detector;
 mod duplicate;
 mod encryption;
 mod facts;
@@ -19,6 +21,8 @@ mod fragment;
 mod gossip;
 mod message;
 mod old;
+mod port;
+mod rounds;
 mod secret;
 mod session;
 mod settings;
@@ -32,9 +36,7 @@ pub use duplicate::Duplicate;
 pub use facts::FactError;
 pub use facts::{FACT_BYTES_MAX, FACTS_BYTES_MAX, FACTS_MAX};
 pub use gossip::{Gossip, StartError};
-// Public only for `tests/conformance.rs`, which tests chitchat with its production configuration.
-#[doc(hidden)]
-pub use chitchat_task::chitchat_config;
+pub use port::Port;
 pub use secret::{ParseSecretError, Secret};
 pub use settings::Settings;
 pub use snapshot::{Peer, Snapshot};

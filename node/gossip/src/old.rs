@@ -84,7 +84,7 @@ mod tests {
 
     use async_trait::async_trait;
     use chitchat::transport::{Socket, Transport};
-    use chitchat::{ChitchatHandle, ChitchatMessage, Deserializable, spawn_chitchat};
+    use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatMessage, Deserializable, spawn_chitchat};
     use logmesh_protocol::id::{Boot, NodeId};
     use rand::random;
     use tokio::net::UdpSocket;
@@ -163,7 +163,8 @@ mod tests {
         let address = udp.local_addr().unwrap();
         let settings = Settings { bind: address, advertise: address, ..settings(number) };
         let facts = vec![("\0boot".to_owned(), settings.boot.to_string()), ("fact".to_owned(), "old".to_owned())];
-        spawn_chitchat(chitchat_config(&settings, 0), facts, &OldTransport(udp)).await.unwrap()
+        let config = ChitchatConfig { gossip_interval: settings.gossip_interval, ..chitchat_config(&settings, 0) };
+        spawn_chitchat(config, facts, &OldTransport(udp)).await.unwrap()
     }
 
     #[tokio::test]

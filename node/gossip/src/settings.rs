@@ -25,9 +25,9 @@ pub struct Settings {
     /// The mesh secrets. This node accepts all of them. It encrypts with the secret that the recipient uses, or with
     /// every secret if the recipient's secret is unknown.
     pub secrets: Vec<Secret>,
-    /// Interval between rounds of gossip.
+    /// Interval between rounds of gossip in a small mesh. All other times of gossip are multiples of it.
     pub gossip_interval: Duration,
-    /// Suspicion level of the phi-accrual failure detector above which a node counts as dead.
+    /// Suspicion level of the phi-accrual failure detector above which a node of a small mesh counts as dead.
     pub phi_threshold: f64,
     /// Time after which gossip forgets a dead node. This node still tries to contact the dead node's address.
     pub dead_node_grace: Duration,

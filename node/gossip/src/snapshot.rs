@@ -1,12 +1,15 @@
 //! The state of all other nodes, according to gossip.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatId, NodeState};
 use logmesh_protocol::id::{Boot, NodeId};
+use tokio::time::Instant;
+
+use crate::rounds::Run;
 
 /// The state of all other nodes at one moment, sorted by node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,8 +36,6 @@ pub struct Peer {
 /// Takes snapshots. Keeps the last one to detect changes.
 pub(crate) struct Snapshots {
     seen: BTreeMap<NodeId, Seen>,
-    /// When each run of a node was last live, or when it was discovered if it has never been live.
-    last_live: HashMap<ChitchatId, Instant>,
     silent_after: Duration,
 }
 
@@ -49,46 +50,28 @@ struct Seen {
 impl Snapshots {
     /// Creates an empty state. A run of a node that has not been live for `silent_after` counts as silent.
     pub(crate) fn new(silent_after: Duration) -> Self {
-        Self { seen: BTreeMap::new(), last_live: HashMap::new(), silent_after }
+        Self { seen: BTreeMap::new(), silent_after }
     }
 
-    /// Returns a new snapshot if anything changed since the last call.
-    pub(crate) fn refresh(&mut self, chitchat: &Chitchat, own: NodeId) -> Option<Snapshot> {
-        let live: HashSet<&ChitchatId> = chitchat.live_nodes().collect();
-        self.update_last_live(chitchat, &live);
-        let mut newest: BTreeMap<NodeId, ((bool, u64), &NodeState)> = BTreeMap::new();
-        for (id, state) in chitchat.node_states() {
-            let Ok(node) = id.node_id.parse::<NodeId>() else { continue };
+    /// Returns a new snapshot if anything changed since the last call. `runs` has the order of chitchat's states.
+    pub(crate) fn refresh(&mut self, chitchat: &Chitchat, runs: &[Run], own: NodeId, now: Instant) -> Option<Snapshot> {
+        let mut newest: BTreeMap<NodeId, ((bool, u64), &Run, &NodeState)> = BTreeMap::new();
+        for (run, state) in runs.iter().zip(chitchat.node_states().values()) {
+            let Some(node) = run.node.filter(|node| *node != own) else { continue };
             // Prefers the run that responds, then the one with the latest start time (the generation). The start time
             // alone is not reliable, because a node's clock may have been set back between two starts.
-            let rank = (!self.is_silent(id), id.generation_id);
-            if node != own && newest.get(&node).is_none_or(|(known, _)| rank >= *known) {
-                newest.insert(node, (rank, state));
+            let rank = (now - run.last_live <= self.silent_after, state.chitchat_id().generation_id);
+            if newest.get(&node).is_none_or(|(known, ..)| rank >= *known) {
+                newest.insert(node, (rank, run, state));
             }
         }
         let before = self.seen.len();
         self.seen.retain(|node, _| newest.contains_key(node));
         let mut changed = self.seen.len() != before;
-        for (node, (_, state)) in newest {
-            changed |= self.refresh_peer(node, state, live.contains(state.chitchat_id()));
+        for (node, (_, run, state)) in newest {
+            changed |= self.refresh_peer(node, state, run.is_live);
         }
         changed.then(|| Snapshot { peers: self.seen.values().filter_map(|seen| seen.peer.clone()).collect() })
-    }
-
-    fn update_last_live(&mut self, chitchat: &Chitchat, live: &HashSet<&ChitchatId>) {
-        let now = Instant::now();
-        self.last_live.retain(|id, _| chitchat.node_states().contains_key(id));
-        for id in chitchat.node_states().keys() {
-            match self.last_live.get_mut(id) {
-                Some(last_live) if live.contains(id) => *last_live = now,
-                Some(_) => {}
-                None => drop(self.last_live.insert(id.clone(), now)),
-            }
-        }
-    }
-
-    fn is_silent(&self, id: &ChitchatId) -> bool {
-        self.last_live.get(id).is_none_or(|last_live| last_live.elapsed() > self.silent_after)
     }
 
     fn refresh_peer(&mut self, node: NodeId, state: &NodeState, live: bool) -> bool {
@@ -111,7 +94,7 @@ impl Snapshots {
 /// node, has not arrived yet. Facts arrive after heartbeats.
 fn peer(node: NodeId, state: &NodeState, live: bool) -> Option<Peer> {
     let boot = state.get(BOOT_KEY)?.parse().ok()?;
-    let facts = state.key_values().filter(|(key, _)| *key != BOOT_KEY);
+    let facts = state.key_values().filter(|(key, _)| !key.starts_with('\0'));
     let facts = Arc::new(facts.map(|(key, value)| (key.to_owned(), value.to_owned())).collect());
     Some(Peer { node, boot, address: state.chitchat_id().gossip_advertise_addr, live, facts })
 }

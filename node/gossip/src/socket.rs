@@ -1,5 +1,6 @@
 //! Chitchat's transport: encrypted messages over one UDP socket. Invalid input is counted and dropped.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,22 +9,37 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use chitchat::transport::{Socket, Transport};
 use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
-use tokio::net::UdpSocket;
+use parking_lot::Mutex;
 use tracing::{debug, error, warn};
 
+use crate::abridge::Form;
 use crate::counters::Counts;
 use crate::datagrams::{Datagrams, Received};
+use crate::detector::Detectors;
 use crate::encryption::is_encrypted;
 use crate::fragment::DATAGRAM_BYTES_MAX;
+use crate::message;
+use crate::port::Port;
+use crate::rounds::Call;
 use crate::secret::Secret;
 
 /// Opens encrypted sockets on a UDP socket that is already bound, so that chitchat can restart on the same port.
 pub(crate) struct EncryptedTransport {
-    pub(crate) udp: Arc<UdpSocket>,
+    pub(crate) udp: Arc<dyn Port>,
+    pub(crate) exchanges: Arc<Mutex<Exchanges>>,
     pub(crate) secrets: Vec<Secret>,
     pub(crate) counts: Arc<Counts>,
     /// The chitchat instance that the next socket belongs to.
     pub(crate) own: ChitchatId,
+}
+
+/// What the rounds and the socket tell each other.
+#[derive(Default)]
+pub(crate) struct Exchanges {
+    /// The calls that the rounds have asked chitchat to make. The socket drops all other SYNs.
+    pub(crate) calls: VecDeque<Call>,
+    /// The heartbeats that the socket has received.
+    pub(crate) detectors: Detectors,
 }
 
 #[async_trait]
@@ -32,6 +48,7 @@ impl Transport for EncryptedTransport {
         let datagrams = Datagrams::new(&self.secrets, &self.own).ok_or_else(|| anyhow::anyhow!("no mesh secret"))?;
         Ok(Box::new(EncryptedSocket {
             udp: self.udp.clone(),
+            exchanges: self.exchanges.clone(),
             datagrams,
             counts: self.counts.clone(),
             received: vec![0; DATAGRAM_BYTES_MAX + 1],
@@ -43,7 +60,8 @@ impl Transport for EncryptedTransport {
 }
 
 struct EncryptedSocket {
-    udp: Arc<UdpSocket>,
+    udp: Arc<dyn Port>,
+    exchanges: Arc<Mutex<Exchanges>>,
     datagrams: Datagrams,
     counts: Arc<Counts>,
     received: Vec<u8>,
@@ -57,9 +75,14 @@ impl Socket for EncryptedSocket {
     /// Sends `message`. Never returns an error, because chitchat would log every one. Gossip repeats lost messages
     /// anyway.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
+        let form = if matches!(message, ChitchatMessage::Syn { .. }) { self.take_call(to) } else { Some(Form::Plain) };
+        let Some(form) = form else { return Ok(()) };
         self.message.clear();
         message.serialize(&mut self.message);
-        let Some(datagrams) = self.datagrams.encode(to, &self.message, Instant::now()) else {
+        if message::is_empty_ack(&self.message) {
+            return Ok(());
+        }
+        let Some(datagrams) = self.datagrams.encode(to, &self.message, form, Instant::now()) else {
             self.counts.oversized.add(1);
             if self.oversized_warning.is_due() {
                 let bytes = self.message.len();
@@ -98,6 +121,11 @@ impl Socket for EncryptedSocket {
 }
 
 impl EncryptedSocket {
+    fn take_call(&self, to: SocketAddr) -> Option<Form> {
+        let calls = &mut self.exchanges.lock().calls;
+        calls.remove(calls.iter().position(|call| call.to == to)?).map(|call| call.form)
+    }
+
     fn handle_datagram(&mut self, bytes: usize, from: SocketAddr) -> Option<ChitchatMessage> {
         self.counts.datagrams_in.add(1);
         self.counts.bytes_in.add(bytes);
@@ -110,6 +138,8 @@ impl EncryptedSocket {
                 let decoded = decode(&message);
                 if decoded.is_none() {
                     self.counts.malformed.add(1);
+                } else if let Some((entries, _)) = message::digest(&message) {
+                    self.exchanges.lock().detectors.hear(&entries, tokio::time::Instant::now());
                 }
                 return decoded;
             }
@@ -195,6 +225,7 @@ const ERROR_PAUSE: Duration = Duration::from_millis(20);
 #[cfg(test)]
 mod tests {
     use proptest::prelude::{any, proptest};
+    use tokio::net::UdpSocket;
 
     use super::*;
     use crate::encryption::Cipher;
@@ -230,7 +261,8 @@ mod tests {
         let udp = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
         let (address, counts) = (udp.local_addr().unwrap(), Arc::new(Counts::default()));
         let own = ChitchatId::new("node", 1, address);
-        let transport = EncryptedTransport { udp, secrets: vec![Secret::development()], counts: counts.clone(), own };
+        let (secrets, exchanges) = (vec![Secret::development()], Arc::default());
+        let transport = EncryptedTransport { udp, exchanges, secrets, counts: counts.clone(), own };
         (transport.open(address).await.unwrap(), address, counts)
     }
 

@@ -173,7 +173,8 @@ settings! {
     "node.log_format": own.log_format as log_format;
     /// How long a node that is told to stop may take to send its newest records to the others.
     "node.stop_timeout": own.stop_timeout as duration in "0s"..="1h";
-    /// Interval of gossip messages. The others notice after about five intervals that a node has failed.
+    /// Interval of gossip messages. The others notice after about 10 intervals that a node has failed, and after about 45
+    /// in a mesh of more than 32 nodes.
     "node.gossip_interval": own.gossip_interval as duration in "20ms"..="10s";
     /// PEM file with the certificate for HTTPS. Intermediate certificates follow it in the same file. The node reloads
     /// the files for TLS when they change. `logmesh keygen --tls` makes a self-signed certificate and its key.

@@ -64,6 +64,8 @@ pub(crate) struct Seen {
     pub(crate) facts: BTreeMap<NodeId, Arc<BTreeMap<String, String>>>,
     /// The names of the nodes, including those that gossip no longer lists because they are away.
     pub(crate) names: BTreeMap<NodeId, String>,
+    /// The mesh-wide settings with which those of the nodes were compared.
+    pub(crate) settings: MeshSettings,
 }
 
 /// Why this node refuses a peer.
@@ -121,19 +123,25 @@ impl Seen {
 }
 
 /// Interprets a snapshot. Refuses peers whose mesh-wide settings differ from `settings`, and peers without a common
-/// message version.
-pub(crate) fn read(snapshot: &Snapshot, settings: &MeshSettings) -> Seen {
-    let mut seen = Seen::default();
+/// message version. Reuses what `before` says about peers whose facts have not changed.
+pub(crate) fn read(snapshot: &Snapshot, settings: &MeshSettings, before: &Seen) -> Seen {
+    let mut seen = Seen { settings: settings.clone(), ..Seen::default() };
+    let has_same_settings = before.settings == *settings;
     for peer in &snapshot.peers {
         // Ignore peers whose facts have not arrived yet.
         let Some(theirs) = peer.facts.get(SETTINGS) else { continue };
         seen.facts.insert(peer.node, peer.facts.clone());
         seen.names.extend(peer.facts.get(NAME).map(|name| (peer.node, name.clone())));
-        if let Some(refusal) = compare_settings(settings, theirs, peer.facts.get(MESH_SETTINGS)) {
+        let is_same =
+            has_same_settings && before.facts.get(&peer.node).is_some_and(|old| Arc::ptr_eq(old, &peer.facts));
+        let known = before.view.peers.get(&peer.node).filter(|_| is_same);
+        if known.is_none()
+            && let Some(refusal) = compare_settings(settings, theirs, peer.facts.get(MESH_SETTINGS))
+        {
             seen.refused.insert(peer.node, refusal);
             continue;
         }
-        let said = Arc::new(announcement_of(&peer.facts));
+        let said = known.map_or_else(|| Arc::new(announcement_of(&peer.facts)), |known| known.said.clone());
         match Versions::PRESENT.common(said.versions) {
             Some(_) => _ = seen.addresses.insert(peer.node, peer.address),
             None => _ = seen.refused.insert(peer.node, PeerRefusal::Versions(said.versions)),
@@ -261,6 +269,23 @@ mod tests {
 
     fn ours() -> MeshSettings {
         MeshWide::default().to_settings()
+    }
+
+    fn read(snapshot: &Snapshot, settings: &MeshSettings) -> Seen {
+        super::read(snapshot, settings, &Seen::default())
+    }
+
+    #[test]
+    fn a_peer_is_read_again_only_after_its_facts_or_the_settings_have_changed() {
+        let (node, facts) = (NodeId::from_bytes([1; 32]), BTreeMap::from([(SETTINGS.to_owned(), digest())]));
+        let snapshot = gossiped(facts.clone());
+        let first = read(&snapshot, &ours());
+        let is_reused = |snapshot| {
+            Arc::ptr_eq(&super::read(snapshot, &ours(), &first).view.peers[&node].said, &first.view.peers[&node].said)
+        };
+        assert!(is_reused(&snapshot) && !is_reused(&gossiped(facts)));
+        let other = MeshWide { copies: 2, ..MeshWide::default() }.to_settings();
+        assert!(super::read(&snapshot, &other, &first).refused.contains_key(&node));
     }
 
     fn digest() -> String {

@@ -38,6 +38,9 @@ pub(super) async fn keep(app: &App) -> Outcome {
     let (mut addresses, mut names) = (Vec::new(), BTreeMap::new());
     loop {
         let now = seen.borrow_and_update().clone();
+        // Otherwise, the addresses of short-lived hosts would take most calls from those of nodes that are cut off.
+        let stopped = now.view.peers.iter().filter(|(_, peer)| !peer.live && peer.said.clean);
+        stopped.for_each(|(node, _)| app.gossip.forget_contact(*node));
         let found: Vec<SocketAddr> = now.addresses.values().copied().collect();
         if !found.is_empty() && found != addresses {
             app.gossip.set_contacts(found.clone());

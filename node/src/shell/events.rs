@@ -53,7 +53,7 @@ async fn record(app: &SharedApp, recorder: &Recorder, observer: &mut Observer) -
         let (members, repair) = asked.ok_or_else(Failure::no_state_machine)?;
         let events = [observer.of_others(app, &members), observer.of_this_node(app, &repair)];
         events.into_iter().flatten().for_each(|event| recorder.record(event));
-        sleep(LOOK_EVERY).await;
+        sleep(LOOK_EVERY * (members.len() as u32 / LOOK_MEMBERS).clamp(1, LOOK_STRETCH_MAX)).await;
     }
 }
 
@@ -119,6 +119,10 @@ fn can_record(seen: &Seen, member: &MemberStatus) -> bool {
 
 /// How often the state is examined. A change that is undone sooner may have no event.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The pause is one [`LOOK_EVERY`] for this number of members, because the work grows with them.
+const LOOK_MEMBERS: u32 = 16;
+/// Maximum factor by which a large mesh lengthens the pause.
+const LOOK_STRETCH_MAX: u32 = 6;
 /// Maximum queued events. Enough for the failure of a rack.
 const QUEUED_MAX: usize = 256;
 /// Limits the average rate to five events per second.

@@ -52,6 +52,10 @@ impl JoinWatcher {
                 self.replace_lost().await;
             }
             sleep(CHECK_EVERY).await;
+            if !must_replace && self.join.borrow().cause().is_none() && self.hears_a_peer() {
+                silent_since = None;
+                self.seen.clone().wait_for(|seen| !has_live_peer(seen)).await?;
+            }
             if self.hears_a_peer() {
                 silent_since = None;
                 if self.join.borrow().cause().is_some() && self.has_met().await {
@@ -156,7 +160,7 @@ impl JoinWatcher {
     }
 
     fn hears_a_peer(&self) -> bool {
-        self.seen.borrow().view.peers.values().any(|peer| peer.live)
+        has_live_peer(&self.seen.borrow())
     }
 
     async fn diagnose_again(&self) {
@@ -205,6 +209,10 @@ impl JoinWatcher {
         }
         sentence + &explain(&probe(*address).await, has_other_secret)
     }
+}
+
+fn has_live_peer(seen: &Seen) -> bool {
+    seen.view.peers.values().any(|peer| peer.live)
 }
 
 /// Why no other node answers.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use logmesh_gossip::{Gossip, Snapshot};
+use logmesh_protocol::pace::Pace;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
@@ -24,7 +25,8 @@ pub(super) async fn resolve(config: &Config, gossip: &Gossip) -> Result<String, 
         return Ok(wanted.clone());
     }
     let settling = config.own.gossip_interval * SETTLING_ROUNDS;
-    let deadline = Instant::now() + 2 * settling;
+    let silence = Pace::of(snapshots.borrow().peers.len() + 1).silence_intervals.unwrap_or(0);
+    let deadline = Instant::now() + 2 * settling + config.own.gossip_interval * silence;
     sleep(settling).await;
     loop {
         let outcome = decide(wanted, &snapshots.borrow().clone());

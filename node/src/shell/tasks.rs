@@ -82,7 +82,7 @@ pub(super) async fn watch_gossip(app: &App, seen: &watch::Sender<Arc<Seen>>) -> 
         let snapshot = snapshots.borrow_and_update().clone();
         merge_all(settings, snapshot.peers.iter().map(|peer| &*peer.facts)).await;
         let before = seen.borrow().clone();
-        let now = announce::read(&snapshot, &changes.borrow_and_update().0.clone()).remembering(&before);
+        let now = announce::read(&snapshot, &changes.borrow_and_update().0.clone(), &before).remembering(&before);
         for (node, why) in now.refused.iter().filter(|(node, why)| refused.get(node) != Some(*why)) {
             error!(%node, "peer refused: {why}");
         }

@@ -3,6 +3,8 @@
 
 use std::collections::VecDeque;
 
+use logmesh_protocol::pace::Pace;
+
 use super::detector::FailureDetector;
 use super::state::{GossipState, lower};
 use super::{Exchange, exchange_heartbeats, pair};
@@ -23,14 +25,14 @@ struct Deferred {
 }
 
 impl DeferredHeartbeats {
-    /// Starts recording if each running node considers exactly the other running nodes live.
+    /// Starts recording if each running node considers exactly the other running nodes live, and has their pace.
     pub(super) fn begin(states: &[GossipState], now: i32) -> Option<Self> {
         let up = || states.iter().filter(|state| state.is_up);
         let others = up().count().saturating_sub(1);
         let sees_all = |state: &GossipState| {
             state.live.len() == others && state.live.iter().all(|other| states[usize::from(*other)].is_up)
         };
-        (up().all(|state| state.live.len() == others) && up().all(sees_all))
+        (up().all(|state| state.live.len() == others && state.pace == Pace::of(others + 1)) && up().all(sees_all))
             .then(|| Self { since: now, exchanges: VecDeque::new() })
     }
 

@@ -1,4 +1,4 @@
-//! Phi-accrual failure detection for one peer.
+//! Failure detection for one peer, as in `node/gossip/src/detector.rs`.
 
 /// The failure detector of one node for one peer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,9 +17,9 @@ pub(super) struct FailureDetector {
 }
 
 impl FailureDetector {
-    /// Updates `is_live`. Returns whether it changed.
-    pub(super) fn update(&mut self, now: i32) -> bool {
-        let is_live = self.is_below_threshold(now);
+    /// Updates `is_live`. Returns whether it changed. A `fixed` limit of silence, in milliseconds, replaces that of phi.
+    pub(super) fn update(&mut self, now: i32, fixed: Option<i32>) -> bool {
+        let is_live = self.is_below_threshold(now, fixed);
         if self.is_live && !is_live {
             (self.count, self.since) = (0, self.last);
         }
@@ -38,7 +38,7 @@ impl FailureDetector {
 
     /// Returns whether phi is below the threshold. Phi is the time since the last heartbeat, divided by the mean
     /// interval between heartbeats.
-    fn is_below_threshold(&mut self, now: i32) -> bool {
+    fn is_below_threshold(&mut self, now: i32, fixed: Option<i32>) -> bool {
         let (count, window) = (self.count, self.last - self.since);
         if count == 0 {
             return false;
@@ -50,13 +50,16 @@ impl FailureDetector {
             return false;
         }
         self.remember(i64::from(count));
+        if let Some(limit) = fixed {
+            return now - self.last <= limit;
+        }
         let silence = i64::from(now - self.last);
         silence * i64::from(count + PRIOR) <= PHI * (i64::from(window) + i64::from(PRIOR) * INTERVAL_MILLIS)
     }
 }
 
 /// [`super::INTERVAL`] in milliseconds.
-const INTERVAL_MILLIS: i64 = 250;
+pub(super) const INTERVAL_MILLIS: i64 = 250;
 /// `phi_threshold` in `node/gossip`.
 const PHI: i64 = 16;
 /// Number of expected intervals that are added to the measured ones when the mean is computed, as in chitchat.

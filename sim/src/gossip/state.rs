@@ -1,6 +1,8 @@
 //! What one node knows about all other nodes through gossip.
 
-use super::detector::FailureDetector;
+use logmesh_protocol::pace::Pace;
+
+use super::detector::{FailureDetector, INTERVAL_MILLIS};
 
 /// The gossip state of one node. All arrays are indexed by slot.
 #[derive(Default)]
@@ -8,11 +10,20 @@ pub(super) struct GossipState {
     pub(super) is_up: bool,
     /// Whether a peer became live, failed or restarted since the state machine was last informed.
     has_changed: bool,
+    /// Number of rounds since the start.
     pub(super) ticks: u64,
+    /// The pace for the size of the mesh, without hurry.
+    pub(super) pace: Pace,
+    /// Number of hurried rounds that remain.
+    hurried: u32,
+    /// Number of intervals since the last round.
+    skipped: u32,
+    /// Live nodes that have been silent for half of their limit.
+    pub(super) suspects: Vec<u16>,
     /// Latest known announcement version of each node. 0 means none.
     pub(super) versions: Vec<i16>,
     /// The announcement versions that were last passed to the state machine. Negative if the node was not live then.
-    reported: Vec<i16>,
+    pub(super) reported: Vec<i16>,
     pub(super) live: Vec<u16>,
     pub(super) dead: Vec<u16>,
     /// Nodes with a known address that are not live.
@@ -56,7 +67,22 @@ impl GossipState {
         self.list(slot);
     }
 
-    /// Starts a gossip interval.
+    /// Passes one interval. Returns whether a round is due.
+    pub(super) fn begin_round(&mut self) -> bool {
+        self.skipped = (self.skipped + 1) % self.present_pace().intervals;
+        if self.skipped == 0 {
+            self.ticks += 1;
+            self.hurried = self.hurried.saturating_sub(1);
+            self.suspects.clear();
+        }
+        self.skipped == 0
+    }
+
+    pub(super) fn present_pace(&self) -> Pace {
+        if self.hurried > 0 { self.pace.hurried() } else { self.pace }
+    }
+
+    /// Sets the heartbeats that the calls of a round send.
     pub(super) fn begin_interval(&mut self, slot: u16, heartbeat: i16) {
         self.latest_heartbeats[usize::from(slot)] = heartbeat;
         self.call_heartbeats.copy_from_slice(&self.latest_heartbeats);
@@ -123,19 +149,24 @@ impl GossipState {
     /// Updates all failure detectors. `start_of` returns the number of the run in which a node sent a heartbeat.
     pub(super) fn update_all(&mut self, slot: u16, now: i32, start_of: impl Fn(usize, i16) -> u16) {
         self.count_new_heartbeats();
+        let heard = self.detectors.iter().zip(&self.latest_heartbeats).enumerate();
+        let others = heard.filter(|(at, (_, heartbeat))| *at != usize::from(slot) && **heartbeat != NEVER);
+        let recent = others.filter(|(_, (other, _))| now - other.last <= in_millis(Pace::COUNTED_INTERVALS));
+        self.pace = Pace::of(recent.count() + 1);
         let mut has_changed = false;
-        for (at, (detector, heartbeat)) in self.detectors.iter_mut().zip(&self.latest_heartbeats).enumerate() {
-            if at == usize::from(slot) || *heartbeat == NEVER {
+        for at in 0..self.detectors.len() {
+            let (detector, heartbeat) = (&mut self.detectors[at], self.latest_heartbeats[at]);
+            if at == usize::from(slot) || heartbeat == NEVER {
                 continue;
             }
-            let start = start_of(at, *heartbeat);
+            let start = start_of(at, heartbeat);
             if start != detector.start {
                 // After a restart, chitchat treats a peer as a new node, which becomes live after the first interval.
                 let last = detector.last;
                 *detector = FailureDetector { last, since: last, count: 0, start, is_live: false, is_contact: true };
-                has_changed = true;
+                (has_changed, self.hurried) = (true, Pace::HURRIED_ROUNDS);
             }
-            has_changed |= detector.update(now);
+            has_changed |= self.update(at, now);
         }
         self.on_updated(slot, has_changed);
     }
@@ -147,16 +178,29 @@ impl GossipState {
         for at in 0..self.dead.len() {
             let at = usize::from(self.dead[at]);
             self.count_new_heartbeats_of(at);
-            has_changed |= self.detectors[at].update(now);
+            has_changed |= self.update(at, now);
         }
         for at in 0..self.new_count.len() {
             if self.new_count[at] == self.new_count_before[at] && self.detectors[at].is_live {
                 self.count_new_heartbeats_of(at);
-                has_changed |= self.detectors[at].update(now);
+                has_changed |= self.update(at, now);
             }
         }
         self.new_count_before.copy_from_slice(&self.new_count);
         self.on_updated(slot, has_changed);
+    }
+
+    /// Updates one failure detector. Returns whether the liveness of its node has changed.
+    fn update(&mut self, at: usize, now: i32) -> bool {
+        let (detector, fixed) = (&mut self.detectors[at], self.pace.silence_intervals.map(in_millis));
+        let has_changed = detector.update(now, fixed);
+        if detector.is_live && has_changed {
+            self.hurried = Pace::HURRIED_ROUNDS;
+        }
+        if detector.is_live && fixed.is_some_and(|limit| now - detector.last > limit / 2) {
+            self.suspects.push(at as u16);
+        }
+        has_changed
     }
 
     fn on_updated(&mut self, slot: u16, has_changed: bool) {
@@ -180,6 +224,9 @@ impl GossipState {
     /// Returns the changes that the state machine has not received yet: slot, liveness and announcement version. While
     /// `is_quiet`, changes that concern only heads are returned only every `pause` ticks.
     pub(super) fn news(&mut self, slot: u16, is_quiet: bool, pause: u64) -> Vec<(u16, bool, i16)> {
+        if self.skipped > 0 {
+            return Vec::new();
+        }
         let has_changed = std::mem::take(&mut self.has_changed);
         if is_quiet && !has_changed && !self.ticks.is_multiple_of(pause) {
             return Vec::new();
@@ -220,6 +267,10 @@ impl GossipState {
         lower(&mut self.latest_heartbeats[at]);
         lower(&mut self.call_heartbeats[at]);
     }
+}
+
+fn in_millis(intervals: u32) -> i32 {
+    (i64::from(intervals) * INTERVAL_MILLIS) as i32
 }
 
 /// Lowers a heartbeat. Heartbeats older than half an hour become equal. This does not matter, because a node without a

@@ -15,7 +15,7 @@ const TIMES: &str = include_str!("times.csv");
 #[test]
 fn the_model_has_the_reference_times() {
     let mut lines: Vec<String> = TIMES.lines().take(1).map(str::to_owned).collect();
-    for (count, lost_per_mille) in [(3, 0), (5, 0), (20, 0), (20, 200)] {
+    for (count, lost_per_mille) in [(3, 0), (5, 0), (10, 200), (20, 200), (50, 0)] {
         let (mut noticing, mut spreading) = (Times::default(), Times::default());
         for seed in 0..RUNS {
             let mut mesh = Mesh::new(count, lost_per_mille, seed);
@@ -24,10 +24,10 @@ fn the_model_has_the_reference_times() {
                 0,
                 Boot::from_bytes([1; 16]),
                 Announcement { disk: DiskState::Full, ..Announcement::default() },
-                0,
+                mesh.millis * 1_000_000,
             );
             let version = mesh.gossip.states[0].versions[0];
-            spreading.add(mesh.times(1..count, |state| state.versions[0] == version));
+            spreading.add(mesh.times(1..count, |state| state.reported[0] == version));
             mesh.run_for(2_000);
             let last = count - 1;
             mesh.gossip.stop(last);
@@ -44,14 +44,14 @@ fn the_model_has_the_reference_times() {
 fn deferred_heartbeats_are_replayed() {
     // The heartbeats overflow during this test.
     let noticing = |can_defer: bool| {
-        let mut mesh = Mesh::new(20, 0, 1);
+        let mut mesh = Mesh::new(12, 0, 1);
         mesh.gossip.announcements.iter_mut().for_each(|node| node.heartbeat = i16::MAX - 1_000);
         mesh.gossip.defer_not_before = if can_defer { 0 } else { i32::MAX };
         mesh.run_for(3 * WARM_UP);
         assert_eq!(mesh.gossip.deferred.is_some(), can_defer);
         assert!(mesh.gossip.announcements.iter().all(|node| node.heartbeat < 1_000), "they have run over");
-        mesh.gossip.stop(19);
-        mesh.times(0..19, |state| !state.detectors[19].is_live)
+        mesh.gossip.stop(11);
+        mesh.times(0..11, |state| !state.detectors[11].is_live)
     };
     assert_eq!(noticing(true), noticing(false));
 }
@@ -63,7 +63,7 @@ fn removed_heartbeats_are_extrapolated() {
         for seed in 0..4 {
             let mut mesh = Mesh::new(60, 0, seed);
             mesh.gossip.defer_not_before = if can_defer { 0 } else { i32::MAX };
-            mesh.run_for(5 * WARM_UP);
+            mesh.run_for(15 * WARM_UP);
             assert_eq!(mesh.gossip.deferred.as_ref().is_some_and(DeferredHeartbeats::has_dropped), can_defer);
             mesh.gossip.stop(59);
             noticing.add(mesh.times(0..59, |state| !state.detectors[59].is_live));
@@ -73,6 +73,19 @@ fn removed_heartbeats_are_extrapolated() {
     for (with, without) in noticed(true).into_iter().zip(noticed(false)) {
         assert!(with.abs_diff(without) * 50 <= without, "{with} ms instead of {without} ms");
     }
+}
+
+#[test]
+fn a_hundred_nodes_notice_a_failure_in_time_and_raise_no_false_alarm_despite_losses() {
+    let mut mesh = Mesh::new(100, 200, 1);
+    mesh.run_for(WARM_UP);
+    for _ in 0..2_400 {
+        mesh.run_for(250);
+        assert!(mesh.gossip.states.iter().all(|state| state.live.len() == 99));
+    }
+    mesh.gossip.stop(99);
+    let slowest = mesh.times(0..99, |state| !state.detectors[99].is_live).into_iter().max();
+    assert!(slowest < Some(13_000), "{slowest:?} ms");
 }
 
 #[test]
@@ -169,7 +182,9 @@ impl Mesh {
 
     fn tick(&mut self, slot: u16) {
         let now = self.millis * 1_000_000;
-        for called in self.gossip.tick(slot, now, &mut self.rng) {
+        let calls = self.gossip.tick(slot, now, &mut self.rng);
+        self.gossip.news(slot, now);
+        for called in calls {
             let mut arrived = 0;
             while arrived < 3 && self.rng.random_range(0..1000) >= self.lost_per_mille {
                 arrived += 1;

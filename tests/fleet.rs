@@ -1,0 +1,142 @@
+//! Measures meshes of 10 and of 100 real nodes with default settings: the cost of an idle node, the time until a failure
+//! shows, and the cost of a query.
+
+#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use crate::harness::{
+    LONG_TIMEOUT, Node, NodePlan, Protocol, count, eventually, one_at_a_time, raise_file_limit, records, size_from_env,
+    write_secret,
+};
+
+#[test]
+#[ignore = "a benchmark of two minutes, for a quiet machine; run it with make bench-fleet"]
+fn the_cost_of_a_node_does_not_grow_with_the_mesh() {
+    let _turn = one_at_a_time();
+    raise_file_limit();
+    let sizes = [10, size_from_env("LOGMESH_BENCH_NODES", 100) as usize];
+    let [small, large] = sizes.map(measure);
+    println!("| nodes | {} | {} |\n|---|--:|--:|", sizes[0], sizes[1]);
+    for ((name, small), (_, large)) in small.iter().zip(&large) {
+        println!("| {name} | {small:.2} | {large:.2} |");
+    }
+}
+
+/// Returns the figures of a mesh with their names.
+fn measure(size: usize) -> Vec<(&'static str, f64)> {
+    let directory = tempfile::tempdir().unwrap();
+    let (began, mut nodes) = (Instant::now(), start(directory.path(), size));
+    let joining = began.elapsed();
+    for node in &nodes {
+        Protocol::LokiJson.push_well(&node.client(), "fleet", &records(RECORDS));
+    }
+    sleep(SETTLING);
+    let (before, began) = (cpu_seconds(&nodes), Instant::now());
+    let bytes_before = loopback_bytes();
+    sleep(IDLE);
+    let node_seconds = began.elapsed().as_secs_f64() * size as f64;
+    let (idle_cpu, bytes) = ((cpu_seconds(&nodes) - before) / node_seconds, loopback_bytes() - bytes_before);
+    let memory = nodes.iter().map(|node| node.memory("VmRSS")).sum::<u64>() / size as u64;
+    let query_cpu = query_cpu_seconds(&nodes, idle_cpu);
+    let [killed, frozen] = fail_two(&mut nodes);
+    vec![
+        ("seconds until all have joined", joining.as_secs_f64()),
+        ("CPU of an idle node, % of a core", idle_cpu * 100.0),
+        ("traffic that an idle node sends, kB/s", bytes as f64 / 1e3 / node_seconds),
+        ("memory of a node, MB", memory as f64 / 1e6),
+        ("CPU of a count on all nodes, ms", query_cpu * 1e3),
+        ("the same for each node, ms", query_cpu * 1e3 / size as f64),
+        ("seconds until all show a killed node", killed.as_secs_f64()),
+        ("seconds until all show a frozen node", frozen.as_secs_f64()),
+    ]
+}
+
+/// Starts nodes with the first as their seed, and waits until each sees all.
+fn start(directory: &Path, size: usize) -> Vec<Node> {
+    let secret_file = Some(write_secret(directory, "secret"));
+    let plans: Vec<NodePlan> = (0..size).map(|at| NodePlan::new(directory, &format!("n{at}"))).collect();
+    let seeds = vec![plans[0].mesh.to_string()];
+    let start = |plan| NodePlan { seeds: seeds.clone(), secret_file: secret_file.clone(), ..plan }.start();
+    let mut nodes: Vec<Node> = plans.into_iter().map(start).collect();
+    for node in &mut nodes {
+        eventually(LONG_TIMEOUT, "all nodes are live", || (members(node, "live").len() == size).then_some(()));
+        node.wait_ready();
+    }
+    nodes
+}
+
+/// Returns the CPU time of one count, summed over all nodes, without their cost when idle.
+fn query_cpu_seconds(nodes: &[Node], idle_cpu: f64) -> f64 {
+    let client = nodes[1].client();
+    let ask = || assert_eq!(count(&client, &Protocol::LokiJson.selector("fleet")), (RECORDS * nodes.len()) as u64);
+    // The first query opens connections.
+    ask();
+    let (before, began) = (cpu_seconds(nodes), Instant::now());
+    (0..QUERIES).for_each(|_| ask());
+    (cpu_seconds(nodes) - before - idle_cpu * nodes.len() as f64 * began.elapsed().as_secs_f64()) / f64::from(QUERIES)
+}
+
+/// Kills one node and freezes another. Returns for each the time until all others show it as away. Fails if a healthy node
+/// is shown as away.
+fn fail_two(nodes: &mut Vec<Node>) -> [Duration; 2] {
+    let (mut killed, frozen) = (nodes.pop().unwrap(), nodes.pop().unwrap());
+    let began = Instant::now();
+    assert!(Command::new("kill").args(["-STOP", &frozen.pid().to_string()]).status().unwrap().success());
+    killed.kill9();
+    let names = [&killed.plan.name, &frozen.plan.name];
+    // For each of the two: the number of nodes, from the first, that have shown it as away, and when the last did.
+    let mut shown = [(0, Duration::ZERO); 2];
+    eventually(LONG_TIMEOUT, "all nodes show both as away", || {
+        for (name, (count, took)) in names.iter().zip(&mut shown) {
+            while let Some(node) = nodes.get(*count) {
+                let away = members(node, "away");
+                assert!(away.iter().all(|other| names.contains(&other)), "a false alarm: {away:?}");
+                if !away.contains(name) {
+                    break;
+                }
+                (*count, *took) = (*count + 1, began.elapsed());
+            }
+        }
+        shown.iter().all(|(count, _)| *count == nodes.len()).then_some(())
+    });
+    shown.map(|(_, took)| took)
+}
+
+/// Returns the names of the members that a node shows in `state`.
+fn members(node: &Node, state: &str) -> Vec<String> {
+    let members = node.client().try_json("/logmesh/v1/members").unwrap_or_default();
+    let found = members.as_array().into_iter().flatten().filter(|member| member["state"] == state);
+    found.map(|member| member["name"].as_str().unwrap_or_default().to_owned()).collect()
+}
+
+/// Returns the CPU time of all nodes, including that of threads that have ended.
+fn cpu_seconds(nodes: &[Node]) -> f64 {
+    let ticks = |node: &Node| -> u64 {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", node.pid())).unwrap();
+        let after_name = stat.rsplit_once(") ").unwrap().1;
+        after_name.split(' ').skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum()
+    };
+    nodes.iter().map(ticks).sum::<u64>() as f64 / TICKS_PER_SECOND
+}
+
+/// Returns the bytes that all processes have sent over the loopback interface, including the headers of IP.
+fn loopback_bytes() -> u64 {
+    let devices = fs::read_to_string("/proc/net/dev").unwrap();
+    let counters = devices.lines().find_map(|line| line.trim().strip_prefix("lo:")).unwrap();
+    counters.split_whitespace().next().unwrap().parse().unwrap()
+}
+
+/// Records that each node accepts.
+const RECORDS: usize = 100;
+const QUERIES: u32 = 30;
+/// Time for the repair rounds that follow the joins.
+const SETTLING: Duration = Duration::from_secs(20);
+/// Time over which the cost of idle nodes is averaged. Each node announces its clock once in it.
+const IDLE: Duration = Duration::from_secs(20);
+/// The unit of CPU times in `/proc` on Linux.
+const TICKS_PER_SECOND: f64 = 100.0;
