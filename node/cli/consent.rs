@@ -51,6 +51,16 @@ impl Consent {
         Ok(Some(request.send(client).map_err(Failure::of_arguments)?))
     }
 
+    /// Like [`Consent::is_given`], for a step that cannot be undone. Without a terminal, it needs `--yes`.
+    pub(super) fn is_explicit(self, question: &str) -> Result<bool, Failure> {
+        if !self.dry_run && !self.yes && !io::stdin().is_terminal() {
+            return Err(Failure::NotDone(
+                "nothing was changed; this cannot be undone, so confirm it with --yes".to_owned(),
+            ));
+        }
+        self.is_given(Some(question))
+    }
+
     /// Asks `question` if there is one and a terminal. Returns false in a dry run, and fails if the user declines.
     pub(super) fn is_given(self, question: Option<&str>) -> Result<bool, Failure> {
         if self.dry_run {

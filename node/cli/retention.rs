@@ -4,10 +4,12 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use logmesh::api::retention::{self, ASSIGNMENTS_PATH, Assignment, CLASSES_PATH, Excess, Pending, RetentionClass};
+use logmesh::api::retention::{
+    self, APPLY_PATH, ASSIGNMENTS_PATH, Assignment, CLASSES_PATH, Excess, Pending, RetentionClass,
+};
 
-use super::client::Target;
-use super::consent::{ANSWER_TIMEOUT, Consent, Request};
+use super::client::{Client, Target};
+use super::consent::{self, ANSWER_TIMEOUT, Consent, Request};
 use super::output::{human_bytes, human_duration, printable, table};
 use super::{Exit, Failure};
 
@@ -33,6 +35,16 @@ enum Action {
         /// Maximum disk space on each node, such as 50GiB, or `none`. Beyond it, the oldest hours are deleted
         #[arg(long, value_name = "SIZE")]
         budget: Option<String>,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Apply a shorter retention or a smaller budget now instead of after 24 hours, for example to free a full disk. Shows
+    /// what all nodes will delete, and asks first. Without a terminal, it needs --yes
+    Apply {
+        /// The name of the class. `default` includes mesh.retention [default: each class that waits on this node]
+        class: Option<String>,
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
@@ -70,6 +82,7 @@ impl Retention {
         let answer = match &self.action {
             Action::List(_) => Some(client.get(CLASSES_PATH, &parameters, &[])?.accepted(&client)?),
             Action::Set { consent, .. } => consent.submit(&client, Request::Post(CLASSES_PATH, &parameters))?,
+            Action::Apply { class, consent, .. } => return apply(&client, class.as_deref(), *consent),
             Action::Assign { streams, .. } => {
                 streams.consent.submit(&client, Request::Post(ASSIGNMENTS_PATH, &parameters))?
             }
@@ -84,17 +97,40 @@ impl Retention {
     }
 }
 
+/// Confirms a class, or all that wait.
+fn apply(client: &Client, class: Option<&str>, consent: Consent) -> Result<Exit, Failure> {
+    let listed: retention::Retention = client.get(CLASSES_PATH, &[], &[])?.accepted(client)?.json(client)?;
+    let waiting = listed.classes.iter().filter(|class| class.waiting).map(|class| class.name.as_str());
+    let classes: Vec<&str> = class.map_or_else(|| waiting.collect(), |class| vec![class]);
+    if classes.is_empty() {
+        return Err(Failure::NotDone(NOTHING_WAITS.to_owned()));
+    }
+    for class in classes {
+        let effect =
+            Request::Post(APPLY_PATH, &[("class", class)]).preview(client, &[]).map_err(Failure::of_arguments)?;
+        let older = || Failure::NotDone("this node runs an older release, which always waits; upgrade it".to_owned());
+        let (effect, name) = (effect.ok_or_else(older)?, printable(class));
+        consent::print(&effect);
+        if consent.is_explicit(&format!("Delete these records of the class {name} on all nodes now?"))? {
+            let terms = effect.difference.after.unwrap_or_default();
+            Request::Post(APPLY_PATH, &[("class", class), ("terms", &terms)]).send(client)?;
+            consent::say(&format!("{name} has {} now; the nodes free the space within a minute\n", printable(&terms)));
+        }
+    }
+    Ok(Exit::Done)
+}
+
 impl Action {
     fn target(&self) -> &Target {
         match self {
-            Self::List(target) | Self::Set { target, .. } => target,
+            Self::List(target) | Self::Set { target, .. } | Self::Apply { target, .. } => target,
             Self::Assign { streams, .. } | Self::Unassign(streams) => &streams.target,
         }
     }
 
     fn parameters(&self) -> Vec<(&str, &str)> {
         let all = match self {
-            Self::List(_) => return Vec::new(),
+            Self::List(_) | Self::Apply { .. } => return Vec::new(),
             Self::Set { class, keep, budget, .. } => {
                 [("class", Some(class.as_str())), ("keep", keep.as_deref()), ("budget", budget.as_deref())]
             }
@@ -157,11 +193,14 @@ fn notice(class: &RetentionClass) -> Option<String> {
     let (after, deleted) = (human_duration(Duration::from_secs(*after_seconds)), human_bytes(*deleted_bytes));
     Some(format!(
         "In {after}, {name} changes to keep {keep}, budget {budget}. Today this would delete {deleted} on this node. \
-             Until then, you can set it back."
+             Until then, you can set it back. `logmesh retention apply` ends the wait."
     ))
 }
 
+const NOTHING_WAITS: &str = "no class waits on this node. To keep less, first run `logmesh set mesh.retention DURATION` or \
+    `logmesh retention set`. If another node waits, name the class";
 const EXAMPLES: &str = "Examples:
   logmesh retention set debug --keep 3d --budget 20GiB
   logmesh retention assign debug --tenant shop --selector '{level=\"debug\"}'
+  logmesh retention apply debug
   logmesh retention list";

@@ -12,7 +12,7 @@ use logmesh_protocol::time::Timestamp;
 use tokio::sync::MutexGuard;
 use tracing::{error, info};
 
-pub(crate) use self::change::{Change, ChangeError};
+pub(crate) use self::change::{Change, ChangeError, class_status};
 pub(crate) use self::history::{Author, PREFIX as HISTORY_PREFIX};
 use self::history::{History, Record};
 pub(crate) use self::subject::{Subject, show_terms};

@@ -76,6 +76,8 @@ pub enum Bug {
     StoppedStay,
     /// Lets a node that has just returned scan before it knows the deletions that it has missed.
     MissedDeletionServed,
+    /// Takes the confirmation of a class for that of its later changes, too.
+    ConfirmationReused,
     /// Does not check batches for erased records when they arrive after the erasure.
     ErasedOnlyOnce,
     /// Treats records as erased although the store could not remove them.
@@ -86,7 +88,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 38] = [
+    pub const ALL: [Bug; 39] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -122,6 +124,7 @@ impl Bug {
         Bug::AbsenceForgotten,
         Bug::StoppedStay,
         Bug::MissedDeletionServed,
+        Bug::ConfirmationReused,
         Bug::ErasedOnlyOnce,
         Bug::FailedErasureIgnored,
         Bug::CancellableErased,

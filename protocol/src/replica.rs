@@ -54,6 +54,7 @@ macro_rules! scope {
 
 mod announce;
 mod classes;
+mod confirmations;
 mod context;
 mod deletions;
 mod disk;
@@ -95,6 +96,7 @@ mod status;
 mod stop;
 mod sure_time;
 
+pub use self::confirmations::confirmation_key;
 pub use self::expiry::{ClockStatus, RetentionStatus, ShorterRetention, confirmed_clock};
 pub use self::footprint::Size;
 pub use self::interface::{

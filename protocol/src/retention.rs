@@ -182,12 +182,12 @@ impl Terms {
         Self { retention: self.retention.max(other.retention), budget_bytes }
     }
 
-    fn encode(self) -> String {
+    pub(crate) fn encode(self) -> String {
         let budget = self.budget_bytes.map(|bytes| bytes.to_string());
         format!("{}/{}", self.retention.as_secs(), budget.unwrap_or_default())
     }
 
-    fn decode(text: &str) -> Option<Self> {
+    pub(crate) fn decode(text: &str) -> Option<Self> {
         let (seconds, budget) = text.split_once('/')?;
         Some(Self { retention: Duration::from_secs(seconds.parse().ok()?), budget_bytes: budget.parse().ok() })
     }

@@ -146,6 +146,7 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
         | Fault::Delete { node }
         | Fault::Policy { node, .. }
         | Fault::DefineClass { node, .. }
+        | Fault::Confirm { node, .. }
         | Fault::CancelDeletion { node, .. }
         | Fault::Erase { node, .. }
         | Fault::Relocate { node, .. }

@@ -419,6 +419,13 @@ pub enum Fault {
         /// The retention and the budget. Each sealed batch counts as one byte.
         terms: Terms,
     },
+    /// An operator confirms that a retention class may delete at once. Does nothing if the node's clock is in doubt.
+    Confirm {
+        /// The node.
+        node: u16,
+        /// The name of the class.
+        name: &'static str,
+    },
     /// Gives a node another zone and weight, which apply from its next start. Its links stay the same.
     Relocate {
         /// The node.

@@ -10,7 +10,7 @@ use logmesh_sim::catch::catch;
 use logmesh_sim::swarm::{ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM};
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 38] = [
+const FROM: [(Bug, u64); 39] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -46,6 +46,7 @@ const FROM: [(Bug, u64); 38] = [
     (Bug::AbsenceForgotten, FLEET_SEEDS_FROM),
     (Bug::StoppedStay, FLEET_SEEDS_FROM),
     (Bug::MissedDeletionServed, FLEET_SEEDS_FROM),
+    (Bug::ConfirmationReused, POLICY_SEEDS_FROM),
     (Bug::ErasedOnlyOnce, ERASURE_SEEDS_FROM),
     (Bug::FailedErasureIgnored, ERASURE_SEEDS_FROM),
     (Bug::CancellableErased, ERASURE_SEEDS_FROM),

@@ -14,6 +14,8 @@ use logmesh_sim::world::{World, node};
 
 #[path = "stories/budgets.rs"]
 mod budgets;
+#[path = "stories/confirmations.rs"]
+mod confirmations;
 #[path = "stories/departures.rs"]
 mod departures;
 #[path = "stories/policies.rs"]

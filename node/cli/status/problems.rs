@@ -94,7 +94,8 @@ fn own_problems(mesh: &Mesh) -> Vec<String> {
     match mesh.disk.state {
         DiskState::Writable | DiskState::Unknown => {}
         DiskState::Full => problems.push(format!(
-            "this node's disk is full, so it refuses pushes: {} are free, less than store.disk_reserve{}. Free some space",
+            "this node's disk is full, so it refuses pushes: {} are free, less than store.disk_reserve{}. Free some space. \
+             {DELETE_NOW}",
             human_bytes(mesh.disk.free_bytes),
             if mesh.disk.reserve_bytes > 0 { format!(" ({})", human_bytes(mesh.disk.reserve_bytes)) } else { String::new() },
         )),
@@ -113,9 +114,8 @@ fn member_problems(member: &Member) -> Vec<String> {
     match member.state {
         MemberState::Live => match member.disk {
             DiskState::Writable | DiskState::Unknown => {}
-            DiskState::Full => {
-                problems.push(format!("the disk of {name} is full, so it refuses pushes; free some space there"))
-            }
+            DiskState::Full => problems
+                .push(format!("the disk of {name} is full, so it refuses pushes; free some space there. {DELETE_NOW}")),
             DiskState::Failed | DiskState::Other(_) => {
                 let state = printable(member.disk.word());
                 problems.push(format!("{name} cannot write to its disk ({state}); look at its log"));
@@ -139,6 +139,8 @@ fn member_problems(member: &Member) -> Vec<String> {
     }
     problems
 }
+
+const DELETE_NOW: &str = "To delete old logs at once, shorten the retention and run `logmesh retention apply`";
 
 #[cfg(test)]
 mod tests {

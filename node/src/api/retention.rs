@@ -30,6 +30,8 @@ pub struct RetentionClass {
     pub pending: Option<Pending>,
     /// What this node keeps beyond the budget.
     pub excess: Option<Excess>,
+    /// Whether [`APPLY_PATH`] would end a wait of this node.
+    pub waiting: bool,
 }
 
 /// Records that a node keeps although they exceed a budget.
@@ -70,5 +72,7 @@ pub struct Assignment {
 
 /// The route that lists and changes classes.
 pub const CLASSES_PATH: &str = "/logmesh/v1/retention";
+/// The route that lets a class delete without its notice period.
+pub const APPLY_PATH: &str = "/logmesh/v1/retention/apply";
 /// The route that adds and removes assignments.
 pub const ASSIGNMENTS_PATH: &str = "/logmesh/v1/retention/assignments";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use logmesh_protocol::mesh_settings::MeshSetting;
-use logmesh_protocol::replica::{ClassError, Replica};
+use logmesh_protocol::replica::{ClassError, ClassStatus, Replica, confirmation_key};
 use logmesh_protocol::retention::{DEFAULT_NAME, Definitions};
 use logmesh_protocol::segment::Class;
 use thiserror::Error;
@@ -59,7 +59,7 @@ impl Change {
                 if is_new && selector.is_some() { check_selector_count(app) } else { Ok(()) }
             }
             Subject::Setting { name } => read_setting(app, name, value).and_then(|_| check_releases(app)),
-            Subject::Rule { .. } | Subject::Class { .. } => Ok(()),
+            Subject::Rule { .. } | Subject::Class { .. } | Subject::Confirmation { .. } => Ok(()),
         }
     }
 
@@ -75,6 +75,7 @@ impl Change {
         let key = self.subject.key().unwrap_or_default();
         match (&self.subject, self.value.as_deref()) {
             (Subject::Class { name }, value) => write_class(app, name, value).await,
+            (Subject::Confirmation { class }, value) => write_confirmation(app, class, value.is_some()).await,
             (Subject::Setting { name }, value) => write_setting(app, name, value.unwrap_or_default()).await,
             (Subject::Assignment { tenant, .. }, Some(class)) => write_assignment(app, &key, tenant, class).await,
             (Subject::Rule { .. } | Subject::Limit { .. }, Some(value)) => {
@@ -93,6 +94,13 @@ pub(super) fn class_named(app: &App, name: &str) -> Result<Class, ChangeError> {
     let unknown =
         || ChangeError::Invalid(format!("there is no class {name:?}; create it with `logmesh retention set`"));
     class.or((name == DEFAULT_NAME).then_some(Class::DEFAULT)).ok_or_else(unknown)
+}
+
+/// Returns the state of a class on this node.
+pub(crate) async fn class_status(app: &App, name: &str) -> Result<ClassStatus, ChangeError> {
+    let classes = app.mesh.ask(|replica, _| replica.classes()).await.ok_or(PolicyError::Stopping)?;
+    let unknown = || ChangeError::Invalid(format!("there is no class {name:?}; `logmesh retention list` shows all"));
+    classes.into_iter().find(|class| class.name == name).ok_or_else(unknown)
 }
 
 /// Returns a setting, and its value as nodes exchange it.
@@ -142,6 +150,16 @@ async fn write_class(app: &App, name: &str, value: Option<&str>) -> Result<(), C
         Ok::<_, ChangeError>(if wanted.is_some() { Some(row) } else { replica.policies().remove(&row.key) })
     };
     app.policies.change(row).await
+}
+
+/// Confirms a class, or withdraws its confirmation.
+async fn write_confirmation(app: &App, name: &str, confirms: bool) -> Result<(), ChangeError> {
+    let class = class_named(app, name)?;
+    if !confirms {
+        return Ok(app.policies.remove(&confirmation_key(class)).await?);
+    }
+    let refused = |error: ClassError| ChangeError::Invalid(error.to_string());
+    app.policies.change(move |replica, _| replica.confirm_class(class).map(Some).map_err(refused)).await
 }
 
 async fn write_assignment(app: &App, key: &str, tenant: &str, class: &str) -> Result<(), ChangeError> {

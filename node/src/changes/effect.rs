@@ -30,6 +30,7 @@ pub(super) async fn of(app: &App, change: &Change, depth: Depth) -> Result<Effec
         Subject::Rule { name } => rule::harm(app, name, (before, after), depth).await?,
         Subject::Limit { limit, tenant } => limit::harm(app, change, *limit, tenant.as_deref()),
         Subject::Class { name } => retention::harm_of_class(app, name, before, after).await?,
+        Subject::Confirmation { class } => retention::harm_of_confirmation(app, class).await?,
         Subject::Assignment { tenant, .. } => retention::harm_of_assignment(app, change, tenant)?,
         Subject::Setting { name } => retention::harm_of_setting(app, name, after.unwrap_or_default()).await?,
     };

@@ -70,6 +70,11 @@ impl<'a> History<'a> {
         self.kept().filter(move |other| other.id >= record.id && other.subject == record.subject)
     }
 
+    /// Returns the records that are newer than `record`.
+    pub(super) fn after<'r>(&'r self, record: &'r Record) -> impl Iterator<Item = &'r Record> {
+        self.kept().filter(move |other| other.id > record.id)
+    }
+
     /// Returns the id for a new record of `node`. It follows the time, so that the changes on both sides of a partition
     /// get their real order.
     pub(super) fn next_id(&self, now: Timestamp, node: NodeId) -> String {

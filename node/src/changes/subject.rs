@@ -24,6 +24,9 @@ pub(crate) enum Subject {
     Limit { limit: Limit, tenant: Option<String> },
     /// The value is a result of [`show_terms`].
     Class { name: String },
+    /// Ends the notice periods of a class. The value is a result of [`show_terms`]. This is an act and no state, so the
+    /// present value is always none.
+    Confirmation { class: String },
     /// The value is the name of a class. The selector is in its printed form.
     Assignment { tenant: String, selector: Option<String> },
     /// The value is as in the configuration file.
@@ -40,6 +43,7 @@ impl Subject {
                 let wanted = retention.definitions.named(name).map(|definition| definition.wanted);
                 wanted.or((name == DEFAULT_NAME).then_some(Terms::UNLIMITED)).map(show_terms)
             }
+            Self::Confirmation { .. } => None,
             Self::Assignment { .. } => Some(retention.name(Class(table.get(&self.key()?)?.parse().ok()?)).to_owned()),
             Self::Setting { name } => {
                 let setting = MeshSetting::ALL.into_iter().find(|setting| setting.name() == name)?;
@@ -55,7 +59,7 @@ impl Subject {
             Self::Rule { name } => Some(format!("{}{name}", rules::PREFIX)),
             Self::Limit { limit, tenant } => Some(limits::key(*limit, tenant.as_deref())),
             Self::Assignment { tenant, selector } => Some(assignment_key(tenant, selector.as_deref())),
-            Self::Class { .. } | Self::Setting { .. } => None,
+            Self::Class { .. } | Self::Confirmation { .. } | Self::Setting { .. } => None,
         }
     }
 
@@ -73,6 +77,7 @@ impl fmt::Display for Subject {
             Self::Limit { limit, tenant: None } => f.write_str(limit.name()),
             Self::Limit { limit, tenant: Some(tenant) } => write!(f, "{} of tenant {tenant}", limit.name()),
             Self::Class { name } => write!(f, "class {name}"),
+            Self::Confirmation { class } => write!(f, "early deletion in class {class}"),
             Self::Assignment { tenant, selector: None } => write!(f, "class of tenant {tenant}"),
             Self::Assignment { tenant, selector: Some(selector) } => {
                 write!(f, "class of {selector} of tenant {tenant}")
@@ -129,6 +134,7 @@ mod tests {
             (r#"{"kind":"rule","name":"a"}"#, "rule a"),
             (r#"{"kind":"limit","limit":"limits.burst","tenant":"t"}"#, "limits.burst of tenant t"),
             (r#"{"kind":"class","name":"a"}"#, "class a"),
+            (r#"{"kind":"confirmation","class":"a"}"#, "early deletion in class a"),
             (r#"{"kind":"assignment","tenant":"t","selector":null}"#, "class of tenant t"),
             (r#"{"kind":"setting","name":"mesh.copies"}"#, "mesh.copies"),
         ] {

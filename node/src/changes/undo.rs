@@ -34,7 +34,9 @@ impl Undo {
             record.ok_or_else(|| conflict("there is no change to undo; `logmesh history` shows the latest"))?;
         let subject =
             record.subject().ok_or_else(|| conflict("a later release made the last change; undo it there"))?;
-        wait_for_arrival(app, &record, &subject).await?;
+        if !matches!(subject, Subject::Confirmation { .. }) {
+            wait_for_arrival(app, &record, &subject).await?;
+        }
         let value = if must_stay(app, &record, &subject) { subject.value(app) } else { record.before.clone() };
         Ok(Self { record, change: Change { subject, value } })
     }
@@ -43,7 +45,7 @@ impl Undo {
     pub(super) fn notes(&self, app: &App) -> Vec<String> {
         let Self { record, change: Change { subject, .. } } = self;
         let mut notes = Vec::new();
-        if subject.value(app) != record.after {
+        if subject.value(app) != record.after && !matches!(subject, Subject::Confirmation { .. }) {
             notes.push(format!(
                 "A change that is not in the history has altered {subject} since; this replaces it, too."
             ));
@@ -59,6 +61,7 @@ impl Undo {
                 let terms = after.and_then(parse_terms).zip(before.and_then(parse_terms));
                 terms.filter(|(after, before)| keeps_less(*after, *before)).map(|_| lasting_of_retention(app, record))
             }
+            Subject::Confirmation { .. } => Some(LASTING_OF_CONFIRMATION.to_owned()),
             Subject::Assignment { .. } => Some(LASTING_OF_ASSIGNMENT.to_owned()),
             Subject::Setting { name } => lasting_of_setting(app, record, name),
         });
@@ -106,7 +109,9 @@ fn lasting_of_setting(app: &App, record: &Record, name: &str) -> Option<String> 
 }
 
 fn lasting_of_retention(app: &App, record: &Record) -> String {
-    match age(record) < app.config.machine().shorter_retention_after {
+    let is_confirmation = |other: &Record| matches!(other.subject(), Some(Subject::Confirmation { .. }));
+    let was_confirmed = History::of(&app.policies.table()).after(record).any(is_confirmation);
+    match age(record) < app.config.machine().shorter_retention_after && !was_confirmed {
         true => "The change has not deleted anything yet. Undo cannot bring back pushed records that it rejected as too old.",
         false => "Undo cannot bring back the records that the change has deleted, or has rejected as too old.",
     }
@@ -122,6 +127,8 @@ const LASTING_OF_LIMIT: &str =
     "Undo cannot bring back records that a limit has rejected; their senders must repeat them.";
 const LASTING_OF_ASSIGNMENT: &str = "Records that were stored since keep their class, and undo cannot bring back those \
     that it has deleted. To keep them longer, change that class with `logmesh retention set`.";
+const LASTING_OF_CONFIRMATION: &str = "Undo cannot bring back the records that were deleted. Nodes that have applied the \
+    terms keep them; the next undo takes the change before this one back.";
 const LASTING_OF_COPIES: &str =
     "The nodes make the missing copies again. Undo cannot bring back records whose last copy was lost meanwhile.";
 /// Maximum time for a change to follow its record. Settings travel by gossip. A guess.

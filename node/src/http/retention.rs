@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::Uri;
+use axum::http::{StatusCode, Uri};
 use logmesh_logql::parse_selector;
 use logmesh_protocol::replica::ClassStatus;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
@@ -15,7 +15,7 @@ use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::api::retention::{Assignment, Excess, Pending, Retention, RetentionClass};
 use crate::app::{App, SharedApp};
-use crate::changes::{Author, Change, Subject, show_terms};
+use crate::changes::{Author, Change, Subject, class_status, show_terms};
 use crate::clock::rfc3339;
 use crate::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
 use crate::handles::policies::PolicyError;
@@ -43,6 +43,12 @@ pub(super) async fn define(State(app): State<SharedApp>, author: Author, uri: Ur
     list(State(app)).await
 }
 
+/// `POST /logmesh/v1/retention/apply?class=…&terms=…`
+pub(super) async fn confirm(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
+    apply(&app, author, Kind::ConfirmClass, &uri).await?;
+    list(State(app)).await
+}
+
 /// `POST /logmesh/v1/retention/assignments?class=…&tenant=…&selector=…`
 pub(super) async fn assign(State(app): State<SharedApp>, author: Author, uri: Uri) -> Listed {
     apply(&app, author, Kind::Assign, &uri).await?;
@@ -64,6 +70,19 @@ pub(super) fn read_class(app: &App, uri: &Uri) -> Result<Change, Refused> {
     let known = app.policies.retention().definitions.named(name).map(|definition| definition.wanted);
     let terms = read_terms(name, known, params.first("keep"), params.first("budget")).map_err(Refused::bad_request)?;
     Ok(Change { subject: Subject::Class { name: name.to_owned() }, value: Some(show_terms(terms)) })
+}
+
+/// Reads the parameters of [`confirm`]. Fails if the class no longer wants the `terms` that a preview has shown.
+pub(super) async fn read_confirmation(app: &App, uri: &Uri) -> Result<Change, Refused> {
+    app.queries.refuse_while_looking()?;
+    let params = Params::read_known(uri, &["class", "terms"])?;
+    let class = class_status(app, params.required("class")?).await?;
+    let terms = show_terms(class.pending.map_or(class.terms, |pending| pending.terms));
+    if params.first("terms").is_some_and(|shown| shown != terms) {
+        let sentence = format!("the class {} has changed to {terms}, so nothing was applied; look again", class.name);
+        return Err(Refused::new(StatusCode::CONFLICT, sentence));
+    }
+    Ok(Change { subject: Subject::Confirmation { class: class.name }, value: Some(terms) })
 }
 
 /// Reads the parameters of [`assign`].
@@ -120,6 +139,7 @@ pub(super) fn show(class: &ClassStatus) -> RetentionClass {
         keep: if is_forever { "forever".to_owned() } else { show_duration(class.terms.retention) },
         budget: class.terms.budget_bytes.map(show_size),
         used_bytes: class.bytes,
+        waiting: class.is_waiting,
         evicted_before: class.evicted_before.map(|window| rfc3339(window.start())),
         excess: class
             .excess

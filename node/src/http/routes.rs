@@ -131,6 +131,7 @@ fn administration() -> Routes {
         ("/config", get(read::config)),
         ("/logmesh/v1/routes", get(list)),
         ("/logmesh/v1/retention", get(retention::list).post(retention::define)),
+        ("/logmesh/v1/retention/apply", post(retention::confirm)),
         ("/logmesh/v1/retention/assignments", post(retention::assign).delete(retention::unassign)),
         ("/logmesh/v1/segments", get(admin::segments)),
         ("/logmesh/v1/settings", get(settings::list).post(settings::change)),

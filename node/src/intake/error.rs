@@ -30,7 +30,8 @@ pub(crate) enum IntakeError {
     Stopping,
     /// The disk is full.
     #[error(
-        "this node's disk is full ({}); free some space there, or send this to another node",
+        "this node's disk is full ({}); free some space there, or send this to another node. To delete old logs at \
+         once, shorten the retention and run `logmesh retention apply`",
         why_full(*free_bytes, *reserve_bytes)
     )]
     DiskFull { free_bytes: u64, reserve_bytes: u64 },

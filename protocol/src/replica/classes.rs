@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::confirmations::Confirmations;
 use crate::codec;
 use crate::policy::PolicyTable;
 use crate::retention::{Definition, Definitions, Terms};
@@ -17,6 +18,7 @@ pub(super) struct Classes {
     defined: BTreeMap<Class, Definition>,
     /// The persistent part. If it is lost, notice periods begin again.
     applied: BTreeMap<Class, Applied>,
+    pub(super) confirmations: Confirmations,
     /// The oldest window of which this node holds a segment outside the default class.
     pub(super) oldest_held: Option<Window>,
 }
@@ -47,6 +49,7 @@ impl Classes {
 
     /// Reads the definitions. Each change of a class begins a new notice period.
     pub(super) fn adopt(&mut self, table: &PolicyTable) {
+        self.confirmations = Confirmations::of(table);
         self.defined = Definitions::of(table).iter().map(|(_, definition)| (definition.class, *definition)).collect();
         for Definition { class, wanted, previous, version, .. } in self.defined.values().copied() {
             let new = Applied { version, terms: wanted.widest(previous), ran: None };
@@ -59,12 +62,13 @@ impl Classes {
         }
     }
 
-    /// Adds `ran` to all notice periods, and ends those that have lasted for `notice`.
-    pub(super) fn count_notice(&mut self, ran: Duration, notice: Duration) {
+    /// Adds `ran` to all notice periods, and ends those that have lasted for `notice` or that an operator has `confirmed`.
+    pub(super) fn count_notice(&mut self, ran: Duration, notice: Duration, confirmed: &[Class]) {
         for (class, applied) in &mut self.applied {
             let Some(wanted) = self.defined.get(class).map(|definition| definition.wanted) else { continue };
             applied.ran = Some(applied.ran.map_or(Duration::ZERO, |before| before + ran));
-            if applied.terms == wanted || applied.ran >= Some(notice) || planted!(NoticeSkipped) {
+            let is_over = applied.ran >= Some(notice) || confirmed.contains(class);
+            if applied.terms == wanted || is_over || planted!(NoticeSkipped) {
                 (applied.terms, applied.ran) = (wanted, None);
             }
         }
@@ -72,6 +76,10 @@ impl Classes {
 
     pub(super) fn defined(&self) -> impl Iterator<Item = &Definition> {
         self.defined.values()
+    }
+
+    pub(super) fn definition(&self, class: Class) -> Option<&Definition> {
+        self.defined.get(&class)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -3,7 +3,7 @@
 //!
 //! Two more rules limit the effects of mistakes:
 //!
-//! - A shorter retention takes effect only after a notice period.
+//! - A shorter retention takes effect only after a notice period, unless an operator [confirms](super::confirmations) it.
 //! - If a wrong clock has created a segment whose window lies far in the future, the retention of this segment begins
 //!   about a day after the node has noticed it.
 
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::confirmations::{confirmed_classes, confirmed_time, is_retention_confirmed};
 use super::context::Context;
 use super::interface::{Event, Output, Persistent};
 use super::members::{CLOCK_TOLD_LATELY, Members};
@@ -178,7 +179,8 @@ impl Expiry {
         self.checked_at = Some(context.now.instant);
         self.check_clock(context, members);
         self.count_notice(context, segments, ran.unwrap_or_default());
-        context.classes.count_notice(ran.unwrap_or_default(), context.config.shorter_retention_after);
+        let confirmed = confirmed_classes(context);
+        context.classes.count_notice(ran.unwrap_or_default(), context.config.shorter_retention_after, &confirmed);
         self.note_misdated(context, segments);
         if self.awaits_peers(context, members) {
             return Some(Vec::new());
@@ -195,7 +197,10 @@ impl Expiry {
 
     /// Compares the wall clock with those of the peers, and reports when a doubt begins or ends.
     fn check_clock(&mut self, context: &mut Context, members: &Members) {
-        let (now, clocks) = (context.now, members.clocks(context));
+        let (now, mut clocks) = (context.now, members.clocks(context));
+        if clocks.is_empty() && !self.awaits_peers(context, members) {
+            clocks.extend(confirmed_time(context));
+        }
         let before = context.certain();
         context.sure.update(now, clocks, context.config.clock_proof);
         // After downtime, the sure time catches up with the wall clock. This jump does not count as a correction.
@@ -216,7 +221,7 @@ impl Expiry {
         let before = notice.ran;
         notice.ran += ran;
         let hours = |ran: Duration| ran.as_secs() / 3_600;
-        if notice.ran >= context.config.shorter_retention_after {
+        if notice.ran >= context.config.shorter_retention_after || is_retention_confirmed(context, notice.retention) {
             context.config.retention = notice.retention;
             self.notice = None;
             context.event(Event::RetentionShortened);
@@ -289,6 +294,11 @@ impl Expiry {
 
     pub(super) fn is_writing(&self) -> bool {
         self.is_writing
+    }
+
+    /// Returns the retention that applies after the notice period.
+    pub(super) fn wanted_retention(&self, context: &Context) -> Duration {
+        self.notice.map_or(context.config.retention, |notice| notice.retention)
     }
 
     /// Returns when a segment expires, without any allowance for differing clocks.

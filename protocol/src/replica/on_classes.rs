@@ -28,6 +28,8 @@ pub struct ClassStatus {
     pub evicted_before: Option<Window>,
     /// What the budget has not evicted although it does not fit.
     pub excess: Option<Excess>,
+    /// Whether a confirmation would end a wait of this node: for narrower terms, for moved copies, or for its clock.
+    pub is_waiting: bool,
 }
 
 /// Segments that this node keeps beyond a budget.
@@ -149,7 +151,8 @@ impl Replica {
             return if context.sure.is_trusted(context.now) { definition.withdrawal(now).into() } else { Vec::new() };
         }
         let first = |counted| self.first_within(class, context.classes.terms(class), counted).unwrap_or(Window(0));
-        let mine = Shortage { node: me, first: first(Counted::Share) };
+        let counted = if self.is_placement_confirmed(class) { Counted::Placed } else { Counted::Share };
+        let mine = Shortage { node: me, first: first(counted) };
         let reported = definition.shortage.filter(|shortage| self.members.is_placed(shortage.node));
         let is_alone = self.members.places().iter().all(|place| place.node == me || place.weight == 0);
         let agreed = match reported {
@@ -211,25 +214,30 @@ impl Replica {
     fn class_status(&self, name: &str, definition: Option<&Definition>) -> ClassStatus {
         let (context, class) = (&self.context, definition.map_or(Class::DEFAULT, |definition| definition.class));
         let (applied, retention) = (context.classes.terms(class), context.retention(class));
-        let wanted = definition.map(|definition| definition.wanted).filter(|wanted| *wanted != applied);
-        let pending = wanted.map(|wanted| {
-            let terms = Terms { retention: wanted.retention.min(retention), ..wanted };
+        let wanted = Some(self.wanted_terms(class)).filter(|wanted| *wanted != Terms { retention, ..applied });
+        let pending = wanted.map(|terms| {
             let first = self.first_within(class, terms, Counted::Placed);
             let is_deleted =
                 |id: &SegmentId| Some(id.window) < first || id.is_expired(context.certain(), terms.retention);
             let deleted = self.segments.iter().filter(|(id, _)| id.class() == class && is_deleted(id));
             let deleted_bytes = deleted.map(|(_, segment)| segment.disk_bytes()).sum();
-            let after = context.config.shorter_retention_after.saturating_sub(context.classes.ran(class));
+            let shorter = self.expiry.shorter_retention(context, &self.segments).filter(|_| class == Class::DEFAULT);
+            let left = context.config.shorter_retention_after.saturating_sub(context.classes.ran(class));
+            let left = definition.filter(|definition| definition.wanted != applied).map(|_| left);
+            let after = left.into_iter().chain(shorter.map(|shorter| shorter.after)).min().unwrap_or_default();
             PendingTerms { terms, after, deleted_bytes }
         });
         let bytes = self.counted(class, Counted::Placed).map(|(_, bytes)| bytes).sum();
         let exceeded = applied.budget_bytes.filter(|_| self.first_within(class, applied, Counted::Placed).is_some());
+        let notice = self.share.notice_left(context).filter(|_| !self.is_placement_confirmed(class));
+        let awaits_clock = class == Class::DEFAULT && self.awaits_clock();
         ClassStatus {
+            is_waiting: pending.is_some() || (exceeded.is_some() && notice.is_some()) || awaits_clock,
             name: name.to_owned(),
             terms: Terms { retention, ..applied },
             pending,
             bytes,
-            excess: exceeded.map(|budget| Excess { bytes: bytes - budget, notice: self.share.notice_left(context) }),
+            excess: exceeded.map(|budget| Excess { bytes: bytes - budget, notice }),
             evicted_before: definition.map(|definition| definition.evicted_before).filter(|window| window.0 > 0),
         }
     }

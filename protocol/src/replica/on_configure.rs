@@ -11,6 +11,9 @@ impl Replica {
         let (copies, retention) = (self.context.config.copies, self.context.config.retention);
         settings.apply(&mut self.context.config);
         let wanted = std::mem::replace(&mut self.context.config.retention, retention);
+        if wanted > self.expiry.wanted_retention(&self.context) {
+            self.withdraw_confirmed_retention();
+        }
         self.expiry.change_retention(&mut self.context, &self.segments, wanted);
         if self.context.config.copies != copies {
             self.members.place_again();

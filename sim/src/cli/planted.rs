@@ -61,7 +61,7 @@ impl Planted {
 /// Returns the first seed whose simulation can reach a bug.
 fn first_seed(bug: Bug) -> u64 {
     match bug {
-        Bug::RemovalUndone | Bug::NoticeSkipped => swarm::POLICY_SEEDS_FROM,
+        Bug::RemovalUndone | Bug::NoticeSkipped | Bug::ConfirmationReused => swarm::POLICY_SEEDS_FROM,
         Bug::EvictedByOne
         | Bug::MoveUnannounced
         | Bug::GivenUpIgnored

@@ -16,6 +16,8 @@ pub(super) struct Shares {
     founders: Vec<Place>,
     copies: u8,
     moved_at: Option<u64>,
+    /// Classes that an operator has confirmed after a change.
+    confirmed: BTreeSet<Class>,
     /// Hosts that may not know this placement.
     unaware: BTreeSet<NodeId>,
 }
@@ -27,12 +29,17 @@ impl Shares {
             let (zone, weight) = (spec.links.zone(founder.zone), founder.weight);
             Place { node, place_key: node, replaced: Vec::new(), zone, weight }
         });
-        Self { founders: founders.collect(), copies: spec.config.copies, moved_at: None, unaware: BTreeSet::new() }
+        let (confirmed, unaware) = Default::default();
+        Self { founders: founders.collect(), copies: spec.config.copies, moved_at: None, confirmed, unaware }
     }
 
     /// Notes a change that can give nodes more copies.
     pub(super) fn on_moved(&mut self, now: u64) {
         self.moved_at.get_or_insert(now);
+    }
+
+    pub(super) fn on_confirmed(&mut self, class: Class) {
+        self.confirmed.extend(self.moved_at.map(|_| class));
     }
 
     pub(super) fn on_share_unknown(&mut self, node: NodeId) {
@@ -52,7 +59,8 @@ impl World {
     pub(super) fn batches_to_evict(&self, by: NodeId, class: Class, last: Window) -> u64 {
         // Clocks drift by less than one percent.
         let notice = nanos(self.spec.config.shorter_retention_after) / 100 * 99;
-        let is_over = self.budgets.moved_at.is_some_and(|at| self.nanos >= at + notice);
+        let is_over = self.budgets.moved_at.is_some_and(|at| self.nanos >= at + notice)
+            || self.budgets.confirmed.contains(&class);
         let (mut stored, mut accepted) = (BTreeMap::<NodeId, u64>::new(), 0);
         let copies = self.oracle.copies_ever().filter(|(id, _)| id.class() == class && id.window >= last);
         for (segment, host) in copies.filter(|(id, host)| is_over || self.budgets.may_contain(*host, id)) {

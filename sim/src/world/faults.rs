@@ -85,6 +85,7 @@ impl World {
             Fault::Delete { node } => self.delete(node),
             Fault::Policy { node, key, removes } => self.change_policy(node, key, removes),
             Fault::DefineClass { node, name, terms } => self.define_class(node, name, terms),
+            Fault::Confirm { node, name } => self.confirm_class(node, name),
             Fault::CancelDeletion { node, number } => self.cancel_deletion(node, number),
             Fault::Erase { node, number } => _ = self.erase(node, number),
             Fault::Relocate { node, zone, weight } => {

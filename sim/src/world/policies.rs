@@ -78,6 +78,15 @@ impl World {
         self.send_input(index, Input::Policy(row));
     }
 
+    pub(super) fn confirm_class(&mut self, index: u16, name: &str) {
+        let Some(replica) = self.responsive(index).filter(|replica| !replica.awaits_clock()) else { return };
+        let Some(definition) = Definitions::of(replica.policies()).named(name).copied() else { return };
+        let Ok(row) = replica.confirm_class(definition.class) else { return };
+        self.policies.terms.entry(definition.class).or_default().push((definition.wanted, self.nanos));
+        self.budgets.on_confirmed(definition.class);
+        self.send_input(index, Input::Policy(row));
+    }
+
     /// Returns the class of an append. The classes that the host knows take turns.
     pub(super) fn class_for(&self, to: NodeId, ticket: Ticket) -> Class {
         let Some(replica) = &self.hosts[&to].replica else { return Class::DEFAULT };

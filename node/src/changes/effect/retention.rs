@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::retention::Terms;
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::Timestamp;
 
-use super::super::change::{Change, ChangeError, class_named, read_setting};
+use super::super::change::{Change, ChangeError, class_named, class_status, read_setting};
 use super::super::subject::parse_terms;
 use super::super::survey::{Depth, Survey, whole_streams};
 use super::Harm;
 use crate::app::App;
-use crate::clock::Clock;
+use crate::clock::{Clock, rfc3339};
 use crate::config::{show_duration, show_size};
 use crate::handles::policies::PolicyError;
 use crate::handles::retention::keeps_less;
@@ -35,17 +36,45 @@ pub(super) async fn harm_of_class(
         false => Harm { is_possible: true, ..Harm::default() },
     };
     if let Some(budget) = after.budget_bytes.filter(|budget| *budget < before.budget_bytes.unwrap_or(u64::MAX)) {
-        let classes = app.mesh.ask(|replica, _| replica.classes()).await.ok_or(PolicyError::Stopping)?;
-        let used = classes.iter().find(|class| class.name == name).map_or(0, |class| class.bytes);
+        let used = class_status(app, name).await?.bytes;
         harm.deleted_bytes = harm.deleted_bytes.max(Some(used.saturating_sub(budget)));
         harm.notes.push(format!(
             "The class takes {} % of a budget of {} on this node. After {}, nodes that exceed it delete its oldest hours \
-             on all nodes.",
+             on all nodes. {APPLY}",
             u128::from(used) * 100 / u128::from(budget.max(1)),
             show_size(budget),
             notice(app)
         ));
     }
+    Ok(harm)
+}
+
+/// Returns the harm of ending the notice periods of a class.
+pub(super) async fn harm_of_confirmation(app: &App, name: &str) -> Result<Harm, ChangeError> {
+    let status = class_status(app, name).await?;
+    let Terms { retention, budget_bytes } = status.pending.map_or(status.terms, |pending| pending.terms);
+    let mut harm = harm_of_shorter(app, class_named(app, name)?, retention).await?;
+    let exceeding = budget_bytes.map(|budget| status.bytes.saturating_sub(budget));
+    harm.deleted_bytes = harm.deleted_bytes.max(exceeding).max(status.pending.map(|pending| pending.deleted_bytes));
+    harm.notes = vec![format!("All nodes delete the records that are older than {} now.", show_duration(retention))];
+    harm.notes.extend(budget_bytes.map(|budget| {
+        let budget = show_size(budget);
+        format!(
+            "If two nodes exceed the budget of {budget}, or one with its own records, all delete the oldest hours, too."
+        )
+    }));
+    if app.mesh.ask(|replica, _| replica.awaits_clock()).await.ok_or(PolicyError::Stopping)? {
+        harm.notes.push(format!(
+            "The clock of this node is in doubt. You also confirm that the time is {}. If it is earlier, records of all \
+             classes are deleted too soon.",
+            rfc3339(Clock::timestamp())
+        ));
+    }
+    let seen = app.seen.borrow().clone();
+    let older = seen.view.peers.iter().filter(|(node, peer)| peer.live && seen.version_with(**node) < Some(6));
+    let name = |node: &NodeId| seen.names.get(node).cloned().unwrap_or_else(|| node.short());
+    harm.notes.extend(older.map(|(node, _)| format!("{} runs an older release, and still waits.", name(node))));
+    harm.notes.push("Nothing can bring the deleted records back.".to_owned());
     Ok(harm)
 }
 
@@ -109,7 +138,7 @@ async fn harm_of_shorter(app: &App, class: Class, retention: Duration) -> Result
     let survey = Survey { depth: Depth::Before(end), ..Survey::recent("would be deleted", None, criterion) };
     let note = format!(
         "After {}, nodes delete records that are older than {}; until then, `logmesh undo` keeps them. Pushed records of \
-         that age are rejected at once.",
+         that age are rejected at once. {APPLY}",
         notice(app),
         show_duration(retention)
     );
@@ -129,3 +158,5 @@ fn harm_of_fewer_copies(before: u8, after: u64) -> Harm {
 fn notice(app: &App) -> String {
     format!("{} hours", app.config.machine().shorter_retention_after.as_secs() / 3600)
 }
+
+const APPLY: &str = "To free a full disk without waiting, run `logmesh retention apply` afterwards.";
