@@ -23,6 +23,12 @@ fn the_incident_of_the_demo_is_found_in_five_clicks() {
 }
 
 #[test]
+fn words_traces_and_json_need_no_logql() {
+    let _turn = one_at_a_time();
+    run_script("everyday", &mut Mesh::start(3, &[("LOGMESH_HTTP_TRACE_URL", "https://viewer.example/trace/{id}")]));
+}
+
+#[test]
 fn everything_works_with_the_keyboard() {
     let _turn = one_at_a_time();
     run_script("keyboard", &mut Mesh::start(3, &[]));

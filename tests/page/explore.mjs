@@ -75,7 +75,7 @@ async function savedQueries(page) {
     .waitFor();
   await look(page, "saved");
   await page.getByRole("option", { name: /saved$/ }).click();
-  await eventually(async () => assert.equal(new URL(page.url()).searchParams.get("query"), wanted));
+  await eventually(async () => assert.equal(new URL(page.url()).searchParams.get("words"), wanted));
 }
 
 /** Scrolling reaches every line, although the page keeps only a part, and many lines have the same time. */

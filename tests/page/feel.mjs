@@ -20,6 +20,7 @@ await run(async open => {
   await load(page);
   await scroll(page);
   await click(page);
+  await words(page);
   await page.context().close();
   await topList(await open(`${nodes[0]}/mesh`));
   await follow(await open());
@@ -97,6 +98,26 @@ async function load(page) {
   report("first bars after opening the address", of(loads, "bars"), "ms");
   report("first lines after opening the address", of(loads, "lines"), "ms");
   await page.screenshot({ path: `${process.env.SHOTS}/loaded.png` });
+}
+
+/** The words are in 20 %, 0.06 % and 0.002 % of the lines, but not in this case and order. */
+async function words(page) {
+  for (const text of ["Miss Cache", "Refused Connection", "failover"]) {
+    const times = [];
+    for (let n = 0; n < RUNS; n++) {
+      await page.goto(`${nodes[0]}/?words=level:error`, { waitUntil: "networkidle" });
+      await page.locator(".row").first().waitFor();
+      await page.fill("#query", text);
+      await page.evaluate(
+        `addEventListener("keydown", event => (${watch})(event.timeStamp), { capture: true, once: true })`,
+      );
+      await page.keyboard.press("Enter");
+      await page.waitForFunction(() => painted.lines, null, { polling: 500, timeout: 120e3 });
+      assert((await page.locator(".row mark").count()) > 0);
+      times.push(await page.evaluate(() => painted.lines));
+    }
+    report(`first lines for plain words (${text}), goal 300`, times, "ms", ms => ms <= 300);
+  }
 }
 
 /** Scrolls up by three lines in each frame, so that the page has to read more lines several times. */

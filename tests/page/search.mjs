@@ -48,15 +48,15 @@ await run(async open => {
     await value("service_name", "payments").hover({ timeout: 1000 });
     await value("service_name", "payments").getByRole("button", { name: "Only these" }).click({ timeout: 1000 });
   });
-  await eventually(async () => assert.equal(await query(page), '{service_name="payments"}'));
+  await eventually(async () => assert.equal(await query(page), 'service_name:="payments"'));
   await page.locator(".levels button", { hasText: "error" }).click();
-  await eventually(async () => assert.match(await query(page), /\| detected_level="error"$/));
+  await eventually(async () => assert.match(await query(page), / level:error$/));
   await finds(
     page,
     count(({ line }) => line.includes("level=error")),
   );
   await page.goBack();
-  await eventually(async () => assert.equal(await query(page), '{service_name="payments"}'));
+  await eventually(async () => assert.equal(await query(page), 'service_name:="payments"'));
   await page.goForward();
   await finds(
     page,
@@ -95,7 +95,7 @@ await run(async open => {
 
   // Plain words are looked for in the current selection.
   await search(page, "updated");
-  await eventually(async () => assert.equal(await query(page), '{service_name="cart"} |= "updated"'));
+  await eventually(async () => assert.equal(await page.innerText("#logql"), '{service_name="cart"} |* "updated"'));
   await page.locator(".row mark").first().waitFor();
 
   // A wrong query is explained, and the last answer stays.

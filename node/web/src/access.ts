@@ -1,24 +1,52 @@
-// The fields of access logs, as the stage `| fields` names them. A test compares them with those of the node.
+// The fields of access logs. The expression is that of the stage `fields` in `node/logql/src/access.rs`, so that loaded
+// lines need no second request. A test of the page compares the two.
 
 import type { Labels } from "./lines";
 
-const REQUEST = String.raw`"(?<method>[A-Z]+) (?<path>[^ ?"]+)(?:\?(?<query>[^ "]*))? (?<protocol>HTTP/[\d.]+)"`;
-const quoted = (name: string): string => String.raw`"(?<${name}>(?:[^"\\]|\\.)*)"`;
+const { raw } = String;
 
-const FORMATS = [
-  // nginx and Apache
-  String.raw`^(?:(?<vhost>\S+) )?(?<client>\S+) \S+ (?<user>\S+) \[[^\]]+\] ${REQUEST} (?<status>\d{3}) (?<bytes>\d+|-)` +
-    `(?: ${quoted("referer")} ${quoted("user_agent")}(?: ${quoted("forwarded_for")})?)?`,
-].map(format => new RegExp(format));
+const TEXT = raw`(?:[^"\\]|\\.)*`;
+const FIRST = raw`[^\x00- ,{\["][^ ,]*`;
+const LIST = raw`[^ ,]+(?:, [^ ,]+)*`;
+const SECONDS = raw`\d+\.\d+`;
+const OTHERS = raw`(?: (?:[a-z_]+=)?"${TEXT}"| [a-z_]+=[^ "]*)*?`;
+const REQUEST =
+  raw`"(?:(?<method>[A-Z]+) (?<path>(?:[^ "?\\]|\\[^ ?])*)(?:\?(?<query>(?:[^ "\\]|\\[^ ])*))?` +
+  raw`(?: (?<protocol>${TEXT}))?|(?:[^" \\]|\\.)${TEXT}|)"`;
 
-/** Returns the fields of an access log, and whether the line has nothing else. None for other lines. */
+const SYSLOG = raw`(?:(?:[A-Z][a-z][a-z] +\d+ )?\d[^ ]* [^ ]+ [^ ]+: )?`;
+const COMBINED =
+  raw`(?:(?<vhost>${FIRST}) )?(?<client>${FIRST})(?:, [^ ,]+)* [^ ]+ (?<user>[^ ]+) \[[^\]]*\] ` +
+  raw`${REQUEST} (?<status>\d+) (?<bytes>[-\d]+)(?: "(?<referer>${TEXT})" "(?<user_agent>${TEXT})")?(?:` +
+  raw` \d+ (?<request_time>[.\d]+) \[(?<backend>[^\]]*)\] (?:\[[^\]]*\] )?` +
+  raw`(?<upstream>${LIST}) ${LIST} (?<upstream_time>${LIST}) (?<upstream_status>${LIST})(?: (?<request_id>[^ ]+))?` +
+  raw`|(?: "(?<forwarded_for>-|[\da-f]*(?::[\da-f]*:|\.\d+\.)[^"]*)")?` +
+  raw`(?:${OTHERS} (?:rt=|request_time=)?"?(?<request_time>${SECONDS})"?` +
+  raw`(?:${OTHERS} (?:urt=|upstream_response_time=)?"?(?<upstream_time>${SECONDS}))?` +
+  raw`|${OTHERS} (?<duration>\d+)$)?)`;
+const HAPROXY =
+  raw`(?<client>${FIRST}):\d+ \[[^\]]*\] (?<frontend>[^ ]+) (?<backend>[^ /]+)/(?<server>[^ ]+) ` +
+  raw`[^ /]+/[^ /]+/[^ /]+/[^ /]+/\+?(?<duration_ms>\d+) (?<status>-?\d+) \+?(?<bytes>\d+) ` +
+  raw`[^ ]+ [^ ]+ (?<flags>[^ ]+) [^ ]+ [^ ]+ (?:\{[^}]*\} )*${REQUEST}`;
+const ENVOY =
+  raw`\[[^\]]*\] ${REQUEST} (?<status>\d+)` +
+  raw`(?: (?<flags>[^ ]+) (?:[^ ]+ [^ ]+ "${TEXT}" )?\d+ (?<bytes>\d+) (?<duration_ms>\d+) ` +
+  raw`(?<upstream_time_ms>[^ ]+) "(?<forwarded_for>(?<client>[^ ,"]*)[^"]*)" "(?<user_agent>${TEXT})" ` +
+  raw`"(?<request_id>${TEXT})" "(?<vhost>${TEXT})" "(?<upstream>${TEXT})"| (?<bytes>\d+)$)?`;
+
+/** The names of the groups. Older browsers do not allow two groups with one name, so the expression has none. */
+const names: string[] = [];
+const FORMATS = new RegExp(
+  `^${SYSLOG}(?:${COMBINED}|${HAPROXY}|${ENVOY})`.replace(/\(\?<(\w+)>/g, (_, name) => (names.push(name), "(")),
+);
+
+/** Longer lines are not tried, because a browser can need quadratic time for an expression. */
+const LENGTH_MAX = 4096;
+
+/** Returns the fields of an access log, and whether they cover the line. None for other lines. */
 export function parseAccess(text: string): { fields: Labels; isWhole: boolean } | null {
-  if (!text.includes(" HTTP/")) return null;
-  for (const format of FORMATS) {
-    const match = format.exec(text);
-    if (!match) continue;
-    const fields = Object.entries(match.groups!).filter(([, value]) => value && value !== "-");
-    return { fields: Object.fromEntries(fields), isWhole: match[0].length === text.trimEnd().length };
-  }
-  return null;
+  const match = text.length <= LENGTH_MAX && text.includes("] ") && FORMATS.exec(text);
+  if (!match) return null;
+  const fields = Object.fromEntries(names.map((name, at) => [name, match[at + 1]]).filter(([, value]) => value));
+  return { fields, isWhole: "method" in fields && /^"?\s*$/.test(text.slice(match[0].length)) };
 }

@@ -10,6 +10,7 @@ import { hostOf, valueOf } from "./readable";
 import { addressFor, answer, COLUMNS_MAX, lines, place } from "./search";
 import { marked } from "./text";
 import { say } from "./toast";
+import { trace } from "./trace";
 
 interface Column {
   name: string;
@@ -58,7 +59,9 @@ const columns = computed(() =>
 );
 
 /** The widths of the columns that do not shrink, in pixels. */
-const fixed = computed(() => [hasDays.value ? 140 : 94, 46, serviceWidth.value, hostWidth.value].filter(Boolean));
+const fixed = computed(() =>
+  [hasDays.value ? 140 : 94, trace.value ? 176 : 0, 46, serviceWidth.value, hostWidth.value].filter(Boolean),
+);
 
 /** The value of `grid-template-columns`. */
 export const template = computed(() =>
@@ -113,6 +116,7 @@ export function Titles({ width }: { width: number }): VNode | null {
   return (
     <div class="names" role="group" aria-label="Columns" style={{ width: `${width}px` }}>
       <span class="wide">Time, {zoneName()}</span>
+      {trace.value && <span class="wide">After the line before</span>}
       <span class="wide">Level</span>
       <span class="wide">Service</span>
       {hostWidth.value > 0 && <span class="wide">Host</span>}

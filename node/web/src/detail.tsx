@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { findFields, labelName, sourcesOf, type Parser } from "./fields";
 import { Value } from "./filter";
+import { followId, idsOf } from "./follow";
 import { count, exactTime, visible } from "./format";
 import { type Labels, type Line } from "./lines";
 import type { Source } from "./logql";
@@ -11,8 +12,16 @@ import { addressOf, tenant } from "./node";
 import { around, answer } from "./search";
 import { findAddress } from "./target";
 import { copy, say } from "./toast";
+import { trace } from "./trace";
 
 export const showAround = (line: Line): Promise<void> => around(line).catch(error => say(error.message));
+
+/** Shows the lines of the trace or request that a line belongs to. */
+export function followLine(line: Line): void {
+  const [id] = idsOf(line);
+  if (id) followId(id, line.time);
+  else say("This line has no id of a trace or request");
+}
 
 export const copyLine = (line: Line): Promise<void> => copy(line.text, "Line");
 
@@ -26,10 +35,16 @@ export const copyAddress = (line: Line): Promise<void> =>
 export function Detail({ line }: { line: Line }): VNode {
   const { labels, metadata, parsed } = sourcesOf(line);
   const { json, parser } = findFields(line);
+  const [id] = idsOf(line);
   const shown = Object.fromEntries(Object.entries(metadata).filter(([name]) => !Object.hasOwn(labels, name)));
   return (
     <div class="detail" role="gridcell">
       <div class="acts">
+        {id && id.value !== trace.value && (
+          <Act keys="r" run={() => followLine(line)}>
+            {`Follow the ${id.kind}`}
+          </Act>
+        )}
         <Act keys="a" run={() => showAround(line)}>
           Lines around it
         </Act>
@@ -47,14 +62,14 @@ export function Detail({ line }: { line: Line }): VNode {
           <section>
             <h2>In the line</h2>
             <ul class="tree">
-              <Tree value={json} prefix="" depth={0} />
+              <Tree line={line} value={json} prefix="" depth={0} />
             </ul>
           </section>
         ) : (
-          <Group title="In the line" fields={parsed} source="parsed" parser={parser} />
+          <Group line={line} title="In the line" fields={parsed} source="parsed" parser={parser} />
         )}
-        <Group title="Labels" fields={labels} source="labels" parser={null} />
-        <Group title="Metadata" fields={shown} source="metadata" parser={null} />
+        <Group line={line} title="Labels" fields={labels} source="labels" parser={null} />
+        <Group line={line} title="Metadata" fields={shown} source="metadata" parser={null} />
       </div>
     </div>
   );
@@ -69,12 +84,18 @@ const Act = ({ keys, run, children }: { keys: string; run: () => void; children:
 /** Fields that are shown before one asks for the rest. */
 const SHOWN = 60;
 
+/** Returns the name of a field of the text in LogQL, where labels and metadata keep theirs. */
+const parsedName = ({ labels, metadata }: Line, name: string): string =>
+  Object.hasOwn(labels, name) || Object.hasOwn(metadata, name) ? `${name}_extracted` : name;
+
 function Group({
+  line,
   title,
   fields,
   source,
   parser,
 }: {
+  line: Line;
   title: string;
   fields: Labels;
   source: Source;
@@ -91,8 +112,8 @@ function Group({
           <Value
             key={name}
             class="pair"
-            hasColumn
-            filter={{ source, name, value, parser }}
+            time={line.time}
+            filter={{ source, name: source === "parsed" ? parsedName(line, name) : name, value, parser }}
             label={`${name}: ${value.slice(0, 200)}`}
           >
             <span>{name}</span>
@@ -118,7 +139,7 @@ const Shown = ({ value }: { value: string }): VNode => (
 );
 
 /** The members of a JSON object. LogQL joins the names of nested fields with `_`. */
-function Tree({ value, prefix, depth }: { value: object; prefix: string; depth: number }): VNode {
+function Tree({ line, value, prefix, depth }: { line: Line; value: object; prefix: string; depth: number }): VNode {
   const [isAll, showAll] = useState(false);
   const entries = Object.entries(value);
   const isList = Array.isArray(value);
@@ -130,7 +151,7 @@ function Tree({ value, prefix, depth }: { value: object; prefix: string; depth: 
         if (inner && typeof inner === "object")
           return (
             <Branch key={key} name={key} style={indent} size={Object.keys(inner).length} isOpen={depth < 2}>
-              {() => <Tree value={inner} prefix={isList ? prefix : `${name}_`} depth={depth + 1} />}
+              {() => <Tree line={line} value={inner} prefix={isList ? prefix : `${name}_`} depth={depth + 1} />}
             </Branch>
           );
         const text = inner === null ? "null" : String(inner);
@@ -142,13 +163,18 @@ function Tree({ value, prefix, depth }: { value: object; prefix: string; depth: 
               <Shown value={text} />
             </li>
           );
-        const of = { source: "parsed" as const, name, value: inner === null ? "" : text, parser: "json" as const };
+        const of = {
+          source: "parsed" as const,
+          name: parsedName(line, name),
+          value: inner === null ? "" : text,
+          parser: "json" as const,
+        };
         return (
           <Value
             key={key}
             class={`pair ${typeof inner}`}
             style={indent}
-            hasColumn
+            time={line.time}
             filter={of}
             label={`${key}: ${text.slice(0, 200)}`}
           >

@@ -24,7 +24,7 @@ export const createEditor = (parent: Element, handlers: Extension): EditorView =
       handlers,
       history(),
       keymap.of([...historyKeymap, { key: "Shift-Enter", run: insertNewline }]),
-      placeholder('Search all lines: words, or {app="shop"}'),
+      placeholder('Search: words, "a phrase", -word, status:>499, a trace id, or LogQL'),
       EditorView.lineWrapping,
       EditorView.decorations.compute(["doc"], colours),
       EditorView.contentAttributes.of({ id: "query", "aria-label": "Query: words, or LogQL", tabindex: "0" }),
@@ -52,7 +52,7 @@ function colours({ doc }: EditorState): DecorationSet {
   const text = doc.toString();
   const marks: Range<Decoration>[] = [];
   // Plain words have no colours.
-  if (!/[{(]/.test(text)) return Decoration.none;
+  if (!/^\s*(\{|[\w\s]*\()/.test(text)) return Decoration.none;
   parser.parse(text).iterate({
     enter({ node, name, from, to }) {
       if (node.firstChild || node.type.isError || name === "Identifier" || from === to) return;

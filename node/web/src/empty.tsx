@@ -5,7 +5,7 @@ import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
 import { ALL } from "./logql";
 import { ask, bounds, tenant } from "./node";
-import { answer, complete, place, run } from "./search";
+import { answer, complete, run } from "./search";
 import { HOME } from "./send";
 import { caller, may } from "./session";
 import { copy } from "./toast";
@@ -23,7 +23,7 @@ async function hasLogs(): Promise<boolean> {
 
 /** Looks whether there are logs outside the range, if the first answer has none. */
 export async function checkEmpty(): Promise<void> {
-  const isFirst = place.value.query === ALL && answer.value?.lines?.rows.value.length === 0 && complete.value;
+  const isFirst = answer.value?.query === ALL && answer.value.lines?.rows.value.length === 0 && complete.value;
   if (isFirst) isEmpty.value = !(await hasLogs().catch(() => true));
 }
 
@@ -64,7 +64,10 @@ export function Empty(): VNode {
           rows={[
             ["This host's journal", `journalctl --follow | logmesh push --label job=journal${to}`],
             ["A file", `logmesh push /var/log/dpkg.log --label job=dpkg${to}`],
-            ["Without the binary", `echo "hello" | curl${headers} --data-binary @- '${url}/logmesh/v1/lines?job=hello'`],
+            [
+              "Without the binary",
+              `echo "hello" | curl${headers} --data-binary @- '${url}/logmesh/v1/lines?job=hello'`,
+            ],
           ]}
         />
         <Group

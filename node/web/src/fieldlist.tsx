@@ -11,7 +11,7 @@ import { count, length, plural, share, visible, bytes } from "./format";
 import type { Lines } from "./lines";
 import { silentSince } from "./members";
 import { NodeError } from "./send";
-import { busy, lines, live, note, problem, stopped, untilStopped } from "./search";
+import { bars, busy, lines, live, note, problem, stopped, total, untilStopped } from "./search";
 
 /** Lines from which the names of fields are taken. */
 const SAMPLE = 400;
@@ -76,10 +76,20 @@ interface Counted extends Top {
 /** Two queues of counts. Browsers open only six connections to a node, and the lines need some, too. */
 const queues = [Promise.resolve(), Promise.resolve()];
 
+/** The queue for fields that are closed. It does not delay the others. */
+const background = [Promise.resolve()];
+/** The nodes count closed fields, too, but only this many, after a pause, and if the answer took little work. */
+const CLOSED = { fields: 30, pauseMs: 1000, lines: 100_000, bytes: 100e6 };
+
 /** Lets the nodes count a field. Returns the function that cancels this. */
-function startCount(field: Field, of: Lines): () => void {
+function startCount(field: Field, of: Lines, among = queues): () => void {
   const controller = untilStopped();
-  const put = (top: Omit<Counted, "of">) => (counted.value = new Map(counted.value).set(field.name, { ...top, of }));
+  const put = (top: Omit<Counted, "of">) => {
+    // A field that is opened while it waits in the background is counted twice.
+    const before = counted.value.get(field.name);
+    if (before?.of !== of || before.progress <= top.progress)
+      counted.value = new Map(counted.value).set(field.name, { ...top, of });
+  };
   const start = () =>
     countThere(field, of, controller.signal, (top, result) => {
       note(result);
@@ -87,7 +97,7 @@ function startCount(field: Field, of: Lines): () => void {
     }).catch(error => {
       if (error instanceof NodeError) put({ rows: [], lines: 0, progress: 1, error: error.message });
     });
-  queues.push(queues.shift()!.then(start));
+  among.push(among.shift()!.then(start));
   return () => controller.abort();
 }
 
@@ -97,7 +107,30 @@ function progressOf({ name }: Field): number {
   return isWhole.value ? 1 : top?.of === lines.value ? top.progress : 0;
 }
 
+/** The lines come first, and a node that does not answer cannot count. */
+const isLater = computed(() => busy.value > 0 || silentSince.value > 0 || stopped.value > 0 || !!problem.value);
+
+/** Finds the true number of values of the fields that are closed. */
+function useClosedCounts(): void {
+  const shown = lines.value;
+  const isCheap = (total.value ?? Infinity) <= CLOSED.lines && (bars.value?.bytes ?? Infinity) <= CLOSED.bytes;
+  const isDue = isCheap && !isLater.value && !isWhole.value && !live.value;
+  useEffect(() => {
+    if (!shown || !isDue) return;
+    let cancels: (() => void)[] = [];
+    const timer = setTimeout(() => {
+      const closed = fields.value.filter(field => !field.unit && !isOpen(field) && progressOf(field) < 1);
+      cancels = closed.slice(0, CLOSED.fields).map(field => startCount(field, shown, background));
+    }, CLOSED.pauseMs);
+    return () => {
+      clearTimeout(timer);
+      cancels.forEach(cancel => cancel());
+    };
+  }, [shown, isDue]);
+}
+
 export function FieldList(): VNode {
+  useClosedCounts();
   const shown = fields.value.filter(({ name }) => name.toLowerCase().includes(wanted.value.toLowerCase()));
   const [alike, different] = [shown.filter(one => same.value.has(one)), shown.filter(one => !same.value.has(one))];
   return (
@@ -119,6 +152,9 @@ export function FieldList(): VNode {
       {different.slice(0, SHOWN).map(field => (
         <Entry key={field.name} field={field} />
       ))}
+      {!shown.length && !isWhole.value && /^[a-z_]\w*$/i.test(wanted.value) && (
+        <Entry key={wanted.value} field={unseen(wanted.value)} />
+      )}
       {different.length > SHOWN && (
         <p class="note">{count(different.length - SHOWN)} more fields: type a part of a name.</p>
       )}
@@ -134,6 +170,17 @@ export function FieldList(): VNode {
     </section>
   );
 }
+
+/** Returns a field that the first lines lack. Other lines may have it. */
+const unseen = (name: string): Field => ({
+  name,
+  source: "parsed",
+  parser: "fields",
+  lines: 0,
+  values: new Map(),
+  unit: null,
+  isUnique: false,
+});
 
 /** Most fields in the list. One line can have a thousand. */
 const SHOWN = 80;
@@ -171,9 +218,10 @@ function Entry({ field }: { field: Field }): VNode {
 function Distinct({ field }: { field: Field }): VNode {
   if (field.unit) return <span title="Numbers">#</span>;
   const top = counted.value.get(field.name);
-  const exact = isWhole.value ? countHere(field).distinct : progressOf(field) === 1 ? top?.distinct : undefined;
+  const least = field.values.size - +field.values.has("");
+  const exact = isWhole.value ? least : progressOf(field) === 1 ? top?.distinct : undefined;
   if (exact !== undefined) return <span title={plural(exact, "value")}>{count(exact)}</span>;
-  const least = countHere(field).distinct ?? 0;
+  if (!least) return <span>not seen yet</span>;
   return <span title={`At least ${plural(least, "value")}. Open the field to count all.`}>{count(least)}+</span>;
 }
 
@@ -185,11 +233,9 @@ function Values({ field }: { field: Field }): VNode | null {
   const shown = lines.value;
   const isHere = isWhole.value;
   const top = isHere ? { ...countHere(field), lines: known.value.length, error: "" } : counted.value.get(field.name);
-  // The lines come first, and a node that does not answer cannot count.
-  const isLater = busy.value > 0 || silentSince.value > 0 || stopped.value > 0 || !!problem.value;
   useEffect(() => {
-    if (shown && !isLater && progressOf(field) < 1) return startCount(field, shown);
-  }, [shown, isHere, field.name, isLater]);
+    if (shown && !isLater.value && progressOf(field) < 1) return startCount(field, shown);
+  }, [shown, isHere, field.name, isLater.value]);
   if (top && !top.rows.length) return <p class="note">{top.error ? `Not counted: ${top.error}.` : "No values."}</p>;
   if (!top || (field.unit && top.rows.length !== QUANTILES.length)) {
     const rows = field.unit ? QUANTILES.length : Math.min(FIRST, field.values.size);

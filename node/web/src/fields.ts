@@ -184,7 +184,7 @@ export const QUANTILES: [string, number][] = [
 /** A row below a field: a value and its number of lines, or a quantile and its value. */
 export interface Top {
   rows: [value: string, n: number][];
-  /** The number of different values that are not empty. */
+  /** The number of different values that are not empty, if the nodes have counted. */
   distinct?: number;
 }
 
@@ -192,7 +192,7 @@ export interface Top {
 export function countHere(field: Field): Top {
   if (!field.unit) {
     const all = [...field.values].filter(([value]) => value).sort((a, b) => b[1] - a[1]);
-    return { rows: all.slice(0, TOP), distinct: all.length };
+    return { rows: all.slice(0, TOP) };
   }
   const sorted = [...field.values].flatMap(([value, n]) => {
     const size = amount(value);

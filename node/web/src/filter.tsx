@@ -2,17 +2,44 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import { ColumnButton, toggleColumn } from "./columns";
+import { findEverywhere } from "./follow";
 import { Icon } from "./icon";
 import { focusActive } from "./list";
-import { isLogQuery, withFilter, type Filter } from "./logql";
+import { isLogQuery, levelsOf, withFilter, withLevels, type Filter } from "./logql";
 import { answer, go, place, type Place } from "./search";
 import { copy } from "./toast";
+import { isTerm, levelsIn, takesWords, withLevelTerms, withTerm } from "./words";
 
-/** Adds filters to the search. `more` changes other parts of the place. */
+/** Changes a part of the search, and keeps its other parts and the selection. */
+export function refine(change: Partial<Place>): Promise<void> {
+  const { query, words, trace, selection } = place.value;
+  return go({ query, words, trace, selection, ...change });
+}
+
+/** Returns the levels that the search is limited to. */
+export function chosenLevels(): string[] {
+  const { query, words } = place.value;
+  return takesWords(place.value) ? levelsIn(words) : levelsOf(query);
+}
+
+/** Limits the search to these levels, or removes the limit if it has just them. */
+export function chooseLevels(levels: string[]): Promise<void> {
+  const { query, words } = place.value;
+  return refine(
+    takesWords(place.value) ? { words: withLevelTerms(words, levels) } : { query: withLevels(query, levels) },
+  );
+}
+
+/** Adds filters to the search: as words, unless it is in LogQL. `more` changes other parts of the place. */
 export async function filter(filters: Filter | Filter[], more: Partial<Place> = {}): Promise<void> {
-  const { query, selection } = place.value;
+  const { query, words } = place.value;
   if (!isLogQuery(query)) return;
-  await go({ query: [filters].flat().reduce(withFilter, query), selection, ...more });
+  const all = [filters].flat();
+  const change =
+    takesWords(place.value) && all.every(isTerm)
+      ? { words: all.reduce(withTerm, words) }
+      : { query: all.reduce(withFilter, query) };
+  await refine({ ...change, ...more });
   // Someone may have begun to type while the nodes were counting.
   if (document.activeElement?.matches("input, #query")) return;
   if (answer.value?.lines?.rows.value.length) focusActive();
@@ -23,8 +50,8 @@ interface ValueProps {
   filter: Omit<Filter, "op">;
   /** Numbers are compared, other values must be equal. */
   isAmount?: boolean;
-  /** Whether it offers to make its field a column. */
-  hasColumn?: boolean;
+  /** The time of the line that has this value, if it belongs to one. It then offers a column, too. */
+  time?: number;
   style?: Record<string, string | number>;
   /** What a screen reader says. */
   label: string;
@@ -47,9 +74,11 @@ interface ChoiceProps extends Omit<ValueProps, "filter"> {
 type Action = [key: string, name: string, face: ComponentChildren, run: () => unknown];
 
 /** Something that can be included or excluded. Each of its buttons has a key. */
-export function Choice({ of, only, not, isAmount, hasColumn, label, children, ...rest }: ChoiceProps): VNode {
+export function Choice({ of, only, not, isAmount, time, label, children, ...rest }: ChoiceProps): VNode {
   const actions: Action[] = [isAmount ? ["i", "From here up", "≥", only] : ["i", "Only these", "+", only]];
   if (!isAmount) actions.push(["x", "Not these", "−", not]);
+  if (of?.value.trim() && !isAmount)
+    actions.push(["e", "Find everywhere", <Icon name="find" />, () => findEverywhere(of, time)]);
   if (of?.value) actions.push(["c", "Copy value", <Icon name="copy" />, () => copy(of.value, "Value")]);
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
@@ -70,7 +99,7 @@ export function Choice({ of, only, not, isAmount, hasColumn, label, children, ..
             {face}
           </button>
         ))}
-        {of && hasColumn && <ColumnButton name={of.name} />}
+        {of && time !== undefined && <ColumnButton name={of.name} />}
       </span>
     </li>
   );

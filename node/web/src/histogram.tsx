@@ -4,9 +4,9 @@ import { computed, signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { axis, pen, theme, useWidth } from "./canvas";
+import { chooseLevels, chosenLevels } from "./filter";
 import { clock, count, length, moment } from "./format";
 import { GROUPS, type Group } from "./lines";
-import { levelsOf, withLevels } from "./logql";
 import { type Bars, bars, go, missing, place, select, volume, within } from "./search";
 import type { Range } from "./time";
 
@@ -196,7 +196,7 @@ export function Levels(): VNode {
   const isCounted = shown && shown.progress > 0;
   const bar = isCounted && at !== null && at >= firstCounted(shown) ? shown.bars[at] : null;
   const numbers = bar ?? (shown && within(shown, drawn.value ?? place.value.selection));
-  const limited = levelsOf(place.value.query);
+  const limited = chosenLevels();
   return (
     <section class="levels" aria-label="Levels">
       <div class="head">
@@ -217,13 +217,7 @@ export function Levels(): VNode {
             class={n || !isCounted ? "" : "none"}
             aria-pressed={isOn}
             title={isOn ? "Show all levels" : `Only ${levels.join(", ")}`}
-            onClick={() =>
-              go({
-                query: withLevels(place.value.query, levels),
-                span: place.value.span,
-                selection: place.value.selection,
-              })
-            }
+            onClick={() => chooseLevels(levels)}
           >
             <i class={`fill ${fillOf(group)}`} />
             <span>{name}</span>

@@ -1,7 +1,7 @@
 // Everything can be done with the keyboard. The dialog lists the keys.
 
 import { createRef, type VNode } from "preact";
-import { copyAddress, copyLine, showAround } from "./detail";
+import { copyAddress, copyLine, followLine, showAround } from "./detail";
 import { toggleDifferences } from "./differences";
 import { zoom } from "./histogram";
 import { active, focusActive, goToEnd, nextError, opened, step, toggle } from "./list";
@@ -29,11 +29,13 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["n N", "Next, previous error"],
   ["g G", "First, last line"],
   ["a", "Lines around this one"],
+  ["r", "Follow its trace or request"],
   ["c", "Copy line or value"],
   ["y", "Copy address of the line"],
   ["f", "Find a field"],
   ["↑ ↓", "Among fields and values"],
   ["i x", "Only, or not, this value"],
+  ["e", "Find this value everywhere"],
   ["v", "Show this field as a column"],
   ["d", "What is different here?"],
   ["t", "Time range"],
@@ -68,6 +70,7 @@ const IN_LOGS: Record<string, () => unknown> = {
   g: () => goToEnd(false),
   G: () => goToEnd(true),
   a: onLine(showAround),
+  r: onLine(followLine),
   c: onLine(copyLine),
   y: onLine(copyAddress),
   z: zoom,

@@ -12,6 +12,7 @@ import { NothingFound } from "./nothing";
 import { answer, busy, isReading, isTarget, lines, live, newestFirst, place, readFrom, report, wrap } from "./search";
 import { Text } from "./text";
 import { say } from "./toast";
+import { Gap, trace, TraceSummary } from "./trace";
 
 export const rows = computed<readonly Line[]>(() => {
   const all = lines.value?.rows.value ?? [];
@@ -37,7 +38,7 @@ const textColumns = computed(() => {
   const room = size.value.width - 24 - (isNarrow.matches ? 0 : taken.value);
   return Math.max(20, Math.floor(room / CHARACTER));
 });
-const context = computed(() => ({ columns: chosen.value, wanted: answer.value?.wanted ?? null }));
+const context = computed(() => ({ columns: chosen.value, wanted: answer.value?.wanted ?? null, trace: trace.value }));
 
 /** The distance of each line from the top. The last element is the height of all. */
 const tops = computed<Float64Array>(() => {
@@ -199,6 +200,7 @@ export function resume(): void {
 
 export const List = (): VNode => (
   <div class="listing" style={{ "--columns": template.value }}>
+    <TraceSummary />
     <Titles width={size.value.width} />
     <Rows />
   </div>
@@ -346,6 +348,7 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
     >
       <div class="l" role="none" onClick={() => !getSelection()?.toString() && toggle(line)}>
         <Time line={line} before={before} isLong={hasDays.value} />
+        {trace.value && <Gap line={line} earlier={newestFirst.value ? rows.value[at + 1] : before} />}
         <span class="lv" role="gridcell">
           {LEVELS[line.level] ?? line.level}
         </span>

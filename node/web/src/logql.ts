@@ -43,18 +43,8 @@ export function selector(query: string): string {
 /** Returns whether the query returns lines. Metric queries begin with a function or a number. */
 export const isLogQuery = (query: string): boolean => /^(\s|\(|#[^\n]*\n)*(\{|$)/.test(query);
 
-/** Returns whether the text is LogQL. Anything else is a text to look for. */
-const isLogQL = (text: string): boolean =>
-  isLogQuery(text) || /^\s*(\w+\s*(by|without)?\s*\(|\(|\d[^]*[{(])/.test(text);
-
 export const quote = (value: string): string =>
   /[\\"]/.test(value) && !/[`\n\r]/.test(value) ? `\`${value}\`` : JSON.stringify(value);
-
-/** Looks for plain words within what is selected now. */
-export const asQuery = (text: string, current: string): string =>
-  isLogQL(text)
-    ? text.trim().replace(/^(\{\s*\})?(?=\s*(\||!|$))/, ALL)
-    : `${selector(current)} |= ${quote(text.trim())}`;
 
 /** Adds a stage at the end, on its own line after a comment. */
 export const withStage = (query: string, stage: string): string => {
@@ -155,10 +145,25 @@ export function filtersOf(query: string): Part[] {
     if (begins(text) && !(isLabel && text !== "|")) starts.push(at);
     isLabel = kind === "word";
   }
-  return starts
+  const stages = starts
     .map((at, index) => {
       const end = starts[index + 1] ?? query.length;
       return { text: query.slice(at, end).trim(), without: (query.slice(0, at) + query.slice(end)).trim() };
     })
     .filter(({ text }) => !PARSERS.some(parser => text.replace(/^\|\s*/, "").startsWith(parser)));
+  return [...matchersOf(query, place), ...stages];
+}
+
+function matchersOf(query: string, [from, to]: [number, number]): Part[] {
+  const all = [""];
+  for (const { text } of lex(query.slice(from + 1, to - 1)))
+    if (text === ",") all.push("");
+    else all[all.length - 1] += text;
+  const matchers = all.map(text => text.trim()).filter(text => text && text !== ANY);
+  return matchers.map(text => {
+    const others = matchers.filter(other => other !== text);
+    // A selector needs one matcher that an empty value does not satisfy.
+    if (!others.some(other => /^\w+\s*=\s*["`][^"`]/.test(other))) others.unshift(ANY);
+    return { text, without: `${query.slice(0, from)}{${others.join(", ")}}${query.slice(to)}` };
+  });
 }

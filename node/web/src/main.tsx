@@ -24,6 +24,7 @@ import { resume, session } from "./session";
 import { SignIn } from "./signin";
 import { Toast } from "./toast";
 import { Toolbar, Unseen } from "./toolbar";
+import { Translation } from "./translation";
 import { Views } from "./views";
 import { canSwitchZone, otherZoneName, switchZone, zoneName } from "./zone";
 
@@ -99,6 +100,7 @@ function Logs(): VNode {
   return (
     <>
       <Query />
+      <Translation />
       <Answer />
       {isMetric ? (
         <main class={`graph${problem.value ? " stale" : ""}`}>

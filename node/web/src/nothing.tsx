@@ -1,18 +1,26 @@
-// Nothing was found: says which filter hides the lines, or which longer range has some.
+// Nothing was found: says which word or filter hides the lines, or which longer range has some.
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { count, moment } from "./format";
+import { moment, plural, visible } from "./format";
 import { filtersOf } from "./logql";
-import { ask, type Sample } from "./node";
+import { ask, askOwn, bounds, type Sample } from "./node";
 import { answer, complete, go, place, type Place } from "./search";
-import type { Span } from "./time";
+import type { Range } from "./time";
+import { sentence } from "./translation";
+import { translate } from "./words";
 
 interface Hint {
   lines: number;
   text: string;
   code: string;
   change: Partial<Place>;
+}
+
+/** The answer of `/logmesh/v1/words/why`. */
+interface Why {
+  message: string;
+  hints: { term: string; kind: "without" | "instead"; replacement?: string; words: string; lines: number }[];
 }
 
 /** Longer ranges, in days. */
@@ -24,28 +32,41 @@ const WIDER: [number, string][] = [
 
 export function NothingFound(): VNode {
   const current = answer.value;
-  const [hints, setHints] = useState<Hint[]>([]);
+  const [message, setMessage] = useState("");
+  /** The hints about words, filters and the range. Each kind is shown as soon as it is known. */
+  const [hints, setHints] = useState<Hint[][]>([]);
+  const isEmpty = !current?.lines?.rows.value.length;
   useEffect(() => {
-    setHints([]);
-    if (!current) return;
+    setMessage("");
+    setHints([[], [], []]);
+    if (!current || !isEmpty) return;
     const controller = new AbortController();
-    find(current.query, current.range, controller.signal).then(setHints, () => undefined);
+    const { signal } = controller;
+    const { query, range } = current;
+    const kinds = [
+      aboutWords(range, signal, setMessage),
+      aboutFilters(range, signal),
+      aboutRange(query, range, signal),
+    ];
+    const show = (at: number, found: Hint[]) => setHints(all => all.map((old, kind) => (kind === at ? found : old)));
+    kinds.forEach((kind, at) => kind.then(found => signal.aborted || show(at, found)).catch(() => undefined));
     return () => controller.abort();
-  }, [current]);
+  }, [current, isEmpty]);
   if (!current) return <div />;
   const [from, to] = place.value.selection ?? current.range;
   return (
     <div class="none-found">
       <b>No lines match</b>
       <p>
-        between {moment(from)} and {moment(to)}.{" "}
-        {complete.value ? "The answer is complete: there are none." : "Some may be missing, see above."}
+        between {moment(from)} and {moment(to)}. {message && `${sentence(message)} `}
+        {!complete.value && "Some may be missing, see above."}
+        {!isEmpty && "The rest of the range has some."}
       </p>
-      {hints.map(({ lines, text, code, change }) => (
+      {hints.flat().map(({ lines, text, code, change }) => (
         <button key={text + code} type="button" onClick={() => go(change)}>
-          <span>{count(lines)} lines</span>
+          <span>{plural(lines, "line")}</span>
           <span class="dim">
-            {text} {code && <span class="mono">{code}</span>}
+            {text} {code && <bdi class="mono">{visible(code)}</bdi>}
           </span>
         </button>
       ))}
@@ -53,26 +74,52 @@ export function NothingFound(): VNode {
   );
 }
 
-async function find(query: string, range: readonly [number, number], signal: AbortSignal): Promise<Hint[]> {
-  const { span } = place.value;
-  const number = async (query: string, length: number, time: number): Promise<number> => {
-    const text = `sum(count_over_time(${query} | drop __error__, __error_details__ [${Math.ceil(length / 1000)}s]))`;
-    const reply = await ask<{ result: Sample[] }>("query", { query: text, time: time / 1000 }, signal);
-    return +(reply.data.result[0]?.value[1] ?? 0);
-  };
-  const without = filtersOf(query).map(async ({ text, without }): Promise<Hint> => {
-    const lines = await number(without, range[1] - range[0], range[1]);
-    return { lines, text: "without", code: text, change: { query: without, span } };
-  });
-  const wider = WIDER.filter(([days]) => days * 86400e3 > range[1] - range[0]).map(
-    async ([days, text]): Promise<Hint> => {
-      const since: Span = { since: days * 86400e3 };
-      const lines = await number(query, since.since, Date.now());
-      return { lines, text, code: "", change: { query, span: since } };
-    },
+async function aboutWords(range: Range, signal: AbortSignal, say: (message: string) => void): Promise<Hint[]> {
+  const { query, words, trace } = place.value;
+  if (!words) return [];
+  const { data } = await askOwn<Why>("words/why", { words, query, ...bounds(range) }, signal);
+  say(data.message);
+  return data.hints.map(({ term, kind, replacement, words, lines }) => ({
+    lines,
+    text: kind === "without" ? "without" : "with",
+    code: replacement ?? term,
+    change: { query, words, trace: trace && words.includes(trace) ? trace : null },
+  }));
+}
+
+function aboutFilters(range: Range, signal: AbortSignal): Promise<Hint[]> {
+  const { query, words, trace } = place.value;
+  return withLines(
+    filtersOf(query).map(async ({ text, without }) => {
+      const change = { query: without, words, trace };
+      const wider = words ? (await translate(change, range, signal)).query : without;
+      return { lines: await countLines(wider, range, signal), text: "without", code: text, change };
+    }),
   );
-  const found = await Promise.allSettled([...without, ...wider]);
-  const hints = found.flatMap(one => (one.status === "fulfilled" && one.value.lines ? [one.value] : []));
+}
+
+async function aboutRange(query: string, [from, to]: Range, signal: AbortSignal): Promise<Hint[]> {
+  const now = Date.now();
+  const hints = await withLines(
+    WIDER.filter(([days]) => days * 86400e3 > to - from).map(async ([days, text]) => {
+      const since = days * 86400e3;
+      return {
+        lines: await countLines(query, [now - since, now], signal),
+        text,
+        code: "",
+        change: { span: { since } },
+      };
+    }),
+  );
   // A longer range is offered only if it has more than the shorter one.
-  return hints.filter((hint, at) => hint.code || hint.lines > (hints[at - 1]?.code === "" ? hints[at - 1].lines : 0));
+  return hints.filter(({ lines }, at) => lines > (hints[at - 1]?.lines ?? 0));
+}
+
+const withLines = async (hints: Promise<Hint>[]): Promise<Hint[]> =>
+  (await Promise.allSettled(hints)).flatMap(one => (one.status === "fulfilled" && one.value.lines ? [one.value] : []));
+
+async function countLines(query: string, [from, to]: Range, signal: AbortSignal): Promise<number> {
+  const text = `sum(count_over_time(${query} | drop __error__, __error_details__ [${Math.ceil((to - from) / 1000)}s]))`;
+  const reply = await ask<{ result: Sample[] }>("query", { query: text, time: to / 1000 }, signal);
+  return +(reply.data.result[0]?.value[1] ?? 0);
 }

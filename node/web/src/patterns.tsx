@@ -3,12 +3,12 @@
 import { computed, signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
-import { Choice } from "./filter";
+import { Choice, refine } from "./filter";
 import { count, moment, plural, visible } from "./format";
 import { focusActive } from "./list";
 import { quote, withStage } from "./logql";
 import { ask, bounds } from "./node";
-import { type Answer, answer, go, note, place, showTab, untilStopped } from "./search";
+import { type Answer, answer, note, place, showTab, untilStopped } from "./search";
 import { type Range, stepOf } from "./time";
 
 interface Pattern {
@@ -112,8 +112,7 @@ export function Patterns(): VNode {
 async function filter(op: "|>" | "!>", pattern: string): Promise<void> {
   // A filter would read <name> as a capture, and does not allow two in a row.
   const stage = `${op} ${quote(pattern.replace(/(<[A-Za-z_]\w*>)+/g, "<_>"))}`;
-  const { query, selection } = place.value;
-  await go({ query: withStage(query, stage), selection, tab: op === "|>" ? "lines" : "patterns" });
+  await refine({ query: withStage(place.value.query, stage), tab: op === "|>" ? "lines" : "patterns" });
   if (op === "|>") focusActive();
   else document.getElementById("patterns")?.focus();
 }

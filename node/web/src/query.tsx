@@ -5,28 +5,25 @@ import { computed, effect, signal, untracked } from "@preact/signals";
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { annotate, createEditor, replace } from "./editor";
+import { fields } from "./fieldlist";
 import { visible } from "./format";
 import { recent, saved } from "./history";
 import { focusActive } from "./list";
 import { toggleLive } from "./live";
-import { ALL, asQuery, isLogQuery } from "./logql";
+import { ALL, isLogQuery } from "./logql";
 import { askOwn, bounds, type Excerpt, offsetsOf } from "./node";
 import { RangeButton } from "./range";
-import { go, live, place, problem } from "./search";
+import { go, live, place, problem, translation } from "./search";
+import { type Item, suggest } from "./suggest";
 import { rangeOf } from "./time";
 import { say } from "./toast";
-
-interface Item {
-  text: string;
-  kind: string;
-  /** What replaces the typed part. */
-  insert: string;
-}
+import { Scope } from "./translation";
+import { readSearch, textOf } from "./words";
 
 /** Most completions that are asked for, and most recent queries that are offered. */
 const ITEMS_MAX = 12;
 
-const current = computed(() => place.value.query);
+const current = computed(() => textOf(place.value));
 const items = signal<Item[]>([]);
 const chosen = signal(-1);
 /** The part of the text that a completion replaces. */
@@ -40,12 +37,13 @@ export function Query(): VNode {
   return (
     <div class="ask" role="search">
       <div class="editor">
+        <Scope />
         <div ref={box} class="mono" />
         <Save />
         <Completions />
       </div>
       <RangeButton />
-      {isLogQuery(current.value) && (
+      {isLogQuery(place.value.query) && (
         <button type="button" class="btn box" aria-pressed={live.value} onClick={toggleLive}>
           Live <kbd class="wide">l</kbd>
         </button>
@@ -92,17 +90,16 @@ function mount(parent: Element): () => void {
 
 const text = (): string => view.state.doc.toString();
 
-function show(query: string): void {
-  const shown = query === ALL ? "" : query;
+function show(shown: string): void {
   if (text() !== shown) untracked(() => replace(view, shown));
 }
 
 async function submit(): Promise<void> {
   close();
-  const query = asQuery(text(), current.value);
-  show(query);
+  const search = readSearch(text(), place.value);
+  show(textOf(search));
   const { doc } = view.state;
-  await go({ query });
+  await go(search.trace ? { ...search, tab: "lines" } : search);
   if (!problem.value && view.hasFocus && view.state.doc === doc) focusActive();
 }
 
@@ -131,7 +128,7 @@ function accept({ insert, kind }: Item): void {
   replace(view, insert, ...replaced);
   close();
   if (kind === "saved" || kind === "recent") submit();
-  else if (kind === "label") complete();
+  else if (kind === "label" || kind === "field") complete();
 }
 
 async function complete(): Promise<void> {
@@ -141,7 +138,9 @@ async function complete(): Promise<void> {
   // The old completions stay in sight until the new ones arrive, but Enter must not accept them.
   chosen.value = -1;
   if (!query) return void (items.value = remembered());
-  const position = [...query.slice(0, view.state.selection.main.head)].length;
+  const { head } = view.state.selection.main;
+  if (!/^\s*(\{|[\w\s]*\()/.test(query)) return completeWords(query.slice(0, head));
+  const position = [...query.slice(0, head)].length;
   const params = { query, position, limit: ITEMS_MAX, ...bounds(rangeOf(place.value.span)) };
   const reply = await askOwn<Excerpt & { typed: string; items: Item[] }>("complete", params, signal).catch(() => null);
   if (signal.aborted) return;
@@ -151,6 +150,13 @@ async function complete(): Promise<void> {
   items.value = found.filter(({ insert }) => insert !== typed);
   // Enter runs the query, unless the word before the cursor is incomplete. A single word may be a text to look for.
   if (typed && typed !== query && found.length === items.value.length) chosen.value = 0;
+}
+
+/** Offers fields and values. None is chosen, so Enter searches for the words as they are. */
+function completeWords(before: string): void {
+  const [found, length] = suggest(before, fields.value);
+  replaced = [before.length - length, before.length];
+  items.value = found.slice(0, ITEMS_MAX);
 }
 
 function remembered(): Item[] {
@@ -179,14 +185,16 @@ const Completions = (): VNode => (
 );
 
 function Save(): VNode | null {
-  const query = current.value;
+  // Words alone would lose the streams that they are limited to.
+  const query = place.value.words && place.value.query !== ALL ? translation.value?.query : current.value;
+  if (!query) return null;
   const isSaved = saved.all.value.includes(query);
   const toggle = () => {
     if (isSaved) saved.remove(query);
     else saved.add(query);
     say(isSaved ? "No longer saved" : "Saved in this browser. The empty query field offers it.");
   };
-  return !query || query === ALL ? null : (
+  return (
     <button type="button" class="save" aria-label="Save the query" title="Save" aria-pressed={isSaved} onClick={toggle}>
       <svg class="i" aria-hidden="true" viewBox="0 0 16 16">
         <path d="M4.25 2.75h7.5v10.5L8 10.5l-3.75 2.75z" />

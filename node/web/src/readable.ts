@@ -49,7 +49,8 @@ export function hostOf(line: Line): [name: string, value: string] | null {
 /** Returns the value of a label, of metadata or of a field in the line. */
 export function valueOf(line: Line, name: string): string | undefined {
   const { labels, metadata, parsed } = sourcesOf(line);
-  return [labels, metadata, parsed].find(fields => Object.hasOwn(fields, name))?.[name];
+  const among = (all: Labels[], name: string) => all.find(fields => Object.hasOwn(fields, name))?.[name];
+  return among([labels, metadata, parsed], name) ?? among([parsed], name.replace(/_extracted$/, ""));
 }
 
 /** What the list shows besides the text of its lines. */
@@ -57,10 +58,12 @@ export interface Context {
   columns: readonly string[];
   /** Finds what was looked for. */
   wanted: RegExp | null;
+  /** The id that all lines have. */
+  trace: string | null;
 }
 
 /** Returns the parts of a line in the order in which they are read. None if the line does not consist of fields. */
-export function readable(line: Line, { columns, wanted }: Context): Run[] | null {
+export function readable(line: Line, { columns, wanted, trace }: Context): Run[] | null {
   const found = findFields(line);
   if (!found.isWhole) return null;
   const fields = new Map(Object.entries({ ...found.fields, ...found.lists }));
@@ -69,6 +72,8 @@ export function readable(line: Line, { columns, wanted }: Context): Run[] | null
   const rest = [...fields].filter(
     ([name, value]) =>
       value &&
+      value !== "-" &&
+      value !== trace &&
       !(columns.includes(name) && valueOf(line, name) === value) &&
       !(TIME.test(plain(name)) && /\d\d:\d\d|^\d{10}/.test(value)) &&
       !(LEVEL.test(plain(name)) && line.level !== "unknown") &&
@@ -85,6 +90,23 @@ export function readable(line: Line, { columns, wanted }: Context): Run[] | null
   if (message) return [{ text: runs.length ? `${message} ` : message, style: "message" }, ...runs];
   runs[0].text = runs[0].text.trimStart();
   return runs;
+}
+
+const STAMP =
+  /^\[?(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d:\d\d:\d\d)(?:[.,]\d+)?(?:Z| UTC| ?[+-]\d\d:?\d\d)?\]?(?:\s+|(?=\[))/;
+/** Time zones differ by a multiple of this many milliseconds. */
+const QUARTER = 15 * 60e3;
+
+/** Returns the text of a line without the time and the level at its start, if its columns say the same. */
+export function withoutStamp({ text, time, level }: Line): string {
+  const match = STAMP.exec(text);
+  if (!match) return text;
+  const apart = Math.abs(Date.parse(`${match[1]}-${match[2]}-${match[3]}T${match[4]}Z`) - time);
+  if (!(apart < 60 * QUARTER && (apart + 2000) % QUARTER < 4000)) return text;
+  const rest = text.slice(match[0].length);
+  const word = /^\[?([A-Za-z]+) ?\]?:?\s+/.exec(rest);
+  const isLevel = word && [level, `${level}ing`].includes(word[1].toLowerCase());
+  return (isLevel ? rest.slice(word[0].length) : rest) || text;
 }
 
 /** Returns the metadata in which the search has found something that the line itself does not show. */

@@ -25,9 +25,10 @@ import { recent } from "./history";
 import { findAddress, findTarget, isLine, type Target } from "./target";
 import { parseLength, parseTime, type Range, rangeOf, type Span, stepOf, writeLength } from "./time";
 import { askMetric, type Metric } from "./typed";
+import { type Search, textOf, traceSearch, translate, type Translation } from "./words";
 
 /** What an address says. */
-export interface Place {
+export interface Place extends Search {
   view: "logs" | "mesh";
   tab: "lines" | "patterns" | "chart";
   question: Question;
@@ -78,10 +79,14 @@ export interface Answer {
   /** Finds the texts that the query looks for. */
   wanted?: RegExp | null;
   metric?: Metric;
+  /** The id that the lines were searched by. */
+  trace?: string | null;
   bytes: number;
 }
 
 export const answer = signal<Answer | null>(null);
+/** The LogQL for the last words that were searched. */
+export const translation = signal<Translation | null>(null);
 export const bars = signal<Bars | null>(null);
 /** The bytes of the selected streams in each bar. They stand in for bars that are not counted yet. */
 export const volume = signal<readonly number[]>([]);
@@ -146,12 +151,16 @@ export function placeOf(params: URLSearchParams): Place {
   const since = parseLength(params.get("since") ?? "");
   const selection = (params.get("selection") ?? "").split("/").map(parseTime);
   const line = /^\d+-[0-9a-f]{8}$/.exec(params.get("line") ?? "")?.[0] ?? null;
+  const trace = params.get("trace") || null;
+  const words = params.get("words")?.trim() || (trace ? traceSearch(trace).words : "");
   return {
     view: "logs",
     tab: (["patterns", "chart"] as const).find(tab => tab === params.get("view")) ?? "lines",
     question: readQuestion(params),
     compare: params.get("compare") === "true",
-    query: params.get("query") || (line ? "" : ALL),
+    query: params.get("query") || (line && !words ? "" : ALL),
+    words,
+    trace,
     span: from !== null && to !== null && from < to ? { from, to } : since ? { since } : DEFAULT_SPAN,
     selection: selection.length === 2 && selection[0] && selection[1] ? [selection[0], selection[1]] : null,
     line,
@@ -161,11 +170,13 @@ export function placeOf(params: URLSearchParams): Place {
 
 /** Returns the address of a place, relative to the page. It uses the names of the API. */
 export function addressFor(of: Place): string {
-  const { view, tab, question, compare, query, span, selection, line, columns } = of;
+  const { view, tab, question, compare, query, words, trace, span, selection, line, columns } = of;
   const params = new URLSearchParams();
   if (view === "logs") {
     const iso = (time: number) => new Date(time).toISOString().replace(/\.000Z$/, "Z");
-    params.set("query", query);
+    if (!words || query !== ALL) params.set("query", query);
+    if (words && words !== (trace && traceSearch(trace).words)) params.set("words", words);
+    if (trace) params.set("trace", trace);
     if ("since" in span) params.set("since", writeLength(span.since));
     else
       [["start", span.from] as const, ["end", span.to] as const].forEach(([name, time]) => params.set(name, iso(time)));
@@ -181,9 +192,10 @@ export function addressFor(of: Place): string {
   return `${view === "mesh" ? "mesh" : "./"}${text ? `?${text}` : ""}`;
 }
 
-/** Opens a place as a step in the browser's history, and runs its query. */
+/** Opens a place as a step in the browser's history, and runs its query. A new query ends the search in words. */
 export async function go(change: Partial<Place>): Promise<void> {
-  const next = { ...place.value, view: "logs" as const, selection: null, line: null, ...change };
+  const ended = "query" in change && { words: "", trace: null };
+  const next = { ...place.value, ...ended, view: "logs" as const, selection: null, line: null, ...change };
   next.query ||= ALL;
   const address = addressFor(next);
   if (new URL(address, location.href).href !== location.href) history.pushState(null, "", address);
@@ -249,14 +261,17 @@ export async function run(): Promise<void> {
   const { signal } = controller;
   try {
     if (place.value.line) await aimAt(place.value.line, signal);
-    const { query, span, line } = place.value;
-    const current: Run = { begun, asked: Date.now(), query, range: rangeOf(span), signal, replies: [] };
+    const [asked, range] = [Date.now(), rangeOf(place.value.span)];
+    const query = place.value.words ? await readWords(range, signal) : place.value.query;
+    const { span, line, trace } = place.value;
+    const current: Run = { begun, asked, query, range, signal, replies: [] };
     if (isLogQuery(query)) {
-      const start = line ? { ns: line.split("-")[0] } : "since" in span || newestFirst.value ? "newest" : "oldest";
+      const isNewest = newestFirst.value || ("since" in span && !trace);
+      const start = line ? { ns: line.split("-")[0] } : isNewest ? "newest" : "oldest";
       await Promise.all([readLines(current, start), count(current)]);
     } else await readSeries(current);
     took.value = performance.now() - begun;
-    if (query !== ALL && !line) recent.add(query);
+    if (query !== ALL && !line) recent.add(place.value.words || query);
   } catch (error) {
     if (signal.aborted) return;
     controller.abort();
@@ -268,11 +283,26 @@ export async function run(): Promise<void> {
   if (busy.value === begun) busy.value = 0;
 }
 
+/** Returns the LogQL for the words of the place. If they are LogQL themselves, they become its query. */
+async function readWords(range: Range, signal: AbortSignal): Promise<string> {
+  const read = await translate(place.value, range, signal).catch(error => {
+    if (!signal.aborted) translation.value = null;
+    throw error;
+  });
+  signal.throwIfAborted();
+  translation.value = read.is_logql ? null : read;
+  if (read.is_logql) {
+    place.value = { ...place.value, query: read.query, words: "", trace: null };
+    history.replaceState(null, "", addressFor(place.value));
+  }
+  return read.query;
+}
+
 /** Asks the node where the query is wrong. */
 async function explain(error: unknown): Promise<NodeError> {
   if (!(error instanceof NodeError)) return new NodeError(String(error), 0);
-  const { query } = place.value;
-  if (error.status !== 400 || !query) return error;
+  const { query, words } = place.value;
+  if (error.status !== 400 || !query || words) return error;
   const reply = await askOwn<Diagnosis & { valid: boolean }>("check", { query }).catch(() => null);
   if (reply && !reply.data.valid) error.diagnosis = reply.data;
   return error;
@@ -306,8 +336,10 @@ interface Run {
 
 async function readLines({ begun, asked, query, range, signal, replies }: Run, start: Start): Promise<void> {
   const next = new Lines(query, range, start, note);
-  const wanted = finder(query);
-  const own: Answer = { run: begun, asked, query, range, lines: next, wanted, bytes: 0 };
+  const { trace } = place.value;
+  // All lines of a trace have its id, so marking it would only distract.
+  const wanted = trace ? null : finder(query);
+  const own: Answer = { run: begun, asked, query, range, lines: next, wanted, trace, bytes: 0 };
   const show = (reply: Reply<QueryData>) => {
     accept(reply, replies);
     own.bytes = bytesOf(reply);
@@ -482,6 +514,6 @@ export async function recheck(): Promise<void> {
 }
 
 effect(() => {
-  const { view, query } = place.value;
-  document.title = view === "mesh" ? "Mesh · Logmesh" : query === ALL ? "Logmesh" : `${query} · Logmesh`;
+  const name = place.value.view === "mesh" ? "Mesh" : textOf(place.value);
+  document.title = name ? `${name} · Logmesh` : "Logmesh";
 });

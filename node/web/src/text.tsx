@@ -5,7 +5,7 @@ import { colour, type Run } from "./ansi";
 import { findFields } from "./fields";
 import { visible } from "./format";
 import type { Line } from "./lines";
-import { type Context, foundInMetadata, readable } from "./readable";
+import { type Context, foundInMetadata, readable, withoutStamp } from "./readable";
 
 /** Most characters that are drawn of a line that is wrapped or open. */
 const SHOWN = { wrapped: 4000, open: 300_000 };
@@ -26,8 +26,8 @@ export function Text({ line, room, context }: TextProps): VNode {
   const max = typeof room === "number" ? room : SHOWN[room];
   const runs =
     room === "open"
-      ? verbatim(line)
-      : [...(readable(line, context) ?? verbatim(line)), ...foundInMetadata(line, context)];
+      ? verbatim(line, line.text)
+      : [...(readable(line, context) ?? verbatim(line, withoutStamp(line))), ...foundInMetadata(line, context)];
   const shown = fit(runs, max, typeof room === "number");
   const isLong = room === "open" && line.text.length > LONG;
   return (
@@ -42,8 +42,7 @@ export function Text({ line, room, context }: TextProps): VNode {
   );
 }
 
-function verbatim(line: Line): Run[] {
-  const { text } = line;
+function verbatim(line: Line, text: string): Run[] {
   const hasKeys = text.length < 10_000 && !text.includes("\x1b") && /json|logfmt/.test(findFields(line).parser ?? "");
   return hasKeys ? text.split(KEY).map((text, at) => ({ text, style: at % 2 ? "k" : "" })) : [{ text, style: "" }];
 }

@@ -8,7 +8,15 @@ export type Span = { since: number } | { from: number; to: number };
 
 export type Range = readonly [from: number, to: number];
 
-const UNITS: Record<string, number> = { s: 1e3, m: 60e3, min: 60e3, h: 3600e3, d: 86400e3, w: 7 * 86400e3 };
+const UNITS: Record<string, number> = {
+  s: 1e3,
+  m: 60e3,
+  min: 60e3,
+  h: 3600e3,
+  d: 86400e3,
+  w: 7 * 86400e3,
+  y: 365 * 86400e3,
+};
 
 /** Lengths of bars that divide minutes, hours and days evenly. */
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400].map(
@@ -29,7 +37,7 @@ export function rangeOf(span: Span): Range {
 }
 
 export function parseLength(text: string): number | null {
-  const parts = [...text.trim().matchAll(/(\d+(?:\.\d+)?)\s*(min|[smhdw])[a-z]*\s*/gy)];
+  const parts = [...text.trim().matchAll(/(\d+(?:\.\d+)?)\s*(min|[smhdwy])[a-z]*\s*/gy)];
   if (!parts.length || parts.map(part => part[0]).join("") !== text.trim()) return null;
   return parts.reduce((sum, [, n, unit]) => sum + +n * UNITS[unit], 0);
 }

@@ -1,0 +1,32 @@
+// Completes words with the names and values of the fields that the page has seen.
+
+import type { Field } from "./fields";
+import { phrase } from "./words";
+
+export interface Item {
+  text: string;
+  kind: string;
+  /** What replaces the typed part. */
+  insert: string;
+}
+
+const LEVELS = ["error", "warn", "info", "debug"];
+/** Longer values are not offered. */
+const VALUE_MAX = 200;
+
+/** Returns the completions of the word at the end of `before`, and the length of the part that they replace. */
+export function suggest(before: string, fields: readonly Field[]): [Item[], number] {
+  const [, name, typed] = /(?:^|\s)-?(?:(\w+):)?([^\s":]*)$/.exec(before) ?? [];
+  if (typed === undefined || before.split('"').length % 2 === 0 || (!name && typed.length < 2)) return [[], 0];
+  const fits = (text: string) => text.toLowerCase().includes(typed.toLowerCase());
+  if (!name) {
+    const names = ["level", ...fields.map(({ name }) => name)].filter(fits);
+    return [names.map(name => ({ text: `${name}:`, kind: "field", insert: `${name}:` })), typed.length];
+  }
+  const counted = [...(fields.find(field => field.name === name)?.values ?? [])].sort((a, b) => b[1] - a[1]);
+  const values = name === "level" ? LEVELS : counted.map(([value]) => value);
+  const items = values
+    .filter(value => value && value !== typed && value.length <= VALUE_MAX && fits(value))
+    .map(text => ({ text, kind: "value", insert: `${/^[\w./-]+$/.test(text) ? text : `=${phrase(text)}`} ` }));
+  return [items, typed.length];
+}

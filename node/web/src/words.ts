@@ -1,0 +1,95 @@
+// Searches in words. The node translates them to LogQL; the page only adds what was clicked.
+
+import { ALL, type Filter, isLogQuery, selector } from "./logql";
+import { askOwn, bounds } from "./node";
+import type { Range } from "./time";
+
+/** The text of a search. */
+export interface Search {
+  /** LogQL. */
+  query: string;
+  /** Words that are looked for within `query`; empty if there are none. */
+  words: string;
+  /** The id of the trace or request that the words look for. */
+  trace: string | null;
+}
+
+export interface Translation {
+  query: string;
+  /** Whether the words are LogQL themselves. */
+  is_logql: boolean;
+  notes: string[];
+}
+
+export const translate = async ({ query, words }: Search, range: Range, signal: AbortSignal): Promise<Translation> =>
+  (await askOwn<Translation>("words", { words, query, ...bounds(range) }, signal)).data;
+
+export const phrase = (text: string): string => `"${text.replace(/["\\]/g, "\\$&")}"`;
+
+/** Returns the text that stands for a search in the query field. */
+export const textOf = ({ query, words }: Search): string => words || (query === ALL ? "" : query);
+
+/** Returns the search for the lines of a trace or a request, in all streams. */
+export const traceSearch = (id: string): Search => ({
+  query: ALL,
+  words: id.includes(":") ? phrase(id) : id,
+  trace: id,
+});
+
+/** The ids of W3C Trace Context, Zipkin and AWS X-Ray, UUIDs and ULIDs. */
+const ID =
+  /^(?:[\da-f]{16}|[\da-f]{32}|1-[\da-f]{8}-[\da-f]{24}|[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|0[\dA-Z]{25})$/i;
+
+/** Returns the id of the trace in the value of a header `traceparent`, and other texts unchanged. */
+export const withoutParent = (text: string): string =>
+  /^00-([\da-f]{32})-[\da-f]{16}-[\da-f]{2}$/.exec(text)?.[1] ?? text;
+
+/** Reads the query field. Words stay within the streams that are selected now, but an id is looked for everywhere. */
+export function readSearch(typed: string, current: Search): Search {
+  const text = typed.trim();
+  if (text === current.words && text) return { query: current.query, words: text, trace: current.trace };
+  const id = withoutParent(text.replace(/^"(.*)"$/, "$1"));
+  if (ID.test(id)) return traceSearch(id);
+  // Only the node can tell other texts from metric queries.
+  if (text && !/^\{\s*[\w}]/.test(text))
+    return { query: current.words ? current.query : selector(current.query), words: text, trace: null };
+  const query = text.replace(/^(\{\s*\})?(?=\s*([|!]|$))/, ALL);
+  const streams = selector(query);
+  const rest = query.startsWith(streams) && isLogQuery(query) ? query.slice(streams.length) : "";
+  if (/^\s+[-*"\p{L}\d]/u.test(rest)) return { query: streams, words: rest.trim(), trace: null };
+  return { query, words: "", trace: null };
+}
+
+/** Returns whether a click adds words to this search. An open quote or `OR` at the end would swallow them. */
+export const takesWords = ({ query, words }: Search): boolean =>
+  words ? !/"|(^|\s)(OR|NOT|-)$/.test(masked(words)) : query === ALL;
+
+/** Longer values would leave no room for other words. */
+const VALUE_MAX = 500;
+
+/** Returns whether words can express a filter. The node reads names that begin with `__` as text. */
+export const isTerm = ({ name, value }: Filter): boolean => value.length <= VALUE_MAX && !name.startsWith("__");
+
+/** Replaces each phrase with as many `_`. */
+const masked = (words: string): string => words.replace(/"(?:[^"\\]|\\.)*"/g, ({ length }) => "_".repeat(length));
+
+/** Adds the term for a click on a value, unless the words have it. */
+export function withTerm(words: string, { name, op, value }: Filter): string {
+  const test = op === ">=" ? `>=${value}` : value ? `=${phrase(value)}` : "*";
+  // An empty value stands for a field that is absent.
+  const term = `${(op === "!=") === !!value ? "-" : ""}${name}:${test}`;
+  return words === term || words.endsWith(` ${term}`) ? words : `${words} ${term}`.trim();
+}
+
+const LEVELS = /(?<=^|(?<!\b(?:OR|NOT))\s)level:\w+(?: OR level:\w+)*(?=$|\s(?!OR\b))\s?/;
+
+/** Returns the levels that the words are limited to. */
+export const levelsIn = (words: string): string[] => LEVELS.exec(masked(words))?.[0].match(/(?<=:)\w+/g) ?? [];
+
+/** Limits the words to these levels, or removes the limit if they have just them. */
+export function withLevelTerms(words: string, levels: string[]): string {
+  const old = LEVELS.exec(masked(words));
+  const rest = old ? words.slice(0, old.index) + words.slice(old.index + old[0].length) : words;
+  const term = levelsIn(words).join() === levels.join() ? "" : levels.map(level => `level:${level}`).join(" OR ");
+  return `${rest.trim()} ${term}`.trim();
+}
