@@ -3,3 +3,36 @@
 //
 // This is C because Rust counts an exported symbol as unsafe code. The variable _RJEM_MALLOC_CONF overrides it.
 const char *_rjem_malloc_conf = "narenas:1,bin_shards:1-4096:4,oversize_threshold:0,background_thread:true";
+
+// RocksDB's buffers use jemalloc too, because glibc keeps most of their memory after they are freed. These are the operators new
+// and delete of C++, by their names on 64-bit Linux. malloc itself stays, because preloaded libraries such as libfaketime call
+// it while jemalloc starts. Therefore, RocksDB must not be compiled with ROCKSDB_MALLOC_USABLE_SIZE.
+#if defined(__linux__) && defined(__LP64__)
+#include <stdio.h>
+#include <stdlib.h>
+
+void *_rjem_malloc(size_t size);
+void _rjem_free(void *pointer);
+
+void *_Znwm(size_t size) {
+    void *pointer = _rjem_malloc(size);
+    if (pointer == NULL) {
+        fprintf(stderr, "memory allocation of %zu bytes failed\n", size);
+        abort();
+    }
+    return pointer;
+}
+
+void _ZdlPv(void *pointer) {
+    _rjem_free(pointer);
+}
+
+void _ZdlPvm(void *pointer, size_t size) {
+    (void)size;
+    _rjem_free(pointer);
+}
+
+void *_Znam(size_t size) __attribute__((alias("_Znwm")));
+void _ZdaPv(void *pointer) __attribute__((alias("_ZdlPv")));
+void _ZdaPvm(void *pointer, size_t size) __attribute__((alias("_ZdlPvm")));
+#endif
