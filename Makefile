@@ -132,6 +132,11 @@ E2E := cargo test --release --workspace --test e2e
 bench-fleet: setup-tests
 	$(E2E) fleet:: -- --ignored --nocapture
 
+# Ten nodes with a month of few logs, against the same logs within one hour.
+.PHONY: bench-quiet
+bench-quiet: setup
+	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) cargo test --workspace --test e2e,$(E2E)) quiet:: -- --ignored --nocapture
+
 bench-page: setup-tests
 	$(E2E) page:: -- --ignored --nocapture
 
@@ -140,6 +145,7 @@ soak: setup-tests
 	PROPTEST_CASES=50000 cargo test --workspace --lib queries_over_plain_lines
 	$(E2E) tokens:: -- --ignored --nocapture
 	$(E2E) tenants:: -- --ignored --nocapture
+	$(E2E) neighbours:: -- --ignored --nocapture
 	$(E2E) retention:: -- --ignored
 	$(E2E) groups:: -- --ignored --nocapture
 	LOGMESH_TEST_ROTATION_SECONDS=300 $(E2E) collect:: -- --include-ignored --nocapture

@@ -1,7 +1,5 @@
 //! The first answers of a node after a restart.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use std::time::Instant;
 
 use crate::harness::{Client, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, now_nanos, one_at_a_time};

@@ -44,7 +44,11 @@ impl Run {
             .build()
             .map_err(|source| Failure::File { what: "cannot start the threads of the node".to_owned(), source })?;
         match runtime.block_on(logmesh::run(config, self.rejoin)) {
-            Ok(Ended::Stopped) => Ok(Exit::Done),
+            Ok(Ended::Stopped) => {
+                drop(runtime);
+                logmesh::wait_for_searches();
+                Ok(Exit::Done)
+            }
             // Restart without dropping the runtime. Dropping it would wait for its threads, which may be blocked by the
             // disk.
             Ok(Ended::Reopen) => Err(restart()),

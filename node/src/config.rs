@@ -120,6 +120,10 @@ pub struct Own {
     pub(crate) compression: Compression,
     /// Free disk space below which pushes are refused.
     pub(crate) disk_reserve: Reserve,
+    /// Maximum cores for searches and sealing. 0 means all that the process may use.
+    pub(crate) cores: u32,
+    /// Added to the nice value of the threads that search and seal.
+    pub(crate) nice: u8,
     /// Maximum duration of the handover when the node stops.
     pub(crate) stop_timeout: Duration,
     /// The interval of gossip messages.
@@ -270,6 +274,9 @@ impl Default for Own {
             compression: Compression::Zstd,
             // A guess: RocksDB needs space to flush and compact acknowledged data.
             disk_reserve: Reserve { bytes: 1 << 30, percent: 0 },
+            cores: 0,
+            // Such a thread gets a tenth of a core that it shares with a normal one. With less, queries would time out.
+            nice: 10,
             stop_timeout: machine.stop_timeout,
             // With this interval, the other nodes notice a killed node after about a second.
             gossip_interval: Duration::from_millis(250),

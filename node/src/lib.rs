@@ -25,5 +25,6 @@ pub mod stages;
 mod tls;
 
 pub use handles::replacement::{ReplaceError, find_lost};
+pub use query::wait_for_searches;
 pub use shell::{Ended, RunError, TOKEN_FILE, run, wait_for_signal};
 pub use tls::{Connector, TlsError};

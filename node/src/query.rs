@@ -24,6 +24,7 @@ mod tenants;
 mod volume;
 mod wire;
 mod words;
+mod workers;
 
 pub(crate) use admit::Admission;
 pub(crate) use completeness::require_complete;
@@ -44,3 +45,4 @@ pub(crate) use tenants::Scope;
 pub(crate) use volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
 pub(crate) use wire::{Ask, PatternsQuery, decode_ask, encode_answer, progress};
 pub(crate) use words::WordSearch;
+pub use workers::wait_for_searches;

@@ -4,6 +4,7 @@
 mod assemble;
 mod audit;
 mod background;
+mod backlog;
 mod collect;
 mod contacts;
 mod descriptors;

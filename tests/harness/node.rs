@@ -110,6 +110,10 @@ impl NodePlan {
         if let Ok(filter) = std::env::var("LOGMESH_TEST_LOG") {
             command.args(["--log", &filter]);
         }
+        // Otherwise, other programs on this host could slow searches tenfold.
+        if self.binary.is_none() && std::env::var_os("LOGMESH_TEST_BINARY").is_none() {
+            command.env("LOGMESH_NICE", "0");
+        }
         command.envs(self.settings.iter().map(|(name, value)| (name, value)));
         command
     }

@@ -171,6 +171,11 @@ settings! {
     "node.log": own.log as text, --"log LEVEL";
     /// Format of the log, which goes to the standard error: text or json.
     "node.log_format": own.log_format as log_format;
+    /// Maximum cores that searches and sealing use together. With 0, they use all cores, or the CPU quota of the node's
+    /// cgroup if it has one.
+    "node.cores": own.cores as count in 0..=4096;
+    /// How far the priority of searches and sealing is below that of pushes, as for nice(1). 0 makes it equal.
+    "node.nice": own.nice as count in 0..=19;
     /// How long a node that is told to stop may take to send its newest records to the others.
     "node.stop_timeout": own.stop_timeout as duration in "0s"..="1h";
     /// Interval of gossip messages. The others notice after about 10 intervals that a node has failed, and after about 45
@@ -287,7 +292,8 @@ settings! {
     /// Amount of new records that is compressed together, before compression. More compresses better and takes
     /// more memory. A node compresses at most 16 MiB together, so larger values only delay compression.
     "store.seal_bytes": own.seal_bytes as size in "64KiB"..="128MiB";
-    /// New records are also compressed when no others have arrived for this time.
+    /// New records are also compressed when no others have arrived for this time. If it is a minute or longer, less than
+    /// 64 KiB wait for the end of their hour.
     "store.seal_after_quiet": own.seal_after_quiet as duration in "1s"..="1d";
     /// Compression of records in the disk format of older releases, which a node writes only during an upgrade of the
     /// mesh. zstd takes less disk space, lz4 is searched faster. The current format ignores this setting.

@@ -18,6 +18,7 @@ use super::run::run;
 use super::tail::Feed;
 use super::tenants::Scope;
 use super::wire::{Answer, Ask, PANICKED, Scan, Scanned, Work};
+use super::workers;
 use crate::handles::Mesh;
 use crate::limits::Limiter;
 
@@ -127,7 +128,7 @@ impl Local {
         let masks = self.deleted.borrow().masks.clone();
         let readers = self.limiter.readers(&tenants);
         counts.running.fetch_add(1, Ordering::Relaxed);
-        let run = tokio::task::spawn_blocking(move || {
+        let run = workers::spawn(move || {
             let run = || run(&store, (&Scope::new(tenants, selector), work), selection, (&masks, &cancelled), &readers);
             let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
             counts.running.fetch_sub(1, Ordering::Relaxed);

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use logmesh_logql::Interrupt;
 use logmesh_protocol::query::Completeness;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::admit::Admitted;
@@ -16,6 +15,7 @@ use super::local::CancelOnDrop;
 use super::repeated::KnownSlots;
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
+use super::workers;
 use crate::api::explain::Explanation;
 use crate::handles::{Join, Policies};
 use crate::limits::Limiter;
@@ -91,7 +91,7 @@ impl QueryService {
         if *self.join.borrow() == Join::Looking { Err(QueryError::Looking) } else { Ok(()) }
     }
 
-    /// Runs CPU-intensive work on a thread for blocking tasks. Interrupts it if the future is dropped or the time limit
+    /// Runs CPU-intensive work on a thread with a low priority. Interrupts it if the future is dropped or the time limit
     /// is reached.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
@@ -99,11 +99,11 @@ impl QueryService {
     ) -> Result<T, QueryError> {
         let interrupt = Interrupt::default();
         let _cancel = CancelOnDrop::new(interrupt.clone());
-        let done = timeout(self.timeout, spawn_blocking(move || interrupt.within(work))).await;
+        let done = timeout(self.timeout, workers::spawn(move || interrupt.within(work))).await;
         done.map_err(|_| QueryError::TimedOut(self.timeout))?.map_err(|_| QueryError::Panicked)
     }
 
-    /// Runs a query that needs one scan, and merges the results of all nodes on a thread for blocking tasks.
+    /// Runs a query that needs one scan, and merges the results of all nodes on a thread with a low priority.
     pub(super) async fn scan_and_merge<T: Send + 'static>(
         &self,
         scope: &Scope,

@@ -55,6 +55,7 @@ impl MeshTask {
             let now = self.clock.now();
             if self.replica.poll_timeout().is_some_and(|deadline| deadline <= now.instant) {
                 self.replica.handle_timeout(now);
+                self.performer.tidy();
             }
             self.drain();
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use logmesh_gossip::Gossip;
@@ -17,6 +18,7 @@ use logmesh_store::{Append, Commit, CommitError, Committed, Done, SettingChanges
 use tokio::sync::{Semaphore, watch};
 use tracing::warn;
 
+use super::backlog::Backlog;
 use super::group_commit::Payload;
 use super::recent::Recent;
 use super::remembered::key_of;
@@ -41,6 +43,7 @@ pub(crate) struct Performer {
     reads: Arc<Semaphore>,
     /// Limits how many extents are sealed or received at the same time, because each needs a core.
     seals: Arc<Semaphore>,
+    backlog: Arc<Backlog>,
     /// Limits concurrent checks for damage and removals of damaged batches, which are not urgent.
     scrubs: Arc<Semaphore>,
     /// Limits concurrent writes of persistent state. This limit is separate, so that other work cannot delay these
@@ -69,6 +72,7 @@ impl Performer {
             positions: None,
             reads,
             seals,
+            backlog: Arc::default(),
             scrubs,
             settings: limit(SETTINGS_MAX),
             feed: told.feed,
@@ -105,6 +109,11 @@ impl Performer {
         let positions = self.positions.take().unwrap_or_default();
         self.commit(Commit::Append(group), positions, Box::new(done));
         true
+    }
+
+    /// Frees the batches that were kept for peers long enough.
+    pub(crate) fn tidy(&self) {
+        self.recent.forget_old(Instant::now());
     }
 
     /// Sends an encoded message. If the message is lost, the state machine tries again later.
@@ -236,8 +245,11 @@ impl Performer {
     }
 
     fn seal(&self, extent: ExtentId) {
+        let backlog = self.backlog.clone();
         self.beside(&self.seals, move |store, _| {
-            let sealed = match store.seal(&extent.segment, extent.from..extent.to) {
+            let sealed = store.seal_at(backlog.begin(Instant::now()), &extent.segment, extent.from..extent.to);
+            backlog.end(Instant::now());
+            let sealed = match sealed {
                 Ok(sealed) => Some((sealed.id, sealed.bytes)),
                 Err(error) => {
                     warn!(segment = %extent.segment, %error, "extent not sealed");

@@ -1,6 +1,7 @@
 //! A cache of this node's latest batches, so that sending them to peers does not read the store.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_protocol::batch::BatchFrame;
@@ -10,14 +11,14 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_store::Stored;
 use parking_lot::Mutex;
 
-/// The bodies of the latest batches, up to [`RECENT_BYTES_MAX`] in total. The oldest are dropped first.
+/// The bodies of the latest batches, up to [`RECENT_BYTES_MAX`] in total and for [`AGE_MAX`]. The oldest are dropped first.
 #[derive(Debug, Default)]
 pub(super) struct Recent(Mutex<Kept>);
 
 #[derive(Debug, Default)]
 struct Kept {
     bodies: BTreeMap<(SegmentId, u32), (BatchId, Bytes)>,
-    order: VecDeque<(SegmentId, u32)>,
+    order: VecDeque<(Instant, (SegmentId, u32))>,
     bytes: usize,
 }
 
@@ -28,13 +29,16 @@ impl Recent {
         let mut kept = self.0.lock();
         let place = (stored.segment, stored.seq);
         kept.bytes += body.len();
-        kept.order.push_back(place);
+        kept.order.push_back((Instant::now(), place));
         kept.bodies.insert(place, (stored.entry.id, body.clone()));
-        while kept.bytes > RECENT_BYTES_MAX {
-            let Some(oldest) = kept.order.pop_front() else { return };
-            if let Some((_, body)) = kept.bodies.remove(&oldest) {
-                kept.bytes -= body.len();
-            }
+        while kept.bytes > RECENT_BYTES_MAX && kept.forget_oldest() {}
+    }
+
+    /// Drops the batches that have been kept for [`AGE_MAX`].
+    pub(super) fn forget_old(&self, now: Instant) {
+        let mut kept = self.0.lock();
+        while kept.order.front().is_some_and(|(at, _)| now.duration_since(*at) >= AGE_MAX) {
+            kept.forget_oldest();
         }
     }
 
@@ -49,6 +53,17 @@ impl Recent {
     }
 }
 
+impl Kept {
+    /// Returns false if there is no batch.
+    fn forget_oldest(&mut self) -> bool {
+        let Some((_, oldest)) = self.order.pop_front() else { return false };
+        self.bytes -= self.bodies.remove(&oldest).map_or(0, |(_, body)| body.len());
+        true
+    }
+}
+
+/// How long a batch is kept. Peers that are up get it within milliseconds.
+const AGE_MAX: Duration = Duration::from_secs(3);
 /// Maximum total size of the bodies. Twice the bytes that can be sent to a peer without its confirmation
 /// (`push_window_bytes` in [`logmesh_protocol::config::Config`]).
 const RECENT_BYTES_MAX: usize = 16 << 20;

@@ -2,10 +2,10 @@
 
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::replica::Replica;
-use logmesh_store::Settings as StoreSettings;
+use logmesh_store::{Settings as StoreSettings, cores};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::RunError;
 use super::assemble::{Assembled, Components, assemble};
@@ -38,20 +38,25 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Stops the HTTP server, and waits until gossip has spread the latest facts about this node. The store closes when
-    /// its last handle is dropped.
+    /// Stops the HTTP server, and waits until gossip has spread the latest facts about this node. Then shrinks the
+    /// store, which closes when its last handle is dropped.
     pub(super) async fn end(self) {
         self.http.close();
         // Wait for a few gossip rounds. This is enough for a fact to reach all peers in a small mesh.
         tokio::time::sleep(self.app.config.own.gossip_interval * LAST_WORD_ROUNDS).await;
         self.http.finish().await;
         self.app.jobs.close();
+        let store = self.app.store.clone();
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || store.shrink()).await {
+            warn!(%error, "cannot free the space of the write-ahead log");
+        }
     }
 }
 
 /// Starts a node. A node that has left the mesh starts only with `rejoin`.
 pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, RunError> {
     let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
+    cores::limit(config.own.cores as usize, config.own.nice);
     let clock = Clock::start();
     let jobs = Jobs::default();
     let tls = server::start_tls(&config.own, &jobs)?;

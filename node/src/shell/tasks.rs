@@ -256,7 +256,7 @@ const RESTART_PAUSE: Duration = Duration::from_secs(5);
 /// How long a node with data of the previous release keeps writing its format after all members have been upgraded.
 const DOWNGRADE_TIME: Duration = Duration::from_secs(60 * 60);
 /// How often the store is tidied.
-const TIDY_EVERY: Duration = Duration::from_secs(15);
+const TIDY_EVERY: Duration = Duration::from_secs(5);
 /// How often a node checks which format all members can read.
 const FORMAT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of progress messages during a scan. Much shorter than the minimum of `query.silent_after`, so that a

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher;
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub(crate) struct Listed {
     pub(crate) value_counts: OnceLock<Bytes>,
     /// The decompressed directory of each block, if it is large, a query has needed it and the cache had space.
     pub(crate) block_directories: Box<[OnceLock<Box<[u8]>>]>,
+    /// When it was last used, as a result of [`seconds`].
+    used: AtomicU32,
 }
 
 /// The streams of one tenant in an extent.
@@ -58,8 +61,8 @@ pub(crate) struct Directory {
 pub(crate) type ByStream<T> = HashMap<usize, T, RandomState>;
 
 struct State {
-    /// The headers by extent and hash, and when each was last used.
-    headers: HashMap<(ExtentId, u64), (Arc<Listed>, Instant), RandomState>,
+    /// The headers by extent and hash.
+    headers: HashMap<(ExtentId, u64), Arc<Listed>, RandomState>,
     headers_bytes: usize,
     /// The part of `headers_bytes` that the directories of blocks take.
     block_directories_bytes: usize,
@@ -89,14 +92,13 @@ impl Catalog {
 
     /// Decodes `value`, the header of an extent in the database. Returns `None` if it has no records in `range`.
     pub(crate) fn find(&self, id: ExtentId, value: &[u8], range: &TimeRange) -> Result<Option<Arc<Listed>>, ReadError> {
-        let overlaps = |first, last| range.overlaps(Timestamp::from_nanos(first), Timestamp::from_nanos(last));
         let key = (id, XxHash3_64::oneshot(value));
-        if let Some((listed, used)) = self.state.lock().headers.get_mut(&key) {
-            *used = Instant::now();
-            return Ok(overlaps(listed.filed.header.first, listed.filed.header.last).then(|| listed.clone()));
+        if let Some(listed) = self.state.lock().headers.get(&key) {
+            listed.touch();
+            return Ok(listed.overlaps(range).then(|| listed.clone()));
         }
         let outline = outline_of(value)?;
-        if !overlaps(outline.first, outline.last) {
+        if !range.overlaps(Timestamp::from_nanos(outline.first), Timestamp::from_nanos(outline.last)) {
             return Ok(None);
         }
         let filed = Filed::decode(id, value, &mut decoder()?)?;
@@ -109,7 +111,7 @@ impl Catalog {
         if !fits(state) && is_due {
             state.sweep(RECENT);
         }
-        if fits(state) && state.headers.insert(key, (listed.clone(), Instant::now())).is_none() {
+        if fits(state) && state.headers.insert(key, listed.clone()).is_none() {
             state.headers_bytes += listed.size_bytes();
         }
         Ok(Some(listed))
@@ -178,7 +180,15 @@ impl State {
         filed.header.sections.insert(Tag::Notes, Vec::new());
         let (index, filters, value_counts) = Default::default();
         let block_directories = filed.header.blocks.iter().map(|_| OnceLock::new()).collect();
-        Ok(Listed { filed, directories, index, filters, value_counts, block_directories })
+        Ok(Listed {
+            filed,
+            directories,
+            index,
+            filters,
+            value_counts,
+            block_directories,
+            used: AtomicU32::new(seconds()),
+        })
     }
 
     /// Returns the only copy of the labels with these canonical bytes.
@@ -195,17 +205,29 @@ impl State {
 
     /// Removes the headers that were not used within `age`, and the labels that neither a header nor a query uses.
     fn sweep(&mut self, age: Duration) {
-        self.headers.retain(|_, (_, used)| used.elapsed() < age);
+        let now = seconds();
+        self.headers
+            .retain(|_, listed| u64::from(now.saturating_sub(listed.used.load(Ordering::Relaxed))) < age.as_secs());
         self.labels.retain(|(_, labels)| Arc::strong_count(labels) > 1);
         self.labels.shrink_to_fit(|(hash, _)| *hash);
-        self.headers_bytes = self.headers.values().map(|(listed, _)| listed.size_bytes()).sum();
-        self.block_directories_bytes = self.headers.values().map(|(listed, _)| listed.block_directories_bytes()).sum();
+        self.headers_bytes = self.headers.values().map(|listed| listed.size_bytes()).sum();
+        self.block_directories_bytes = self.headers.values().map(|listed| listed.block_directories_bytes()).sum();
         self.labels_bytes = self.labels.iter().map(|(_, labels)| labels.size_bytes() + STREAM_BYTES).sum();
         self.swept = (Instant::now(), self.bytes());
     }
 }
 
 impl Listed {
+    /// Keeps the header in the cache for longer.
+    pub(crate) fn touch(&self) {
+        self.used.store(seconds(), Ordering::Relaxed);
+    }
+
+    /// Returns whether the extent may have records in `range`.
+    pub(crate) fn overlaps(&self, range: &TimeRange) -> bool {
+        range.overlaps(Timestamp::from_nanos(self.filed.header.first), Timestamp::from_nanos(self.filed.header.last))
+    }
+
     /// Returns the index of a tenant, if the extent has any of its records.
     pub(crate) fn tenant(&self, name: &str) -> Option<usize> {
         self.filed.header.tenants.iter().position(|tenant| tenant.tenant == name)
@@ -280,6 +302,12 @@ impl Directory {
 /// Returns a number that identifies a stream of a [`Directory`].
 pub(crate) fn address(labels: &Arc<Labels>) -> usize {
     Arc::as_ptr(labels).addr()
+}
+
+/// Returns the seconds since the first call.
+fn seconds() -> u32 {
+    static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
+    FIRST.elapsed().as_secs() as u32
 }
 
 fn hash_of(label: (&str, &str)) -> u32 {

@@ -45,7 +45,11 @@ pub fn flip(store: &Store, target: Target, at: usize) -> Result<(), WriteError> 
     value[at % length] ^= 1;
     let mut batch = WriteBatch::default();
     batch.put_cf(db.family(family), key, value);
-    db.write(batch)
+    let segment = match target {
+        Target::Tail(segment, _) => segment,
+        Target::Header(id) | Target::RowOrder(id) | Target::Block(id, _) | Target::Filters(id) => id.segment,
+    };
+    db.write_segment(&segment, batch)
 }
 
 /// Copies the extents of a segment to an earlier window, which fills a store much faster than pushes. Only the headers of

@@ -30,6 +30,7 @@ use crate::reclaim::Waste;
 use crate::scan::hidden::KnownHidden;
 use crate::scan::overlaps::Overlaps;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
+use crate::small_segments::SmallSegments;
 use crate::stats::Counters;
 
 /// The open database.
@@ -42,6 +43,7 @@ pub(crate) struct Db {
     pub(crate) settings: Settings,
     pub(crate) readers: Readers,
     pub(crate) catalog: Catalog,
+    pub(crate) small_segments: SmallSegments,
     pub(crate) overlaps: Overlaps,
     pub(crate) hidden: KnownHidden,
     pub(crate) disk: DiskGauge,
@@ -101,13 +103,18 @@ impl Db {
     pub(crate) fn view(&self) -> View<'_> {
         // Register the reader before taking the snapshot, because otherwise a file in the snapshot could be deleted in
         // between.
-        let era = self.readers.enter();
-        View { db: self, snapshot: self.rocks.snapshot(), era }
+        let (era, version) = (self.readers.enter(), self.small_segments.version());
+        View { db: self, snapshot: self.rocks.snapshot(), era, version }
     }
 
     /// Writes `batch` atomically and durably.
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), WriteError> {
         self.write_built(&|| WriteBatch::from_data(batch.data()))
+    }
+
+    /// Like [`Db::write`], for a batch that changes `segment`.
+    pub(crate) fn write_segment(&self, segment: &SegmentId, batch: WriteBatch) -> Result<(), WriteError> {
+        self.small_segments.change(std::iter::once(*segment), || self.write(batch))
     }
 
     /// Writes the result of `build` atomically and durably. Calls it for each attempt, because RocksDB consumes the batch.
@@ -307,6 +314,8 @@ pub(crate) struct View<'a> {
     pub(crate) db: &'a Db,
     snapshot: Snapshot<'a>,
     era: u64,
+    /// See [`SmallSegments::version`].
+    pub(crate) version: u64,
 }
 
 impl<'a> View<'a> {

@@ -26,7 +26,7 @@ impl Db {
             batch.delete_range_cf(self.family(family), &start, &end);
         }
         let files = self.remove_parts(filed.iter().filter_map(|(id, value)| place_of(*id, value)), &mut batch);
-        self.write(batch)?;
+        self.write_segment(segment, batch)?;
         self.dropping.lock().remove(segment);
         self.retire(files);
         Ok(())

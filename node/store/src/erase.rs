@@ -12,7 +12,7 @@ use rocksdb::WriteBatch;
 use crate::batch::Packed;
 use crate::db::Db;
 use crate::ledger::Held;
-use crate::seal::{SealError, Source};
+use crate::seal::{Priority, SealError, Source};
 use crate::writer::put_batch;
 
 /// Removes the covered records from the batches `seqs`. Returns the damaged batches.
@@ -41,7 +41,7 @@ fn erase_held(db: &Db, segment: &SegmentId, held: &Held, covers: &Covers<'_>) ->
     db.raise_format(DiskFormat::Six)?;
     match held {
         Held::Batch(..) => overwrite(db, &packed),
-        Held::Extent(..) => source.seal(db, id).map(drop),
+        Held::Extent(..) => source.seal(db, id, Priority::Low).map(drop),
     }
 }
 
@@ -52,5 +52,5 @@ fn overwrite(db: &Db, packed: &Packed) -> Result<(), SealError> {
     let Some(Held::Batch(..)) = db.view().held_at(&packed.segment, packed.seq)? else { return Err(SealError::Changed) };
     let mut batch = WriteBatch::default();
     put_batch(db, &mut batch, packed);
-    Ok(db.write(batch)?)
+    Ok(db.write_segment(&packed.segment, batch)?)
 }

@@ -87,7 +87,9 @@ impl Sealed {
             sections.insert(Tag::Index, IndexSize::encode(&index));
             filters = index.bytes;
         }
-        filters.extend(ValueCounts::encode(&counts, encoder)?);
+        if entries.iter().map(BlockEntry::row_count).sum::<usize>() >= format.block_bytes() / COUNTED_DIVISOR {
+            filters.extend(ValueCounts::encode(&counts, encoder)?);
+        }
         let filters = matches!(format, BlockFormat::Searchable { .. }).then_some(Bytes::from(filters));
         sections.insert(Tag::Notes, notes::encode(batches));
         let header = Header {
@@ -476,6 +478,10 @@ pub(crate) const HEADER_AT: usize = 1 + 1 + 8;
 /// Bytes counted for each row in addition to its line and metadata, so that the number of empty lines in a block is
 /// limited, too.
 const ROW_BYTES: usize = 16;
+
+/// An extent gets value counts if it has a row for this many bytes of a full block, so by default 1,024 rows. With fewer, they
+/// would take a twentieth of its space, and its columns are read almost as fast.
+const COUNTED_DIVISOR: usize = 4 << 10;
 
 /// Maximum size of the batches in one extent, in canonical form. Larger ranges are not sealed, and larger extents from
 /// peers are rejected.

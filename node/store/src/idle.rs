@@ -1,4 +1,5 @@
-//! Frees disk space after a burst: the write-ahead log, and deleted batches that wait for a compaction.
+//! Frees memory and disk space when little is written: buffers, the write-ahead log, and deleted batches that wait for a
+//! compaction.
 
 use std::sync::atomic::Ordering;
 
@@ -17,12 +18,43 @@ impl Db {
         if new_bytes > IDLE_BYTES_MAX || self.log_bytes() < LOG_BYTES_MIN && sealed < SEALED_BYTES_MIN {
             return Ok(());
         }
-        for family in Family::ALL {
-            self.rocks.flush_cf(self.family(family)).map_err(|error| self.write_failed(error))?;
+        self.flush()?;
+        if sealed >= SEALED_BYTES_MIN {
+            self.compact(Family::Tail);
+            self.sealed_at_last_compaction.store(stats.sealed_raw_bytes, Ordering::Relaxed);
         }
-        self.rocks.compact_range_cf(self.family(Family::Tail), None::<&[u8]>, None::<&[u8]>);
-        self.sealed_at_last_compaction.store(stats.sealed_raw_bytes, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Writes all buffers to disk, and removes the deleted entries of small families. Does nothing if that would free little,
+    /// or if the disk has failed or is nearly full.
+    pub(crate) fn shrink_before_stop(&self) -> Result<(), WriteError> {
+        let bytes = self.log_bytes() + self.file_bytes(Family::Tail);
+        if bytes < STOP_BYTES_MIN || self.disk.failure().is_some() || !self.disk.may_use_reserve(bytes) {
+            return Ok(());
+        }
+        self.flush()?;
+        for family in [Family::Tail, Family::Ledger] {
+            let bytes = self.file_bytes(family);
+            if bytes <= STOP_COMPACTION_BYTES_MAX && self.disk.may_use_reserve(bytes) {
+                self.compact(family);
+            }
+        }
+        Ok(())
+    }
+
+    fn flush(&self) -> Result<(), WriteError> {
+        let flush = |family| self.rocks.flush_cf(self.family(family));
+        Family::ALL.into_iter().try_for_each(flush).map_err(|error| self.write_failed(error))
+    }
+
+    fn compact(&self, family: Family) {
+        self.rocks.compact_range_cf(self.family(family), None::<&[u8]>, None::<&[u8]>);
+    }
+
+    /// Returns the size of the files of a family.
+    pub(crate) fn file_bytes(&self, family: Family) -> u64 {
+        self.rocks.property_int_value_cf(self.family(family), "rocksdb.live-sst-files-size").ok().flatten().unwrap_or(0)
     }
 
     /// Returns the size of the write-ahead log. Files that cannot be read count as empty.
@@ -35,7 +67,11 @@ impl Db {
 
 /// A store that has written and sealed at most this much since the last call counts as idle.
 const IDLE_BYTES_MAX: u64 = 1 << 20;
-/// A smaller write-ahead log is not worth a flush.
-const LOG_BYTES_MIN: u64 = 16 << 20;
+/// A smaller write-ahead log is not worth a flush. The buffers of an idle store take about as much memory.
+const LOG_BYTES_MIN: u64 = 4 << 20;
 /// Fewer sealed bytes leave too little in the tail to be worth a compaction.
-const SEALED_BYTES_MIN: u64 = 64 << 20;
+const SEALED_BYTES_MIN: u64 = 4 << 20;
+/// A smaller write-ahead log and tail are not worth delaying a stop.
+const STOP_BYTES_MIN: u64 = 256 << 10;
+/// Maximum size of a family that is compacted before a stop. This takes about a second.
+const STOP_COMPACTION_BYTES_MAX: u64 = 128 << 20;

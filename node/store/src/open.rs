@@ -89,6 +89,7 @@ fn open_database(
         settings: settings.clone(),
         readers: Readers::default(),
         catalog: Catalog::new(settings.header_cache_bytes),
+        small_segments: Default::default(),
         overlaps: Default::default(),
         hidden: Default::default(),
         counters: Counters::default(),
@@ -157,8 +158,9 @@ pub(crate) fn database_options(settings: &Settings) -> Options {
     // Limits memory to twice the tail's write buffer: one buffer is filled while another is flushed.
     options.set_db_write_buffer_size(settings.tail_memtable_bytes.saturating_mul(2));
     options.set_max_background_jobs(2);
-    options.set_keep_log_file_num(4);
-    options.set_max_log_file_size(4 << 20);
+    // RocksDB's own log gets 130 kB at each start. More of it would outweigh the records of a quiet host.
+    options.set_keep_log_file_num(2);
+    options.set_max_log_file_size(512 << 10);
     options.set_bytes_per_sync(1 << 20);
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
@@ -206,7 +208,7 @@ fn family_options(family: Family, settings: &Settings, cache: &Cache) -> Options
             options.set_write_buffer_size(8 << 20);
             table.set_bloom_filter(10.0, false);
         }
-        Family::Extents | Family::SmallBlocks => options.set_write_buffer_size(8 << 20),
+        Family::Extents | Family::SmallBlocks => options.set_write_buffer_size(4 << 20),
         // A small buffer is enough for `Blocks`. It holds only tombstones, because extents are ingested as files.
         Family::Blocks | Family::Settings | Family::Quarantine => options.set_write_buffer_size(1 << 20),
     }

@@ -36,7 +36,7 @@ pub(crate) fn remove_damaged(view: &View<'_>, segment: &SegmentId, seqs: &SeqSet
             }
         }
     }
-    removal.write()
+    removal.write(segment)
 }
 
 /// The changes that a single write makes.
@@ -131,13 +131,13 @@ impl Removal<'_> {
         self.batch.put_cf(self.view.db.family(Family::Quarantine), kept_as, value);
     }
 
-    fn write(mut self) -> Result<SeqSet, WriteError> {
+    fn write(mut self, segment: &SegmentId) -> Result<SeqSet, WriteError> {
         if self.taken.is_empty() {
             return Ok(self.taken);
         }
         let db = self.view.db;
         limit_size(self.view, &mut self.batch)?;
-        db.write(self.batch)?;
+        db.write_segment(segment, self.batch)?;
         db.retire(self.retired);
         Counters::add(&db.counters.quarantined, self.taken.len());
         tracing::warn!(batches = self.taken.len(), "damaged batches removed");

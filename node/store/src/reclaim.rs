@@ -91,7 +91,7 @@ impl Db {
         if dropped_bytes < SMALL_BYTES_MIN {
             return;
         }
-        let bytes = self.rocks.property_int_value_cf(family, "rocksdb.live-sst-files-size").ok().flatten().unwrap_or(0);
+        let bytes = self.file_bytes(Family::SmallBlocks);
         if is_wasteful(dropped_bytes, bytes) && self.disk.may_use_reserve(bytes.saturating_sub(dropped_bytes)) {
             self.rocks.compact_range_cf(family, None::<&[u8]>, None::<&[u8]>);
             self.waste.lock().small_bytes -= dropped_bytes;

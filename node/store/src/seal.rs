@@ -13,17 +13,27 @@ use thiserror::Error;
 
 use crate::batch::check_streams;
 use crate::columns::ColumnError;
+use crate::cores;
 use crate::db::{Db, ReadError, View, WriteError};
-use crate::extent::{EXTENT_RAW_BYTES_MAX, Extent, Sealed, place_of};
+use crate::extent::{BlockFormat, EXTENT_RAW_BYTES_MAX, Extent, Sealed, place_of};
 use crate::keys::{Family, Home, Place, batch_key, extent_key};
 use crate::ledger::{Held, encode_entries};
 use crate::stats::Counters;
 
+/// The priority at which an extent is encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// That of the caller.
+    Normal,
+    /// That of [`cores::lower_priority`].
+    Low,
+}
+
 /// Seals the batches `range` of `segment`.
-pub(crate) fn seal(db: &Db, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
+pub(crate) fn seal(db: &Db, segment: &SegmentId, range: Range<u32>, priority: Priority) -> Result<Extent, SealError> {
     let id = ExtentId { segment: *segment, from: range.start, to: range.end };
     // The check of the extent hashes all batches. They are hashed before, too, only to find the cause of a failure.
-    let sealed = Source::read(&db.view(), &id, false).and_then(|source| source.seal(db, id));
+    let sealed = Source::read(&db.view(), &id, false).and_then(|source| source.seal(db, id, priority));
     sealed.map_err(|error| match error {
         SealError::Damaged(_) | SealError::Unsealable(_) | SealError::Encoding(_) => {
             Source::read(&db.view(), &id, true).err().unwrap_or(error)
@@ -32,12 +42,17 @@ pub(crate) fn seal(db: &Db, segment: &SegmentId, range: Range<u32>) -> Result<Ex
     })
 }
 
-fn encode(db: &Db, id: &ExtentId, batches: &[Vec<u8>], entries: &[LedgerEntry]) -> Result<Sealed, SealError> {
+fn encode(
+    format: BlockFormat,
+    id: &ExtentId,
+    batches: &[Vec<u8>],
+    entries: &[LedgerEntry],
+) -> Result<Sealed, SealError> {
     let mut decoded = Vec::with_capacity(batches.len());
     for (canonical, seq) in batches.iter().zip(id.from..) {
         decoded.push(check_streams(&id.segment, seq, canonical).map_err(|_| SealError::Unsealable(seq))?);
     }
-    Sealed::encode(*id, &decoded, entries, db.block_format()).map_err(SealError::encoding)
+    Sealed::encode(*id, &decoded, entries, format).map_err(SealError::encoding)
 }
 
 /// Checks that every batch can be rebuilt from the sealed bytes.
@@ -85,15 +100,23 @@ impl Source {
     }
 
     /// Writes the batches as the extent `id`.
-    pub(crate) fn seal(self, db: &Db, id: ExtentId) -> Result<Extent, SealError> {
+    pub(crate) fn seal(self, db: &Db, id: ExtentId, priority: Priority) -> Result<Extent, SealError> {
         if !db.disk.may_use_reserve(self.raw_bytes()) {
             return Err(SealError::DiskFull);
         }
         let Self { batches, entries } = self;
-        let sealed = encode(db, &id, &batches, &entries)?;
-        // Free the memory of the batches, because the check decompresses all of them again.
-        drop(batches);
-        check(&sealed, &entries)?;
+        let format = db.block_format();
+        let work = || {
+            let sealed = encode(format, &id, &batches, &entries)?;
+            // Free the memory of the batches, because the check decompresses all of them again.
+            drop(batches);
+            check(&sealed, &entries).map(|()| sealed)
+        };
+        // The write keeps the caller's priority, because commits wait for it.
+        let sealed = match priority {
+            Priority::Normal => cores::on_core(work),
+            Priority::Low => cores::at_low_priority(work),
+        }?;
         let described = sealed.describe().map_err(SealError::encoding)?;
         Change { id, entries, is_held: true }.write(db, &sealed)?;
         Ok(described)
@@ -170,7 +193,7 @@ impl Change {
         let replaced = self.remove(&view, &held, &mut batch)?;
         batch.put_cf(db.family(Family::Ledger), extent_key(&self.id), encode_entries(&self.entries));
         batch.put_cf(db.family(Family::Extents), extent_key(&self.id), sealed.header_value(place));
-        db.write(batch)?;
+        db.write_segment(&self.id.segment, batch)?;
         drop(view);
         db.retire(replaced);
         drop(changing);
@@ -201,9 +224,19 @@ impl Change {
     fn remove(&self, view: &View<'_>, held: &[Held], batch: &mut WriteBatch) -> Result<Vec<Place>, ReadError> {
         let (db, id) = (view.db, &self.id);
         let (start, end) = (batch_key(&id.segment, id.from), batch_key(&id.segment, id.to));
-        // Deleting a range writes a single tombstone, regardless of the number of batches.
         for family in [Family::Tail, Family::Ledger, Family::Extents] {
-            batch.delete_range_cf(db.family(family), start, end);
+            // A range takes a single tombstone for any number of batches. But until the next flush, each one makes all reads
+            // after a write slower, and a quiet host seals thousands of small extents between two flushes.
+            if family != Family::Extents && held.len() > SINGLE_DELETES_MAX {
+                batch.delete_range_cf(db.family(family), start, end);
+            } else if family == Family::Tail {
+                let seqs = held.iter().filter(|held| matches!(held, Held::Batch(..))).map(|held| held.range().start);
+                seqs.for_each(|seq| batch.delete_cf(db.family(family), batch_key(&id.segment, seq)));
+            } else {
+                for item in view.range(family, &start, &end) {
+                    batch.delete_cf(db.family(family), item?.0);
+                }
+            }
         }
         let mut places = Vec::new();
         for held in held {
@@ -277,3 +310,6 @@ impl From<WriteError> for SealError {
         }
     }
 }
+
+/// Maximum batches that a seal deletes one by one. A guess.
+const SINGLE_DELETES_MAX: usize = 32;

@@ -32,7 +32,7 @@ use crate::open::{LOSS, OpenError, open, remove_mark};
 use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{AcceptedSink, ScanOutcome, ScanRequest, Scanned, scan, scan_accepted, streams};
-use crate::seal::{SealError, seal};
+use crate::seal::{Priority, SealError, seal};
 use crate::settings::Settings;
 use crate::stats::{FsyncObserver, Stats};
 use crate::verify::Verified;
@@ -121,7 +121,12 @@ impl Store {
     /// Seals the batches `range` of `segment` into one extent, which replaces all extents within the range. The store
     /// must have all these batches. Takes about 8 ms of CPU time per MiB.
     pub fn seal(&self, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
-        seal(self.db(), segment, range)
+        self.seal_at(Priority::Normal, segment, range)
+    }
+
+    /// Like [`Store::seal`], at this priority.
+    pub fn seal_at(&self, priority: Priority, segment: &SegmentId, range: Range<u32>) -> Result<Extent, SealError> {
+        seal(self.db(), segment, range, priority)
     }
 
     /// Removes the covered records from the batches `seqs` of `segment` and from the other batches of their extents. The
@@ -279,12 +284,18 @@ impl Store {
     /// write-ahead log of an idle store. Call this regularly, several times a minute.
     pub fn tidy(&self) -> Result<(), WriteError> {
         self.db().catalog.tidy();
+        self.db().small_segments.tidy();
         self.db().shrink_if_idle()?;
         // Format 2 has no packs.
         if self.format() >= DiskFormat::Five {
             self.db().pack()?;
         }
         Ok(())
+    }
+
+    /// Frees the space of the write-ahead log and of sealed batches, if that is quick. Call this before a clean stop.
+    pub fn shrink(&self) -> Result<(), WriteError> {
+        self.db().shrink_before_stop()
     }
 
     /// Returns the state of the disk.

@@ -11,6 +11,7 @@ mod headers;
 mod notes;
 mod one_field;
 mod packs;
+mod quiet;
 mod salvage;
 mod scans;
 mod world;

@@ -148,12 +148,13 @@ impl<'a> Group<'a> {
             db.raise_format(DiskFormat::Six)?;
         }
         let bytes = self.new.iter().map(|packed| packed.body.len() + 256).sum();
-        db.write_built(&|| {
+        let build = || {
             let mut batch = WriteBatch::with_capacity_bytes(bytes);
             self.new.iter().for_each(|packed| put_batch(db, &mut batch, packed));
             self.settings.iter().for_each(|(key, value)| put_setting(db, &mut batch, key, value));
             batch
-        })?;
+        };
+        db.small_segments.change(self.new.iter().map(|packed| packed.segment), || db.write_built(&build))?;
         Counters::add(&db.counters.commit_groups, 1);
         for packed in &self.new {
             Counters::add(&db.counters.batches, 1);

@@ -294,16 +294,22 @@ impl Replica {
         // Without the table of deletions, this node could return deleted records. Therefore, it reports all its batches
         // as damaged.
         let are_deletions_known = self.deletions.are_known();
+        // Quiet hosts have thousands of segments, but few journals.
+        let mut journals = BTreeMap::new();
         for (id, segment) in self.segments.iter().filter(|(id, _)| query::overlaps(id.window, range)) {
+            let answers_itself = *journals.entry(id.journal).or_insert_with(|| {
+                let row = self.members.table().row(id.origin());
+                except.contains(&id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot))
+            });
+            if answers_itself && are_deletions_known && segment.is_known() && segment.quarantined.is_empty() {
+                continue;
+            }
             let root = segment.root().filter(|_| are_deletions_known);
             let damaged = match root {
                 Some(_) => segment.quarantined.clone(),
                 None => segment.held.union(&segment.quarantined),
             };
             let held = segment.held.difference(&damaged);
-            let row = self.members.table().row(id.origin());
-            let answers_itself =
-                except.contains(&id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot));
             if let Some(root) = root.filter(|_| !answers_itself && !held.is_empty()) {
                 answer.rows.push(SurveyRow { segment: *id, held, root });
             }

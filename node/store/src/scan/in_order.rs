@@ -3,32 +3,41 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use crate::cores::{self, on_core};
+
 /// Runs `work` for each item, and passes its index and result to `sink`, in the order of the items. Ends when `sink`
 /// breaks.
 ///
 /// The calling thread runs `sink`, and works on items while it waits. It begins alone, because many calls end sooner than
-/// other threads could start. All longer calls have the same number of threads, so they get equal shares of the cores.
+/// other threads could start. Longer calls share the threads, because the result of each thread takes memory.
 pub(crate) fn in_order<T: Sync, R: Send>(
     items: &[T],
     work: &(impl Fn(&T) -> R + Sync),
     sink: &mut impl FnMut(usize, R) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
+    let work = |item| on_core(|| work(item));
+    let mut sink = |at, result| on_core(|| sink(at, result));
     let (began, mut next) = (Instant::now(), 0);
     while next < items.len() && (next == 0 || next + 1 == items.len() || began.elapsed() < ALONE) {
         sink(next, work(&items[next]))?;
         next += 1;
     }
+    if next == items.len() {
+        return ControlFlow::Continue(());
+    }
     let state = Mutex::new(State { first: next, results: VecDeque::new(), end: items.len() });
     let queue = Queue { state, changed: Condvar::new(), work: &|at| work(&items[at]) };
+    let threads = if cores::has_core() { 1 } else { cores::count() };
+    CALLS.fetch_add(1, Ordering::Relaxed);
     thread::scope(|scope| {
         let _stop = Stop(&queue);
-        for _ in 1..THREADS.min(items.len() - next) {
+        for _ in 1..threads.min(items.len() - next) {
             // If a thread cannot start, the others do its work.
             let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, || queue.help());
         }
@@ -80,7 +89,7 @@ impl<R> Queue<'_, R> {
 
     fn work_or_wait(&self, state: &mut MutexGuard<'_, State<R>>) {
         let at = state.first + state.results.len();
-        if at >= state.end || state.results.len() >= *THREADS + RESULTS_AHEAD {
+        if at >= state.end || state.results.len() >= results_max() {
             return self.changed.wait(state);
         }
         state.results.push_back(None);
@@ -93,22 +102,28 @@ impl<R> Queue<'_, R> {
 
 impl<R> Drop for Stop<'_, R> {
     fn drop(&mut self) {
+        CALLS.fetch_sub(1, Ordering::Relaxed);
         self.0.state.lock().end = 0;
         self.0.changed.notify_all();
     }
 }
 
-/// The number of threads of a call.
-static THREADS: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
+/// Returns for how many items a call may have results or running work. Each can have the size of a block.
+fn results_max() -> usize {
+    let (cores, calls) = (cores::count(), CALLS.load(Ordering::Relaxed).max(1));
+    (2 * (cores + RESULTS_AHEAD)).div_ceil(calls).min(cores + RESULTS_AHEAD)
+}
+
+/// The number of calls that can have several threads.
+static CALLS: AtomicUsize = AtomicUsize::new(0);
 /// How long the calling thread works alone. Starting a thread takes about half as long.
 const ALONE: Duration = Duration::from_micros(200);
-/// Maximum results that wait for the sink, in addition to one for each thread. Each can have the size of a block.
+/// Maximum results that wait for the sink, in addition to one for each thread.
 const RESULTS_AHEAD: usize = 4;
 
 #[cfg(test)]
 mod tests {
     use std::sync::Barrier;
-    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
 
@@ -127,7 +142,7 @@ mod tests {
             if at == 50 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         assert_eq!((flow, results), (ControlFlow::Break(()), (0..=50).map(|at| (at, at * 2)).collect()));
-        assert!(started.into_inner() <= 51 + *THREADS + RESULTS_AHEAD);
+        assert!(started.into_inner() <= 51 + cores::count() + RESULTS_AHEAD);
     }
 
     #[test]
@@ -140,7 +155,7 @@ mod tests {
 
     #[test]
     fn two_items_are_worked_on_at_the_same_time() {
-        if *THREADS < 2 {
+        if cores::count() < 2 {
             return;
         }
         let (barrier, mut results) = (Barrier::new(2), 0);

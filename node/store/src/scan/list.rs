@@ -1,6 +1,7 @@
 //! Lists streams without reading sealed lines.
 
 use std::collections::HashSet;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
@@ -9,7 +10,7 @@ use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
-use crate::catalog::Listed;
+use crate::catalog::{ByStream, Listed, address};
 use crate::db::{Db, ReadError, View};
 use crate::ledger::Held;
 use crate::scan::outcome::{Findings, ScanOutcome};
@@ -25,9 +26,12 @@ pub(crate) fn streams(
     sink: &mut dyn FnMut(&Labels),
 ) -> Result<ScanOutcome, ReadError> {
     let view = &db.view();
-    let mut listing = Listing { view, tenant, range, sink, seen: HashSet::default(), findings: Findings::default() };
+    let (seen, addresses, findings) = Default::default();
+    let mut listing = Listing { view, tenant, range, sink, seen, addresses, findings };
     for segment in &ordered(segments, &range, false) {
-        if let Err(error) = listing.add_extents(segment).and_then(|()| listing.add_tail(segment)) {
+        if let Some(headers) = view.small_segment(segment, None) {
+            headers.iter().for_each(|listed| listing.add_extent(listed));
+        } else if let Err(error) = listing.add_extents(segment).and_then(|()| listing.add_tail(segment)) {
             tracing::warn!(%segment, %error, "cannot list the streams of a segment");
             // Reports a single batch, because the number of missing batches is unknown without the ledger.
             listing.findings.unreadable.add_range(segment, 0..1);
@@ -43,6 +47,8 @@ struct Listing<'a> {
     range: TimeRange,
     sink: &'a mut dyn FnMut(&Labels),
     seen: HashSet<Arc<Labels>, RandomState>,
+    /// The labels from headers that were seen. Finding them by their address is faster.
+    addresses: ByStream<Arc<Labels>>,
     findings: Findings,
 }
 
@@ -62,7 +68,12 @@ impl Listing<'_> {
         let tenant = listed.tenant(self.tenant);
         for block in listed.filed.header.blocks.iter().filter(|block| Some(block.tenant as usize) == tenant) {
             if self.range.overlaps(Timestamp::from_nanos(block.first), Timestamp::from_nanos(block.last)) {
-                listed.streams(block).iter().for_each(|labels| self.add(labels));
+                for labels in listed.streams(block) {
+                    if let Entry::Vacant(entry) = self.addresses.entry(address(labels)) {
+                        entry.insert(labels.clone());
+                        self.add(labels);
+                    }
+                }
             }
         }
     }

@@ -29,7 +29,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) skipper: Skipper,
 }
 
-/// The plan for one segment.
+/// The plan for some segments.
 #[derive(Default)]
 struct Plan {
     units: Vec<Unit>,
@@ -40,6 +40,29 @@ struct Plan {
     headers: Vec<Arc<Listed>>,
 }
 
+/// The plan for the windows that a scan reads next.
+#[derive(Default)]
+struct Round<'a> {
+    plan: Plan,
+    /// The segments that are not planned yet.
+    rest: &'a [SegmentId],
+    units_min: usize,
+    /// Whether the scan counts the entries of units without spans. It then keeps a key for each one until the round ends.
+    compares_all: bool,
+    is_done: bool,
+}
+
+impl Round<'_> {
+    /// Notes that the next segment is planned. Its units follow the first `units_before`.
+    fn end_segment(&mut self, request: &ScanRequest<'_>, units_before: usize) {
+        let units = &self.plan.units;
+        self.compares_all |= request.counting.is_some() && !units[units_before..].iter().all(Unit::has_spans);
+        let ends_window = self.rest.get(1).is_none_or(|next| next.window != self.rest[0].window);
+        self.rest = &self.rest[1..];
+        self.is_done = ends_window && (self.compares_all || units.len() >= self.units_min) || (request.is_cancelled)();
+    }
+}
+
 impl Planner<'_> {
     /// Removes whole windows from the front of `segments` until they have at least `units_min` units, and returns these.
     pub(crate) fn plan_windows(
@@ -48,19 +71,42 @@ impl Planner<'_> {
         units_min: usize,
         findings: &mut Findings,
     ) -> Vec<Unit> {
-        let (all, mut units, mut compares_all, began) = (*segments, Vec::new(), false, Instant::now());
-        let _ = in_order(all, &|segment| self.plan(segment), &mut |at, plan: Plan| {
-            // To count the entries of units without spans, the scan keeps a key for each one until the round ends.
-            compares_all |= self.request.counting.is_some() && !plan.units.iter().all(Unit::has_spans);
-            units.extend(plan.units);
-            findings.add(plan.findings);
-            *segments = &all[at + 1..];
-            let ends_window = segments.first().is_none_or(|next| next.window != all[at].window);
-            let is_done = ends_window && (compares_all || units.len() >= units_min);
-            if is_done || (self.request.is_cancelled)() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
+        let (mut round, began) = (Round { rest: segments, units_min, ..Round::default() }, Instant::now());
+        while let Some(segment) = round.rest.first().filter(|_| !round.is_done) {
+            match self.small(segment) {
+                Some(headers) => self.add_small(headers, &mut round),
+                None => self.add_until_small(&mut round),
+            }
+        }
+        *segments = round.rest;
+        findings.add(round.plan.findings);
         findings.details.planning += began.elapsed();
-        units
+        round.plan.units
+    }
+
+    fn small(&self, segment: &SegmentId) -> Option<Vec<Arc<Listed>>> {
+        self.view.small_segment(segment, self.request.only.and_then(|only| only.get(segment)))
+    }
+
+    /// Plans the next segment from its headers. This takes less time than passing it to another thread.
+    fn add_small(&self, headers: Vec<Arc<Listed>>, round: &mut Round<'_>) {
+        let units_before = round.plan.units.len();
+        for listed in headers.into_iter().filter(|listed| listed.overlaps(&self.request.range)) {
+            self.plan_extent(listed, &mut round.plan);
+        }
+        round.end_segment(self.request, units_before);
+    }
+
+    /// Plans the next segments on all cores.
+    fn add_until_small(&self, round: &mut Round<'_>) {
+        let _ = in_order(round.rest, &|segment| self.plan(segment), &mut |_, plan: Plan| {
+            let units_before = round.plan.units.len();
+            round.plan.units.extend(plan.units);
+            round.plan.findings.add(plan.findings);
+            round.end_segment(self.request, units_before);
+            let ends = round.is_done || round.rest.first().is_some_and(|next| self.small(next).is_some());
+            if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
     }
 
     /// Removes the blocks whose index or filter shows that none of their entries passes.
@@ -112,11 +158,13 @@ impl Planner<'_> {
         let filed = self.view.filed(segment)?;
         let (first, last) = bounds_of(segment.window);
         let (mut plan, mut tail, mut found) = (Plan::default(), Vec::new(), SeqSet::new());
+        let mut has_tail = false;
         let range_of = |(id, _): &(ExtentId, _)| (id.from, id.to);
         for held in self.view.held(segment)? {
             if only.is_some() {
                 found = found.union(&SeqSet::from_range(held.range()));
             }
+            has_tail |= matches!(held, Held::Batch(..));
             match held {
                 Held::Batch(seq, entry) if only.is_none_or(|only| only.contains(seq)) => tail.push((seq, entry)),
                 Held::Extent(id, _) if filed.binary_search_by_key(&(id.from, id.to), range_of).is_err() => {
@@ -131,17 +179,22 @@ impl Planner<'_> {
         if let Some(only) = only {
             plan.findings.damaged.add(segment, &only.difference(&found));
         }
+        let (extent_count, mut headers) = (filed.len(), Vec::new());
         for (id, value) in filed {
             if let Some(wanted) = only.map(|only| only.intersection(&id.seqs())).filter(|wanted| *wanted != id.seqs()) {
                 plan.units.extend((!wanted.is_empty()).then(|| Unit::new(first, last, Source::Rebuilt(id, wanted))));
                 continue;
             }
             match self.view.db.catalog.find(id, &value, &self.request.range) {
-                Ok(listed) => listed.into_iter().for_each(|listed| self.plan_extent(listed, &mut plan)),
+                Ok(listed) => headers.extend(listed),
                 Err(ReadError::Damaged) => plan.findings.damaged.add(segment, &id.seqs()),
                 Err(error) => return Err(error),
             }
         }
+        if !has_tail && plan.findings.damaged.is_empty() && headers.len() == extent_count {
+            self.view.note_whole_segment(segment, &headers);
+        }
+        headers.into_iter().for_each(|listed| self.plan_extent(listed, &mut plan));
         Ok(plan)
     }
 

@@ -1,0 +1,143 @@
+//! Keeps searches and sealing from taking the cores from pushes and from other programs. The limits apply to the whole
+//! process.
+
+use std::cell::Cell;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::thread;
+
+use parking_lot::{Condvar, Mutex};
+
+/// Sets how many cores searches and sealing use together, and by how much their nice value exceeds that of the process.
+/// With 0 or too many `cores`, they use those that the process may use, within the quota of its cgroup.
+pub fn limit(cores: usize, nice: u8) {
+    CORES.store(cores, Ordering::Relaxed);
+    NICE.store(nice, Ordering::Relaxed);
+}
+
+/// Lowers the priority of the calling thread, and of the threads that it starts. This cannot be undone. Linux derives the
+/// priority of a thread's I/O from it.
+pub fn lower_priority() {
+    if let Err(error) = rustix::process::nice(NICE.load(Ordering::Relaxed).into()) {
+        tracing::debug!(%error, "cannot lower the priority of a thread");
+    }
+}
+
+/// Runs `work` as soon as a core is free. Threads take turns in the order of their calls.
+pub fn on_core<T>(work: impl FnOnce() -> T) -> T {
+    let cores = count();
+    // Without a limit, the kernel shares the cores better, because it can interrupt long work.
+    if cores >= *OF_HOST || has_core() { work() } else { TURNS.run(cores, work) }
+}
+
+/// Returns the number of cores for searches and sealing.
+pub(crate) fn count() -> usize {
+    Some(CORES.load(Ordering::Relaxed)).filter(|cores| (1..*AVAILABLE).contains(cores)).unwrap_or(*AVAILABLE)
+}
+
+/// Returns whether the calling thread keeps others from a core. It must then not wait for work that needs one.
+pub(crate) fn has_core() -> bool {
+    HAS_CORE.get()
+}
+
+/// Runs `work` on a thread with a low priority, and waits for it. `work` must take no lock that a commit needs.
+pub(crate) fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let work = Mutex::new(Some(work));
+    let run = || on_core(work.lock().take().expect("only one thread runs the work"));
+    thread::scope(|scope| {
+        let lowered = || {
+            lower_priority();
+            run()
+        };
+        match thread::Builder::new().name("seal".to_owned()).spawn_scoped(scope, lowered) {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            Err(_) => run(),
+        }
+    })
+}
+
+/// A queue of threads that want a core.
+struct Turns {
+    counts: Mutex<Counts>,
+    changed: Condvar,
+}
+
+struct Counts {
+    asked: usize,
+    ended: usize,
+}
+
+/// Frees a core when dropped.
+struct Turn<'a>(&'a Turns);
+
+impl Turns {
+    const fn new() -> Self {
+        Self { counts: Mutex::new(Counts { asked: 0, ended: 0 }), changed: Condvar::new() }
+    }
+
+    fn run<T>(&self, cores: usize, work: impl FnOnce() -> T) -> T {
+        let mut counts = self.counts.lock();
+        let ticket = counts.asked;
+        counts.asked += 1;
+        self.changed.wait_while(&mut counts, |counts| ticket >= counts.ended + cores);
+        drop(counts);
+        HAS_CORE.set(true);
+        let _turn = Turn(self);
+        work()
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        HAS_CORE.set(false);
+        self.0.counts.lock().ended += 1;
+        self.0.changed.notify_all();
+    }
+}
+
+/// Returns the number of cores on which the process may run, whatever its quota is.
+fn cores_of_host() -> Option<usize> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed:"))?;
+    Some(mask.chars().filter_map(|digit| digit.to_digit(16)).map(|bits| bits.count_ones() as usize).sum())
+}
+
+static CORES: AtomicUsize = AtomicUsize::new(0);
+static NICE: AtomicU8 = AtomicU8::new(0);
+static TURNS: Turns = Turns::new();
+static AVAILABLE: LazyLock<usize> = LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
+static OF_HOST: LazyLock<usize> = LazyLock::new(|| cores_of_host().unwrap_or(*AVAILABLE));
+
+thread_local! {
+    static HAS_CORE: Cell<bool> = const { Cell::new(false) };
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn as_many_threads_work_as_there_are_cores() {
+        let (turns, pair) = (Turns::new(), Barrier::new(2));
+        let (working, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let work = || {
+            most.fetch_max(working.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            while turns.counts.lock().asked < 8 {
+                thread::yield_now();
+            }
+            pair.wait();
+            working.fetch_sub(1, Ordering::SeqCst);
+        };
+        thread::scope(|scope| (0..8).for_each(|_| _ = scope.spawn(|| turns.run(2, work))));
+        assert_eq!(most.into_inner(), 2);
+    }
+
+    #[test]
+    fn a_panic_frees_its_core() {
+        let turns = Turns::new();
+        assert!(thread::scope(|scope| scope.spawn(|| turns.run(1, || panic!("a bug"))).join()).is_err());
+        assert!(turns.run(1, has_core) && !has_core());
+    }
+}
