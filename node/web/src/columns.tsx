@@ -3,7 +3,7 @@
 import { computed } from "@preact/signals";
 import type { VNode } from "preact";
 import { amount } from "./fields";
-import { visible, zoneName } from "./format";
+import { visible } from "./format";
 import { Icon } from "./icon";
 import type { Line } from "./lines";
 import { hostOf, valueOf } from "./readable";
@@ -115,7 +115,7 @@ export function Titles({ width }: { width: number }): VNode | null {
   if (!columns.value.length) return null;
   return (
     <div class="names" role="group" aria-label="Columns" style={{ width: `${width}px` }}>
-      <span class="wide">Time, {zoneName()}</span>
+      <span class="wide">Time</span>
       {trace.value && <span class="wide">After the line before</span>}
       <span class="wide">Level</span>
       <span class="wide">Service</span>

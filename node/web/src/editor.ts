@@ -24,7 +24,7 @@ export const createEditor = (parent: Element, handlers: Extension): EditorView =
       handlers,
       history(),
       keymap.of([...historyKeymap, { key: "Shift-Enter", run: insertNewline }]),
-      placeholder('Search: words, "a phrase", -word, status:>499, a trace id, or LogQL'),
+      placeholder('Words, "a phrase", -word, field:value, or LogQL'),
       EditorView.lineWrapping,
       EditorView.decorations.compute(["doc"], colours),
       EditorView.contentAttributes.of({ id: "query", "aria-label": "Query: words, or LogQL", tabindex: "0" }),

@@ -19,8 +19,8 @@ const SAMPLE = 400;
 /** Most lines whose values are counted on the page. Nodes count the others. */
 const COUNTED_MAX = 2000;
 
-/** The first lines of the selection. The list does not change while more lines arrive. */
-const known = computed(() => lines.value?.rows.peek() ?? []);
+/** The first lines of the selection. They change when the search has ended, but not while further lines arrive. */
+const known = computed(() => (lines.value?.isSearching.value, lines.value?.rows.peek() ?? []));
 /** Whether these are all lines of the selection. */
 const isWhole = computed(
   () =>

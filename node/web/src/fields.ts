@@ -154,7 +154,7 @@ export function summarise(lines: readonly Line[]): Field[] {
   const all = [...fields.values()];
   all.forEach(judge);
   const rank = ({ name, source, isUnique, values, lines: n }: Field) =>
-    (+isUnique + +(values.size === 1)) * 100 +
+    (isUnique ? (ID_NAME.test(name) ? 200 : 50) : values.size === 1 ? 100 : 0) +
     SOURCES.indexOf(source) * 10 -
     +(name === "service_name") -
     n / (lines.length || 1);
@@ -171,7 +171,7 @@ function judge(field: Field): void {
   const sample = [...field.values.keys()].slice(0, 20).map(amount);
   const unit = sample[0]?.[1];
   if (unit && size > 12 && !ID_NAME.test(field.name) && sample.every(Boolean)) field.unit = unit;
-  else field.isUnique = size > 40 && size > field.lines * 0.25;
+  else field.isUnique = /^_?(ts?|time(stamp)?)$/i.test(field.name) || (size > 40 && size > field.lines * 0.25);
 }
 
 export const QUANTILES: [string, number][] = [

@@ -28,6 +28,8 @@ let heights = new WeakMap<Line, number>();
 const version = signal(0);
 const ROW = 20;
 const SPARE = 4;
+/** On a narrow screen, a line that is not open has the characters of this many rows. */
+const NARROW_ROWS = 3;
 
 const isNarrow = matchMedia("(max-width: 760px)");
 const size = signal({ width: 0, height: 0 });
@@ -48,7 +50,7 @@ const tops = computed<Float64Array>(() => {
   const columns = textColumns.value;
   const guess = (line: Line) =>
     isNarrow.matches
-      ? 23 + 17 * Math.min(12, Math.ceil(line.text.length / columns))
+      ? 23 + 17 * Math.min(NARROW_ROWS + 1, Math.ceil(line.text.length / columns))
       : ROW * Math.min(60, Math.ceil(line.text.length / columns) || 1);
   // This runs for every line whenever new ones arrive, so it reads as little as possible.
   const isWrapped = wrap.value || isNarrow.matches;
@@ -325,7 +327,7 @@ function Row({ line, before, at, top, isActive }: RowProps): VNode {
     observer.observe(element.current!);
     return () => observer.disconnect();
   }, [isWhole, line]);
-  const room = isOpen ? "open" : isWrapped ? "wrapped" : textColumns.value - 1;
+  const room = isOpen ? "open" : wrap.value ? "wrapped" : textColumns.value * (isNarrow.matches ? NARROW_ROWS : 1) - 1;
   const content = useMemo(
     () => (
       <>

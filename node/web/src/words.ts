@@ -47,7 +47,7 @@ export const withoutParent = (text: string): string =>
 /** Reads the query field. Words stay within the streams that are selected now, but an id is looked for everywhere. */
 export function readSearch(typed: string, current: Search): Search {
   const text = typed.trim();
-  if (text === current.words && text) return { query: current.query, words: text, trace: current.trace };
+  if (text === textOf(current)) return { query: current.query || ALL, words: current.words, trace: current.trace };
   const id = withoutParent(text.replace(/^"(.*)"$/, "$1"));
   if (ID.test(id)) return traceSearch(id);
   // Only the node can tell other texts from metric queries.
