@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { eventually, look, nodes, push, run } from "./browser.mjs";
+import { eventually, look, nodes, push, run, settled } from "./browser.mjs";
 
 const NAME = { name: "What is different here?" };
 const panelOf = page => page.getByRole("region", NAME);
@@ -39,6 +39,7 @@ async function fiveClicks(page) {
   assert.match(await finding.innerText(), /^msg no free connection\s+\d+%\s+0%\s+with pool=ledger, in_use=2/);
   await page.locator(".value", { hasText: "median" }).waitFor();
   await page.locator("#list").evaluate(list => (list.scrollTop = 6000));
+  await settled(page);
   await look(page, "differences");
 
   await finding.getByRole("button", { name: "Only these" }).click();
@@ -60,7 +61,7 @@ async function mesh(page) {
   await push([{ labels: { app: "recent" }, line: "x".repeat(100_000) }]);
   await page.getByRole("link", { name: "Mesh", exact: true }).click();
   const a = page.locator(".nodes tbody tr").first();
-  await eventually(async () => assert.match(await a.innerText(), /\d [kM]B\/s\s+[\d.]+ [kM]B\s+[\d.]+ \wB\s+of \d/));
+  await eventually(async () => assert.match(await a.innerText(), /\d [kM]B\/s\s+[\d.]+ [kM]B\s+\d+%\s+[\d.]+ \wB/));
   await page.locator(".events li", { hasText: "b joined the mesh" }).waitFor();
   await look(page, "mesh");
   await page.getByRole("link", { name: "Search all" }).click();
