@@ -68,6 +68,12 @@ soak-formats: setup-tests
 demo: build
 	@LOGMESH=$(abspath $(LOGMESH)) bash deploy/demo/run.sh
 
+# Replaces hosts of a real mesh under load. Needs root. LOGMESH_FLEET_NODES and LOGMESH_FLEET_MINUTES set the size.
+.PHONY: soak-fleet
+soak: soak-fleet
+soak-fleet: setup-tests
+	$(E2E) churn:: -- --ignored --nocapture
+
 .PHONY: previous soak-upgrade record-release
 
 # The commits of all releases.

@@ -10,6 +10,7 @@ mod bad_clients;
 mod bounds;
 mod cancel;
 mod changes;
+mod churn;
 mod clients;
 mod clocks;
 mod collect;

@@ -86,6 +86,9 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
     // The state machine has its own timeout. This one applies if the state machine is blocked.
     let bound = app.config.own.stop_timeout + Duration::from_secs(5);
     match timeout(bound, &mut node.stopped).await {
+        Ok(Ok(true)) if app.mesh.ask(|replica, _| replica.row().has_handed_over()).await == Some(true) => {
+            info!("stopped; this node has handed over its records and left the mesh");
+        }
         Ok(Ok(true)) => info!("stopped; answers stay complete without this node"),
         Ok(Ok(false)) => info!("stopped; answers of other nodes may lack some records until this node is back"),
         Ok(Err(_)) | Err(_) => warn!("stopped before the other nodes had received everything"),

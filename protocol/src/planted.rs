@@ -84,11 +84,19 @@ pub enum Bug {
     FailedErasureIgnored,
     /// Erases the records of deletions that can still be cancelled.
     CancellableErased,
+    /// Lets a node of weight 0 leave as soon as one other node has its records.
+    LeftTooEarly,
+    /// Keeps a node of weight 0 in the mesh when it is stopped.
+    ShortLivedStay,
+    /// Never gives up a node of weight 0 that was killed.
+    KilledShortLivedStay,
+    /// Considers only the first of the hours that a stopped node could not hand over.
+    UnsentHoursUntold,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 39] = [
+    pub const ALL: [Bug; 43] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -128,6 +136,10 @@ impl Bug {
         Bug::ErasedOnlyOnce,
         Bug::FailedErasureIgnored,
         Bug::CancellableErased,
+        Bug::LeftTooEarly,
+        Bug::ShortLivedStay,
+        Bug::KilledShortLivedStay,
+        Bug::UnsentHoursUntold,
     ];
 }
 

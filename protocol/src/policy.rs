@@ -99,6 +99,13 @@ impl PolicyTable {
     pub fn decode_shard(bytes: &[u8]) -> Result<Vec<PolicyRow>, DecodeError> {
         if bytes.is_empty() { Ok(Vec::new()) } else { codec::decode_large(VERSION, bytes) }
     }
+
+    /// Returns a persisted shard without its tombstones, or none if it has none.
+    pub fn shard_without_tombstones(bytes: &[u8]) -> Option<Vec<u8>> {
+        let (values, tombstones): (Vec<_>, Vec<_>) =
+            Self::decode_shard(bytes).ok()?.into_iter().partition(|row| row.value.is_some());
+        (!tombstones.is_empty()).then(|| codec::encode(VERSION, &values))
+    }
 }
 
 /// Changing.

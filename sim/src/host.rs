@@ -58,7 +58,7 @@ pub struct Host {
     pub is_stopping: bool,
     /// The incarnations in which the host has declared a clean stop.
     pub(crate) clean_incarnations: BTreeSet<u64>,
-    /// Whether the host has left the mesh since its last start.
+    /// Whether the host has left the mesh since its last start, or has declared a stop with unsent records.
     pub has_left: bool,
     /// Events of the state machine that the simulation has not handled yet.
     pub events: Vec<Event>,

@@ -335,8 +335,9 @@ impl Oracle {
         // The node cannot know yet that another disk was erased a moment ago.
         let is_unnoticed = |(at, other): (u64, NodeId)| other != node && now < at + nanos(NOTICE_TIME);
         let unnoticed = usize::from(self.erased.is_some_and(is_unnoticed));
-        // If the mesh has fewer joined members than `copies`, all of them are holders.
-        let joined = hosts[&node].replica.as_ref().map_or(0, |replica| replica.members_table().placed().len());
+        // If fewer than `copies` joined members have a weight, all of them are holders.
+        let places = hosts[&node].replica.iter().flat_map(|replica| replica.members_table().placed());
+        let joined = places.filter(|place| place.weight > 0).count();
         let holders = usize::from(copies).min(joined);
         let positions: Vec<BatchPosition> =
             hosts[&node].disk.ledger(segment).into_iter().map(|(seq, _)| (segment, seq)).collect();

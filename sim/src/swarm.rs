@@ -18,6 +18,7 @@ use crate::world::World;
 mod erasures;
 mod fleet;
 mod policies;
+mod short_lived;
 
 /// A random simulation.
 #[derive(Clone, Debug)]
@@ -71,7 +72,7 @@ enum Feature {
 pub fn draw(seed: u64) -> Plan {
     let mut draw = Draw::new(seed);
     let disabled = draw.disabled();
-    let nodes = draw.nodes();
+    let nodes = if seed >= SHORT_LIVED_SEEDS_FROM { short_lived::nodes(seed) } else { draw.nodes() };
     let count = nodes.len() as u16;
     let links = draw.links();
     let config = draw.config(disabled);
@@ -110,6 +111,9 @@ pub fn draw(seed: u64) -> Plan {
     }
     if seed >= ERASURE_SEEDS_FROM {
         erasures::add(&mut plan);
+    }
+    if seed >= SHORT_LIVED_SEEDS_FROM {
+        short_lived::add(&mut plan);
     }
     plan
 }
@@ -582,3 +586,5 @@ pub const POLICY_SEEDS_FROM: u64 = 1_000_000_000_000;
 pub const FLEET_SEEDS_FROM: u64 = 2_000_000_000_000;
 /// The first seed whose simulation can also have erasures.
 pub const ERASURE_SEEDS_FROM: u64 = 3_000_000_000_000;
+/// The first seed whose simulation also has hosts of weight 0.
+pub const SHORT_LIVED_SEEDS_FROM: u64 = 4_000_000_000_000;

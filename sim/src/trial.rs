@@ -15,6 +15,7 @@ use crate::swarm::Plan;
 use crate::world::World;
 
 mod departures;
+mod short_lived;
 
 /// Result of a simulation.
 #[derive(Clone, Debug, Default)]
@@ -98,6 +99,9 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
     let rots = plan.spec.timeline.iter().any(|(_, fault)| matches!(fault, Fault::FlipBits { .. }));
     if rots && plan.spec.seed.is_multiple_of(SCRUB_CHECKED_EVERY) {
         check_scrub(plan, world)?;
+    }
+    if !plan.damages_disks && !plan.stays_disabled {
+        short_lived::check(world)?;
     }
     if plan.spec.config.depart_after <= DEPARTURES_CHECKED_MAX {
         departures::check(world, plan.spec.config.depart_after)?;
@@ -207,7 +211,7 @@ fn unfinished_work(plan: &Plan, world: &World) -> Option<String> {
         }
     }
     let table = running().next()?.members_table();
-    let joined = table.members().filter(|row| row.state == MemberState::Joined).count();
+    let joined = table.members().filter(|row| row.state == MemberState::Joined && row.weight > 0).count();
     // A node whose clock is behind keeps segments that have expired on all others, so no other node confirms that it can
     // drop them. It leaves once its clock is confirmed, which can take a day.
     let is_sure = |node: &NodeId| {

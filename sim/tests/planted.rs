@@ -7,10 +7,10 @@ use std::path::Path;
 
 use logmesh_protocol::planted::Bug;
 use logmesh_sim::catch::catch;
-use logmesh_sim::swarm::{ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM};
+use logmesh_sim::swarm::{ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM, SHORT_LIVED_SEEDS_FROM};
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 39] = [
+const FROM: [(Bug, u64); 43] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -50,6 +50,10 @@ const FROM: [(Bug, u64); 39] = [
     (Bug::ErasedOnlyOnce, ERASURE_SEEDS_FROM),
     (Bug::FailedErasureIgnored, ERASURE_SEEDS_FROM),
     (Bug::CancellableErased, ERASURE_SEEDS_FROM),
+    (Bug::LeftTooEarly, SHORT_LIVED_SEEDS_FROM),
+    (Bug::ShortLivedStay, SHORT_LIVED_SEEDS_FROM),
+    (Bug::KilledShortLivedStay, SHORT_LIVED_SEEDS_FROM),
+    (Bug::UnsentHoursUntold, SHORT_LIVED_SEEDS_FROM),
 ];
 
 #[test]

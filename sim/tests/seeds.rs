@@ -49,6 +49,14 @@ fn simulations_with_erasures_keep_all_promises() {
 }
 
 #[test]
+fn simulations_with_short_lived_hosts_keep_all_promises() {
+    for seed in (swarm::SHORT_LIVED_SEEDS_FROM..).take(40) {
+        let outcome = trial::run(&swarm::draw(seed), false);
+        assert_eq!(outcome.broken, Vec::<String>::new(), "repeat: logmesh-sim fuzz --seeds 1 --from {seed} --log");
+    }
+}
+
+#[test]
 fn seeds_that_found_a_bug_keep_all_promises() {
     for (seed, bug) in FIXED {
         assert_eq!(trial::run(&swarm::draw(*seed), false).broken, Vec::<String>::new(), "{seed}: {bug}");

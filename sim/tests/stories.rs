@@ -22,6 +22,8 @@ mod departures;
 mod policies;
 #[path = "stories/queries.rs"]
 mod queries;
+#[path = "stories/short_lived.rs"]
+mod short_lived;
 
 #[test]
 fn a_push_is_answered_with_two_copies_and_soon_has_three() {

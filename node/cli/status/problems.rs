@@ -38,7 +38,13 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     }));
     problems.extend(mesh.exceeded_budgets.iter().filter_map(retention::excess).map(|said| printable(&said)));
     let (nodes, copies) = (mesh.remaining().count() as u64, mesh.copies);
-    if nodes < copies {
+    let holders = mesh.remaining().filter(|member| member.weight > 0).count() as u64;
+    if holders < nodes && holders < copies && copies > 1 {
+        problems.push(format!(
+            "each record should have {copies} copies, but nodes of weight 0 hold none for others, and only {holders} of \
+             {nodes} nodes have a higher weight; add nodes, or raise node.weight"
+        ));
+    } else if nodes < copies {
         let there = if nodes == 1 { "is only 1 node".to_owned() } else { format!("are only {nodes} nodes") };
         problems.push(format!(
             "each record should have {copies} copies, but there {there}; add nodes, or run `logmesh set mesh.copies {nodes}`"
@@ -182,6 +188,7 @@ mod tests {
             ("1 batches (0 B) are still to be copied to b", |mesh| mesh.members[1].owed_batches = 1),
             ("1 of 1 segments (hours of logs from one node) have fewer than 2", |mesh| mesh.segments.under_copied = 1),
             ("should have 3 copies, but there are only 2 nodes", |mesh| mesh.copies = 3),
+            ("only 1 of 2 nodes have a higher weight", |mesh| mesh.members[1].weight = 0),
             ("b (zzzzzzzz) is refused: old", |mesh| {
                 let reason = "old".to_owned();
                 mesh.refused.push(RefusedPeer { node: mesh.members[1].node.clone(), reason });

@@ -161,7 +161,7 @@ mod tests {
             ("node.name", |config| config.own.name = "a b".to_owned()),
             ("node.name", |config| config.own.name = "n".repeat(254)),
             ("node.zone", |config| config.own.zone = "z".repeat(65)),
-            ("node.weight", |config| config.own.weight = 0),
+            ("node.weight", |config| config.own.weight = 101),
             ("node.mesh", |config| config.own.mesh = "0.0.0.0:7946".parse().unwrap()),
             ("node.advertise", |config| config.own.advertise = Some("0.0.0.0:7946".parse().unwrap())),
             ("node.http", |config| config.own.http = config.own.mesh),

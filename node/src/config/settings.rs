@@ -162,8 +162,8 @@ settings! {
     /// Rack, data centre or other group of hosts that can fail together; copies go to different zones.
     "node.zone": own.zone as text, --"zone NAME";
     /// Share of the data that this node stores, relative to the other nodes. A node with 2 stores twice as much as
-    /// one with 1.
-    "node.weight": own.weight as count in 1..=100, --"weight N";
+    /// one with 1. A node with 0 holds no copies for others, and leaves the mesh when it is stopped.
+    "node.weight": own.weight as count in 0..=100, --"weight N";
     /// Name or id of a lost node that this new node replaces. Less data moves than after `logmesh forget`.
     "node.replace": replace as text, --"replace NODE";
     /// Which events are logged: error, warn, info, debug or trace. A part of the program can have a level of its

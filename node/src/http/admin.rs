@@ -86,7 +86,7 @@ pub(super) async fn forget(State(app): State<SharedApp>, uri: Uri) -> Result<Jso
 pub(super) async fn leave(State(app): State<SharedApp>) -> Result<Json<Leaving>, Refused> {
     let members = status::members(&app).await.ok_or_else(stopping)?;
     let stays = |member: &Member| !matches!(member.state, MemberState::Departed | MemberState::Leaving);
-    if !members.iter().any(|member| !member.own && stays(member)) {
+    if !members.iter().any(|member| !member.own && member.weight > 0 && stays(member)) {
         let message = "no other node can take the logs of this one; add a node first, or only stop this one";
         return Err(Refused::new(StatusCode::CONFLICT, message));
     }

@@ -6,12 +6,13 @@ use std::io::Write;
 use std::path::Path;
 
 use bytes::Bytes;
-use logmesh_protocol::policy::SHARDS;
-use logmesh_protocol::replica::Persistent;
+use logmesh_protocol::policy::{PolicyTable, SHARDS};
+use logmesh_protocol::replica::{Persistent, Recovered};
 use logmesh_store::{ReadError, Store};
 use tracing::{error, warn};
 
 use super::RunError;
+use super::contacts::Contacts;
 use crate::handles::shared_settings::SETTINGS_KEY;
 
 /// The persisted state with which the state machine starts.
@@ -57,6 +58,8 @@ pub(super) fn read(store: &Store, data: &Path) -> Result<Remembered, RunError> {
         );
     }
     let mut policies = Vec::new();
+    let is_alone =
+        Recovered::has_been_alone(&state) && Contacts::read(store).is_ok_and(|known| known.addresses.is_empty());
     for what in (0..SHARDS).map(Persistent::Policies) {
         let (shard, is_damaged) = take(store, data, what)?;
         if is_damaged {
@@ -66,12 +69,25 @@ pub(super) fn read(store: &Store, data: &Path) -> Result<Remembered, RunError> {
                  member sends them. Without other members, create them again"
             );
         }
-        policies.push(shard.into());
+        policies.push(if is_alone { forget_removals(store, what, shard) } else { shard }.into());
     }
     let (classes, _) = take(store, data, Persistent::Classes)?;
     let (share, _) = take(store, data, Persistent::Share)?;
     let (absences, _) = take(store, data, Persistent::Absences)?;
     Ok(Remembered { state, expiry, deletions, has_lost_deletions, policies, classes, share, absences })
+}
+
+/// Returns a shard of policies without its tombstones, and saves it. They protect nothing on a node that has never met
+/// another, and would remove the limits and rules of the same names from a mesh that it joins.
+fn forget_removals(store: &Store, what: Persistent, shard: Vec<u8>) -> Vec<u8> {
+    let Some(values) = PolicyTable::shard_without_tombstones(&shard) else { return shard };
+    match store.put_setting(&key_of(what), &values) {
+        Ok(()) => values,
+        Err(error) => {
+            warn!(%error, "cannot forget removed limits and rules; restart this node before it joins a mesh");
+            shard
+        }
+    }
 }
 
 /// Returns the saved bytes, and whether they were damaged. Moves damaged bytes to a file and returns an empty vector in

@@ -14,15 +14,16 @@ use crate::config::Config;
 use crate::handles::replacement::{ReplaceError, find_lost, may_be_id};
 use crate::handles::{announce, facts};
 
-/// Returns the id of the lost node. Returns the setting as it is if gossip cannot decide; the node then checks it when it
-/// has joined.
+/// Waits for a live peer, and returns the id of the lost node. Returns the setting as it is if gossip cannot decide; the
+/// node then checks it when it has joined.
 pub(super) async fn resolve(config: &Config, gossip: &Gossip) -> Result<String, ReplaceError> {
     let (wanted, mut snapshots) = (&config.replace, gossip.watch());
     info!(replace = wanted, "looking for the lost node before joining");
-    let has_live_peer = snapshots.wait_for(|snapshot| snapshot.peers.iter().any(|peer| peer.live));
-    if !timeout(JOIN_WAIT, has_live_peer).await.is_ok_and(|heard| heard.is_ok()) {
-        warn!("no other node answers, so --replace is checked only after this node has joined");
-        return Ok(wanted.clone());
+    while timeout(JOIN_WAIT, snapshots.wait_for(|snapshot| snapshot.peers.iter().any(|peer| peer.live))).await.is_err()
+    {
+        warn!(
+            "no other node answers; this node starts when one has confirmed --replace. Check the seeds and the secret"
+        );
     }
     let settling = config.own.gossip_interval * SETTLING_ROUNDS;
     let silence = Pace::of(snapshots.borrow().peers.len() + 1).silence_intervals.unwrap_or(0);

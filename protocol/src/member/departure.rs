@@ -1,11 +1,11 @@
 //! Decides which members count as departed because they have been away for too long. The decision is a pure function of
 //! what a node and its peers have observed.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{MemberRow, MemberState, MemberTable};
-use crate::codec;
+use super::{MEMBERS_MAX, MemberRow, MemberState, MemberTable};
 use crate::id::NodeId;
 
 /// Returns the members that have been away for at least `depart_after`. `away` lists, in order of ids, how long each
@@ -15,12 +15,29 @@ pub fn overdue(away: impl IntoIterator<Item = (NodeId, Duration)>, depart_after:
     away.into_iter().filter(|(_, away)| *away >= depart_after).map(|(node, _)| node).collect()
 }
 
+/// Returns the members that count as overdue early, so that new nodes can still join: as many as the table has beyond
+/// [`MEMBERS_CROWDED`]. They have stopped cleanly or have weight 0, and have been away longest, and for `away_min` at least.
+pub fn crowding(
+    table: &MemberTable,
+    away: impl IntoIterator<Item = (NodeId, Duration)>,
+    away_min: Duration,
+) -> Vec<NodeId> {
+    let excess = table.members().count().saturating_sub(MEMBERS_CROWDED);
+    if excess == 0 {
+        return Vec::new();
+    }
+    let may_go = |node| table.row(node).is_some_and(|row| row.is_stopped() || row.weight == 0);
+    let mut away: Vec<_> = away.into_iter().filter(|(node, away)| *away >= away_min && may_go(*node)).collect();
+    away.sort_by_key(|(node, away)| (Reverse(*away), *node));
+    away.into_iter().take(excess).map(|(node, _)| node).collect()
+}
+
 /// What a node has observed about absent members.
 #[derive(Clone, Copy, Debug)]
 pub struct Observed<'a> {
     /// The members that are [`overdue`] on this node.
     pub overdue: &'a [NodeId],
-    /// For each of them, the number of members that agree, including this node.
+    /// For each of them, the number of members that agree and may vote, including this node.
     pub opinions: &'a BTreeMap<NodeId, usize>,
     /// The members that departed within the last `depart_after`.
     pub recent: &'a BTreeSet<NodeId>,
@@ -30,6 +47,7 @@ pub struct Observed<'a> {
 
 /// Returns the members that depart now. Only [`overdue`] members depart:
 ///
+/// - A member of weight 0 departs at once, because it holds no copies for others. The other rules do not count it.
 /// - A member that has stopped cleanly departs if the others have room for its share, and for the shares of those that
 ///   departed within the last `depart_after`. It has said itself that it is down, so no other member must agree.
 /// - Any other member departs if at least half of the members agree, not counting those that have stopped cleanly. Within any
@@ -41,10 +59,11 @@ pub struct Observed<'a> {
 /// Members are considered in order of their ids, so that nodes that decide at the same time reach the same decision.
 /// Those that did not stop cleanly come first, because their data may lack copies.
 pub fn departures(table: &MemberTable, observed: &Observed<'_>) -> Vec<NodeId> {
-    let then = || table.rows().filter(|row| row.state.is_member() || observed.recent.contains(&row.node));
+    let weighted = || table.rows().filter(|row| row.weight > 0);
+    let then = || weighted().filter(|row| row.state.is_member() || observed.recent.contains(&row.node));
     let lost = then().filter(|row| row.state == MemberState::Departed).count();
-    let mut quota = ((table.members().count() + lost) / 10).max(1).saturating_sub(lost);
-    let voters = table.members().filter(|row| !row.is_stopped()).count();
+    let mut quota = ((weighted().filter(|row| row.state.is_member()).count() + lost) / 10).max(1).saturating_sub(lost);
+    let voters = table.members().filter(|row| row.may_vote()).count();
     let weight = |row: &MemberRow| u64::from(row.weight);
     let (weight_then, mut weight_now) = (then().map(weight).sum::<u64>(), table.members().map(weight).sum::<u64>());
     let mut zones = Zones::of(then());
@@ -52,6 +71,10 @@ pub fn departures(table: &MemberTable, observed: &Observed<'_>) -> Vec<NodeId> {
     overdue.sort_by_key(|row| row.is_stopped());
     let mut departing = Vec::new();
     for row in overdue.into_iter().filter(|row| row.state.is_member()) {
+        if row.weight == 0 {
+            departing.extend(Some(row.node).filter(|_| row.is_stopped() || !planted!(KilledShortLivedStay)));
+            continue;
+        }
         let has_room = 100 * weight_then <= (weight_now - weight(row)) * (100 + u64::from(observed.room_percent));
         let is_free = row.is_stopped() && has_room && !planted!(StoppedStay);
         let is_agreed = observed.opinions.get(&row.node).is_some_and(|count| 2 * count >= voters);
@@ -65,16 +88,10 @@ pub fn departures(table: &MemberTable, observed: &Observed<'_>) -> Vec<NodeId> {
     departing
 }
 
-impl MemberTable {
-    /// Returns a digest that changes whenever a segment may have lost a copy that no other node has replaced yet: with the
-    /// [losses](Self::losses), and when a stopped member leaves. Heads that were announced before are then incomplete.
-    pub fn lost_copies(&self) -> [u8; 16] {
-        let mut bytes = self.losses().to_vec();
-        for row in self.rows().filter(|row| row.state == MemberState::Left && row.clean.is_some()) {
-            bytes.extend_from_slice(row.node.as_bytes());
-            bytes.extend_from_slice(&row.incarnation.to_le_bytes());
-        }
-        codec::digest(&bytes)
+impl MemberRow {
+    /// Returns whether the node's opinion counts for departures: it is a member, holds copies, and has not stopped.
+    pub(crate) fn may_vote(&self) -> bool {
+        self.state.is_member() && self.weight > 0 && !self.is_stopped()
     }
 }
 
@@ -100,6 +117,9 @@ impl<'a> Zones<'a> {
         counts.map(|(now, _)| *now -= 1).is_some()
     }
 }
+
+/// Number of members beyond which some depart early. Gossip cannot carry this many running nodes.
+pub const MEMBERS_CROWDED: usize = MEMBERS_MAX * 3 / 4;
 
 #[cfg(test)]
 mod tests {
@@ -185,6 +205,36 @@ mod tests {
         assert_eq!(departing(&["a", "a", "b", "b", "b"], 2, &[2, 3, 4], u32::MAX), [2, 3]);
         assert_eq!(departing(&[""; 9], 3, &[2], 0), [2]);
         assert!(departing(&[""; 9], 5, &[2], 0).is_empty());
+    }
+
+    #[test]
+    fn members_of_weight_0_need_no_quota_have_no_vote_and_do_not_stand_for_a_zone() {
+        let mut table = table(["a", "a", "b", "b", "b", "b", "b", "b"]);
+        let light = |row: &MemberRow| MemberRow { weight: 0, incarnation: 2, ..row.clone() };
+        table.merge(table.rows().skip(4).map(light).collect::<Vec<_>>());
+        let departing = |table: &MemberTable, overdue: &[NodeId]| {
+            let (opinions, recent) = (&overdue.iter().map(|node| (*node, 2)).collect(), &BTreeSet::new());
+            departures(table, &Observed { overdue, opinions, recent, room_percent: u32::MAX })
+        };
+        let overdue = [3, 4, 5, 6, 7].map(node);
+        assert_eq!(departing(&table, &overdue), overdue);
+        let stop = |number| MemberRow { clean: Some([1; 16]), ..table.row(node(number)).unwrap().clone() };
+        table.merge([stop(2), stop(3)]);
+        assert_eq!(departing(&table, &[node(2), node(3)]), [node(2)]);
+    }
+
+    #[test]
+    fn stopped_members_depart_early_before_the_table_is_full() {
+        let away = || (0..40).map(|number| (node(number), Duration::from_secs(number.into())));
+        let early = |members, away_min| {
+            let mut table = table(vec![""; members]);
+            let stop = |row: &MemberRow| MemberRow { clean: Some([1; 16]), ..row.clone() };
+            table.merge(table.rows().take(38).map(stop).collect::<Vec<_>>());
+            crowding(&table, away(), Duration::from_secs(away_min))
+        };
+        assert_eq!(early(MEMBERS_CROWDED, 30), []);
+        assert_eq!(early(MEMBERS_CROWDED + 2, 30), [node(37), node(36)]);
+        assert_eq!(early(MEMBERS_CROWDED + 2, 37), [node(37)]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::{Known, Standing};
 use crate::id::NodeId;
-use crate::member::MemberRow;
+use crate::member::{MemberRow, MemberState};
 use crate::time::Timestamp;
 
 /// How complete an answer is.
@@ -44,9 +44,12 @@ impl Completeness {
         self.missing.push(missing);
     }
 
-    /// Returns one sentence for each reason why records may be missing.
+    /// Returns one sentence for each reason why records may be missing. Names at most 100 nodes.
     pub fn warnings(&self) -> Vec<String> {
-        let missing = self.missing.iter().map(ToString::to_string);
+        let further = self.missing.len().saturating_sub(NAMED_MAX);
+        let further =
+            (further > 0).then(|| format!("records of {further} more nodes may be missing; see `logmesh status`"));
+        let missing = self.missing.iter().take(NAMED_MAX).map(ToString::to_string).chain(further);
         self.unjoined.iter().cloned().chain(missing).chain(self.evicted.iter().cloned()).collect()
     }
 }
@@ -139,7 +142,8 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
     let has_answered = |node: &NodeId| matches!(known.standings.get(node), Some(Standing::Answered(_)));
     // Nodes that stopped cleanly are included, because their copies are not available either.
     let unanswered = known.table.members().filter(|row| !has_answered(&row.node)).count();
-    let copies = usize::from(known.copies).min(known.table.placed().len());
+    let holders = known.table.members().filter(|row| row.state == MemberState::Joined && row.weight > 0).count();
+    let copies = usize::from(known.copies).min(holders);
     // Heads leave out segments that had all their copies. The answer contains such a segment anyway if the number of
     // members that did not answer is less than the number of copies. This also requires that no member or disk was
     // lost since the heads were received, and that the other members can read all their batches.
@@ -166,6 +170,7 @@ fn absent(known: &Known<'_>) -> BTreeMap<NodeId, Reason> {
     let unlisted = known.standings.keys().copied().filter(|node| known.table.row(*node).is_none());
     let mut absent = BTreeMap::new();
     let is_given_up = |node| known.table.row(node).is_some_and(MemberRow::is_given_up);
+    let is_excused = |node| known.table.is_excused(node, &known.range);
     let expected =
         known.table.rows().filter(|row| row.is_expected() && !(planted!(GivenUpIgnored) && row.is_given_up()));
     for node in expected.map(|row| row.node).chain(unlisted) {
@@ -175,7 +180,7 @@ fn absent(known: &Known<'_>) -> BTreeMap<NodeId, Reason> {
             Some(Standing::Unreconciled(_)) => Reason::OtherDeletions,
             Some(Standing::Away { .. }) | None if is_given_up(node) => Reason::GivenUp,
             // A node that has stopped cleanly can also be silent, because gossip considers it up for some more seconds.
-            Some(Standing::Silent(_) | Standing::Away { .. }) | None if known.table.is_clean(node) => continue,
+            Some(Standing::Silent(_) | Standing::Away { .. }) | None if is_excused(node) => continue,
             Some(Standing::Silent(_)) => Reason::Silent,
             Some(Standing::Away { since, .. }) => Reason::Away { since: *since },
             None => Reason::Away { since: None },
@@ -205,3 +210,6 @@ impl fmt::Display for Utc {
         write!(f, "{time}")
     }
 }
+
+/// Maximum number of nodes that the warnings of an answer name.
+const NAMED_MAX: usize = 100;

@@ -136,7 +136,8 @@ pub struct OwnScan {
 /// possible.
 ///
 /// The answer is called complete if and only if
-/// - every expected node has answered, or has stopped *cleanly* ([`MemberTable::is_clean`]),
+/// - every expected node has answered, or has stopped *cleanly* as far as the range of the query is concerned
+///   ([`MemberTable::is_excused`]),
 /// - every answer came with a member table equal to the coordinator's, and
 /// - every batch that is counted in heads or reported as damaged is assigned.
 ///

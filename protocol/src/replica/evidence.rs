@@ -5,7 +5,7 @@
 //! - May a client be answered? [`Segment::copies`] counts the nodes that have reported a batch as durable.
 //! - May this node drop its copy? [`Segment::equal_since`] tells when a peer last showed that it has all batches that
 //!   this node has.
-//! - May this node stop? [`Segment::is_handed_over`] tells whether a peer has confirmed the same since the stop began.
+//! - May this node stop? [`Segment::handed_over_to`] tells which peers have confirmed the same since the stop began.
 //!
 //! Evidence is valid only until the peer restarts, because the peer may have lost its disk in the meantime.
 
@@ -67,14 +67,14 @@ impl Segment {
         self.equal_since(members, peer).is_some()
     }
 
-    /// Tells whether a live member has confirmed, since this node began to stop, that it has all batches of the segment
-    /// that this node has now.
-    pub(super) fn is_handed_over(&self, members: &Members) -> bool {
-        let Some(root) = self.root() else { return false };
+    /// Returns the live members that have confirmed, since this node began to stop, that they have all batches of the
+    /// segment that this node has now.
+    pub(super) fn handed_over_to(&self, members: &Members) -> Vec<NodeId> {
+        let Some(root) = self.root() else { return Vec::new() };
         let confirmed = Some((root, members.losses()));
         let is_shown = |peer: NodeId| self.record(members, peer).is_some_and(|record| record.handed_over == confirmed);
         let live = self.evidence.0.keys().filter(|peer| members.is_live(**peer) && members.is_member(**peer));
-        live.copied().any(is_shown)
+        live.copied().filter(|peer| is_shown(*peer)).collect()
     }
 
     fn record(&self, members: &Members, peer: NodeId) -> Option<&Record> {

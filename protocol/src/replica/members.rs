@@ -51,8 +51,6 @@ pub(super) struct Members {
     placement_epoch: u64,
     /// The persisted heads of other nodes, until [`Members::begin`] moves them to `peers`.
     recovered_heads: BTreeMap<NodeId, Heads>,
-    /// The last known digest of lost members and disks ([`MemberTable::losses`]).
-    losses: [u8; 16],
     /// The last known [`MemberTable::lost_copies`]. When it changes, the heads of other nodes count as incomplete.
     lost_copies: [u8; 16],
     tidied_at: Option<Instant>,
@@ -84,7 +82,6 @@ impl Members {
         }
         let heads = std::mem::take(&mut state.heads).into_iter();
         Self {
-            losses: table.losses(),
             lost_copies: table.lost_copies(),
             table,
             mine: state.mine.take().unwrap_or_else(fresh),
@@ -113,13 +110,12 @@ impl Members {
         // Whether the other nodes already treat query answers without this node's data as incomplete. After a crash,
         // they do. After a clean stop, or if the node is new, they do so only when they have its new row.
         let is_expected = self.is_known && mine.incarnation > 0 && mine.clean.is_none() && mine.state.is_member();
-        let before = mine.incarnation;
-        let seconds = u64::try_from(context.now.timestamp.as_nanos() / 1_000_000_000).unwrap_or(0);
-        mine.incarnation = seconds.clamp(before + 1, member::INCARNATION_MAX.max(before + 1));
+        let (before, may_have_dropped) = (mine.incarnation, mine.state == MemberState::Left && !mine.has_handed_over());
+        mine.incarnation = incarnation_after(before, context.now.timestamp);
         mine.clean = mine.clean.filter(|_| planted!(CleanForEver));
         mine.zone.clone_from(&context.config.zone);
         mine.weight = context.config.weight;
-        if mine.state == MemberState::Left {
+        if may_have_dropped {
             // A node that has left may have dropped its data, so it is treated like a node that has lost its disk.
             mine.disk = member::disk_after_loss(context.boot, before);
         }
@@ -180,7 +176,9 @@ impl Members {
     /// Changes this node's row of the member table. Other nodes learn of the change once the row is durable.
     pub(super) fn change_mine(&mut self, context: &mut Context, change: impl FnOnce(&mut MemberRow)) -> TableChange {
         change(&mut self.mine);
-        self.mine.incarnation += 1;
+        // A full table removes the former members with the lowest incarnations. This row must spread first.
+        let least = if self.mine.state == MemberState::Left { context.certain() } else { Timestamp::MIN };
+        self.mine.incarnation = incarnation_after(self.mine.incarnation, least);
         self.is_known = false;
         self.on_table_changed(context)
     }
@@ -224,7 +222,9 @@ impl Members {
     }
 
     fn on_departed(&mut self, context: &mut Context, node: NodeId) {
-        self.departures.note(node);
+        if self.has_weight(node) {
+            self.departures.note(node);
+        }
         context.event(Event::Departed(node));
     }
 }
@@ -235,9 +235,8 @@ impl Members {
         &self.table
     }
 
-    /// Returns [`MemberTable::losses`], without computing it again.
     pub(super) fn losses(&self) -> [u8; 16] {
-        self.losses
+        self.table.losses()
     }
 
     pub(super) fn digest(&self) -> [u8; 16] {
@@ -294,6 +293,11 @@ impl Members {
     /// Tells whether a member is up and has not announced that it is stopping.
     pub(super) fn is_staying(&self, node: NodeId) -> bool {
         self.peer(node).is_some_and(PeerState::is_staying)
+    }
+
+    /// Tells whether a node holds copies for others.
+    pub(super) fn has_weight(&self, node: NodeId) -> bool {
+        self.table.row(node).is_some_and(|row| row.weight > 0)
     }
 
     /// Tells whether this node is leaving the mesh.
@@ -399,6 +403,12 @@ impl Members {
         }
         placement::order(segment, &self.places)
     }
+}
+
+/// Returns an incarnation that is higher than `before`, and at least `time` in seconds.
+fn incarnation_after(before: u64, time: Timestamp) -> u64 {
+    let seconds = u64::try_from(time.as_nanos() / 1_000_000_000).unwrap_or(0);
+    seconds.clamp(before + 1, member::INCARNATION_MAX.max(before + 1))
 }
 
 /// Adds a node to a set, or removes it if `is_in` is false.

@@ -148,7 +148,9 @@ impl Replica {
     /// if the origin will not send them.
     fn patience_with_origin(&mut self, id: &SegmentId, from: NodeId, is_handoff: bool) -> Option<Duration> {
         let origin = id.origin();
-        if origin == self.context.id || self.members.boot(origin) != Some(id.journal.boot) {
+        // A node that leaves at its stop needs more copies than it has pushed.
+        let is_leaving = is_handoff && from == origin && !self.members.has_weight(from);
+        if is_leaving || origin == self.context.id || self.members.boot(origin) != Some(id.journal.boot) {
             return None;
         }
         // A message from the origin shows that it is up, even if gossip has not noticed this yet.

@@ -168,7 +168,9 @@ impl Replica {
             policies: self.policies.table().digest(),
             at: self.announced.at(),
             heads,
-            clean: self.members.mine().clean.is_some() && self.members.is_mine_published(),
+            clean: self.members.mine().clean.is_some()
+                && !self.members.mine().has_unsent()
+                && self.members.is_mine_published(),
             disk: self.disk.state(),
             settled,
             versions: self.context.config.versions,

@@ -1,6 +1,7 @@
 //! The steps of a clean stop.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::Replica;
@@ -10,8 +11,33 @@ use super::interface::Output;
 use super::show::show;
 use super::stop::{Step, Stopping};
 use crate::id::NodeId;
+use crate::member::{HANDED_OVER, MemberRow, MemberState};
 use crate::message::{Intent, Message};
-use crate::segment::SegmentId;
+use crate::segment::{SegmentId, Window};
+
+/// How many nodes must confirm each segment before a node of weight 0 leaves.
+#[derive(Clone, Copy)]
+struct Copies {
+    /// The number that it waits for.
+    wanted: usize,
+    /// The number below which it stays a member.
+    least: usize,
+}
+
+/// How far the handover is.
+struct Progress {
+    /// The smallest number of nodes with a weight that have confirmed a segment.
+    copies: usize,
+    /// The windows of the segments that no node has confirmed, or that are damaged.
+    unsent: Option<RangeInclusive<Window>>,
+}
+
+impl Progress {
+    fn note_unsent(&mut self, window: Window) {
+        let (first, last) = self.unsent.take().map_or((window, window), RangeInclusive::into_inner);
+        self.unsent = Some(first.min(window)..=last.max(window));
+    }
+}
 
 impl Replica {
     pub(super) fn begin_stop(&mut self) {
@@ -37,91 +63,140 @@ impl Replica {
 
     pub(super) fn on_stop_timer(&mut self) {
         let Some(stop) = &self.stop else { return };
-        let (step, is_late) = (stop.step(), stop.is_late(&self.context));
-        match step {
+        let (is_hurried, is_late) = (stop.is_hurried(&self.context), stop.is_late(&self.context));
+        match stop.step() {
             Step::Done => return,
             Step::Closing { since, .. } if self.context.ago(since) >= CLOSING_MAX => self.close(),
             Step::Closing { .. } => {}
             Step::Telling { since } if self.context.ago(since) >= TELLING_MAX => self.end_stop(false),
             Step::Telling { .. } => self.send_last_row(),
-            Step::HandingOver => {
-                // If all other members are away or stopping, none can take over data. The stop then waits only for the
-                // store's pending writes.
-                let is_alone =
-                    !self.members.live().any(|node| self.members.is_staying(node)) && self.journal.is_stored();
-                if self.is_handed_over() {
-                    self.tell_clean();
-                } else if is_late || is_alone {
-                    self.end_stop(false);
-                }
-            }
+            Step::HandingOver => self.continue_handover(is_hurried, is_late),
         }
         self.context.arm(Timer::Stop, STOP_TICK);
     }
 
-    /// Tells whether other nodes have everything that this node has, and asks them to confirm the remaining segments.
+    /// Asks for the missing confirmations, and ends the handover when it is complete, impossible or late.
+    fn continue_handover(&mut self, is_hurried: bool, is_late: bool) {
+        let is_pushed = self.push.is_done(self.facts(), &self.journal);
+        let is_stored = self.journal.is_stored();
+        let is_final = is_stored && self.segments.is_loaded();
+        let leaving = self.copies_to_leave();
+        let Progress { copies, unsent } = self.ask_for_confirmations(leaving);
+        let is_confirmed = is_final && unsent.is_none();
+        if let Some(Copies { wanted, least }) = leaving {
+            let is_enough = copies >= if is_hurried { least } else { wanted } || planted!(LeftTooEarly);
+            if is_confirmed && is_enough {
+                return self.tell(|mine| (mine.state, mine.clean) = (MemberState::Left, Some(HANDED_OVER)));
+            } else if !is_late {
+                return;
+            }
+        }
+        // If no member can take over data, the stop waits only for the store's pending writes.
+        let staying: Vec<_> = self.members.live().filter(|node| self.members.is_staying(*node)).collect();
+        let is_alone = is_stored && !staying.iter().any(|node| self.members.has_weight(*node));
+        if is_confirmed && (is_pushed || is_late) {
+            let losses = self.members.losses();
+            self.tell(|mine| mine.clean = Some(losses));
+        } else if is_late || is_alone {
+            let may_tell = is_final && !staying.is_empty() && self.members.mine().state.is_member();
+            match unsent.filter(|_| may_tell).map(|windows| self.members.table().unsent_mark(&windows)) {
+                Some(mark) => self.tell(|mine| mine.clean = Some(mark)),
+                None => self.end_stop(false),
+            }
+        }
+    }
+
+    /// Returns how many copies this node needs to leave. Returns none if it stays a member: it has a weight, or reaches too
+    /// few nodes that have one.
+    fn copies_to_leave(&self) -> Option<Copies> {
+        let (members, mine) = (&self.members, self.members.mine());
+        if mine.weight > 0 || mine.state != MemberState::Joined || planted!(ShortLivedStay) {
+            return None;
+        }
+        let copies = usize::from(self.context.config.copies);
+        let holders = members.places().iter().filter(|place| place.weight > 0 && place.node != mine.node);
+        let least = holders.clone().count().min(copies).clamp(1, COPIES_TO_LEAVE_MIN);
+        let takers = holders.filter(|place| members.is_able(place.node) && members.is_staying(place.node)).count();
+        (takers >= least).then_some(Copies { wanted: takers.min(copies), least })
+    }
+
+    /// Returns which segments other nodes have confirmed, and asks them to confirm the remaining ones.
     ///
     /// Ignores confirmations from before the stop, because the peer may have dropped the segment since then. Stopping
     /// nodes do not confirm anything, so two of them cannot rely on each other.
-    fn is_handed_over(&mut self) -> bool {
+    fn ask_for_confirmations(&mut self, leaving: Option<Copies>) -> Progress {
         let mut asks: BTreeMap<NodeId, Vec<SegmentId>> = BTreeMap::new();
-        let is_pushed = self.push.is_done(self.facts(), &self.journal);
-        let mut is_complete = self.segments.is_loaded() && self.journal.is_stored() && is_pushed;
-        let Some(stop) = &self.stop else { return false };
+        let mut progress = Progress { copies: usize::MAX, unsent: None };
         let ids = self.segments.ids();
-        let shows_segments = stop.shows_segments(&self.context, ids.len());
+        let shows_segments = self.stop.as_ref().is_some_and(|stop| stop.shows_segments(&self.context, ids.len()));
         for id in ids {
-            let facts = self.facts();
             let Some(segment) = self.segments.find(&id) else { continue };
-            is_complete &= segment.quarantined.is_empty();
-            if segment.held.is_empty() || facts.is_gone(&id) || segment.is_handed_over(&self.members) {
+            let is_kept = !segment.held.is_empty() && !self.facts().is_gone(&id);
+            let confirmed = segment.handed_over_to(&self.members);
+            if !segment.quarantined.is_empty() || (is_kept && confirmed.is_empty()) {
+                progress.note_unsent(id.window);
+            }
+            if !is_kept {
                 continue;
             }
-            is_complete = false;
-            let order = facts.order(&id);
-            let able = order
-                .all()
-                .iter()
-                .copied()
-                .filter(|node| self.members.is_able(*node) && self.members.keeps(*node, &id));
-            let chosen = stop.choose(&self.context, able).filter(|_| shows_segments);
-            if let (Some(node), Some(segment)) = (chosen, self.segments.find_mut(&id)) {
-                ask_to_confirm(&self.context, (id, segment), node, &mut asks);
+            let copies = confirmed.iter().filter(|node| self.members.has_weight(**node)).count();
+            progress.copies = progress.copies.min(copies);
+            let lacking = leaving.map_or(usize::from(confirmed.is_empty()), |need| need.wanted.saturating_sub(copies));
+            if lacking == 0 || !shows_segments {
+                continue;
             }
+            let chosen = self.choose_takers(&id, &confirmed, leaving.map(|_| lacking));
+            let Some(segment) = self.segments.find_mut(&id) else { continue };
+            chosen.into_iter().for_each(|node| ask_to_confirm(&self.context, (id, &mut *segment), node, &mut asks));
         }
         for (node, segments) in asks {
             let boot = self.context.boot;
             show(scope!(self), node, segments, Intent::Handoff(boot));
         }
-        is_complete
+        progress
     }
 
-    /// Records in this node's row of the member table that query answers are complete without this node. From now on,
+    /// Returns the nodes to ask for a segment: one, or those for the confirmations that a leaving node is `lacking`.
+    fn choose_takers(&self, id: &SegmentId, confirmed: &[NodeId], lacking: Option<usize>) -> Vec<NodeId> {
+        let Some(stop) = &self.stop else { return Vec::new() };
+        let (members, order) = (&self.members, self.facts().order(id));
+        let able = order.all().iter().copied().filter(|node| members.is_able(*node) && members.keeps(*node, id));
+        let Some(lacking) = lacking else { return stop.choose(&self.context, able).into_iter().collect() };
+        let is_taker = |node: &NodeId| members.has_weight(*node) && members.is_staying(*node);
+        stop.choose_several(&self.context, able.filter(is_taker).filter(|node| !confirmed.contains(node)), lacking)
+    }
+
+    /// Records in this node's row of the member table which query answers are complete without this node. From now on,
     /// the node's data does not change.
-    fn tell_clean(&mut self) {
-        let losses = self.members.losses();
-        self.change_mine(|mine| mine.clean = Some(losses));
+    fn tell(&mut self, change: impl FnOnce(&mut MemberRow)) {
+        self.change_mine(change);
         self.set_stop_step(Step::Telling { since: self.context.now.instant });
     }
 
-    /// Sends the member table, with this node's final row, to a few members. They pass it on to the others.
+    /// Sends the member table, with this node's final row, to a few members. They pass it on to the others, so those
+    /// that keep running come first.
     fn send_last_row(&mut self) {
-        for node in self.members.live().take(TOLD_AT_ONCE).collect::<Vec<_>>() {
+        let mut live: Vec<_> = self.members.live().collect();
+        live.sort_by_key(|node| (!self.members.is_staying(*node), !self.members.has_weight(*node)));
+        for node in live.into_iter().take(TOLD_AT_ONCE) {
             self.members.send_rows(&mut self.context, node, false);
         }
     }
 
-    /// Handles the news that another member has this node's row. If the stop was waiting for this, the node has stopped
-    /// cleanly.
+    /// Handles the news that another member has this node's row. If the stop was waiting for this, it ends.
     pub(super) fn on_row_known(&mut self) {
         if self.stop.as_ref().is_some_and(|stop| matches!(stop.step(), Step::Telling { .. })) {
             self.end_stop(true);
         }
     }
 
-    fn end_stop(&mut self, clean: bool) {
-        if !clean && self.members.mine().clean.is_some() {
-            self.change_mine(|mine| mine.clean = None);
+    /// `is_told` tells whether another member has this node's final row. If not, the node takes the row back.
+    fn end_stop(&mut self, is_told: bool) {
+        let mine = self.members.mine();
+        let clean = is_told && !mine.has_unsent();
+        if !is_told && mine.clean.is_some() {
+            let state = if mine.has_handed_over() { MemberState::Joined } else { mine.state };
+            self.change_mine(|mine| (mine.state, mine.clean) = (state, None));
         }
         self.set_stop_step(Step::Closing { since: self.context.now.instant, clean });
         self.journal.acknowledge_all(scope!(self));
@@ -156,6 +231,9 @@ impl Replica {
 /// Maximum number of members that are told when this node begins to stop. Only members that stop at the same time need
 /// to know, and larger meshes are rarely stopped as a whole.
 const ANNOUNCED_TO_MAX: usize = 64;
+/// Number of copies that a node of weight 0 must leave behind, if the mesh keeps as many. The loss of one disk must not
+/// lose its records.
+const COPIES_TO_LEAVE_MIN: usize = 2;
 /// How often a stopping node checks whether it can exit.
 const STOP_TICK: Duration = Duration::from_millis(100);
 /// Number of members that get this node's final row at a time.

@@ -125,7 +125,7 @@ impl Layout {
 
     /// Tells whether every member holds every segment.
     fn is_mirrored(&self) -> bool {
-        self.places.len() <= usize::from(self.copies)
+        self.places.len() <= usize::from(self.copies) && self.places.iter().all(|place| place.weight > 0)
     }
 }
 

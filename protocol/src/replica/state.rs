@@ -77,10 +77,15 @@ impl Persistent {
 }
 
 impl Recovered {
-    /// Tells whether the node `id` had left the mesh when it was stopped.
+    /// Tells whether the saved `state` is that of a node which has never met another one.
+    pub fn has_been_alone(state: &[u8]) -> bool {
+        State::decode(state).is_ok_and(|state| state.mine.is_some() && state.rows.len() <= 1)
+    }
+
+    /// Tells whether the node `id` had left the mesh on an operator's word before it was stopped.
     pub fn has_left(&self, id: NodeId) -> bool {
         let state = State::decode(&self.state).unwrap_or_default();
-        state.mine.is_some_and(|mine| mine.node == id && mine.state == MemberState::Left)
+        state.mine.is_some_and(|mine| mine.node == id && mine.state == MemberState::Left && !mine.has_handed_over())
     }
 }
 

@@ -123,19 +123,24 @@ impl Replica {
         others.map(|row| self.members.format_of(row.node)).min().unwrap_or(DiskFormat::PRESENT)
     }
 
-    /// Returns all rows of the member table, including this node's.
+    /// Returns the rows of the member table, including this node's. Leaves out the nodes that left at their stop, unless
+    /// gossip has mentioned them lately.
     pub fn members(&self) -> Vec<MemberStatus> {
-        self.members.table().rows().map(|row| self.member_status(row)).collect()
+        let is_known = |node| node == self.context.id || self.members.peer(node).is_some();
+        let rows = self.members.table().rows().filter(|row| !row.has_handed_over() || is_known(row.node));
+        rows.map(|row| self.member_status(row)).collect()
     }
 
     fn member_status(&self, row: &MemberRow) -> MemberStatus {
         let peer = self.members.peer(row.node);
         let is_self = row.node == self.context.id;
-        let (owed_batches, owed_bytes) = if is_self { (0, 0) } else { self.owed_to(row.node) };
+        let (owed_batches, owed_bytes) = if peer.is_none() { (0, 0) } else { self.owed_to(row.node) };
+        // Gossip considers a node up for some seconds after its exit. Queries must not wait for it.
+        let has_exited = row.has_handed_over() && !self.members.is_staying(row.node);
         MemberStatus {
             node: row.node,
             state: row.state,
-            live: is_self || peer.is_some_and(|peer| peer.live),
+            live: is_self || peer.is_some_and(|peer| peer.live && !has_exited),
             refused: peer.is_some_and(|peer| peer.boot.is_some()) && self.version_with(row.node).is_none(),
             since: peer.map(|peer| peer.since),
             zone: row.zone.clone(),

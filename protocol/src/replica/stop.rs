@@ -1,6 +1,8 @@
 //! The clean stop. First, nodes that stay up must confirm that they hold everything that this node holds. Then another
 //! member must know that this node has stopped cleanly, so that answers to queries stay complete without it. Each step
 //! has a time limit.
+//!
+//! A node of weight 0 may never return. It has its segments confirmed by as many nodes as should hold them, and leaves.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -70,10 +72,30 @@ impl Stopping {
     /// Returns the node that is asked to take over a segment. Skips nodes that recently could not confirm anything. If
     /// a node does not answer for a while, the next one is chosen.
     pub(super) fn choose(&self, context: &Context, nodes: impl Iterator<Item = NodeId>) -> Option<NodeId> {
-        let has_refused = |node: &NodeId| self.unwilling.get(node).is_some_and(|at| context.ago(*at) < ASK_NEXT_AFTER);
-        let willing: Vec<NodeId> = nodes.filter(|node| !has_refused(node)).collect();
+        let willing: Vec<NodeId> = nodes.filter(|node| self.is_willing(context, *node)).collect();
         let turn = (context.ago(self.since).as_nanos() / ASK_NEXT_AFTER.as_nanos()) as usize;
         willing.get(turn % willing.len().max(1)).copied()
+    }
+
+    /// Returns the nodes that a leaving node asks for the `lacking` confirmations of a segment. After a while, these
+    /// include one more, in case another does not answer.
+    pub(super) fn choose_several(
+        &self,
+        context: &Context,
+        nodes: impl Iterator<Item = NodeId>,
+        lacking: usize,
+    ) -> Vec<NodeId> {
+        let spares = usize::from(context.ago(self.since) >= ASK_SPARE_AFTER);
+        nodes.filter(|node| self.is_willing(context, *node)).take(lacking + spares).collect()
+    }
+
+    fn is_willing(&self, context: &Context, node: NodeId) -> bool {
+        self.unwilling.get(&node).is_none_or(|at| context.ago(*at) >= ASK_NEXT_AFTER)
+    }
+
+    /// Tells whether a node of weight 0 has waited long enough for all copies, and leaves with the minimum.
+    pub(super) fn is_hurried(&self, context: &Context) -> bool {
+        context.ago(self.since) >= ALL_COPIES_WAIT.min(context.config.stop_timeout)
     }
 
     /// Notes that a node cannot confirm anything now: it is stopping too, or has not loaded its ledgers.
@@ -89,3 +111,8 @@ const SHOWN_AT_ONCE: usize = 512;
 const ROUNDS_FIRST: Duration = Duration::from_secs(1);
 /// How long one node is asked before the next.
 const ASK_NEXT_AFTER: Duration = Duration::from_secs(5);
+/// Time after which a leaving node asks one node more than it needs. A node that fetches a segment confirms it when it is
+/// asked again, after two seconds.
+const ASK_SPARE_AFTER: Duration = Duration::from_secs(3);
+/// How long a node of weight 0 waits for all copies. Docker kills a container ten seconds after SIGTERM.
+const ALL_COPIES_WAIT: Duration = Duration::from_secs(6);

@@ -69,6 +69,9 @@ fn first_seed(bug: Bug) -> u64 {
         | Bug::StoppedStay
         | Bug::MissedDeletionServed => swarm::FLEET_SEEDS_FROM,
         Bug::ErasedOnlyOnce | Bug::FailedErasureIgnored | Bug::CancellableErased => swarm::ERASURE_SEEDS_FROM,
+        Bug::LeftTooEarly | Bug::ShortLivedStay | Bug::KilledShortLivedStay | Bug::UnsentHoursUntold => {
+            swarm::SHORT_LIVED_SEEDS_FROM
+        }
         _ => 0,
     }
 }

@@ -39,19 +39,21 @@ pub(super) fn check(world: &mut World, period: Duration) -> Result<(), String> {
     Err(format!("absent members depart: some of {going:?} are still members"))
 }
 
-/// Divides the members into those that stay and those that go. One of each zone stays, and at least three in all.
+/// Divides the members into those that stay and those that go. Those of weight 0 go. Of the others, one in each zone
+/// stays, and at least three in all.
 fn choose(world: &World) -> Option<(Vec<u16>, Vec<u16>)> {
     let (mut staying, mut going, mut zones) = (Vec::new(), Vec::new(), BTreeSet::new());
     for index in world.indices() {
         let row = world.hosts[&node(index)].replica.as_ref()?.row();
         match row.state {
+            MemberState::Joined if row.weight == 0 => going.push(index),
             MemberState::Joined if zones.insert(&row.zone) || staying.len() < 3 => staying.push(index),
             MemberState::Joined => going.push(index),
             MemberState::Left => {}
             MemberState::Leaving | MemberState::Departed => return None,
         }
     }
-    (!going.is_empty()).then_some((staying, going))
+    (!going.is_empty() && !staying.is_empty()).then_some((staying, going))
 }
 
 const STOP_STEP: Duration = Duration::from_millis(200);

@@ -82,14 +82,15 @@ impl World {
     }
 
     /// Checks that placement does not depend on which nodes are up. The member table alone determines the holders, and
-    /// nodes leave the table only if an operator removes them, or after `depart_after`.
+    /// nodes leave the table only if an operator removes or stops them, or after `depart_after`.
     fn check_placement(&mut self) {
         // Clocks drift by less than one percent.
         let may_depart = self.age() >= self.spec.config.depart_after * 99 / 100;
         let mut broken = None;
         for replica in self.hosts.values().filter_map(|host| host.replica.as_ref()) {
             let table = replica.members_table();
-            let gone = table.rows().find(|row| !row.state.is_member() && !self.removal_requested.contains(&row.node));
+            let is_wanted = |row: &MemberRow| row.has_handed_over() || self.removal_requested.contains(&row.node);
+            let gone = table.rows().find(|row| !row.state.is_member() && !is_wanted(row));
             if let Some(row) = gone.filter(|_| !may_depart) {
                 broken = Some(format!(
                     "liveness never moves placement: {:?} considers {:?} {:?}",

@@ -107,10 +107,9 @@ impl World {
         let mut actions = std::mem::take(&mut self.actions);
         let host = &mut self.hosts[&id];
         host.poll_actions(nanos, &mut actions);
-        if let Some(row) = host.replica.as_ref().map(Replica::row).filter(|row| row.clean.is_some()) {
-            host.clean_incarnations.insert(row.incarnation);
-        }
-        for event in std::mem::take(&mut host.events) {
+        let events = std::mem::take(&mut host.events);
+        self.note_clean_stop(id);
+        for event in events {
             self.note(|| format!("{id:?} {event:?}"));
             match event {
                 Event::Left => {
@@ -144,6 +143,20 @@ impl World {
             host.wake = Some(at);
             let wait = Duration::from_nanos(host.clock.until(nanos, at));
             self.schedule(wait, ScheduledEvent::Wake { slot: slot_of(id), at });
+        }
+    }
+
+    /// Notes a host that declares a clean stop. If it leaves with it, two other disks must have its batches.
+    fn note_clean_stop(&mut self, id: NodeId) {
+        let host = &mut self.hosts[&id];
+        let row = host.replica.as_ref().map(Replica::row).filter(|row| row.clean.is_some());
+        host.has_left |= row.is_some_and(|row| row.has_unsent());
+        let row = row.filter(|row| !row.has_unsent());
+        if row.is_some_and(|row| host.clean_incarnations.insert(row.incarnation) && row.has_handed_over()) {
+            self.budgets.on_moved(self.nanos);
+            self.expire();
+            // The check allows for one copy less than its argument.
+            self.oracle.on_left((self.nanos, self.spec.config.copies.min(3)), id, &self.hosts);
         }
     }
 

@@ -62,14 +62,17 @@ impl Members {
         let departures = &mut self.departures;
         departures.absences.count(context, away.map(|(row, peer)| (row, peer.since)));
         departures.believed = member::overdue(departures.absences.away(context), depart_after);
-        let may_vote = |row: &MemberRow| row.state.is_member() && !row.is_stopped();
-        departures
-            .opinions
-            .retain(|node, (at, _)| now.since(*at) < lately && self.table.row(*node).is_some_and(may_vote));
+        let early = member::crowding(&self.table, departures.absences.away(context), context.config.standin_after);
+        departures.believed.extend(early);
+        departures.believed.sort_unstable();
+        departures.believed.dedup();
+        let may_vote = |node: NodeId| self.table.row(node).is_some_and(MemberRow::may_vote);
+        departures.opinions.retain(|node, (at, _)| now.since(*at) < lately && may_vote(*node));
         if departures.believed.is_empty() {
             return Vec::new();
         }
-        let mut counts: BTreeMap<NodeId, usize> = departures.believed.iter().map(|node| (*node, 1)).collect();
+        let own_vote = usize::from(self.mine.weight > 0);
+        let mut counts: BTreeMap<NodeId, usize> = departures.believed.iter().map(|node| (*node, own_vote)).collect();
         for node in departures.opinions.values().flat_map(|(_, departed)| departed) {
             counts.entry(*node).and_modify(|count| *count += 1);
         }

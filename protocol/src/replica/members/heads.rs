@@ -49,7 +49,7 @@ impl Members {
     pub(super) fn forget_heads_after_losses(&mut self) {
         let lost_copies = self.table.lost_copies();
         if lost_copies != self.lost_copies {
-            (self.losses, self.lost_copies) = (self.table.losses(), lost_copies);
+            self.lost_copies = lost_copies;
             self.peers.values_mut().for_each(|peer| peer.heads.at = None);
         }
     }

@@ -1,0 +1,170 @@
+//! Hosts of weight 0 hold no copies for others, and leave when they are stopped.
+
+use std::time::Duration;
+
+use logmesh_protocol::config::Config;
+use logmesh_protocol::replica::Input;
+use logmesh_protocol::segment::Window;
+use logmesh_protocol::time::TimeRange;
+use logmesh_protocol::version::Versions;
+use logmesh_sim::spec::{Fault, Spec};
+use logmesh_sim::world::{World, node};
+
+use super::{assert_promises_kept, now_window, replica, run_checked, secs, write};
+
+#[test]
+fn a_host_of_weight_0_holds_only_its_own_records_and_leaves_all_copies_behind() {
+    let mut world = mesh(&[1, 1, 1, 0]);
+    write(&mut world, &[0, 1, 2, 3], 40);
+    assert_eq!(world.host(3).disk.ids().count(), 10);
+    assert!(stop(&mut world, &[3]) < secs(4));
+    assert_eq!((0..3).map(|index| world.host(index).disk.ids().count()).collect::<Vec<_>>(), [40; 3]);
+    run_checked(&mut world, 2);
+    assert!(members(&world) == 3 && world.query(0));
+    assert_promises_kept(world);
+}
+
+#[test]
+fn it_returns_with_its_disk_and_stopped_members_stay_clean() {
+    let mut world = mesh(&[1, 1, 1, 1, 0]);
+    write(&mut world, &[4], 10);
+    stop(&mut world, &[4]);
+    stop(&mut world, &[3]);
+    world.start(4);
+    run_checked(&mut world, 10);
+    write(&mut world, &[4], 10);
+    assert!(members(&world) == 5 && world.query(0));
+    assert_promises_kept(world);
+}
+
+#[test]
+fn many_leave_at_once_although_a_holder_has_just_died() {
+    let mut world = mesh(&[1, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    let hosts = Vec::from_iter(3..13);
+    write(&mut world, &hosts, 20);
+    world.crash(2);
+    assert!(stop(&mut world, &hosts) < secs(8));
+    run_checked(&mut world, 2);
+    assert_eq!(members(&world), 3);
+    assert_promises_kept(world);
+}
+
+#[test]
+fn it_stays_a_member_if_it_reaches_one_holder_or_none() {
+    for (unreached, is_complete) in [(&[1, 2][..], true), (&[0, 1, 2], false)] {
+        let mut world = mesh(&[1, 1, 1, 0]);
+        world.partition(&[3], unreached);
+        write(&mut world, &[3], 10);
+        stop(&mut world, &[3]);
+        run_checked(&mut world, 10);
+        assert_eq!((members(&world), world.query(0)), (4, is_complete));
+        world.network.heal();
+        world.start(3);
+        run_checked(&mut world, 10);
+        stop(&mut world, &[3]);
+        run_checked(&mut world, 2);
+        assert!(members(&world) == 3 && world.query(0));
+        assert_promises_kept(world);
+    }
+}
+
+#[test]
+fn a_node_that_could_not_hand_over_makes_only_the_hours_of_its_records_incomplete() {
+    for weights in [[0, 0, 0], [0, 0, 1], [1, 1, 0], [1, 1, 1]] {
+        let mut world = mesh(&weights);
+        (0..2).for_each(|node| world.inject(&Fault::FullDisk { node, is_full: true }));
+        let now = now_window(&mut world).0;
+        for hours_ago in [5, 3] {
+            world.append_at(2, 1, Window(now - hours_ago));
+        }
+        world.run_for(secs(1));
+        stop(&mut world, &[2]);
+        run_checked(&mut world, 5);
+        let complete = [6, 5, 3, 2, 0].map(|hours_ago| is_complete(&mut world, Window(now - hours_ago)));
+        assert_eq!((members(&world), complete), (3, [true, false, false, true, true]), "{weights:?}");
+        assert_promises_kept(world);
+    }
+}
+
+#[test]
+fn a_host_that_is_cut_off_makes_all_hours_incomplete_because_it_accepts_late_records() {
+    let mut world = mesh(&[1, 1, 1, 0]);
+    world.partition(&[3], &[0, 1, 2]);
+    world.run_for(secs(10));
+    let late = Window(now_window(&mut world).0 - 48);
+    let ticket = world.append_at(3, 2, late);
+    world.run_for(secs(1));
+    assert!(world.answers[&ticket] == Some(1) && !is_complete(&mut world, late));
+    assert_promises_kept(world);
+}
+
+#[test]
+fn killed_hosts_of_weight_0_are_given_up_without_a_quota_and_have_no_vote() {
+    let mut world = mesh(&[1, 1, 1, 0, 0, 0, 0, 0]);
+    write(&mut world, &[3, 4, 5, 6, 7], 10);
+    (2..8).for_each(|index| world.crash(index));
+    run_checked(&mut world, PERIOD + 20);
+    assert!(members(&world) == 2 && !world.query(0));
+    assert_promises_kept(world);
+}
+
+#[test]
+fn isolated_hosts_of_weight_0_cannot_give_up_the_others() {
+    let mut world = mesh(&[1, 1, 0, 0, 0]);
+    world.partition(&[0, 1], &[2, 3, 4]);
+    run_checked(&mut world, PERIOD + 20);
+    assert_eq!(replica(&world, 2).members_table().members().count(), 5);
+}
+
+#[test]
+fn it_leaves_a_mesh_of_an_older_release() {
+    let mut spec = spec(&[1, 1, 1, 0]);
+    spec.nodes[..3].iter_mut().for_each(|node| node.versions = Versions::UNANNOUNCED);
+    let mut world = World::of(&spec);
+    world.run_for(secs(3));
+    write(&mut world, &[3], 10);
+    stop(&mut world, &[3]);
+    run_checked(&mut world, 2);
+    assert!(members(&world) == 3 && world.query(0));
+    assert_promises_kept(world);
+}
+
+fn spec(weights: &[u8]) -> Spec {
+    let mut spec = Spec::new(1, weights.len() as u16, &Config { depart_after: secs(PERIOD), ..World::fast_config() });
+    spec.nodes.iter_mut().zip(weights).for_each(|(node, weight)| node.weight = *weight);
+    spec
+}
+
+fn mesh(weights: &[u8]) -> World {
+    let mut world = World::of(&spec(weights));
+    world.run_for(secs(3));
+    world
+}
+
+/// Stops hosts at the same time, and returns how long that took.
+fn stop(world: &mut World, indices: &[u16]) -> Duration {
+    let began = world.age();
+    indices.iter().for_each(|index| world.send_input(*index, Input::Stop));
+    while indices.iter().any(|index| world.is_up(*index)) {
+        world.run_for(Duration::from_millis(10));
+    }
+    world.age() - began
+}
+
+/// Tells whether the first host calls its answer for one hour complete.
+fn is_complete(world: &mut World, window: Window) -> bool {
+    let before = world.oracle.claims;
+    world.ask(0, TimeRange { start: window.start(), end: window.end() });
+    world.run_for(secs(5));
+    assert_ne!(world.oracle.claims, before, "the query has ended");
+    world.oracle.claims.0 > before.0
+}
+
+/// Returns the number of members according to the first host.
+fn members(world: &World) -> usize {
+    let table = world.hosts[&node(0)].replica.as_ref().expect("it runs").members_table();
+    table.members().count()
+}
+
+/// `depart_after` in seconds.
+const PERIOD: u64 = 60;
