@@ -15,7 +15,7 @@ import { type Curve, keyOf, numbersOf } from "./metric";
 import { Chart } from "./plot";
 import { COUNT, type Measure, MEASURES, needsNumbers, type Question } from "./question";
 import { type Column, Ranking } from "./ranking";
-import { adjust, type Answer, answer, busy, go, note, place, total, untilStopped } from "./search";
+import { adjust, type Answer, answer, busy, go, live, note, place, total, untilStopped } from "./search";
 import type { Range } from "./time";
 import { copy } from "./toast";
 import { NUMBER, scaleOf } from "./units";
@@ -28,6 +28,8 @@ export function analyse({ name, unit }: Field): void {
 }
 
 export const Analysis = (): VNode => (answer.value ? <Pane of={answer.value} /> : <section class="analysis" />);
+
+const STOPPED = "It was stopped.";
 
 function Pane({ of }: { of: Answer }): VNode {
   const { question, selection } = place.value;
@@ -49,10 +51,8 @@ function Pane({ of }: { of: Answer }): VNode {
     let isCurrent = true;
     const show = (measured: Measured) => isCurrent && setState({ key, measured });
     measure(asked, controller.signal, { show, note }).catch((failure: Error) => {
-      const error = controller.signal.aborted ? "It was stopped" : failure.message;
-      // A new query stops this one, and then asks again.
-      if (isCurrent && !(controller.signal.aborted && busy.peek()))
-        setState(before => ({ key, error, measured: before.key === key ? before.measured : undefined }));
+      const error = controller.signal.aborted ? STOPPED : failure.message;
+      if (isCurrent) setState(before => ({ key, error, measured: before.key === key ? before.measured : undefined }));
     });
     return () => {
       isCurrent = false;
@@ -60,7 +60,8 @@ function Pane({ of }: { of: Answer }): VNode {
     };
   }, [key]);
   const { measured } = state;
-  const error = state.key === key && state.error;
+  // A new query stops this one, which then begins again.
+  const error = state.key === key && !(state.error === STOPPED && busy.value) && state.error;
   const isRunning = !lacksField && !error && (state.key !== key || !measured?.isDone);
   return (
     <section class="analysis" aria-label="Chart">
@@ -100,7 +101,8 @@ function Result(measured: Measured): VNode {
   };
   // Another question has other columns, so it begins with its own order.
   const key = JSON.stringify([by, measures, show, top < 0]);
-  const whole = by.length && asked.measure === "count" && asked.range === rangeShown() ? total.value : null;
+  const isCurrent = !live.value && `${asked.range}` === `${place.value.selection ?? answer.value?.range}`;
+  const whole = by.length && asked.measure === "count" && isCurrent ? total.value : null;
   if (!rows.length) return <Nothing {...asked} />;
   return (
     <>
@@ -122,8 +124,6 @@ function Result(measured: Measured): VNode {
     </>
   );
 }
-
-const rangeShown = (): Range | undefined => place.value.selection ?? answer.value?.range;
 
 function columnOf({ of, unit, measure: main }: Asked, measure: Measure): Column {
   const title = MEASURES[measure][1] + (measure === main && of ? ` ${measure === "distinct" ? "" : "of "}${of}` : "");

@@ -68,7 +68,8 @@ function Series({ query, range, metric }: { query: string; range: Range; metric:
     const before = place.value.span;
     const isRange = !window || ("since" in before && window[1] === range[1] && window[1] - window[0] === before.since);
     const span = isRange ? before : { from: window[0], to: window[1] };
-    go({ query: linesOf(query, labels)!, tab: "lines", question: COUNT, span });
+    const absent = Object.fromEntries(names.map(name => [name, ""]));
+    go({ query: linesOf(query, { ...absent, ...labels })!, tab: "lines", question: COUNT, span });
   };
   const open = linesOf(query, {}) ? show : null;
   const rest = metric.curves.length - curves.length;

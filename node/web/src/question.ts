@@ -10,9 +10,9 @@ export const MEASURES = {
   mean: ["Mean", "Mean"],
   min: ["Minimum", "Min"],
   p50: ["Median", "Median"],
-  p90: ["90th percentile", "90%"],
-  p95: ["95th percentile", "95%"],
-  p99: ["99th percentile", "99%"],
+  p90: ["90th percentile", "p90"],
+  p95: ["95th percentile", "p95"],
+  p99: ["99th percentile", "p99"],
   max: ["Maximum", "Max"],
 } as const;
 export type Measure = keyof typeof MEASURES;

@@ -57,7 +57,8 @@ export function write(n: number | undefined, scale: Scale): string {
 
 /** Returns about five round marks that enclose these values. */
 export function marksOf(low: number, high: number, scale: Scale, isWhole: boolean): { n: number; text: string }[] {
-  const [size, symbol] = unitFor(Math.max(-low, high) * scale.factor, scale);
+  // "500" reads better than "0.5k".
+  const [size, symbol] = unitFor((Math.max(-low, high) * scale.factor) / (scale.units === NUMBER.units ? 5 : 1), scale);
   const unit = size / scale.factor;
   const least = Math.max((high - low || unit) / 5, +isWhole) / unit;
   const power = 10 ** Math.floor(Math.log10(least));

@@ -9,7 +9,7 @@ import { change, getJson } from "./node";
 import { Popover } from "./picker";
 import { SHOWS } from "./question";
 import { addressFor, go, type Place, place, placeOf } from "./search";
-import { may } from "./session";
+import { caller, may, session } from "./session";
 import { describe } from "./time";
 import { say } from "./toast";
 
@@ -41,6 +41,9 @@ async function update(request?: Promise<unknown>): Promise<boolean> {
   return !problem.value;
 }
 
+/** A provider can give the right for only some of a person's tenants. Then only the node can tell. */
+const maySave = (): boolean => may("save") || (!!session().token?.includes(".") && caller.value?.tenants?.length !== 1);
+
 export function Views(): VNode {
   const [typed, setTyped] = useState("");
   const onOpen = () => {
@@ -48,7 +51,7 @@ export function Views(): VNode {
     update();
   };
   const name = typed.trim();
-  const canSave = may("save") && place.value.view === "logs";
+  const canSave = maySave() && place.value.view === "logs";
   const save = async (event: Event) => {
     event.preventDefault();
     if (!canSave || !name) return;
@@ -58,7 +61,7 @@ export function Views(): VNode {
     const parameters = new URL(address, location.href).search;
     if (!(await update(change("POST", "view", { name, parameters })))) return;
     setTyped("");
-    say("Saved for all who read this tenant");
+    say("Saved. Your team finds it under Views, on every node.");
   };
   const shown = views.value?.filter(view => view.name.toLowerCase().includes(name.toLowerCase()));
   const label = canSave ? "Find a view, or name this one" : "Find a view";
@@ -89,7 +92,7 @@ export function Views(): VNode {
       {views.value?.length === 0 && (
         <p class="note">No views yet. A view keeps a search or a chart for your team, on every node.</p>
       )}
-      {!may("save") && <p class="note">Saving a view needs a token with the right “save”.</p>}
+      {!maySave() && <p class="note">Saving a view needs a token with the right “save”.</p>}
     </div>
   );
   return (
@@ -117,7 +120,7 @@ function Entry({ view, close }: { view: View; close: () => void }): VNode {
         <bdi>{name}</bdi>
         <span class="dim">{visible(facts.filter(Boolean).join(" · "))}</span>
       </a>
-      {may("save") && (
+      {maySave() && (
         <button
           type="button"
           class={`btn${isAsking ? " asking" : ""}`}
