@@ -28,6 +28,22 @@ fn reads_without_free_descriptors_delete_nothing() {
 }
 
 #[test]
+fn the_stored_size_counts_each_record_once_and_survives_a_restart() {
+    let _turn = one_at_a_time();
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = sealed_node(&directory, |plan| plan);
+    let sealed = node.client().json("/logmesh/v1/status")["store"]["sealed_stored_bytes"].as_f64().unwrap();
+    let is_near = |node: &Node| {
+        let stored = node.client().json("/logmesh/v1/members")[0]["usage"]["stored_bytes"].as_f64()?;
+        (0.9..1.1).contains(&(stored / sealed)).then_some(())
+    };
+    eventually(SHORT_TIMEOUT, "the stored size is that of the extents", || is_near(&node));
+    node.terminate();
+    node.restart();
+    eventually(SHORT_TIMEOUT, "the stored size is the same after a restart", || is_near(&node));
+}
+
+#[test]
 fn the_disk_of_a_node_that_is_away_is_unknown() {
     let _turn = one_at_a_time();
     let mut mesh = Mesh::start(2, &[]);

@@ -10,7 +10,7 @@ use tracing::warn;
 
 use crate::app::{App, SharedApp};
 use crate::handles::Usage;
-use crate::jobs::Outcome;
+use crate::jobs::{Failure, Outcome};
 
 /// Runs as long as the node.
 pub(super) async fn announce(app: &SharedApp) -> Outcome {
@@ -21,8 +21,9 @@ pub(super) async fn announce(app: &SharedApp) -> Outcome {
         history.truncate(RATE_PAUSES + 1);
         let (since, before) = history[history.len() - 1];
         let rates = [0, 1].map(|at| (totals[at] - before[at]) as f64 / since.elapsed().max(PAUSE_MIN).as_secs_f64());
+        let stored = app.mesh.ask(|replica, _| replica.stored_bytes()).await.ok_or_else(Failure::no_state_machine)?;
         let measured = app.clone();
-        let fact = spawn_blocking(move || measure(&measured, rates).to_string()).await?;
+        let fact = spawn_blocking(move || measure(&measured, stored, rates).to_string()).await?;
         let rounded = Usage::parse(&fact);
         if app.usage.send_replace(rounded) != rounded
             && let Err(error) = app.gossip.set_fact(Usage::FACT, fact)
@@ -50,11 +51,10 @@ fn least_room_percent(app: &App) -> u32 {
     others.chain(own).map(room).min().unwrap_or(u32::MAX)
 }
 
-fn measure(app: &App, [lines_per_second, bytes_per_second]: [f64; 2]) -> Usage {
+fn measure(app: &App, stored_bytes: u64, [lines_per_second, bytes_per_second]: [f64; 2]) -> Usage {
     let disk = rustix::fs::statvfs(&app.config.own.data);
     let sizes = disk.map(|disk| [disk.f_blocks, disk.f_bavail].map(|blocks| blocks.saturating_mul(disk.f_frsize)));
-    let ([disk_bytes, free_bytes], stats) = (sizes.unwrap_or_default(), app.store.stats());
-    let stored_bytes = stats.tail_bytes + stats.sealed_stored_bytes;
+    let [disk_bytes, free_bytes] = sizes.unwrap_or_default();
     Usage { disk_bytes, free_bytes, stored_bytes, lines_per_second, bytes_per_second }
 }
 

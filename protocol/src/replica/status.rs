@@ -167,6 +167,11 @@ impl Replica {
         self.segments.iter().map(|(id, segment)| self.segment_status(id, segment)).collect()
     }
 
+    /// Returns the approximate size on disk of all records that this node holds.
+    pub fn stored_bytes(&self) -> u64 {
+        self.segments.iter().map(|(_, segment)| segment.disk_bytes()).sum()
+    }
+
     fn segment_status(&self, id: &SegmentId, segment: &Segment) -> SegmentStatus {
         let (facts, order) = (self.facts(), self.facts().order(id));
         let holders = order.holders();
