@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { eventually, finds, look, nodes, push, run, search, settled } from "./browser.mjs";
+import { eventually, found, look, nodes, push, run, search } from "./browser.mjs";
 import { loadReal } from "./real.mjs";
 
 const SLOW = ["/export", "/search", "/checkout", "/cart", "/login", "/"];
@@ -33,6 +33,15 @@ await run(async open => {
 
 function button(page, name) {
   return page.locator(".analysis").getByRole("button", { name, exact: true });
+}
+
+/** Waits for the number of lines, but not for the list of fields, which takes longer. */
+function finds(page, n) {
+  return eventually(async () => assert.equal(await found(page), n));
+}
+
+function settled(page) {
+  return page.locator(".analysis .progress").waitFor({ state: "detached" });
 }
 
 function choice(page, name) {
@@ -211,7 +220,7 @@ async function overTime(page, served) {
 
 async function oddValues(page) {
   for (const show of ["table", "time"]) {
-    await page.goto(`${nodes[0]}/?query={service_name="odd"}&view=chart&by=value,service_name&show=${show}`);
+    await page.goto(`${nodes[0]}/?query={service_name="odd"}&view=chart&by=value,service_name&top=5&show=${show}`);
     await shows(
       page,
       ODD.map((value, at) => [value, "odd", `${ODD.length - at}`]),
@@ -258,7 +267,7 @@ async function typed(page, access, application) {
   await page.route("**/loki/api/v1/query", route => route.fulfill({ status: 400, body: advice }));
   await page.keyboard.press("b");
   await page.getByRole("alert").getByText("in memory; choose a shorter range or fewer lines").waitFor();
-  await look(page, "failed");
+  await look(page, "error");
   await page.unrouteAll();
   await button(page, "Try again").click();
   await page.locator(".stack").waitFor();

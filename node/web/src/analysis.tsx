@@ -29,7 +29,7 @@ export function analyse({ name, unit }: Field): void {
 
 export const Analysis = (): VNode => (answer.value ? <Pane of={answer.value} /> : <section class="analysis" />);
 
-const STOPPED = "It was stopped.";
+const STOPPED = "it was stopped";
 
 function Pane({ of }: { of: Answer }): VNode {
   const { question, selection } = place.value;
@@ -71,7 +71,7 @@ function Pane({ of }: { of: Answer }): VNode {
         {error && (
           <p class="answer bad" role="alert">
             <span>
-              <b>{measured ? "A part of this answer is missing." : "There is no answer."}</b> {error}
+              <b>{measured ? "A part of this answer is missing:" : "There is no answer:"}</b> {error}
             </span>
             <button type="button" class="btn" onClick={() => setAttempt(attempt + 1)}>
               Try again
