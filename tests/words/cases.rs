@@ -82,6 +82,8 @@ pub(super) const SEARCHES: &[(&str, &str)] = &[
     ("status:>503 OR status:ok", "timeout quoted"),
     ("status:>503 OR took:>1s", "timeout card"),
     ("status:502 OR refused", "declined nginx dial"),
+    ("level:warn OR gateway", "card noted"),
+    ("service_name:jvm OR gateway", "java exit exited colour dial noted"),
     ("http.status:402", "card"),
     ("took:<=250ms", "declined timeouts"),
     ("level:warning", "card"),

@@ -53,6 +53,8 @@ pub(crate) struct Pipeline {
     line_tests: Vec<LineTest>,
     steps: Vec<Step>,
     wanted: Wanted,
+    /// The needed metadata. A search for words needs all of it, but no more fields.
+    wanted_metadata: Wanted,
     /// Whether a stage reads a line that an earlier stage may have changed.
     reads_changed_line: bool,
     now: Timestamp,
@@ -98,9 +100,10 @@ impl Pipeline {
             }
         }
         let wanted = if needed.all { Wanted::All } else { Wanted::names(needed.names) };
-        let now = Timestamp::from_nanos(0);
+        let wanted_metadata = if stages.iter().any(Stage::searches_metadata) { Wanted::All } else { wanted.clone() };
+        let (now, reads_changed_line) = (Timestamp::from_nanos(0), reads_changed_line(stages));
         let (interrupt, scratch) = Default::default();
-        Ok(Self { line_tests, steps, wanted, reads_changed_line: reads_changed_line(stages), now, interrupt, scratch })
+        Ok(Self { line_tests, steps, wanted, wanted_metadata, reads_changed_line, now, interrupt, scratch })
     }
 
     /// Sets the time that `now` returns in templates. It must be the same on all nodes.
@@ -140,7 +143,7 @@ impl Pipeline {
 
     /// Returns whether [`Pipeline::keeps`] needs the metadata of these rows.
     pub(crate) fn needs_metadata(&self, rows: &Rows) -> bool {
-        match &self.wanted {
+        match &self.wanted_metadata {
             Wanted::All => !rows.metadata_at.is_empty(),
             Wanted::Names(_) => rows.metadata.iter().any(|metadata| self.reads_metadata(metadata)),
         }
@@ -148,12 +151,12 @@ impl Pipeline {
 
     /// Returns whether [`Pipeline::keeps`] needs any of this metadata.
     pub(crate) fn reads_metadata(&self, metadata: &[u8]) -> bool {
-        labels::raw_pairs(metadata).any(|(name, _)| self.wanted.may_depend_on(name))
+        labels::raw_pairs(metadata).any(|(name, _)| self.wanted_metadata.may_depend_on(name))
     }
 
     /// Replaces `pairs` by the part of a row's metadata that the stages and their caller need.
     pub(crate) fn set_metadata(&self, pairs: &mut Pairs, stream: &Labels, metadata: &[u8]) {
-        pairs.set_wanted_metadata(stream, metadata, &self.wanted);
+        pairs.set_wanted_metadata(stream, metadata, &self.wanted_metadata);
     }
 
     /// Returns whether two streams agree in all labels that the stages and their caller need.
@@ -204,7 +207,6 @@ struct NeededLabels {
 
 impl NeededLabels {
     fn add(&mut self, stage: &Stage) -> Result<(), PlanError> {
-        self.all |= stage.searches_metadata();
         match stage {
             Stage::LabelFilter(filter) | Stage::LabelsOrWords(filter, _) => collect_names(filter, &mut self.names),
             Stage::LineFormat(template) => self.add_template("line", template)?,

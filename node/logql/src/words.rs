@@ -121,6 +121,32 @@ impl Words {
         translate::query(&self.clauses, within)
     }
 
+    /// Returns an equal search that is faster. `a OR name:b` needs whole lines, but only those with `a` or `b`, unless the
+    /// value can come from elsewhere. `is_in_text` tells whether a field is always in the line or its metadata.
+    pub fn narrowed(&self, is_in_text: impl Fn(&str) -> bool) -> Self {
+        let is_plain =
+            |text: &String| text.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
+        let as_text = |term: &Term| {
+            let parts = match &term.test {
+                Test::Text(_) => return Some(term.clone()),
+                Test::Field(name, Value::Exact(value)) if is_in_text(name) => std::slice::from_ref(value),
+                Test::Field(name, Value::Like(parts)) if is_in_text(name) => parts,
+                Test::Field(..) | Test::Label(..) => return None,
+            };
+            let text = parts.iter().find(|part| !part.is_empty() && is_plain(part))?;
+            Some(Term { test: Test::Text(format!("*{text}*")), others: Vec::new() })
+        };
+        let mut clauses = self.clauses.clone();
+        for clause in self.clauses.iter().filter(|clause| !clause.is_negative) {
+            let texts = clause.terms.iter().filter(|term| matches!(term.test, Test::Text(_))).count();
+            let terms = clause.terms.iter().map(as_text).collect::<Option<_>>();
+            let terms = terms.filter(|_| (1..clause.terms.len()).contains(&texts));
+            clauses.extend(terms.map(|terms| Clause { terms, ..clause.clone() }));
+        }
+        let fits = clauses.iter().map(|clause| clause.terms.len()).sum::<usize>() <= TERMS_MAX;
+        if fits { Self { clauses } } else { self.clone() }
+    }
+
     /// Returns the texts that the found lines contain, in any case.
     pub fn highlights(&self) -> Vec<String> {
         let terms = self.clauses.iter().filter(|clause| !clause.is_negative).flat_map(|clause| &clause.terms);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use logmesh_logql::words::{Test, Value, Words};
 use logmesh_logql::{LogExpr, MatchOp, Matcher, QueryParams, Stage};
 use logmesh_protocol::query::Completeness;
+use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::time::TimeRange;
 
 use super::completeness::combine;
@@ -42,11 +43,20 @@ impl<'a> WordSearch<'a> {
     /// Returns the query for a text.
     pub(crate) async fn translate(mut self, text: &str) -> Result<Translation, QueryError> {
         let words = self.read(text).await?;
-        let query = words.query(&self.within);
+        let query = self.query(&words);
         if query.stages.iter().any(Stage::is_addition) && self.has_older_nodes() {
             self.notes.push(OLDER_NODES.to_owned());
         }
         Ok(Translation { query: query.to_string(), is_logql: false, highlights: words.highlights(), notes: self.notes })
+    }
+
+    fn query(&self, words: &Words) -> LogExpr {
+        let computes = |stage: &Stage| !matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields);
+        let is_in_text = |name: &str| {
+            let is_label = self.labels.as_ref().is_none_or(|labels| labels.contains(name));
+            !is_label && !name.starts_with(DETECTED_LEVEL) && !self.within.stages.iter().any(computes)
+        };
+        words.narrowed(is_in_text).query(&self.within)
     }
 
     /// Reads a text, and chooses the reading of each term.
@@ -122,7 +132,7 @@ impl<'a> WordSearch<'a> {
     /// Returns whether a search finds a line.
     async fn finds(&mut self, words: &Words) -> Result<bool, QueryError> {
         let params = QueryParams { limit: 1, ..QueryParams::range(self.range.start, self.range.end, Duration::ZERO) };
-        let (streams, completeness) = self.service.read_streams(self.scope, words.query(&self.within), &params).await?;
+        let (streams, completeness) = self.service.read_streams(self.scope, self.query(words), &params).await?;
         combine(&mut self.completeness, completeness);
         Ok(!streams.is_empty())
     }

@@ -42,6 +42,15 @@ fn searches_become_readable_queries() {
 }
 
 #[test]
+fn alternatives_of_words_and_fields_get_a_line_filter_if_it_loses_nothing() {
+    let query = |typed| Words::read(typed).unwrap().narrowed(|name| name != "host").query(&all_streams()).to_string();
+    assert!(query("a OR n:5*").ends_with(r#"|* "a" or "*5*" | fields | n=~"(?s)5.*" or |* "a""#));
+    for typed in ["a OR host:b", "a OR n:>5", "a OR n:b=c", "a OR n:\"\"", "n:1 OR n:2", "-(a OR n:5)"] {
+        assert_eq!(query(typed), Words::read(typed).unwrap().query(&all_streams()).to_string());
+    }
+}
+
+#[test]
 fn a_search_has_limits() {
     assert_eq!(Words::read("a OR -b"), Err(WordsError::NegativeAlternative));
     assert_eq!(Words::read(&"a".repeat(TEXT_BYTES_MAX + 1)), Err(WordsError::TooLong));

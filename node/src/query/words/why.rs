@@ -101,7 +101,7 @@ impl WordSearch<'_> {
     }
 
     async fn count(&mut self, words: &Words) -> Result<u64, QueryError> {
-        let (log, nanos) = (words.query(&self.within), self.range.nanos().max(1));
+        let (log, nanos) = (self.query(words), self.range.nanos().max(1));
         // A log query returns lines with errors, so they count, too.
         let drop = if log.stages.is_empty() { "" } else { " | drop __error__, __error_details__" };
         let expr =
