@@ -41,6 +41,8 @@ pub(super) struct Client {
     /// `None` for plain HTTP.
     tls: Option<Connector>,
     authorization: Option<HeaderValue>,
+    /// Whether entries come with their metadata and parsed fields apart from their labels.
+    pub(super) categorizes: bool,
 }
 
 /// A response.
@@ -93,7 +95,13 @@ impl Target {
             .max_redirects(0)
             .tls_config(tls.as_ref().map(Connector::for_requests).unwrap_or_default())
             .build();
-        Ok(Client { agent: config.into(), base, tls, authorization: self.credentials.authorization()? })
+        Ok(Client {
+            agent: config.into(),
+            base,
+            tls,
+            authorization: self.credentials.authorization()?,
+            categorizes: false,
+        })
     }
 }
 
@@ -172,7 +180,7 @@ impl Client {
         parameters: &[(&str, &str)],
         headers: &[(&str, &str)],
     ) -> RequestBuilder<B> {
-        for (name, value) in headers {
+        for (name, value) in headers.iter().chain(self.categorizes.then_some(&CATEGORIZE)) {
             request = request.header(*name, *value);
         }
         if let Some(authorization) = &self.authorization {
@@ -329,6 +337,8 @@ impl ClientError {
 /// The default address of a node. It has no scheme, so that `--ca` selects https.
 pub(super) const DEFAULT_URL: &str = "127.0.0.1:3100";
 
+/// The header for [`Client::categorizes`].
+const CATEGORIZE: (&str, &str) = ("x-loki-response-encoding-flags", "categorize-labels");
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -1,5 +1,6 @@
 //! Prints log entries for `query` and `tail`.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -7,7 +8,6 @@ use std::io::{self, Write};
 use clap::ValueEnum;
 use jiff::tz::TimeZone;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::output::{Colour, Paint, printable};
 
@@ -38,14 +38,31 @@ pub(super) struct StreamEntries {
     values: Vec<Entry>,
 }
 
-/// A log entry: its time in nanoseconds since 1970 as text, its line, and its metadata. The metadata is ignored,
-/// because the labels already include it.
+/// A log entry: its time in nanoseconds since 1970 as text, its line, and what its labels lack.
 #[derive(Debug, Deserialize)]
 struct Entry {
     nanos: String,
     line: String,
     #[serde(default)]
-    _metadata: IgnoredAny,
+    categories: Categories,
+}
+
+/// The parts of an entry that a client gets apart if it asks for categories. Parsed fields only repeat the line.
+#[derive(Debug, Default, Deserialize)]
+struct Categories {
+    #[serde(default, rename = "structuredMetadata")]
+    metadata: BTreeMap<String, String>,
+}
+
+impl Entry {
+    /// Returns the labels of the stream and the metadata.
+    fn labels<'a>(&self, stream: &'a BTreeMap<String, String>) -> Cow<'a, BTreeMap<String, String>> {
+        let mut labels = Cow::Borrowed(stream);
+        if !self.categories.metadata.is_empty() {
+            labels.to_mut().extend(self.categories.metadata.clone());
+        }
+        labels
+    }
 }
 
 impl StreamEntries {
@@ -61,7 +78,7 @@ impl StreamEntries {
 
     /// Removes the entries for which `keeps` returns false. It gets the labels, the nanoseconds since 1970 and the line.
     pub(super) fn retain(&mut self, mut keeps: impl FnMut(&BTreeMap<String, String>, i64, &str) -> bool) {
-        self.values.retain(|entry| keeps(&self.stream, entry.nanos.parse().unwrap_or(0), &entry.line));
+        self.values.retain(|entry| keeps(&entry.labels(&self.stream), entry.nanos.parse().unwrap_or(0), &entry.line));
     }
 }
 
@@ -72,7 +89,6 @@ pub(super) fn print(
     (direction, limit): (Direction, u64),
     (output, paint): (Output, Paint),
 ) -> io::Result<()> {
-    let texts: Vec<String> = streams.iter().map(|stream| labels_text(&stream.stream)).collect();
     let mut entries: Vec<(i64, usize, &Entry)> = Vec::new();
     for (at, stream) in streams.iter().enumerate() {
         entries.extend(stream.values.iter().map(|entry| (entry.nanos.parse().unwrap_or(0), at, entry)));
@@ -88,13 +104,14 @@ pub(super) fn print(
             Output::Raw => writeln!(out, "{}", entry.line)?,
             Output::Jsonl => {
                 let object = serde_json::json!({
-                    "timestamp": nanos.to_string(), "labels": streams[at].stream, "line": entry.line,
+                    "timestamp": nanos.to_string(), "labels": entry.labels(&streams[at].stream), "line": entry.line,
                 });
                 writeln!(out, "{object}")?;
             }
             Output::Default => {
                 let time = paint.paint(Colour::Dim, &local_time(nanos));
-                writeln!(out, "{time} {} {}", paint.paint(Colour::Blue, &texts[at]), printable(&entry.line))?;
+                let labels = labels_text(&entry.labels(&streams[at].stream));
+                writeln!(out, "{time} {} {}", paint.paint(Colour::Blue, &labels), printable(&entry.line))?;
             }
         }
     }

@@ -97,8 +97,10 @@ impl Query {
             let example = "'sum(count_over_time({app=\"web\"}[1h]))'";
             return Err(Failure::Usage(format!("--instant needs a metric query, such as {example}")));
         }
-        let (client, range, tenant) =
+        let (mut client, range, tenant) =
             (self.target.client(ANSWER_TIMEOUT)?, self.period.parameters(), self.tenant.clone());
+        // The user has not asked for the fields that the translation of words extracts.
+        client.categorizes = is_words && !self.json;
         let (searching, typed) =
             (Searching { client: &client, tenant: tenant.as_deref(), range: &range }, self.logql.clone());
         if is_words {

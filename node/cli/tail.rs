@@ -94,7 +94,9 @@ impl Follow<'_> {
         if self.delay_for.as_secs() > 5 || self.delay_for.subsec_nanos() > 0 {
             return Err(Failure::Usage("--delay-for must be a whole number of seconds, at most 5".to_owned()));
         }
-        let (client, logql) = (self.target.client(CONNECT_TIMEOUT)?, &self.logql()?);
+        let (mut client, logql) = (self.target.client(CONNECT_TIMEOUT)?, &self.logql()?);
+        // The user has not asked for the fields that the translation of words extracts.
+        client.categorizes = logql.as_str() != self.typed;
         let begun = jiff::Timestamp::now().as_nanosecond() - self.since.as_nanos() as i128;
         let (mut position, mut limit) = (Position::new(i64::try_from(begun).unwrap_or(0)), self.limit);
         let mut socket =

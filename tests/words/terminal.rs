@@ -16,6 +16,8 @@ fn commands_take_words_and_keep_logql() {
     assert_eq!(raw(&["Failed PAYMENT", "--since", "1w"]), "payment failed\n");
     assert_eq!(raw(&["15023", "--instant"]), "15023\n");
     assert!(raw(&["15023", "--words"]).contains("timeouts=15023"));
+    let found = run(&mesh, &["query", "status:504", "--limit", "1"]).1;
+    assert!(found.contains(r#" {detected_level="error", service_name="pay"} level=error"#), "{found}");
     let (code, _, errors) = run(&mesh, &["query", "{service_name=pay}"]);
     assert!(code == Some(1) && errors.contains("not valid LogQL"), "{errors}");
     let errors = run(&mesh, &["query", "payment faild"]).2;

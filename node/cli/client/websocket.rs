@@ -9,7 +9,7 @@ use tungstenite::http::header::AUTHORIZATION;
 use tungstenite::http::{HeaderValue, Uri};
 use tungstenite::{Error, HandshakeError};
 
-use super::{CONNECT_TIMEOUT, Client, ClientError};
+use super::{CATEGORIZE, CONNECT_TIMEOUT, Client, ClientError};
 
 /// An open WebSocket.
 pub(crate) type WebSocket = tungstenite::WebSocket<Box<dyn Stream>>;
@@ -30,6 +30,9 @@ impl Client {
             request.headers_mut().insert("X-Scope-OrgID", tenant);
         }
         request.headers_mut().extend(self.authorization.clone().map(|value| (AUTHORIZATION, value)));
+        if self.categorizes {
+            request.headers_mut().insert(CATEGORIZE.0, HeaderValue::from_static(CATEGORIZE.1));
+        }
         let lost = |error| self.failed(ureq::Error::Io(error));
         let stream = self.stream(request.uri()).map_err(lost)?;
         match tungstenite::client(request, stream) {
