@@ -15,6 +15,7 @@ use crate::api::limits::{LimitValue, Limits, Override};
 use crate::app::{App, SharedApp};
 use crate::changes::{Author, Change, Subject};
 use crate::config::check_tenant;
+use crate::config::{parse_duration, show_duration};
 use crate::handles::recorder::RESERVED_TENANTS;
 use crate::limits::{Exceeded, Limit, Values, rows};
 
@@ -42,7 +43,10 @@ pub(super) async fn unset(
 /// Reads the parameters of [`set`].
 pub(super) fn read_setting(uri: &Uri) -> Result<Change, Refused> {
     let params = Params::read_known(uri, &["tenant", "name", "value"])?;
-    Ok(Change { subject: subject(&params)?, value: Some(params.required("value")?.to_owned()) })
+    let (subject, typed) = (subject(&params)?, params.required("value")?);
+    // All nodes read the text, and older releases know neither weeks nor years.
+    let in_days = parse_duration(typed).ok().filter(|_| typed.contains(['w', 'y'])).map(show_duration);
+    Ok(Change { subject, value: Some(in_days.unwrap_or_else(|| typed.to_owned())) })
 }
 
 /// Reads the parameters of [`unset`].

@@ -150,12 +150,11 @@ impl QueryService {
 
 /// Returns the parsers among `json` and `logfmt` that a query uses, or both if it uses no parser at all.
 fn parsers(stages: &[Stage]) -> Vec<&'static str> {
-    if stages.contains(&Stage::Fields) {
-        return vec!["fields"];
-    }
     let json = stages.iter().any(|stage| matches!(stage, Stage::Json(_)));
     let logfmt = stages.iter().any(|stage| matches!(stage, Stage::Logfmt { .. }));
-    let others = stages.iter().any(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Unpack));
+    let others = stages
+        .iter()
+        .any(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Unpack | Stage::Fields));
     let named = [("json", json), ("logfmt", logfmt)].into_iter();
     named.filter(|(_, is_named)| *is_named || !(json || logfmt || others)).map(|(name, _)| name).collect()
 }
