@@ -175,6 +175,16 @@ fn check_shared_features(mesh: &Mesh, records: usize) {
         let reply = reply.expect("the node answers");
         assert!(reply.is_complete() && reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64));
     }
+    check_words(mesh, records);
+}
+
+/// Node c cannot read the filter for words or the stage `fields`, so the others scan their copies of its records.
+fn check_words(mesh: &Mesh, records: usize) {
+    let reply = mesh.client(0).get_with("/logmesh/v1/words", &[("words", "-absent -n:=x"), ("query", KEPT)]);
+    let translation = reply.expect("the node answers").json();
+    assert!(translation["notes"][0].as_str().is_some_and(|note| note.contains("older release")), "{translation}");
+    let found = crate::harness::count(&mesh.client(0), translation["query"].as_str().expect("a query"));
+    assert!(found >= records as u64, "{found} of {records}");
 }
 
 /// Node c runs d39dcb6, which knows no events, comparisons or policies.
