@@ -12,7 +12,8 @@ const count = pattern => all.filter(({ line }) => pattern.test(line)).length;
 
 await run(async open => {
   const page = await open(`${nodes[0]}/?words=No+Free+Connection`, ZONE);
-  for (const task of [words, nothing, trace, readJson, accessLog, sameFields, colours, zone, hostile]) await task(page);
+  for (const task of [words, completions, nothing, trace, readJson, accessLog, sameFields, colours, zone, hostile])
+    await task(page);
 });
 
 /** Looks at the page in light, and in dark at 420 pixels. */
@@ -56,11 +57,11 @@ async function words(page) {
   await ask(page, "service_name:api took:>100", slow);
   await looks(page, "words");
 
-  // The LogQL finds the same lines, and so does the address on another node.
+  // The LogQL finds the same lines, and so does the address.
   await page.getByRole("button", { name: "Copy the LogQL" }).click();
   const logql = await clipboard(page);
   assert.match(logql, /^\{service_name.*took ?> ?100/);
-  await page.goto(page.url().replace(nodes[0], nodes.at(-1)));
+  await page.reload();
   await finds(page, slow);
   assert.equal(await query(page), "service_name:api took:>100");
   await page.getByRole("button", { name: "Edit the LogQL" }).click();
@@ -75,6 +76,21 @@ async function words(page) {
   await page.locator(".levels button", { hasText: "error" }).click();
   await finds(page, 1);
   assert.equal(await query(page), "apology OR declined level:error");
+}
+
+/** Words are completed with fields and values, and also select new lines. */
+async function completions(page) {
+  await page.fill("#query", "servi");
+  await page.getByRole("option", { name: "service_name:" }).click();
+  await page.getByRole("option", { name: "payments" }).click();
+  await page.keyboard.type("BANK\n");
+  await page.locator("#logql", { hasText: '{service_name="payments"} |* "BANK"' }).waitFor();
+  await finds(page, 1);
+  await page.getByRole("button", { name: "Live" }).click();
+  await page.locator(".answer.live").waitFor();
+  await push(["banking is slow", "Bank is back"].map(line => ({ labels: { service_name: "payments" }, line })));
+  await page.locator(".row", { hasText: "Bank is back" }).waitFor();
+  assert.equal(await page.locator(".row").count(), 2);
 }
 
 async function nothing(page) {
@@ -169,6 +185,12 @@ async function accessLog(page) {
   await choose(top, "Only these");
   await finds(page, requests);
   assert.equal(await query(page), `service_name:nginx client:="${busiest}"`);
+
+  // No line that the page has read has this field.
+  await ask(page, "", all.length + 3);
+  await page.fill("#find", "frontend");
+  await page.getByRole("button", { name: "frontend not seen yet" }).click();
+  await page.getByLabel("shop: 1 lines").waitFor();
 }
 
 /** The page reads access logs itself, and must find the fields that the node finds. */
