@@ -140,8 +140,8 @@ const HEAVY: [&str; 8] = [
     r#"topk(10, sum by (ip, user) (sum_over_time({job="generate"} | json | unwrap ms [2h])))"#,
     r#"topk(10, quantile_over_time(0.99, {job="generate"} | json | unwrap ms [2h]) by (user))"#,
     r#"max(quantile_over_time(0.5, {job="generate"} | json | unwrap ms [2h]) by (ip))"#,
-    r#"quantile(0.9, sum by (id) (bytes_over_time({job="generate"} | json [2h])))"#,
-    r#"{job="generate"} | json | line_format "{{ repeat 40 __line__ }}""#,
+    r#"stddev(sum by (id) (bytes_over_time({job="generate"} | json [2h])))"#,
+    r#"{job="generate"} | json | line_format "{{ repeat 25 __line__ }}""#,
     r#"{job="generate"} | json | line_format "{{.user}} {{.id}}" |~ "u1.* 000""#,
     r#"sum(count_over_time({job="generate"} | json | line_format "{{.id}}{{.ip}}" |~ "ff1" [2h]))"#,
 ];
