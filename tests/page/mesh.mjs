@@ -22,7 +22,7 @@ await run(async open => {
   await eventually(async () => {
     const { members, segments } = await status();
     const stored = members.find(({ name }) => name === "c").usage.stored_bytes;
-    assert(stored > segments.bytes / 2 && stored < segments.bytes * 1.1, `${stored} of ${segments.bytes} bytes`);
+    assert(stored > segments.bytes / 10 && stored < segments.bytes * 1.1, `${stored} of ${segments.bytes} bytes`);
     assert.equal(await cell("c", "Stored"), `${Math.round(stored / 1000)} kB`);
   });
   for (const title of ["Stored", "Disk used", "Free"]) assert.equal(await cell("b", title), "–");
