@@ -35,7 +35,8 @@ fn measure(size: usize) -> Vec<(&'static str, f64)> {
     for node in &nodes {
         Protocol::LokiJson.push_well(&node.client(), "fleet", &records(RECORDS));
     }
-    sleep(SETTLING);
+    wait_quiet(&nodes);
+    let settling = began.elapsed();
     let (before, began) = (cpu_seconds(&nodes), Instant::now());
     let bytes_before = loopback_bytes();
     sleep(IDLE);
@@ -46,6 +47,7 @@ fn measure(size: usize) -> Vec<(&'static str, f64)> {
     let [killed, frozen] = fail_two(&mut nodes);
     vec![
         ("seconds until all have joined", joining.as_secs_f64()),
+        ("seconds until repair has compared them", settling.as_secs_f64()),
         ("CPU of an idle node, % of a core", idle_cpu * 100.0),
         ("traffic that an idle node sends, kB/s", bytes as f64 / 1e3 / node_seconds),
         ("memory of a node, MB", memory as f64 / 1e6),
@@ -68,6 +70,16 @@ fn start(directory: &Path, size: usize) -> Vec<Node> {
         node.wait_ready();
     }
     nodes
+}
+
+/// Waits until only regular repair rounds remain. After a join, each node compares its segments with all others.
+fn wait_quiet(nodes: &[Node]) {
+    let rounds = |node: &Node| node.client().metric("logmesh_repair_rounds_total").unwrap_or_default();
+    eventually(LONG_TIMEOUT, "the repair rounds after the joins end", || {
+        let before: Vec<f64> = nodes.iter().map(rounds).collect();
+        sleep(QUIET);
+        nodes.iter().zip(before).all(|(node, before)| rounds(node) <= before + 2.0).then_some(())
+    });
 }
 
 /// Returns the CPU time of one count, summed over all nodes, without their cost when idle.
@@ -134,8 +146,8 @@ fn loopback_bytes() -> u64 {
 /// Records that each node accepts.
 const RECORDS: usize = 100;
 const QUERIES: u32 = 30;
-/// Time for the repair rounds that follow the joins.
-const SETTLING: Duration = Duration::from_secs(20);
+/// Time in which a node has at most two regular repair rounds.
+const QUIET: Duration = Duration::from_secs(5);
 /// Time over which the cost of idle nodes is averaged. Each node announces its clock once in it.
 const IDLE: Duration = Duration::from_secs(20);
 /// The unit of CPU times in `/proc` on Linux.

@@ -30,6 +30,8 @@ pub(crate) struct Rounds {
     /// Number of hurried rounds that remain.
     hurried: u32,
     count: u64,
+    /// When the last round began.
+    began: Option<Instant>,
     random: StdRng,
 }
 
@@ -66,6 +68,7 @@ impl Rounds {
             pace: Pace::default(),
             hurried: 0,
             count: 0,
+            began: None,
             random: StdRng::from_os_rng(),
         }
     }
@@ -73,6 +76,7 @@ impl Rounds {
     /// Begins a round: updates the runs and the pace.
     pub(crate) fn begin(&mut self, chitchat: &Chitchat, detectors: &mut Detectors, now: Instant) {
         self.count += 1;
+        let is_late = self.began.replace(now).is_some_and(|before| now - before > self.pause() * LATE_PAUSES);
         self.hurried = self.hurried.saturating_sub(1);
         if !self.runs.iter().map(|run| &run.id).eq(chitchat.node_states().keys()) {
             self.list_runs(chitchat, detectors, now);
@@ -95,6 +99,10 @@ impl Rounds {
             if run.form.is_none() && state.max_version() > 0 {
                 run.form = Some(if state.contains_key(ABRIDGED_KEY) { Form::Abridged } else { Form::Plain });
             }
+        }
+        // On an overloaded host, nodes seem to go and return. Hurrying would add to the load that causes this.
+        if is_late {
+            self.hurried = 0;
         }
         // An older release expects the heartbeats of all nodes at the pace of a small mesh.
         let has_older = self.runs.iter().any(|run| run.is_live && run.form == Some(Form::Plain));
@@ -169,4 +177,6 @@ impl Rounds {
     }
 }
 
+/// A round is late if this number of pauses has passed since the one before.
+const LATE_PAUSES: u32 = 2;
 const CONTACTS_WHILE_ISOLATED: usize = 3;
