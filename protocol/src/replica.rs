@@ -72,6 +72,7 @@ mod missing;
 mod on_classes;
 mod on_comparison;
 mod on_configure;
+mod on_confirmations;
 mod on_erasures;
 mod on_handover;
 mod on_members;

@@ -7,11 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Replica;
 use super::context::Context;
-use super::on_classes::ClassError;
-use crate::codec;
-use crate::policy::{PolicyRow, PolicyTable};
+use crate::policy::PolicyTable;
 use crate::retention::{Definition, Terms};
 use crate::segment::Class;
 use crate::time::Timestamp;
@@ -20,67 +17,18 @@ use crate::time::Timestamp;
 #[derive(Default)]
 pub(super) struct Confirmations(BTreeMap<Class, Confirmation>);
 
+/// The state that an operator has confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Confirmation {
-    at: Timestamp,
+pub(super) struct Confirmation {
+    pub(super) at: Timestamp,
     /// Whether `at` is the reading of a clock in doubt, which the operator has confirmed, too.
-    confirms_clock: bool,
+    pub(super) confirms_clock: bool,
     /// The version of the class's definition, or 0 without one.
-    version: u64,
+    pub(super) version: u64,
     /// The wanted terms. For the default class, the retention is `mesh.retention`.
-    terms: Terms,
+    pub(super) terms: Terms,
     /// The digest of the placement.
-    placement: u128,
-}
-
-impl Replica {
-    /// Returns the row that lets a class apply its wanted terms at once, for [`Input::Policy`](super::Input::Policy).
-    pub fn confirm_class(&self, class: Class) -> Result<PolicyRow, ClassError> {
-        let (context, confirms_clock) = (&self.context, self.awaits_clock());
-        let confirmation = Confirmation {
-            at: if confirms_clock { context.now.timestamp } else { context.certain() },
-            confirms_clock,
-            version: context.classes.definition(class).map_or(0, |definition| definition.version),
-            terms: self.wanted_terms(class),
-            placement: self.placement_digest(),
-        };
-        Ok(self.policies.table().put(&confirmation_key(class), confirmation.encode(), None, context.certain())?)
-    }
-
-    /// Tells whether this node doubts its clock, and has no peer that could settle the doubt.
-    pub fn awaits_clock(&self) -> bool {
-        let Self { context, members, expiry, .. } = self;
-        let has_no_witness = members.clocks(context).is_empty() && !expiry.awaits_peers(context, members);
-        context.sure.doubt(context.now).is_some() && has_no_witness
-    }
-
-    /// Returns the terms that apply to a class when all notice periods are over.
-    pub(super) fn wanted_terms(&self, class: Class) -> Terms {
-        let wanted = self.context.classes.definition(class).map_or(Terms::UNLIMITED, |definition| definition.wanted);
-        match class {
-            Class::DEFAULT => Terms { retention: self.expiry.wanted_retention(&self.context), ..wanted },
-            _ => wanted,
-        }
-    }
-
-    /// Tells whether all copies that the present placement gives to this node count against the budget of a class.
-    pub(super) fn is_placement_confirmed(&self, class: Class) -> bool {
-        let confirmation = self.context.classes.definition(class).and_then(|known| of_definition(&self.context, known));
-        confirmation.is_some_and(|confirmation| confirmation.placement == self.placement_digest())
-    }
-
-    /// Removes the confirmation of `mesh.retention`. The setting has no version that could tell a later change to the same
-    /// value from the confirmed one.
-    pub(super) fn withdraw_confirmed_retention(&mut self) {
-        let (table, key) = (self.policies.table(), confirmation_key(Class::DEFAULT));
-        if let Some(row) = table.get(&key).and_then(|_| table.remove(&key)) {
-            self.policies.change(&mut self.context, &self.members, &[row]);
-        }
-    }
-
-    fn placement_digest(&self) -> u128 {
-        u128::from_le_bytes(codec::digest(&codec::encode(0, &(self.members.places(), self.context.config.copies))))
-    }
+    pub(super) placement: u128,
 }
 
 /// Returns the key of the policy that confirms a class.
@@ -107,7 +55,8 @@ pub(super) fn confirmed_time(context: &Context) -> Option<Timestamp> {
     times.filter(|at| (at.saturating_sub(skew)..=at.saturating_add(skew)).contains(&shown)).max()
 }
 
-fn of_definition<'a>(context: &'a Context, definition: &Definition) -> Option<&'a Confirmation> {
+/// Returns the confirmation of exactly this definition.
+pub(super) fn of_definition<'a>(context: &'a Context, definition: &Definition) -> Option<&'a Confirmation> {
     let Definition { class, wanted, version, .. } = *definition;
     in_force(context, class).filter(|confirmed| {
         // Concurrent changes can have the same version.
@@ -134,7 +83,7 @@ impl Confirmations {
 }
 
 impl Confirmation {
-    fn encode(&self) -> String {
+    pub(super) fn encode(&self) -> String {
         let Self { at, confirms_clock, version, terms, placement } = self;
         format!("{} {confirms_clock} {version} {} {placement:x}", at.as_nanos(), terms.encode())
     }
