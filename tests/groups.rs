@@ -13,7 +13,10 @@ fn three_nodes_group_more_values_than_fit_into_memory() {
     let _turn = one_at_a_time();
     let mesh = Mesh::start(3, &[("LOGMESH_QUERY_MEMORY_MAX", "8MiB")]);
     let start = now_nanos() - 60 * SECOND;
-    let record = |at: u64, user: u64| Record { at: start + at, line: format!("user=user-{user:05} size={}", user % 7) };
+    let record = |at: u64, user: u64| Record {
+        at: start + at,
+        line: format!("user=regular-customer-{user:05} size={}", user % 7),
+    };
     for node in 0..3 {
         // Each node has 24,000 of 36,000 users once. User 5 leads only on all nodes together.
         let users = (0..36_000).filter(|user| user % 3 != node).chain([5; 3]).chain([30_000 + node; 6]);
@@ -28,11 +31,11 @@ fn three_nodes_group_more_values_than_fit_into_memory() {
     let cases = [
         (
             format!("sort_desc(topk(3, {counts}))"),
-            json!([["user-00005", "11"], ["user-30000", "8"], ["user-30001", "8"]]),
+            json!([["regular-customer-00005", "11"], ["regular-customer-30000", "8"], ["regular-customer-30001", "8"]]),
         ),
         (format!("count({counts} == 2)"), json!([[null, "35995"]])),
-        (format!("{counts} == 3"), json!([["user-00009", "3"]])),
-        (format!("bottomk(2, {sums} > 0)"), json!([["user-00001", "2"], ["user-00008", "2"]])),
+        (format!("{counts} == 3"), json!([["regular-customer-00009", "3"]])),
+        (format!("bottomk(2, {sums} > 0)"), json!([["regular-customer-00001", "2"], ["regular-customer-00008", "2"]])),
     ];
     for (at, (query, expected)) in cases.iter().enumerate() {
         assert_eq!(&instant(&mesh.client(at % 3), query, time).0, expected, "{query}");
@@ -44,7 +47,10 @@ fn three_nodes_group_more_values_than_fit_into_memory() {
     let params = [("query", &*query), ("start", &time.to_string()), ("end", &end), ("step", "10s")];
     let result = mesh.client(1).get_with("/loki/api/v1/query_range", &params).unwrap().json()["data"]["result"].take();
     let values: Vec<&Value> = result[0]["values"].as_array().unwrap().iter().map(|point| &point[1]).collect();
-    assert_eq!((&result[0]["metric"], json!(values)), (&json!({"user": "user-00005"}), json!(["11", "11", "11"])));
+    assert_eq!(
+        (&result[0]["metric"], json!(values)),
+        (&json!({"user": "regular-customer-00005"}), json!(["11", "11", "11"]))
+    );
 
     let refused =
         mesh.client(0).get_with("/loki/api/v1/query", &[("query", counts), ("time", &time.to_string())]).unwrap();

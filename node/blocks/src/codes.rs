@@ -10,7 +10,6 @@ use crate::bytes::{equal, hash};
 use crate::column::{Column, Format};
 use crate::error::BlockError;
 use crate::frames::Frames;
-use crate::limits::TEXT_BYTES_MAX;
 use crate::load::Loaded;
 use crate::rows::RowSet;
 
@@ -67,27 +66,56 @@ impl Column {
         if Coded::texts(&loaded, rows.iter(row_count).take(PROBE_ROWS)).len() < PROBE_ROWS / 8 * 7 {
             return Ok(Coded::texts(&loaded, rows.iter(row_count)));
         }
-        let mut coded = Coded { of: Some((0..rows.len(row_count) as u32).collect()), ..Coded::default() };
-        for row in rows.iter(row_count) {
-            loaded.print(row, &mut coded.text);
-            coded.ends.push(coded.text.len() as u32);
-            if coded.text.len() > TEXT_BYTES_MAX {
-                return Err(BlockError::Damaged);
-            }
+        Coded::listed(&loaded, (rows, row_count))
+    }
+
+    /// Returns the values like [`Column::code_loosely`], for a query that groups by them and so compares them anyway.
+    pub(crate) fn code_keys(
+        &self,
+        frames: &Frames<'_>,
+        (rows, row_count): (&RowSet, usize),
+    ) -> Result<Coded, BlockError> {
+        let count = rows.len(row_count);
+        if let Self::Number { format, numbers, decimals: None } = self
+            && numbers.width() == 2
+            && count >= numbers.count / 4
+        {
+            let differences = rows.pick(&numbers.load(frames)?, |number| number.wrapping_sub(numbers.minimum) as u16);
+            let (of, distinct) = number_many(&differences);
+            let distinct = distinct.into_iter().map(|difference| numbers.minimum.wrapping_add(difference.into()));
+            return Ok(Coded::numbers(format, Some(of), distinct.collect()));
         }
-        Ok(coded)
+        let is_diverse = match self {
+            Self::Hexadecimal { .. } | Self::Strings(_) | Self::Split(_) => true,
+            Self::Number { numbers, .. } => numbers.range >= TABLE_MAX,
+            Self::Constant(_) | Self::Dictionary { .. } | Self::Indexed { .. } | Self::Table(_) => false,
+        };
+        if !is_diverse || count < 2 * KEY_PROBE_ROWS {
+            return self.code(frames, (rows, row_count));
+        }
+        let loaded = self.load_rows(frames, rows)?;
+        if Coded::texts(&loaded, rows.iter(row_count).take(KEY_PROBE_ROWS)).len() < KEY_PROBE_ROWS / 4 * 3 {
+            return self.code(frames, (rows, row_count));
+        }
+        Coded::listed(&loaded, (rows, row_count))
     }
 }
 
 impl Coded {
     /// Returns the printed form of the numbers `distinct`.
     pub(crate) fn numbers(format: &Format, of: Option<Vec<u32>>, distinct: Vec<i64>) -> Self {
-        let (mut text, mut ends) = (Vec::new(), Vec::new());
+        let (mut text, mut ends) = (Vec::with_capacity(8 * distinct.len()), Vec::with_capacity(distinct.len()));
         for number in distinct {
             format.print(number, None, &mut text);
             ends.push(text.len() as u32);
         }
         Self { of, text, ends }
+    }
+
+    /// Prints the values of `rows`, and gives each its own code.
+    fn listed(loaded: &Loaded<'_>, (rows, row_count): (&RowSet, usize)) -> Result<Self, BlockError> {
+        let (text, ends) = loaded.list(rows, row_count)?;
+        Ok(Self { of: Some((0..ends.len() as u32).collect()), text, ends })
     }
 
     /// Prints the values of `rows` and finds the distinct ones.
@@ -196,8 +224,28 @@ pub(crate) fn number(keys: impl Iterator<Item = u64>, end: u64) -> (Vec<u32>, Ve
     (numbers, distinct)
 }
 
+/// Like [`number`], but faster if many keys are new, because it has no branch for these.
+fn number_many(keys: &[u16]) -> (Vec<u32>, Vec<u16>) {
+    let end = usize::from(keys.iter().copied().fold(0, u16::max)) + 1;
+    // The table has the place of the first occurrence of each key.
+    let mut first = vec![0u32; end];
+    keys.iter().enumerate().rev().for_each(|(place, key)| first[usize::from(*key)] = place as u32);
+    let mut numbers: Vec<u32> = keys.iter().map(|key| first[usize::from(*key)]).collect();
+    let (mut distinct, mut ranks, mut len) = (vec![0; keys.len()], vec![0u32; keys.len()], 0);
+    for (place, ((key, first), rank)) in keys.iter().zip(&numbers).zip(&mut ranks).enumerate() {
+        (distinct[len], *rank) = (*key, len as u32);
+        len += usize::from(*first as usize == place);
+    }
+    numbers.iter_mut().for_each(|number| *number = ranks[*number as usize]);
+    distinct.truncate(len);
+    (numbers, distinct)
+}
+
 /// Number of rows that tell whether the values of a column repeat.
 const PROBE_ROWS: usize = 512;
+
+/// Number of rows that tell whether a few values make up much of a column of keys.
+const KEY_PROBE_ROWS: usize = 32;
 
 /// Maximum values for which a hash table has space from the start.
 const RESERVED_MAX: usize = 7 << 10;

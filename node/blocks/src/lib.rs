@@ -25,6 +25,7 @@ mod frames;
 mod holes;
 mod index;
 mod limits;
+mod list;
 mod load;
 mod members;
 mod merge;

@@ -50,6 +50,11 @@ pub(crate) struct Planes<'b> {
 }
 
 impl Planes<'_> {
+    /// Returns the minimum and each row's difference from it, if these take one byte.
+    pub(crate) fn single_bytes(&self) -> Option<(i64, &[u8])> {
+        (self.low.is_empty() && !self.high.is_empty()).then_some((self.minimum, self.high))
+    }
+
     /// Returns the number of a row.
     #[inline(always)]
     pub(crate) fn get(&self, row: usize) -> i64 {

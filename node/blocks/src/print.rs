@@ -120,7 +120,7 @@ fn print_many_digits(number: u64, digits: u8, out: &mut Vec<u8>) {
 }
 
 /// Appends packed hexadecimal digits.
-fn print_hexadecimal(packed: &[u8], digits: usize, upper: bool, out: &mut Vec<u8>) {
+pub(crate) fn print_hexadecimal(packed: &[u8], digits: usize, upper: bool, out: &mut Vec<u8>) {
     let (end, to_letters) = (out.len() + digits, u64::from(if upper { b'A' } else { b'a' } - b'9' - 1));
     let mut print = |bytes: [u8; 4]| {
         // Moves each half of a byte to a byte of its own, and converts all eight at once.

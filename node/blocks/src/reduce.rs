@@ -1,6 +1,8 @@
 //! Reduces the values of a column to one for each class that a query can tell apart. Samples, and keys with many values,
 //! are detached: they are returned beside the codes.
 
+use std::ops::RangeInclusive;
+
 use logmesh_protocol::rows::{Keys, Value, ValueNeed, ValueUse};
 
 use crate::codes::Coded;
@@ -42,6 +44,7 @@ impl Column {
         let coded = match is_tested.then(|| need.reader.automaton(is_quoted)).flatten() {
             Some(automaton) => self.classify(frames, (rows, row_count), automaton)?,
             None if need.tested == ValueUse::Text => self.code(frames, (rows, row_count))?,
+            None if is_only_key(need) => self.code_keys(frames, (rows, row_count))?,
             None => self.code_loosely(frames, (rows, row_count))?,
         };
         Ok(coded.reduce(need, is_quoted))
@@ -52,8 +55,14 @@ impl Coded {
     /// Replaces each value that has a class by the first one of this class.
     pub(crate) fn reduce(mut self, need: &ValueNeed, is_quoted: bool) -> Reduced {
         // Rows with few keys are counted faster by their excerpts.
-        let keeps_text = need.tested == ValueUse::Text || (need.key.is_some() && self.len() < KEYS_MIN);
+        let keys_min =
+            self.of.as_ref().map_or(0, |of| of.len() / ROWS_PER_KEY).clamp(*KEYS_MIN.start(), *KEYS_MIN.end());
+        let keeps_text = need.tested == ValueUse::Text || (need.key.is_some() && self.len() < keys_min);
         let Some(of) = self.of.take_if(|_| !keeps_text) else { return self.into() };
+        if is_only_key(need) && self.are_all_other(need, is_quoted) {
+            let coded = Self { of: None, text: self.value(0).to_vec(), ends: vec![self.ends[0]] };
+            return Reduced { coded, samples: Vec::new(), keys: Keys { at: of, text: self.text, ends: self.ends } };
+        }
         let mut coded = Self { of: None, text: Vec::new(), ends: Vec::new() };
         let (mut classes, mut codes) = (Vec::<(u64, u32)>::new(), Vec::with_capacity(self.len()));
         let (mut samples, mut keys, mut other) = (Vec::new(), Vec::new(), None);
@@ -77,12 +86,35 @@ impl Coded {
         let keys = need.key.map(|_| Keys { at: of_rows(&keys, &of), text: self.text, ends: self.ends });
         Reduced { coded, samples: of_rows(&samples, &of), keys: keys.unwrap_or_default() }
     }
+
+    /// Whether there are values, [`is_other`] holds for all, and they have a class. Examines their text at once, and may
+    /// return false although it is so.
+    fn are_all_other(&self, need: &ValueNeed, is_quoted: bool) -> bool {
+        let (ValueUse::Equality(texts), Some(first @ 1..)) = (&need.tested, self.ends.first()) else { return false };
+        let has_empty = self.ends.iter().zip(&self.ends[1..]).fold(false, |any, (start, end)| any | (start == end));
+        let null = (!is_quoted).then_some(&b"null"[..]);
+        let mut excluded = texts.iter().map(String::as_bytes).chain(null).filter(|text| !text.is_empty());
+        let is_plain = match is_quoted {
+            true => memchr::memchr(b'\\', &self.text).is_none(),
+            false => memchr::memchr3(b'\\', b'[', b'{', &self.text).is_none(),
+        };
+        !has_empty
+            && is_plain
+            && self.text.is_ascii()
+            && excluded.all(|text| memchr::memmem::find(&self.text, text).is_none())
+            && need.reader.class(Value { text: &self.text[..*first as usize], is_quoted }).is_some()
+    }
 }
 
 impl From<Coded> for Reduced {
     fn from(coded: Coded) -> Self {
         Self { coded, samples: Vec::new(), keys: Keys::default() }
     }
+}
+
+/// Whether the query groups by a value, and otherwise only compares it with texts.
+fn is_only_key(need: &ValueNeed) -> bool {
+    need.key.is_some() && need.sample.is_none() && matches!(need.tested, ValueUse::Equality(_))
 }
 
 /// Whether a value equals none of the texts that the query compares it with. One such value tells the class of all.
@@ -210,7 +242,9 @@ impl Numbers {
 
 /// Integers up to this one are exact as floating-point numbers.
 const EXACT_MAX: i64 = 1 << 53;
-/// Minimum distinct values of a column whose keys are detached. A guess.
-const KEYS_MIN: usize = 257;
+/// Minimum distinct values of a column whose keys are detached, for few rows and for many. A guess.
+const KEYS_MIN: RangeInclusive<usize> = 32..=257;
+/// Number of rows that cost about as much with detached keys as one more excerpt.
+const ROWS_PER_KEY: usize = 8;
 /// Maximum classes of a column that are remembered. Each value of another class stands only for itself.
 const CLASSES_MAX: usize = 64;

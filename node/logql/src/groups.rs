@@ -1,21 +1,33 @@
-//! The groups of an aggregation as rows of a table. The labels of a group are a key in an arena, and only the steps with
-//! data have cells, so millions of groups need few allocations.
+//! The groups of an aggregation. Few groups are rows of a table: the labels of a group are a key in an arena, and only the
+//! steps with data have cells. Many groups are records with packed keys in shards.
 
+mod amounts;
 mod cells;
 pub(crate) mod key;
 mod keys;
+mod layout;
 mod packed;
 mod partition;
+mod record;
+mod set;
+mod shard;
+mod shards;
 
 use crate::ast::{RangeAggregation, RangeOp};
 use crate::summary::Summary;
+pub(crate) use amounts::Amounts;
 pub(crate) use cells::{Cell, Cells, Span, Value};
 pub(crate) use keys::{KeyList, Keys, NO_GROUP};
+pub(crate) use layout::{Layout, pack_value};
 pub use packed::GroupsPart;
 pub use partition::Pass;
-pub(crate) use partition::{HASHES, Partition, Share, hash_of, is_in_all};
+pub(crate) use partition::{HASHES, Partition, Share, Sieve, is_in_all};
+pub(crate) use set::Groups;
+pub(crate) use shard::Shard;
+pub use shards::limit_threads;
+pub(crate) use shards::{Batch, Shards, Turns};
 
-/// The groups of one range aggregation.
+/// Groups of one range aggregation, which can be found by their keys.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Table {
     pub(crate) keys: Keys,
@@ -31,6 +43,13 @@ pub(crate) enum Values {
     Bytes(Cells<Lines>),
     /// Summaries by pane (see [`Span::pane`]).
     Samples(Cells<Option<Summary>>),
+}
+
+/// The cells of one group, in the order of their spans.
+pub(crate) enum Group<'a> {
+    Counts(&'a [Cell<u64>]),
+    Bytes(&'a [Cell<Lines>]),
+    Samples(&'a mut [Cell<Option<Summary>>]),
 }
 
 /// A number of lines and their total size.
@@ -92,6 +111,16 @@ impl Table {
     pub(crate) fn add_summary(&mut self, group: usize, span: Span, summary: Summary) {
         if let Values::Samples(cells) = &mut self.values {
             cells.add(group, span, Some(summary));
+        }
+    }
+
+    /// Calls `visit` with the key and the cells of each group, as [`Cells::visit`] does.
+    #[inline]
+    pub(crate) fn visit<E>(&mut self, mut visit: impl FnMut(&[u8], Group<'_>) -> Result<(), E>) -> Result<(), E> {
+        match &mut self.values {
+            Values::Counts(cells) => cells.visit(&self.keys, |key, cells| visit(key, Group::Counts(cells))),
+            Values::Bytes(cells) => cells.visit(&self.keys, |key, cells| visit(key, Group::Bytes(cells))),
+            Values::Samples(cells) => cells.visit(&self.keys, |key, cells| visit(key, Group::Samples(cells))),
         }
     }
 
@@ -194,16 +223,20 @@ impl Sweep {
     }
 
     /// Calls `visit` for each step with lines, in ascending order. `cells` must be sorted, and no span may be empty.
-    #[inline]
-    pub(crate) fn run<T: Copy + Into<Lines>>(&mut self, mut cells: &[Cell<T>], mut visit: impl FnMut(u32, Lines)) {
+    #[inline(always)]
+    pub(crate) fn run<T: Copy + Into<Lines>>(&mut self, cells: &[Cell<T>], mut visit: impl FnMut(u32, Lines)) {
         let mut visit = |step: u16, lines: Lines| {
             if lines.count.cast_signed() > 0 {
                 visit(u32::from(step), lines);
             }
         };
-        if let [only] = cells {
-            return (only.span.from..only.span.to).for_each(|step| visit(step, only.value.into()));
+        match cells {
+            [only] => (only.span.from..only.span.to).for_each(|step| visit(step, only.value.into())),
+            _ => self.run_several(cells, visit),
         }
+    }
+
+    fn run_several<T: Copy + Into<Lines>>(&mut self, mut cells: &[Cell<T>], mut visit: impl FnMut(u16, Lines)) {
         while let Some(first) = cells.first() {
             let (mut step, mut end, mut lines) = (first.span.from, first.span.to, Lines::default());
             while step < end {

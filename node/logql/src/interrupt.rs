@@ -34,6 +34,11 @@ impl Interrupt {
         work()
     }
 
+    /// Returns the flag for the work of the current thread, so that other threads can take part in it.
+    pub(crate) fn here() -> Self {
+        CURRENT.with_borrow(|here| here.clone().unwrap_or_default())
+    }
+
     /// Returns whether the work of the current thread was cancelled.
     pub(crate) fn is_raised_here() -> bool {
         CURRENT.with_borrow(|here| here.as_ref().is_some_and(Interrupt::is_raised))

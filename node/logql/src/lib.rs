@@ -60,7 +60,7 @@ pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{CompactSum, ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
-pub use groups::{GroupsPart, Pass};
+pub use groups::{GroupsPart, Pass, limit_threads};
 pub use interrupt::Interrupt;
 pub use miner::{
     CLUSTERS_MAX, LevelPart, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner,

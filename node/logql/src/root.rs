@@ -4,6 +4,7 @@ mod answer;
 mod leaves;
 mod range;
 mod series;
+mod source;
 mod vector;
 
 use std::collections::BTreeMap;

@@ -67,10 +67,11 @@ impl QueryService {
         }
     }
 
-    /// Returns the work for a pass. The answers of all nodes share one budget.
+    /// Returns the work for a pass. The answers of all nodes share one budget. A single node passes on all groups of its
+    /// scan, because it does not copy them.
     fn pass(&self, part: &Part, pass: Pass) -> Work {
         let (bytes, nodes) = (self.coordinator.admission.budget().bytes_max(), self.live_nodes());
-        let answer_bytes_max = if nodes == 1 { bytes } else { (bytes / nodes).min(SENT_BYTES_MAX) };
+        let answer_bytes_max = if nodes == 1 { 2 * bytes } else { (bytes / nodes).min(SENT_BYTES_MAX) };
         Work::Pass(part.clone(), pass.within(answer_bytes_max as u64))
     }
 }

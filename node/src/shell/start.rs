@@ -57,6 +57,7 @@ impl Running {
 pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, RunError> {
     let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
     cores::limit(config.own.cores as usize, config.own.nice);
+    logmesh_logql::limit_threads(config.own.cores as usize);
     let clock = Clock::start();
     let jobs = Jobs::default();
     let tls = server::start_tls(&config.own, &jobs)?;

@@ -71,6 +71,11 @@ impl<T: Value> Cells<T> {
         }
     }
 
+    /// Returns cells in any order, whose groups are less than `groups`.
+    pub(super) fn unsorted(cells: Vec<Cell<T>>, groups: usize) -> Self {
+        Self { closed: cells, is_sorted: false, groups, ..Self::new(1) }
+    }
+
     /// Returns the number of cells, including vacant ones and those that are not combined yet.
     #[inline]
     pub(crate) fn len(&self) -> usize {
@@ -106,7 +111,7 @@ impl<T: Value> Cells<T> {
     }
 
     /// Adds the cells of `other`. `places` has the new index of each of its groups, or [`NO_GROUP`].
-    pub(super) fn merge(&mut self, other: Self, places: &[u32]) {
+    pub(crate) fn merge(&mut self, other: Self, places: &[u32]) {
         for cell in other.closed.into_iter().chain(other.open) {
             if let Some(group) = places.get(cell.group as usize).filter(|group| **group != NO_GROUP) {
                 self.add(*group as usize, cell.span, cell.value);

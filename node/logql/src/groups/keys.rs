@@ -90,7 +90,7 @@ impl Keys {
         self.slots = Vec::new();
     }
 
-    pub(super) fn into_list(self) -> KeyList {
+    pub(crate) fn into_list(self) -> KeyList {
         self.list
     }
 

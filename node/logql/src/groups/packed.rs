@@ -1,16 +1,17 @@
 //! The groups that a node returns from a pass, and their encoding between nodes.
 //!
-//! The encoding is a sequence of groups. Each has its key, the number of its cells, and for each cell its first step, the
+//! The encoding is a sequence of groups. Each has its packed key, the number of its cells, and for each cell its first step, the
 //! number of its steps and its value.
+
+use std::convert::Infallible;
 
 use bytes::Bytes;
 use logmesh_protocol::codec;
 use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes, take_u64};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Cell, Cells, Kept, KeyList, Keys, Lines, Span, Table, Value, Values, key};
+use super::{Batch, Cell, Group, Groups, Kept, KeyList, Lines, Shards, Span, Table, key};
 use crate::exact::CompactSum;
-use crate::plan::Grid;
 use crate::summary::Summary;
 
 /// Groups of one range aggregation.
@@ -25,36 +26,36 @@ pub struct GroupsPart {
 
 #[derive(Clone, Debug, PartialEq)]
 enum Form {
-    /// The table of the scan, which the coordinator takes as it is if it runs on the same node.
-    Table(Box<Table>),
+    /// The groups of the scan, which the coordinator takes as they are if it runs on the same node.
+    Local(Box<Groups>),
     Packed(Bytes),
 }
 
 impl GroupsPart {
-    pub(crate) fn new(leaf: u32, end: u64, table: Table) -> Self {
-        Self { leaf, end, groups: Form::Table(Box::new(table)) }
+    pub(crate) fn new(leaf: u32, end: u64, groups: Groups) -> Self {
+        Self { leaf, end, groups: Form::Local(Box::new(groups)) }
     }
 
     /// Returns the approximate size in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         match &self.groups {
-            Form::Table(table) => table.size_bytes(),
+            Form::Local(groups) => groups.size_bytes(),
             Form::Packed(bytes) => bytes.len(),
         }
     }
 
     /// Encodes the groups as at least one part of about `bytes_max` bytes.
     pub(crate) fn split(self, bytes_max: usize) -> Vec<Self> {
-        let Self { leaf, end, groups: Form::Table(table) } = self else { return vec![self] };
+        let Self { leaf, end, groups: Form::Local(groups) } = self else { return vec![self] };
         let part = |bytes: Vec<u8>| Self { leaf, end, groups: Form::Packed(bytes.into()) };
-        pack(*table, bytes_max).into_iter().map(part).collect()
+        pack(*groups, bytes_max).into_iter().map(part).collect()
     }
 
-    /// Adds the groups to the table of their aggregation. Returns `None` if they do not fit it.
-    pub(crate) fn add_to(self, table: &mut Table, kept: Kept, grid: Grid) -> Option<()> {
+    /// Adds the groups to the others of their aggregation. Returns `None` if they do not fit it.
+    pub(crate) fn add_to(self, all: &mut Groups) -> Option<()> {
         match self.groups {
-            Form::Table(own) => table.merge(*own),
-            Form::Packed(bytes) => table.absorb(unpack(&bytes, kept, grid)?),
+            Form::Local(own) => all.merge(*own),
+            Form::Packed(bytes) => unpack(&bytes, all)?,
         }
         Some(())
     }
@@ -63,7 +64,7 @@ impl GroupsPart {
 impl Serialize for Form {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Form::Table(table) => serializer.serialize_bytes(&pack(Table::clone(table), usize::MAX).concat()),
+            Form::Local(groups) => serializer.serialize_bytes(&pack(Groups::clone(groups), usize::MAX).concat()),
             Form::Packed(bytes) => serializer.serialize_bytes(bytes),
         }
     }
@@ -75,17 +76,17 @@ impl<'de> Deserialize<'de> for Form {
     }
 }
 
-fn pack(mut table: Table, bytes_max: usize) -> Vec<Vec<u8>> {
-    let mut packer = Packer { done: Vec::new(), out: Vec::new(), bytes_max };
-    match &mut table.values {
-        Values::Counts(cells) => packer.add_lines(&table.keys, cells, put_u64),
-        Values::Bytes(cells) => packer.add_lines(&table.keys, cells, |out, lines| {
-            put_u64(out, lines.count);
-            put_u64(out, lines.bytes);
-        }),
-        Values::Samples(cells) => {
-            cells.groups().for_each(|cells| packer.add_samples(table.keys.get(cells[0].group as usize), cells));
-        }
+fn pack(mut groups: Groups, bytes_max: usize) -> Vec<Vec<u8>> {
+    groups.unite();
+    let (mut packer, mut packed) = (Packer { done: Vec::new(), out: Vec::new(), bytes_max }, Vec::new());
+    let (layout, kept) = (groups.layout().clone(), groups.kept());
+    let Ok(()) = groups.table.visit(|key, group| {
+        packed.clear();
+        layout.pack(key, &mut packed);
+        packer.add(&packed, group)
+    });
+    for shard in groups.shards.iter_mut().flat_map(Shards::settled) {
+        let Ok(()) = shard.visit(kept, |record, group| packer.add(record.key(), group));
     }
     packer.done.push(packer.out);
     packer.done
@@ -98,13 +99,23 @@ struct Packer {
 }
 
 impl Packer {
-    fn add_lines<T: Value + Copy>(&mut self, keys: &Keys, cells: &mut Cells<T>, put: impl Fn(&mut Vec<u8>, T)) {
-        for cells in cells.groups() {
-            self.begin_group(keys.get(cells[0].group as usize), cells.len());
-            for cell in cells {
-                put_span(&mut self.out, cell.span);
-                put(&mut self.out, cell.value);
-            }
+    fn add(&mut self, key: &[u8], group: Group<'_>) -> Result<(), Infallible> {
+        match group {
+            Group::Counts(cells) => self.add_lines(key, cells, put_u64),
+            Group::Bytes(cells) => self.add_lines(key, cells, |out, lines| {
+                put_u64(out, lines.count);
+                put_u64(out, lines.bytes);
+            }),
+            Group::Samples(cells) => self.add_samples(key, cells),
+        }
+        Ok(())
+    }
+
+    fn add_lines<T: Copy>(&mut self, key: &[u8], cells: &[Cell<T>], put: impl Fn(&mut Vec<u8>, T)) {
+        self.begin_group(key, cells.len());
+        for cell in cells {
+            put_span(&mut self.out, cell.span);
+            put(&mut self.out, cell.value);
         }
     }
 
@@ -157,28 +168,46 @@ fn put_summary(out: &mut Vec<u8>, span: Span, summary: &Summary) {
     }
 }
 
-/// Decodes groups. The table can have a key several times.
-fn unpack(mut input: &[u8], kept: Kept, grid: Grid) -> Option<Table> {
-    let (mut table, mut keys, input) = (Table::new(kept, grid.panes()), KeyList::default(), &mut input);
+/// Decodes groups, and adds them to `all`. The keys of those that go to its shards are checked only when they are unpacked.
+fn unpack(mut input: &[u8], all: &mut Groups) -> Option<()> {
+    let (kept, grid, input) = (all.kept(), all.grid(), &mut input);
+    let (mut table, mut keys, mut batch) = (Table::new(kept, grid.panes()), KeyList::default(), Batch::default());
     let wanted = if let Kept::Sample(op) = kept { Summary::new(op, 0, 0.0) } else { None };
     while !input.is_empty() {
-        let group = keys.len();
-        keys.push(take_bytes(input).ok().filter(|key| key::is_valid(key))?);
+        let packed = take_bytes(input).ok()?;
+        let group = (all.shards.is_none() || !all.suits_shards(packed)).then_some(keys.len());
+        if let Some(group) = group {
+            let mut unpacked = None;
+            keys.push_with(|key| unpacked = all.layout().unpack(packed, key));
+            unpacked.filter(|()| key::is_valid(keys.get(group)))?;
+        }
         for _ in 0..take_u64(input).ok()? {
             let mut number = || usize::try_from(take_u64(input).ok()?).ok();
             let from = number()?;
             let to = from.checked_add(number()?)?;
             if let Some(wanted) = &wanted {
                 let summary = take_summary(input).filter(|summary| summary.is_like(wanted))?;
-                (from == 0 && to < grid.panes()).then(|| table.add_summary(group, Span::steps((from, to)), summary))?;
+                let span = (from == 0 && to < grid.panes()).then(|| Span::steps((from, to)))?;
+                match group {
+                    Some(group) => table.add_summary(group, span, summary),
+                    None => batch.push_summary(packed, span, Some(summary)),
+                }
             } else {
                 let count = take_u64(input).ok()?;
                 let lines = Lines { count, bytes: if kept == Kept::Bytes { take_u64(input).ok()? } else { 0 } };
-                (from < to && to <= grid.len()).then(|| table.add_lines(group, Span::steps((from, to)), lines))?;
+                let span = (from < to && to <= grid.len()).then(|| Span::steps((from, to)))?;
+                match group {
+                    Some(group) => table.add_lines(group, span, lines),
+                    None => batch.push_lines(packed, span, kept, lines),
+                }
             }
         }
+        if let Some(shards) = all.shards.as_mut().filter(|_| batch.is_full() || input.is_empty()) {
+            shards.add_all(&mut batch);
+        }
     }
-    Some(Table { keys: keys.into(), ..table })
+    all.table.absorb(Table { keys: keys.into(), ..table });
+    Some(())
 }
 
 fn take_summary(input: &mut &[u8]) -> Option<Summary> {

@@ -229,6 +229,12 @@ impl Grouping {
         }
     }
 
+    /// Returns whether the grouping keeps no label.
+    #[inline]
+    pub(crate) fn keeps_none(&self) -> bool {
+        matches!(self, Grouping::By(names) if names.is_empty())
+    }
+
     /// Returns whether the grouping keeps every label that `other` keeps.
     pub(crate) fn includes(&self, other: &Grouping) -> bool {
         match (self, other) {

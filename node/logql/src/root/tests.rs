@@ -200,16 +200,16 @@ impl Mesh<'_> {
             let part = plan.part().unwrap().clone();
             let part = if self.is_mixed && node == 2 { part } else { part.for_pass(pass.clone(), self.budget.clone()) };
             let mut runners = [part.runner().unwrap(), part.runner().unwrap()];
-            for (at, block) in own.chunks(6).enumerate() {
+            for (at, block) in own.chunks(6.max(own.len() / 100)).enumerate() {
                 assert!(runners[at % 2].add_rows(&rows(block)).unwrap().is_continue());
             }
             let [mut runner, other] = runners;
             runner.merge(other).unwrap();
             match (node, runner.finish().unwrap()) {
                 (0, partial) => partials.push(partial),
-                (_, partial) => {
-                    partials.extend(partial.split(90).iter().map(|part| decode(1, &encode(1, part)).unwrap()))
-                }
+                (_, partial) => partials.extend(
+                    partial.split(90.max(self.records.len())).iter().map(|part| decode(1, &encode(1, part)).unwrap()),
+                ),
             }
         }
         partials
@@ -274,7 +274,7 @@ fn order_and_new_labels_do_not_depend_on_partitions() {
     for query in ORDERED {
         let plan = planned(&query.replace('X', r#"sum by (a, b) (count_over_time({s="s"} | logfmt [20ns]))"#), None);
         let evaluate = |budget| Mesh { records: &records, copies: 0, budget, is_mixed: false }.evaluate(&plan);
-        let ((whole, one), (divided, passes)) = (evaluate(Budget::default()), evaluate(Budget::new(3_000)));
+        let ((whole, one), (divided, passes)) = (evaluate(Budget::default()), evaluate(Budget::new(2_000)));
         assert_eq!(divided.unwrap(), whole.unwrap(), "{query}");
         assert!(one == 1 && (2..500).contains(&passes), "{query}: {passes} passes");
     }
@@ -295,14 +295,33 @@ fn many_records() -> Vec<Record> {
     (0..=255).flat_map(|a| (0..8).map(move |b| (20, a, b, 1))).chain([(21, 77, 7, 1)]).collect()
 }
 
+#[test]
+fn several_threads_aggregate_the_shards_of_many_groups() {
+    let record = |nth: u32| (i64::from(nth % 29), (nth % 251) as u8, (nth % 97) as u8, (nth % 7) as u8);
+    let records: Vec<Record> = (0..40_000).map(record).collect();
+    let leaf = |function| Box::new(Query::Leaf(function, 20, &["a", "b"]));
+    for query in [
+        Query::Fold("count", &[], Box::new(Query::Above(1, leaf("count")))),
+        Query::Fold("avg", &["b"], leaf("bytes")),
+        Query::Choose("topk", 3, &[], leaf("sum")),
+        Query::Choose("bottomk", 2, &["b"], leaf("median")),
+    ] {
+        let at = |time| query.plain(&records, time).into_iter().map(move |(labels, value)| (labels, time, value));
+        let mut expected: Vec<_> = [5, 25].into_iter().flat_map(at).collect();
+        expected.sort_by(|one, other| one.0.cmp(&other.0));
+        let mesh = Mesh { records: &records, copies: 50, budget: Budget::default(), is_mixed: false };
+        assert_eq!(points(mesh.evaluate(&planned(&query.text(), Some(20))).0.unwrap()), expected, "{}", query.text());
+    }
+}
+
 const TOP: &str = r#"topk(2, sum by (a, b) (count_over_time({s="s"} | logfmt [20ns])))"#;
 
 #[test]
 fn the_number_of_passes_follows_the_memory() {
     let records = many_records();
     let labels = |a: &str, b: &str| SeriesLabels::new([("a".into(), a.into()), ("b".into(), b.into())]);
-    // The groups of a node take 20 KB, and its answer may take half the budget.
-    for (bytes, expected) in [(1 << 20, 1..=1), (10_000, 4..=12)] {
+    // The groups of a node take 11 KB, and its answer may take half the budget.
+    for (bytes, expected) in [(1 << 20, 1..=1), (10_000, 3..=6)] {
         let mesh = Mesh { records: &records, copies: 0, budget: Budget::new(bytes), is_mixed: false };
         let (result, passes) = mesh.evaluate(&planned(TOP, None));
         assert_eq!(points(result.unwrap()), [(labels("0", "0"), 30, 1.0), (labels("77", "7"), 30, 2.0)]);
@@ -335,7 +354,7 @@ impl Pool for Free {
 
 #[test]
 fn a_scan_leaves_out_groups_while_others_use_the_memory() {
-    let records: Vec<Record> = (0..=255).flat_map(|a| (0..100).map(move |b| (20, a, b, 1))).collect();
+    let records: Vec<Record> = (0..=255).flat_map(|a| (0..200).map(move |b| (20, a, b, 1))).collect();
     for (free, is_whole) in [(4 << 20, true), (300 << 10, false)] {
         let pool = Arc::new(Free(AtomicUsize::new(free)));
         let part = planned(TOP, None).part().unwrap().clone();

@@ -8,6 +8,7 @@ mod binary;
 mod choose;
 mod collected;
 mod matching;
+mod reduce;
 
 use super::leaves::Leaves;
 use super::series::{Order, Point, Rank, Series, Sink, Stop};
@@ -23,6 +24,7 @@ use aggregate::Fold;
 pub(super) use binary::scalar;
 use choose::Choice;
 use collected::Collected;
+use reduce::Reducer;
 
 /// Passes the series of `root` to `sink`.
 pub(super) fn evaluate(root: &Root, leaves: Leaves<'_>, sink: &mut Sink<'_>) -> Result<(), Stop> {
@@ -116,12 +118,7 @@ impl Evaluation<'_> {
     ) -> Result<(), Stop> {
         let of_input = |share: &Share| Share { labels: share.labels.after(grouping.clone()), ..share.clone() };
         let build = |this: &mut Self, shares: &[Share], gauge: &mut Gauge| {
-            let mut fold = Fold::new(op, grouping, this.steps);
-            this.stream(of, shares, &mut |series| {
-                fold.add(series);
-                gauge.check(fold.size_bytes(), fold.len())
-            })?;
-            Ok(fold)
+            this.reduce(Fold::new(op, grouping, this.steps), of, shares, gauge)
         };
         let shares: Vec<Share> = shares.iter().map(of_input).collect();
         self.in_partitions(grouping, &shares, build, |_, fold, _| fold.finish(sink))
@@ -129,14 +126,8 @@ impl Evaluation<'_> {
 
     fn choose(&mut self, empty: &Choice<'_>, of: &Root, shares: &[Share], sink: &mut Sink<'_>) -> Result<(), Stop> {
         let (of_groups, others) = divide(shares, empty.grouping());
-        let build = |this: &mut Self, shares: &[Share], gauge: &mut Gauge| {
-            let mut choice = empty.clone();
-            this.stream(of, shares, &mut |series| {
-                choice.add(series);
-                gauge.check(choice.size_bytes(), choice.len())
-            })?;
-            Ok(choice)
-        };
+        let build =
+            |this: &mut Self, shares: &[Share], gauge: &mut Gauge| this.reduce(empty.empty(), of, shares, gauge);
         let mut sink = only(&others, sink);
         self.in_partitions(empty.grouping(), &of_groups, build, |_, choice, _| choice.finish(&mut sink))
     }

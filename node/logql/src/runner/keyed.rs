@@ -1,16 +1,17 @@
 //! Finds the series of rows whose keys a scan has detached from their excerpts. The pipeline runs once for an excerpt, and
 //! gives a key with gaps. Each row fills the gaps with its own values.
 //!
-//! These rows wait until the end of their block, because looking up many keys together is faster.
+//! These rows wait until the end of their block, because looking up many keys together is faster. Once there are many
+//! series, their keys are not looked up, but packed into records.
 
 use std::ops::Range;
 
-use logmesh_protocol::rows::Detached;
+use logmesh_protocol::rows::{Detached, Keys};
 use logmesh_protocol::varint::put_bytes;
 
 use super::series::SeriesTable;
 use crate::error::EvalError;
-use crate::groups::KeyList;
+use crate::groups::{Amounts, Batch, Kept, KeyList, Span, pack_value};
 use crate::pipeline::RowLabels;
 use crate::plan::Origins;
 
@@ -27,6 +28,17 @@ pub(super) struct Keyed<T> {
     /// The other filled keys.
     keys: KeyList,
     waiting: Vec<Run>,
+    batch: Batch,
+    tally: Tally,
+}
+
+/// Counts the rows with each code of a key.
+#[derive(Debug, Default)]
+struct Tally {
+    /// The number of rows for each code. All are 0 between two uses.
+    counts: Vec<u32>,
+    /// The codes that rows have.
+    codes: Vec<u32>,
 }
 
 /// The series of all rows with one excerpt.
@@ -38,7 +50,7 @@ pub(super) enum Target {
     Gaps(u32),
 }
 
-/// The key of a group with gaps for values.
+/// The key of a group with gaps for values. It is packed if the table has a [`SeriesTable::layout`].
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Template {
     /// For each gap, the bytes before it and the column of its values.
@@ -56,8 +68,8 @@ pub(super) struct Run {
 
 impl<T> Keyed<T> {
     pub(super) fn new() -> Self {
-        let (templates, excerpts, filled, places, keys, waiting) = Default::default();
-        Self { templates, excerpts, filled, places, keys, waiting }
+        let (templates, excerpts, filled, places, keys, waiting, batch, tally) = Default::default();
+        Self { templates, excerpts, filled, places, keys, waiting, batch, tally }
     }
 
     /// Begins a block. The previous one may have failed before its end.
@@ -79,18 +91,29 @@ impl<T> Keyed<T> {
         amount: T,
     ) -> Result<Target, EvalError> {
         let is_detached = |column: &usize| detached.keys.get(*column).is_some_and(|keys| keys.code(row).is_some());
-        let mut template = Template::default();
+        let Template { mut gaps, mut end } = Template::default();
         if detached.has_keys() {
             let mut pairs: Vec<_> = labels.iter().filter(|(name, _)| table.key().has(name)).collect();
             pairs.sort_unstable();
-            for (name, value) in pairs {
-                put_bytes(&mut template.end, name.as_bytes());
-                match origins.column(name, labels).filter(is_detached) {
-                    Some(column) => template.gaps.push((std::mem::take(&mut template.end), column)),
-                    None => put_bytes(&mut template.end, value.as_bytes()),
+            let layout = table.layout();
+            let mut put =
+                |out: &mut Vec<u8>, (name, value): (&str, &str)| match origins.column(name, labels).filter(is_detached)
+                {
+                    Some(column) => gaps.push((std::mem::take(out), column)),
+                    None if layout.is_some() => pack_value(out, value.as_bytes(), value.len()),
+                    None => put_bytes(out, value.as_bytes()),
+                };
+            match layout {
+                Some(layout) => {
+                    layout.pack_with(pairs.into_iter().map(|pair| (pair.0.as_bytes(), pair)), &mut end, put)
                 }
+                None => pairs.into_iter().for_each(|pair| {
+                    put_bytes(&mut end, pair.0.as_bytes());
+                    put(&mut end, pair);
+                }),
             }
         }
+        let template = Template { gaps, end };
         if template.gaps.is_empty() {
             return table.place(labels.iter()).map(Target::Series);
         }
@@ -102,16 +125,50 @@ impl<T> Keyed<T> {
         Ok(Target::Gaps(self.excerpts.len() as u32 - 1))
     }
 
-    /// Lets a row with [`Target::Gaps`] wait for [`Keyed::finish`].
+    /// Lets rows with [`Target::Gaps`] wait for the end of the block.
     #[inline(always)]
-    pub(super) fn defer(&mut self, row: usize, excerpt: u32, steps: (usize, usize)) {
+    pub(super) fn defer(&mut self, rows: Range<usize>, excerpt: u32, steps: (usize, usize)) {
         match self.waiting.last_mut() {
-            Some(run) if run.rows.end == row && run.excerpt == excerpt && run.steps == steps => run.rows.end += 1,
-            Some(_) | None => self.waiting.push(Run { rows: row..row + 1, steps, excerpt }),
+            Some(run) if run.rows.end == rows.start && run.excerpt == excerpt && run.steps == steps => {
+                run.rows.end = rows.end
+            }
+            Some(_) | None => self.waiting.push(Run { rows, steps, excerpt }),
         }
     }
 
-    /// Ends a block. Calls `add` for each run of waiting rows, with the index of each row's series and their amount.
+    /// Ends a block whose table has a layout. Unless the table only counts lines, `code` returns the code of what a row adds.
+    pub(super) fn finish_packed(
+        &mut self,
+        table: &mut SeriesTable,
+        detached: &Detached,
+        code: impl Fn(&mut Amounts, usize, &T) -> u32,
+    ) -> Result<(), EvalError> {
+        let Self { templates, excerpts, waiting, batch, tally, .. } = self;
+        if waiting.is_empty() {
+            return Ok(());
+        }
+        let template_of = |run: &Run| excerpts[run.excerpt as usize].0;
+        for runs in waiting.chunk_by(|one, other| one.steps == other.steps && template_of(one) == template_of(other)) {
+            let (template, span) = (&templates[template_of(&runs[0]) as usize], table.span(runs[0].steps));
+            if let ([(_, column)], Kept::Count) = (&template.gaps[..], table.kept()) {
+                tally.count(&detached.keys[*column], runs);
+                tally.drain(table, batch, (template, detached), span)?;
+                continue;
+            }
+            for run in runs {
+                for row in run.rows.clone() {
+                    let code = code(&mut batch.amounts, row, &excerpts[run.excerpt as usize].1);
+                    template.push(batch, (span, code), detached, |keys| keys.code(row));
+                    if batch.is_full() {
+                        table.add_batch(batch)?;
+                    }
+                }
+            }
+        }
+        table.add_batch(batch)
+    }
+
+    /// Ends a block whose table has no layout. Calls `add` for each run of waiting rows, with the index of each row's series and their amount.
     pub(super) fn finish(
         &mut self,
         table: &mut SeriesTable,
@@ -145,7 +202,7 @@ impl<T> Keyed<T> {
         run: usize,
         of_rows: &mut Vec<u32>,
     ) -> Result<(), EvalError> {
-        let Self { templates, excerpts, filled, places, keys, waiting } = self;
+        let Self { templates, excerpts, filled, places, keys, waiting, .. } = self;
         let (rows, at) = (waiting[run].rows.clone(), excerpts[waiting[run].excerpt as usize].0);
         let template = &templates[at as usize];
         let mut add_key = |row: usize| {
@@ -173,7 +230,74 @@ impl<T> Keyed<T> {
     }
 }
 
+impl Tally {
+    /// Counts the rows of runs.
+    #[inline]
+    fn count(&mut self, keys: &Keys, runs: &[Run]) {
+        if self.counts.len() < keys.ends.len() {
+            self.counts.resize(keys.ends.len(), 0);
+        }
+        self.codes.resize(runs.iter().map(|run| run.rows.len()).sum(), 0);
+        let (counts, codes, mut len) = (&mut self.counts[..], &mut self.codes[..], 0);
+        for run in runs {
+            for code in &keys.at[run.rows.clone()] {
+                // Has no branch, because the processor could not predict it.
+                codes[len] = *code;
+                len += usize::from(counts[*code as usize] == 0);
+                counts[*code as usize] += 1;
+            }
+        }
+        self.codes.truncate(len);
+    }
+
+    /// Adds a record for each counted code. The template has one gap.
+    fn drain(
+        &mut self,
+        table: &mut SeriesTable,
+        batch: &mut Batch,
+        (template, detached): (&Template, &Detached),
+        span: Span,
+    ) -> Result<(), EvalError> {
+        for code in &self.codes {
+            let count = u64::from(std::mem::take(&mut self.counts[*code as usize]));
+            let amount = batch.amounts.put_lines(Kept::Count, count.into());
+            template.push(batch, (span, amount), detached, |_| Some(*code));
+            if batch.is_full() {
+                table.add_batch(batch).inspect_err(|_| self.counts.fill(0))?;
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Template {
+    /// Adds a record with a span and the code of an amount. `code_in` returns the code of its value in a column.
+    #[inline(always)]
+    fn push(
+        &self,
+        batch: &mut Batch,
+        (span, amount): (Span, u32),
+        detached: &Detached,
+        code_in: impl Fn(&Keys) -> Option<u32>,
+    ) {
+        let value = |column: usize| text_from(&detached.keys[column], code_in(&detached.keys[column]));
+        if let [(before, column)] = &self.gaps[..]
+            && before.is_empty()
+            && self.end.is_empty()
+        {
+            let (text, len) = value(*column);
+            return batch.push_value(span, amount, text, len);
+        }
+        batch.push(span, amount, |out| {
+            for (before, column) in &self.gaps {
+                let (text, len) = value(*column);
+                append(out, before);
+                pack_value(out, text, len);
+            }
+            append(out, &self.end);
+        });
+    }
+
     /// Appends the key of a row.
     #[inline]
     fn fill(&self, key: &mut Vec<u8>, detached: &Detached, row: usize) {
@@ -185,6 +309,22 @@ impl Template {
         if !self.end.is_empty() {
             key.extend_from_slice(&self.end);
         }
+    }
+}
+
+/// Returns the text of a column from the value with this code on, and the length of this value.
+#[inline(always)]
+fn text_from(keys: &Keys, code: Option<u32>) -> (&[u8], usize) {
+    let Some(code) = code else { return (&[], 0) };
+    let start = code.checked_sub(1).map_or(0, |before| keys.ends[before as usize]);
+    (&keys.text[start as usize..], (keys.ends[code as usize] - start) as usize)
+}
+
+/// Appends bytes. Most are empty, which needs no call.
+#[inline(always)]
+fn append(out: &mut Vec<u8>, bytes: &[u8]) {
+    if !bytes.is_empty() {
+        out.extend_from_slice(bytes);
     }
 }
 

@@ -38,6 +38,8 @@ pub(super) struct Account {
     bytes: usize,
     /// The size below which the runner does not try again to free memory.
     calm_bytes: usize,
+    /// The number of budgets that all runners may use. A table needs a second one while it grows, but shards do not.
+    budgets: usize,
 }
 
 impl Allowance {
@@ -53,7 +55,7 @@ impl Allowance {
         let largest = tables.iter_mut().zip(&self.ends).max_by_key(|(table, _)| table.size_bytes());
         let Some((table, shared_end)) = largest else { return false };
         let width = table.hashes().end.saturating_sub(table.hashes().start);
-        if table.len() <= 1 || width <= 1 {
+        if !table.has_several() || width <= 1 {
             return false;
         }
         let end = table.hashes().end - width.div_ceil(4);
@@ -68,10 +70,11 @@ impl Limits {
         let (shares, start) =
             allowance.pass.only.as_ref().map_or((&[][..], 0), |only| (&only.shares, only.hashes.start));
         for (table, end) in tables.iter_mut().zip(&allowance.ends) {
-            table.restrict(shares, start..end.load(Relaxed), 2 * allowance.budget.undivided_bytes_max());
+            table.restrict(shares, start..end.load(Relaxed), &allowance.budget);
         }
         allowance.runners.fetch_add(1, Relaxed);
-        Self::Memory(Account { allowance: allowance.clone(), lease: allowance.budget.lease(), bytes: 0, calm_bytes: 0 })
+        let (allowance, lease) = (allowance.clone(), allowance.budget.lease());
+        Self::Memory(Account { allowance, lease, bytes: 0, calm_bytes: 0, budgets: 1 })
     }
 
     /// Applies the limits to tables that have grown. The indexes of their series can change.
@@ -103,15 +106,18 @@ impl Account {
     fn fit(&mut self, tables: &mut [&mut SeriesTable]) -> Result<(), EvalError> {
         for (table, end) in tables.iter_mut().zip(&self.allowance.ends) {
             table.narrow(end.load(Relaxed));
+            table.spill_if_large();
         }
         let bytes = size_bytes(tables);
+        let in_shards: usize = tables.iter().map(|table| table.shards_bytes()).sum();
+        self.budgets = if in_shards > bytes - bytes / 8 { 2 } else { 1 };
         self.calm_bytes = self.calm_bytes.min(with_margin(bytes));
         if self.record(bytes) || bytes < self.calm_bytes {
             return Ok(());
         }
         tables.iter_mut().for_each(|table| table.shrink());
         while !self.record(with_margin(size_bytes(tables))) && self.allowance.narrow_largest(tables) {}
-        let (bytes, bytes_max) = (size_bytes(tables), self.allowance.budget.undivided_bytes_max());
+        let (bytes, bytes_max) = (size_bytes(tables), self.budgets * self.allowance.budget.undivided_bytes_max());
         self.calm_bytes = with_margin(bytes);
         self.record(bytes);
         if bytes > bytes_max { Err(EvalError::MemoryMax(bytes_max as u64)) } else { Ok(()) }
@@ -123,7 +129,7 @@ impl Account {
         let Allowance { budget, used_bytes, runners, .. } = &*self.allowance;
         let change = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
         let all = used_bytes.fetch_add(change, Relaxed).wrapping_add(change);
-        let fits = self.lease.cover(bytes) && all <= budget.bytes_max();
+        let fits = self.lease.cover(bytes) && all <= self.budgets * budget.bytes_max();
         fits || bytes * runners.load(Relaxed) < all
     }
 }

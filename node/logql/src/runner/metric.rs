@@ -19,7 +19,7 @@ use super::{Stats, line_of, lines_bytes, rows_within};
 use crate::ast::{Grouping, RangeOp, Stage};
 use crate::duration::Nanoseconds;
 use crate::error::{EvalError, PlanError};
-use crate::groups::Kept;
+use crate::groups::{Amounts, Kept, Lines};
 use crate::interrupt::Interrupt;
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
 use crate::plan::{Grid, Leaf, Origins};
@@ -120,7 +120,7 @@ impl LeafRunner {
             let first = |end: &mut usize, count: &u32| Some(std::mem::replace(end, *end + *count as usize));
             self.first_entries = rows.counts.iter().scan(0, first).collect();
         }
-        let mut outcomes = Outcomes::new(rows, self.needs_metadata);
+        let (mut outcomes, has_keys) = (Outcomes::new(rows, self.needs_metadata), rows.detached.has_keys());
         self.keyed.begin();
         for stream in &rows.streams {
             if !self.matcher.as_ref().is_some_and(|matcher| matcher.matches(&stream.labels)) {
@@ -141,12 +141,23 @@ impl LeafRunner {
             } else if runs_stages || self.metadata_matters(&stream.labels) {
                 outcomes.begin(&stream.labels, &self.pipeline);
                 match selection {
+                    Selection::All if has_keys => self.add_keyed(rows, stream, range, &mut outcomes)?,
                     Selection::All => self.add_alike(rows, stream, range, &mut outcomes)?,
                     Selection::Some(found) => self.add_alike(rows, stream, found.into_iter(), &mut outcomes)?,
                 }
             } else {
                 self.add_stream(rows, stream, range, &selection)?;
             }
+        }
+        self.finish_block(rows)
+    }
+
+    /// Adds the rows with detached keys.
+    fn finish_block(&mut self, rows: &Rows) -> Result<(), EvalError> {
+        if self.series.layout().is_some() {
+            let kept = self.series.kept();
+            let code = |amounts: &mut Amounts, row: usize, amount: &Amount| amount.put(amounts, kept, rows, row);
+            return self.keyed.finish_packed(&mut self.series, &rows.detached, code);
         }
         self.keyed.finish(&mut self.series, &rows.detached, |table, run, series, amount| {
             if matches!(amount, Amount::Line { .. }) && !table.counts_bytes() {
@@ -273,6 +284,44 @@ impl LeafRunner {
         Ok(())
     }
 
+    /// Like [`LeafRunner::add_alike`] for consecutive rows with detached keys. Neighbours often have the same excerpt.
+    fn add_keyed(
+        &mut self,
+        rows: &Rows,
+        stream: &StreamRows,
+        mut rest: Range<usize>,
+        outcomes: &mut Outcomes<'_, Option<Outcome>>,
+    ) -> Result<(), EvalError> {
+        let (mut steps, mut steps_end) = ((0, 0), rest.start);
+        while !rest.is_empty() && !self.needs_text {
+            let row = rest.start;
+            if row == steps_end {
+                let time = rows.timestamps[row];
+                let until = self.grid.same_steps_until(time, self.range, self.offset);
+                steps = self.grid.steps_over(time, self.range, self.offset);
+                steps_end += rows.timestamps[rest.clone()].partition_point(|time| *time <= until).max(1);
+            }
+            if steps.0 >= steps.1 {
+                rest.start = steps_end;
+                continue;
+            }
+            rest.start = outcomes.alike_until(row..steps_end);
+            let outcome = match outcomes.find(row) {
+                Some(known) => known,
+                None => outcomes.insert(row, self.evaluate((rows, row), stream, outcomes.text(row))?),
+            };
+            match outcome {
+                Some(Outcome { target: Target::Gaps(excerpt), .. }) => {
+                    self.stats.rows_kept += (rest.start - row) as u64;
+                    self.keyed.defer(row..rest.start, excerpt, steps);
+                }
+                Some(outcome) => (row..rest.start).for_each(|row| self.add_outcome(rows, row, steps, outcome)),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Adds rows that must run through the pipeline.
     fn add_parsed(
         &mut self,
@@ -347,7 +396,7 @@ impl LeafRunner {
                 let first = self.first_entries.get(row).copied().unwrap_or(row);
                 outcome.amount.add_to((&mut self.series, series), (rows, row), first, steps);
             }
-            Target::Gaps(excerpt) => self.keyed.defer(row, excerpt, steps),
+            Target::Gaps(excerpt) => self.keyed.defer(row..row + 1, excerpt, steps),
         }
     }
 }
@@ -369,6 +418,24 @@ enum Amount {
 }
 
 impl Amount {
+    /// Returns the code of what a row adds that stands for one entry.
+    #[inline(always)]
+    fn put(self, amounts: &mut Amounts, kept: Kept, rows: &Rows, row: usize) -> u32 {
+        match self {
+            Amount::Line { changed_len } => {
+                let bytes = changed_len.unwrap_or_else(|| rows.line_len(row)) as u64;
+                amounts.put_lines(kept, Lines { count: 1, bytes })
+            }
+            Amount::Sample { value, column } => {
+                let detached = column.and_then(|at| rows.detached.samples.get(at)?.get(row).copied());
+                amounts.put_sample(
+                    rows.timestamps[row].as_nanos(),
+                    detached.filter(|number| !number.is_nan()).unwrap_or(value),
+                )
+            }
+        }
+    }
+
     /// Adds a row to a series. `first` is the number of entries before the row.
     #[inline(always)]
     fn add_to(

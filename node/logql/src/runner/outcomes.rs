@@ -68,6 +68,19 @@ impl<'a, T: Copy> Outcomes<'a, T> {
         outcome
     }
 
+    /// Returns the end of the first rows of a range that have the same result, because they have the same key.
+    #[inline]
+    pub(super) fn alike_until(&self, rows: Range<usize>) -> usize {
+        let [excerpts, metadata] =
+            [self.excerpt_at, self.metadata_at].map(|codes| codes.get(rows.clone()).unwrap_or(&[]));
+        let len = match (excerpts, metadata) {
+            ([first, ..], [other, ..]) => excerpts.iter().zip(metadata).position(|codes| codes != (first, other)),
+            (codes @ [first, ..], []) | ([], codes @ [first, ..]) => codes.iter().position(|code| code != first),
+            ([], []) => None,
+        };
+        len.map_or(rows.end, |len| rows.start + len)
+    }
+
     /// Returns the excerpt of a row.
     pub(super) fn text(&self, row: usize) -> &'a [u8] {
         self.rows.excerpts.as_ref().map_or(&[], |excerpts| excerpts.get(excerpts.at[row] as usize))

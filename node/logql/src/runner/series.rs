@@ -3,10 +3,11 @@
 use std::ops::Range;
 
 use crate::ast::Grouping;
+use crate::budget::Budget;
 use crate::error::EvalError;
 use crate::groups::{
-    Cell, GroupsPart, HASHES, Kept, KeyList, Lines, NO_GROUP, Share, Span, Sweep, Table, Values, hash_of, is_in_all,
-    key,
+    Batch, Cell, Groups, GroupsPart, HASHES, Kept, KeyList, Layout, Lines, NO_GROUP, Shards, Share, Sieve, Span, Sweep,
+    Table, Values, key,
 };
 use crate::partial::{Pane, SeriesPart};
 use crate::plan::Grid;
@@ -18,26 +19,25 @@ pub(super) struct SeriesTable {
     key: Grouping,
     kept: Kept,
     steps: usize,
-    table: Table,
-    /// The table keeps only the series in these shares whose hashes are in `hashes`.
-    shares: Vec<Share>,
-    hashes: Range<u64>,
+    groups: Groups,
+    /// The table keeps only the series that pass this.
+    sieve: Sieve,
     /// The size of the keys at which adding rows fails, because the rows of one block have exceeded all limits.
     keys_bytes_max: usize,
     /// An upper bound for the number of individual values in the summaries.
     values: u64,
-    scratch: (Vec<u8>, Vec<u8>),
+    scratch: Vec<u8>,
 }
 
 impl SeriesTable {
     pub(super) fn new(key: Grouping, kept: Kept, grid: Grid) -> Self {
+        let groups = Groups::new(&key, kept, grid);
         Self {
             key,
             kept,
             steps: grid.len(),
-            table: Table::new(kept, grid.panes()),
-            shares: Vec::new(),
-            hashes: 0..HASHES,
+            sieve: Sieve::new(groups.layout().clone(), &[], 0..HASHES),
+            groups,
             keys_bytes_max: KEYS_BYTES_MAX,
             values: 0,
             scratch: Default::default(),
@@ -45,9 +45,34 @@ impl SeriesTable {
     }
 
     /// Restricts an empty table to a partition.
-    pub(super) fn restrict(&mut self, shares: &[Share], hashes: Range<u64>, keys_bytes_max: usize) {
-        (self.shares, self.hashes) = (shares.to_vec(), hashes);
-        self.keys_bytes_max = keys_bytes_max.min(KEYS_BYTES_MAX);
+    pub(super) fn restrict(&mut self, shares: &[Share], hashes: Range<u64>, budget: &Budget) {
+        self.sieve = Sieve::new(self.groups.layout().clone(), shares, hashes);
+        self.keys_bytes_max = KEYS_BYTES_MAX.min(2 * budget.undivided_bytes_max());
+        self.groups.plan_for(budget.bytes_max());
+    }
+
+    pub(super) fn kept(&self) -> Kept {
+        self.kept
+    }
+
+    /// Returns how to pack keys, if there are so many series that rows should be added with [`SeriesTable::add_batch`].
+    pub(super) fn layout(&self) -> Option<&Layout> {
+        self.groups.shards.as_ref().map(|_| self.groups.layout())
+    }
+
+    /// Returns the span of a cell for rows in the ranges of the steps `from..to`.
+    #[inline]
+    pub(super) fn span(&self, (from, to): (usize, usize)) -> Span {
+        match self.kept {
+            Kept::Count | Kept::Bytes => Span::steps((from, to)),
+            Kept::Sample(_) => Span::pane(Grid::pane_number(from, to)),
+        }
+    }
+
+    /// Adds the records of a batch, and empties it.
+    pub(super) fn add_batch(&mut self, batch: &mut Batch) -> Result<(), EvalError> {
+        self.groups.add(batch, &mut self.sieve);
+        self.check_keys()
     }
 
     pub(super) fn key(&self) -> &Grouping {
@@ -61,7 +86,7 @@ impl SeriesTable {
     /// Returns the index of the series for a row with these labels. A label with an empty value differs from a missing
     /// label. The index is valid until the rows of the block are added.
     pub(super) fn place<'a>(&mut self, labels: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usize, EvalError> {
-        let (grouping, (key, scratch)) = (&self.key, &mut self.scratch);
+        let (grouping, key) = (&self.key, &mut self.scratch);
         let mut labels = labels.filter(|(name, _)| grouping.has(name));
         // Most keys have few labels, which fit into an array and need no allocation.
         let (mut few, mut many) = ([("", ""); FEW], Vec::new());
@@ -77,21 +102,21 @@ impl SeriesTable {
         pairs.sort_unstable();
         key.clear();
         pairs.iter().for_each(|(name, value)| key::push(key, name.as_bytes(), value.as_bytes()));
-        if !is_wanted(&self.shares, &self.hashes, key, scratch) {
+        if !self.sieve.keeps(key) {
             return Ok(NO_GROUP as usize);
         }
-        let at = self.table.keys.place(key);
+        let at = self.groups.table.keys.place(key);
         self.check_keys().map(|()| at)
     }
 
     /// Like [`SeriesTable::place`] for several keys, but faster. Appends their indexes to `places`, and empties `keys`.
     pub(super) fn place_all(&mut self, keys: &mut KeyList, places: &mut Vec<u32>) -> Result<(), EvalError> {
-        if self.shares.is_empty() && self.hashes == (0..HASHES) {
-            self.table.keys.place_all(keys, places);
+        if self.sieve.keeps_all() {
+            self.groups.table.keys.place_all(keys, places);
         } else {
-            let wanted = keys.retain(|key| is_wanted(&self.shares, &self.hashes, key, &mut self.scratch.1));
+            let wanted = keys.retain(|key| self.sieve.keeps(key));
             let mut found = Vec::new();
-            self.table.keys.place_all(keys, &mut found);
+            self.groups.table.keys.place_all(keys, &mut found);
             places.extend(wanted.iter().map(|at| found.get(*at as usize).copied().unwrap_or(NO_GROUP)));
         }
         keys.clear();
@@ -99,7 +124,7 @@ impl SeriesTable {
     }
 
     fn check_keys(&self) -> Result<(), EvalError> {
-        let fits = self.table.keys.size_bytes() <= self.keys_bytes_max;
+        let fits = self.groups.table.keys.size_bytes() + self.shards_bytes() / 2 <= self.keys_bytes_max;
         if fits { Ok(()) } else { Err(EvalError::MemoryMax(self.keys_bytes_max as u64)) }
     }
 
@@ -107,13 +132,13 @@ impl SeriesTable {
     #[inline]
     pub(super) fn add(&mut self, at: usize, (from, to): (usize, usize), count: u64, bytes: u64) {
         if from < to && count > 0 && at != NO_GROUP as usize {
-            self.table.add_lines(at, Span::steps((from, to)), Lines { count, bytes });
+            self.groups.table.add_lines(at, Span::steps((from, to)), Lines { count, bytes });
         }
     }
 
     /// Counts one line for each index in `series`, for the steps `from..to`. The table must only count lines.
     pub(super) fn count_each(&mut self, series: &[u32], steps: (usize, usize)) {
-        let (Values::Counts(cells), span) = (&mut self.table.values, Span::steps(steps)) else { return };
+        let (Values::Counts(cells), span) = (&mut self.groups.table.values, Span::steps(steps)) else { return };
         for at in series.iter().filter(|at| **at != NO_GROUP) {
             cells.add(*at as usize, span, 1);
         }
@@ -122,7 +147,7 @@ impl SeriesTable {
     /// Adds samples to the series at index `at`. The ranges of the steps `from..to` contain them.
     #[inline]
     pub(super) fn add_samples(&mut self, at: usize, (from, to): (usize, usize), time: i64, values: &[f64]) {
-        let (Kept::Sample(op), Values::Samples(cells)) = (self.kept, &mut self.table.values) else { return };
+        let (Kept::Sample(op), Values::Samples(cells)) = (self.kept, &mut self.groups.table.values) else { return };
         if values.is_empty() || at == NO_GROUP as usize {
             return;
         }
@@ -138,14 +163,24 @@ impl SeriesTable {
 
     /// Adds the series of another table of the same aggregation and partition.
     pub(super) fn merge(&mut self, mut other: Self) {
-        other.narrow(self.hashes.end);
-        self.narrow(other.hashes.end);
+        other.narrow(self.sieve.hashes.end);
+        self.narrow(other.sieve.hashes.end);
         self.values += other.values;
-        self.table.merge(other.table);
+        self.groups.merge(other.groups);
     }
 
+    /// Prepares for further series if there are many. The indexes of the series change. Only for the tables of a pass.
+    pub(super) fn spill_if_large(&mut self) {
+        self.groups.spill_if_large();
+    }
+
+    pub(super) fn has_several(&self) -> bool {
+        self.groups.are_several()
+    }
+
+    /// Returns the number of series. Like the following numbers, it is valid only outside a pass.
     pub(super) fn len(&self) -> usize {
-        self.table.keys.len()
+        self.groups.table.keys.len()
     }
 
     /// Returns the number of series times the number of steps.
@@ -160,51 +195,60 @@ impl SeriesTable {
 
     /// Returns an upper bound for [`SeriesTable::panes`], without its cost.
     pub(super) fn panes_at_most(&self) -> u64 {
-        if let Values::Samples(cells) = &self.table.values { cells.len() as u64 } else { 0 }
+        if let Values::Samples(cells) = &self.groups.table.values { cells.len() as u64 } else { 0 }
     }
 
     /// Returns the number of summaries.
     pub(super) fn panes(&mut self) -> u64 {
-        if let Values::Samples(cells) = &mut self.table.values { cells.groups().flatten().count() as u64 } else { 0 }
+        if let Values::Samples(cells) = &mut self.groups.table.values {
+            cells.groups().flatten().count() as u64
+        } else {
+            0
+        }
     }
 
     pub(super) fn size_bytes(&self) -> usize {
-        self.table.size_bytes()
+        self.groups.size_bytes()
+    }
+
+    /// Returns the part of [`SeriesTable::size_bytes`] that is in shards.
+    pub(super) fn shards_bytes(&self) -> usize {
+        self.groups.shards.as_ref().map_or(0, Shards::size_bytes)
     }
 
     pub(super) fn hashes(&self) -> Range<u64> {
-        self.hashes.clone()
+        self.sieve.hashes.clone()
     }
 
     /// Leaves out the series with the hash `end` and greater ones.
     pub(super) fn narrow(&mut self, end: u64) {
-        if end < self.hashes.end {
-            self.hashes.end = end;
-            self.table.retain(|key| hash_of(key) < end);
+        if end < self.sieve.hashes.end {
+            self.sieve.hashes.end = end;
+            self.groups.narrow(end);
         }
     }
 
     /// Frees memory by combining equal cells and samples.
     pub(super) fn shrink(&mut self) {
-        self.table.shrink();
-        if let Values::Samples(cells) = &mut self.table.values {
+        self.groups.shrink();
+        if let Values::Samples(cells) = &mut self.groups.table.values {
             self.values = cells.sorted().iter().flat_map(|cell| &cell.value).map(Summary::values).sum();
         }
     }
 
     /// Frees the memory that is only needed to add rows.
     pub(super) fn drop_index(&mut self) {
-        self.table.keys.drop_index();
+        self.groups.table.keys.drop_index();
     }
 
     /// Returns the series as the result of a pass.
     pub(super) fn into_groups(self, leaf: u32) -> GroupsPart {
-        GroupsPart::new(leaf, self.hashes.end, self.table)
+        GroupsPart::new(leaf, self.sieve.hashes.end, self.groups)
     }
 
     /// Returns all series with at least one line.
     pub(super) fn into_series(self) -> Vec<SeriesPart> {
-        let (Table { keys, mut values }, mut sweep) = (self.table, Sweep::new(self.steps));
+        let (Table { keys, mut values }, mut sweep) = (self.groups.table, Sweep::new(self.steps));
         let empty = |group: u32| {
             let labels = key::labels(keys.get(group as usize));
             SeriesPart { labels, first: 0, counts: Vec::new(), bytes: Vec::new(), panes: Vec::new() }
@@ -226,11 +270,6 @@ impl SeriesTable {
             }
         }
     }
-}
-
-#[inline]
-fn is_wanted(shares: &[Share], hashes: &Range<u64>, key: &[u8], scratch: &mut Vec<u8>) -> bool {
-    (*hashes == (0..HASHES) || hashes.contains(&hash_of(key))) && is_in_all(shares, key, scratch)
 }
 
 /// Gives a series the lines of each step.

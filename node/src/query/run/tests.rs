@@ -26,6 +26,9 @@ use tempfile::TempDir;
 
 use super::*;
 
+/// Number of series in a result above which its query also runs in passes with little memory.
+const SHARDED_SERIES_MIN: usize = 16;
+
 #[derive(Clone, Debug)]
 struct Record {
     stream: u8,
@@ -97,7 +100,14 @@ fn compare_times(
             }
             let plan = plan(&expr, &params).unwrap();
             let (stored, plain) = (over_store(&store, segment, &plan), over_rows(&rows, &plan));
-            prop_assert_eq!(result(&plan, stored), result(&plan, plain), "{}", query);
+            let plain = result(&plan, plain);
+            prop_assert_eq!(&result(&plan, stored), &plain, "{}", query);
+            // With so little memory, groups move to shards after the first block.
+            if layout % 2 == 1
+                && plain.as_ref().is_some_and(|plain| plain.matches("labels").count() > SHARDED_SERIES_MIN)
+            {
+                prop_assert_eq!(Some(keys::in_passes(&store, segment, &plan, 12_000)), plain, "{} in passes", query);
+            }
         }
         Ok(())
     });

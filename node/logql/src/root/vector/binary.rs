@@ -47,6 +47,9 @@ struct Scope<'a> {
     gauge: &'a mut Gauge,
 }
 
+/// Operators with scalar right operands, from left to right.
+pub(super) struct Scalars<'a>(Vec<(Link<'a>, f64)>);
+
 /// Returns the value of `root` if it is a scalar.
 pub(in crate::root) fn scalar(root: &Root) -> Option<f64> {
     let (Root::Literal(first), links) = chain(root) else { return None };
@@ -139,6 +142,21 @@ impl Evaluation<'_> {
             Input::Root(root) => self.stream(root, shares, &mut pass),
             Input::Collected(collected) => collected.finish(&mut pass),
         }
+    }
+}
+
+impl<'a> Scalars<'a> {
+    /// Returns the index of a range aggregation and the operators after it, if `root` has nothing else.
+    pub(super) fn around_leaf(root: &'a Root) -> Option<(usize, Self)> {
+        let (Root::Leaf(leaf), links) = chain(root) else { return None };
+        Some((*leaf, Self(links.into_iter().map(|link| Some((link, scalar(link.right)?))).collect::<Option<_>>()?)))
+    }
+
+    /// Applies the operators to the points of a series. Returns whether any remain.
+    #[inline(always)]
+    pub(super) fn apply(&self, points: &mut Vec<Point>) -> bool {
+        self.0.iter().for_each(|(link, right)| with_scalar(points, link, |value| (value, *right)));
+        !points.is_empty()
     }
 }
 

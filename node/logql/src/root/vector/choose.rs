@@ -3,27 +3,30 @@
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
-use std::rc::Rc;
+use std::sync::Arc;
 
+use super::reduce::Reducer;
 use crate::ast::Grouping;
 use crate::groups::{Cells, Keys, Span, Value, key};
 use crate::root::series::{Order, Point, Rank, Series, Sink, Stop};
 
 /// The series that are selected so far.
-#[derive(Clone)]
 pub(super) struct Choice<'a> {
     order: Order,
     count: usize,
     grouping: &'a Grouping,
     keys: Keys,
+    steps: usize,
     cells: Cells<Best>,
+    /// For each step, a place after which no value is selected. Empty if there can be several groups.
+    bars: Vec<i64>,
     /// The number of series so far.
     series: u64,
     scratch: Vec<u8>,
 }
 
 /// The first values of one group at one step.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Best {
     count: usize,
     /// The last value is on top.
@@ -32,12 +35,11 @@ struct Best {
     series_bytes: usize,
 }
 
-#[derive(Clone)]
 struct Candidate {
     /// The [`Order::of`] the value.
     place: i64,
     value: f64,
-    series: Rc<Identity>,
+    series: Arc<Identity>,
 }
 
 /// A series without its points.
@@ -49,42 +51,17 @@ struct Identity {
 
 impl<'a> Choice<'a> {
     pub(super) fn new(order: Order, count: usize, grouping: &'a Grouping, steps: usize) -> Self {
-        Self { order, count, grouping, keys: Keys::default(), cells: Cells::new(steps), series: 0, scratch: Vec::new() }
+        let (cells, bars) = (Cells::new(steps), vec![i64::MAX; if grouping.keeps_none() { steps } else { 0 }]);
+        Self { order, count, grouping, keys: Keys::default(), steps, cells, bars, series: 0, scratch: Vec::new() }
     }
 
     pub(super) fn grouping(&self) -> &'a Grouping {
         self.grouping
     }
 
-    #[inline]
-    pub(super) fn add(&mut self, Series { key, rank, points }: Series<'_>) {
-        let group = self.keys.place_again(key::project(key, self.grouping, &mut self.scratch));
-        self.series += 1;
-        let mut identity = None;
-        for (step, value) in points {
-            let place = self.order.of(*value);
-            self.cells.update(group, Span::pane(*step), |best| {
-                best.count = self.count;
-                if best.admits(place, key) {
-                    let new = || Rc::new(Identity { number: self.series, rank, key: key.into() });
-                    best.push(Candidate { place, value: *value, series: identity.get_or_insert_with(new).clone() });
-                }
-            });
-        }
-    }
-
-    /// Returns the number of groups.
-    pub(super) fn len(&self) -> usize {
-        self.keys.len()
-    }
-
-    pub(super) fn size_bytes(&self) -> usize {
-        self.keys.size_bytes() + self.cells.size_bytes()
-    }
-
     /// Passes the selected series to `sink`, with their points at the steps at which they are selected.
     pub(super) fn finish(mut self, sink: &mut Sink<'_>) -> Result<(), Stop> {
-        let (mut chosen, mut points) = (Vec::<(Rc<Identity>, Point)>::new(), Vec::new());
+        let (mut chosen, mut points) = (Vec::<(Arc<Identity>, Point)>::new(), Vec::new());
         self.cells.visit(&self.keys, |_, cells| {
             chosen.clear();
             for cell in cells {
@@ -101,7 +78,63 @@ impl<'a> Choice<'a> {
     }
 }
 
+impl Reducer for Choice<'_> {
+    fn empty(&self) -> Self {
+        Self { bars: self.bars.clone(), ..Self::new(self.order, self.count, self.grouping, self.steps) }
+    }
+
+    #[inline]
+    fn add(&mut self, Series { key, rank, points }: Series<'_>) {
+        let group = self.keys.place_again(key::project(key, self.grouping, &mut self.scratch));
+        self.series += 1;
+        let mut identity = None;
+        for (step, value) in points {
+            let place = self.order.of(*value);
+            if self.bars.get(*step as usize).is_some_and(|bar| place > *bar) {
+                continue;
+            }
+            self.cells.update(group, Span::pane(*step), |best| {
+                best.count = self.count;
+                if best.admits(place, key) {
+                    let new = || Arc::new(Identity { number: self.series, rank, key: key.into() });
+                    best.push(Candidate { place, value: *value, series: identity.get_or_insert_with(new).clone() });
+                    if let Some(bar) = self.bars.get_mut(*step as usize) {
+                        *bar = best.bar().min(*bar);
+                    }
+                }
+            });
+        }
+    }
+
+    #[inline(always)]
+    fn rejects(&self, points: &[Point]) -> bool {
+        points.iter().all(|(step, value)| self.bars.get(*step as usize).is_some_and(|bar| self.order.of(*value) > *bar))
+    }
+
+    fn merge(&mut self, other: Self) {
+        let added = other.finish(&mut |series| {
+            self.add(series);
+            Ok(())
+        });
+        added.expect("only the sink can fail");
+    }
+
+    fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    #[inline]
+    fn size_bytes(&self) -> usize {
+        self.keys.size_bytes() + self.cells.size_bytes()
+    }
+}
+
 impl Best {
+    /// Returns a place after which no value is admitted.
+    fn bar(&self) -> i64 {
+        self.values.peek().filter(|_| self.values.len() >= self.count).map_or(i64::MAX, |last| last.place)
+    }
+
     #[inline]
     fn admits(&self, place: i64, key: &[u8]) -> bool {
         self.values.len() < self.count || self.values.peek().is_some_and(|last| last.compare(place, key).is_gt())
