@@ -58,6 +58,12 @@ soak-examples: $(if $(BINARY),,build)
 	@bash deploy/setup.sh example-tests
 	for test in docker collector; do bash tests/packages/$$test.sh "$(or $(BINARY),$(LOGMESH))" || exit; done
 
+# Measures disk and searches in a mesh of six nodes, one of which receives all logs.
+.PHONY: bench-entry
+soak: bench-entry
+bench-entry: setup-tests
+	$(E2E) balance:: -- --ignored --nocapture
+
 # Runs the real programs of deploy/manual/formats.md. Needs root, and Go 1.21 or later.
 .PHONY: soak-formats
 soak: soak-formats

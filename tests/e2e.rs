@@ -7,6 +7,7 @@ mod installed;
 
 mod allocator;
 mod bad_clients;
+mod balance;
 mod bounds;
 mod cancel;
 mod changes;

@@ -1,5 +1,6 @@
 //! `logmesh status`: the members of the mesh, its copies and its problems, as one node sees them.
 
+mod balance;
 mod collect;
 mod jobs;
 mod problems;
@@ -91,6 +92,7 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
     let SegmentTotals { count, batches, .. } = mesh.segments;
     text.push_str(&format!("\nsegments  {} with {} batches, {under}\n", human_count(count), human_count(batches)));
     text.push_str(&format!("repair    {}\n", show_repair(&mesh.repair, paint)));
+    text.push_str(&balance::show(mesh));
     text.push_str(&rules::show(mesh));
     text.extend(mesh.doubtful_times.iter().map(|times| times::show(times, paint)));
     text.extend(mesh.collect.iter().map(collect::show));

@@ -35,6 +35,11 @@ pub struct Config {
     /// Maximum canonical bytes of a segment. When a segment is full, the journal continues in a new segment of the same
     /// window.
     pub segment_bytes_max: u64,
+    /// The first segments of a journal end at this many canonical bytes if there are other members, so that they can spread
+    /// evenly. A node releases its segments if it holds twice this much of them beyond its share.
+    pub spread_bytes: u64,
+    /// Time between two steps in which a node that is short of space sheds segments. Only the simulator disables shedding.
+    pub shed_pause: Option<Duration>,
     /// Maximum batches of a segment, at most 65,536 (the number of leaves in the Merkle tree). When a segment is full,
     /// the journal continues in a new segment of the same window.
     pub segment_batches_max: u32,
@@ -102,6 +107,10 @@ impl Default for Config {
             seal_bytes: 12 << 20,
             seal_after: Duration::from_secs(300),
             segment_bytes_max: 256 << 20,
+            // Several blocks, so that compression does not suffer.
+            spread_bytes: 4 << 20,
+            // Longer than a store takes to free the space of dropped segments.
+            shed_pause: Some(Duration::from_secs(45)),
             segment_batches_max: 65_536,
             clock_skew_max: Duration::from_secs(600),
             clock_proof: Duration::from_secs(86_400),

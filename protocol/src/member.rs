@@ -15,6 +15,7 @@ use crate::placement::Place;
 use crate::time::Timestamp;
 
 pub mod departure;
+mod release;
 mod stopped;
 
 pub use self::departure::{Observed, crowding, departures, overdue};
@@ -39,7 +40,8 @@ pub struct MemberRow {
     pub weight: u8,
     /// The id that is hashed for placement: the member's own, or that of the node that it has replaced.
     pub place_key: NodeId,
-    /// The start since which the member has lost no data. Set to a later start whenever data is lost.
+    /// The start since which the member has lost no data. Set to a later start whenever data is lost, and to a
+    /// reserved value by a [release](Self::has_released).
     pub disk: Boot,
     /// Set if the member has stopped cleanly, that is, after other nodes had taken over its data. The value is
     /// [`MemberTable::losses`] at that time. The next start resets it to `None`, and the member acknowledges nothing
@@ -249,7 +251,7 @@ impl MemberTable {
         let mut bytes = Vec::new();
         for row in self.rows() {
             let departed = (row.state == MemberState::Departed).then_some(row.incarnation);
-            for disk in row.disks.iter().filter(|disk| departed.is_some() || **disk != row.disk) {
+            for disk in row.real_disks().filter(|disk| departed.is_some() || *disk != row.present_disk()) {
                 bytes.extend_from_slice(row.node.as_bytes());
                 bytes.extend_from_slice(disk.as_bytes());
                 bytes.extend_from_slice(&departed.unwrap_or(0).to_le_bytes());
@@ -270,6 +272,7 @@ impl MemberTable {
         for row in self.rows().filter(|row| !row.state.is_member()) {
             gone.entry(row.place_key).or_default().push(row.node);
         }
+        let has_released = |node: &NodeId| self.rows[node].has_released();
         let joined = self.rows().filter(|row| row.state == MemberState::Joined);
         joined
             .map(|row| Place {
@@ -278,6 +281,13 @@ impl MemberTable {
                 replaced: gone.get(&row.place_key).cloned().unwrap_or_default(),
                 zone: row.zone.clone(),
                 weight: row.weight,
+                released: [row.node]
+                    .iter()
+                    .chain(gone.get(&row.place_key).into_iter().flatten())
+                    .copied()
+                    .filter(has_released)
+                    .collect(),
+                shed: 0,
             })
             .collect()
     }
@@ -314,6 +324,7 @@ impl MemberTable {
         mine.disks = disks.into_iter().collect();
         mine.incarnation = incarnation;
         mine.keep_latest_disks();
+        mine.keep_released();
         *mine != before
     }
 

@@ -1,15 +1,19 @@
-//! Which nodes should hold a segment: its origin, and then others by weighted rendezvous hashing, spread over zones.
+//! Which nodes should hold a segment: its origin, unless that has released its segments, and then others by weighted
+//! rendezvous hashing, spread over zones.
 //!
 //! The same members give the same order on every platform, because the computation uses only integers and no state or
 //! clock. Liveness has no influence: a member that is away keeps its place.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
+use crate::member::MemberTable;
+use crate::policy::{PolicyRow, PolicyTable};
 use crate::segment::SegmentId;
+use crate::time::Timestamp;
 
 /// A member that takes part in placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +29,43 @@ pub struct Place {
     /// The member's share of the data, relative to other members. A member with weight 0 holds only what it accepts
     /// itself.
     pub weight: u8,
+    /// Those of `node` and `replaced` that [have released](crate::member::MemberRow::has_released) their segments.
+    pub released: Vec<NodeId>,
+    /// The member is the last choice for this many of every [`SHARES`] segments, because it is short of space.
+    pub shed: u8,
+}
+
+impl Place {
+    /// Returns a member that has replaced, released and shed nothing.
+    pub fn new(node: NodeId, zone: String, weight: u8) -> Self {
+        Self { node, place_key: node, replaced: Vec::new(), zone, weight, released: Vec::new(), shed: 0 }
+    }
+}
+
+/// The [`Place::shed`] of each member that sheds.
+pub type Shed = BTreeMap<NodeId, u8>;
+
+/// Returns the members that take part in placement, in order of their nodes.
+pub fn places(table: &MemberTable, shed: &Shed) -> Vec<Place> {
+    let mut places = table.placed();
+    places.iter_mut().for_each(|place| place.shed = shed.get(&place.node).copied().unwrap_or(0));
+    places
+}
+
+/// Reads what the members shed. Ignores malformed rows.
+pub fn shed_by(policies: &PolicyTable) -> Shed {
+    let read = |(key, value): (&str, &str)| Some((key[SHED_PREFIX.len()..].parse().ok()?, value.parse().ok()?));
+    policies.with_prefix(SHED_PREFIX).filter_map(read).filter(|(_, shed)| *shed < SHARES).collect()
+}
+
+/// Converts a [`Place::shed`] to percent.
+pub fn percent(shed: u8) -> u8 {
+    (u32::from(shed) * 100 / u32::from(SHARES)) as u8
+}
+
+/// Returns the row that sets what `node` sheds, or none if the table is full.
+pub(crate) fn shedding(policies: &PolicyTable, node: NodeId, shed: u8, now: Timestamp) -> Option<PolicyRow> {
+    policies.put(&format!("{SHED_PREFIX}{node}"), shed.to_string(), None, now).ok()
 }
 
 /// Returns the nodes that may hold `segment`, in order of preference. The first is the origin, or the member that has
@@ -32,20 +73,26 @@ pub struct Place {
 /// members, both groups in order of their scores. Members with weight 0 are left out unless they are the origin. The
 /// order of `members` has no influence.
 ///
+/// An origin that has released its segments is placed by its score like the others, or last if its weight is 0. Members
+/// that shed the segment follow those that do not.
+///
 /// Costs one hash for each member and each eight units of its weight, so keep the result if there are many members.
 pub fn order(segment: &SegmentId, members: &[Place]) -> Vec<NodeId> {
-    let first = first(segment.origin(), members);
+    let origin = first(segment.origin(), members);
+    let first = origin.filter(|place| !place.released.contains(&segment.origin()));
+    let last = origin.filter(|place| first.is_none() && place.weight == 0);
     let seed = *blake3::keyed_hash(PLACE_KEY, &segment.to_bytes()).as_bytes();
     let mut rest: Vec<_> = members
         .iter()
         .filter(|place| place.weight > 0 && Some(place.node) != first.map(|first| first.node))
-        .map(|place| (Reverse(score(&seed, place)), place.place_key, place.node, place.zone.as_str()))
+        .map(|place| (sheds(&seed, place), Reverse(score(&seed, place)), place.place_key, place.node, &place.zone))
         .collect();
     rest.sort_unstable();
     let mut used: BTreeSet<&str> = first.iter().map(|place| place.zone.as_str()).collect();
-    let (spread, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(|(_, _, _, zone)| used.insert(zone));
-    let others = spread.into_iter().chain(others).map(|(_, _, node, _)| node);
-    first.map(|place| place.node).into_iter().chain(others).collect()
+    let (spread, others): (Vec<_>, Vec<_>) =
+        rest.into_iter().partition(|(sheds, .., zone)| !sheds && used.insert(zone));
+    let others = spread.into_iter().chain(others).map(|(.., node, _)| node);
+    first.map(|place| place.node).into_iter().chain(others).chain(last.map(|place| place.node)).collect()
 }
 
 /// Returns the nodes that should hold `segment`: the first `copies` nodes of its [`order`].
@@ -83,12 +130,20 @@ fn score(seed: &[u8; 32], place: &Place) -> u64 {
     best
 }
 
+/// Tells whether a member sheds a segment. Shedding more only adds segments.
+fn sheds(seed: &[u8; 32], place: &Place) -> bool {
+    let hash = || blake3::Hasher::new_keyed(seed).update(place.place_key.as_bytes()).update(b"shed").finalize();
+    place.shed > 0 && hash().as_bytes()[0] % SHARES < place.shed
+}
+
+/// The unit of [`Place::shed`]. A member keeps at least one share.
+pub const SHARES: u8 = 32;
+/// The start of the policy with the [`Place::shed`] of a member.
+pub const SHED_PREFIX: &str = "placement/shed/";
 const PLACE_KEY: &[u8; 32] = b"logmesh placement, version 1....";
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use proptest::collection::vec;
     use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
     use proptest::sample::Index;
@@ -109,8 +164,7 @@ mod tests {
     }
 
     fn place(number: u16, zone: u16, weight: u8) -> Place {
-        let (node, zone) = (node(number), format!("zone-{zone}"));
-        Place { node, place_key: node, replaced: Vec::new(), zone, weight }
+        Place::new(node(number), format!("zone-{zone}"), weight)
     }
 
     fn places(count: u16, zones: u16) -> Vec<Place> {
@@ -189,6 +243,26 @@ mod tests {
         }
 
         #[test]
+        fn a_release_moves_only_the_copy_of_the_origin(members in members(), origin: Index, window: u32, copies in 1u8..6) {
+            let (mut released, origin) = (members.clone(), origin.index(members.len()));
+            released[origin].released = vec![node(origin as u16)];
+            let holders = |of: &[Place]| holders(&segment(origin as u16, window), of, copies).into_iter().collect::<BTreeSet<_>>();
+            let (before, after) = (holders(&members), holders(&released));
+            prop_assert_eq!(before.len(), after.len());
+            prop_assert!(before.difference(&after).all(|gone| *gone == node(origin as u16)));
+        }
+
+        #[test]
+        fn shedding_moves_only_the_copies_of_its_member(members in members(), by: Index, window: u32, shed in 0..SHARES) {
+            let (mut short, at) = (members.clone(), by.index(members.len()));
+            short[at].shed = shed;
+            let holders = |of: &[Place]| holders(&segment(99, window), of, 3).into_iter().collect::<BTreeSet<_>>();
+            let (before, after) = (holders(&members), holders(&short));
+            prop_assert_eq!(before.len(), after.len());
+            prop_assert!(before.difference(&after).all(|gone| *gone == members[at].node));
+        }
+
+        #[test]
         fn a_replacement_moves_nothing_else(count in 2u16..9, zones in 1u16..4, lost: Index, origin: Index, window: u32) {
             let (lost, origin) = (lost.index(usize::from(count)) as u16, origin.index(usize::from(count)) as u16);
             let before = places(count, zones);
@@ -208,6 +282,15 @@ mod tests {
     fn the_orders_of_version_one_do_not_change() {
         let order: Vec<u8> = order(&segment(3, 7), &places(10, 3)).iter().map(|node| node.as_bytes()[1]).collect();
         assert_eq!(order, [3, 8, 4, 9, 5, 2, 6, 0, 7, 1]);
+    }
+
+    #[test]
+    fn the_orders_after_releases_and_shedding_do_not_change() {
+        let mut members = places(10, 3);
+        members[3].released = vec![node(3)];
+        members[4..].iter_mut().for_each(|place| place.shed = SHARES / 2);
+        let order: Vec<u8> = order(&segment(3, 7), &members).iter().map(|node| node.as_bytes()[1]).collect();
+        assert_eq!(order, [8, 9, 4, 2, 0, 3, 7, 1, 5, 6]);
     }
 
     #[test]

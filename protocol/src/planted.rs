@@ -92,11 +92,21 @@ pub enum Bug {
     KilledShortLivedStay,
     /// Considers only the first of the hours that a stopped node could not hand over.
     UnsentHoursUntold,
+    /// Answers for its own segments although it has released them.
+    ReleasedVouches,
+    /// Never drops its own segments after their release.
+    OriginKeeps,
+    /// Ignores how many segments a holder scans already.
+    SearchUnshared,
+    /// Keeps its share although it is short of space and others have room.
+    NeverSheds,
+    /// Takes shed segments back without room for them.
+    TakenBackEarly,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 43] = [
+    pub const ALL: [Bug; 48] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -140,6 +150,11 @@ impl Bug {
         Bug::ShortLivedStay,
         Bug::KilledShortLivedStay,
         Bug::UnsentHoursUntold,
+        Bug::ReleasedVouches,
+        Bug::OriginKeeps,
+        Bug::SearchUnshared,
+        Bug::NeverSheds,
+        Bug::TakenBackEarly,
     ];
 }
 

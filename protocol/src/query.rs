@@ -11,6 +11,7 @@ mod coordinator;
 mod local_scan;
 mod peers;
 mod plan;
+mod sharing;
 
 pub use brief::BriefSurvey;
 pub use completeness::{Completeness, MissingFrom, Reason};

@@ -20,6 +20,7 @@ use self::fetch::Fetches;
 use self::journal::Journal;
 use self::members::{Absences, Members};
 use self::missing::Missing;
+use self::on_balance::Balance;
 use self::persistence::Persistence;
 use self::policies::Policies;
 use self::push::Push;
@@ -69,6 +70,7 @@ mod interface;
 mod journal;
 mod members;
 mod missing;
+mod on_balance;
 mod on_classes;
 mod on_comparison;
 mod on_configure;
@@ -79,6 +81,7 @@ mod on_members;
 mod on_persisted;
 mod on_stop;
 mod on_storage;
+mod parts;
 mod persistence;
 mod policies;
 mod push;
@@ -91,6 +94,7 @@ mod seal;
 mod segments;
 mod serve;
 mod share;
+mod shedding;
 mod show;
 mod state;
 mod status;
@@ -104,6 +108,7 @@ pub use self::interface::{
     Announcement, Append, DiskState, Event, Input, Output, Peer, Persistent, Purpose, Recovered, RecoveredSegment,
     StoreFailure, StoredBatch, Ticket, View,
 };
+pub use self::on_balance::{BalanceStatus, Fill};
 pub use self::on_classes::{ClassError, ClassStatus, Excess, PendingTerms};
 pub use self::on_erasures::ErasureError;
 pub use self::policies::Durability;
@@ -130,6 +135,7 @@ pub struct Replica {
     policies: Policies,
     saved_classes: Saved,
     share: Share,
+    balance: Balance,
     disk: Disk,
     persistence: Persistence,
     announced: Announced,
@@ -168,6 +174,7 @@ impl Replica {
             policies,
             saved_classes: Saved::default(),
             share: Share::recovered(&found.share),
+            balance: Balance::default(),
             disk: Disk::default(),
             persistence: Persistence::new(),
             announced: Announced::default(),
@@ -203,6 +210,7 @@ impl Replica {
             Input::Persisted { what, outcome } => self.on_persisted(what, outcome),
             Input::Measured { segment, batches, bytes } => self.on_measured(&segment, batches, bytes),
             Input::Room { percent } => self.members.note_room(percent),
+            Input::Space { stored_bytes, free_bytes } => self.on_space(stored_bytes, free_bytes),
             Input::Forget(node) => self.forget(node),
             Input::Replace(node) => self.replace(node),
             Input::Configure(settings) => self.configure(&settings),
@@ -246,6 +254,7 @@ impl Replica {
         }
         self.has_begun = true;
         self.expiry.begin(&mut self.context, &self.members, &self.segments);
+        self.follow_shedding();
         let change = self.members.begin(&mut self.context);
         self.on_table_changed(change);
         self.context.arm(Timer::Repair, Duration::ZERO);
@@ -280,6 +289,7 @@ impl Replica {
         self.deletions.tick(&mut self.context, &self.members);
         self.erasures.tick(&mut self.context, &self.deletions, &self.segments);
         self.policies.tick(&mut self.context, &self.members);
+        self.tick_balance();
         self.tick_handover();
         self.members.exchange(&mut self.context);
         self.segments.tidy(&mut self.context);

@@ -8,7 +8,8 @@
 //!
 //! One node can hold much more than the others because of its zone or its weight. So it first reports a *shortage*, and
 //! only a second node that exceeds the budget evicts the windows that neither can keep. A node needs no second one if the
-//! records that it has accepted itself exceed the budget, because no placement can move them.
+//! records that it has accepted itself exceed the budget, and it has not released them. A node does none of this while
+//! it can shed segments to nodes with room.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -492,8 +492,10 @@ impl Oracle {
     /// checked.
     pub fn unannounced(&self, segment: &SegmentId, head: u32, holders: &[NodeId], before: u64) -> Option<u32> {
         let batches = &self.segments.get(segment)?.batches;
-        // Only batches that are intact on the origin's own disk are checked.
-        let at_origin = |batch: &Batch| batch.whole().any(|copy| node(copy.disk) == segment.origin());
+        // Only batches that are intact on the origin's own disk are checked, and not those that it has dropped and fetched again.
+        let is_first = |batch: &Batch, copy: &DiskCopy| batch.acknowledged.is_none_or(|at| copy.since <= at);
+        let at_origin =
+            |batch: &Batch| batch.whole().any(|copy| node(copy.disk) == segment.origin() && is_first(batch, copy));
         let is_told = |batch: &Batch| !at_origin(batch) || holders.iter().all(|holder| batch.is_on(holder));
         let mut last = batches.iter().enumerate().skip(head as usize).rev().take(UNANNOUNCED_CHECKED);
         let unannounced = last.find(|(_, batch)| {

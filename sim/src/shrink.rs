@@ -129,6 +129,7 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
         | Fault::SlowDisk { node, .. }
         | Fault::StallDisk { node, .. }
         | Fault::FullDisk { node, .. }
+        | Fault::Capacity { node, .. }
         | Fault::FailDisk { node, .. }
         | Fault::RestoreDisk { node }
         | Fault::SlowDrops { node, .. }

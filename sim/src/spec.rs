@@ -293,6 +293,13 @@ pub enum Fault {
         /// Whether the disk is full.
         is_full: bool,
     },
+    /// Sets the size of a node's disk. The node is told how full it is, but its writes do not fail.
+    Capacity {
+        /// The node.
+        node: u16,
+        /// Number of batches that fit.
+        batches: u32,
+    },
     /// Makes a node's disk refuse some operations, in addition to those that it already refuses.
     FailDisk {
         /// The node.

@@ -15,6 +15,9 @@ use crate::host::CrashPoint;
 use crate::spec::{DiskFailure, DiskQuality, Fault, Latency, LinkQuality, Links, Load, NodeSpec, Shape, Spec};
 use crate::world::World;
 
+pub use self::balance::BALANCE_SEEDS_FROM;
+
+mod balance;
 mod erasures;
 mod fleet;
 mod policies;
@@ -114,6 +117,9 @@ pub fn draw(seed: u64) -> Plan {
     }
     if seed >= SHORT_LIVED_SEEDS_FROM {
         short_lived::add(&mut plan);
+    }
+    if seed >= BALANCE_SEEDS_FROM {
+        balance::add(&mut plan);
     }
     plan
 }

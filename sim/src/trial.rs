@@ -160,11 +160,15 @@ fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
     loop {
         let before = world.network.traffic;
         world.run_for(QUIET_PERIOD);
+        if plan.spec.config.shed_pause.is_some() {
+            world.measure();
+        }
         let after = world.network.traffic;
         let moved = after.data_bytes - before.data_bytes;
         let moves = (moved > 0).then(|| format!("{moved} bytes of data were sent in the last {QUIET_PERIOD:?}"));
         if let Some(why) = unfinished_work(plan, world).or_else(|| world.unfinished_erasure()).or(moves) {
-            if world.nanos - begin > nanos(IDLE_MAX) {
+            if world.nanos - begin > nanos(IDLE_MAX + plan.spec.config.shed_pause.unwrap_or_default() * SHED_PAUSES_MAX)
+            {
                 return Err(format!("the mesh becomes idle: {why}"));
             }
             continue;
@@ -174,7 +178,7 @@ fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
             return Err(format!("an idle mesh is quiet: each node sends {per_node} bytes per second"));
         }
         world.check_always();
-        return Ok(());
+        return if plan.damages_disks { Ok(()) } else { world.check_sharing() };
     }
 }
 
@@ -210,6 +214,9 @@ fn unfinished_work(plan: &Plan, world: &World) -> Option<String> {
             }
         }
     }
+    if let Some(unmoved) = world.unmoved().filter(|_| !may_stay) {
+        return Some(unmoved);
+    }
     let table = running().next()?.members_table();
     let joined = table.members().filter(|row| row.state == MemberState::Joined && row.weight > 0).count();
     // A node whose clock is behind keeps segments that have expired on all others, so no other node confirms that it can
@@ -242,6 +249,8 @@ const CONVERGENCE_MAX: Duration = Duration::from_secs(240);
 const CONVERGENCE_PER_NODE: Duration = Duration::from_secs(4);
 /// Time limit for the mesh to become idle after convergence.
 const IDLE_MAX: Duration = Duration::from_secs(120);
+/// Further time for nodes to shed segments and to take some back, in pauses between their steps.
+const SHED_PAUSES_MAX: u32 = 200;
 /// Time without traffic after which the mesh counts as idle.
 const QUIET_PERIOD: Duration = Duration::from_secs(10);
 /// Maximum message traffic of an idle node in bytes per second, without gossip. This is enough for one repair

@@ -24,6 +24,7 @@ use crate::oracle::{BatchPosition, Oracle};
 use crate::sample::Sample;
 use crate::spec::{Fault, NodeSpec, Spec};
 
+mod balance;
 mod budgets;
 mod checks;
 mod clients;
@@ -78,6 +79,7 @@ pub struct World {
     erasures: erasures::Ordered,
     policies: policies::Requested,
     budgets: budgets::Shares,
+    capacities: balance::Capacities,
     /// Nodes that an operator removed from the mesh with `leave` or `forget`.
     removal_requested: BTreeSet<NodeId>,
     /// Whether any running host is not established (see [`Host::is_established`]).
@@ -112,6 +114,8 @@ impl RandomStreams {
 enum ScheduledEvent {
     /// A packet arrives.
     Arrival { from: u16, to: u16, packet: Packet },
+    /// Hosts learn how full their disks are.
+    MeasureDisks,
     /// An fsync ends. Ignored if the host has restarted since.
     FsyncDone { slot: u16, boot: Boot },
     /// A disk task ends. Ignored if the host has restarted since.
@@ -174,6 +178,7 @@ impl World {
             deletions: Vec::new(),
             erasures: erasures::Ordered::default(),
             policies: policies::Requested::default(),
+            capacities: balance::Capacities::default(),
             budgets: budgets::Shares::of(spec),
             removal_requested: BTreeSet::new(),
             has_unestablished: false,
@@ -201,6 +206,8 @@ impl World {
             push_retry: Duration::from_secs(1),
             seal_after: Duration::from_secs(5),
             seal_bytes: 20_000,
+            // Shedding would hide the bugs of budgets.
+            shed_pause: None,
             scrub_period: Duration::from_secs(60),
             stop_timeout: Duration::from_secs(10),
             ..Config::default()
@@ -445,6 +452,7 @@ impl World {
             ScheduledEvent::ScanEnds { query, step, slot } => self.on_scan_ends(query, step, node(slot)),
             ScheduledEvent::Collect { query, step } => self.on_collect(query, step),
             ScheduledEvent::Sample => self.on_sample(),
+            ScheduledEvent::MeasureDisks => self.measure_disks(),
         }
     }
 

@@ -7,10 +7,12 @@ use std::path::Path;
 
 use logmesh_protocol::planted::Bug;
 use logmesh_sim::catch::catch;
-use logmesh_sim::swarm::{ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM, SHORT_LIVED_SEEDS_FROM};
+use logmesh_sim::swarm::{
+    BALANCE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM, SHORT_LIVED_SEEDS_FROM,
+};
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 43] = [
+const FROM: [(Bug, u64); 48] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -54,6 +56,11 @@ const FROM: [(Bug, u64); 43] = [
     (Bug::ShortLivedStay, SHORT_LIVED_SEEDS_FROM),
     (Bug::KilledShortLivedStay, SHORT_LIVED_SEEDS_FROM),
     (Bug::UnsentHoursUntold, SHORT_LIVED_SEEDS_FROM),
+    (Bug::ReleasedVouches, BALANCE_SEEDS_FROM + 3),
+    (Bug::OriginKeeps, BALANCE_SEEDS_FROM + 3),
+    (Bug::SearchUnshared, BALANCE_SEEDS_FROM + 1),
+    (Bug::NeverSheds, BALANCE_SEEDS_FROM + 32),
+    (Bug::TakenBackEarly, BALANCE_SEEDS_FROM + 6),
 ];
 
 #[test]

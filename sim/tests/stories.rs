@@ -12,6 +12,8 @@ use logmesh_sim::host::CrashPoint;
 use logmesh_sim::spec::Spec;
 use logmesh_sim::world::{World, node};
 
+#[path = "stories/balance.rs"]
+mod balance;
 #[path = "stories/budgets.rs"]
 mod budgets;
 #[path = "stories/confirmations.rs"]

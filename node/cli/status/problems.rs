@@ -14,6 +14,7 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     let mut problems = own_problems(mesh);
     problems.extend(mesh.jobs.iter().filter_map(super::jobs::problem));
     problems.extend(mesh.collect.iter().flat_map(super::collect::problems));
+    problems.extend(super::balance::problem(mesh));
     problems.extend(super::rules::problems(mesh));
     if mesh.no_peer_answers.is_some() {
         // The other nodes probably work, and this one has the problem.
@@ -184,6 +185,7 @@ mod tests {
                 let class = r#"{"name":"a","excess":{"bytes":5,"notice_seconds":60}}"#;
                 mesh.exceeded_budgets.push(serde_json::from_str(class).unwrap());
             }),
+            ("cannot move more data", |mesh| mesh.balance.is_stuck = true),
             ("the disk of b (zzzzzzzz) is full", |mesh| mesh.members[1].disk = DiskState::Full),
             ("1 batches (0 B) are still to be copied to b", |mesh| mesh.members[1].owed_batches = 1),
             ("1 of 1 segments (hours of logs from one node) have fewer than 2", |mesh| mesh.segments.under_copied = 1),

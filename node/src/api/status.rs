@@ -31,6 +31,8 @@ pub struct Status {
     pub state: NodeState,
     /// The disk with the data directory.
     pub disk: Disk,
+    /// The data that moves from this node to others.
+    pub balance: Balance,
     /// Number of delete requests in force.
     pub deletion_count: usize,
     /// Number of tokens, limits, rules and retention classes.
@@ -75,6 +77,18 @@ open_enum! {
         /// The node is about to exit.
         Stopping = "stopping",
     }
+}
+
+/// How the node that answers takes part in placement.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Balance {
+    /// Whether the node keeps only its share of the records that it accepts.
+    pub has_released: bool,
+    /// Size of the segments that the node has without being their holder.
+    pub moving_bytes: u64,
+    /// Whether the disk is nearly full, and the node cannot move more data to others.
+    pub is_stuck: bool,
 }
 
 /// The disk of the node that answers.
@@ -204,6 +218,8 @@ pub struct Member {
     pub zone: String,
     /// The share of the data, relative to the other members.
     pub weight: u64,
+    /// The percentage of its share that other members hold, because it was short of disk or of a budget.
+    pub shed_percent: u8,
     /// The release. Empty if it is unknown.
     pub version: String,
     /// Time since the member became live or away.

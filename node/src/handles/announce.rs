@@ -11,7 +11,7 @@ use logmesh_gossip::{Gossip, Snapshot};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::mesh_settings::{Difference, MeshSettings};
-use logmesh_protocol::replica::{Announcement, DiskState, Peer, View};
+use logmesh_protocol::replica::{Announcement, DiskState, Fill, Peer, View};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 use logmesh_protocol::version::Versions;
@@ -185,6 +185,9 @@ fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
     for ((window, part), count) in &announcement.heads {
         facts.insert(format!("{HEAD}{}/{part}", window.0), count.to_string());
     }
+    if announcement.fill != Fill::default() {
+        facts.insert(FILL.to_owned(), format!("{} {}", announcement.fill.disk, announcement.fill.budget));
+    }
     let is_unable = announcement.disk != DiskState::Writable;
     for (name, said) in [
         (CLEAN, announcement.clean),
@@ -218,7 +221,23 @@ fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
     let versions = facts.get(VERSIONS).and_then(|text| text.parse().ok()).unwrap_or_default();
     let (clean, settled, clock_unconfirmed) = (said(CLEAN), said(SETTLED), said(CLOCK_UNCONFIRMED));
     let erased = digest_of(ERASED);
-    Announcement { members, deletions, erased, policies, at, heads, clean, disk, settled, versions, clock_unconfirmed }
+    let mut percents =
+        facts.get(FILL).into_iter().flat_map(|text| text.split(' ')).map(|text| text.parse().unwrap_or(0));
+    let fill = Fill { disk: percents.next().unwrap_or(0), budget: percents.next().unwrap_or(0) };
+    Announcement {
+        members,
+        deletions,
+        erased,
+        policies,
+        at,
+        heads,
+        clean,
+        disk,
+        fill,
+        settled,
+        versions,
+        clock_unconfirmed,
+    }
 }
 
 fn head(key: &str) -> Option<(Window, u32)> {
@@ -254,6 +273,7 @@ const FULL: &str = "full";
 /// The gossip fact that a node sets if its disk has failed, but not if the disk is only full.
 const DISK: &str = "disk";
 const DISK_FAILED: &str = "failed";
+const FILL: &str = "fill";
 const SETTLED: &str = "settled";
 /// The gossip fact that a node sets while its peers should ignore its clock. Older releases never set it, so their
 /// clocks are never ignored.
@@ -319,6 +339,7 @@ mod tests {
             heads,
             clean: true,
             disk: DiskState::Failed,
+            fill: Fill { disk: 85, budget: 50 },
             settled: true,
             versions: Versions::PRESENT,
             clock_unconfirmed: true,

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::placement;
 use logmesh_protocol::replica::{
-    self, ClockStatus, MemberStatus, RepairStatus, Replica, RetentionStatus, SegmentStatus,
+    self, BalanceStatus, ClockStatus, MemberStatus, RepairStatus, Replica, RetentionStatus, SegmentStatus,
 };
 use logmesh_protocol::version::Versions;
 use logmesh_store::Stats;
@@ -12,8 +13,8 @@ use logmesh_store::Stats;
 use super::{retention, settings};
 use crate::api::rules::Drops;
 use crate::api::status::{
-    Disk, DiskState, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState, RefusedPeer,
-    Repair, Segment, SegmentTotals, ShorterRetention, Status, Store, Usage,
+    Balance, Disk, DiskState, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, MemberState, NodeState,
+    RefusedPeer, Repair, Segment, SegmentTotals, ShorterRetention, Status, Store, Usage,
 };
 use crate::app::App;
 use crate::auth::Grant;
@@ -30,6 +31,8 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     let deletion_count =
         app.mesh.ask(|replica, _| replica.deletions().rows().filter(|row| !row.is_cancelled).count()).await?;
     let classes = app.mesh.ask(|replica, _| replica.classes()).await?;
+    let BalanceStatus { has_released, moving_bytes, is_stuck, .. } =
+        app.mesh.ask(|replica, _| replica.balance_status()).await?;
     let exceeded = classes.iter().filter(|class| handles::retention::is_far_exceeded(class));
     let state = match *app.state.borrow() {
         handles::NodeState::Running => NodeState::Running,
@@ -38,7 +41,9 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         handles::NodeState::Stopping => NodeState::Stopping,
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
-    let is_counted = |key: &str| !key.starts_with(HISTORY_PREFIX) && !key.starts_with(handles::views::PREFIX);
+    let is_counted = |key: &str| {
+        ![HISTORY_PREFIX, handles::views::PREFIX, placement::SHED_PREFIX].iter().any(|prefix| key.starts_with(prefix))
+    };
     let policy_count = app.policies.table().with_prefix("").filter(|(key, _)| is_counted(key)).count();
     let (mut drop_rules, mut drops) = app.intake.drops();
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
@@ -55,6 +60,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         mesh_settings: settings::values(app),
         state,
         disk: disk(app),
+        balance: Balance { has_released, moving_bytes, is_stuck },
         deletion_count,
         policy_count,
         drop_rules: drop_rules.iter().map(|rule| rule.name.clone()).collect(),
@@ -93,6 +99,7 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
     let (mut members, now) = app.mesh.ask(|replica, now| (replica.members(), now)).await?;
     members.sort_by_key(|member| (member.node != app.node, member.node));
     let seen = app.seen.borrow().clone();
+    let shed = placement::shed_by(&app.policies.table());
     let (empty, unnamed) = (BTreeMap::new(), String::new());
     let rows = members.iter().map(|member| {
         let own = member.node == app.node;
@@ -107,6 +114,7 @@ pub(super) async fn members(app: &App) -> Option<Vec<Member>> {
             address: if own { app.gossip.local_addr().to_string() } else { address },
             zone: member.zone.clone(),
             weight: member.weight.into(),
+            shed_percent: shed.get(&member.node).copied().map_or(0, placement::percent),
             version: if own { env!("CARGO_PKG_VERSION").to_owned() } else { fact("version") },
             since_seconds: member.since.map(|since| now.instant.since(since).as_secs_f64()),
             clean: member.clean,

@@ -12,7 +12,7 @@ pub(crate) fn require_complete(completeness: &Completeness) -> Result<(), QueryE
 /// Adds the completeness of one scan to that of an answer that needs several. Each node stays listed once.
 pub(super) fn combine(all: &mut Completeness, part: Completeness) {
     all.complete &= part.complete;
-    all.evicted.extend(part.evicted);
+    all.notices.extend(part.notices);
     all.unjoined = all.unjoined.take().or(part.unjoined);
     for missing in part.missing {
         match all.missing.iter_mut().find(|known| known.node == missing.node) {

@@ -65,6 +65,8 @@ pub(super) struct ScanResults {
     pub(super) nodes: u64,
     /// How the query was answered, as far as its scope may know.
     pub(super) explanation: Explanation,
+    /// Whether further passes must set [`Scope::is_gathered`].
+    pub(super) is_gathered: bool,
     /// The memory reserved for the results. `None` if the query needed no scan.
     pub(super) admitted: Option<Admitted>,
 }
@@ -73,6 +75,9 @@ impl Coordinator {
     /// Runs `work` for `scope` on all nodes that have its data.
     pub(super) async fn run(&self, scope: &Scope, work: Work, admitted: Admitted) -> Result<ScanResults, QueryError> {
         let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
+        if scope.is_gathered {
+            query.gather();
+        }
         let mut results = ScanResults::default();
         loop {
             let began = Instant::now();

@@ -53,7 +53,8 @@ impl QueryService {
         let (repeated, results) = match plan.part() {
             Some(part) => {
                 let repeated = repeated(self, scope, part).await;
-                (repeated, self.scan_counted(scope, self.first_scan(part)).await?)
+                let results = self.scan_counted(&repeated.scope, self.first_scan(part)).await?;
+                repeated.with(results)
             }
             None => (None, ScanResults::default()),
         };

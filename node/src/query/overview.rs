@@ -91,6 +91,7 @@ impl QueryService {
             | Outcome::Texts(_)
             | Outcome::Volume(_)
             | Outcome::Slots(_)
+            | Outcome::Spans(_)
             | Outcome::Samples(_) => Vec::new(),
         };
         let merge =

@@ -3,16 +3,21 @@
 mod old;
 mod search;
 mod slots;
+mod spans;
 
 use std::collections::BTreeSet;
 
 use logmesh_logql::{Part, Partial, Repeated, Source};
+use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::rows::Rows;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 use tracing::debug;
 
 pub(super) use self::search::KnownSlots;
 use self::search::Search;
 pub(super) use self::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
+use self::spans::Shared;
+pub(super) use self::spans::{SPANS_MAX, Span};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::service::QueryService;
@@ -27,35 +32,97 @@ use super::wire::{Listing, Outcome, Work};
 ///
 /// Call this before the scan of `part`. In the opposite order, the search could find entries that arrived after the scan,
 /// and their number would be subtracted from a result that does not include them.
-pub(super) async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Option<Rows> {
-    if service.live_nodes() == 1 {
-        return None;
+pub(super) async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
+    let mut found = Found { scope: scope.clone(), rows: None, searched: Searched::All };
+    if service.live_nodes() == 1 || part.sources().is_empty() {
+        return found;
     }
-    let mut repeated = Repeated::default();
-    for source in part.sources() {
-        if let Err(reason) = add(service, scope, &source, &mut repeated).await {
-            debug!(%reason, "search for duplicates failed; the query may count entries twice");
+    let copies = usize::from(service.coordinator.settings.current().copies);
+    let placement = service.coordinator.mesh.ask(move |replica, _| {
+        let table = replica.members_table();
+        (table.rows().any(MemberRow::has_released), table.members().count() <= copies)
+    });
+    let (has_released, is_mirrored) = placement.await.unwrap_or_default();
+    found.search(service, part, has_released).await;
+    if found.searched != Searched::All && has_released && is_mirrored {
+        found.scope.is_gathered = true;
+        found.search(service, part, has_released).await;
+    }
+    found
+}
+
+/// The result of a search for repeated entries.
+pub(super) struct Found {
+    /// The scope with which the query must scan, so that each node reads what it has read for the search.
+    pub(super) scope: Scope,
+    rows: Option<Rows>,
+    searched: Searched,
+}
+
+/// How far a search has come. Later values are worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Searched {
+    All,
+    /// Some entries were not compared.
+    TooManyEntries,
+    /// Some entries are known to be counted twice.
+    TooManyRepeated,
+}
+
+impl Found {
+    /// Returns the repeated entries, and the results of the scan with what the search has to add.
+    pub(super) fn with(self, mut results: ScanResults) -> (Option<Rows>, ScanResults) {
+        results.is_gathered = self.scope.is_gathered;
+        if self.searched == Searched::TooManyRepeated {
+            results.completeness.notices.insert(TOO_MANY_REPEATED.to_owned());
         }
+        (self.rows, results)
     }
-    repeated.into_rows()
+
+    async fn search(&mut self, service: &QueryService, part: &Part, has_released: bool) {
+        let mut repeated = Repeated::default();
+        self.searched = Searched::All;
+        for source in part.sources() {
+            match add(service, (&self.scope, has_released), &source, &mut repeated).await {
+                Ok(searched) => self.searched = self.searched.max(searched),
+                Err(reason) => debug!(%reason, "search for duplicates failed; the query may count entries twice"),
+            }
+        }
+        self.rows = repeated.into_rows();
+    }
 }
 
 async fn add(
     service: &QueryService,
-    scope: &Scope,
+    (scope, has_released): (&Scope, bool),
     source: &Source,
     repeated: &mut Repeated,
-) -> Result<(), QueryError> {
-    let (range, selectors) = (source.range(), vec![source.selector()]);
-    let streams =
-        shared_streams(service.scan(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?);
-    if streams.is_empty() {
-        Ok(())
+) -> Result<Searched, QueryError> {
+    // While origins scan their own segments, few streams are on several nodes, so their times are not worth asking for.
+    let shared = match has_released && !has_old_nodes(service) {
+        true => shared_spans(service, scope, source).await?,
+        false => {
+            let (range, selectors) = (source.range(), vec![source.selector()]);
+            let listed = service.scan(scope, Work::Streams { range, selectors, list: Listing::Streams }).await?;
+            Shared {
+                streams: shared_streams(listed),
+                ranges: vec![TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }],
+            }
+        }
+    };
+    if shared.streams.is_empty() {
+        Ok(Searched::All)
     } else if has_old_nodes(service) {
-        old::search(service, scope, source, repeated).await
+        old::search(service, scope, source, repeated).await.map(|()| Searched::All)
     } else {
-        Search::new(service, scope, source, streams).run(repeated).await
+        Search::new(service, scope, source, shared).run(repeated).await
     }
+}
+
+async fn shared_spans(service: &QueryService, scope: &Scope, source: &Source) -> Result<Shared, QueryError> {
+    let outcomes = service.scan(scope, Work::Spans(source.range(), source.selector())).await?.outcomes.into_iter();
+    let spans = outcomes.flat_map(|outcome| if let Outcome::Spans(spans) = outcome { spans } else { Vec::new() });
+    service.run_blocking(|| Shared::of(spans.collect())).await
 }
 
 /// Returns the hashes of the streams that several nodes have, in ascending order. Drops the results, because they hold a
@@ -82,5 +149,7 @@ fn partials(results: ScanResults) -> Vec<Partial> {
     results.outcomes.into_iter().filter_map(partial).collect()
 }
 
+const TOO_MANY_REPEATED: &str =
+    "too many entries were sent twice, so some count twice; query a shorter time or fewer streams";
 /// Maximum entries to fetch with one scan. A guess: about 20 MB of lines.
 const ENTRIES_MAX: u32 = 100_000;

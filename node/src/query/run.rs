@@ -1,6 +1,7 @@
 //! Runs a scan: reads the selected batches from the store and evaluates the query on them.
 
 mod slots;
+mod spans;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -178,6 +179,7 @@ impl Run<'_> {
             Work::Compare(comparison) => self.compare(&comparison),
             Work::Pass(..) => unreachable!("a pass runs as a part with the memory of this node"),
             Work::Slots(query) => self.slots(&query),
+            Work::Spans(range, selector) => self.spans(range, &selector),
         }
     }
 

@@ -145,7 +145,7 @@ impl QueryService {
         }
         let mut results = results?;
         self.limiter.readers(&scope.tenants).check_scanned(results.bytes)?;
-        results.completeness.evicted = self.policies.retention().warnings(&scope.tenants, range);
+        results.completeness.notices = self.policies.retention().warnings(&scope.tenants, range);
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());
         }

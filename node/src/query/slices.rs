@@ -164,9 +164,13 @@ impl<Q: Sliced> Slices<Q> {
     async fn scan(&self, plan: &Plan) -> Result<(Option<Rows>, ScanResults), QueryError> {
         let Some(part) = plan.part() else { return Ok(Default::default()) };
         let Self { service, scope, query, .. } = self;
-        let repeated = if query.subtracts_repeated() { repeated(service, scope, part).await } else { None };
         let work = if query.takes_passes() { service.first_scan(part) } else { Work::Part(part.clone()) };
-        Ok((repeated, service.scan(scope, work).await?))
+        if !query.subtracts_repeated() {
+            return Ok((None, service.scan(scope, work).await?));
+        }
+        let repeated = repeated(service, scope, part).await;
+        let results = service.scan(&repeated.scope, work).await?;
+        Ok(repeated.with(results))
     }
 
     /// Adds the cost and the completeness of a scan. Fails if the query cannot be answered any more.

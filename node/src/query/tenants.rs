@@ -16,12 +16,14 @@ pub(crate) struct Scope {
     pub(crate) selector: Option<String>,
     /// The tenants for whose rate and concurrency the coordinator counts the query.
     pub(crate) charged: Vec<String>,
+    /// Whether one node scans all segments of an origin if it can, so that it finds all equal entries among them.
+    pub(super) is_gathered: bool,
 }
 
 impl Scope {
     /// Returns a scope whose queries count for the tenants that they read.
     pub(crate) fn new(tenants: Vec<String>, selector: Option<String>) -> Self {
-        Self { charged: tenants.clone(), tenants, selector }
+        Self { charged: tenants.clone(), tenants, selector, is_gathered: false }
     }
 
     /// Returns whether answers may say how much was scanned. Streams share blocks, so these numbers could show whether

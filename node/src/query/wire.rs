@@ -19,7 +19,7 @@ use logmesh_protocol::version::Versions;
 use logmesh_store::ReadError;
 use serde::{Deserialize, Serialize};
 
-use super::repeated::{Slot, SlotQuery};
+use super::repeated::{Slot, SlotQuery, Span};
 use super::tail::Follow;
 use super::volume::{VolumeQuery, VolumeSeries};
 use crate::api::explain::ScanReport;
@@ -85,6 +85,8 @@ pub(crate) enum Work {
     Pass(Part, Pass),
     /// Looks for entries that other nodes have, too. Needs message version 6.
     Slots(SlotQuery),
+    /// Tells when the node has entries of the streams that match a selector. Needs message version 6.
+    Spans(TimeRange, String),
 }
 
 /// A request for patterns.
@@ -127,7 +129,7 @@ impl Work {
     pub(crate) fn range(&self) -> TimeRange {
         match self {
             Self::Part(part) | Self::Pass(part, _) => part.range(),
-            Self::Streams { range, .. } => *range,
+            Self::Streams { range, .. } | Self::Spans(range, _) => *range,
             Self::Volume(query) => query.range,
             Self::Patterns(query) => query.range,
             Self::Compare(comparison) => comparison.range(),
@@ -205,6 +207,8 @@ pub(crate) enum Outcome {
     LevelPatterns(Vec<LevelPart>),
     /// The counts or hashes of [`Work::Slots`].
     Slots(Vec<Slot>),
+    /// The result of [`Work::Spans`].
+    Spans(Vec<Span>),
 }
 
 impl Outcome {
@@ -219,6 +223,7 @@ impl Outcome {
             Self::Samples(samples) => samples.size_bytes(),
             Self::LevelPatterns(list) => list.iter().map(LevelPart::size_bytes).sum(),
             Self::Slots(list) => list.iter().map(Slot::size_bytes).sum(),
+            Self::Spans(list) => size_of_val(&list[..]),
         }
     }
 }

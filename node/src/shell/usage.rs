@@ -30,6 +30,9 @@ pub(super) async fn announce(app: &SharedApp) -> Outcome {
         {
             warn!(key = Usage::FACT, %error, "fact not gossiped");
         }
+        let disk = app.store.disk();
+        let free_bytes = disk.free_bytes.saturating_sub(disk.reserve_bytes);
+        app.mesh.tell(Input::Space { stored_bytes: stored, free_bytes }).await;
         let percent = least_room_percent(app);
         app.mesh.tell(Input::Room { percent }).await;
         let peers = app.seen.borrow().view.peers.len() as u32;

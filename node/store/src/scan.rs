@@ -22,6 +22,7 @@ pub(crate) mod search;
 pub(crate) mod select;
 mod sieve;
 mod skip;
+mod spans;
 mod sums;
 mod totals;
 

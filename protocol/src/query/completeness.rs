@@ -20,9 +20,9 @@ pub struct Completeness {
     /// Why the coordinator has not joined its mesh; none if it has joined or has no mesh to join. A coordinator that
     /// has not joined does not know the other nodes, which may hold records.
     pub unjoined: Option<String>,
-    /// One sentence for each retention class whose budget has deleted records in the range of the query. Like expired
-    /// records, these do not make an answer incomplete.
-    pub evicted: BTreeSet<String>,
+    /// Warnings that do not make an answer incomplete, such as one for each retention class whose budget has deleted
+    /// records in the range of the query.
+    pub notices: BTreeSet<String>,
 }
 
 impl Completeness {
@@ -50,13 +50,13 @@ impl Completeness {
         let further =
             (further > 0).then(|| format!("records of {further} more nodes may be missing; see `logmesh status`"));
         let missing = self.missing.iter().take(NAMED_MAX).map(ToString::to_string).chain(further);
-        self.unjoined.iter().cloned().chain(missing).chain(self.evicted.iter().cloned()).collect()
+        self.unjoined.iter().cloned().chain(missing).chain(self.notices.iter().cloned()).collect()
     }
 }
 
 impl Default for Completeness {
     fn default() -> Self {
-        Self { complete: true, missing: Vec::new(), unjoined: None, evicted: BTreeSet::new() }
+        Self { complete: true, missing: Vec::new(), unjoined: None, notices: BTreeSet::new() }
     }
 }
 
@@ -147,10 +147,14 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
     // Heads leave out segments that had all their copies. The answer contains such a segment anyway if the number of
     // members that did not answer is less than the number of copies. This also requires that no member or disk was
     // lost since the heads were received, and that the other members can read all their batches.
+    // An origin that has released its segments does not notice if those that it has dropped lose a copy.
+    let may_have_dropped =
+        |node: &NodeId| unanswered > 1 && known.table.row(*node).is_some_and(MemberRow::has_released);
     let are_heads_enough = unanswered < copies && missing.is_empty() && known.lost_copies == known.table.lost_copies();
     for (node, reason) in &absent {
         let at_least_batches = missing.get(node).copied().unwrap_or(0);
-        let included_until = if are_heads_enough && *reason != Reason::GivenUp { heads_at(known, *node) } else { None };
+        let is_covered = are_heads_enough && *reason != Reason::GivenUp && !may_have_dropped(node);
+        let included_until = if is_covered { heads_at(known, *node) } else { None };
         completeness.push(MissingFrom { node: *node, reason: *reason, included_until, at_least_batches });
     }
     for (node, _) in known.answers().filter(|(_, answer)| answer.members != known.table.digest()) {

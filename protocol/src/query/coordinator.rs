@@ -30,6 +30,7 @@ pub struct Query {
     /// Nodes that cannot read some of the batches that they wrote. In later surveys, the other nodes therefore also
     /// list their copies of segments from these nodes.
     impaired: BTreeSet<NodeId>,
+    is_gathered: bool,
     phase: Phase,
 }
 
@@ -83,9 +84,14 @@ impl Query {
     pub fn new(range: TimeRange, copies: u8, peers: Peers) -> (Self, Step) {
         let (silent, unreadable, impaired) = Default::default();
         let phase = Phase::Survey(BTreeMap::new());
-        let query = Self { range, copies, attempts: 1, peers, silent, unreadable, impaired, phase };
+        let query = Self { range, copies, attempts: 1, peers, silent, unreadable, impaired, is_gathered: false, phase };
         let step = query.survey();
         (query, step)
+    }
+
+    /// Reads the segments of each origin on as few nodes as possible, instead of sharing the search among their holders.
+    pub fn gather(&mut self) {
+        self.is_gathered = true;
     }
 
     /// Plans again, with what the coordinator knows of the other nodes now.
@@ -181,7 +187,15 @@ impl Query {
         }
         let (table, lost_copies, copies, range) = (&self.peers.table, self.peers.lost_copies, self.copies, self.range);
         let standings = &self.peers.standings(answers, &self.silent);
-        let assignment = plan::assign(&Known { table, standings, lost_copies, copies, range });
+        let assignment = plan::assign(&Known {
+            table,
+            shed: &self.peers.shed,
+            is_gathered: self.is_gathered,
+            standings,
+            lost_copies,
+            copies,
+            range,
+        });
         let mut orders: BTreeMap<NodeId, ScanOrder> = BTreeMap::new();
         for (node, own) in assignment.own {
             orders.entry(node).or_default().own = Some(own);

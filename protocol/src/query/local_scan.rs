@@ -52,7 +52,7 @@ impl LocalScan {
     }
 
     /// Returns the batches that the result lacks: those that the store could not read (`unread`), and those that this
-    /// node has quarantined as damaged before or during the read. Returns none if this node may lack segments that it
+    /// node has dropped or quarantined before or during the read. Returns none if this node may lack segments that it
     /// wrote.
     pub fn finish(
         self,
@@ -64,8 +64,10 @@ impl LocalScan {
             false => own_segments(replica, &self.range, self.order.own.as_ref())?,
         };
         let damaged = self.own.into_iter().chain(after).map(|own| (own.segment, own.damaged));
+        // A listing of streams does not notice that a segment is gone.
+        let dropped = self.order.assigned.into_iter().filter(|(segment, _)| !replica.has_segment(segment));
         let mut lacking: BTreeMap<SegmentId, SeqSet> = BTreeMap::new();
-        for (segment, seqs) in damaged.chain(unread).filter(|(_, seqs)| !seqs.is_empty()) {
+        for (segment, seqs) in damaged.chain(dropped).chain(unread).filter(|(_, seqs)| !seqs.is_empty()) {
             let known = lacking.entry(segment).or_default();
             *known = known.union(&seqs);
         }

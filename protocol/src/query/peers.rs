@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::plan::{Heads, Standing, SurveyAnswer};
 use crate::id::NodeId;
 use crate::member::{MemberRow, MemberTable};
+use crate::placement::{self, Shed};
 use crate::replica::Replica;
 use crate::time::{Now, Timestamp};
 
@@ -12,6 +13,7 @@ use crate::time::{Now, Timestamp};
 #[derive(Clone, Debug)]
 pub struct Peers {
     pub(super) table: MemberTable,
+    pub(super) shed: Shed,
     /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received, before the member
     /// tables of other nodes were merged.
     pub(super) lost_copies: [u8; 16],
@@ -47,6 +49,7 @@ impl Peers {
         Self {
             lost_copies: table.lost_copies(),
             table,
+            shed: placement::shed_by(replica.policies()),
             live,
             unreconciled,
             refused: members.iter().filter(|member| member.refused).map(|member| member.node).collect(),
@@ -63,6 +66,7 @@ impl Peers {
             lost_copies: table.lost_copies(),
             table,
             live,
+            shed: Shed::new(),
             unreconciled: BTreeSet::new(),
             refused: BTreeSet::new(),
             last_heard,

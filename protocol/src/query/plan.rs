@@ -1,13 +1,16 @@
 //! Assigns every batch of a query to exactly one node, and explains when the answer may be called complete.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::completeness::{self, Completeness};
+use super::sharing::Sharing;
 use crate::id::{Boot, NodeId};
 use crate::member::MemberTable;
 use crate::merkle::Digest;
+use crate::placement::Shed;
 use crate::segment::{SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::{TimeRange, Timestamp};
@@ -99,6 +102,10 @@ pub(super) struct Known<'a> {
     /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received. `table` may contain
     /// later losses.
     pub(super) lost_copies: [u8; 16],
+    /// What the members shed.
+    pub(super) shed: &'a Shed,
+    /// See [`Query::gather`](super::Query::gather).
+    pub(super) is_gathered: bool,
     /// The number of copies that each segment should have.
     pub(super) copies: u8,
     /// The range of the query.
@@ -131,7 +138,7 @@ pub struct OwnScan {
 
 /// Plans a query.
 ///
-/// Every node that answered scans its own segments. The batches of all other segments, and the batches that a live
+/// Every node that answered scans its own segments, unless it has released them. The batches of all other segments, and the batches that a live
 /// origin reports as damaged, are assigned to holders: each batch to one holder, each segment to as few holders as
 /// possible.
 ///
@@ -163,8 +170,10 @@ pub struct OwnScan {
 ///   established too. Otherwise, it could acknowledge records in isolation while the others believe that it is stopped,
 ///   or do not know it. The first node of a mesh must accept records alone, so for these records "complete" holds only
 ///   after it has met the others.
-/// - A member never drops a segment that it wrote itself. It drops another node's segment only if all holders are up
-///   and have just shown that they hold it.
+/// - A member drops a segment that it wrote itself only after its row says that it vouches for none. It drops any segment
+///   only if all holders are up and have just shown that they hold it.
+/// - Nodes answer a survey at different times. So a node keeps a released segment for longer than a survey takes after the
+///   holders have it. Otherwise, the holders could answer before they get it, and the node after it has dropped it.
 /// - A node that scans its own segments checks after the scan that it still has everything that it wrote since
 ///   [`OwnScan::since`].
 /// - Quarantined batches are reported as damaged, also after restarts, until they are repaired or expire.
@@ -180,6 +189,7 @@ pub(super) fn assign(known: &Known<'_>) -> Assignment {
     for row in rows.filter(|row| row.state.is_member()) {
         assignment.own.insert(row.node, OwnScan { since: row.disk, except: BTreeMap::new() });
     }
+    let mut sharing = Sharing::new(known);
     for (segment, found) in known.segments() {
         let origin = segment.origin();
         if known.is_scanned_by_origin(&segment)
@@ -188,7 +198,7 @@ pub(super) fn assign(known: &Known<'_>) -> Assignment {
         {
             own.except.insert(segment, found.wanted.clone());
         }
-        let left = cover(&segment, found, &mut assignment.scans);
+        let left = cover(&segment, found, &mut sharing, &mut assignment.scans);
         if !left.is_empty() {
             *missing.entry(origin).or_default() += left.len();
         }
@@ -275,12 +285,18 @@ struct Source {
 /// that no holder has.
 ///
 /// Among equals, the holder whose ledger agrees with most others comes first, because a ledger that differs is probably
-/// damaged. Then a hash of segment and node decides, which spreads the scans over the nodes.
-fn cover(segment: &SegmentId, found: Found, scans: &mut BTreeMap<NodeId, Vec<(SegmentId, SeqSet)>>) -> SeqSet {
+/// damaged. Then `sharing` decides, and last a hash of segment and node, which spreads the scans over the nodes.
+fn cover(
+    segment: &SegmentId,
+    found: Found,
+    sharing: &mut Sharing<'_>,
+    scans: &mut BTreeMap<NodeId, Vec<(SegmentId, SeqSet)>>,
+) -> SeqSet {
     let Found { sources, mut wanted } = found;
     let agreeing = |a: &Source| sources.iter().filter(|b| a.root == b.root && a.held == b.held).count();
-    let mut left: Vec<_> =
-        sources.iter().map(|source| (source, (agreeing(source), share(segment, source.node)))).collect();
+    sharing.visit(segment, sources.len());
+    let rank = |source: &Source| (agreeing(source), Reverse(sharing.cost(source.node)), share(segment, source.node));
+    let mut left: Vec<_> = sources.iter().map(|source| (source, rank(source))).collect();
     while !wanted.is_empty() {
         let parts = left.iter().enumerate().map(|(at, (source, rank))| {
             let part = source.held.intersection(&wanted);
@@ -294,6 +310,7 @@ fn cover(segment: &SegmentId, found: Found, scans: &mut BTreeMap<NodeId, Vec<(Se
             break;
         }
         left.swap_remove(at);
+        sharing.on_assigned(node);
         wanted = if planted!(WrongSource) { SeqSet::new() } else { wanted.difference(&part) };
         if planted!(AssignedTwice)
             && let Some((again, _)) = left.pop()

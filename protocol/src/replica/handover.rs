@@ -1,5 +1,5 @@
 //! Handover: a node that has a segment without being one of its holders offers it to the holders. Such a node is a
-//! stand-in, a former holder or a leaving member. It may drop its copy only when all holders are up and have just
+//! stand-in, a former holder, an origin that has released its segments, or a leaving member. It may drop its copy only when all holders are up and have just
 //! confirmed that they have every batch.
 
 use std::collections::BTreeMap;
@@ -70,6 +70,17 @@ pub(super) fn judge(
     if are_all_equal { Verdict::Drop } else { Verdict::Wait }
 }
 
+/// Delays the verdict to drop a segment that no origin vouches for. A survey asks the nodes at different times, and must
+/// find the segment on this node or on its holders.
+pub(super) fn linger(scope: &mut Scope<'_>, id: &SegmentId, verdict: Verdict) -> Verdict {
+    let Some(segment) = scope.segments.find_mut(id) else { return verdict };
+    let must_linger = verdict == Verdict::Drop && scope.members.has_released(id.origin());
+    // A new batch begins the time again, even if the holders have confirmed it since the last tick.
+    let since = segment.confirmed_since.unwrap_or(scope.context.now.instant).max(segment.stored_at);
+    segment.confirmed_since = must_linger.then_some(since);
+    if must_linger && scope.context.ago(since) < LINGER { Verdict::Wait } else { verdict }
+}
+
 /// Adds a segment to the list that `holder` must confirm, unless the holder was asked about it a moment ago.
 pub(super) fn ask_to_confirm(
     context: &Context,
@@ -84,6 +95,8 @@ pub(super) fn ask_to_confirm(
     }
 }
 
+/// How long a released segment is kept after its holders have it. Much longer than a coordinator waits for a survey.
+const LINGER: Duration = Duration::from_secs(10);
 /// How long a holder's confirmation is valid.
 const CONFIRMED_LATELY: Duration = Duration::from_secs(10);
 /// How long a holder's confirmation is valid for a leaving node. This is longer than [`CONFIRMED_LATELY`], because the

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::expiry::ShorterRetention;
+use super::on_balance::Fill;
 use crate::batch::BatchFrame;
 use crate::deletion::Deletion;
 use crate::id::{Boot, NodeId};
@@ -158,6 +159,13 @@ pub enum Input {
     Room {
         /// By how many percent the data can grow on the member that has the least room.
         percent: u32,
+    },
+    /// How full this node's disk is. Without this input, the node sheds segments only when the disk is full.
+    Space {
+        /// Size of the records on disk.
+        stored_bytes: u64,
+        /// How much more the node may store.
+        free_bytes: u64,
     },
     /// Mesh-wide settings have changed.
     Configure(MeshSettings),
@@ -434,6 +442,8 @@ pub struct Announcement {
     pub clean: bool,
     /// Whether the node's store can write. If not, other nodes take new batches in its place.
     pub disk: DiskState,
+    /// How full the node is. Other nodes shed segments only if most have room.
+    pub fill: Fill,
     /// Whether all batches from before the node's last start have all their copies. If so, only segments in `heads` can
     /// lack copies.
     pub settled: bool,
@@ -448,7 +458,7 @@ impl Announcement {
     pub fn differs_in_heads_alone(&self, other: &Self) -> bool {
         let rest = |said: &Self| {
             let store = (said.members, said.deletions, said.erased, said.policies, said.disk, said.settled);
-            (store, said.clean, said.versions, said.clock_unconfirmed)
+            (store, said.fill, said.clean, said.versions, said.clock_unconfirmed)
         };
         rest(self) == rest(other)
     }

@@ -7,8 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Timer};
 use super::interface::{Append, Output, StoreFailure, Ticket};
+use super::parts::Spread;
 use super::push::Push;
 use super::scope::Scope;
+use crate::id::NodeId;
+use crate::placement::Place;
 use crate::segment::{Class, SegmentId, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Instant;
@@ -18,6 +21,7 @@ use crate::time::Instant;
 pub(super) struct Journal {
     /// For each class and window, the segment that gets new batches. Several segments are numbered as parts.
     parts: BTreeMap<(Class, Window), Part>,
+    spread: Spread,
     /// The latest window that has expired, and a part number that no expired window has used. If the clock is set back
     /// and these windows get new batches, the number ensures that no segment id is used twice.
     expired: BTreeMap<Class, (Window, u32)>,
@@ -34,6 +38,8 @@ struct Part {
     number: u32,
     next_seq: u32,
     raw_bytes: u64,
+    /// The holders after a release, when the segment began.
+    holders: Vec<NodeId>,
 }
 
 impl Part {
@@ -50,35 +56,42 @@ struct Pending {
 }
 
 impl Journal {
-    /// Assigns a segment and a number to an append, and requests that the store writes it.
-    pub(super) fn append(&mut self, context: &mut Context, append: Append) {
-        let config = &context.config;
+    /// Assigns a segment and a number to an append, and requests that the store writes it. Returns the previous segment
+    /// of the window if it has reached its size.
+    pub(super) fn append(&mut self, context: &mut Context, append: Append) -> Option<SegmentId> {
+        let (config, Append { class, window, ticket, copies, raw_bytes }) = (&context.config, append);
+        let id = |number| Some(SegmentId { window, journal: context.journal(), part: class.part(number)? });
         let batches_max = config.segment_batches_max.min(crate::merkle::LEAVES_MAX);
-        let part = self.part(append.class, append.window);
-        if part.next_seq >= batches_max || part.raw_bytes >= config.segment_bytes_max {
+        let first = self.expired.get(&class).filter(|(latest, _)| window <= *latest).map_or(0, |(_, next)| *next);
+        let part = self.parts.entry((class, window)).or_insert(Part { number: first, ..Part::default() });
+        let full = id(part.number).filter(|_| part.raw_bytes >= self.spread.segment_bytes(config));
+        if part.next_seq >= batches_max || full.is_some() {
             *part = part.next();
         }
+        if let Some(first) = id(part.number).filter(|_| part.next_seq == 0) {
+            let (skipped, holders) = self.spread.choose(config, first);
+            (part.number, part.holders) = (part.number + skipped, holders);
+        }
         // Each failed write ends a part. After millions of them, the number would change the class.
-        let Some(number) = append.class.part(part.number) else {
-            return context.output(Output::Refuse { ticket: append.ticket, reason: StoreFailure::Refused });
+        let Some(segment) = id(part.number) else {
+            context.output(Output::Refuse { ticket, reason: StoreFailure::Refused });
+            return full;
         };
-        let segment = SegmentId { window: append.window, journal: context.journal(), part: number };
         let seq = part.next_seq;
         part.next_seq += 1;
-        part.raw_bytes += append.raw_bytes;
-        let Append { ticket, copies, .. } = append;
+        part.raw_bytes += raw_bytes;
+        self.spread.on_appended(&part.holders, raw_bytes);
         context.output(Output::StoreAppend { ticket, segment, seq });
         if planted!(AcknowledgedBeforeDurable) {
             context.output(Output::Acknowledge { ticket, copies: 1 });
-            return;
+            return full;
         }
         self.storing.insert((segment, seq), Pending { ticket, copies, deadline: Instant::default() });
+        full
     }
 
-    /// Returns the part that gets the new batches of a window.
-    fn part(&mut self, class: Class, window: Window) -> &mut Part {
-        let first = self.expired.get(&class).filter(|(latest, _)| window <= *latest).map_or(0, |(_, next)| *next);
-        self.parts.entry((class, window)).or_insert(Part { number: first, ..Part::default() })
+    pub(super) fn on_placement_changed(&mut self, me: NodeId, places: &[Place]) {
+        self.spread.on_placement_changed(me, places);
     }
 
     /// Notes that a batch is durable on this node, so that its client now waits only for copies on others. If too many
@@ -194,6 +207,12 @@ impl Journal {
 
     pub(super) fn is_storing(&self, segment: &SegmentId) -> bool {
         self.storing.range((*segment, 0)..=(*segment, u32::MAX)).next().is_some()
+    }
+
+    /// Tells whether a segment of this journal gets the next batch of its window.
+    pub(super) fn is_open(&self, segment: &SegmentId) -> bool {
+        let part = self.parts.get(&(segment.class(), segment.window));
+        part.is_some_and(|part| segment.class().part(part.number) == Some(segment.part))
     }
 
     /// Returns the segments with appends that wait for copies.

@@ -15,7 +15,7 @@ use super::interface::Event;
 use super::state::State;
 use crate::id::{Boot, NodeId};
 use crate::member::{self, MemberRow, MemberState, MemberTable};
-use crate::placement::{self, Place};
+use crate::placement::{self, Place, Shed};
 use crate::query::Heads;
 use crate::segment::{Class, SegmentId};
 use crate::time::{Instant, Timestamp};
@@ -47,6 +47,9 @@ pub(super) struct Members {
     departures: Departures,
     /// The members that placement distributes segments to.
     places: Vec<Place>,
+    shed: Shed,
+    /// Whether all live members get the table as soon as it has this node's latest row.
+    is_mine_urgent: bool,
     /// Increases whenever placement changes.
     placement_epoch: u64,
     /// The persisted heads of other nodes, until [`Members::begin`] moves them to `peers`.
@@ -92,6 +95,8 @@ impl Members {
             liveness_changed_at: Instant::default(),
             departures: Departures::new(absences),
             places: Vec::new(),
+            shed: Shed::new(),
+            is_mine_urgent: false,
             placement_epoch: 0,
             recovered_heads: heads.map(|(node, (at, counts))| (node, Heads { at, counts })).collect(),
             tidied_at: None,
@@ -186,7 +191,24 @@ impl Members {
     /// Adds this node's latest row to the member table. The row must be durable.
     pub(super) fn publish_mine(&mut self, context: &mut Context) -> TableChange {
         self.table.merge([self.mine.clone()]);
+        if std::mem::take(&mut self.is_mine_urgent) {
+            self.live().collect::<Vec<_>>().into_iter().for_each(|node| self.send_rows(context, node, false));
+        }
         self.on_table_changed(context)
+    }
+
+    /// Shortens the time in which tables differ after a change of this node's row, because answers are incomplete meanwhile.
+    pub(super) fn tell_all_when_published(&mut self) {
+        self.is_mine_urgent = true;
+    }
+
+    /// Notes what the members shed.
+    pub(super) fn set_shed(&mut self, shed: Shed) -> TableChange {
+        if shed == self.shed {
+            return TableChange::None;
+        }
+        self.shed = shed;
+        self.place()
     }
 
     /// Notes that another member has this node's latest row of the member table.
@@ -212,7 +234,11 @@ impl Members {
         self.forget_heads_after_losses();
         context.arm(Timer::Announce, Duration::ZERO);
         self.exchange(context);
-        let places = self.table.placed();
+        self.place()
+    }
+
+    fn place(&mut self) -> TableChange {
+        let places = placement::places(&self.table, &self.shed);
         if places == self.places {
             return TableChange::Rows;
         }
@@ -388,6 +414,14 @@ impl Members {
     /// Returns the members that placement distributes segments to, in order of their ids.
     pub(super) fn places(&self) -> &[Place] {
         &self.places
+    }
+
+    pub(super) fn shed_of(&self, node: NodeId) -> u8 {
+        self.shed.get(&node).copied().unwrap_or(0)
+    }
+
+    pub(super) fn has_released(&self, node: NodeId) -> bool {
+        self.table.row(node).is_some_and(MemberRow::has_released)
     }
 
     /// Returns a number that increases whenever placement changes.

@@ -45,7 +45,7 @@ pub struct Excess {
 /// Which of its segments a node counts against a budget.
 #[derive(Clone, Copy)]
 enum Counted {
-    /// Those that it has accepted itself.
+    /// Those that it has accepted itself and has not released.
     Accepted,
     /// Those of its [share](super::share).
     Share,
@@ -150,7 +150,10 @@ impl Replica {
         if definition.evicted_before > now {
             return if context.sure.is_trusted(context.now) { definition.withdrawal(now).into() } else { Vec::new() };
         }
-        let first = |counted| self.first_within(class, context.classes.terms(class), counted).unwrap_or(Window(0));
+        let first = |counted| {
+            let first = self.first_within(class, context.classes.terms(class), counted);
+            first.filter(|_| !self.sheds_for_budget()).unwrap_or(Window(0))
+        };
         let counted = if self.is_placement_confirmed(class) { Counted::Placed } else { Counted::Share };
         let mine = Shortage { node: me, first: first(counted) };
         let reported = definition.shortage.filter(|shortage| self.members.is_placed(shortage.node));
@@ -182,6 +185,16 @@ impl Replica {
         older.map(|(node, _)| node).find(|node| self.members.is_member(*node))
     }
 
+    /// Returns how full the fullest budget is, in percent.
+    pub(super) fn budget_percent(&self) -> u32 {
+        let percents = self.context.classes.defined().filter_map(|Definition { class, .. }| {
+            let budget = self.context.classes.terms(*class).budget_bytes?;
+            let bytes: u64 = self.counted(*class, Counted::Placed).map(|(_, bytes)| bytes).sum();
+            Some(u32::try_from(bytes.saturating_mul(100) / budget.max(1)).unwrap_or(u32::MAX))
+        });
+        percents.max().unwrap_or(0)
+    }
+
     /// Returns the first window that the budget lets this node keep, or none if it can keep all.
     fn first_within(&self, class: Class, terms: Terms, counted: Counted) -> Option<Window> {
         let (budget, mut sum) = (terms.budget_bytes?, 0);
@@ -201,7 +214,7 @@ impl Replica {
         let within = self.segments.iter().rev().filter(move |(id, _)| id.class() == class && id.window <= now);
         let me = self.context.id;
         let counts = move |id: &SegmentId, segment: &Segment| match counted {
-            Counted::Accepted => id.origin() == me,
+            Counted::Accepted => id.origin() == me && !self.members.has_released(me),
             Counted::Share => *segment.is_in_share.get_or_init(|| self.share.contains(me, id)),
             Counted::Placed => true,
         };

@@ -153,6 +153,10 @@ impl Replica {
         if is_leaving || origin == self.context.id || self.members.boot(origin) != Some(id.journal.boot) {
             return None;
         }
+        // An origin may have dropped a released segment for which it announces no head.
+        if origin != from && self.members.has_released(origin) && self.members.head(id).is_none() {
+            return None;
+        }
         // A message from the origin shows that it is up, even if gossip has not noticed this yet.
         let is_live = origin == from || self.members.is_live(origin);
         if !is_live && self.members.is_returning(from, self.context.now.instant) {

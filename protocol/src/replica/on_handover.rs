@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::Replica;
-use super::handover::{Verdict, judge};
+use super::handover::{Verdict, judge, linger};
 use super::interface::Event;
+use super::shedding::SHORT_PERCENT;
 use super::show::show;
 use crate::id::NodeId;
 use crate::member::MemberState;
@@ -33,7 +34,14 @@ impl Replica {
         let mut is_handed_over = self.segments.is_loaded() && self.journal.is_stored();
         for id in self.segments.ids() {
             let is_changing = |id: &SegmentId| !self.receiving.underway(id).is_empty() || self.journal.is_storing(id);
-            match judge(scope!(self), id, is_changing, &mut asks) {
+            let is_unfinished = !is_leaving && self.members.mine().has_released() && self.is_unfinished(&id);
+            // Only the present journal is pushed. The holders get the batches of earlier ones by the handover.
+            let verdict = match is_unfinished && id.journal == self.context.journal() {
+                true => Verdict::Wait,
+                false => judge(scope!(self), id, is_changing, &mut asks),
+            };
+            let verdict = if is_unfinished { Verdict::Wait } else { verdict };
+            match if is_leaving { verdict } else { linger(scope!(self), &id, verdict) } {
                 Verdict::Keep => {}
                 Verdict::Wait => is_handed_over = false,
                 Verdict::Drop if is_leaving => {}
@@ -47,6 +55,17 @@ impl Replica {
             self.change_mine(|mine| mine.state = MemberState::Left);
             self.context.event(Event::Left);
         }
+    }
+
+    /// Tells whether this node still writes a segment, or should seal it for the holders. A short disk does not wait for a
+    /// seal, which needs space.
+    fn is_unfinished(&self, id: &SegmentId) -> bool {
+        let (context, seal_after) = (&self.context, self.context.config.seal_after);
+        let Some(segment) = self.segments.find(id).filter(|_| id.origin() == context.id) else { return false };
+        let quiet = context.ago(segment.stored_at);
+        let is_written = id.journal == context.journal() && self.journal.is_open(id) && quiet < seal_after;
+        let may_seal = quiet < 2 * seal_after && u32::from(self.fill().disk) < SHORT_PERCENT;
+        is_written || (may_seal && !segment.sealed.is_superset(&segment.held)) || planted!(OriginKeeps)
     }
 
     /// Deletes expired segments, and persists the expiry state.

@@ -133,6 +133,7 @@ impl Replica {
                 self.persistence.set_changed(true);
                 self.segments.forget_orders();
                 self.share.on_placement_changed(self.members.places(), self.context.config.copies);
+                self.journal.on_placement_changed(self.context.id, self.members.places());
                 self.push.on_placement_changed(&mut self.context);
                 let live: Vec<_> = self.members.live().collect();
                 live.into_iter().for_each(|node| self.compare_soon(node));
@@ -172,6 +173,7 @@ impl Replica {
                 && !self.members.mine().has_unsent()
                 && self.members.is_mine_published(),
             disk: self.disk.state(),
+            fill: self.fill(),
             settled,
             versions: self.context.config.versions,
             clock_unconfirmed: !self.context.sure.is_trusted(self.context.now),

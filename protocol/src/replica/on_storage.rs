@@ -30,7 +30,9 @@ impl Replica {
             self.context.output(Output::Refuse { ticket: append.ticket, reason: StoreFailure::Refused });
             return;
         }
-        self.journal.append(&mut self.context, append);
+        if let Some(full) = self.journal.append(&mut self.context, append) {
+            self.seals.on_full(full);
+        }
     }
 
     pub(super) fn on_batches(&mut self, from: NodeId, mut frames: Vec<BatchFrame>) {
@@ -213,6 +215,9 @@ impl Replica {
     /// Completes the handling of all inputs since the last call: sends new batches to the peers that should hold them,
     /// answers clients, tells peers which batches this node has, and requests missing batches.
     pub(super) fn flush(&mut self) {
+        if self.has_begun {
+            self.follow_shedding();
+        }
         while let Some(segment) = self.push.next_changed() {
             let copies = self.journal.copies_wanted(&segment);
             self.push.assign(scope!(self), segment, copies);

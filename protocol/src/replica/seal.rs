@@ -22,6 +22,8 @@ pub(super) struct Seals {
     /// Segments with batches outside extents.
     tails: BTreeSet<SegmentId>,
     sealing: BTreeSet<SegmentId>,
+    /// Segments of the present journal that get no more batches, and may have a tail.
+    full: BTreeSet<SegmentId>,
     /// Since when large tails have waited for the next extent from the node that seals for the others.
     waiting: BTreeMap<SegmentId, Instant>,
     /// After a failure, nothing is sealed before this time.
@@ -52,8 +54,15 @@ impl Seals {
         }
     }
 
+    /// Notes that the journal has continued in another segment.
+    pub(super) fn on_full(&mut self, segment: SegmentId) {
+        self.full.insert(segment);
+        self.tails.insert(segment);
+    }
+
     /// Forgets a segment that is dropped.
     pub(super) fn forget(&mut self, segment: &SegmentId) {
+        self.full.remove(segment);
         self.tails.remove(segment);
         self.waiting.remove(segment);
         self.sealing.remove(segment);
@@ -77,7 +86,8 @@ impl Seals {
     fn due_extent(&mut self, facts: Facts<'_>, receiving: &Receiving, id: SegmentId) -> Option<ExtentId> {
         let (segment, context) = (facts.segments.find(&id)?, facts.context);
         let (seal_after, seal_bytes) = (context.config.seal_after, context.config.seal_bytes);
-        if context.ago(segment.stored_at) < seal_after && segment.sizes().raw_bytes < seal_bytes {
+        let is_finished = self.full.contains(&id) && is_copied(facts, &id, segment);
+        if !is_finished && context.ago(segment.stored_at) < seal_after && segment.sizes().raw_bytes < seal_bytes {
             return None;
         }
         let patience = if is_sealer(facts, &id) { 1 } else { PATIENCE_OF_OTHERS };
@@ -85,9 +95,10 @@ impl Seals {
         let Some(run) = tail.ranges().next() else {
             self.tails.remove(&id);
             self.waiting.remove(&id);
+            self.full.remove(&id);
             return None;
         };
-        let is_quiet = context.ago(segment.stored_at) >= seal_after * patience;
+        let is_quiet = is_finished || context.ago(segment.stored_at) >= seal_after * patience;
         let is_large = segment.raw_of(&tail) >= seal_bytes * u64::from(patience)
             && (patience == 1 || self.has_waited(context, id));
         let is_changing = !receiving.underway(&id).intersection(&tail).is_empty();
@@ -143,6 +154,13 @@ fn is_sealer(facts: Facts<'_>, id: &SegmentId) -> bool {
     }
     let is_up = |node: &&NodeId| **node == me || facts.members.is_live(**node);
     facts.order(id).holders().iter().find(is_up) == Some(&me)
+}
+
+/// Tells whether all holders that can take batches have those of a segment. Only then are they offered its extents.
+fn is_copied(facts: Facts<'_>, id: &SegmentId, segment: &Segment) -> bool {
+    let order = facts.order(id);
+    let mut able = order.holders().iter().filter(|node| facts.members.is_able(**node));
+    able.all(|node| segment.held_by(facts.members, *node).is_superset(&segment.held))
 }
 
 /// Offers an extent to all live holders that hold its batches.

@@ -138,10 +138,10 @@ mod tests {
     #[test]
     fn the_bytes_of_version_one_do_not_change() {
         let (node, place_key) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
-        let places = vec![Place { node, place_key, replaced: Vec::new(), zone: "a".into(), weight: 3 }];
+        let places = vec![Place { place_key, ..Place::new(node, "a".into(), 3) }];
         let next = Some((Layout { places: Vec::new(), copies: 5 }, Duration::from_secs(6)));
         let kept = Kept { settled: Layout { places, copies: 4 }, next, joined: Some(Duration::from_secs(7)) };
-        let expected = [&[1, 1][..], &[1; 32], &[2; 32], &[0, 1, b'a', 3, 4, 1, 0, 5, 6, 0, 1, 7, 0]].concat();
+        let expected = [&[1, 1][..], &[1; 32], &[2; 32], &[0, 1, b'a', 3, 0, 0, 4, 1, 0, 5, 6, 0, 1, 7, 0]].concat();
         assert_eq!(codec::encode(VERSION, &kept), expected);
         assert!(Share::decodes(&expected));
     }

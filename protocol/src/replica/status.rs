@@ -181,8 +181,14 @@ impl Replica {
                 || self.push.is_replicated_to(facts, id, *node)
         };
         let head = self.members.head(id);
+        // An origin that has released a segment may have dropped it. Repair needs a cycle or two to compare its copies.
+        let cycle = self.context.config.repair_interval * (self.members.places().len() as u32 + 1);
+        let is_fresh = self.context.ago(segment.stored_at) < 2 * cycle;
         let is_complete = match self.members.is_live(id.origin()) {
             true if !holders.contains(&self.context.id) => true,
+            true if head.is_none() && self.members.has_released(id.origin()) => {
+                is_fresh || holders.iter().all(has_copy)
+            }
             true => head.is_none_or(|head| segment.held.len() >= u64::from(head)),
             false => holders.iter().all(has_copy),
         };
@@ -249,7 +255,7 @@ impl Replica {
 
     /// Tells whether this node has joined with this start, because it is new or has lost its data.
     pub fn is_new(&self) -> bool {
-        self.members.mine().disk == self.context.boot
+        self.members.mine().present_disk() == self.context.boot
     }
 
     /// Tells whether another member knows this node's row. Until then, others may believe that this node has stopped
@@ -289,6 +295,10 @@ impl Replica {
     /// Tells whether a live peer and this node have exchanged the deletions that they got while they were apart.
     pub(crate) fn is_reconciled_with(&self, node: NodeId) -> bool {
         node == self.context.id || self.deletions.is_reconciled_with(node)
+    }
+
+    pub(crate) fn has_segment(&self, id: &SegmentId) -> bool {
+        self.segments.find(id).is_some()
     }
 
     /// Returns the last known heads of `node`.

@@ -72,6 +72,9 @@ fn first_seed(bug: Bug) -> u64 {
         Bug::LeftTooEarly | Bug::ShortLivedStay | Bug::KilledShortLivedStay | Bug::UnsentHoursUntold => {
             swarm::SHORT_LIVED_SEEDS_FROM
         }
+        Bug::ReleasedVouches | Bug::OriginKeeps | Bug::SearchUnshared | Bug::NeverSheds | Bug::TakenBackEarly => {
+            swarm::BALANCE_SEEDS_FROM
+        }
         _ => 0,
     }
 }

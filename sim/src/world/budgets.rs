@@ -27,7 +27,7 @@ impl Shares {
         let founders = (0..).map(node).zip(&spec.nodes).filter(|(_, founder)| founder.is_founder);
         let founders = founders.map(|(node, founder)| {
             let (zone, weight) = (spec.links.zone(founder.zone), founder.weight);
-            Place { node, place_key: node, replaced: Vec::new(), zone, weight }
+            Place::new(node, zone, weight)
         });
         let (confirmed, unaware) = Default::default();
         Self { founders: founders.collect(), copies: spec.config.copies, moved_at: None, confirmed, unaware }

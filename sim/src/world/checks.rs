@@ -81,7 +81,7 @@ impl World {
         self.oracle.broken.extend(beyond.into_iter().take(1));
     }
 
-    /// Checks that placement does not depend on which nodes are up. The member table alone determines the holders, and
+    /// Checks that placement does not depend on which nodes are up. The member table and the policies determine the holders, and
     /// nodes leave the table only if an operator removes or stops them, or after `depart_after`.
     fn check_placement(&mut self) {
         // Clocks drift by less than one percent.
@@ -99,7 +99,10 @@ impl World {
                     row.state
                 ));
             }
-            let positions = table.placed();
+            let positions = super::balance::places_of(replica);
+            if positions.iter().any(|place| place.shed > 0 || !place.released.is_empty()) {
+                self.budgets.on_moved(self.nanos.saturating_sub(nanos(HEADS_SLACK)));
+            }
             let copies = usize::from(self.spec.config.copies);
             let segments = replica.segments();
             for status in segments.iter().take(PLACEMENTS_CHECKED) {

@@ -93,6 +93,7 @@ impl World {
                 let config = &mut self.host(node).config;
                 (config.zone, config.weight) = (zone.to_owned(), weight);
             }
+            Fault::Capacity { node, batches } => self.set_capacity(node, batches),
             Fault::SetCopies { copies } => self.set_copies(copies),
             Fault::Crash { .. } | Fault::Start { .. } | Fault::Join { .. } => {}
             ref other => self.inject_local_fault(other),

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use tracing::debug;
 
 use super::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
-use super::{ENTRIES_MAX, partials};
+use super::spans::Shared;
+use super::{ENTRIES_MAX, Searched, partials};
 use crate::query::coordinate::ScanResults;
 use crate::query::error::QueryError;
 use crate::query::service::QueryService;
@@ -32,8 +33,10 @@ struct Known {
 }
 
 struct KnownSlot {
-    entries: u64,
+    /// The entries and squares of its [`Count`].
+    entries: (u64, u64),
     repeated: Option<Repeated>,
+    searched: Searched,
 }
 
 /// The search for the repeated entries of one aggregation.
@@ -41,8 +44,7 @@ pub(super) struct Search<'a> {
     service: &'a QueryService,
     scope: &'a Scope,
     source: &'a Source,
-    /// The streams that several nodes have.
-    streams: Vec<u64>,
+    shared: Shared,
     slots: Slots,
     seed: u64,
     /// Identifies the entries and the length of slots.
@@ -53,24 +55,32 @@ pub(super) struct Search<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     entries: u64,
+    /// The sum of the squared entries of each node. It changes if the nodes divide the same entries in another way.
+    squares: u64,
     nodes: u32,
     /// Whether several nodes have entries that were not compared yet.
     is_new: bool,
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(service: &'a QueryService, scope: &'a Scope, source: &'a Source, streams: Vec<u64>) -> Self {
+    pub(super) fn new(service: &'a QueryService, scope: &'a Scope, source: &'a Source, shared: Shared) -> Self {
         let slots = Slots::covering(source.range());
-        let name = service.known_slots.hasher.hash_one((&scope.tenants, &scope.selector, source.text(), slots));
-        Self { service, scope, source, streams, slots, seed: rand::random(), name }
+        let name = service.known_slots.hasher.hash_one((
+            &scope.tenants,
+            &scope.selector,
+            scope.is_gathered,
+            source.text(),
+            slots,
+        ));
+        Self { service, scope, source, shared, slots, seed: rand::random(), name }
     }
 
     /// Adds the repeated entries to `repeated`.
-    pub(super) async fn run(&self, repeated: &mut Repeated) -> Result<(), QueryError> {
+    pub(super) async fn run(&self, repeated: &mut Repeated) -> Result<Searched, QueryError> {
         let range = self.source.range();
         let all = self.slots.of(range.start)..=self.slots.of(range.end);
         let (mut counts, is_complete) = self.counts(&self.source.without_filters(), &all).await?;
-        self.recall(&mut counts, repeated);
+        let mut searched = self.recall(&mut counts, repeated);
         let mut sizes = counts.clone();
         if new_entries(&sizes) > HASHES_MAX && self.source.has_filters() {
             let (passing, _) = self.counts(self.source, &all).await?;
@@ -79,20 +89,23 @@ impl<'a> Search<'a> {
         let runs = runs(&sizes);
         if new_entries(&sizes) > HASHES_MAX || runs.len() > RUNS_MAX {
             debug!(entries = new_entries(&sizes), "too many entries to compare; the query may count entries twice");
-            return Ok(());
+            return Ok(searched.max(Searched::TooManyEntries));
         }
         for run in runs {
             let (found, is_run_complete) = self.compare(&run).await?;
+            let outcome = if found.is_some() { Searched::All } else { Searched::TooManyRepeated };
+            let found = found.unwrap_or_default();
+            searched = searched.max(outcome);
             // A node that has failed since it counted its entries may have others.
             if is_run_complete || !is_complete {
-                self.remember(counts.range(run), &found);
+                self.remember(counts.range(run), &found, outcome);
             }
             repeated.extend(&found);
             if repeated.size_bytes() > KNOWN_BYTES_MAX {
-                break;
+                return Ok(Searched::TooManyRepeated);
             }
         }
-        Ok(())
+        Ok(searched)
     }
 
     /// Returns the entries of each slot, and whether the answer is complete.
@@ -105,23 +118,29 @@ impl<'a> Search<'a> {
         let (is_complete, mut counts) = (results.completeness.complete, BTreeMap::<i64, Count>::new());
         for slot in slots_of(results.outcomes) {
             let count = counts.entry(slot.number).or_default();
-            *count = Count { entries: count.entries.saturating_add(slot.count), nodes: count.nodes + 1, is_new: false };
+            count.entries = count.entries.saturating_add(slot.count);
+            count.squares = count.squares.wrapping_add(slot.count.wrapping_mul(slot.count));
+            count.nodes += 1;
         }
         Ok((counts, is_complete))
     }
 
     /// Adds the known entries to `repeated`, and marks the other slots as new.
-    fn recall(&self, counts: &mut BTreeMap<i64, Count>, repeated: &mut Repeated) {
-        let known = self.service.known_slots.state.lock();
+    fn recall(&self, counts: &mut BTreeMap<i64, Count>, repeated: &mut Repeated) -> Searched {
+        let (known, mut searched) = (self.service.known_slots.state.lock(), Searched::All);
         for (slot, count) in counts.iter_mut().filter(|(_, count)| count.nodes > 1) {
-            match known.slots.get(&(self.name, *slot)).filter(|known| known.entries == count.entries) {
-                Some(known) => known.repeated.iter().for_each(|found| repeated.extend(found)),
+            match known.slots.get(&(self.name, *slot)).filter(|known| known.entries == (count.entries, count.squares)) {
+                Some(known) => {
+                    known.repeated.iter().for_each(|found| repeated.extend(found));
+                    searched = searched.max(known.searched);
+                }
                 None => count.is_new = true,
             }
         }
+        searched
     }
 
-    fn remember<'c>(&self, counts: impl Iterator<Item = (&'c i64, &'c Count)>, found: &Repeated) {
+    fn remember<'c>(&self, counts: impl Iterator<Item = (&'c i64, &'c Count)>, found: &Repeated, searched: Searched) {
         let mut by_slot = found.split(|time| self.slots.of(time));
         let known = &mut *self.service.known_slots.state.lock();
         for (slot, count) in counts.filter(|(_, count)| count.is_new) {
@@ -131,25 +150,28 @@ impl<'a> Search<'a> {
                 *known = Known::default();
             }
             known.bytes += bytes;
-            known.slots.insert((self.name, *slot), KnownSlot { entries: count.entries, repeated: found });
+            known.slots.insert(
+                (self.name, *slot),
+                KnownSlot { entries: (count.entries, count.squares), repeated: found, searched },
+            );
         }
     }
 
     /// Returns the repeated entries of these slots, and whether the answers were complete. Returns none if there are more
     /// than [`ENTRIES_MAX`].
-    async fn compare(&self, slots: &RangeInclusive<i64>) -> Result<(Repeated, bool), QueryError> {
+    async fn compare(&self, slots: &RangeInclusive<i64>) -> Result<(Option<Repeated>, bool), QueryError> {
         // The next scan needs the permit that these results hold.
         let ScanResults { outcomes, completeness, admitted, .. } =
             self.scan(self.source, slots, Wanted::Hashes).await?;
         let (hashes, mut found) = (self.service.run_blocking(|| repeated_hashes(outcomes)).await?, Repeated::default());
         drop(admitted);
         if hashes.is_empty() || hashes.len() > ENTRIES_MAX as usize {
-            return Ok((found, completeness.complete));
+            return Ok((hashes.is_empty().then_some(found), completeness.complete));
         }
         let entries = self.scan(self.source, slots, Wanted::Entries(hashes)).await?;
         let is_complete = completeness.complete && entries.completeness.complete;
         found.add(partials(entries));
-        Ok((found, is_complete))
+        Ok((Some(found), is_complete))
     }
 
     async fn scan(
@@ -159,7 +181,8 @@ impl<'a> Search<'a> {
         wanted: Wanted,
     ) -> Result<ScanResults, QueryError> {
         let part = source.entries(self.slots.range(slots), ENTRIES_MAX).map_err(QueryError::invalid)?;
-        let query = SlotQuery { part, streams: self.streams.clone(), slots: self.slots, seed: self.seed, wanted };
+        let (streams, ranges) = (self.shared.streams.clone(), self.shared.ranges.clone());
+        let query = SlotQuery { part, streams, ranges, slots: self.slots, seed: self.seed, wanted };
         self.service.scan(self.scope, Work::Slots(query)).await
     }
 }
@@ -220,7 +243,7 @@ mod tests {
         let (small, large) = (GAP_ENTRIES_MAX, RUN_ENTRIES);
         let slots =
             [(1, 5, true), (2, small, false), (7, 5, true), (8, small + 1, false), (9, 5, true), (10, large, true)];
-        let counts = slots.map(|(slot, entries, is_new)| (slot, Count { entries, nodes: 2, is_new }));
+        let counts = slots.map(|(slot, entries, is_new)| (slot, Count { entries, squares: 0, nodes: 2, is_new }));
         assert_eq!(runs(&counts.into()), [1..=7, 9..=9, 10..=10]);
     }
 }

@@ -13,6 +13,8 @@ pub(crate) struct SlotQuery {
     pub(crate) part: Part,
     /// The results of [`logmesh_logql::Repeated::hash_of_stream`] for the streams, in ascending order.
     pub(crate) streams: Vec<u64>,
+    /// Only entries in these ascending ranges matter.
+    pub(crate) ranges: Vec<TimeRange>,
     pub(crate) slots: Slots,
     /// The seed of the hashes of entries. It is random, so that clients cannot choose entries with equal hashes.
     pub(crate) seed: u64,

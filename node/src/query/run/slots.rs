@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use logmesh_logql::Repeated;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{Counting, LineText};
-use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 
-use super::{EachEntry, RowRequest, Run};
+use super::{EachEntry, ReadStats, RowRequest, Run, Sink};
 use crate::query::repeated::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
 use crate::query::wire::{Outcome, Scanned};
 
@@ -33,7 +33,7 @@ impl Run<'_> {
             Wanted::Hashes => self.hash_slots(query, &wanted),
             Wanted::Entries(listed) => {
                 let mut runner = self.runner(&scan)?;
-                let read = self.rows(&wanted, &mut |rows, _| {
+                let read = self.shared_rows(query, &wanted, &mut |rows, _| {
                     let hashes = Repeated::hashes(query.seed, rows).into_iter().enumerate();
                     let others = hashes.filter(|(_, hash)| listed.binary_search(hash).is_err()).map(|(row, _)| row);
                     let others: BTreeSet<usize> = others.collect();
@@ -47,9 +47,27 @@ impl Run<'_> {
         }
     }
 
+    /// Passes the wanted rows within the ranges of `query` to `sink`.
+    fn shared_rows(
+        &self,
+        query: &SlotQuery,
+        wanted: &RowRequest<'_>,
+        sink: &mut Sink<'_>,
+    ) -> Result<ReadStats, String> {
+        let mut read = ReadStats::default();
+        for shared in &query.ranges {
+            let range =
+                TimeRange { start: shared.start.max(wanted.range.start), end: shared.end.min(wanted.range.end) };
+            if range.start < range.end {
+                read.add(self.rows(&RowRequest { range, ..*wanted }, sink)?);
+            }
+        }
+        Ok(read)
+    }
+
     fn count_slots(&self, query: &SlotQuery, wanted: &RowRequest<'_>) -> Result<Scanned, String> {
         let mut counts: BTreeMap<i64, u64> = BTreeMap::new();
-        let read = self.rows(wanted, &mut |rows, _| {
+        let read = self.shared_rows(query, wanted, &mut |rows, _| {
             for (row, time) in rows.timestamps.iter().enumerate() {
                 *counts.entry(query.slots.of(*time)).or_default() += rows.count_of(row);
             }
@@ -62,7 +80,7 @@ impl Run<'_> {
     /// Returns the hashes in pieces, so that each fits into a message.
     fn hash_slots(&self, query: &SlotQuery, wanted: &RowRequest<'_>) -> Result<Scanned, String> {
         let (mut pieces, mut total) = (Vec::new(), 0);
-        let read = self.rows(wanted, &mut |rows, _| {
+        let read = self.shared_rows(query, wanted, &mut |rows, _| {
             total += rows.len() as u64;
             pieces.push(Slot { number: 0, count: rows.len() as u64, hashes: Repeated::hashes(query.seed, rows) });
             if total > HASHES_MAX {

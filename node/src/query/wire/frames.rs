@@ -69,6 +69,7 @@ fn split(answer: Answer) -> Vec<Answer> {
         Outcome::Patterns(part) => part.split(PART_BYTES).into_iter().map(Outcome::Patterns).collect(),
         Outcome::Samples(samples) => vec![Outcome::Samples(samples)],
         Outcome::Slots(list) => cut(list, Slot::size_bytes).into_iter().map(Outcome::Slots).collect(),
+        Outcome::Spans(list) => cut(list, size_of_val).into_iter().map(Outcome::Spans).collect(),
         Outcome::LevelPatterns(list) => {
             cut(list, LevelPart::size_bytes).into_iter().map(Outcome::LevelPatterns).collect()
         }

@@ -80,7 +80,16 @@ impl Story {
     }
 
     fn known(&self) -> Known<'_> {
-        Known { table: &self.table, standings: &self.standings, lost_copies: self.lost_copies, copies: 3, range: RANGE }
+        static NONE: crate::placement::Shed = BTreeMap::new();
+        Known {
+            table: &self.table,
+            shed: &NONE,
+            is_gathered: false,
+            standings: &self.standings,
+            lost_copies: self.lost_copies,
+            copies: 3,
+            range: RANGE,
+        }
     }
 
     fn assign(&self) -> Assignment {

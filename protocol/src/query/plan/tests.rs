@@ -338,8 +338,15 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 fn query(world: &World, at: u8, silent: u8) -> Result<(), TestCaseError> {
     let standings = world.standings(at, silent);
     let table = &world.nodes[&at].disk.table;
-    let assignment =
-        assign(&Known { table, standings: &standings, lost_copies: table.lost_copies(), copies: COPIES, range: RANGE });
+    let assignment = assign(&Known {
+        table,
+        shed: &BTreeMap::new(),
+        is_gathered: false,
+        standings: &standings,
+        lost_copies: table.lost_copies(),
+        copies: COPIES,
+        range: RANGE,
+    });
     let read = world.scan(&assignment);
     prop_assert_eq!(assignment.completeness.complete, assignment.completeness.warnings().is_empty());
     if !assignment.completeness.complete {

@@ -46,6 +46,8 @@ pub(in crate::replica) struct Segment {
     /// Since when this node has known that it lacks batches that another node has. If their origin is live, this node
     /// waits for a while before it requests them, because the origin is probably about to send them.
     pub(in crate::replica) missing_since: Option<Instant>,
+    /// Since when all holders have confirmed this surplus copy without interruption.
+    pub(in crate::replica) confirmed_since: Option<Instant>,
     /// The first nodes in the placement order. Computed when they are first needed after a change of placement.
     pub(in crate::replica) order: OnceLock<Arc<[NodeId]>>,
     /// Whether the segment counts against a disk budget. Computed like `order`.
