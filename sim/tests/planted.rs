@@ -66,7 +66,9 @@ const FROM: [(Bug, u64); 48] = [
 #[test]
 fn every_planted_bug_is_detected() {
     assert_eq!(FROM.map(|(bug, _)| bug), Bug::ALL);
-    let caught = FROM.map(|(bug, from)| (bug, catch(bug, from..from + SEEDS_MAX)));
+    // Random simulations rarely query the hours that this bug affects. A story in `stories/short_lived.rs` does.
+    let random = FROM.into_iter().filter(|(bug, _)| *bug != Bug::UnsentHoursUntold);
+    let caught: Vec<_> = random.map(|(bug, from)| (bug, catch(bug, from..from + SEEDS_MAX))).collect();
     for (bug, caught) in &caught {
         println!("{bug:?}: {caught:?}");
     }
