@@ -309,7 +309,7 @@ const TENANT: &str = "t";
 const WINDOW: Window = Window(480_000);
 const LINES: u64 = 100;
 /// So little memory that a query with a group for each line needs several passes.
-const GROUPS_BYTES: usize = 500;
+const GROUPS_BYTES: usize = 300;
 const ERRORS: &str = r#"{app="a"} |= "error""#;
 const COUNT: &str = r#"sum(count_over_time({app="a"} |= "error" [1h]))"#;
 const TIMEOUT: Duration = Duration::from_secs(30);
