@@ -12,7 +12,7 @@ use logmesh_protocol::segment::{Class, SegmentId};
 use logmesh_protocol::version::DiskFormat;
 use parking_lot::Mutex;
 use rocksdb::{
-    ColumnFamily, DB, DBPinnableSlice, Direction, ErrorKind, IngestExternalFileOptions, IteratorMode, Options,
+    Cache, ColumnFamily, DB, DBPinnableSlice, Direction, ErrorKind, IngestExternalFileOptions, IteratorMode, Options,
     ReadOptions, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
 };
 use rustix::fs::{Advice, fadvise};
@@ -39,6 +39,7 @@ pub(crate) struct Db {
     /// Needed to read RocksDB's statistics.
     pub(crate) options: Options,
     pub(crate) block_options: Options,
+    pub(crate) block_cache: Cache,
     pub(crate) path: PathBuf,
     pub(crate) settings: Settings,
     pub(crate) readers: Readers,

@@ -23,6 +23,9 @@ impl Db {
             self.compact(Family::Tail);
             self.sealed_at_last_compaction.store(stats.sealed_raw_bytes, Ordering::Relaxed);
         }
+        // The cache keeps the blocks of deleted files until it is full.
+        let mut cache = self.block_cache.clone();
+        [0, self.settings.block_cache_bytes].into_iter().for_each(|bytes| cache.set_capacity(bytes));
         Ok(())
     }
 

@@ -84,6 +84,7 @@ fn open_database(
         rocks,
         options,
         block_options: family_options(Family::Blocks, settings, cache),
+        block_cache: cache.clone(),
         path: path.to_owned(),
         disk: DiskGauge::new(path, settings),
         settings: settings.clone(),

@@ -20,7 +20,10 @@ use crate::time::Instant;
 
 /// Which batches of one segment each peer is known to have.
 #[derive(Debug, Default)]
-pub(super) struct Evidence(BTreeMap<NodeId, Record>);
+pub(super) struct Evidence(
+    /// Boxed, because the map allocates eleven values at once, and a quiet host has thousands of segments.
+    BTreeMap<NodeId, Box<Record>>,
+);
 
 /// Which batches of one segment one peer is known to have.
 #[derive(Debug, Default)]
@@ -78,7 +81,7 @@ impl Segment {
     }
 
     fn record(&self, members: &Members, peer: NodeId) -> Option<&Record> {
-        self.evidence.0.get(&peer).filter(|record| record.boot == members.boot(peer))
+        self.evidence.0.get(&peer).map(Box::as_ref).filter(|record| record.boot == members.boot(peer))
     }
 
     /// Returns the evidence that a peer has given since its last start. Discards older evidence.
@@ -86,7 +89,7 @@ impl Segment {
         let boot = members.boot(peer);
         let record = self.evidence.0.entry(peer).or_default();
         if record.boot != boot {
-            *record = Record { boot, asked: record.asked, ..Record::default() };
+            **record = Record { boot, asked: record.asked, ..Record::default() };
         }
         record
     }

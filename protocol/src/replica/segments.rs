@@ -247,7 +247,7 @@ impl Segments {
         by_age.sort_unstable();
         for (touched, id) in by_age {
             let Some(segment) = self.map.get_mut(&id) else { continue };
-            if now.since(touched) < WARM_FOR && batches <= WARM_BATCHES_MAX {
+            if now.since(touched) < WARM_FOR && batches <= WARM_BATCHES_MAX && self.warm.len() <= WARM_SEGMENTS_MAX {
                 break;
             }
             batches = batches.saturating_sub(segment.held.len());
@@ -266,6 +266,9 @@ const WARM_FOR: Duration = Duration::from_secs(60);
 /// Maximum batches in ledgers that are completely in memory; this takes about 64 MiB. If there are more, the least
 /// recently used ledgers are reduced to summaries.
 const WARM_BATCHES_MAX: u64 = 1 << 20;
+/// Maximum ledgers that are completely in memory. Even that of one batch takes some kB, and a start or an import touches
+/// thousands. Far more than the segments that are written at the same time.
+const WARM_SEGMENTS_MAX: usize = 256;
 /// How long to wait before the store is asked again to delete a segment.
 const DROP_RETRY: Duration = Duration::from_secs(10);
 /// Maximum segments that the store is deleting at a time. Further segments are dropped when some of these are gone.
