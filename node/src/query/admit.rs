@@ -67,7 +67,7 @@ impl Admission {
     /// Returns the memory for the groups of one stage of a metric query.
     pub(crate) fn budget(&self) -> Budget {
         Budget::new((self.kibibytes_max / STAGES).saturating_mul(1 << 10))
-            .sharing(Arc::new(Kibibytes(self.kibibytes.clone())))
+            .sharing(Arc::new(Kibibytes { free: self.kibibytes.clone(), spared: self.kibibytes_max / STAGES }))
     }
 
     /// Waits until a query of `readers` may run. Tenants take turns. After `wait`, fails if a tenant is still at its
@@ -127,16 +127,23 @@ impl Memory {
 
 /// The memory of all queries, as a pool for groups. They take it in multiples of 1 KiB.
 #[derive(Debug)]
-struct Kibibytes(Arc<Semaphore>);
+struct Kibibytes {
+    free: Arc<Semaphore>,
+    /// Groups leave this much free. Scans use as much without reserving it, for their blocks and for tables while they grow.
+    spared: usize,
+}
 
 impl Pool for Kibibytes {
     fn try_take(&self, bytes: usize) -> bool {
-        let permit = u32::try_from(bytes >> 10).ok().and_then(|kibibytes| self.0.try_acquire_many(kibibytes).ok());
+        if self.free.available_permits() < self.spared + (bytes >> 10) {
+            return false;
+        }
+        let permit = u32::try_from(bytes >> 10).ok().and_then(|kibibytes| self.free.try_acquire_many(kibibytes).ok());
         permit.map(|permit| permit.forget()).is_some()
     }
 
     fn give_back(&self, bytes: usize) {
-        self.0.add_permits(bytes >> 10);
+        self.free.add_permits(bytes >> 10);
     }
 }
 
@@ -204,6 +211,12 @@ mod tests {
         large.release();
         assert_eq!(other.reserve(1 << 20).await, Ok(()));
         assert!(admit(&admission).await.is_some());
+    }
+
+    #[test]
+    fn groups_leave_a_part_of_the_memory_free() {
+        let pool = Kibibytes { free: Arc::new(Semaphore::new(4)), spared: 1 };
+        assert_eq!([2, 2, 1, 1].map(|kibibytes| pool.try_take(kibibytes << 10)), [true, false, true, false]);
     }
 
     #[tokio::test(start_paused = true)]
