@@ -26,6 +26,8 @@ mod policies;
 mod queries;
 #[path = "stories/short_lived.rs"]
 mod short_lived;
+#[path = "stories/trickle.rs"]
+mod trickle;
 
 #[test]
 fn a_push_is_answered_with_two_copies_and_soon_has_three() {

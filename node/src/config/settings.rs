@@ -292,7 +292,8 @@ settings! {
     /// Amount of new records that is compressed together, before compression. More compresses better and takes
     /// more memory. A node compresses at most 16 MiB together, so larger values only delay compression.
     "store.seal_bytes": own.seal_bytes as size in "64KiB"..="128MiB";
-    /// New records are also compressed when no others have arrived for this time.
+    /// New records are also compressed when no others have arrived for this time. If it is a minute or longer, less than
+    /// 64 KiB wait for the end of their hour.
     "store.seal_after_quiet": own.seal_after_quiet as duration in "1s"..="1d";
     /// Compression of records in the disk format of older releases, which a node writes only during an upgrade of the
     /// mesh. zstd takes less disk space, lz4 is searched faster. The current format ignores this setting.

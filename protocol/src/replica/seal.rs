@@ -98,7 +98,8 @@ impl Seals {
             self.full.remove(&id);
             return None;
         };
-        let is_quiet = is_finished || context.ago(segment.stored_at) >= seal_after * patience;
+        let has_paused = context.ago(segment.stored_at) >= seal_after * patience;
+        let is_quiet = is_finished || (has_paused && !is_trickling(context, id, segment, &tail));
         let is_large = segment.raw_of(&tail) >= seal_bytes * u64::from(patience)
             && (patience == 1 || self.has_waited(context, id));
         let is_changing = !receiving.underway(&id).intersection(&tail).is_empty();
@@ -146,6 +147,15 @@ impl Seals {
     }
 }
 
+/// Tells whether a tail is so small that it should wait for the end of its window. A host that writes a line now and then
+/// would otherwise get an extent for each, which takes many times the space of the line.
+fn is_trickling(context: &Context, id: SegmentId, segment: &Segment, tail: &SeqSet) -> bool {
+    context.config.seal_after >= TRICKLE_SEAL_AFTER_MIN
+        && context.now.timestamp < id.window.end()
+        && context.ago(segment.stored_at) < TRICKLE_WAIT_MAX
+        && segment.raw_of(tail) < TRICKLE_BYTES_MAX
+}
+
 /// Tells whether this node seals for the others: it is the origin, or the first live holder while the origin is away.
 fn is_sealer(facts: Facts<'_>, id: &SegmentId) -> bool {
     let (me, origin) = (facts.context.id, id.origin());
@@ -182,6 +192,12 @@ fn offer(scope: &mut Scope<'_>, extent: ExtentId, bytes: u64) {
 /// Maximum raw bytes of an extent that has several batches. An extent must fit into a frame even if it does not
 /// compress.
 const EXTENT_RAW_BYTES_MAX: u64 = 16 << 20;
+/// A smaller tail is searched about as fast as an extent. A guess.
+const TRICKLE_BYTES_MAX: u64 = 64 << 10;
+/// Maximum wait of a small tail, even if the clock says that its window has not ended.
+const TRICKLE_WAIT_MAX: Duration = Duration::from_secs(3_600);
+/// An operator who sets a shorter `seal_after` wants prompt seals, so small tails do not wait.
+const TRICKLE_SEAL_AFTER_MIN: Duration = Duration::from_secs(60);
 /// Maximum segments that are sealed at a time.
 const SEALS_AT_ONCE: usize = 2;
 /// How long a holder with a large tail waits for the next extent before it seals its own copy. A guess.
