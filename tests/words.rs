@@ -1,5 +1,7 @@
 //! Searches in plain words and the stage `fields`, on real nodes, before and after the lines are sealed.
 
+#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
+
 mod cases;
 mod terminal;
 
