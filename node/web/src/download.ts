@@ -2,7 +2,7 @@
 
 import { count } from "./format";
 import { sourcesOf } from "./fields";
-import { type Line, Lines } from "./lines";
+import { type Labels, type Line, Lines } from "./lines";
 import { lines, note } from "./search";
 import { say } from "./toast";
 
@@ -40,16 +40,20 @@ export function saveFile(name: string, time: number, content: Blob): void {
 
 const timeOf = ({ time, ns }: Line): string => `${new Date(time).toISOString().slice(0, 20)}${ns.slice(-9)}Z`;
 
+/** Renames the fields `time` and `line`, because a file uses these names for the time and the text of a line. */
+const renamed = (fields: Labels): Labels =>
+  Object.fromEntries(Object.entries(fields).map(([name, value]) => [name.replace(/^(time|line)$/, "$1_field"), value]));
+
 const WRITERS: Record<Format, [string, string, (rows: readonly Line[]) => string[]]> = {
   text: ["lines.log", "text/plain", rows => rows.map(line => `${timeOf(line)} ${line.text}\n`)],
   json: [
     "lines.jsonl",
     "application/jsonl",
     rows =>
-      rows.map(
-        line =>
-          `${JSON.stringify({ time: timeOf(line), line: line.text, ...line.metadata, ...line.parsed, ...line.labels })}\n`,
-      ),
+      rows.map(line => {
+        const fields = renamed({ ...line.metadata, ...line.parsed, ...line.labels });
+        return `${JSON.stringify({ time: timeOf(line), line: line.text, ...fields })}\n`;
+      }),
   ],
   csv: ["lines.csv", "text/csv", toCsv],
 };
@@ -57,7 +61,7 @@ const WRITERS: Record<Format, [string, string, (rows: readonly Line[]) => string
 function toCsv(rows: readonly Line[]): string[] {
   const records = rows.map(line => {
     const { labels, metadata, parsed } = sourcesOf(line);
-    return { ...parsed, ...metadata, ...labels };
+    return renamed({ ...parsed, ...metadata, ...labels });
   });
   const names = [...new Set(records.flatMap(record => Object.keys(record)))].slice(0, COLUMNS_MAX);
   return [
