@@ -2,7 +2,7 @@
 
 import { batch, signal } from "@preact/signals";
 import { ask, askParts, bounds, type Completeness, type Part, type QueryData, type Reply, type Stream } from "./node";
-import { addNanos, nanos, type Range } from "./time";
+import { addNanos, millis, nanos, type Range } from "./time";
 
 export type Labels = Record<string, string>;
 
@@ -36,7 +36,7 @@ export function toLine(labels: Labels, [ns, text, extra]: Stream["values"][numbe
   const metadata = extra?.structuredMetadata ?? NONE;
   const parsed = extra?.parsed ?? NONE;
   const level = metadata.detected_level ?? labels.detected_level ?? parsed.detected_level ?? "unknown";
-  return { ns, time: +ns / 1e6, text, level, labels, metadata, parsed };
+  return { ns, time: millis(ns), text, level, labels, metadata, parsed };
 }
 
 const byTime = (a: Line, b: Line): number => (a.ns < b.ns ? -1 : a.ns > b.ns ? 1 : 0);

@@ -58,14 +58,19 @@ export function parseTime(text: string | null): number | null {
   return Number.isFinite(time) ? time : null;
 }
 
-/** Reads what a person typed: "15m", "02:55 to 03:01", "Dec 17 02:55 - 03:01", or two times of RFC 3339. */
+/**
+ * Reads what a person typed: "15m", "now-15m", "02:55 to 03:01", "02:55 to now", "Dec 17 02:55 - 03:01", or two times
+ * of RFC 3339.
+ */
 export function parseSpan(text: string, now = Date.now()): Span | null {
-  const since = parseLength(text.replace(/^\s*last\s+/i, ""));
+  const since = parseLength(text.replace(/^\s*(?:(?:last|past)\s+|now-)|\s+to\s+now\s*$/gi, ""));
   if (since) return { since };
-  const ends = text.split(/\s+(?:to|until|[-–—])\s+|\s*\/\s*/);
+  const ends = text.replace(/^\s*(\d\d?:[\d:.]+)[-–](?=\d\d?:)/, "$1 to ").split(/\s+(?:to|until|[-–—])\s+|\s*\/\s*/);
   if (ends.length !== 2) return null;
   const today = date(now);
   const read = (part: string, on: string): number => {
+    const ago = /^now(?:-(.+))?$/i.exec(part.trim());
+    if (ago) return now - (ago[1] ? (parseLength(ago[1]) ?? NaN) : 0);
     const time = /^(\d\d?):(\d\d)(:\d\d(?:\.\d+)?)?$/.exec(part.trim());
     if (time) return fromWall(Date.parse(`${on}T${time[1].padStart(2, "0")}:${time[2]}${time[3] ?? ":00"}Z`));
     const written = (/\d{4}/.test(part) ? part : `${today.slice(0, 4)} ${part}`).trim();
@@ -88,5 +93,8 @@ export function describe(span: Span): [string, string] {
 
 /** Converts milliseconds to the nanoseconds of the API, as text, because they exceed the precision of numbers. */
 export const nanos = (ms: number): string => `${Math.round(ms)}000000`;
+
+/** Converts nanoseconds to milliseconds. As a number, nanoseconds could round down into the previous millisecond. */
+export const millis = (ns: string): number => +ns.slice(0, -3) / 1e3;
 
 export const addNanos = (ns: string, n: number): string => String(BigInt(ns) + BigInt(n));

@@ -13,6 +13,7 @@ import { unseen } from "./live";
 import { ALL } from "./logql";
 import { patterns } from "./patterns";
 import { busy, go, newestFirst, place, report, select, showTab, target, total, wrap } from "./search";
+import { millis } from "./time";
 
 export function Toolbar(): VNode {
   const { selection, line, tab } = place.value;
@@ -96,7 +97,7 @@ function AroundChip({ id }: { id: string }): VNode {
   const next = circles[circles.indexOf(place.value.query) + 1];
   return (
     <span class="chip">
-      <span>Around {moment(+id.split("-")[0] / 1e6, 12)}</span>
+      <span>Around {moment(millis(id.split("-")[0]), 12)}</span>
       {next && (
         <button
           type="button"
