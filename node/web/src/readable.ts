@@ -94,14 +94,20 @@ export function readable(line: Line, { columns, wanted, trace }: Context): Run[]
 
 const STAMP =
   /^\[?(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d:\d\d:\d\d)(?:[.,]\d+)?(?:Z| UTC| ?[+-]\d\d:?\d\d)?\]?(?:\s+|(?=\[))/;
+/** The time of RFC 3164, which has no year. */
+const SYSLOG_STAMP = /^([A-Z][a-z]{2}) +(\d\d?) (\d\d:\d\d:\d\d)(?:\.\d+)?\s+/;
 /** Time zones differ by a multiple of this many milliseconds. */
 const QUARTER = 15 * 60e3;
 
 /** Returns the text of a line without the time and the level at its start, if its columns say the same. */
 export function withoutStamp({ text, time, level }: Line): string {
-  const match = STAMP.exec(text);
+  const iso = STAMP.exec(text);
+  const match = iso ?? SYSLOG_STAMP.exec(text);
   if (!match) return text;
-  const apart = Math.abs(Date.parse(`${match[1]}-${match[2]}-${match[3]}T${match[4]}Z`) - time);
+  const written = iso
+    ? `${match[1]}-${match[2]}-${match[3]}T${match[4]}Z`
+    : `${match[2]} ${match[1]} ${new Date(time).getUTCFullYear()} ${match[3]} GMT`;
+  const apart = Math.abs(Date.parse(written) - time);
   if (!(apart < 60 * QUARTER && (apart + 2000) % QUARTER < 4000)) return text;
   const rest = text.slice(match[0].length);
   const word = /^\[?([A-Za-z]+) ?\]?:?\s+/.exec(rest);
