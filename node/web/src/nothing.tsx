@@ -8,7 +8,7 @@ import { ask, askOwn, bounds, type Sample } from "./node";
 import { answer, complete, go, place, type Place } from "./search";
 import type { Range } from "./time";
 import { sentence } from "./translation";
-import { translate } from "./words";
+import { translate, withoutHabits } from "./words";
 
 interface Hint {
   lines: number;
@@ -33,17 +33,18 @@ const WIDER: [number, string][] = [
 export function NothingFound(): VNode {
   const current = answer.value;
   const [message, setMessage] = useState("");
-  /** The hints about words, filters and the range. Each kind is shown as soon as it is known. */
+  /** The hints about syntax, words, filters and the range. Each kind is shown as soon as it is known. */
   const [hints, setHints] = useState<Hint[][]>([]);
   const isEmpty = !current?.lines?.rows.value.length;
   useEffect(() => {
     setMessage("");
-    setHints([[], [], []]);
+    setHints([[], [], [], []]);
     if (!current || !isEmpty) return;
     const controller = new AbortController();
     const { signal } = controller;
     const { query, range } = current;
     const kinds = [
+      aboutHabits(range, signal),
       aboutWords(range, signal, setMessage),
       aboutFilters(range, signal),
       aboutRange(query, range, signal),
@@ -72,6 +73,16 @@ export function NothingFound(): VNode {
       ))}
     </div>
   );
+}
+
+async function aboutHabits(range: Range, signal: AbortSignal): Promise<Hint[]> {
+  const { query, words } = place.value;
+  for (const meant of withoutHabits(words)) {
+    const change = { query, words: meant, trace: null };
+    const lines = await countLines((await translate(change, range, signal)).query, range, signal);
+    if (lines) return [{ lines, text: "written as", code: meant, change }];
+  }
+  return [];
 }
 
 async function aboutWords(range: Range, signal: AbortSignal, say: (message: string) => void): Promise<Hint[]> {

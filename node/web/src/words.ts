@@ -73,6 +73,30 @@ export const isTerm = ({ name, value }: Filter): boolean => value.length <= VALU
 /** Replaces each phrase with as many `_`. */
 const masked = (words: string): string => words.replace(/"(?:[^"\\]|\\.)*"/g, ({ length }) => "_".repeat(length));
 
+/** What people type in Kibana and Datadog, and the same in words. */
+const HABITS: [RegExp, string][] = [
+  [/(?<=^|[\s(-])_exists_:(@?[\w.-]+)/g, "$1:*"],
+  // A range becomes two terms, which cannot be negated or be an alternative.
+  [/(?<=^|\s)(?<!\b(?:or|not)\s+)(@?\w[\w.-]*):\[(\d[\w.]*) TO (\d[\w.]*)\](?!\s+or\b)/gi, "$1:>=$2 $1:<=$3"],
+  [/:\[(\d[\w.]*) TO \*\]/g, ":>=$1"],
+  [/:\[\* TO (\d[\w.]*)\]/g, ":<=$1"],
+  [/(?<=^|[\s(-])status:(?=(?:error|warn|warning|info|debug|critical)(?:$|[\s)]))/gi, "level:"],
+  [/(?<=^|\s)(?:and\s+)?(?:NOT\s+|not\s+(?=@?[\w.-]+:))/g, "-"],
+  [/(?<=\S\s+)and\s+(?=@?[\w.-]+:)/g, ""],
+  [/(?<=\S\s+)or(?=\s+@?[\w.-]+:)/g, "OR"],
+];
+const HOST = /(?<=^|[\s(-])host:/g;
+const PHRASE = /"(?:[^"\\]|\\.)*"/g;
+
+/** Returns what may be meant by syntax of Kibana or Datadog, the most likely first. Phrases stay as they are. */
+export function withoutHabits(words: string): string[] {
+  const phrases = words.match(PHRASE) ?? [];
+  const bare = words.replace(PHRASE, '""');
+  const rewritten = HABITS.reduce((text, [habit, ours]) => text.replace(habit, ours), bare);
+  const readings = [...new Set([bare, rewritten, rewritten.replace(HOST, "hostname:")])].slice(1);
+  return readings.map(text => text.split('""').reduce((all, part, at) => all + (phrases[at - 1] ?? '""') + part));
+}
+
 /** Adds the term for a click on a value, unless the words have it. */
 export function withTerm(words: string, { name, op, value }: Filter): string {
   const test = op === ">=" ? `>=${value}` : value ? `=${phrase(value)}` : "*";
