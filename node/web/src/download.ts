@@ -40,7 +40,7 @@ export function saveFile(name: string, time: number, content: Blob): void {
 
 const timeOf = ({ time, ns }: Line): string => `${new Date(time).toISOString().slice(0, 20)}${ns.slice(-9)}Z`;
 
-/** Renames the fields `time` and `line`, because a file uses these names for the time and the text of a line. */
+/** Renames `time` to `time_field` and `line` to `line_field`, because a file has its own `time` and `line`. */
 const renamed = (fields: Labels): Labels =>
   Object.fromEntries(Object.entries(fields).map(([name, value]) => [name.replace(/^(time|line)$/, "$1_field"), value]));
 
