@@ -60,7 +60,8 @@ fn failed_reads_delete_nothing() {
     let _turn = one_at_a_time();
     let directory = tempfile::tempdir().unwrap();
     let disk = FaultyDisk::new(directory.path());
-    let node = sealed_node(&directory, |plan| disk.beneath(plan));
+    let mut node = sealed_node(&directory, |plan| disk.beneath(plan));
+    flush(&mut node);
     disk.fail(&["read EIO .sst"]);
     assert_honest(&node.client(), DENSE_RECORDS);
     disk.heal();
@@ -75,6 +76,8 @@ fn other_holders_answer_for_a_node_that_cannot_read() {
     push_dense(&mesh.client(2));
     mesh.wait_converged(LONG_TIMEOUT);
     wait_sealed(&mesh.client(2));
+    flush(&mut mesh.nodes[2]);
+    mesh.wait_met();
     disk.fail(&["read EIO .sst", "open EIO .sst"]);
     let found = find_all(&mesh.client(2), DENSE);
     found.assert_complete();
@@ -247,6 +250,12 @@ fn wait_sealed(client: &Client) {
         let segments = client.json("/logmesh/v1/status")["segments"].clone();
         (segments["batches"] == segments["sealed_batches"]).then_some(())
     });
+}
+
+/// Makes a node write its buffers now. Otherwise, it would write them when it is idle, and a fault could hit that write.
+fn flush(node: &mut Node) {
+    node.terminate();
+    node.restart();
 }
 
 fn push_some(client: &Client) -> Vec<Record> {

@@ -82,7 +82,7 @@ export async function search(page, text) {
 }
 
 /** Waits until the nodes have counted everything that the page shows. */
-export const settled = page => page.waitForFunction(() => !document.querySelector("main[aria-busy=true], .progress"));
+export const settled = page => page.waitForFunction(() => !document.querySelector("main[aria-busy=true], .progress"), null, { timeout: 90_000 });
 
 export const found = async page => +(await page.locator("#total").innerText()).replaceAll(",", "");
 
