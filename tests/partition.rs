@@ -87,10 +87,12 @@ fn wait_live(mesh: &Mesh, nodes: std::ops::Range<usize>, live: usize) {
 }
 
 fn assert_whole(client: &Client, all: &[Record]) {
-    let found = find_all(client, KEPT);
+    // A connection that the cut has broken is replaced only after its next ping.
+    let found = eventually(SHORT_TIMEOUT, "an answer is complete", || {
+        Some(find_all(client, KEPT)).filter(|found| found.complete)
+    });
     found.assert_has(lines(all));
     found.assert_nothing_else(lines(all));
-    found.assert_complete();
     assert_eq!(count(client, KEPT), all.len() as u64);
 }
 
