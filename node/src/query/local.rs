@@ -92,9 +92,11 @@ impl Local {
 
     /// Answers a request. Dropping the future cancels the scan.
     pub(crate) async fn answer(&self, ask: Ask) -> Answer {
+        if matches!(ask, Ask::Survey { .. } | Ask::Brief(_)) {
+            self.mesh.ledgers.wait().await;
+        }
         match ask {
             Ask::Survey { range, except } => {
-                self.mesh.ledgers.wait().await;
                 let survey = self.mesh.ask(move |replica, _| Answer::Survey {
                     members: replica.members_table().rows().cloned().collect(),
                     answer: replica.survey(&range, &except),
