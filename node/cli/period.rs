@@ -29,7 +29,7 @@ impl Period {
         TimeRange { start, end }
     }
 
-    /// Returns the range as the parameters of a request. What the user has left out depends on the clock of the node.
+    /// Returns the range as the parameters of a request. The node's clock decides the ends that are not given.
     pub(super) fn parameters(&self) -> Vec<(&'static str, String)> {
         let start = self.from.map_or_else(|| ("since", show_duration(self.since)), |from| ("start", from.to_string()));
         [start].into_iter().chain(self.to.map(|to| ("end", to.to_string()))).collect()

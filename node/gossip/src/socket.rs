@@ -33,7 +33,7 @@ pub(crate) struct EncryptedTransport {
     pub(crate) own: ChitchatId,
 }
 
-/// What the rounds and the socket tell each other.
+/// The state that the rounds and the socket share.
 #[derive(Default)]
 pub(crate) struct Exchanges {
     /// The calls that the rounds have asked chitchat to make. The socket drops all other SYNs.

@@ -37,7 +37,7 @@ pub struct Clause {
 pub struct Term {
     /// The meaning.
     pub test: Test,
-    /// What it may mean if `test` finds nothing, the most likely first.
+    /// Other readings to try if `test` finds nothing, the most likely first.
     pub others: Vec<Test>,
 }
 

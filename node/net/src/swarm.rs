@@ -46,7 +46,7 @@ pub(crate) struct SwarmTask {
     pub(crate) settings: Arc<Settings>,
 }
 
-/// What is known about the health of a connection.
+/// The health of a connection.
 pub(crate) struct Connection {
     node: NodeId,
     /// When the connection was established or last carried a ping.

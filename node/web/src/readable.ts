@@ -53,7 +53,7 @@ export function valueOf(line: Line, name: string): string | undefined {
   return among([labels, metadata, parsed], name) ?? among([parsed], name.replace(/_extracted$/, ""));
 }
 
-/** What the list shows besides the text of its lines. */
+/** The parts of the list besides the text of its lines. */
 export interface Context {
   columns: readonly string[];
   /** Finds what was looked for. */

@@ -6,7 +6,7 @@ import { phrase } from "./words";
 export interface Item {
   text: string;
   kind: string;
-  /** What replaces the typed part. */
+  /** The text that replaces the typed part. */
   insert: string;
 }
 

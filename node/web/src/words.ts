@@ -73,7 +73,7 @@ export const isTerm = ({ name, value }: Filter): boolean => value.length <= VALU
 /** Replaces each phrase with as many `_`. */
 const masked = (words: string): string => words.replace(/"(?:[^"\\]|\\.)*"/g, ({ length }) => "_".repeat(length));
 
-/** What people type in Kibana and Datadog, and the same in words. */
+/** The syntax of Kibana and Datadog, and its translation into words. */
 const HABITS: [RegExp, string][] = [
   [/(?<=^|[\s(-])_exists_:(@?[\w.-]+)/g, "$1:*"],
   // A range becomes two terms, which cannot be negated or be an alternative.

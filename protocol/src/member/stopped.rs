@@ -1,4 +1,4 @@
-//! What a node writes into [`MemberRow::clean`] when it stops, and which answers are complete without it.
+//! Encodes the stop of a node in [`MemberRow::clean`], and decides which answers are complete without the node.
 //!
 //! Only a node that has said that it is down can be excused. Any other may be cut off, and accept records of any tenant
 //! and any time.

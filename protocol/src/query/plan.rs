@@ -102,7 +102,7 @@ pub(super) struct Known<'a> {
     /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received. `table` may contain
     /// later losses.
     pub(super) lost_copies: [u8; 16],
-    /// What the members shed.
+    /// The parts of their shares that the members shed.
     pub(super) shed: &'a Shed,
     /// See [`Query::gather`](super::Query::gather).
     pub(super) is_gathered: bool,

@@ -39,8 +39,8 @@ pub(super) fn check(world: &mut World, period: Duration) -> Result<(), String> {
     Err(format!("absent members depart: some of {going:?} are still members"))
 }
 
-/// Divides the members into those that stay and those that go. Those of weight 0 go. Of the others, one in each zone
-/// stays, and at least three in all.
+/// Divides the members into those that stay and those that go. Members of weight 0 go. One other member stays in each
+/// zone, and at least three stay in all.
 fn choose(world: &World) -> Option<(Vec<u16>, Vec<u16>)> {
     let (mut staying, mut going, mut zones) = (Vec::new(), Vec::new(), BTreeSet::new());
     for index in world.indices() {

@@ -18,7 +18,7 @@ use super::{ScheduledEvent, World, node};
 #[derive(Default)]
 pub(super) struct Capacities {
     batches: BTreeMap<u16, u64>,
-    /// What each host shed at the last measurement, and the percentage that it was told then.
+    /// For each host, the part that it shed at the last measurement, and the percentage that it was told then.
     last: BTreeMap<u16, (u8, u64)>,
 }
 

@@ -55,7 +55,7 @@ impl SeriesTable {
         self.kept
     }
 
-    /// Returns how to pack keys, if there are so many series that rows should be added with [`SeriesTable::add_batch`].
+    /// Returns how to pack keys, once the number of series calls for [`SeriesTable::add_batch`].
     pub(super) fn layout(&self) -> Option<&Layout> {
         self.groups.shards.as_ref().map(|_| self.groups.layout())
     }
