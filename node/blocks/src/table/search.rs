@@ -30,7 +30,7 @@ pub(crate) fn find<'b>(searcher: Searcher<'b, '_>, table: &'b Table, needle: &Ne
     if candidates.is_empty() {
         return Ok(found);
     }
-    let candidates = candidates.intersection(found.clone().complement(table.row_count));
+    let candidates = candidates.difference(found.clone(), table.row_count);
     let others =
         if is_short && !needle.bytes.contains(&0) { Others::Masked(&search.is_involved) } else { Others::None };
     let loaded = table.load(searcher.frames, &candidates, others)?;
