@@ -268,7 +268,7 @@ export async function run(): Promise<void> {
     if (isLogQuery(query)) {
       const isNewest = newestFirst.value || ("since" in span && !trace);
       const start = line ? { ns: line.split("-")[0] } : isNewest ? "newest" : "oldest";
-      await Promise.all([readLines(current, start), count(current)]);
+      await readLogs(current, start);
     } else await readSeries(current);
     took.value = performance.now() - begun;
     if (query !== ALL && !line) recent.add(place.value.words || query);
@@ -334,7 +334,34 @@ interface Run {
   replies: Completeness[];
 }
 
-async function readLines({ begun, asked, query, range, signal, replies }: Run, start: Start): Promise<void> {
+/** Most milliseconds that the lines of a run wait for its first bars, and that its count waits for the first lines. */
+const WAIT = { forBars: 150, forLines: 400 };
+
+/**
+ * Reads lines and counts them. Whole streams are counted at once, so their bars are painted before the lines, which
+ * take much longer to draw. With a filter, the count searches the whole range, and would hold back the first lines.
+ */
+async function readLogs(run: Run, start: Start): Promise<void> {
+  const hasLines = () => answer.value?.run === run.begun;
+  const hasBars = () => bars.value?.run === run.begun && (bars.value.levels.size > 0 || bars.value.progress === 1);
+  await Promise.all(
+    selector(run.query) === run.query.trim()
+      ? [readLines(run, start, painted(hasBars, WAIT.forBars)), count(run)]
+      : [readLines(run, start, Promise.resolve()), painted(hasLines, WAIT.forLines).then(() => count(run))],
+  );
+}
+
+/** Waits until something is there and painted, but at most `most` milliseconds. */
+function painted(isThere: () => boolean, most: number): Promise<void> {
+  return new Promise(done => {
+    const dispose = effect(() => void (isThere() && requestAnimationFrame(() => setTimeout(done))));
+    setTimeout(() => done(dispose()), most);
+  });
+}
+
+/** Reads the first lines, and shows them after `shown`. */
+async function readLines(run: Run, start: Start, shown: Promise<void>): Promise<void> {
+  const { begun, asked, query, range, signal, replies } = run;
   const next = new Lines(query, range, start, note);
   const { trace } = place.value;
   // All lines of a trace have its id, so marking it would only distract.
@@ -349,27 +376,11 @@ async function readLines({ begun, asked, query, range, signal, replies }: Run, s
     lines.value = next;
     select(place.value.selection, false);
   };
-  let shown = firstBars(begun);
   await next.search(signal, reply => {
     shown = shown.then(() => void (signal.aborted || batch(() => show(reply))));
   });
   await shown;
   signal.throwIfAborted();
-}
-
-/** Most milliseconds that the lines of a run wait for its first bars. */
-const BARS_WAIT = 150;
-
-/** Waits until the first bars of a run are painted. Lines take much longer to draw, and would hold them back. */
-function firstBars(run: number): Promise<void> {
-  return new Promise(done => {
-    const dispose = effect(() => {
-      const shown = bars.value;
-      if (shown?.run === run && (shown.levels.size || shown.progress === 1))
-        requestAnimationFrame(() => setTimeout(done));
-    });
-    setTimeout(() => done(dispose()), BARS_WAIT);
-  });
 }
 
 async function readSeries({ begun, asked, query, range, signal, replies }: Run): Promise<void> {
@@ -407,6 +418,7 @@ const VOLUME_DELAY = 400;
 /** Lets the nodes count the lines by time and level. The bars appear from right to left. */
 async function count(run: Run): Promise<void> {
   const { begun, query, range, signal, replies } = run;
+  signal.throwIfAborted();
   const step = stepOf(range[1] - range[0]);
   const drafting = untilStopped();
   const timer = setTimeout(() => readVolume(run, step, drafting.signal).catch(() => undefined), VOLUME_DELAY);
