@@ -22,6 +22,7 @@ export const createEditor = (parent: Element, handlers: Extension): EditorView =
     parent,
     extensions: [
       handlers,
+      EditorView.domEventHandlers({ beforeinput: replaceSelected }),
       history(),
       keymap.of([...historyKeymap, { key: "Shift-Enter", run: insertNewline }]),
       placeholder('Words, "a phrase", -word, field:value, or LogQL'),
@@ -31,6 +32,19 @@ export const createEditor = (parent: Element, handlers: Extension): EditorView =
       changing.of([]),
     ],
   });
+
+/** Chromium would give text that replaces coloured text an inline style, which the page's security policy forbids. */
+function replaceSelected(event: InputEvent, view: EditorView): boolean {
+  const selected = getSelection();
+  if (event.inputType !== "insertText" || !event.data || !selected || selected.isCollapsed) return false;
+  const range = selected.getRangeAt(0);
+  const from = view.posAtDOM(range.startContainer, range.startOffset);
+  const to = view.posAtDOM(range.endContainer, range.endOffset);
+  const insert = view.state.toText(event.data);
+  const selection = { anchor: from + insert.length };
+  view.dispatch({ changes: { from, to, insert }, selection, userEvent: "input.type", scrollIntoView: true });
+  return true;
+}
 
 /** Replaces a part of the text, and puts the cursor after it. */
 export const replace = (view: EditorView, text: string, from = 0, to = view.state.doc.length): void => {
