@@ -21,11 +21,13 @@ import { copy } from "./toast";
 import { NUMBER, scaleOf } from "./units";
 
 /** Groups the lines by a field, or measures it if it has numbers. The rest of an open question stays. */
-export function analyse({ name, unit }: Field): void {
+export function questionAbout({ name, unit }: Field): Question {
   const before = place.value.tab === "chart" ? place.value.question : COUNT;
   const change: Partial<Question> = unit ? { measure: "p95", of: name, unit } : { by: [name], show: null };
-  adjust({ tab: "chart", question: { ...before, ...change } });
+  return { ...before, ...change };
 }
+
+export const analyse = (field: Field): void => adjust({ tab: "chart", question: questionAbout(field) });
 
 export const Analysis = (): VNode => (answer.value ? <Pane of={answer.value} /> : <section class="analysis" />);
 

@@ -1,12 +1,13 @@
 // The controls with which a question is asked. They read like a sentence: "Mean of took by route, top 10".
 
 import type { VNode } from "preact";
+import { chooseWord } from "./extract";
 import { fields } from "./fieldlist";
 import { amount, type Field, type Unit } from "./fields";
 import { visible } from "./format";
 import { FieldPicker } from "./picker";
 import { BY_MAX, type Measure, MEASURES, needsNumbers, type Question, type Show, SHOWS, TOP_MAX } from "./question";
-import { adjust, place } from "./search";
+import { adjust, lines, place } from "./search";
 
 const LEVEL = "detected_level";
 /** Fields that are offered as buttons while there are no groups. */
@@ -18,6 +19,7 @@ export function Controls({ show, limit }: { show: Show; limit: number }): VNode 
   const { by, measure, of, top } = place.value.question;
   const free = choicesOf(fields.value, true).filter(([name]) => !by.includes(name));
   const group = (name: string) => change({ by: [...new Set([...by, name])] });
+  const last = lines.value?.rows.value.at(-1);
   const signed = Math.sign(top) * limit;
   const tops = new Set([5, 10, ...(show === "time" ? [] : [25, TOP_MAX]), -10, signed]);
   return (
@@ -61,7 +63,13 @@ export function Controls({ show, limit }: { show: Show; limit: number }): VNode 
         </span>
       ))}
       {by.length < BY_MAX && (
-        <FieldPicker class="btn box opens" label={by.length ? "and by" : "Group by"} choices={free} choose={group} />
+        <FieldPicker
+          class="btn box opens"
+          label={by.length ? "and by" : "Group by"}
+          choices={free}
+          choose={group}
+          extract={last && (() => chooseWord(last))}
+        />
       )}
       {!by.length && <Suggestions choose={group} />}
       <span class="gap" />

@@ -2,8 +2,9 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { chooseWord } from "./extract";
 import { findFields, labelName, sourcesOf, type Parser } from "./fields";
-import { Value } from "./filter";
+import { Unnamed, Value } from "./filter";
 import { followId, idsOf } from "./follow";
 import { count, exactTime, visible } from "./format";
 import { type Labels, type Line } from "./lines";
@@ -48,6 +49,9 @@ export function Detail({ line }: { line: Line }): VNode {
         <Act keys="a" run={() => showAround(line)}>
           Lines around it
         </Act>
+        <Act keys="B" run={() => chooseWord(line)}>
+          Group by a word
+        </Act>
         <Act keys="c" run={() => copyLine(line)}>
           Copy line
         </Act>
@@ -68,8 +72,10 @@ export function Detail({ line }: { line: Line }): VNode {
         ) : (
           <Group line={line} title="In the line" fields={parsed} source="parsed" parser={parser} />
         )}
-        <Group line={line} title="Labels" fields={labels} source="labels" parser={null} />
-        <Group line={line} title="Metadata" fields={shown} source="metadata" parser={null} />
+        <div>
+          <Group line={line} title="Labels" fields={labels} source="labels" parser={null} />
+          <Group line={line} title="Metadata" fields={shown} source="metadata" parser={null} />
+        </div>
       </div>
     </div>
   );
@@ -132,56 +138,54 @@ const More = ({ total, show }: { total: number; show: () => void }): VNode => (
   </button>
 );
 
-const Shown = ({ value }: { value: string }): VNode => (
-  <span title={visible(value.slice(0, 1000))}>
-    <bdi>{visible(value.slice(0, 1000))}</bdi>
-  </span>
-);
+/** Most characters of a value that are shown before one asks for the rest. */
+const VALUE_SHOWN = 1000;
+
+function Shown({ value }: { value: string }): VNode {
+  const [isAll, showAll] = useState(false);
+  const isCut = !isAll && value.length > VALUE_SHOWN;
+  return (
+    <span>
+      <bdi>{visible(isCut ? `${value.slice(0, VALUE_SHOWN)}…` : value)}</bdi>
+      {isCut && <More total={value.length} show={() => showAll(true)} />}
+    </span>
+  );
+}
+
+interface TreeProps {
+  line: Line;
+  value: object;
+  /** None within a list, where values have no name in LogQL. */
+  prefix: string | null;
+  depth: number;
+}
 
 /** The members of a JSON object. LogQL joins the names of nested fields with `_`. */
-function Tree({ line, value, prefix, depth }: { line: Line; value: object; prefix: string; depth: number }): VNode {
+function Tree({ line, value, prefix, depth }: TreeProps): VNode {
   const [isAll, showAll] = useState(false);
   const entries = Object.entries(value);
-  const isList = Array.isArray(value);
   return (
     <>
       {entries.slice(0, isAll ? undefined : SHOWN).map(([key, inner]) => {
-        const name = prefix + labelName(key);
+        const name = prefix === null || Array.isArray(value) ? null : prefix + labelName(key);
         const indent = { "--depth": depth };
         if (inner && typeof inner === "object")
           return (
             <Branch key={key} name={key} style={indent} size={Object.keys(inner).length} isOpen={depth < 2}>
-              {() => <Tree line={line} value={inner} prefix={isList ? prefix : `${name}_`} depth={depth + 1} />}
+              {() => <Tree line={line} value={inner} prefix={name === null ? null : `${name}_`} depth={depth + 1} />}
             </Branch>
           );
         const text = inner === null ? "null" : String(inner);
-        // Fields within lists have no name in LogQL.
-        if (isList)
-          return (
-            <li key={key} class="pair" style={indent}>
-              <span>{key}</span>
-              <Shown value={text} />
-            </li>
-          );
+        const children = [<span>{key}</span>, <Shown value={text} />];
+        const pair = { class: `pair ${typeof inner}`, style: indent, label: `${key}: ${text.slice(0, 200)}`, children };
+        if (name === null) return <Unnamed key={key} {...pair} value={text} />;
         const of = {
           source: "parsed" as const,
           name: parsedName(line, name),
           value: inner === null ? "" : text,
           parser: "json" as const,
         };
-        return (
-          <Value
-            key={key}
-            class={`pair ${typeof inner}`}
-            style={indent}
-            time={line.time}
-            filter={of}
-            label={`${key}: ${text.slice(0, 200)}`}
-          >
-            <span>{key}</span>
-            <Shown value={text} />
-          </Value>
-        );
+        return <Value key={key} {...pair} time={line.time} filter={of} />;
       })}
       {!isAll && entries.length > SHOWN && (
         <li>

@@ -10,6 +10,7 @@ import { Value } from "./filter";
 import { count, length, plural, share, visible, bytes } from "./format";
 import type { Lines } from "./lines";
 import { silentSince } from "./members";
+import { isMinor, rankOf } from "./readable";
 import { NodeError } from "./send";
 import { bars, busy, lines, live, note, problem, stopped, total, untilStopped } from "./search";
 
@@ -46,9 +47,10 @@ const firstOpen = computed(() => {
   const telling = fields.value.filter(field => !same.value.has(field) && !field.isUnique && field.values.size > 1);
   const n = known.value.length;
   const inLines = telling.filter(
-    ({ source, values, unit, lines }) =>
-      source === "parsed" && lines > n / 8 && (unit === "duration" || values.size < 20),
+    ({ name, source, values, unit, lines }) =>
+      source === "parsed" && !isMinor(name) && lines > n / 8 && (unit === "duration" || values.size < 20),
   );
+  inLines.sort((a, b) => rankOf(a.name) - rankOf(b.name));
   return new Set(
     [...telling.filter(({ source }) => source === "labels").slice(0, 1), ...inLines.slice(0, 3)].map(
       ({ name }) => name,

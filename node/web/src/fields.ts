@@ -166,7 +166,7 @@ const both = (a: Parser, b: Parser): Parser => (a === b ? a : [a, b].includes("f
 /** Ids look like numbers, but their median says nothing. */
 const ID_NAME = /(^|_)(id|ids|uuid|order|user|port|pid|line|time|ts|timestamp|number|seq|status|code)$/i;
 
-function judge(field: Field): void {
+export function judge(field: Field): void {
   const { size } = field.values;
   const sample = [...field.values.keys()].slice(0, 20).map(amount);
   const unit = sample[0]?.[1];

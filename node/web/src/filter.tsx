@@ -2,10 +2,10 @@
 
 import type { ComponentChildren, VNode } from "preact";
 import { ColumnButton, toggleColumn } from "./columns";
-import { findEverywhere } from "./follow";
+import { beginning, findEverywhere } from "./follow";
 import { Icon } from "./icon";
 import { focusActive } from "./list";
-import { isLogQuery, levelsOf, withFilter, withLevels, type Filter } from "./logql";
+import { isLogQuery, levelsOf, quote, withFilter, withLevels, withStage, type Filter } from "./logql";
 import { answer, go, place, type Place } from "./search";
 import { copy } from "./toast";
 import { isTerm, levelsIn, takesWords, withLevelTerms, withTerm } from "./words";
@@ -64,6 +64,18 @@ export function Value({ filter: of, ...rest }: ValueProps): VNode {
   return <Choice {...rest} of={of} only={only} not={() => filter({ ...of, op: "!=" })} />;
 }
 
+/** A value that is no field, such as one in a list. Its buttons look for its text. */
+export function Unnamed({ value, ...rest }: Omit<ValueProps, "filter"> & { value: string }): VNode {
+  const narrow = (isKept: boolean) => () => {
+    const { query, words } = place.value;
+    if (!value.trim()) return;
+    if (takesWords(place.value)) refine({ words: `${words} ${isKept ? "" : "-"}${beginning(value)}`.trim() });
+    else refine({ query: withStage(query, `${isKept ? "|*" : "!*"} ${quote(value)}`) });
+  };
+  const of = { source: "parsed" as const, name: "", value, parser: null };
+  return <Choice {...rest} of={of} only={narrow(true)} not={narrow(false)} />;
+}
+
 interface ChoiceProps extends Omit<ValueProps, "filter"> {
   /** The field and its value, if the choice is one. */
   of?: Omit<Filter, "op">;
@@ -85,7 +97,7 @@ export function Choice({ of, only, not, isAmount, time, label, children, ...rest
     const pressed = event.key === "Enter" && event.target === event.currentTarget ? "i" : event.key;
     const action = actions.find(([key]) => key === pressed);
     if (action) action[3]();
-    else if (pressed === "v" && of) toggleColumn(of.name);
+    else if (pressed === "v" && of?.name) toggleColumn(of.name);
     else return;
     event.preventDefault();
     event.stopPropagation();

@@ -52,7 +52,7 @@ export function findEverywhere(field: Omit<Filter, "op">, time?: number): Promis
 }
 
 /** Returns the first line of a value as a phrase. A long one is cut off. */
-function beginning(value: string): string {
+export function beginning(value: string): string {
   const [line] = value.trim().split(/[\r\n]/, 1);
   return line.length <= PHRASE_MAX ? phrase(line) : `${phrase([...line].slice(0, PHRASE_MAX).join(""))}*`;
 }

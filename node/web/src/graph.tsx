@@ -58,7 +58,7 @@ function Series({ query, range, metric }: { query: string; range: Range; metric:
   const { points } = metric;
   const isLowestFirst = /^\s*(bottomk|sort)\b/.test(query);
   const curves = useMemo(() => {
-    const ranked = metric.curves.map(curve => [numbersOf(curve).reduce((sum, n) => sum + n, 0), curve] as const);
+    const ranked = metric.curves.map(curve => [summarise(curve).values[0] ?? 0, curve] as const);
     ranked.sort(([a], [b]) => (isLowestFirst ? a - b : b - a));
     return ranked.slice(0, SERIES_MAX).map(([, curve]) => curve);
   }, [metric]);

@@ -3,6 +3,7 @@
 import { createRef, type VNode } from "preact";
 import { copyAddress, copyLine, followLine, showAround } from "./detail";
 import { toggleDifferences } from "./differences";
+import { chooseWord } from "./extract";
 import { zoom } from "./histogram";
 import { active, focusActive, goToEnd, nextError, opened, step, toggle } from "./list";
 import { toggleLive } from "./live";
@@ -44,6 +45,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
   ["l", "Live"],
   ["p", "Patterns"],
   ["b", "Top list or chart"],
+  ["B", "Group by a word of the line"],
   ["s", "Download"],
   ["o", "Order"],
   ["w", "Wrap"],
@@ -77,6 +79,7 @@ const IN_LOGS: Record<string, () => unknown> = {
   l: toggleLive,
   p: togglePatterns,
   b: () => showTab(place.value.tab === "chart" ? "lines" : "chart"),
+  B: onLine(chooseWord),
   s: openDownload,
   o: () => (newestFirst.value = !newestFirst.value),
   w: () => (wrap.value = !wrap.value),
@@ -121,7 +124,7 @@ function onKey(event: KeyboardEvent): void {
   const target = event.target as HTMLElement;
   if (event.ctrlKey || event.metaKey || event.altKey) return;
   // The dialog does not exist before the user has signed in.
-  if (!dialog.current || dialog.current.open || document.querySelector(":popover-open")) return;
+  if (!dialog.current || document.querySelector("dialog[open], :popover-open")) return;
   const group = target.closest(".levels, .fields, .patterns, .detail, .diff");
   const by = { ArrowDown: 1, ArrowUp: -1 }[key];
   const isTyping = target.matches("input, select, #query");

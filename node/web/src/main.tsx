@@ -8,6 +8,7 @@ import { Answer } from "./answer";
 import { theme } from "./canvas";
 import { Differences } from "./differences";
 import { checkEmpty, Empty, isEmpty } from "./empty";
+import { Extract } from "./extract";
 import { FieldList } from "./fieldlist";
 import { Graph } from "./graph";
 import { Histogram, Levels } from "./histogram";
@@ -129,6 +130,7 @@ const Page = (): VNode => (
     <Header />
     {place.value.view === "mesh" ? <Mesh /> : isEmpty.value ? <Empty /> : <Logs />}
     <Help />
+    <Extract />
     <Toast />
   </>
 );

@@ -2,13 +2,16 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { labelName, summarise } from "./fields";
 import { moment, plural, visible } from "./format";
+import { Lines } from "./lines";
 import { filtersOf } from "./logql";
 import { ask, askOwn, bounds, type Sample } from "./node";
+import { plain } from "./readable";
 import { answer, complete, go, place, type Place } from "./search";
 import type { Range } from "./time";
 import { sentence } from "./translation";
-import { translate, withoutHabits } from "./words";
+import { fieldTermsOf, plainWordsOf, type Term, translate, withoutHabits } from "./words";
 
 interface Hint {
   lines: number;
@@ -33,18 +36,20 @@ const WIDER: [number, string][] = [
 export function NothingFound(): VNode {
   const current = answer.value;
   const [message, setMessage] = useState("");
-  /** The hints about syntax, words, filters and the range. Each kind is shown as soon as it is known. */
+  /** The hints about syntax, fields, words, filters and the range. Each kind is shown as soon as it is known. */
   const [hints, setHints] = useState<Hint[][]>([]);
   const isEmpty = !current?.lines?.rows.value.length;
   useEffect(() => {
     setMessage("");
-    setHints([[], [], [], []]);
+    setHints([[], [], [], [], [], []]);
     if (!current || !isEmpty) return;
     const controller = new AbortController();
     const { signal } = controller;
     const { query, range } = current;
     const kinds = [
       aboutHabits(range, signal),
+      aboutFields(range, signal),
+      aboutServices(range, signal),
       aboutWords(range, signal, setMessage),
       aboutFilters(range, signal),
       aboutRange(query, range, signal),
@@ -55,6 +60,7 @@ export function NothingFound(): VNode {
   }, [current, isEmpty]);
   if (!current) return <div />;
   const [from, to] = place.value.selection ?? current.range;
+  const different = new Map(hints.flat().map(hint => [hint.text + hint.code, hint]));
   return (
     <div class="none-found">
       <b>No lines match</b>
@@ -63,7 +69,7 @@ export function NothingFound(): VNode {
         {!complete.value && "Some may be missing, see above."}
         {!isEmpty && "The rest of the range has some."}
       </p>
-      {hints.flat().map(({ lines, text, code, change }) => (
+      {[...different.values()].map(({ lines, text, code, change }) => (
         <button key={text + code} type="button" onClick={() => go(change)}>
           <span>{plural(lines, "line")}</span>
           <span class="dim">
@@ -83,6 +89,49 @@ async function aboutHabits(range: Range, signal: AbortSignal): Promise<Hint[]> {
     if (lines) return [{ lines, text: "written as", code: meant, change }];
   }
   return [];
+}
+
+/** Most terms for which other fields are tried, and most such fields for each. */
+const TRIED = { terms: 3, fields: 2 };
+
+/** Offers fields with a longer name, such as `res_statusCode` for `status`, or else the value as a word. */
+async function aboutFields(range: Range, signal: AbortSignal): Promise<Hint[]> {
+  const { query, words } = place.value;
+  const about = async ({ text, replace }: Term): Promise<Hint[]> => {
+    const [name, test] = text.split(/:(.*)/s);
+    const word = /^=?([\p{L}\d"].*)$/u.exec(test)?.[1] ?? "";
+    const ending = name.match(/[a-z\d]+/gi)?.at(-1) ?? name;
+    const similar = await translate({ query, words: replace(`*${ending}* ${word}`), trace: null }, range, signal);
+    const sample = new Lines(similar.query, range, "newest", () => undefined);
+    await sample.open(signal);
+    const names = summarise(sample.rows.value).map(field => field.name);
+    const others = names.filter(other => other !== labelName(name) && plain(other).includes(plain(labelName(name))));
+    const hint = (code: string) => withInstead(code, replace(code), range, signal);
+    const found = await withLines(others.slice(0, TRIED.fields).map(other => hint(`${other}:${test}`)));
+    return found.length || !word || !names.length || names.includes(labelName(name)) ? found : withLines([hint(word)]);
+  };
+  return (await Promise.all(fieldTermsOf(words).slice(0, TRIED.terms).map(about))).flat();
+}
+
+/** Offers the service for a word that is its name, because words are not looked for in labels. */
+async function aboutServices(range: Range, signal: AbortSignal): Promise<Hint[]> {
+  const { words } = place.value;
+  if (!words) return [];
+  const { data } = await ask<string[]>("label/service_name/values", bounds(range), signal);
+  const services = new Set(data.map(name => name.toLowerCase()));
+  const named = plainWordsOf(words).filter(({ text }) => services.has(text.toLowerCase()));
+  const hints = named.slice(0, TRIED.terms).map(({ text, replace }) => {
+    const term = `service_name:${text}`;
+    return withInstead(term, replace(term), range, signal);
+  });
+  return withLines(hints);
+}
+
+/** Returns the hint for these words, in which `code` has replaced a term. */
+async function withInstead(code: string, words: string, range: Range, signal: AbortSignal): Promise<Hint> {
+  const change = { query: place.value.query, words, trace: null };
+  const lines = await countLines((await translate(change, range, signal)).query, range, signal);
+  return { lines, text: "with", code, change };
 }
 
 async function aboutWords(range: Range, signal: AbortSignal, say: (message: string) => void): Promise<Hint[]> {

@@ -54,13 +54,15 @@ interface PickerProps extends Pick<PopoverProps, "class" | "label" | "name"> {
   /** The names of fields, each with a sample of its values. */
   choices: [name: string, sample: string][];
   choose: (name: string) => void;
+  /** Lets the user make a field of a word in the text. */
+  extract?: () => void;
 }
 
 /** Most fields in the panel. */
 const SHOWN_MAX = 60;
 
 /** The choices come from a sample of the lines, so any other name can be typed. */
-export function FieldPicker({ choices, choose, ...button }: PickerProps): VNode {
+export function FieldPicker({ choices, choose, extract, ...button }: PickerProps): VNode {
   const [typed, setTyped] = useState("");
   const wanted = typed.trim().replace(/\W/g, "_");
   const found = choices.filter(([name]) => name.toLowerCase().includes(wanted.toLowerCase()));
@@ -85,6 +87,12 @@ export function FieldPicker({ choices, choose, ...button }: PickerProps): VNode 
           value={typed}
           onInput={event => setTyped(event.currentTarget.value)}
         />
+        {extract && !wanted && (
+          <button type="button" class="choice" onClick={() => (close(), extract())}>
+            <span>A word in the text …</span>
+            <bdi>for lines without fields</bdi>
+          </button>
+        )}
         {shown.map(([name, sample]) => (
           <button key={name} type="button" class="choice" onClick={() => take(name)}>
             <span class="mono">{name}</span>

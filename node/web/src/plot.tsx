@@ -28,9 +28,10 @@ interface ChartProps {
 interface Drawn extends Curve {
   key: string;
   colour: string;
+  isDashed: boolean;
 }
 
-/** Series that have a colour of their own. Further ones are grey. */
+/** Series that have a colour of their own. As many again have the same colours with dashes, and the rest are grey. */
 const COLOURS = 10;
 const [LEFT, RIGHT, TOP, BOTTOM] = [64, 16, 8, 22];
 
@@ -41,6 +42,7 @@ export function Chart(props: ChartProps): VNode {
   const shown = useMemo(() => all.filter(({ key }) => !hidden.has(key)), [all, hidden]);
   const swatch = (labels: Labels): VNode => {
     const key = keyOf(labels);
+    const drawn = all.find(curve => curve.key === key);
     const toggle = (event: Event) => {
       event.stopPropagation();
       const next = new Set(hidden);
@@ -50,8 +52,8 @@ export function Chart(props: ChartProps): VNode {
     return (
       <button
         type="button"
-        class="swatch"
-        style={{ color: all.find(curve => curve.key === key)?.colour }}
+        class={`swatch${drawn?.isDashed ? " dashed" : ""}`}
+        style={{ color: drawn?.colour }}
         title="Show or hide this series"
         aria-label={`Draw ${nameOf(labels, props.legend.names)}`}
         aria-pressed={!hidden.has(key)}
@@ -73,8 +75,9 @@ function colour(curves: Curve[]): Drawn[] {
   const groups = curves.map(curve => groupOf(levelOf(curve) || ""));
   const areLevels = curves.every(levelOf) && new Set(groups).size === curves.length;
   return curves.map((curve, at) => {
-    const name = areLevels ? `level-${groups[at]}` : at < COLOURS ? `series-${at}` : "info-fill";
-    return { ...curve, key: keyOf(curve.labels), colour: `var(--${name})` };
+    const name = areLevels ? `level-${groups[at]}` : at < 2 * COLOURS ? `series-${at % COLOURS}` : "info-fill";
+    const isDashed = at >= COLOURS && at < 2 * COLOURS;
+    return { ...curve, key: keyOf(curve.labels), colour: `var(--${name})`, isDashed };
   });
 }
 
@@ -140,11 +143,12 @@ function Plot({ drawn, pointed, ...props }: ChartProps & { drawn: Drawn[]; point
         {width > 0 && <Grid frame={frame} range={range} width={width} height={height} />}
         {here && <path class="pointer" d={`M${frame.x(points[here.at].time)} ${TOP}V${height - BOTTOM}`} />}
         {drawn
-          .map(({ key, colour }, at) => (
+          .map(({ key, colour, isDashed }, at) => (
             <path
               key={key}
               class={`${frame.isStacked ? "stack" : "curve"}${chosen && chosen !== key ? " faint" : ""}`}
               style={{ color: colour }}
+              stroke-dasharray={isDashed ? "4 4" : undefined}
               d={paths[at]}
             />
           ))

@@ -1,10 +1,14 @@
 // A table of groups and their values. It is the top list, the table, and the legend of a chart.
 
 import type { VNode } from "preact";
+import { fields } from "./fieldlist";
+import { findEverywhere } from "./follow";
 import { share, visible } from "./format";
+import { Icon } from "./icon";
 import type { Labels } from "./lines";
 import { type Curve, keyOf } from "./metric";
 import { useSorting } from "./sorting";
+import { copy } from "./toast";
 import { type Scale, write } from "./units";
 
 export interface Column {
@@ -55,6 +59,7 @@ export function Ranking({ names, columns, rows, open, isLowestFirst, hasBars, wh
         <div>
           {!at && legend?.swatch(labels)}
           {open && !at ? <button type="button">{text}</button> : text}
+          {part.length === 1 && labels[part[0]] && <Buttons name={part[0]} value={labels[part[0]]} />}
         </div>
       </td>
     );
@@ -91,5 +96,21 @@ export function Ranking({ names, columns, rows, open, isLowestFirst, hasBars, wh
         ))}
       </tbody>
     </table>
+  );
+}
+
+/** The buttons that every value has. A click on the rest of its row shows the lines. */
+function Buttons({ name, value }: { name: string; value: string }): VNode {
+  const source = fields.value.find(field => field.name === name)?.source ?? "labels";
+  const find = () => findEverywhere({ source, name, value, parser: null });
+  return (
+    <span class="pm wide" onClick={event => event.stopPropagation()}>
+      <button type="button" title="Find everywhere" aria-label="Find everywhere" onClick={find}>
+        <Icon name="find" />
+      </button>
+      <button type="button" title="Copy value" aria-label="Copy value" onClick={() => copy(value, "Value")}>
+        <Icon name="copy" />
+      </button>
+    </span>
   );
 }

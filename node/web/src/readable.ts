@@ -28,14 +28,27 @@ const HOSTS_IN_LINE = ["hostname", "host_name", "_HOSTNAME"];
 
 /** The fields that people look for first, because the end of a line is cut off. */
 const FIRST = [
-  /(^|_)(status(_?code)?)$|Status$/,
-  /(^|_)(took|duration|latency|elapsed|(request|response)_?time)(_?(ms|us|ns|s|seconds|millis))?$/i,
+  /(status(_?code)?|(response|http)_?code)$/i,
+  /(took|duration|latency|elapsed|(request|response)_?time)(_?(ms|us|ns|s|seconds|millis|milliseconds))?$/i,
   /^(err|error|exception)(_(message|msg))?$/i,
   /(^|_|request)(method|route|path|uri|url)$/i,
 ];
-const LAST = /(trace|span|request|correlation)_?id$|^(v|pid|caller|protocol|referer|_?version)$|agent|stack|thread/i;
+const LAST = [
+  /(trace|span|req(uest)?|correlation)_?id$|agent|stack|thread|logger/i,
+  /^(v|pid|caller|protocol|query|referer|(ecs)?_?version)$/i,
+];
 
-const plain = (name: string): string => name.replaceAll("_", "").toLowerCase();
+/** Returns a low number for the fields that people look for first, and a high one for those that they rarely need. */
+export function rankOf(name: string): number {
+  const first = FIRST.findIndex(pattern => pattern.test(name));
+  return first >= 0 ? first : FIRST.length + +(LAST.some(pattern => pattern.test(name)) || LEVEL.test(plain(name)));
+}
+
+/** Returns whether a field says little about a line, or repeats its level. */
+export const isMinor = (name: string): boolean => rankOf(name) > FIRST.length;
+
+/** Returns a name without its case and its separators. */
+export const plain = (name: string): string => name.replaceAll("_", "").toLowerCase();
 
 /** Returns the field that names the host of a line, and its value. */
 export function hostOf(line: Line): [name: string, value: string] | null {
@@ -81,10 +94,7 @@ export function readable(line: Line, { columns, wanted, trace }: Context): Run[]
       !(value === line.labels.service_name && /^(service(_?name)?|app)$/.test(name)),
   );
   if (!message && !rest.length) return null;
-  const rank = ([name, value]: [string, string]) => {
-    const first = FIRST.findIndex(pattern => pattern.test(name));
-    return wanted && value.search(wanted) >= 0 ? -1 : first >= 0 ? first : FIRST.length + +LAST.test(name);
-  };
+  const rank = ([name, value]: [string, string]) => (wanted && value.search(wanted) >= 0 ? -1 : rankOf(name));
   const ranked = rest.map(field => [rank(field), field] as const).sort((a, b) => a[0] - b[0]);
   const runs = ranked.flatMap(([, field]) => pair(field));
   if (message) return [{ text: runs.length ? `${message} ` : message, style: "message" }, ...runs];
@@ -99,20 +109,27 @@ const SYSLOG_STAMP = /^([A-Z][a-z]{2}) +(\d\d?) (\d\d:\d\d:\d\d)(?:\.\d+)?\s+/;
 /** Time zones differ by a multiple of this many milliseconds. */
 const QUARTER = 15 * 60e3;
 
+// eslint-disable-next-line no-control-regex -- colour codes begin with the escape character
+const COLOURED = /^(?:\x1b\[[\d;]*m)+([^\x1b]*)\x1b\[(?:0|22|39)?m/;
+
+/** Returns the text without the colour of its first words. */
+const withPlainStart = (text: string): string => text.replace(COLOURED, "$1").trimStart();
+
 /** Returns the text of a line without the time and the level at its start, if its columns say the same. */
 export function withoutStamp({ text, time, level }: Line): string {
-  const iso = STAMP.exec(text);
-  const match = iso ?? SYSLOG_STAMP.exec(text);
+  const bare = withPlainStart(text);
+  const iso = STAMP.exec(bare);
+  const match = iso ?? SYSLOG_STAMP.exec(bare);
   if (!match) return text;
   const written = iso
     ? `${match[1]}-${match[2]}-${match[3]}T${match[4]}Z`
     : `${match[2]} ${match[1]} ${new Date(time).getUTCFullYear()} ${match[3]} GMT`;
   const apart = Math.abs(Date.parse(written) - time);
   if (!(apart < 60 * QUARTER && (apart + 2000) % QUARTER < 4000)) return text;
-  const rest = text.slice(match[0].length);
-  const word = /^\[?([A-Za-z]+) ?\]?:?\s+/.exec(rest);
+  const rest = bare.slice(match[0].length);
+  const word = /^\[?([A-Za-z]+) ?\]?:?\s+/.exec(withPlainStart(rest));
   const isLevel = word && [level, `${level}ing`].includes(word[1].toLowerCase());
-  return (isLevel ? rest.slice(word[0].length) : rest) || text;
+  return (isLevel ? withPlainStart(rest).slice(word[0].length) : rest) || text;
 }
 
 /** Returns the metadata in which the search has found something that the line itself does not show. */
@@ -133,10 +150,8 @@ function takeMessage(fields: Map<string, string>): string {
   return name ? take(fields, name).trimEnd() : "";
 }
 
-function takeRequest(fields: Map<string, string>): string {
-  const [method, path, query] = ["method", "path", "query"].map(name => take(fields, name));
-  return `${method} ${path}${query && `?${query}`}`.trim();
-}
+/** The parameters of a request stay a field, because they can be so long that they would hide its status. */
+const takeRequest = (fields: Map<string, string>): string => `${take(fields, "method")} ${take(fields, "path")}`.trim();
 
 function take(fields: Map<string, string>, name: string): string {
   const value = fields.get(name) ?? "";

@@ -21,7 +21,8 @@ export function suggest(before: string, fields: readonly Field[]): [Item[], numb
   const fits = (text: string) => text.toLowerCase().includes(typed.toLowerCase());
   if (!name) {
     const names = ["level", ...fields.map(({ name }) => name)].filter(fits);
-    return [names.map(name => ({ text: `${name}:`, kind: "field", insert: `${name}:` })), typed.length];
+    const items = names.map(name => ({ text: `${name}:`, kind: "field", insert: `${name}:` }));
+    return [[...items, ...labelsWith(typed, fields)], typed.length];
   }
   const counted = [...(fields.find(field => field.name === name)?.values ?? [])].sort((a, b) => b[1] - a[1]);
   const values = name === "level" ? LEVELS : counted.map(([value]) => value);
@@ -29,4 +30,13 @@ export function suggest(before: string, fields: readonly Field[]): [Item[], numb
     .filter(value => value && value !== typed && value.length <= VALUE_MAX && fits(value))
     .map(text => ({ text, kind: "value", insert: `${/^[\w./-]+$/.test(text) ? text : `=${phrase(text)}`} ` }));
   return [items, typed.length];
+}
+
+/** Offers the labels whose value begins with a word, because words are not looked for in labels. */
+function labelsWith(word: string, fields: readonly Field[]): Item[] {
+  const fits = (value: string) => /^[\w./-]+$/.test(value) && value.toLowerCase().startsWith(word.toLowerCase());
+  return fields
+    .filter(({ source }) => source === "labels")
+    .flatMap(({ name, values }) => [...values.keys()].filter(fits).map(value => `${name}:${value}`))
+    .map(text => ({ text, kind: "value", insert: `${text} ` }));
 }

@@ -35,7 +35,9 @@ export function Text({ line, room, context }: TextProps): VNode {
       <bdi dir="ltr">
         {shown.map(({ text, style }) => {
           const parts = marked(text, context.wanted);
-          return style ? <span class={style}>{parts}</span> : parts;
+          // JSON has no blanks at which it could wrap.
+          const canWrap = room === "open" && style === "k";
+          return style ? [canWrap && <wbr />, <span class={style}>{parts}</span>] : parts;
         })}
       </bdi>
     </span>

@@ -55,7 +55,7 @@ export function Scope(): VNode | null {
       onClick={() => go({ query: ALL, words, selection })}
     >
       <span class="sr">Search all streams instead of </span>
-      <span>{visible(query)}</span>
+      <span>{visible(query.startsWith(ALL) ? query.slice(ALL.length) : query)}</span>
       <Icon name="close" />
     </button>
   );

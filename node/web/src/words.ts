@@ -83,7 +83,8 @@ const HABITS: [RegExp, string][] = [
   [/(?<=^|[\s(-])status:(?=(?:error|warn|warning|info|debug|critical)(?:$|[\s)]))/gi, "level:"],
   [/(?<=^|\s)(?:and\s+)?(?:NOT\s+|not\s+(?=@?[\w.-]+:))/g, "-"],
   [/(?<=\S\s+)and\s+(?=@?[\w.-]+:)/g, ""],
-  [/(?<=\S\s+)or(?=\s+@?[\w.-]+:)/g, "OR"],
+  [/(?<=\S\s+)or(?=\s+\S)/g, "OR"],
+  [/(?<=\w:[1-5])xx\b/gi, "*"],
 ];
 const HOST = /(?<=^|[\s(-])host:/g;
 const PHRASE = /"(?:[^"\\]|\\.)*"/g;
@@ -96,6 +97,25 @@ export function withoutHabits(words: string): string[] {
   const readings = [...new Set([bare, rewritten, rewritten.replace(HOST, "hostname:")])].slice(1);
   return readings.map(text => text.split('""').reduce((all, part, at) => all + (phrases[at - 1] ?? '""') + part));
 }
+
+/** A part of a search in words. */
+export interface Term {
+  text: string;
+  /** Returns the words with another text in place of this term. */
+  replace: (text: string) => string;
+}
+
+/** Returns the terms such as `status:502` and `took:>1s`. */
+export const fieldTermsOf = (words: string): Term[] => termsOf(words, /(?<=^|\s)@?[a-z_][\w.-]*:[^\s()]+/gi);
+
+/** Returns the words that are neither excluded nor in a phrase. */
+export const plainWordsOf = (words: string): Term[] => termsOf(words, /(?<=^|\s)[a-z\d][\w.-]*(?=$|\s)/gi);
+
+const termsOf = (words: string, pattern: RegExp): Term[] =>
+  [...masked(words).matchAll(pattern)].map(({ 0: { length }, index }) => ({
+    text: words.slice(index, index + length),
+    replace: text => words.slice(0, index) + text + words.slice(index + length),
+  }));
 
 /** Adds the term for a click on a value, unless the words have it. */
 export function withTerm(words: string, { name, op, value }: Filter): string {

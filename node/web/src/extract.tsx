@@ -1,0 +1,161 @@
+// Makes a field of a word in plain text, so that lines can be grouped by it. The page writes the stage `regexp`.
+
+import { signal } from "@preact/signals";
+import { Fragment, type VNode } from "preact";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { questionAbout } from "./analysis";
+import { type Capture, capturesOf, expressionOf, linesOf, nameFor, TEXT_MAX, type Word, wordsOf } from "./captures";
+import { fields } from "./fieldlist";
+import { type Field, judge } from "./fields";
+import { refine } from "./filter";
+import { count, plural, visible } from "./format";
+import type { Line } from "./lines";
+import { quote, withParser, withStage } from "./logql";
+import { BY_MAX, isName } from "./question";
+import { lines, place } from "./search";
+
+/** The line in the dialog; none while it is closed. */
+const example = signal<Line | null>(null);
+
+/** Opens the dialog in which a word of this line is chosen. */
+export const chooseWord = (line: Line): void => void (example.value = line);
+
+export const Extract = (): VNode | null => example.value && <Dialog line={example.value} />;
+
+/** Most lines on which the expressions are tried, most expressions that are offered, and most values of each. */
+const SHOWN = { lines: 400, captures: 4, values: 6 };
+
+function Dialog({ line }: { line: Line }): VNode {
+  const dialog = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => dialog.current!.showModal(), []);
+  const [word, setWord] = useState<Word | null>(null);
+  const close = () => dialog.current!.close();
+  return (
+    <dialog
+      ref={dialog}
+      class="extract"
+      aria-label="Group by a word"
+      onClose={() => (example.value = null)}
+      onClick={event => event.target === dialog.current && close()}
+    >
+      <div class="title">
+        <h2>Group by a word</h2>
+        <button type="button" class="btn" onClick={close}>
+          Close <kbd class="wide">esc</kbd>
+        </button>
+      </div>
+      <p class="dim">Click the word that differs from line to line, such as a user, an address or a duration.</p>
+      <Words text={line.text} chosen={word} choose={setWord} />
+      {word && <Captures key={word.at} line={line} word={word} close={close} />}
+    </dialog>
+  );
+}
+
+function Words({ text, chosen, choose }: { text: string; chosen: Word | null; choose: (word: Word) => void }): VNode {
+  const words = useMemo(() => wordsOf(text), [text]);
+  const ends = [0, ...words.map(({ at, text }) => at + text.length)];
+  const onKeyDown = ({ key, target }: KeyboardEvent) => {
+    const button = target as Element;
+    const next = { ArrowLeft: button.previousElementSibling, ArrowRight: button.nextElementSibling }[key];
+    (next as HTMLElement | null)?.focus();
+  };
+  return (
+    <p class="words mono" role="toolbar" aria-label="Words of the line" dir="ltr" onKeyDown={onKeyDown}>
+      {words.map((word, at) => (
+        <Fragment key={word.at}>
+          {visible(text.slice(ends[at], word.at))}
+          <button
+            type="button"
+            autofocus={!at}
+            tabIndex={word === (chosen ?? words[0]) ? 0 : -1}
+            aria-pressed={word === chosen}
+            onClick={() => choose(word)}
+          >
+            {visible(word.text)}
+          </button>
+        </Fragment>
+      ))}
+      {visible(text.slice(ends.at(-1), TEXT_MAX))}
+      {text.length > TEXT_MAX && "…"}
+    </p>
+  );
+}
+
+function Captures({ line, word, close }: { line: Line; word: Word; close: () => void }): VNode {
+  const sample = useMemo(() => sampleAround(line), [line]);
+  const captures = useMemo(() => capturesOf(line.text, word, sample).slice(0, SHOWN.captures), [word]);
+  const [typed, setTyped] = useState(() => unused(nameFor(line.text, word)));
+  const name = typed.trim().replace(/\W/g, "_");
+  const isValid = isName(name) && !name.startsWith("__") && unused(name) === name;
+  const take = (capture: Capture) => {
+    close();
+    group(capture, name);
+  };
+  if (!captures.length) return <p role="alert">The text around this word does not tell it from others. Try another.</p>;
+  return (
+    <>
+      <p class="named">
+        <label>
+          Name of the new field
+          <input class="mono" value={typed} onInput={event => setTyped(event.currentTarget.value)} />
+        </label>
+        {!isValid && <span role="alert">{isName(name) ? "This name is taken." : "Begin with a letter."}</span>}
+      </p>
+      <p class="dim">
+        Choose how to find it. The preview is from {plural(sample.length, "line")}; the answer is from all.
+      </p>
+      {captures.map((capture, at) => (
+        <button key={at} type="button" class="capture" disabled={!isValid} onClick={() => take(capture)}>
+          <Preview capture={capture} name={name} />
+        </button>
+      ))}
+    </>
+  );
+}
+
+function Preview({ capture, name }: { capture: Capture; name: string }): VNode {
+  const { around, values } = capture;
+  const sorted = [...values].sort((a, b) => b[1] - a[1]);
+  const some = sorted.slice(0, SHOWN.values).map(([value]) => visible(value.slice(0, 60)));
+  return (
+    <>
+      <bdi class={around ? "mono" : ""} dir="ltr">
+        {around && visible(around[0]).trimStart()}
+        <b class="mono">{name}</b>
+        {around ? visible(around[1]) : " at the same place in the line"}
+      </bdi>
+      <span class="dim">
+        {plural(linesOf(capture), "line")}, {count(values.size)} different
+      </span>
+      <bdi class="mono dim">{some.join(", ") + (values.size > some.length ? ", …" : "")}</bdi>
+    </>
+  );
+}
+
+/** Returns the texts of the lines that are nearest to this one. */
+function sampleAround(line: Line): string[] {
+  const rows = lines.value?.rows.value ?? [];
+  const from = Math.max(0, Math.min(rows.indexOf(line) - SHOWN.lines / 2, rows.length - SHOWN.lines));
+  return rows.slice(from, from + SHOWN.lines).map(({ text }) => text);
+}
+
+/** Returns the name, with a number if a field has it. */
+function unused(wanted: string): string {
+  const taken = new Set(["level", "detected_level", ...fields.value.map(({ name }) => name)]);
+  let name = wanted;
+  for (let n = 2; taken.has(name); n++) name = `${wanted}_${n}`;
+  return name;
+}
+
+/** Adds the stage to the search, and asks the question about its field. */
+function group(capture: Capture, name: string): void {
+  const field: Field = { ...capture, name, source: "parsed", parser: null, lines: 0, unit: null, isUnique: false };
+  judge(field);
+  const { query, tab, question: before } = place.value;
+  const question = questionAbout(field);
+  if (tab === "chart" && !field.unit) question.by = [...new Set([...before.by, name])].slice(-BY_MAX);
+  // The page adds no parser to a query that has one, so the other fields need theirs first.
+  const parser = fields.value.some(({ parser }) => parser) ? "fields" : null;
+  const stage = `| regexp ${quote(expressionOf(capture, name))}`;
+  refine({ query: withStage(withParser(query, parser), stage), tab: "chart", question, compare: false });
+}
