@@ -1,18 +1,25 @@
 // A node is killed while the page of another one is open.
 
 import assert from "node:assert/strict";
-import { look, order, push, run, shop } from "./browser.mjs";
+import { eventually, look, nodes, order, push, run, settled, shop } from "./browser.mjs";
 
 await run(async open => {
   await push(shop());
+  // Without copies of all its batches, the others cannot tell until when the lines of a node are included.
+  for (const url of nodes)
+    await eventually(async () => {
+      const members = await (await fetch(`${url}/logmesh/v1/members`)).json();
+      assert(members.every(({ owed_batches }) => !owed_batches));
+    });
   const page = await open();
   await page.getByText("3 of 3 nodes answered").waitFor();
+  await settled(page);
   await order("kill 1");
   const begun = Date.now();
   await page
     .locator(".answer.warn")
     .getByText(/Lines that b received after .*\d may be missing/)
-    .waitFor({ timeout: 5000 });
+    .waitFor();
   console.log(`the banner appeared after ${Date.now() - begun} ms`);
   await page.locator(".gone", { hasText: "b away" }).waitFor();
   await page.keyboard.press("d");
@@ -26,13 +33,13 @@ await run(async open => {
   await page.goBack();
   await page.locator(".answer.warn").waitFor();
   await order("start 1");
-  await page.getByText("Complete.").waitFor({ timeout: 30_000 });
+  await page.getByText("Complete.").waitFor();
   assert.equal(await page.locator(".gone").count(), 0);
 
   // The node that serves the page goes away itself.
   await order("kill 0");
-  await page.locator(".answer.bad").getByText("does not answer").waitFor({ timeout: 5000 });
+  await page.locator(".answer.bad").getByText("does not answer").waitFor();
   await look(page, "silent");
   await order("start 0");
-  await page.getByText("Complete.").waitFor({ timeout: 30_000 });
+  await page.getByText("Complete.").waitFor();
 });

@@ -9,6 +9,8 @@ import { chromium } from "playwright-core";
 export const nodes = process.argv.slice(2);
 /** The headers with the right to do everything. */
 export const admin = process.env.ADMIN_TOKEN ? { authorization: `Bearer ${process.env.ADMIN_TOKEN}` } : {};
+/** Most milliseconds of a wait. Only a failing test waits so long, or one on a very busy machine. */
+const DEADLINE = 60_000;
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const answers = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
@@ -35,7 +37,7 @@ async function open(browser, url, { width = 1440, height = 900, ...options }) {
   const context = await browser.newContext({ viewport: { width, height }, locale: "en", ...options });
   await context.grantPermissions(["clipboard-read", "clipboard-write"]);
   const page = await context.newPage();
-  page.setDefaultTimeout(20_000);
+  page.setDefaultTimeout(DEADLINE);
   const hosts = [url, process.env.LOGMESH_OIDC_ISSUER ?? url].map(address => new URL(address).host);
   page.problems = [];
   page.on("pageerror", error => page.problems.push(`error: ${error}`));
@@ -77,8 +79,35 @@ export const query = page =>
   page.locator("#query").evaluate(field => (field.querySelector(".cm-placeholder") ? "" : field.textContent));
 
 export async function search(page, text) {
-  await page.fill("#query", text);
-  await page.getByRole("button", { name: "Run" }).click();
+  await fill(page, text);
+  await page.locator(".ask .go").click();
+}
+
+/** Replaces the query. The editor can restore its own selection after the browser has selected the old text. */
+export const fill = (page, text) =>
+  eventually(async () => {
+    await page.fill("#query", text);
+    assert.equal(await query(page), text);
+  });
+
+/** Presses a button that appears under the pointer. Its value can move at any time, as answers arrive in parts. */
+export async function choose(value, name) {
+  const button = value.getByRole("button", { name, includeHidden: true });
+  await eventually(async () => {
+    await value.hover();
+    assert(await button.isVisible(), `the button "${name}" appears`);
+  });
+  await button.evaluate(element => {
+    element.focus();
+    element.click();
+  });
+}
+
+/** Runs `act`, and returns the text that it puts into the clipboard, which happens a moment later. */
+export async function copiedBy(page, act) {
+  await page.evaluate(() => navigator.clipboard.writeText(""));
+  await act();
+  return eventually(async () => (await page.evaluate(() => navigator.clipboard.readText())) || assert.fail("no text"));
 }
 
 /** Waits until the nodes have counted everything that the page shows. */
@@ -93,7 +122,7 @@ export async function finds(page, n) {
 }
 
 /** Repeats `check` until it succeeds. */
-export async function eventually(check, milliseconds = 20_000) {
+export async function eventually(check, milliseconds = DEADLINE) {
   const end = Date.now() + milliseconds;
   for (;;) {
     try {

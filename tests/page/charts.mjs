@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { eventually, found, look, nodes, push, run, search } from "./browser.mjs";
+import { choose, copiedBy, eventually, found, look, nodes, push, run, search } from "./browser.mjs";
 import { loadReal } from "./real.mjs";
 
 const SLOW = ["/export", "/search", "/checkout", "/cart", "/login", "/"];
@@ -19,6 +19,7 @@ await run(async open => {
   await overTime(page, served);
   const chart = page.url();
   await oddValues(page);
+  await plainText(page);
   await typed(page, access, application);
   for (const [name, options] of Object.entries({ dark: { colorScheme: "dark" }, narrow: { width: 420 } })) {
     const other = await open(chart.replace(nodes[0], nodes[2]), options);
@@ -85,17 +86,14 @@ function clientOf({ line }) {
 
 async function openField(page, name) {
   const field = page.locator(".field", { has: page.getByText(name, { exact: true }) });
-  await field.locator("> button").waitFor();
-  if ((await field.locator("> button").getAttribute("aria-expanded")) === "false")
-    await field.locator("> button").click();
+  await page.locator("main[aria-busy=false]").waitFor();
+  await field.locator("> button").evaluate(button => button.ariaExpanded === "false" && button.click());
   return field;
 }
 
 /** Three clicks: the service, the field, and its top list. */
 async function topAddresses(page, access) {
-  const nginx = page.locator(".fields .value", { hasText: "nginx" });
-  await nginx.hover();
-  await nginx.getByRole("button", { name: "Only these" }).click();
+  await choose(page.locator(".fields .value", { hasText: "nginx" }), "Only these");
   await finds(page, access.length);
   await (await openField(page, "client")).getByRole("button", { name: "Top list" }).click();
   const all = top(access, clientOf, some => some.length, Infinity);
@@ -103,6 +101,8 @@ async function topAddresses(page, access) {
   await shows(page, rows);
   await page.getByText(`The top 10 of ${digits(all.length)} values`).waitFor();
   await look(page, "addresses");
+  const first = page.locator(".ranking td.name > div").first();
+  assert.equal(await copiedBy(page, () => choose(first, "Copy value")), rows[0][0]);
   await page.locator(".ranking .bar i").nth(2).click();
   await finds(page, all[2][1]);
   await page.goBack();
@@ -238,6 +238,52 @@ async function oddValues(page) {
   await page.getByText("None of these lines has a number in value.").waitFor();
 }
 
+/** Four clicks: a line, its button, the word, and the text around it. */
+async function plainText(page) {
+  const users = ["root", "invalid user admin", "root", `invalid user ${ODD[2]}`, "invalid user admin", "root"];
+  const logins = users.map((user, at) => `sshd[${at}]: Failed password for ${user} from 192.0.2.${at} port 22 ssh2`);
+  const jobs = Array.from({ length: 20 }, (_, n) => `job\`") (.*\\ \x1b[2m${n + 1}ms\x1b[0m [queue ${"ab"[n % 2]}]`);
+  const time = Date.now() - 1000;
+  await push([...logins, ...jobs].map(line => ({ time, labels: { service_name: "plain" }, line })));
+  const word = name => page.getByRole("toolbar").getByRole("button", { name, exact: true }).click();
+  const capture = page.locator(".capture").first();
+
+  await page.goto(`${nodes[0]}/?words=service_name:plain+failed`);
+  await finds(page, logins.length);
+  await page.locator(".row .l").last().click();
+  await page.getByRole("button", { name: "Group by a word" }).click();
+  await word("root");
+  await page.getByLabel("Name of the new field").fill("user");
+  await look(page, "word");
+  await capture.click();
+  await shows(page, [
+    ["root", "3"],
+    ["admin", "2"],
+    [ODD[2], "1"],
+  ]);
+  await button(page, "admin").click();
+  await finds(page, 2);
+
+  // The signs around a word stay text, a duration is measured, and a second word can follow.
+  await page.goto(`${nodes[0]}/?query={service_name="plain"}|="job"`);
+  await finds(page, jobs.length);
+  await page.locator(".row").first().waitFor();
+  await page.keyboard.press("B");
+  await word("20ms");
+  await capture.click();
+  await page.locator(".ranking").waitFor();
+  await page.locator("main[aria-busy=false]").waitFor();
+  await page.getByLabel("Measure", { exact: true }).selectOption("Maximum");
+  await button(page, "Group by").click();
+  await choice(page, "A word in the text …").click();
+  await word("b");
+  await capture.click();
+  await shows(page, [
+    ["b", "20 ms"],
+    ["a", "19 ms"],
+  ]);
+}
+
 async function typed(page, access, application) {
   const counts = 'sum by (client) (count_over_time({service_name="nginx"} | pattern "<client> <_>" [1h]))';
   await page.goto(nodes[0]);
@@ -255,9 +301,11 @@ async function typed(page, access, application) {
   await page.getByText("These are the 100 highest").waitFor();
   assert(application.length > 500, "a query may return 500 series");
 
-  await page.goto(nodes[0]);
+  // The new query replaces one with colours, which must not violate the security policy.
+  await search(page, 'sum by (format) (count_over_time({service_name="programs"}[1m]))');
+  await eventually(async () => assert.equal(await page.locator(".curve[stroke-dasharray]").count(), 10));
   await search(page, 'sum by (host) (bytes_rate({host=~"app.*|edge.*"}[1m]))');
-  await page.locator(".curve").nth(4).waitFor({ state: "attached" });
+  await eventually(async () => assert.equal(await page.locator(".curve").count(), 5));
   assert.match(await page.locator(".grid .amount").last().textContent(), /B\/s$/);
   await look(page, "typed");
   await button(page, "app-1").click();

@@ -1,7 +1,7 @@
 // Everyday questions without LogQL, on logs that are not those of the demo: words, a trace, and reading JSON.
 
 import assert from "node:assert/strict";
-import { eventually, finds, look, nodes, push, query, run, search, settled } from "./browser.mjs";
+import { choose, copiedBy, eventually, fill, finds, look, nodes, push, query, run, search, settled } from "./browser.mjs";
 import { loadReal, TRACE } from "./real.mjs";
 
 /** The browser's clock is 5 hours and 30 minutes ahead of UTC. */
@@ -12,8 +12,8 @@ const count = pattern => all.filter(({ line }) => pattern.test(line)).length;
 
 await run(async open => {
   const page = await open(`${nodes[0]}/?words=No+Free+Connection`, ZONE);
-  for (const task of [words, completions, nothing, trace, readJson, accessLog, sameFields, colours, zone, hostile])
-    await task(page);
+  const tasks = [words, completions, nothing, trace, readJson, accessLog, sameFields, colours, zone, hostile, nested];
+  for (const task of tasks) await task(page);
 });
 
 /** Looks at the page in light, and in dark at 420 pixels. */
@@ -37,18 +37,10 @@ function pair(page, name) {
   return page.locator(".pair").filter({ has: page.getByText(name, { exact: true }) });
 }
 
-async function choose(value, name) {
-  await value.hover();
-  await value.getByRole("button", { name }).click();
-}
-
-function clipboard(page) {
-  return page.evaluate(() => navigator.clipboard.readText());
-}
-
 async function words(page) {
   await finds(page, 1);
   assert.deepEqual(await page.locator(".row mark").allInnerTexts(), ["no", "free", "connection"]);
+  await eventually(() => linesComeFirst(page));
   await ask(page, '"card declined"', 1);
   await ask(page, "service_name:nginx status:404", logs.access.filter(({ line }) => line.includes('" 404 ')).length);
   await ask(page, "timeout OR refused", count(/(?<![a-z\d])(timeout|refused)(?![a-z\d])/i));
@@ -58,8 +50,7 @@ async function words(page) {
   await looks(page, "words");
 
   // The LogQL finds the same lines, and so does the address.
-  await page.getByRole("button", { name: "Copy the LogQL" }).click();
-  const logql = await clipboard(page);
+  const logql = await copiedBy(page, () => page.getByRole("button", { name: "Copy the LogQL" }).click());
   assert.match(logql, /^\{service_name.*took ?> ?100/);
   await page.reload();
   await finds(page, slow);
@@ -78,10 +69,21 @@ async function words(page) {
   assert.equal(await query(page), "apology OR declined level:error");
 }
 
+/** The count begins when the search has answered, or has had its 400 milliseconds. */
+async function linesComeFirst(page) {
+  const requests = await page.evaluate(() => performance.getEntriesByType("resource").map(entry => entry.toJSON()));
+  const [words, search, count] = ["words", "search", "counts/levels"].map(path =>
+    requests.find(({ name }) => name.includes(`/v1/${path}?`)),
+  );
+  assert(count.startTime >= Math.min(search.responseStart, words.responseStart + 390));
+}
+
 /** Words are completed with fields and values, and also select new lines. */
 async function completions(page) {
-  await page.fill("#query", "servi");
-  await page.getByRole("option", { name: "service_name:" }).click();
+  await fill(page, "paym");
+  await page.getByRole("option", { name: "service_name:payments" }).waitFor();
+  await fill(page, "servi");
+  await page.getByRole("option", { name: /^service_name: ?field/ }).click();
   await page.getByRole("option", { name: "payments" }).click();
   await page.keyboard.type("BANK\n");
   await page.locator("#logql", { hasText: '{service_name="payments"} |* "BANK"' }).waitFor();
@@ -124,8 +126,7 @@ async function trace(page) {
 
   await ask(page, "declined", 1);
   await page.locator(".row .l").click();
-  await choose(pair(page, "trace_id"), "Copy value");
-  assert.equal(await clipboard(page), TRACE);
+  assert.equal(await copiedBy(page, () => choose(pair(page, "trace_id"), "Copy value")), TRACE);
   await page.getByRole("button", { name: "Follow the trace" }).click();
   await isWhole();
 
@@ -246,6 +247,7 @@ async function zone(page) {
   await page.getByRole("button", { name: "Times UTC+5:30" }).click();
   assert.equal(await time.innerText(), clock(0));
   await page.reload();
+  await finds(page, 3);
   assert.equal(await time.innerText(), clock(0));
 }
 
@@ -266,4 +268,37 @@ async function hostile(page) {
   await finds(page, 1);
   await look(page, "hostile");
   assert.equal(await page.locator("main img, .translation img").count(), 0);
+}
+
+/** Lines as pino, nginx and Rust's tracing write them, and searches that miss their fields. */
+async function nested(page) {
+  const time = Date.now();
+  const stack = "PoolError: exhausted\n    at Pool.get (/app/lib/pool/index.js:12:9)\n    at run (/app/a.js:7:3)";
+  const json = { msg: "failed", pid: 1, res: { statusCode: 599 }, items: [{ sku: "plum" }], err: { stack } };
+  const lines = [
+    `192.0.2.1 - - [26/Dec/2026:01:26:48 -0300] "GET /feed?${"utm=x&".repeat(40)} HTTP/1.1" 200 1 "-" "curl"`,
+    `\x1b[2m${new Date(time).toISOString()}\x1b[0m \x1b[32m INFO\x1b[0m job done`,
+    JSON.stringify(json),
+  ];
+  await push(lines.map(line => ({ time, labels: { service_name: "orchard" }, line })));
+  await page.goto(`${nodes[0]}/?words=orchard`);
+  const take = async (hint, n) => {
+    await page.locator(".none-found button", { hasText: hint }).click();
+    await finds(page, n);
+  };
+  await take("with service_name:orchard", 3);
+  const starts = (await page.locator(".row .tx").allInnerTexts()).map(text => text.slice(0, 21));
+  assert.deepEqual(starts, ["GET /feed  status=200", "job done", "failed  res_statusCod"]);
+  await ask(page, "service_name:orchard status:599", 0);
+  await take("with res_statusCode:599", 1);
+  await ask(page, "service_name:orchard items:plum", 0);
+  await take("with plum", 1);
+
+  await ask(page, "service_name:orchard", 3);
+  await page.locator(".row .l").last().click();
+  const style = await page.locator(".row.open .tx").evaluate(text => getComputedStyle(text).wordBreak);
+  assert.equal(style, "normal", "lines wrap between words");
+  assert.equal(await pair(page, "stack").locator("bdi").innerText(), stack);
+  await choose(pair(page, "sku"), "Only these");
+  await finds(page, 1);
 }

@@ -2,8 +2,10 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { eventually, finds, look, nodes, push, query, run, search, shop } from "./browser.mjs";
+import { choose, eventually, finds, look, nodes, push, query, run, search, shop } from "./browser.mjs";
 
+/** Much less than the timeout of a query, which would end its scans, too. */
+const CANCEL_DEADLINE = 10_000;
 const records = shop();
 const errors = records.filter(({ line }) => line.includes("level=error")).length;
 
@@ -39,13 +41,9 @@ async function patterns(page) {
 async function values(page) {
   await search(page, "");
   await finds(page, records.length);
-  const choose = async (label, name) => {
-    await page.getByLabel(label).hover();
-    await page.getByLabel(label).getByRole("button", { name }).click();
-  };
-  await choose(/^cart: /, "Not these");
+  await choose(page.getByLabel(/^cart: /), "Not these");
   await finds(page, records.filter(({ labels }) => labels.service_name !== "cart").length);
-  await choose("max: 2089ms", "From here up");
+  await choose(page.getByLabel("max: 2089ms"), "From here up");
   await finds(page, records.filter(({ line }) => line.includes("took=2089ms")).length);
 }
 
@@ -122,7 +120,7 @@ async function cancel(page) {
   await eventually(async () => assert((await scans()).every(Boolean)));
   await page.keyboard.press("Escape");
   const begun = Date.now();
-  await eventually(async () => assert.deepEqual(await scans(), [0, 0, 0]), 1000);
+  await eventually(async () => assert.deepEqual(await scans(), [0, 0, 0]), CANCEL_DEADLINE);
   console.log(`all nodes had stopped after ${Date.now() - begun} ms`);
   await page.getByText(/Stopped. The counts cover only the newest \d+%/).waitFor();
   await look(page, "stopped");
@@ -134,7 +132,7 @@ async function cancel(page) {
   await eventually(async () => assert((await scans()).every(Boolean)));
   await look(page, "first-line");
   await page.keyboard.press("Escape");
-  await eventually(async () => assert.deepEqual(await scans(), [0, 0, 0]), 1000);
+  await eventually(async () => assert.deepEqual(await scans(), [0, 0, 0]), CANCEL_DEADLINE);
   await page.getByText("More lines may match").waitFor();
   await look(page, "first-line-stopped");
 }

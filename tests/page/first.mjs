@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { dirname } from "node:path";
-import { look, nodes, run } from "./browser.mjs";
+import { copiedBy, look, nodes, run } from "./browser.mjs";
 
 const paste = command => {
   const env = { PATH: `${dirname(process.env.LOGMESH)}:${process.env.PATH}`, HOME: "/nonexistent" };
@@ -17,8 +17,7 @@ await run(async open => {
   const dark = await open(nodes[0], { width: 420, colorScheme: "dark" });
   await dark.getByText("Send the first line").waitFor();
   await look(dark, "empty-narrow");
-  await page.getByRole("button", { name: "Copy", exact: true }).first().click();
-  const first = await page.evaluate(() => navigator.clipboard.readText());
+  const first = await copiedBy(page, () => page.getByRole("button", { name: "Copy", exact: true }).first().click());
   assert.match(first, /logmesh push/);
   const curl = await page.locator(".shell code", { hasText: "curl" }).innerText();
   paste(first);

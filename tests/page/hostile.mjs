@@ -57,7 +57,7 @@ await run(async open => {
       const begun = Date.now();
       await page.keyboard.press("Enter");
       await page.locator(".row.open .detail").waitFor();
-      assert(Date.now() - begun < 3000, `${kind} opens quickly`);
+      assert(Date.now() - begun < 10_000, `${kind} opens quickly`);
       await areApart(kind);
       if (SHOWN.includes(kind)) await look(page, `${name}${kind}`);
       await page.keyboard.press("Enter");

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
-import { eventually, finds, found, look, nodes, push, query, run, search, shop } from "./browser.mjs";
+import { choose, eventually, finds, found, look, nodes, push, query, run, search, shop } from "./browser.mjs";
 
 await run(async open => {
   const records = shop();
@@ -42,12 +42,7 @@ await run(async open => {
 
   // Two clicks on values write the query. The browser's button takes one back.
   const value = (field, text) => page.locator(".field", { hasText: field }).locator(".value", { hasText: text });
-  // The values change their order when the counts of the selection arrive.
-  await eventually(async () => {
-    if ((await query(page)) !== "") return;
-    await value("service_name", "payments").hover({ timeout: 1000 });
-    await value("service_name", "payments").getByRole("button", { name: "Only these" }).click({ timeout: 1000 });
-  });
+  await choose(value("service_name", "payments"), "Only these");
   await eventually(async () => assert.equal(await query(page), 'service_name:="payments"'));
   await page.locator(".levels button", { hasText: "error" }).click();
   await eventually(async () => assert.match(await query(page), / level:error$/));
@@ -89,7 +84,7 @@ await run(async open => {
   await page.locator(".row .l").nth(3).click();
   await page.locator(".tree").getByText("items").hover();
   await look(page, "json");
-  await page.locator(".tree .pair", { hasText: "items" }).getByRole("button", { name: "Only these" }).click();
+  await choose(page.locator(".tree .pair", { hasText: "items" }), "Only these");
   await eventually(async () => assert.match(await query(page), /\| json \| cart_items="\d"$/));
   await eventually(async () => assert((await found(page)) > 0));
 
@@ -150,8 +145,7 @@ async function follow(page) {
   await page.locator(".answer.live").waitFor();
   const line = n => ({ labels: { service_name: "web" }, line: `level=info msg="new ${n}"` });
   await push([line(1), line(2), line(3)]);
-  await page.locator(".row", { hasText: "new 1" }).waitFor();
-  await page.locator(".row", { hasText: "new 3" }).waitFor();
+  for (const n of [1, 2, 3]) await page.locator(".row", { hasText: `new ${n}` }).waitFor();
   await page.locator("#list").hover();
   await page.mouse.wheel(0, -2000);
   await page.locator(".row", { hasText: "new 1" }).waitFor({ state: "detached" });
