@@ -18,6 +18,7 @@ fn the_allocator_has_its_settings() {
     assert_eq!(options["narenas"], 1);
     assert_eq!(options["oversize_threshold"], 0);
     assert_eq!(options["background_thread"], true);
+    assert_eq!(options["tcache_max"], 4096);
     let bins = bins.as_array().expect("jemalloc lists its size classes");
     let shards = |size: u64| bins.iter().find(|bin| bin["size"] == size).and_then(|bin| bin["nshards"].as_u64());
     assert_eq!([8, 4096, 5120].map(shards), [Some(4), Some(4), Some(1)]);

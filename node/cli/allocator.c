@@ -2,8 +2,12 @@
 // freed. Small sizes have several locks. The background thread returns unused memory to the system within
 // three seconds, so that it does not add up under heavy queries.
 //
+// Threads cache only a few small blocks. By default, each of the dozens of threads keeps megabytes while it sleeps, and these
+// blocks keep pages in use long after a burst.
+//
 // This is C because Rust counts an exported symbol as unsafe code. The variable _RJEM_MALLOC_CONF overrides it.
-const char *_rjem_malloc_conf = "narenas:1,bin_shards:1-4096:4,oversize_threshold:0,background_thread:true,dirty_decay_ms:3000";
+const char *_rjem_malloc_conf = "narenas:1,bin_shards:1-4096:4,oversize_threshold:0,background_thread:true,dirty_decay_ms:3000,"
+                                "tcache_max:4096,tcache_ncached_max:1-256:64|257-4096:8";
 
 // RocksDB's buffers use jemalloc too, because glibc keeps most of their memory after they are freed. These are the operators new
 // and delete of C++, by their names on 64-bit Linux. malloc itself stays, because preloaded libraries such as libfaketime call
