@@ -207,7 +207,13 @@ impl JoinWatcher {
         if seed.name != address.to_string() {
             let _ = write!(sentence, " ({address})");
         }
-        sentence + &explain(&probe(*address).await, has_other_secret)
+        let probe = probe(*address).await;
+        let heard = match has_other_secret {
+            true => Heard::OtherSecret,
+            false if self.hears_a_peer() => Heard::Peers,
+            false => Heard::Nothing,
+        };
+        sentence + &explain(&probe, heard)
     }
 }
 
@@ -234,10 +240,24 @@ impl Diagnosis {
     }
 }
 
-/// Says what is wrong with a seed that does not answer gossip, and what to do.
-fn explain(probe: &Probe, has_other_secret: bool) -> String {
+/// The gossip that has arrived while this node waits for a seed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Heard {
+    Nothing,
+    /// Datagrams of the seed that this node cannot decrypt.
+    OtherSecret,
+    /// Heartbeats of other nodes, so the secret is right and UDP passes.
+    Peers,
+}
+
+/// Says why a seed has not brought this node into the mesh, and what to do.
+fn explain(probe: &Probe, heard: Heard) -> String {
     match probe {
-        Probe::Mesh if has_other_secret => {
+        Probe::Mesh | Probe::Silent if heard == Heard::Peers => {
+            " runs and gossip arrives, but the lists of members still differ: the mesh is busy, or many nodes are joining; wait"
+                .to_owned()
+        }
+        Probe::Mesh | Probe::Silent if heard == Heard::OtherSecret => {
             " has another mesh secret: restart that node if it has just invited this one, or copy the secret file of a node of \
              the mesh"
                 .to_owned()
@@ -248,6 +268,10 @@ fn explain(probe: &Probe, has_other_secret: bool) -> String {
         }
         Probe::Http => " is an HTTP port: a seed is the mesh address of a node (its --mesh, port 7946 by default)".to_owned(),
         Probe::Other => " is not a Logmesh node: check the port (7946 by default)".to_owned(),
+        Probe::Silent => {
+            " accepts connections but does not answer: it is overloaded, or it is another program; check the port (7946 by default)"
+                .to_owned()
+        }
         Probe::Closed => " refuses connections: start that node, or correct the port (7946 by default)".to_owned(),
         Probe::Unreachable(error) => {
             format!(" cannot be reached ({error}): check the address, the route and the firewalls, for TCP and UDP")
@@ -285,7 +309,16 @@ mod tests {
 
     #[test]
     fn a_wrong_secret_is_named_when_it_is_certain() {
-        assert!(explain(&Probe::Mesh, true).contains("has another mesh secret"));
-        assert!(explain(&Probe::Mesh, false).contains("firewall"));
+        assert!(explain(&Probe::Mesh, Heard::OtherSecret).contains("has another mesh secret"));
+        assert!(explain(&Probe::Mesh, Heard::Nothing).contains("firewall"));
+    }
+
+    #[test]
+    fn a_busy_mesh_is_not_taken_for_a_wrong_secret_or_port() {
+        for probe in [Probe::Mesh, Probe::Silent] {
+            let told = explain(&probe, Heard::Peers);
+            assert!(told.contains("busy") && !told.contains("secret") && !told.contains("port"), "{told}");
+        }
+        assert!(explain(&Probe::Silent, Heard::Nothing).contains("overloaded"));
     }
 }

@@ -17,6 +17,8 @@ pub(super) enum Probe {
     Http,
     /// A server of another protocol.
     Other,
+    /// A server that sends nothing within [`PROBE_TIMEOUT`]. It can be a busy node.
+    Silent,
     /// The host refuses connections to this port.
     Closed,
     /// No connection within [`PROBE_TIMEOUT`], or a network error.
@@ -26,7 +28,7 @@ pub(super) enum Probe {
 /// Returns what listens at `address`. Connects to it and sends the greeting of a node.
 pub(super) async fn probe(address: SocketAddr) -> Probe {
     match timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
-        Ok(Ok(stream)) => timeout(PROBE_TIMEOUT, greet(stream)).await.unwrap_or(Probe::Other),
+        Ok(Ok(stream)) => timeout(PROBE_TIMEOUT, greet(stream)).await.unwrap_or(Probe::Silent),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Probe::Closed,
         Ok(Err(error)) => Probe::Unreachable(error.to_string()),
         Err(_) => Probe::Unreachable(format!("no answer within {PROBE_TIMEOUT:?}")),
@@ -81,5 +83,11 @@ mod tests {
             drop(listener);
             assert_eq!(probe(address).await, Probe::Closed);
         }
+    }
+
+    #[tokio::test]
+    async fn a_server_that_does_not_answer_in_time_may_be_a_node() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        assert_eq!(probe(listener.local_addr().unwrap()).await, Probe::Silent);
     }
 }
