@@ -83,16 +83,17 @@ impl Drop for Meshes {
 }
 
 /// Records that were pushed to the nodes, under a tenant that no other case uses.
-struct Pushed {
+struct Pushed<'a> {
+    records: &'a [Record],
     meshes: Arc<Meshes>,
     tenant: String,
 }
 
-impl Pushed {
-    fn new(records: &[Record]) -> Self {
+impl<'a> Pushed<'a> {
+    fn new(records: &'a [Record]) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let tenant = format!("case-{}", NEXT.fetch_add(1, Ordering::Relaxed));
-        let pushed = Self { meshes: Meshes::shared(), tenant };
+        let pushed = Self { records, meshes: Meshes::shared(), tenant };
         let groups = groups(records);
         pushed.push(&pushed.meshes.one.client(0), &groups.iter().collect::<Vec<_>>());
         for at in 0..3 {
@@ -128,11 +129,21 @@ impl Pushed {
         let mut differences = String::new();
         for (name, client) in nodes {
             let found = self.ask(&client, path, &params);
-            if found.as_ref() != wanted.as_ref().map_err(|error| *error) {
+            let is_equal = match (&found, &wanted) {
+                (Err(found), Err(wanted)) => found == *wanted || self.is_error_of_a_line(query, ask, found),
+                _ => found.as_ref().ok() == wanted.as_ref().ok(),
+            };
+            if !is_equal {
                 differences += &format!("\n{query}   ({ask}), {name}\n  wanted {wanted:#?}\n  found {found:#?}\n");
             }
         }
         Some(differences).filter(|differences| !differences.is_empty())
+    }
+
+    /// Whether one line causes this error. If several lines fail, a mesh reports the error of the node that answers first.
+    fn is_error_of_a_line(&self, query: &str, ask: &str, error: &str) -> bool {
+        let causes = |record| engine::answer(query, ask, record).is_err_and(|own| own == error);
+        error.starts_with("pipeline error") && self.records.chunks(1).any(causes)
     }
 
     fn ask(&self, client: &Client, path: &str, params: &[(&str, String)]) -> Result<Value, String> {
