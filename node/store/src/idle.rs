@@ -3,6 +3,8 @@
 
 use std::sync::atomic::Ordering;
 
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
+
 use crate::db::{DATABASE, Db, WriteError};
 use crate::keys::Family;
 
@@ -52,7 +54,11 @@ impl Db {
     }
 
     fn compact(&self, family: Family) {
-        self.rocks.compact_range_cf(self.family(family), None::<&[u8]>, None::<&[u8]>);
+        let mut options = CompactOptions::default();
+        // Otherwise, deleted entries stay if an automatic compaction moves them to the last level at the same time.
+        options.set_exclusive_manual_compaction(true);
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.rocks.compact_range_cf_opt(self.family(family), None::<&[u8]>, None::<&[u8]>, &options);
     }
 
     /// Returns the size of the files of a family.
