@@ -375,7 +375,7 @@ struct Budget {
 /// thousands of blocks and found in one, so its false positives decide how long the search takes.
 const BUDGETS: [Budget; SETS] = [
     Budget { per_mille: 10, precision_min: 3, precision_max: 7 },
-    Budget { per_mille: 0, precision_min: 10, precision_max: 10 },
+    Budget { per_mille: 0, precision_min: 13, precision_max: 13 },
     Budget { per_mille: 25, precision_min: 4, precision_max: 10 },
 ];
 const WANTED: [Wanted; 3] = [Wanted::All, Wanted::Grams, Wanted::AllButGrams];

@@ -113,10 +113,10 @@ fn metadata_excludes_blocks_by_value_name_and_range() {
 }
 
 #[test]
-fn an_id_takes_about_twelve_bits() {
+fn an_id_takes_about_fifteen_bits() {
     let blocks = blocks(|_, id| format!(r#"{{"time":"2026-01-01T00:00:00.{:06}Z","id":"{id:020}"}}"#, id % 1_000_000));
     let bytes = Stored::new(&blocks, false).0.bytes.len();
-    assert!(bytes < 12_000 * 25 / 16 + 40 * 64, "{bytes}");
+    assert!(bytes < 12_000 * 31 / 16 + 40 * 64, "{bytes}");
 }
 
 #[test]
