@@ -26,6 +26,9 @@ impl Distribution {
     pub(crate) fn settle(&mut self) {
         // Integers sort faster than values that each comparison must convert.
         let mut ranks: Vec<i64> = std::mem::take(&mut self.recent).into_iter().map(rank).collect();
+        if ranks.len() >= MANY_SAMPLES {
+            self.counted.extend(take_frequent(&mut ranks).into_iter().map(|(rank, count)| (value_of(rank), count)));
+        }
         ranks.sort_unstable();
         self.counted.extend(ranks.chunk_by(i64::eq).map(|same| (value_of(same[0]), same.len() as u64)));
         // A stable sort is fast here, because it finds the parts that are in order and merges them.
@@ -109,6 +112,31 @@ impl From<Vec<f64>> for Distribution {
     }
 }
 
+/// Removes some values wherever they occur, and returns them in ascending order with their numbers. Durations and sizes repeat
+/// often, and counting a sample takes less time than sorting it. The first value for a slot gets it, which favours frequent ones.
+fn take_frequent(ranks: &mut Vec<i64>) -> Vec<(i64, u64)> {
+    let bits = (ranks.len() / SAMPLES_PER_SLOT).min(SLOTS_MAX).ilog2();
+    let mut slots = vec![(0, 0); 1 << bits];
+    let mut kept = 0;
+    for at in 0..ranks.len() {
+        let rank = ranks[at];
+        let hash = (rank ^ rank >> 32).cast_unsigned().wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let (owner, count) = &mut slots[(hash >> (64 - bits)) as usize];
+        if *count == 0 {
+            *owner = rank;
+        }
+        // A branch would often be mispredicted.
+        let is_counted = *owner == rank;
+        *count += u64::from(is_counted);
+        ranks[kept] = rank;
+        kept += usize::from(!is_counted);
+    }
+    ranks.truncate(kept);
+    slots.retain(|(_, count)| *count > 0);
+    slots.sort_unstable_by_key(|(rank, _)| *rank);
+    slots
+}
+
 /// Returns a number with the same order as the value. NaN comes first, and −0 before +0.
 #[inline]
 pub(crate) fn rank(value: f64) -> i64 {
@@ -128,3 +156,32 @@ fn value_of(rank: i64) -> f64 {
 
 /// Number of samples up to which [`Distribution::shrink`] leaves them as they are.
 const FEW_SAMPLES: usize = 64;
+/// Number of samples from which frequent values are counted before the others are sorted.
+const MANY_SAMPLES: usize = 1 << 12;
+const SAMPLES_PER_SLOT: usize = 16;
+/// Maximum values that are counted. Their table takes 1 MiB, so that it stays in the processor's cache.
+const SLOTS_MAX: usize = 1 << 16;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn many_samples_are_counted_exactly() {
+        let odd = [0.0, -0.0, f64::NAN, f64::NEG_INFINITY];
+        for distinct in [1, 50, 3_000, 20_000] {
+            let values = (0..20_000).map(|at| f64::from(at * 7_919 % distinct - 20) / 100.0);
+            let samples = Vec::from_iter(odd.into_iter().chain(values).chain(odd));
+            let (mut distribution, mut wanted) = (Distribution::default(), BTreeMap::new());
+            for _ in 0..2 {
+                distribution.add(&samples);
+                distribution.settle();
+                samples.iter().for_each(|value| *wanted.entry(rank(*value)).or_insert(0) += 1);
+            }
+            let found = distribution.counts().iter().map(|(value, count)| (rank(*value), *count));
+            assert!(found.eq(wanted), "{distinct} values");
+        }
+    }
+}
