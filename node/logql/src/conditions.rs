@@ -144,7 +144,7 @@ fn requires_no_error(filter: &LabelFilter) -> bool {
 }
 
 /// Returns the filters that must all match for `filter` to match.
-fn conjuncts(filter: &LabelFilter) -> Vec<&LabelFilter> {
+pub(crate) fn conjuncts(filter: &LabelFilter) -> Vec<&LabelFilter> {
     match filter {
         LabelFilter::And(left, right) => [conjuncts(left), conjuncts(right)].concat(),
         _ => vec![filter],

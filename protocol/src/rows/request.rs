@@ -29,6 +29,10 @@ pub trait Picking: Sync {
     /// Returns how to shorten lines and metadata for [`Picking::passing`]. It detaches no values.
     fn shorten(&self) -> Option<&dyn Shorten>;
 
+    /// Returns the name of a label and a rare text. The line of each passing row contains this text, unless its stream has
+    /// the label or [`Picking::shorten`] keeps some of its metadata.
+    fn captured(&self) -> Option<(&str, &str)>;
+
     /// Returns the rows that pass the filters, in ascending order. Reads timestamps only with [`Needs::Lines`].
     fn passing(&self, rows: &Rows) -> Vec<u32>;
 }

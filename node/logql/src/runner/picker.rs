@@ -7,9 +7,10 @@ use logmesh_protocol::time::Timestamp;
 use parking_lot::Mutex;
 
 use super::outcomes::Outcomes;
-use crate::ast::Stage;
+use crate::ast::{LabelFilter, MatchOp, Matcher, Stage};
+use crate::conditions::conjuncts;
 use crate::interrupt::Interrupt;
-use crate::pipeline::{ERROR, Fields, Output, Pairs, Pipeline, RowLabels, collect_names, live_stages};
+use crate::pipeline::{ERROR, Fields, Output, Pairs, Pipeline, RowLabels, bare_name, collect_names, live_stages};
 use crate::plan::{Leaf, NeededFields, QueryParams};
 
 /// How a query picks its lines. Threads can share it.
@@ -41,8 +42,8 @@ impl Picker {
         Self { limit, ..Self::with(stages, fields, params.end, interrupt) }
     }
 
-    /// Returns the filters with which all aggregations begin, if the rest needs more of a line than they do. `needed` has
-    /// the fields of the aggregations.
+    /// Returns the filters with which all aggregations begin, if the rest needs more of a line than they do, or if they
+    /// ask for a rare capture. `needed` has the fields of the aggregations.
     pub(super) fn before(
         leaves: &[Leaf],
         needed: Option<&NeededFields>,
@@ -53,7 +54,8 @@ impl Picker {
             &common[..common.iter().zip(stages).take_while(|(one, other)| one == other).count()]
         });
         let (stages, fields) = first_filters(&filter_stages(common?))?;
-        needed.is_none_or(|needed| needed.exceeds(&fields)).then(|| Self::with(stages, Some(fields), now, interrupt))
+        let saves_work = needed.is_none_or(|needed| needed.exceeds(&fields)) || captured(&stages).is_some();
+        saves_work.then(|| Self::with(stages, Some(fields), now, interrupt))
     }
 
     fn with(stages: Vec<Stage>, fields: Option<NeededFields>, now: Timestamp, interrupt: &Interrupt) -> Self {
@@ -125,6 +127,10 @@ impl Picking for Picker {
         Some(self.fields.as_ref()?)
     }
 
+    fn captured(&self) -> Option<(&str, &str)> {
+        captured(&self.stages)
+    }
+
     fn passing(&self, rows: &Rows) -> Vec<u32> {
         let idle = self.idle.lock().pop();
         let mut pipeline = idle.unwrap_or_else(|| self.compile());
@@ -153,6 +159,23 @@ fn first_filters(stages: &[Stage]) -> Option<(Vec<Stage>, NeededFields)> {
     ends.take(ATTEMPTS_MAX).find_map(|end| Some((stages[..end].to_vec(), NeededFields::of_filters(&stages[..end])?)))
 }
 
+/// Returns a label and the id or address that it must be, if only `pattern` and `regexp` precede this filter. They copy their
+/// captures from the line, and searching a block for a rare text is faster than printing all its captures.
+fn captured(stages: &[Stage]) -> Option<(&str, &str)> {
+    let is_capturing = |stage: &Stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_));
+    let is_plain =
+        |stage: &&Stage| is_capturing(stage) || matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_));
+    let filters = stages.iter().take_while(is_plain).skip_while(|stage| !is_capturing(stage));
+    let filters = filters.filter_map(|stage| if let Stage::LabelFilter(filter) = stage { Some(filter) } else { None });
+    filters.flat_map(conjuncts).find_map(|filter| {
+        let LabelFilter::Text(Matcher { name, op: MatchOp::Equal, value }) = filter else { return None };
+        // The pipeline adds labels with such names, and replaces invalid UTF-8.
+        let is_copied = !name.contains("__") && bare_name(name).is_none() && value.is_ascii();
+        let is_rare = value.bytes().filter(u8::is_ascii_digit).count() >= RARE_DIGITS_MIN;
+        (is_copied && is_rare).then_some((name.as_str(), value.as_str()))
+    })
+}
+
 /// Returns whether a stage tests a label other than the error, which few lines have.
 fn tests_label(stage: &Stage) -> bool {
     let mut names = Vec::new();
@@ -164,3 +187,5 @@ fn tests_label(stage: &Stage) -> bool {
 
 /// Maximum beginnings of a pipeline that are examined, so that planning a long one takes linear time.
 const ATTEMPTS_MAX: usize = 8;
+/// Number of digits from which a value is probably an id or an address, and not a status, a port or a route.
+const RARE_DIGITS_MIN: usize = 6;

@@ -187,12 +187,16 @@ fn labels(stream: u8) -> Labels {
     Labels::new(pairs.map(|(name, value)| (name.to_owned(), value)))
 }
 
-fn append(store: &Store, (segment, seq): (&SegmentId, u32), records: &[Record]) {
+fn append(store: &Store, batch: (&SegmentId, u32), records: &[Record]) {
     let mut writer = ChunkWriter::new();
     for Record { stream, time, metadata, line } in records {
         let stream = writer.stream(&labels(*stream).to_bytes());
         writer.push(stream, *time, metadata, line);
     }
+    commit(store, batch, writer);
+}
+
+fn commit(store: &Store, (segment, seq): (&SegmentId, u32), writer: ChunkWriter) {
     let append = Append {
         segment: *segment,
         seq,

@@ -135,25 +135,29 @@ impl Search<'_> {
         shorten: Option<&dyn Shorten>,
         rows: &mut Rows,
     ) -> Result<(), BlockError> {
+        rows.has_short_metadata = shorten.is_some();
+        (rows.metadata, rows.metadata_at) = match shorten {
+            _ if !self.needs_metadata(block, shorten)? => return Ok(()),
+            Some(shorten) => searchable::short_metadata(block, selected, shorten, &mut rows.detached)?,
+            None => searchable::metadata(block, selected)?,
+        };
+        Ok(())
+    }
+
+    /// Returns whether the query may read some metadata of the block.
+    pub(super) fn needs_metadata(&self, block: &Block<'_>, shorten: Option<&dyn Shorten>) -> Result<bool, BlockError> {
         let reads = |metadata: &[u8]| match shorten.filter(|shorten| shorten.lines(Syntax::Metadata).is_some()) {
             Some(shorten) => metadata_pairs(metadata)
                 .iter()
                 .any(|(name, _)| !matches!(shorten.field(Syntax::Metadata, &[name.as_bytes()]), Need::Nothing)),
             None => self.request.counting.is_none_or(|counting| counting.reads_metadata(metadata)),
         };
-        let is_needed = match &self.entry.tally {
+        Ok(match &self.entry.tally {
             _ if shorten.is_none() && self.request.counting.is_none() => true,
             Some(tally) => reads(&tally.other_names) || tally.levels.iter().any(|level| reads(level)),
             None if shorten.is_some() || block.has_metadata_table() => true,
             None => block.distinct_metadata()?.iter().any(|value| reads(value)),
-        };
-        rows.has_short_metadata = shorten.is_some();
-        (rows.metadata, rows.metadata_at) = match shorten {
-            _ if !is_needed => return Ok(()),
-            Some(shorten) => searchable::short_metadata(block, selected, shorten, &mut rows.detached)?,
-            None => searchable::metadata(block, selected)?,
-        };
-        Ok(())
+        })
     }
 
     /// Returns the matching streams: their indexes and their rows.

@@ -1,6 +1,6 @@
 //! Finds the rows of a block that can be in the result of a query, so that only these are read further.
 
-use logmesh_blocks::{Block, BlockError, RowSet};
+use logmesh_blocks::{Block, BlockError, Needle, RowSet};
 use logmesh_protocol::rows::{LineText, Needs, Picking, Rows};
 use logmesh_protocol::time::Timestamp;
 
@@ -22,6 +22,7 @@ impl Search<'_> {
         selected: RowSet,
         picking: &dyn Picking,
     ) -> Result<RowSet, BlockError> {
+        let selected = self.with_captured(block, selected, picking)?;
         let Some(needs) = picking.needs().filter(|_| !selected.is_empty()) else { return Ok(selected) };
         let (mut rows, count) =
             (Rows { streams: self.streams(&selected), ..Rows::default() }, selected.len(self.entry.row_count()));
@@ -44,6 +45,16 @@ impl Search<'_> {
         }
         passing.iter_mut().for_each(|place| *place = selected.row(*place as usize));
         Ok(RowSet::Some(passing))
+    }
+
+    /// Returns the selected rows whose line has the text of [`Picking::captured`], if the label can come from nowhere else.
+    fn with_captured(&self, block: &Block<'_>, selected: RowSet, picking: &dyn Picking) -> Result<RowSet, BlockError> {
+        let (Some((name, text)), Some(shorten)) = (picking.captured(), picking.shorten()) else { return Ok(selected) };
+        let is_label = self.matching.iter().flatten().any(|labels| labels.value(name).is_some());
+        if is_label || self.needs_metadata(block, Some(shorten))? {
+            return Ok(selected);
+        }
+        block.find(&Needle::new(text.as_bytes(), false), selected)
     }
 
     /// Returns the selected rows that can be within the limit. `timestamps` has their times, and loses those of the others.

@@ -31,6 +31,38 @@ fn text_queries_over_the_store_equal_queries_over_plain_lines() {
     run.unwrap_or_else(|error| panic!("{error}"));
 }
 
+#[test]
+fn a_filter_for_a_captured_address_also_finds_it_in_labels_and_metadata() {
+    let (start, address) = (segment(0).window.start(), "10.0.201.117");
+    let params = QueryParams::range(start, start.saturating_add(Duration::from_secs(60)), Duration::from_secs(60));
+    let (_directory, store) = open_store(64 << 10);
+    for (part, (label, metadata)) in (0..).zip([("other", "other"), ("client", "other"), ("other", "client")]) {
+        let mut records = Vec::from_iter((0..200).map(|nth| Record {
+            stream: 0,
+            time: start.saturating_add(Duration::from_millis(1 + nth)),
+            metadata: Vec::new(),
+            line: format!("10.0.201.{} GET /{nth} from 10.0.201.{}", 100 + nth % 50, 110 + nth % 9),
+        }));
+        put_metadata(&mut records[1].metadata, metadata, address);
+        let (labels, mut writer) =
+            (Labels::new([("zone".into(), "7".into()), (label.into(), address.into())]), ChunkWriter::new());
+        let stream = writer.stream(&labels.to_bytes());
+        records.iter().for_each(|record| writer.push(stream, record.time, &record.metadata, &record.line));
+        commit(&store, (&segment(part), 0), writer);
+        store.seal(&segment(part), 0..1).unwrap();
+        let rows = Rows { streams: vec![StreamRows { labels: labels.into(), rows: 0..200 }], ..plain_rows(&records) };
+        for parser in ["pattern `<client> <_>`", r"regexp `^(?P<client>\S+)`"] {
+            let log = format!(r#"{{zone="7"}} | {parser} | client="{address}""#);
+            for query in [format!("sum(count_over_time({log} [1m]))"), log] {
+                let plan = plan(&parse(&query).unwrap(), &params).unwrap();
+                let plain = result(&plan, over_rows(&rows, &plan));
+                assert!(plain.as_ref().unwrap().contains("labels"), "{query}");
+                assert_eq!(result(&plan, over_store(&store, segment(part), &plan)), plain, "{query}, case {part}");
+            }
+        }
+    }
+}
+
 /// Makes random choices.
 struct Choices(TestRng);
 
