@@ -29,8 +29,8 @@ use crate::readers::Readers;
 use crate::reclaim::Waste;
 use crate::scan::hidden::KnownHidden;
 use crate::scan::overlaps::Overlaps;
+use crate::sealed_segments::SealedSegments;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
-use crate::small_segments::SmallSegments;
 use crate::stats::Counters;
 
 /// The open database.
@@ -44,7 +44,7 @@ pub(crate) struct Db {
     pub(crate) settings: Settings,
     pub(crate) readers: Readers,
     pub(crate) catalog: Catalog,
-    pub(crate) small_segments: SmallSegments,
+    pub(crate) sealed_segments: SealedSegments,
     pub(crate) overlaps: Overlaps,
     pub(crate) hidden: KnownHidden,
     pub(crate) disk: DiskGauge,
@@ -104,7 +104,7 @@ impl Db {
     pub(crate) fn view(&self) -> View<'_> {
         // Register the reader before taking the snapshot, because otherwise a file in the snapshot could be deleted in
         // between.
-        let (era, version) = (self.readers.enter(), self.small_segments.version());
+        let (era, version) = (self.readers.enter(), self.sealed_segments.version());
         View { db: self, snapshot: self.rocks.snapshot(), era, version }
     }
 
@@ -115,7 +115,7 @@ impl Db {
 
     /// Like [`Db::write`], for a batch that changes `segment`.
     pub(crate) fn write_segment(&self, segment: &SegmentId, batch: WriteBatch) -> Result<(), WriteError> {
-        self.small_segments.change(std::iter::once(*segment), || self.write(batch))
+        self.sealed_segments.change(std::iter::once(*segment), || self.write(batch))
     }
 
     /// Writes the result of `build` atomically and durably. Calls it for each attempt, because RocksDB consumes the batch.
@@ -315,7 +315,7 @@ pub(crate) struct View<'a> {
     pub(crate) db: &'a Db,
     snapshot: Snapshot<'a>,
     era: u64,
-    /// See [`SmallSegments::version`].
+    /// See [`SealedSegments::version`].
     pub(crate) version: u64,
 }
 

@@ -90,7 +90,7 @@ fn open_database(
         settings: settings.clone(),
         readers: Readers::default(),
         catalog: Catalog::new(settings.header_cache_bytes),
-        small_segments: Default::default(),
+        sealed_segments: Default::default(),
         overlaps: Default::default(),
         hidden: Default::default(),
         counters: Counters::default(),

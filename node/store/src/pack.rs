@@ -180,7 +180,7 @@ impl Db {
             }
         }
         drop(view);
-        self.small_segments.change(moved.iter().map(|place| place.id.segment), || self.write(batch))?;
+        self.sealed_segments.change(moved.iter().map(|place| place.id.segment), || self.write(batch))?;
         let count = moved.len();
         self.retire(moved);
         Ok(count)

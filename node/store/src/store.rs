@@ -284,7 +284,7 @@ impl Store {
     /// write-ahead log of an idle store. Call this regularly, several times a minute.
     pub fn tidy(&self) -> Result<(), WriteError> {
         self.db().catalog.tidy();
-        self.db().small_segments.tidy();
+        self.db().sealed_segments.tidy();
         self.db().shrink_if_idle()?;
         // Format 2 has no packs.
         if self.format() >= DiskFormat::Five {

@@ -154,7 +154,7 @@ impl<'a> Group<'a> {
             self.settings.iter().for_each(|(key, value)| put_setting(db, &mut batch, key, value));
             batch
         };
-        db.small_segments.change(self.new.iter().map(|packed| packed.segment), || db.write_built(&build))?;
+        db.sealed_segments.change(self.new.iter().map(|packed| packed.segment), || db.write_built(&build))?;
         Counters::add(&db.counters.commit_groups, 1);
         for packed in &self.new {
             Counters::add(&db.counters.batches, 1);

@@ -29,7 +29,7 @@ pub(crate) fn streams(
     let (seen, addresses, findings) = Default::default();
     let mut listing = Listing { view, tenant, range, sink, seen, addresses, findings };
     for segment in &ordered(segments, &range, false) {
-        if let Some(headers) = view.small_segment(segment, None) {
+        if let Some(headers) = view.sealed_segment(segment, None) {
             headers.iter().for_each(|listed| listing.add_extent(listed));
         } else if let Err(error) = listing.add_extents(segment).and_then(|()| listing.add_tail(segment)) {
             tracing::warn!(%segment, %error, "cannot list the streams of a segment");

@@ -84,16 +84,23 @@ impl Planner<'_> {
         round.plan.units
     }
 
+    /// Returns the headers of a known segment with few streams. A quiet host has such a segment for each hour.
     fn small(&self, segment: &SegmentId) -> Option<Vec<Arc<Listed>>> {
-        self.view.small_segment(segment, self.request.only.and_then(|only| only.get(segment)))
+        self.known(segment).filter(|headers| {
+            let blocks = headers.iter().flat_map(|listed| &listed.filed.header.blocks);
+            headers.len() <= SMALL_EXTENTS_MAX
+                && blocks.map(|block| block.stream_rows.len()).sum::<usize>() <= SMALL_STREAMS_MAX
+        })
+    }
+
+    fn known(&self, segment: &SegmentId) -> Option<Vec<Arc<Listed>>> {
+        self.view.sealed_segment(segment, self.request.only.and_then(|only| only.get(segment)))
     }
 
     /// Plans the next segment from its headers. This takes less time than passing it to another thread.
     fn add_small(&self, headers: Vec<Arc<Listed>>, round: &mut Round<'_>) {
         let units_before = round.plan.units.len();
-        for listed in headers.into_iter().filter(|listed| listed.overlaps(&self.request.range)) {
-            self.plan_extent(listed, &mut round.plan);
-        }
+        self.plan_extents(headers, &mut round.plan);
         round.end_segment(self.request, units_before);
     }
 
@@ -143,6 +150,11 @@ impl Planner<'_> {
     }
 
     fn plan(&self, segment: &SegmentId) -> Plan {
+        if let Some(headers) = self.known(segment) {
+            let mut plan = Plan::default();
+            self.plan_extents(headers, &mut plan);
+            return plan;
+        }
         let only = self.request.only.and_then(|only| only.get(segment));
         self.plan_batches(segment, only).unwrap_or_else(|error| {
             tracing::warn!(%segment, %error, "cannot scan a segment");
@@ -194,8 +206,14 @@ impl Planner<'_> {
         if !has_tail && plan.findings.damaged.is_empty() && headers.len() == extent_count {
             self.view.note_whole_segment(segment, &headers);
         }
-        headers.into_iter().for_each(|listed| self.plan_extent(listed, &mut plan));
+        self.plan_extents(headers, &mut plan);
         Ok(plan)
+    }
+
+    fn plan_extents(&self, headers: Vec<Arc<Listed>>, plan: &mut Plan) {
+        for listed in headers.into_iter().filter(|listed| listed.overlaps(&self.request.range)) {
+            self.plan_extent(listed, plan);
+        }
     }
 
     /// Adds the blocks of an extent that may have matching rows.
@@ -345,3 +363,7 @@ pub(crate) fn bounds_of(window: Window) -> (i64, i64) {
 
 /// Number of extents whose indexes one thread checks at a time.
 const EXTENTS_AT_ONCE: usize = 8;
+/// Maximum extents of a small segment. A host that is mostly silent can seal twelve in an hour.
+const SMALL_EXTENTS_MAX: usize = 16;
+/// Maximum streams in all blocks of a small segment. Larger segments are worth planning on several threads. A guess.
+const SMALL_STREAMS_MAX: usize = 512;

@@ -1,4 +1,4 @@
-//! Stores with little data: scans remember small segments until they change, and a clean stop leaves no waste.
+//! Stores with little data: scans remember sealed segments until they change, and a clean stop leaves no waste.
 
 use logmesh_protocol::segment::ExtentId;
 use logmesh_protocol::seq_set::SeqSet;
@@ -21,7 +21,7 @@ fn lines(world: &World) -> usize {
 }
 
 fn is_known(world: &World) -> bool {
-    world.store.db().view().small_segment(&segment(0), None).is_some()
+    world.store.db().view().sealed_segment(&segment(0), None).is_some()
 }
 
 #[test]
@@ -50,14 +50,31 @@ fn damaged_batches_of_a_known_segment_are_gone_after_their_removal() {
 fn a_view_shares_nothing_about_a_segment_that_has_changed_since() {
     let world = scanned();
     let old = world.store.db().view();
-    let headers = old.small_segment(&segment(0), None).unwrap();
-    assert!(old.small_segment(&segment(0), Some(&SeqSet::from_range(0..2))).is_none());
+    let headers = old.sealed_segment(&segment(0), None).unwrap();
+    assert!(old.sealed_segment(&segment(0), Some(&SeqSet::from_range(0..2))).is_none());
     world.append(&segment(0), 1, &[BatchRows::plain(2, 10, 3)]);
     old.note_whole_segment(&segment(0), &headers);
     assert_eq!(lines(&world), 8);
     world.store.seal(&segment(0), 0..2).unwrap();
     assert_eq!((lines(&world), is_known(&world)), (8, true));
-    assert!(old.small_segment(&segment(0), None).is_none());
+    assert!(old.sealed_segment(&segment(0), None).is_none());
+}
+
+#[test]
+fn a_large_segment_is_known_and_so_are_its_whole_extents() {
+    let world = World::searchable();
+    for from in (0..40).step_by(2) {
+        let batches = [from, from + 1].map(|seq| BatchRows::plain(1, 10 * i64::from(seq), 5));
+        world.append(&segment(0), from, &batches);
+        world.store.seal(&segment(0), from..from + 2).unwrap();
+    }
+    assert_eq!((lines(&world), is_known(&world), lines(&world)), (200, true, 200));
+    let view = world.store.db().view();
+    let extents = |batches| {
+        let headers = view.sealed_segment(&segment(0), Some(&SeqSet::from_range(batches)))?;
+        Some(Vec::from_iter(headers.iter().map(|listed| listed.filed.header.id.from)))
+    };
+    assert_eq!([2..6, 2..5, 3..6, 38..42].map(extents), [Some(vec![2, 4]), None, None, None]);
 }
 
 #[test]

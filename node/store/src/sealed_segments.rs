@@ -1,5 +1,5 @@
-//! Remembers the headers of small, sealed segments. A quiet host has such a segment for each hour, and finding its headers in
-//! the database takes many times longer than counting its entries.
+//! Remembers the headers of sealed segments. Finding them in the database takes many times longer than counting their entries
+//! or looking up an id.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use crate::catalog::Listed;
 use crate::db::View;
 
-/// The small segments without a tail that scans have read. Every write to a segment must go through
-/// [`SmallSegments::change`].
+/// The segments without a tail that scans have read. Every write to a segment must go through
+/// [`SealedSegments::change`].
 #[derive(Default)]
-pub(crate) struct SmallSegments {
+pub(crate) struct SealedSegments {
     /// The number of finished changes. A view reads it before it takes its snapshot, which therefore has these changes.
     version: AtomicU64,
     state: Mutex<State>,
@@ -39,7 +39,7 @@ struct Known {
     headers: Box<[Weak<Listed>]>,
 }
 
-impl SmallSegments {
+impl SealedSegments {
     /// Returns the version for a view.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::SeqCst)
@@ -71,31 +71,40 @@ impl SmallSegments {
 }
 
 impl View<'_> {
-    /// Returns all headers of a segment, if it is small and known to have no other batches. With `only`, it must have exactly
-    /// these batches.
-    pub(crate) fn small_segment(&self, segment: &SegmentId, only: Option<&SeqSet>) -> Option<Vec<Arc<Listed>>> {
-        let state = self.db.small_segments.state.lock();
+    /// Returns the headers of a segment, if it is known to have no other batches. With `only`, returns those with these
+    /// batches, which must be whole extents.
+    pub(crate) fn sealed_segment(&self, segment: &SegmentId, only: Option<&SeqSet>) -> Option<Vec<Arc<Listed>>> {
+        let state = self.db.sealed_segments.state.lock();
         let known = state.known.get(segment)?;
-        if known.since > self.version || only.is_some_and(|only| *only != known.held) {
+        if known.since > self.version || only.is_some_and(|only| !known.held.is_superset(only)) {
             return None;
         }
-        known.headers.iter().map(|header| header.upgrade().inspect(|listed| listed.touch())).collect()
+        let part = only.filter(|only| **only != known.held);
+        let mut headers: Vec<_> = known.headers.iter().map(Weak::upgrade).collect::<Option<_>>()?;
+        drop(state);
+        if let Some(part) = part {
+            headers.retain(|listed| part.is_superset(&listed.filed.header.id.seqs()));
+            if batches_of(&headers) != *part {
+                return None;
+            }
+        }
+        headers.iter().for_each(|listed| listed.touch());
+        Some(headers)
     }
 
-    /// Remembers that a segment consists of these undamaged extents, unless it is large or has changed since the snapshot.
+    /// Remembers that a segment consists of these undamaged extents, unless it has changed since the snapshot.
     pub(crate) fn note_whole_segment(&self, segment: &SegmentId, headers: &[Arc<Listed>]) {
-        let blocks = headers.iter().flat_map(|listed| &listed.filed.header.blocks);
-        if headers.len() > EXTENTS_MAX || blocks.map(|block| block.stream_rows.len()).sum::<usize>() > STREAMS_MAX {
-            return;
-        }
-        let held = headers.iter().fold(SeqSet::new(), |held, listed| held.union(&listed.filed.header.id.seqs()));
-        let headers = headers.iter().map(Arc::downgrade).collect();
-        let state = &mut *self.db.small_segments.state.lock();
+        let (held, headers) = (batches_of(headers), headers.iter().map(Arc::downgrade).collect());
+        let state = &mut *self.db.sealed_segments.state.lock();
         let since = state.changed.get(segment).copied().unwrap_or(state.oldest);
         if since <= self.version && !held.is_empty() && state.known.len() < SEGMENTS_MAX {
             state.known.insert(*segment, Known { since, held, headers });
         }
     }
+}
+
+fn batches_of(headers: &[Arc<Listed>]) -> SeqSet {
+    headers.iter().fold(SeqSet::new(), |held, listed| held.union(&listed.filed.header.id.seqs()))
 }
 
 /// The version of a change that has not ended.
@@ -104,7 +113,3 @@ const RUNNING: u64 = u64::MAX;
 const CHANGED_MAX: usize = 1 << 10;
 /// Maximum known segments. Scans find the others in the database. Enough for a year with three journals in each hour.
 const SEGMENTS_MAX: usize = 1 << 15;
-/// Maximum extents of a small segment. A host that is mostly silent can seal twelve in an hour.
-const EXTENTS_MAX: usize = 16;
-/// Maximum streams in all blocks of a small segment. Larger segments are worth planning on several threads. A guess.
-const STREAMS_MAX: usize = 512;
