@@ -46,6 +46,7 @@ fn a_fleet_keeps_its_promises_while_its_hosts_are_replaced() {
                 fleet.replace_hosts(Some(if number % 2 == 0 { fleet::End::Stopped } else { fleet::End::DiskLost }));
             }
             fleet.retire_remaining();
+            fleet.forget_retired();
             println!("{:>5} s: round {} of {rounds}; {}", begun.elapsed().as_secs(), number + 1, clients.summary());
         }
         clients.watch_until(begun + time);

@@ -18,6 +18,8 @@ pub(super) struct Fleet<'a> {
     weighted: usize,
     /// Hosts that were stopped but could not hand over.
     remaining: Vec<Host>,
+    /// The ids of the hosts with a weight that were stopped for good.
+    retired: Vec<String>,
     /// Number of hosts that were ever created.
     created: usize,
     rounds: usize,
@@ -56,6 +58,7 @@ impl<'a> Fleet<'a> {
             hosts: Vec::new(),
             weighted: count / 2,
             remaining: Vec::new(),
+            retired: Vec::new(),
             created: 0,
             rounds: 0,
             lost_disks: 0,
@@ -82,16 +85,15 @@ impl<'a> Fleet<'a> {
         let heavy = SEEDS + self.rounds % (self.weighted - SEEDS);
         self.rounds += 1;
         match end {
-            Some(End::Stopped) => slots.push(heavy),
+            Some(End::Stopped) => {
+                self.retired.push(self.hosts[heavy].node.id());
+                slots.push(heavy);
+            }
             Some(End::DiskLost) => self.lose_disk(heavy),
             None => {}
         }
         // Clients keep pushing to the nodes while they stop.
-        std::thread::scope(|scope| {
-            for (_, host) in self.hosts.iter_mut().enumerate().filter(|(slot, _)| slots.contains(slot)) {
-                scope.spawn(|| host.stop());
-            }
-        });
+        stop_all(self.hosts.iter_mut().enumerate().filter(|(slot, _)| slots.contains(slot)).map(|(_, host)| host));
         slots.iter().for_each(|slot| self.clients.withdraw(&self.hosts[*slot].node.plan.name));
         for slot in slots.iter().copied() {
             if slot == returning {
@@ -127,30 +129,49 @@ impl<'a> Fleet<'a> {
         self.hosts[slot] = if self.lost_disks.is_multiple_of(2) {
             self.create(slot, &["--replace", &lost])
         } else {
-            let reply = self.hosts[0].node.client().post(&format!("/logmesh/v1/forget?node={lost}"), &[], b"");
-            let reply = reply.expect("the seed answers");
-            assert_eq!(reply.status, 200, "{}", reply.text());
+            self.forget(&lost);
             self.create(slot, &[])
         };
         self.admit(slot);
     }
 
-    /// Starts and stops the hosts again that could not hand over, as an operator would.
-    pub(super) fn retire_remaining(&mut self) {
-        for mut host in std::mem::take(&mut self.remaining) {
-            println!("{} could not hand over, and is started again", host.node.plan.name);
-            self.repeated_stops += 1;
-            host.node.start();
-            self.wait_known(&host);
-            host.stop();
-            self.remaining.extend(host.dispose());
+    fn forget(&self, node: &str) {
+        let reply = self.hosts[0].node.client().post(&format!("/logmesh/v1/forget?node={node}"), &[], b"");
+        let reply = reply.expect("the seed answers");
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    }
+
+    /// Forgets the retired hosts that the mesh asks for, as `status` tells an operator to. It asks for a host if a disk was
+    /// lost before the others had taken over its share.
+    pub(super) fn forget_retired(&self) {
+        let members = self.hosts[0].node.client().json("/logmesh/v1/members");
+        let given_up = members.as_array().expect("a list").iter().filter(|member| member["given_up"] == true);
+        for member in given_up {
+            self.retired.iter().filter(|id| member["node"] == **id).for_each(|id| self.forget(id));
         }
+    }
+
+    /// Starts and stops the hosts again that could not hand over, as an operator would. All at once, because the next round
+    /// would be late otherwise.
+    pub(super) fn retire_remaining(&mut self) {
+        let mut hosts = std::mem::take(&mut self.remaining);
+        self.repeated_stops += hosts.len();
+        for host in &mut hosts {
+            println!("{} could not hand over, and is started again", host.node.plan.name);
+            host.node.start();
+        }
+        hosts.iter().for_each(|host| self.wait_known(host));
+        stop_all(hosts.iter_mut());
+        self.remaining.extend(hosts.into_iter().filter_map(Host::dispose));
     }
 
     /// Waits until `logmesh status --check` succeeds on each node, and each knows exactly the running ones as members.
     pub(super) fn wait_healthy(&mut self, deadline: Duration) {
-        self.retire_remaining();
         let begun = Instant::now();
+        while !self.remaining.is_empty() {
+            assert!(begun.elapsed() < deadline, "{} hosts cannot hand over", self.remaining.len());
+            self.retire_remaining();
+        }
         for host in &self.hosts {
             let client = host.node.client();
             loop {
@@ -159,6 +180,7 @@ impl<'a> Fleet<'a> {
                     break;
                 }
                 assert!(begun.elapsed() < deadline, "`status --check` fails on {}:\n{shown}{log}", host.node.plan.name);
+                self.forget_retired();
                 std::thread::sleep(POLL_INTERVAL);
             }
             let members = client.json("/logmesh/v1/members");
@@ -208,6 +230,8 @@ impl<'a> Fleet<'a> {
         wait(LONG_TIMEOUT, &format!("{name} is ready"), || client.get("/ready").is_ok_and(|reply| reply.status == 200));
         let seed = &self.hosts[host.side];
         wait(LONG_TIMEOUT, &format!("a seed knows {name}"), || seed.sees_live(name) == Some(true));
+        // A node that knew others before is ready without them, but could not hand over.
+        wait(LONG_TIMEOUT, &format!("{name} knows a seed"), || host.sees_live(&seed.node.plan.name) == Some(true));
     }
 }
 
@@ -236,6 +260,15 @@ impl Host {
         let is_live = |member: &serde_json::Value| member["state"] == "live" && member["clean"] != true;
         Some(members.as_array()?.iter().any(|member| member["name"] == name && is_live(member)))
     }
+}
+
+/// Stops hosts at the same time.
+fn stop_all<'a>(hosts: impl Iterator<Item = &'a mut Host>) {
+    std::thread::scope(|scope| {
+        for host in hosts {
+            scope.spawn(|| host.stop());
+        }
+    });
 }
 
 /// Like `eventually`, but asks less often, because many nodes share the cores.
