@@ -138,15 +138,19 @@ impl StreamId {
     }
 }
 
-macro_rules! compares_by_its_beginning {
+macro_rules! compares_by_words {
     ($name:ident) => {
         impl Ord for $name {
-            /// Compares the bytes. The first eight nearly always decide, so they are compared as one integer, which
-            /// makes map lookups faster.
-            #[inline]
+            /// Compares the bytes as integers, which makes map lookups faster than a call of `memcmp`.
+            #[inline(always)]
             fn cmp(&self, other: &Self) -> Ordering {
-                let begin = |id: &Self| u64::from_be_bytes(std::array::from_fn(|at| id.0[at]));
-                begin(self).cmp(&begin(other)).then_with(|| self.0[8..].cmp(&other.0[8..]))
+                let words = self.0.as_chunks().0.iter().zip(other.0.as_chunks().0);
+                for (one, other) in words {
+                    if one != other {
+                        return u64::from_be_bytes(*one).cmp(&u64::from_be_bytes(*other));
+                    }
+                }
+                Ordering::Equal
             }
         }
 
@@ -159,8 +163,8 @@ macro_rules! compares_by_its_beginning {
     };
 }
 
-compares_by_its_beginning!(NodeId);
-compares_by_its_beginning!(Boot);
+compares_by_words!(NodeId);
+compares_by_words!(Boot);
 
 macro_rules! prints_as_hex {
     ($name:ident, $bytes:literal, $kind:literal) => {

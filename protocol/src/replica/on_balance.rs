@@ -205,7 +205,8 @@ impl Replica {
 
     fn surplus_and_all_bytes(&self) -> (u64, u64) {
         self.segments.iter().fold((0, 0), |(surplus, all), (id, segment)| {
-            let (bytes, is_holder) = (segment.disk_bytes(), self.facts().is_holder(id, self.context.id));
+            let (bytes, is_holder) =
+                (segment.disk_bytes(), self.facts().holders(id, segment).contains(&self.context.id));
             (surplus + if is_holder { 0 } else { bytes }, all + bytes)
         })
     }

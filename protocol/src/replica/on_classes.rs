@@ -218,7 +218,8 @@ impl Replica {
             Counted::Share => *segment.is_in_share.get_or_init(|| self.share.contains(me, id)),
             Counted::Placed => true,
         };
-        let own = within.filter(move |(id, segment)| self.facts().is_holder(id, me) && counts(id, segment));
+        let own =
+            within.filter(move |(id, segment)| self.facts().holders(id, segment).contains(&me) && counts(id, segment));
         // A measurement is too large if damaged batches were removed since.
         let valid = own.filter(|(_, segment)| segment.measured_batches <= segment.sealed.len());
         valid.map(|(id, segment)| (*id, segment.sealed_bytes))

@@ -32,7 +32,7 @@ impl Replica {
         }
         let mut asks: BTreeMap<NodeId, Vec<SegmentId>> = BTreeMap::new();
         let mut is_handed_over = self.segments.is_loaded() && self.journal.is_stored();
-        for id in self.segments.ids() {
+        for id in self.surplus() {
             let is_changing = |id: &SegmentId| !self.receiving.underway(id).is_empty() || self.journal.is_storing(id);
             let is_unfinished = !is_leaving && self.members.mine().has_released() && self.is_unfinished(&id);
             // Only the present journal is pushed. The holders get the batches of earlier ones by the handover.
@@ -55,6 +55,14 @@ impl Replica {
             self.change_mine(|mine| mine.state = MemberState::Left);
             self.context.event(Event::Left);
         }
+    }
+
+    /// Returns the segments of which this node is no holder, or was none at the last tick.
+    fn surplus(&self) -> Vec<SegmentId> {
+        let surplus = self.segments.iter().filter(|(id, segment)| {
+            segment.confirmed_since.is_some() || !self.facts().holders(id, segment).contains(&self.context.id)
+        });
+        surplus.map(|(id, _)| *id).collect()
     }
 
     /// Tells whether this node still writes a segment, or should seal it for the holders. A short disk does not wait for a
@@ -105,8 +113,7 @@ impl Replica {
             self.segments.iter().filter(|(id, _)| id.origin() == me && id.journal != self.context.journal());
         self.rounds.knows_earlier_journals(&self.members)
             && earlier.all(|(id, segment)| {
-                let order = facts.order(id);
-                let mut others = order.holders().iter().filter(|node| **node != me);
+                let mut others = facts.holders(id, segment).iter().filter(|node| **node != me);
                 segment.quarantined.is_empty() && others.all(|node| segment.is_equal_at(&self.members, *node))
             })
     }

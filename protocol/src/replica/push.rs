@@ -129,7 +129,7 @@ impl Push {
     pub(super) fn owed_in_total(&self, facts: Facts<'_>, journal: &Journal, peer: NodeId) -> (u64, u64) {
         let mut total = (0, 0);
         for (id, segment) in self.outgoing.keys().filter_map(|id| Some((id, facts.segments.find(id)?))) {
-            let owed = match facts.is_holder(id, peer) && peer != facts.context.id {
+            let owed = match facts.holders(id, segment).contains(&peer) && peer != facts.context.id {
                 true => segment.held.difference(&segment.held_by(facts.members, peer)),
                 false => self.owed(facts, journal, id, peer),
             };
@@ -168,8 +168,7 @@ impl Push {
         }
         let mut heads = BTreeMap::new();
         for (id, segment) in self.outgoing.keys().filter_map(|id| Some((id, facts.segments.find(id)?))) {
-            let order = facts.order(id);
-            let mut others = order.holders().iter().filter(|node| **node != facts.context.id);
+            let mut others = facts.holders(id, segment).iter().filter(|node| **node != facts.context.id);
             let is_quiet = facts.context.ago(segment.stored_at) >= facts.context.config.seal_after;
             if is_quiet && others.all(|node| self.is_replicated_to(facts, id, *node)) {
                 continue;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::context::Context;
 use super::expiry::Expiry;
 use super::members::Members;
-use super::segments::Segments;
+use super::segments::{Segment, Segments};
 use crate::id::NodeId;
 use crate::segment::SegmentId;
 
@@ -35,18 +35,28 @@ impl Scope<'_> {
 impl Facts<'_> {
     /// Returns the nodes that should hold a segment, and those that can stand in for them.
     pub(super) fn order(&self, id: &SegmentId) -> Order {
-        let copies = usize::from(self.context.config.copies);
-        let compute = || {
-            let mut nodes = self.members.order(id);
-            nodes.truncate(copies + SPARES_KEPT);
-            Arc::from(nodes)
-        };
-        let kept = self.segments.find(id).map(|segment| segment.order.get_or_init(compute).clone());
-        Order { nodes: kept.unwrap_or_else(compute), copies }
+        let kept = self.segments.find(id).map(|segment| self.kept_order(id, segment).clone());
+        Order { nodes: kept.unwrap_or_else(|| self.compute_order(id)), copies: usize::from(self.context.config.copies) }
+    }
+
+    /// Returns the nodes that should hold a segment. Loops over all segments use this, because it needs no lookup.
+    pub(super) fn holders<'s>(&self, id: &SegmentId, segment: &'s Segment) -> &'s [NodeId] {
+        let order = self.kept_order(id, segment);
+        &order[..order.len().min(usize::from(self.context.config.copies))]
     }
 
     pub(super) fn is_holder(&self, id: &SegmentId, node: NodeId) -> bool {
         self.order(id).holders().contains(&node)
+    }
+
+    fn kept_order<'s>(&self, id: &SegmentId, segment: &'s Segment) -> &'s Arc<[NodeId]> {
+        segment.order.get_or_init(|| self.compute_order(id))
+    }
+
+    fn compute_order(&self, id: &SegmentId) -> Arc<[NodeId]> {
+        let mut nodes = self.members.order(id);
+        nodes.truncate(usize::from(self.context.config.copies) + SPARES_KEPT);
+        Arc::from(nodes)
     }
 
     /// Tells whether a segment has expired on all nodes, or is being deleted here. Nothing more is stored in it.

@@ -66,7 +66,7 @@ impl Scrub {
         }
         let period = context.config.scrub_period;
         self.unreadable.retain(|_, again| *again > context.now.instant);
-        let count = u32::try_from(segments.iter().count()).unwrap_or(u32::MAX).max(1);
+        let count = u32::try_from(segments.iter().len()).unwrap_or(u32::MAX).max(1);
         let pause = (period / count).clamp(PAUSE_MIN, PAUSE_MAX);
         if context.ago(self.last) < pause || planted!(NeverScrubbed) {
             return None;

@@ -63,7 +63,7 @@ impl Segments {
     }
 
     /// Returns all segments in order of their ids, the oldest window first.
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&SegmentId, &Segment)> {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&SegmentId, &Segment)> + ExactSizeIterator {
         self.map.iter()
     }
 
@@ -241,9 +241,14 @@ impl Segments {
     }
 
     fn cool(&mut self, now: Instant) {
-        let warm = self.warm.iter().filter_map(|id| Some((*id, self.map.get(id)?)));
-        let mut by_age: Vec<(Instant, SegmentId)> = warm.clone().map(|(id, segment)| (segment.touched, id)).collect();
-        let mut batches: u64 = warm.map(|(_, segment)| segment.held.len()).sum();
+        let (mut by_age, mut batches) = (Vec::with_capacity(self.warm.len()), 0);
+        for (id, segment) in self.warm.iter().filter_map(|id| Some((*id, self.map.get(id)?))) {
+            by_age.push((segment.touched, id));
+            batches += segment.held.len();
+        }
+        if batches <= WARM_BATCHES_MAX && self.warm.len() <= WARM_SEGMENTS_MAX {
+            by_age.retain(|(touched, _)| now.since(*touched) >= WARM_FOR);
+        }
         by_age.sort_unstable();
         for (touched, id) in by_age {
             let Some(segment) = self.map.get_mut(&id) else { continue };

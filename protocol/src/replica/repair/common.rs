@@ -18,12 +18,12 @@ impl Common {
         let (now, grace, me) = (facts.context.now.instant, facts.context.config.repair_grace, facts.context.id);
         let mut common: BTreeMap<u32, Vec<(SegmentId, Digest)>> = BTreeMap::new();
         for (id, segment) in facts.segments.iter() {
-            if segment.held.is_empty() || segment.is_active(now, grace) || facts.is_expiring(id) {
+            let holders = facts.holders(id, segment);
+            let is_common = holders.contains(&peer) && holders.contains(&me);
+            if !is_common || segment.held.is_empty() || segment.is_active(now, grace) || facts.is_expiring(id) {
                 continue;
             }
-            let Some(root) = segment.root() else { continue };
-            let order = facts.order(id);
-            if order.holders().contains(&me) && order.holders().contains(&peer) {
+            if let Some(root) = segment.root() {
                 common.entry(id.window.0).or_default().push((*id, root));
             }
         }
