@@ -34,8 +34,13 @@ fn stopped_hosts_depart_and_a_killed_one_is_named_until_it_is_forgotten() {
     assert!(!found.complete && found.warnings.iter().any(|warning| warning.contains(&advice)), "{:?}", found.warnings);
     let (status, shown, _) = run_logmesh(&["status", "--check", "--node", &url]);
     assert!(!status.success() && shown.contains("was given up") && shown.contains(&advice), "{shown}");
-    let reply = client.post(&format!("/logmesh/v1/forget?node={killed}"), &[], b"").expect("the node answers");
-    assert_eq!(reply.status, 200, "{}", reply.text());
+    // The stopped hosts count as given up, too, if they were still in reserve when the third was killed.
+    let members = client.json("/logmesh/v1/members");
+    for member in members.as_array().unwrap().iter().filter(|member| member["given_up"] == true) {
+        let id = member["node"].as_str().unwrap();
+        let reply = client.post(&format!("/logmesh/v1/forget?node={id}"), &[], b"").expect("the node answers");
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    }
     wait_complete();
 }
 

@@ -16,9 +16,11 @@ use crate::time::Timestamp;
 
 pub mod departure;
 mod release;
+mod reserve;
 mod stopped;
 
 pub use self::departure::{Observed, crowding, departures, overdue};
+use self::reserve::{RETIRED, reserve_mark};
 pub(crate) use self::stopped::HANDED_OVER;
 
 /// The row of one member. Of two rows for the same member, the one with the higher incarnation wins. If the
@@ -47,7 +49,7 @@ pub struct MemberRow {
     /// [`MemberTable::losses`] at that time. The next start resets it to `None`, and the member acknowledges nothing
     /// until a peer has the new row (see `query/plan.rs`).
     ///
-    /// Reserved values tell whether the node [was given up](Self::is_given_up), [has left at its
+    /// Reserved values tell whether the node [was given up](Self::is_given_up), [is in reserve](Self::is_in_reserve), [has left at its
     /// stop](Self::has_handed_over), or [has stopped with records that no other node took](Self::has_unsent).
     /// Older releases merge and pass on such rows unchanged.
     pub clean: Option<[u8; 16]>,
@@ -80,9 +82,10 @@ impl MemberRow {
         self.state.is_member() && self.clean.is_some() && !self.has_unsent()
     }
 
-    /// Returns whether the node may accept records, so that answers need it: it is a member or was given up.
+    /// Returns whether the node may have records that no other node has, so that answers need it unless it [is
+    /// excused](MemberTable::is_excused): it is a member, was given up, or is in reserve.
     pub fn is_expected(&self) -> bool {
-        self.state.is_member() || self.is_given_up()
+        self.state.is_member() || self.is_given_up() || self.is_in_reserve()
     }
 
     fn is_sound(&self) -> bool {
@@ -113,7 +116,7 @@ pub enum MemberState {
     Joined,
     /// The node is leaving. It is no longer a holder, but other nodes can still fetch its data.
     Leaving,
-    /// The node has left, or has stopped cleanly and stayed away. Other nodes hold its data.
+    /// The node has left, or has stopped cleanly and stayed away. Other nodes have taken over its data.
     Left,
     /// The node was removed by an operator or by the [departure rules](departures). Data that only this node held is
     /// lost unless the node returns.
@@ -232,10 +235,19 @@ impl MemberTable {
         self.losses
     }
 
-    /// Returns a digest that changes whenever a segment may have lost a copy that no other node has replaced yet: with the
-    /// [losses](Self::losses), and when a stopped member leaves. Heads that were announced before are then incomplete.
-    pub fn lost_copies(&self) -> [u8; 16] {
-        self.lost_copies
+    /// Returns a digest that changes whenever a segment that had all its copies may lack one: with the
+    /// [losses](Self::losses), when a stopped member leaves, and with the [possible](Self::possible_copies) number of
+    /// `copies`. Heads that were announced before are then incomplete.
+    pub fn lost_copies(&self, copies: u8) -> [u8; 16] {
+        let mut digest = self.lost_copies;
+        digest[0] = self.possible_copies(copies);
+        digest
+    }
+
+    /// Returns how many of `copies` copies each segment can have. This is fewer if too few members have a weight.
+    pub fn possible_copies(&self, copies: u8) -> u8 {
+        let holders = self.rows().filter(|row| row.state == MemberState::Joined && row.weight > 0);
+        holders.take(usize::from(copies)).count() as u8
     }
 
     fn digest_lost_copies(&self) -> [u8; 16] {
@@ -263,7 +275,8 @@ impl MemberTable {
     /// Returns whether query results are complete without `node`, because it has stopped cleanly and no member or disk
     /// was lost since.
     pub fn is_clean(&self, node: NodeId) -> bool {
-        self.row(node).is_some_and(|row| row.clean == Some(self.losses()))
+        let mark = |row: &MemberRow| if row.is_in_reserve() { reserve_mark(self.losses) } else { self.losses };
+        self.row(node).is_some_and(|row| row.clean == Some(mark(row)))
     }
 
     /// Returns all members that are not leaving, in the form that [`placement`](crate::placement) needs.
@@ -310,7 +323,8 @@ impl MemberTable {
         };
         // Other nodes change only the state, the disks and the marks of a departure in this node's row. If anything else
         // differs, this node has lost a change that it had made and sent to others.
-        let clean = if matches!(known.clean, Some(GIVEN_UP | FORGOTTEN)) { known.clean } else { mine.clean };
+        let is_marked = matches!(known.clean, Some(GIVEN_UP | FORGOTTEN | RETIRED)) || known.is_in_reserve();
+        let clean = if is_marked { known.clean } else { mine.clean };
         let said = MemberRow { state: known.state, clean, disks: known.disks.clone(), ..mine.clone() };
         // After a loss, `mine` has a higher incarnation than the lost row if the clock is right at its second start.
         let is_disk_unknown = known.disks.iter().any(|disk| !mine.disks.contains(disk));
@@ -328,9 +342,12 @@ impl MemberTable {
         *mine != before
     }
 
-    /// Marks `node` as lost, on an operator's word. Returns whether it was a member or given up.
+    /// Marks `node` as lost, on an operator's word. Returns whether it was [expected](MemberRow::is_expected).
     pub fn depart(&mut self, node: NodeId) -> bool {
         let Some(row) = self.rows.get(&node).filter(|row| row.is_expected()) else { return false };
+        if row.is_in_reserve() {
+            return self.retire(node);
+        }
         let clean = if row.is_given_up() { Some(FORGOTTEN) } else { row.clean };
         !self.merge([MemberRow { state: MemberState::Departed, clean, ..row.clone() }]).is_empty()
     }
@@ -338,10 +355,8 @@ impl MemberTable {
     /// Removes a member that has stayed away. Returns whether it was a member.
     pub fn give_up(&mut self, node: NodeId) -> bool {
         let Some(row) = self.rows.get(&node).filter(|row| row.state.is_member()) else { return false };
-        // A node that has stopped cleanly accepts no records, and has handed over its data. It must not count as a loss,
-        // which would make answers incomplete without the other stopped nodes.
         let removed = match row.is_stopped() {
-            true => MemberRow { state: MemberState::Left, ..row.clone() },
+            true => row.put_in_reserve(),
             false => MemberRow { state: MemberState::Departed, clean: Some(GIVEN_UP), ..row.clone() },
         };
         !self.merge([removed]).is_empty()

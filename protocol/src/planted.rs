@@ -102,11 +102,17 @@ pub enum Bug {
     NeverSheds,
     /// Takes shed segments back without room for them.
     TakenBackEarly,
+    /// Calls answers complete without a stopped node as soon as it departs, although a disk was lost since its stop.
+    RetiredAtOnce,
+    /// Retires a stopped node while a member is away that may have lost its disk.
+    RetiredDuringAbsence,
+    /// Keeps stopped nodes in reserve forever.
+    NeverRetired,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 48] = [
+    pub const ALL: [Bug; 51] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -155,6 +161,9 @@ impl Bug {
         Bug::SearchUnshared,
         Bug::NeverSheds,
         Bug::TakenBackEarly,
+        Bug::RetiredAtOnce,
+        Bug::RetiredDuringAbsence,
+        Bug::NeverRetired,
     ];
 }
 

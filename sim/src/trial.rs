@@ -11,11 +11,12 @@ use logmesh_protocol::version::Versions;
 use crate::network::nanos;
 use crate::oracle::Reads;
 use crate::spec::{DiskQuality, Fault};
-use crate::swarm::Plan;
+use crate::swarm::{Plan, SHORT_LIVED_SEEDS_FROM};
 use crate::world::World;
 
 mod departures;
 mod short_lived;
+mod unsent;
 
 /// Result of a simulation.
 #[derive(Clone, Debug, Default)]
@@ -104,7 +105,9 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
         short_lived::check(world)?;
     }
     if plan.spec.config.depart_after <= DEPARTURES_CHECKED_MAX {
-        departures::check(world, plan.spec.config.depart_after)?;
+        departures::check(world, plan.spec.config.depart_after, plan.spec.seed)?;
+    } else if plan.spec.seed >= SHORT_LIVED_SEEDS_FROM && plan.spec.seed.is_multiple_of(UNSENT_CHECKED_EVERY) {
+        unsent::check(world, plan.spec.seed / UNSENT_CHECKED_EVERY);
     }
     Ok(took)
 }
@@ -263,6 +266,8 @@ const SCRUB_CHECKED_EVERY: u64 = 4;
 const SCRUB_TIME_PER_SEGMENT: Duration = Duration::from_secs(2);
 /// Departures are checked only if `depart_after` is at most this long.
 const DEPARTURES_CHECKED_MAX: Duration = Duration::from_secs(60);
+/// A stop that cannot hand over is checked only for seeds that are multiples of this number.
+const UNSENT_CHECKED_EVERY: u64 = 3;
 const GOSSIP_DELAY: Duration = Duration::from_secs(5);
 const STOP_SLACK: Duration = Duration::from_secs(5);
 /// Maximum number of nodes that are queried after convergence.

@@ -82,6 +82,8 @@ pub struct World {
     capacities: balance::Capacities,
     /// Nodes that an operator removed from the mesh with `leave` or `forget`.
     removal_requested: BTreeSet<NodeId>,
+    /// Stopped hosts that had the last copy of a batch when they departed. Answers need them until they start again.
+    indispensable: BTreeSet<NodeId>,
     /// Whether any running host is not established (see [`Host::is_established`]).
     has_unestablished: bool,
     /// Buffer, reused to avoid allocations.
@@ -181,6 +183,7 @@ impl World {
             capacities: balance::Capacities::default(),
             budgets: budgets::Shares::of(spec),
             removal_requested: BTreeSet::new(),
+            indispensable: BTreeSet::new(),
             has_unestablished: false,
             actions: Vec::new(),
         };
@@ -302,6 +305,7 @@ impl World {
         self.note(|| format!("start {:?}", node(index)));
         let (nanos, seed) = (self.nanos, self.random.starts.random());
         let was_clean = self.stopped.remove(&node(index)) == Some(true);
+        self.indispensable.remove(&node(index));
         let is_founding = self.nanos == BEGINNING;
         let retention = self.spec.config.retention;
         if !is_founding && self.host(index).disk.share.is_empty() {

@@ -12,7 +12,7 @@ use logmesh_sim::swarm::{
 };
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 48] = [
+const FROM: [(Bug, u64); 51] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -61,14 +61,15 @@ const FROM: [(Bug, u64); 48] = [
     (Bug::SearchUnshared, BALANCE_SEEDS_FROM + 1),
     (Bug::NeverSheds, BALANCE_SEEDS_FROM + 32),
     (Bug::TakenBackEarly, BALANCE_SEEDS_FROM + 6),
+    (Bug::RetiredAtOnce, FLEET_SEEDS_FROM + 16),
+    (Bug::RetiredDuringAbsence, FLEET_SEEDS_FROM + 31),
+    (Bug::NeverRetired, FLEET_SEEDS_FROM + 4),
 ];
 
 #[test]
 fn every_planted_bug_is_detected() {
     assert_eq!(FROM.map(|(bug, _)| bug), Bug::ALL);
-    // Random simulations rarely query the hours that this bug affects. A story in `stories/short_lived.rs` does.
-    let random = FROM.into_iter().filter(|(bug, _)| *bug != Bug::UnsentHoursUntold);
-    let caught: Vec<_> = random.map(|(bug, from)| (bug, catch(bug, from..from + SEEDS_MAX))).collect();
+    let caught = FROM.map(|(bug, from)| (bug, catch(bug, from..from + SEEDS_MAX)));
     for (bug, caught) in &caught {
         println!("{bug:?}: {caught:?}");
     }

@@ -138,4 +138,6 @@ const FIXED: &[(u64, &str)] = &[
     (1_000_000_000_243, "simulator: it expected a new node to accept records that were too old by its fast clock"),
     (350_093_398, "a new node with a fast clock forgot deletions that its peers had just told it"),
     (2_000_000_000_031, "an answer relied on heads from before a stopped member departed with its copies"),
+    (4_000_001_000_025, "simulator: it did not count expiring segments when it checked that holders share a search"),
+    (4_000_001_000_070, "an answer relied on heads from a time when fewer members had a weight than there are copies"),
 ];

@@ -31,8 +31,8 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     problems.extend(mesh.remaining().filter(|member| !member.own).flat_map(member_problems));
     problems.extend(mesh.members.iter().filter(|member| member.given_up && !member.own).map(|member| {
         format!(
-            "{} was given up but may still accept records, so answers are incomplete; reconnect it. If it is lost, run \
-             `logmesh forget {}`",
+            "{} was given up but may have records that no other node has, so answers are incomplete; reconnect it. If it \
+             is lost, run `logmesh forget {}`",
             called(member),
             short(&member.node)
         )

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::plan::{Known, Standing};
 use crate::id::NodeId;
-use crate::member::{MemberRow, MemberState};
+use crate::member::MemberRow;
 use crate::time::Timestamp;
 
 /// How complete an answer is.
@@ -100,7 +100,8 @@ pub enum Reason {
     OtherMembers,
     /// No node that answered has intact copies of some batches.
     Unreadable,
-    /// The node stayed away and is no longer a member, but it may still run and accept records.
+    /// The node stayed away and is no longer a member. It may still run and accept records, or have the last copies of
+    /// records because another node or disk was lost after its clean stop.
     GivenUp,
     /// The node knows different delete requests than the coordinator. They will exchange them within moments.
     OtherDeletions,
@@ -121,7 +122,7 @@ impl fmt::Display for MissingFrom {
             Reason::Unreadable => write!(f, "no intact copy was found of some batches from node {node}")?,
             Reason::GivenUp => write!(
                 f,
-                "node {node} was given up but may still accept records; if it is lost, run `logmesh forget {node}`"
+                "node {node} was given up but may have records that no other node has; if it is lost, run `logmesh forget {node}`"
             )?,
         }
         if let Some(until) = self.included_until {
@@ -142,15 +143,15 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
     let has_answered = |node: &NodeId| matches!(known.standings.get(node), Some(Standing::Answered(_)));
     // Nodes that stopped cleanly are included, because their copies are not available either.
     let unanswered = known.table.members().filter(|row| !has_answered(&row.node)).count();
-    let holders = known.table.members().filter(|row| row.state == MemberState::Joined && row.weight > 0).count();
-    let copies = usize::from(known.copies).min(holders);
+    let copies = usize::from(known.table.possible_copies(known.copies));
     // Heads leave out segments that had all their copies. The answer contains such a segment anyway if the number of
     // members that did not answer is less than the number of copies. This also requires that no member or disk was
     // lost since the heads were received, and that the other members can read all their batches.
     // An origin that has released its segments does not notice if those that it has dropped lose a copy.
     let may_have_dropped =
         |node: &NodeId| unanswered > 1 && known.table.row(*node).is_some_and(MemberRow::has_released);
-    let are_heads_enough = unanswered < copies && missing.is_empty() && known.lost_copies == known.table.lost_copies();
+    let are_heads_enough =
+        unanswered < copies && missing.is_empty() && known.lost_copies == known.table.lost_copies(known.copies);
     for (node, reason) in &absent {
         let at_least_batches = missing.get(node).copied().unwrap_or(0);
         let is_covered = are_heads_enough && *reason != Reason::GivenUp && !may_have_dropped(node);
@@ -169,11 +170,11 @@ pub(super) fn judge(known: &Known<'_>, missing: &BTreeMap<NodeId, u64>) -> Compl
 }
 
 /// Returns the nodes that did not answer and may have records that no other node has: members, nodes that were given
-/// up, and nodes that gossip knows but the member table does not have yet.
+/// up or are in reserve, and nodes that gossip knows but the member table does not have yet.
 fn absent(known: &Known<'_>) -> BTreeMap<NodeId, Reason> {
     let unlisted = known.standings.keys().copied().filter(|node| known.table.row(*node).is_none());
     let mut absent = BTreeMap::new();
-    let is_given_up = |node| known.table.row(node).is_some_and(MemberRow::is_given_up);
+    let is_given_up = |node| known.table.counts_as_given_up(node);
     let is_excused = |node| known.table.is_excused(node, &known.range);
     let expected =
         known.table.rows().filter(|row| row.is_expected() && !(planted!(GivenUpIgnored) && row.is_given_up()));

@@ -47,7 +47,7 @@ impl Peers {
         let live = members.iter().filter(|member| member.live).map(|member| member.node);
         let (live, unreconciled) = live.partition(|node| replica.is_reconciled_with(*node));
         Self {
-            lost_copies: table.lost_copies(),
+            lost_copies: replica.lost_copies(),
             table,
             shed: placement::shed_by(replica.policies()),
             live,
@@ -63,7 +63,7 @@ impl Peers {
         let live: BTreeSet<NodeId> = table.members().map(|row| row.node).collect();
         let last_heard = live.iter().map(|node| (*node, LastHeard::default())).collect();
         Self {
-            lost_copies: table.lost_copies(),
+            lost_copies: table.lost_copies(3),
             table,
             live,
             shed: Shed::new(),

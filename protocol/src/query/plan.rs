@@ -163,6 +163,8 @@ pub struct OwnScan {
 ///
 /// **What the proof requires of the nodes:**
 /// - Member tables are exchanged whole, in one message.
+/// - A cleanly stopped node stays expected after its departure, until it is [retired](MemberTable::retire). Only an operator
+///   retires it if a copy may have been lost since its stop.
 /// - A node stops cleanly only if nothing that it should hold is damaged, and if running nodes hold all its batches and
 ///   have taken over its member table with its own clean row.
 /// - A node that had stopped cleanly, was lost or remembers no earlier start is not *established*. It acknowledges

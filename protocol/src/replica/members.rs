@@ -85,7 +85,7 @@ impl Members {
         }
         let heads = std::mem::take(&mut state.heads).into_iter();
         Self {
-            lost_copies: table.lost_copies(),
+            lost_copies: table.lost_copies(config.copies),
             table,
             mine: state.mine.take().unwrap_or_else(fresh),
             is_known: !state.is_unheard,
@@ -231,7 +231,7 @@ impl Members {
         let digest = self.table.digest();
         let differing = self.peers.iter().filter(|(_, peer)| peer.live && peer.said.members != digest);
         self.differing = differing.map(|(node, _)| *node).collect();
-        self.forget_heads_after_losses();
+        self.forget_heads_after_losses(context);
         context.arm(Timer::Announce, Duration::ZERO);
         self.exchange(context);
         self.place()
@@ -407,7 +407,8 @@ impl Members {
     }
 
     /// Causes a new placement of all segments, because the number of copies has changed.
-    pub(super) fn place_again(&mut self) {
+    pub(super) fn place_again(&mut self, context: &Context) {
+        self.forget_heads_after_losses(context);
         self.placement_epoch += 1;
     }
 

@@ -16,7 +16,7 @@ impl Replica {
         }
         self.expiry.change_retention(&mut self.context, &self.segments, wanted);
         if self.context.config.copies != copies {
-            self.members.place_again();
+            self.members.place_again(&self.context);
             self.on_table_changed(TableChange::Placement);
         }
     }

@@ -146,6 +146,10 @@ impl Replica {
             let change = self.members.remove(&mut self.context, node, MemberTable::give_up);
             self.on_table_changed(change);
         }
+        for node in self.members.find_retired(&self.context) {
+            let change = self.members.remove(&mut self.context, node, MemberTable::retire);
+            self.on_table_changed(change);
+        }
         if self.members.tidy(&self.context) {
             self.rounds.forget_departed(&self.members);
         }

@@ -39,7 +39,7 @@ pub struct MemberStatus {
     pub weight: u8,
     /// Whether the member has stopped cleanly, so that answers to queries are complete without it.
     pub clean: bool,
-    /// Whether the node [was given up](MemberRow::is_given_up).
+    /// Whether the node [counts as given up](MemberTable::counts_as_given_up).
     pub given_up: bool,
     /// Number of batches of this node's present journal that the member should hold but has not confirmed.
     pub owed_batches: u64,
@@ -146,7 +146,7 @@ impl Replica {
             zone: row.zone.clone(),
             weight: row.weight,
             clean: self.members.table().is_clean(row.node),
-            given_up: row.is_given_up(),
+            given_up: self.members.table().counts_as_given_up(row.node),
             owed_batches,
             owed_bytes,
         }
@@ -167,14 +167,19 @@ impl Replica {
         self.segments.iter().map(|(id, segment)| self.segment_status(id, segment)).collect()
     }
 
+    /// Returns the same segments with only their holders, which costs much less.
+    pub fn holders(&self) -> impl Iterator<Item = (SegmentId, &[NodeId])> {
+        self.segments.iter().map(|(id, segment)| (*id, self.facts().holders(id, segment)))
+    }
+
     /// Returns the approximate size on disk of all records that this node holds.
     pub fn stored_bytes(&self) -> u64 {
         self.segments.iter().map(|(_, segment)| segment.disk_bytes()).sum()
     }
 
     fn segment_status(&self, id: &SegmentId, segment: &Segment) -> SegmentStatus {
-        let (facts, order) = (self.facts(), self.facts().order(id));
-        let holders = order.holders();
+        let facts = self.facts();
+        let holders = facts.holders(id, segment);
         let has_copy = |node: &NodeId| {
             *node == self.context.id
                 || segment.is_equal_at(&self.members, *node)
@@ -295,6 +300,10 @@ impl Replica {
     /// Tells whether a live peer and this node have exchanged the deletions that they got while they were apart.
     pub(crate) fn is_reconciled_with(&self, node: NodeId) -> bool {
         node == self.context.id || self.deletions.is_reconciled_with(node)
+    }
+
+    pub(crate) fn lost_copies(&self) -> [u8; 16] {
+        self.members.table().lost_copies(self.context.config.copies)
     }
 
     pub(crate) fn has_segment(&self, id: &SegmentId) -> bool {

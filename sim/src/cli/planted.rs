@@ -67,6 +67,9 @@ fn first_seed(bug: Bug) -> u64 {
         | Bug::GivenUpIgnored
         | Bug::AbsenceForgotten
         | Bug::StoppedStay
+        | Bug::RetiredAtOnce
+        | Bug::RetiredDuringAbsence
+        | Bug::NeverRetired
         | Bug::MissedDeletionServed => swarm::FLEET_SEEDS_FROM,
         Bug::ErasedOnlyOnce | Bug::FailedErasureIgnored | Bug::CancellableErased => swarm::ERASURE_SEEDS_FROM,
         Bug::LeftTooEarly | Bug::ShortLivedStay | Bug::KilledShortLivedStay | Bug::UnsentHoursUntold => {

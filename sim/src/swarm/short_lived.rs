@@ -57,6 +57,23 @@ pub(super) fn add(plan: &mut Plan) {
         late: (300, hours),
         ..Load::default()
     });
+    if rng.random_bool(0.15) {
+        block_handover(plan, &mut rng);
+    }
+}
+
+/// Fills the disks of all other nodes before one stops, so that it keeps the only copies of some hours.
+fn block_handover(plan: &mut Plan, rng: &mut ChaCha8Rng) {
+    let count = plan.spec.nodes.len() as u16;
+    let (at, stopping) = (moment(plan, rng), rng.random_range(0..count));
+    let stops = at + Duration::from_secs(rng.random_range(2..6));
+    let ends = stops + plan.spec.config.stop_timeout + Duration::from_secs(rng.random_range(2..10));
+    for node in (0..count).filter(|node| *node != stopping) {
+        let faults = [(at, true), (ends, false)].map(|(at, is_full)| (at, Fault::FullDisk { node, is_full }));
+        plan.spec.timeline.extend(faults);
+    }
+    plan.spec.timeline.push((stops, Fault::Stop { node: stopping }));
+    plan.healed_at = plan.healed_at.max(ends);
 }
 
 /// Returns the faults with which a host ends.

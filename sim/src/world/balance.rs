@@ -104,7 +104,7 @@ impl World {
             |id: &SegmentId| replica.members_table().row(id.origin()).is_some_and(MemberRow::has_released);
         let mut groups: BTreeMap<_, BTreeMap<NodeId, Vec<SegmentId>>> = BTreeMap::new();
         for (node, segments) in self.assigned(index) {
-            for id in segments.into_iter().filter(|id| has_released(id) && !self.is_expiring(id)) {
+            for id in segments.into_iter().filter(has_released) {
                 groups.entry((id.window, id.origin())).or_default().entry(node).or_default().push(id);
             }
         }
@@ -117,7 +117,8 @@ impl World {
                     let holders = placement::holders(id, &places, self.spec.config.copies);
                     holders.iter().all(is_equal) && holders.iter().any(|other| count(other) + 2 <= segments.len())
                 };
-                if segments.iter().all(can_pass) {
+                // Expiring segments count as load, but some holders may have deleted them.
+                if segments.iter().all(|id| !self.is_expiring(id) && can_pass(id)) {
                     return Err(format!("holders share a search: {node:?} scans {segments:?}"));
                 }
             }

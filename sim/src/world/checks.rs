@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::{MemberRow, MemberState};
+use logmesh_protocol::replica::Replica;
 use logmesh_protocol::segment::{SegmentId, Window};
 
 use super::{ScheduledEvent, World, slot_of};
@@ -70,6 +71,23 @@ impl World {
         self.hosts[&row.node].clean_incarnations.contains(&row.incarnation)
     }
 
+    /// Returns whether `observer` is the only running host on which a host has departed after its last, clean stop.
+    pub(super) fn is_first_to_miss(&self, observer: NodeId, id: NodeId) -> bool {
+        let has_departed = |row: &MemberRow| {
+            !row.state.is_member() && !row.has_handed_over() && row.incarnation >= self.hosts[&id].start_incarnation
+        };
+        let running = self.hosts.values().filter_map(|host| host.replica.as_ref());
+        let knowing = running.filter(|replica| replica.members_table().row(id).is_some_and(has_departed));
+        self.stopped.get(&id) == Some(&true) && knowing.map(Replica::id).eq([observer])
+    }
+
+    /// Returns whether a host has a batch that only cleanly stopped hosts have.
+    pub(super) fn has_last_copy(&self, id: NodeId) -> bool {
+        let others = || self.hosts.values().filter(|host| self.stopped.get(&host.id) != Some(&true));
+        let mut held = self.hosts[&id].disk.ids().filter(|(segment, ..)| !self.is_expiring(segment));
+        held.any(|(segment, seq, _)| !others().any(|host| host.disk.contains(segment, seq)))
+    }
+
     /// Checks that no queue or table exceeds its limit.
     fn check_bounds(&mut self) {
         let running = self.hosts.values().filter_map(|host| host.replica.as_ref());
@@ -104,16 +122,13 @@ impl World {
                 self.budgets.on_moved(self.nanos.saturating_sub(nanos(HEADS_SLACK)));
             }
             let copies = usize::from(self.spec.config.copies);
-            let segments = replica.segments();
-            for status in segments.iter().take(PLACEMENTS_CHECKED) {
-                let mut order = logmesh_protocol::placement::order(&status.segment, &positions);
+            for (segment, holders) in replica.holders().take(PLACEMENTS_CHECKED) {
+                let mut order = logmesh_protocol::placement::order(&segment, &positions);
                 order.truncate(copies);
-                if order != status.holders {
+                if order != holders {
                     broken = Some(format!(
-                        "liveness never moves placement: {:?} places {:?} on {:?}",
-                        replica.id(),
-                        status.segment,
-                        status.holders
+                        "liveness never moves placement: {:?} places {segment:?} on {holders:?}",
+                        replica.id()
                     ));
                 }
             }
@@ -133,10 +148,9 @@ impl World {
             let Some(replica) = &host.replica else { continue };
             let own =
                 |id: &SegmentId| id.origin() == host.id && id.journal.boot == host.boot && !self.oracle.is_expired(id);
-            for status in replica.segments().into_iter().filter(|status| own(&status.segment)) {
-                let id = status.segment;
+            for (id, holders) in replica.holders().filter(|(id, _)| own(id)) {
                 let head = host.announced.heads.get(&(id.window, id.part)).copied().unwrap_or(0);
-                let seq = self.oracle.unannounced(&id, head, &status.holders, before);
+                let seq = self.oracle.unannounced(&id, head, holders, before);
                 unannounced.extend(seq.map(|seq| (id, seq)));
             }
         }

@@ -123,7 +123,7 @@ impl World {
                     let host = &mut self.hosts[&id];
                     host.exempt_until = host.exempt_until.max(self.nanos);
                 }
-                Event::Departed(other) => self.on_departed(other),
+                Event::Departed(other) => self.on_departed(id, other),
                 _ => {}
             }
         }
@@ -160,8 +160,11 @@ impl World {
         }
     }
 
-    fn on_departed(&mut self, id: NodeId) {
+    fn on_departed(&mut self, observer: NodeId, id: NodeId) {
         self.budgets.on_moved(self.nanos);
+        if self.is_first_to_miss(observer, id) && self.has_last_copy(id) {
+            self.indispensable.insert(id);
+        }
         // The other nodes believe an operator who says that a node is down. If it is still running, they do not know this
         // until one of them hears from it.
         if let Some(host) = self.hosts.get_mut(&id).filter(|_| self.removal_requested.contains(&id)) {

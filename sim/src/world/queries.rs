@@ -313,8 +313,9 @@ impl World {
 
     fn judge(&mut self, pending: &PendingQuery, completeness: &Completeness) -> bool {
         // Only an operator or a clean stop excuses a node. One that the mesh has given up may still accept records.
+        let has_handed_over = |row: &MemberRow| self.has_stopped_as(row) && !self.indispensable.contains(&row.node);
         let is_excused = |row: &MemberRow| {
-            !row.state.is_member() && (self.removal_requested.contains(&row.node) || self.has_stopped_as(row))
+            !row.state.is_member() && (self.removal_requested.contains(&row.node) || has_handed_over(row))
         };
         let remembered = pending.query.table().rows().filter(|row| !is_excused(row));
         let remembered: BTreeSet<NodeId> = remembered.map(|row| row.node).collect();

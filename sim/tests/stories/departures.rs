@@ -1,7 +1,10 @@
 //! Members that stay away depart, and answers say what may be missing without them.
 
+use std::collections::BTreeSet;
+
 use logmesh_protocol::config::Config;
 use logmesh_protocol::replica::Input;
+use logmesh_protocol::segment::Window;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
 
@@ -98,6 +101,62 @@ fn hosts_that_stopped_cleanly_all_depart_after_one_period() {
     run_checked(&mut world, 30);
     assert!(super::left(&world, 2) && members(&world) == 3 && world.query(0));
     assert_promises_kept(world);
+}
+
+#[test]
+fn answers_need_departed_hosts_if_a_disk_was_lost_after_their_clean_stop() {
+    for down_for in [1, PERIOD - 10] {
+        let mut world = lose_disk_after_stops(down_for);
+        assert!(members(&world) == 3 && !world.query(0), "{down_for}");
+        assert_eq!(replica(&world, 0).members().iter().filter(|member| member.given_up).count(), 3);
+        let held: BTreeSet<_> = world.hosts.values().take(3).flat_map(|host| host.disk.ids()).collect();
+        assert!(held.len() < 40, "only the stopped hosts have some batches");
+        (3..6).for_each(|index| world.start(index));
+        run_checked(&mut world, 30);
+        assert!(world.query(0));
+        assert_promises_kept(world);
+    }
+}
+
+#[test]
+fn forgetting_the_stopped_hosts_after_a_loss_makes_answers_complete() {
+    let mut world = lose_disk_after_stops(1);
+    for node in 3..6 {
+        assert!(!world.query(0));
+        world.inject(&Fault::Forget { node });
+        run_checked(&mut world, 5);
+    }
+    assert!(world.query(0) && world.oracle.broken.is_empty());
+}
+
+#[test]
+fn answers_no_longer_need_stopped_hosts_once_their_copies_are_restored() {
+    let mut world = mesh(6);
+    stop(&mut world, 3..6);
+    run_checked(&mut world, PERIOD * 3 / 2);
+    world.inject(&Fault::WipeDisk { node: 2 });
+    world.start(2);
+    run_checked(&mut world, 20);
+    assert!(members(&world) == 3 && world.query(0));
+    assert_promises_kept(world);
+}
+
+/// Stops three of six hosts. Shortly before they depart, another one loses its disk and is down for `down_for` seconds.
+fn lose_disk_after_stops(down_for: u64) -> World {
+    let mut world = World::new(1, 6, &Config { copies: 2, depart_after: secs(PERIOD), ..World::fast_config() });
+    world.run_for(secs(3));
+    let now = super::now_window(&mut world).0;
+    for number in 0..40 {
+        world.append_at(number % 6, 2, Window(now - u32::from(number / 6)));
+    }
+    world.run_for(secs(10));
+    stop(&mut world, 3..6);
+    world.run_for(secs(PERIOD - 45));
+    world.inject(&Fault::WipeDisk { node: 2 });
+    world.run_for(secs(down_for));
+    world.start(2);
+    run_checked(&mut world, PERIOD);
+    world
 }
 
 #[test]

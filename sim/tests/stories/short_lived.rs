@@ -99,6 +99,18 @@ fn a_host_that_is_cut_off_makes_all_hours_incomplete_because_it_accepts_late_rec
 }
 
 #[test]
+fn an_answer_does_not_rely_on_heads_from_a_time_with_fewer_holders() {
+    let mut world = mesh(&[1, 0]);
+    write(&mut world, &[0], 5);
+    run_checked(&mut world, 30);
+    world.crash(0);
+    (2..4).for_each(|index| world.join(index));
+    run_checked(&mut world, 10);
+    assert!(replica(&world, 1).members().len() == 4 && !world.query(1));
+    assert_eq!(world.oracle.broken, Vec::<String>::new());
+}
+
+#[test]
 fn killed_hosts_of_weight_0_are_given_up_without_a_quota_and_have_no_vote() {
     let mut world = mesh(&[1, 1, 1, 0, 0, 0, 0, 0]);
     write(&mut world, &[3, 4, 5, 6, 7], 10);

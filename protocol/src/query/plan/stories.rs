@@ -37,7 +37,7 @@ impl Story {
         let mut table = MemberTable::new();
         table.merge((0..3).map(row));
         let answer = SurveyAnswer { members: table.digest(), ..SurveyAnswer::default() };
-        let lost_copies = table.lost_copies();
+        let lost_copies = table.lost_copies(3);
         Self {
             table,
             standings: (0..3).map(|number| (id(number), Standing::Answered(answer.clone()))).collect(),

@@ -343,7 +343,7 @@ fn query(world: &World, at: u8, silent: u8) -> Result<(), TestCaseError> {
         shed: &BTreeMap::new(),
         is_gathered: false,
         standings: &standings,
-        lost_copies: table.lost_copies(),
+        lost_copies: table.lost_copies(COPIES),
         copies: COPIES,
         range: RANGE,
     });

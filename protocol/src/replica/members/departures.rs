@@ -1,5 +1,5 @@
 //! Decides which members have departed: they have been away for too long, and have stopped cleanly or enough other
-//! members agree.
+//! members agree. Also decides when nodes in reserve are retired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +20,8 @@ pub(super) struct Departures {
     absences: Absences,
     /// The last [`Input::Room`](crate::replica::Input::Room).
     room_percent: Option<u32>,
+    /// Since when this node has known each node in reserve.
+    in_reserve: BTreeMap<NodeId, Instant>,
 }
 
 impl Departures {
@@ -84,6 +86,27 @@ impl Members {
         member::departures(&self.table, &Observed { overdue: believed, opinions: &counts, recent, room_percent })
     }
 
+    /// Returns the nodes in reserve that answers no longer need: repair has had time to restore their copies, and none was lost.
+    pub(in crate::replica) fn find_retired(&mut self, context: &Context) -> Vec<NodeId> {
+        let (table, known) = (&self.table, &self.departures.in_reserve);
+        let since = |node| (node, known.get(&node).copied().unwrap_or(context.now.instant));
+        self.departures.in_reserve =
+            table.rows().filter(|row| row.is_in_reserve()).map(|row| since(row.node)).collect();
+        let repair_time = context.config.depart_after / RESERVE_DIVISOR;
+        let due = self.departures.in_reserve.iter().filter(|(_, since)| context.ago(**since) >= repair_time);
+        let due: Vec<NodeId> = due.map(|(node, _)| *node).filter(|node| table.is_clean(*node)).collect();
+        if due.is_empty() || planted!(NeverRetired) || self.may_have_lost_copies() { Vec::new() } else { due }
+    }
+
+    /// Tells whether a member may have lost a disk that the table does not show yet: it is away without a clean stop, or has
+    /// not announced the same table.
+    fn may_have_lost_copies(&self) -> bool {
+        let agrees = |node| self.peer(node).is_some_and(|peer| peer.live && peer.said.members == self.table.digest());
+        let mut others = self.table.members().filter(|row| row.node != self.mine.node);
+        let is_any_unheard = others.any(|row| !agrees(row.node) && !self.table.is_clean(row.node));
+        (is_any_unheard && !planted!(RetiredDuringAbsence)) || !self.is_mine_published()
+    }
+
     pub(in crate::replica) fn note_room(&mut self, percent: u32) {
         self.departures.room_percent = Some(percent);
     }
@@ -97,3 +120,6 @@ impl Members {
         (self.departures.opinions.len(), self.table.rows().count() + self.peers.len())
     }
 }
+
+/// A node stays in reserve for at least `depart_after` divided by this number. The value is a guess.
+const RESERVE_DIVISOR: u32 = 4;

@@ -44,10 +44,10 @@ impl Members {
         said.max(peer.heads.counts.get(segment)).copied()
     }
 
-    /// After the loss of a member or a disk, treats the heads of all nodes as incomplete. Nodes announce no heads of
-    /// segments that have all their copies, but such a segment may have lost one now.
-    pub(super) fn forget_heads_after_losses(&mut self) {
-        let lost_copies = self.table.lost_copies();
+    /// Treats the heads of all nodes as incomplete if a member or a disk was lost, or if segments need another number of
+    /// copies. Nodes announce no heads of segments that have all their copies, but such a segment may lack one now.
+    pub(super) fn forget_heads_after_losses(&mut self, context: &Context) {
+        let lost_copies = self.table.lost_copies(context.config.copies);
         if lost_copies != self.lost_copies {
             self.lost_copies = lost_copies;
             self.peers.values_mut().for_each(|peer| peer.heads.at = None);
