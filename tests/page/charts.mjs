@@ -253,6 +253,8 @@ async function plainText(page) {
   await page.locator(".row .l").last().click();
   await page.getByRole("button", { name: "Group by a word" }).click();
   await word("root");
+  await page.getByLabel("Name of the new field").fill("json");
+  await page.getByText("This name is taken").waitFor();
   await page.getByLabel("Name of the new field").fill("user");
   await look(page, "word");
   await capture.click();

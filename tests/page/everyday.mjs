@@ -40,8 +40,7 @@ function pair(page, name) {
 async function words(page) {
   await finds(page, 1);
   assert.deepEqual(await page.locator(".row mark").allInnerTexts(), ["no", "free", "connection"]);
-  await eventually(() => linesComeFirst(page));
-  await ask(page, '"card declined"', 1);
+  await linesComeFirst(page, () => ask(page, '"card declined"', 1));
   await ask(page, "service_name:nginx status:404", logs.access.filter(({ line }) => line.includes('" 404 ')).length);
   await ask(page, "timeout OR refused", count(/(?<![a-z\d])(timeout|refused)(?![a-z\d])/i));
   await ask(page, "declined -bank", 0);
@@ -70,12 +69,20 @@ async function words(page) {
 }
 
 /** The count begins when the search has answered, or has had its 400 milliseconds. */
-async function linesComeFirst(page) {
-  const requests = await page.evaluate(() => performance.getEntriesByType("resource").map(entry => entry.toJSON()));
-  const [words, search, count] = ["words", "search", "counts/levels"].map(path =>
-    requests.find(({ name }) => name.includes(`/v1/${path}?`)),
-  );
-  assert(count.startTime >= Math.min(search.responseStart, words.responseStart + 390));
+async function linesComeFirst(page, act) {
+  await page.evaluate(() => {
+    const send = window.fetch;
+    window.times = {};
+    window.fetch = async (url, options) => {
+      const times = (window.times[url.pathname.split("/").pop()] = { sent: performance.now(), answered: Infinity });
+      const reply = await send(url, options);
+      times.answered = performance.now();
+      return reply;
+    };
+  });
+  await act();
+  const { words, search, levels } = await page.evaluate(() => window.times);
+  assert(levels.sent >= Math.min(search.answered, words.answered + 390), "the count waits for the first lines");
 }
 
 /** Words are completed with fields and values, and also select new lines. */

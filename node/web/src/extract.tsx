@@ -139,9 +139,12 @@ function sampleAround(line: Line): string[] {
   return rows.slice(from, from + SHOWN.lines).map(({ text }) => text);
 }
 
+/** The names of the level, and those that a filter would read as a stage. */
+const RESERVED = ["level", "detected_level", "json", "logfmt", "unpack", "decolorize"];
+
 /** Returns the name, with a number if a field has it. */
 function unused(wanted: string): string {
-  const taken = new Set(["level", "detected_level", ...fields.value.map(({ name }) => name)]);
+  const taken = new Set([...RESERVED, ...fields.value.map(({ name }) => name)]);
   let name = wanted;
   for (let n = 2; taken.has(name); n++) name = `${wanted}_${n}`;
   return name;
