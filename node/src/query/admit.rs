@@ -67,7 +67,7 @@ impl Admission {
     /// Returns the memory for the groups of one stage of a metric query.
     pub(crate) fn budget(&self) -> Budget {
         Budget::new((self.kibibytes_max / STAGES).saturating_mul(1 << 10))
-            .sharing(Arc::new(Kibibytes { free: self.kibibytes.clone(), spared: self.kibibytes_max / STAGES }))
+            .sharing(Arc::new(Kibibytes::new(&self.kibibytes, self.kibibytes_max)))
     }
 
     /// Waits until a query of `readers` may run. Tenants take turns. After `wait`, fails if a tenant is still at its
@@ -105,6 +105,21 @@ impl Admitted {
         Ok(())
     }
 
+    /// Returns a pool for the groups of this query's scan on this node.
+    pub(super) fn loan(&self) -> Arc<Loan> {
+        let Memory { kibibytes, kibibytes_max, held, .. } = &self.memory;
+        let state = LoanState { held: take_part(&mut held.lock(), 0), used: 0, is_scanning: true };
+        Arc::new(Loan { pool: Kibibytes::new(kibibytes, *kibibytes_max), state: Mutex::new(state) })
+    }
+
+    /// Like [`Admitted::reserve`], for the result of a scan. Uses the memory of its loan first.
+    pub(super) async fn reserve_after(&self, loan: &Loan, bytes: usize) -> Result<(), NoMemory> {
+        let kept = take_part(&mut loan.end_scan(), bytes.div_ceil(1 << 10));
+        let missing = bytes.saturating_sub(kept.num_permits() << 10);
+        self.memory.held.lock().merge(kept);
+        self.reserve(missing).await
+    }
+
     /// Releases the memory of results that the query has dropped.
     pub(super) fn release(&self) {
         self.memory.shrink(FIRST_KIBIBYTES as usize);
@@ -133,18 +148,76 @@ struct Kibibytes {
     spared: usize,
 }
 
+impl Kibibytes {
+    fn new(free: &Arc<Semaphore>, kibibytes_max: usize) -> Self {
+        Self { free: free.clone(), spared: kibibytes_max / STAGES }
+    }
+
+    fn take(&self, kibibytes: usize) -> Option<OwnedSemaphorePermit> {
+        let fits = self.free.available_permits() >= self.spared + kibibytes;
+        self.free.clone().try_acquire_many_owned(u32::try_from(kibibytes).ok().filter(|_| fits)?).ok()
+    }
+}
+
 impl Pool for Kibibytes {
     fn try_take(&self, bytes: usize) -> bool {
-        if self.free.available_permits() < self.spared + (bytes >> 10) {
-            return false;
-        }
-        let permit = u32::try_from(bytes >> 10).ok().and_then(|kibibytes| self.free.try_acquire_many(kibibytes).ok());
-        permit.map(|permit| permit.forget()).is_some()
+        self.take(bytes >> 10).map(OwnedSemaphorePermit::forget).is_some()
     }
 
     fn give_back(&self, bytes: usize) {
         self.free.add_permits(bytes >> 10);
     }
+}
+
+/// A pool that keeps the memory of a scan until its result is reserved. Otherwise, other scans would take this memory while
+/// the groups still exist.
+#[derive(Debug)]
+pub(super) struct Loan {
+    pool: Kibibytes,
+    state: Mutex<LoanState>,
+}
+
+#[derive(Debug)]
+struct LoanState {
+    held: OwnedSemaphorePermit,
+    /// The kibibytes of `held` that were taken and not given back.
+    used: usize,
+    is_scanning: bool,
+}
+
+impl Loan {
+    /// Returns the memory that the scan has given back. From now on, the loan keeps none.
+    fn end_scan(&self) -> OwnedSemaphorePermit {
+        let LoanState { held, used, is_scanning } = &mut *self.state.lock();
+        *is_scanning = false;
+        take_part(held, held.num_permits() - *used)
+    }
+}
+
+impl Pool for Loan {
+    fn try_take(&self, bytes: usize) -> bool {
+        let LoanState { held, used, .. } = &mut *self.state.lock();
+        let missing = (*used + (bytes >> 10)).saturating_sub(held.num_permits());
+        if missing > 0 {
+            let Some(more) = self.pool.take(missing) else { return false };
+            held.merge(more);
+        }
+        *used += bytes >> 10;
+        true
+    }
+
+    fn give_back(&self, bytes: usize) {
+        let LoanState { held, used, is_scanning } = &mut *self.state.lock();
+        *used -= bytes >> 10;
+        if !*is_scanning {
+            drop(take_part(held, bytes >> 10));
+        }
+    }
+}
+
+/// Removes up to `kibibytes` from a permit, and returns them.
+fn take_part(permit: &mut OwnedSemaphorePermit, kibibytes: usize) -> OwnedSemaphorePermit {
+    permit.split(kibibytes.min(permit.num_permits())).expect("the permit has this many")
 }
 
 /// Number of budgets for groups that fit into the memory. One query uses three at a time: for the scan or the merged
@@ -217,6 +290,22 @@ mod tests {
     fn groups_leave_a_part_of_the_memory_free() {
         let pool = Kibibytes { free: Arc::new(Semaphore::new(4)), spared: 1 };
         assert_eq!([2, 2, 1, 1].map(|kibibytes| pool.try_take(kibibytes << 10)), [true, false, true, false]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_groups_of_a_finished_scan_keep_their_memory() {
+        let admission = Admission::new(9, 16 << 20);
+        let (query, free) = (admit(&admission).await.unwrap(), || admission.kibibytes.available_permits() >> 10);
+        let loan = query.loan();
+        assert!(loan.try_take(8 << 20) && !loan.try_take(4 << 20));
+        loan.give_back(8 << 20);
+        assert!(loan.try_take(1 << 20));
+        assert_eq!(free(), 7);
+        assert_eq!((query.reserve_after(&loan, 5 << 20).await, free()), (Ok(()), 9));
+        loan.give_back(1 << 20);
+        assert_eq!(free(), 10);
+        drop(query);
+        assert_eq!(free(), 16);
     }
 
     #[tokio::test(start_paused = true)]

@@ -188,9 +188,11 @@ impl Coordinator {
         admitted: Option<&Admitted>,
     ) -> Result<Vec<Answer>, Failure> {
         if node == self.node {
-            let answer = self.local.answer(ask).await;
-            if let (Some(admitted), Answer::Scanned(scanned)) = (admitted, &answer) {
-                admitted.reserve(scanned.outcome.size_bytes()).await?;
+            let Some(admitted) = admitted else { return Ok(vec![self.local.answer(ask).await]) };
+            let loan = admitted.loan();
+            let answer = self.local.sharing(loan.clone()).answer(ask).await;
+            if let Answer::Scanned(scanned) = &answer {
+                admitted.reserve_after(&loan, scanned.outcome.size_bytes()).await?;
             }
             return Ok(vec![answer]);
         }

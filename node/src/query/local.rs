@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use logmesh_logql::{Budget, Interrupt};
+use logmesh_logql::{Budget, Interrupt, Pool};
 use logmesh_protocol::query::{LocalScan, ScanOrder};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::SegmentId;
@@ -78,6 +78,11 @@ impl Local {
     /// Sets the memory that each scan may use for groups.
     pub(crate) fn within(self, budget: Budget) -> Self {
         Self { budget, ..self }
+    }
+
+    /// Returns the same service, whose scans take the memory for groups from `pool`.
+    pub(super) fn sharing(&self, pool: Arc<dyn Pool>) -> Self {
+        self.clone().within(self.budget.clone().sharing(pool))
     }
 
     /// Returns the number of running scans, including cancelled ones that have not stopped yet.
