@@ -21,6 +21,7 @@ mod service;
 mod slices;
 mod tail;
 mod tenants;
+mod turns;
 mod volume;
 mod wire;
 mod words;

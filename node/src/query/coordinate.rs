@@ -189,12 +189,7 @@ impl Coordinator {
     ) -> Result<Vec<Answer>, Failure> {
         if node == self.node {
             let Some(admitted) = admitted else { return Ok(vec![self.local.answer(ask).await]) };
-            let loan = admitted.loan();
-            let answer = self.local.sharing(loan.clone()).answer(ask).await;
-            if let Answer::Scanned(scanned) = &answer {
-                admitted.reserve_after(&loan, scanned.outcome.size_bytes()).await?;
-            }
-            return Ok(vec![answer]);
+            return Ok(vec![self.local.answer_reserved(ask, admitted).await?]);
         }
         let silent = |_| Failure::Silent(format!("sent nothing for {silent_after:?}"));
         let version = self.seen.borrow().version_with(node);

@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use logmesh_logql::{Budget, Interrupt, Pool};
+use logmesh_logql::{Budget, Interrupt};
 use logmesh_protocol::query::{LocalScan, ScanOrder};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::SegmentId;
@@ -13,10 +13,12 @@ use logmesh_store::Store;
 use tokio::sync::{Semaphore, watch};
 use tracing::warn;
 
+use super::admit::{Admitted, NoMemory};
 use super::mask::Deleted;
 use super::run::run;
 use super::tail::Feed;
 use super::tenants::Scope;
+use super::turns::Turns;
 use super::wire::{Answer, Ask, PANICKED, Scan, Scanned, Work};
 use super::workers;
 use crate::handles::Mesh;
@@ -28,6 +30,7 @@ pub(crate) struct Local {
     mesh: Mesh,
     store: Store,
     scans: Arc<Semaphore>,
+    turns: Arc<Turns>,
     counts: Arc<Counts>,
     /// The memory of a scan for its groups.
     budget: Budget,
@@ -71,18 +74,13 @@ impl Local {
         feed: Arc<Feed>,
         deleted: watch::Receiver<Deleted>,
     ) -> Self {
-        let scans = Arc::new(Semaphore::new(SCANS_MAX));
-        Self { mesh, store, scans, counts: Arc::default(), budget: Budget::default(), limiter, feed, deleted }
+        let (scans, turns) = (Arc::new(Semaphore::new(SCANS_MAX)), Arc::new(Turns::new()));
+        Self { mesh, store, scans, turns, counts: Arc::default(), budget: Budget::default(), limiter, feed, deleted }
     }
 
     /// Sets the memory that each scan may use for groups.
     pub(crate) fn within(self, budget: Budget) -> Self {
         Self { budget, ..self }
-    }
-
-    /// Returns the same service, whose scans take the memory for groups from `pool`.
-    pub(super) fn sharing(&self, pool: Arc<dyn Pool>) -> Self {
-        self.clone().within(self.budget.clone().sharing(pool))
     }
 
     /// Returns the number of running scans, including cancelled ones that have not stopped yet.
@@ -97,6 +95,28 @@ impl Local {
 
     /// Answers a request. Dropping the future cancels the scan.
     pub(crate) async fn answer(&self, ask: Ask) -> Answer {
+        if !matches!(ask, Ask::Scan(_) | Ask::ScanWithin(..)) {
+            return self.attempt(ask, Interrupt::default()).await;
+        }
+        self.turns.run(|postponed| self.attempt(ask.clone(), postponed)).await
+    }
+
+    /// Answers the request for a scan of this node's own query, and reserves memory for the result.
+    pub(super) async fn answer_reserved(&self, ask: Ask, admitted: &Admitted) -> Result<Answer, NoMemory> {
+        let attempt = |postponed| {
+            let (ask, loan) = (ask.clone(), admitted.loan());
+            let local = self.clone().within(self.budget.clone().sharing(loan.clone()));
+            async move { (local.attempt(ask, postponed).await, loan) }
+        };
+        let (answer, loan) = self.turns.run(attempt).await;
+        if let Answer::Scanned(scanned) = &answer {
+            admitted.reserve_after(&loan, scanned.outcome.size_bytes()).await?;
+        }
+        Ok(answer)
+    }
+
+    /// Answers a request at once. A scan does not count as cancelled if `postponed` is raised.
+    async fn attempt(&self, ask: Ask, postponed: Interrupt) -> Answer {
         if matches!(ask, Ask::Survey { .. } | Ask::Brief(_)) {
             self.mesh.ledgers.wait().await;
         }
@@ -112,13 +132,13 @@ impl Local {
                 Some(answer) => Answer::Survey { members: Vec::new(), answer },
                 None => Answer::OtherMembers,
             },
-            Ask::Scan(scan) => self.scan(*scan, None).await,
-            Ask::ScanWithin(scan, selector) => self.scan(*scan, Some(selector)).await,
+            Ask::Scan(scan) => self.scan(*scan, None, postponed).await,
+            Ask::ScanWithin(scan, selector) => self.scan(*scan, Some(selector), postponed).await,
             Ask::Follow(_) => Answer::Failed("a tail request cannot have a single answer".to_owned()),
         }
     }
 
-    async fn scan(&self, scan: Scan, selector: Option<String>) -> Answer {
+    async fn scan(&self, scan: Scan, selector: Option<String>, postponed: Interrupt) -> Answer {
         let Ok(permit) = self.scans.clone().acquire_owned().await else {
             return Answer::Unvouched;
         };
@@ -139,7 +159,7 @@ impl Local {
             let run = || run(&store, (&Scope::new(tenants, selector), work), selection, (&masks, &cancelled), &readers);
             let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
             counts.running.fetch_sub(1, Ordering::Relaxed);
-            counts.cancelled.fetch_add(u64::from(cancelled.is_raised()), Ordering::Relaxed);
+            counts.cancelled.fetch_add(u64::from(cancelled.is_raised() && !postponed.is_raised()), Ordering::Relaxed);
             // Release the permit only now, because a cancelled scan occupies its thread until it stops.
             drop(permit);
             answer.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
