@@ -88,7 +88,7 @@ impl Planner<'_> {
     fn small(&self, segment: &SegmentId) -> Option<Vec<Arc<Listed>>> {
         self.known(segment).filter(|headers| {
             let blocks = headers.iter().flat_map(|listed| &listed.filed.header.blocks);
-            headers.len() <= SMALL_EXTENTS_MAX
+            blocks.clone().count() <= SMALL_BLOCKS_MAX
                 && blocks.map(|block| block.stream_rows.len()).sum::<usize>() <= SMALL_STREAMS_MAX
         })
     }
@@ -104,14 +104,14 @@ impl Planner<'_> {
         round.end_segment(self.request, units_before);
     }
 
-    /// Plans the next segments on all cores.
+    /// Plans the next segments on all cores, until only small ones follow. Ending discards the plans that are ahead.
     fn add_until_small(&self, round: &mut Round<'_>) {
         let _ = in_order(round.rest, &|segment| self.plan(segment), &mut |_, plan: Plan| {
             let units_before = round.plan.units.len();
             round.plan.units.extend(plan.units);
             round.plan.findings.add(plan.findings);
             round.end_segment(self.request, units_before);
-            let ends = round.is_done || round.rest.first().is_some_and(|next| self.small(next).is_some());
+            let ends = round.is_done || round.rest.iter().take(SMALL_RUN).all(|next| self.small(next).is_some());
             if ends { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
     }
@@ -363,7 +363,9 @@ pub(crate) fn bounds_of(window: Window) -> (i64, i64) {
 
 /// Number of extents whose indexes one thread checks at a time.
 const EXTENTS_AT_ONCE: usize = 8;
-/// Maximum extents of a small segment. A host that is mostly silent can seal twelve in an hour.
-const SMALL_EXTENTS_MAX: usize = 16;
+/// Number of consecutive small segments from which one thread plans them.
+const SMALL_RUN: usize = 8;
+/// Maximum blocks of a small segment. A host that is mostly silent can seal twelve in an hour.
+const SMALL_BLOCKS_MAX: usize = 16;
 /// Maximum streams in all blocks of a small segment. Larger segments are worth planning on several threads. A guess.
 const SMALL_STREAMS_MAX: usize = 512;
