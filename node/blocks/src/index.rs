@@ -114,7 +114,7 @@ impl Kind {
     fn set(self) -> usize {
         match self {
             Self::Trigram | Self::Quadgram => 0,
-            Self::Id => 1,
+            Self::Id => ID_SET,
             Self::Number | Self::Word => 2,
         }
     }
@@ -137,6 +137,8 @@ fn take_u32(input: &mut &[u8]) -> Result<u32, BlockError> {
 
 /// Number of sets in an index.
 pub const SETS: usize = 3;
+/// The index of the set with the ids.
+pub const ID_SET: usize = 1;
 
 /// Version of the format. Version 1 is the [`Filter`](crate::Filter) of a single block.
 const VERSION: u8 = 2;

@@ -52,7 +52,7 @@ pub use encode::{Encoded, Encoder, Version};
 pub use error::{BlockError, Unreadable};
 pub use filter::Filter;
 pub use frames::Storage;
-pub use index::{Candidates, EncodedIndex, Index, Indexed, Probe, SETS};
+pub use index::{Candidates, EncodedIndex, ID_SET, Index, Indexed, Probe, SETS};
 pub use limits::{ROWS_MAX, TEXT_BYTES_MAX};
 pub use metadata::Metadata;
 pub use needle::Needle;

@@ -48,6 +48,15 @@ pub(crate) struct Listed {
     used: AtomicU32,
 }
 
+/// The kinds of parts that the cache keeps with a header.
+#[derive(Clone, Copy)]
+pub(crate) enum Kept {
+    /// The ids of an index. They may take more space, because a search for an id reads little else.
+    Ids,
+    /// The other sets of an index, filters and value counts.
+    Other,
+}
+
 /// The streams of one tenant in an extent.
 pub(crate) struct Directory {
     pub(crate) streams: Vec<Arc<Labels>>,
@@ -117,13 +126,11 @@ impl Catalog {
         Ok(Some(listed))
     }
 
-    /// Keeps a set of the index, the filters or the value counts of a [`Listed`], unless the cache is half full. The other half is reserved for
-    /// headers, which save more time for their size.
-    pub(crate) fn keep(&self, field: &OnceLock<Bytes>, bytes: &[u8]) {
+    /// Keeps a part of a [`Listed`], unless the cache is too full for its kind. The rest is reserved for headers, which save more
+    /// time for their size.
+    pub(crate) fn keep(&self, kind: Kept, field: &OnceLock<Bytes>, bytes: &[u8]) {
         let state = &mut *self.state.lock();
-        if state.bytes_without_directories() + bytes.len() <= self.bytes_max / 2
-            && field.set(Bytes::copy_from_slice(bytes)).is_ok()
-        {
+        if self.has_space(state, kind, bytes.len()) && field.set(Bytes::copy_from_slice(bytes)).is_ok() {
             state.headers_bytes += bytes.len();
         }
     }
@@ -140,8 +147,16 @@ impl Catalog {
     }
 
     /// Whether [`Catalog::keep`] would keep this many bytes.
-    pub(crate) fn would_keep(&self, bytes: usize) -> bool {
-        self.state.lock().bytes_without_directories() + bytes <= self.bytes_max / 2
+    pub(crate) fn would_keep(&self, kind: Kept, bytes: usize) -> bool {
+        self.has_space(&self.state.lock(), kind, bytes)
+    }
+
+    fn has_space(&self, state: &State, kind: Kept, bytes: usize) -> bool {
+        let fits = state.bytes() + bytes <= self.bytes_max - self.bytes_max / 8;
+        match kind {
+            Kept::Ids => fits,
+            Kept::Other => fits && state.bytes_without_directories() + bytes <= self.bytes_max / 2,
+        }
     }
 
     /// Keeps a small part of a [`Listed`] that has `bytes` bytes, unless the cache is full.
@@ -322,3 +337,20 @@ const BLOCK_DIRECTORY_BYTES_MIN: usize = 8 << 10;
 const RECENT: Duration = Duration::from_secs(15);
 /// Headers that were not used for this long are freed. A guess: dashboards refresh more often.
 const UNUSED_MAX: Duration = Duration::from_secs(360);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_may_take_more_space_than_other_parts_but_not_all() {
+        let catalog = Catalog::new(800);
+        let is_kept = |(kind, bytes)| {
+            let field = OnceLock::new();
+            catalog.keep(kind, &field, &vec![0; bytes]);
+            field.get().is_some()
+        };
+        let parts = [(Kept::Other, 400), (Kept::Other, 1), (Kept::Ids, 301), (Kept::Ids, 300)];
+        assert_eq!(parts.map(is_kept), [true, false, false, true]);
+    }
+}

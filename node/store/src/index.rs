@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use logmesh_blocks::{EncodedIndex, Index, Indexed, SETS, Storage};
+use logmesh_blocks::{EncodedIndex, ID_SET, Index, Indexed, SETS, Storage};
 use logmesh_protocol::varint::put_u64;
 
-use crate::catalog::Listed;
+use crate::catalog::{Kept, Listed};
 use crate::columns::take_u32;
 use crate::db::View;
 use crate::header::Header;
@@ -96,8 +96,9 @@ impl Indexed for IndexReader<'_> {
         let Some(whole) = self.listed.index.head.get().map(|head| head.set_range(set)) else {
             return self.stored(range);
         };
-        if kept.get().is_none() && catalog.would_keep(whole.len()) {
-            catalog.keep(kept, &self.stored(whole.clone())?);
+        let kind = if set == ID_SET { Kept::Ids } else { Kept::Other };
+        if kept.get().is_none() && catalog.would_keep(kind, whole.len()) {
+            catalog.keep(kind, kept, &self.stored(whole.clone())?);
         }
         match kept.get() {
             Some(bytes) => bytes.get(range.start - whole.start..range.end - whole.start).map(Cow::Borrowed),

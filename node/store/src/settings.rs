@@ -33,7 +33,8 @@ pub struct Settings {
     /// Size of the cache for ledgers and stored headers. Records bypass it, because the operating system's page cache
     /// already contains them.
     pub block_cache_bytes: usize,
-    /// Maximum size of the cache for decoded headers. The default is enough for about 100,000 streams.
+    /// Maximum size of the cache for decoded headers and their indexes. The default is enough for about 150,000 streams, or
+    /// for the ids of 20 million records.
     pub header_cache_bytes: usize,
     /// Size of the tail's write buffer. Should be at least four times the compressed size at which segments are sealed
     /// (measured).
@@ -65,7 +66,7 @@ impl Default for Settings {
             pack_bytes: 64 << 20,
             pack_after: Duration::from_secs(30),
             block_cache_bytes: 16 << 20,
-            header_cache_bytes: 64 << 20,
+            header_cache_bytes: 96 << 20,
             tail_memtable_bytes: 32 << 20,
             wal_bytes_max: 256 << 20,
             open_files_max: 512,

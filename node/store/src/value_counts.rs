@@ -8,7 +8,7 @@ use logmesh_blocks::Storage;
 use logmesh_protocol::varint::{put_bytes, take_bytes};
 use twox_hash::XxHash3_64;
 
-use crate::catalog::Listed;
+use crate::catalog::{Kept, Listed};
 use crate::columns::{Column, ColumnError, Decoder, Encoder};
 use crate::db::View;
 use crate::extent::Filed;
@@ -35,7 +35,7 @@ impl ValueCounts {
             return Some(Self(raw.clone()));
         }
         let raw = read(view, &listed.filed)?;
-        view.db.catalog.keep(&listed.value_counts, &raw);
+        view.db.catalog.keep(Kept::Other, &listed.value_counts, &raw);
         Some(Self(raw.into()))
     }
 

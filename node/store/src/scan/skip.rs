@@ -4,7 +4,7 @@ use logmesh_blocks::{Filter, Probe};
 use logmesh_protocol::condition::Condition;
 use logmesh_protocol::rows::{LinePattern, LineTest};
 
-use crate::catalog::Listed;
+use crate::catalog::{Kept, Listed};
 use crate::db::View;
 use crate::header::BlockEntry;
 use crate::index::{IndexReader, IndexSize};
@@ -113,7 +113,7 @@ fn passing_filters(view: &View<'_>, listed: &Listed, filter: &LineFilter<'_>) ->
         return passing_blocks(&header.blocks, bytes, filter);
     }
     let Ok(Some(bytes)) = view.part(&listed.filed, header.blocks.len() + 1) else { return all() };
-    view.db.catalog.keep(&listed.filters, &bytes[..header.filter_bytes().min(bytes.len())]);
+    view.db.catalog.keep(Kept::Other, &listed.filters, &bytes[..header.filter_bytes().min(bytes.len())]);
     passing_blocks(&header.blocks, &bytes, filter)
 }
 
