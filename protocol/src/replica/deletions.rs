@@ -248,7 +248,10 @@ impl Deletions {
     }
 
     fn send_rows(&mut self, context: &mut Context, to: NodeId, asks: bool) {
-        self.exchanges.note(context, to);
+        // Only an answer reconciles tables that differ in expired rows. So the questions of a peer must not delay this node's.
+        if asks || self.is_reconciled_with(to) {
+            self.exchanges.note(context, to);
+        }
         let digest = self.table.digest();
         let parts = divide(self.table.rows(), |row| row.query.len() + row.tenant.len() + ROW_BYTES);
         let last = parts.len() - 1;
