@@ -83,6 +83,7 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
     world.check_deletions_converged();
     // After convergence, gossip needs some time to report which nodes are up.
     world.run_for(GOSSIP_DELAY);
+    await_own_rows(world)?;
     for index in world.indices().filter(|index| world.is_up(*index)).take(QUERIED_MAX).collect::<Vec<_>>() {
         world.query(index);
     }
@@ -110,6 +111,20 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
         unsent::check(world, plan.spec.seed / UNSENT_CHECKED_EVERY);
     }
     Ok(took)
+}
+
+/// Waits if a node is just saving a change of its own row, because it has left or has released its segments. It refuses
+/// to scan for a coordinator with the earlier row, and the queries of the checks take no time in which the row could spread.
+fn await_own_rows(world: &mut World) -> Result<(), String> {
+    let is_saving = |replica: &Replica| replica.members_table().row(replica.id()) != Some(replica.row());
+    // Each node can release its segments once, and leave once.
+    for _ in 0..=2 * world.hosts.len() {
+        if !world.hosts.values().filter_map(|host| host.replica.as_ref()).any(is_saving) {
+            return Ok(());
+        }
+        world.run_for(GOSSIP_DELAY);
+    }
+    Err("convergence: a node does not publish its own row".to_owned())
 }
 
 fn heal(plan: &Plan, world: &mut World) {

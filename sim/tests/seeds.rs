@@ -141,4 +141,5 @@ const FIXED: &[(u64, &str)] = &[
     (4_000_001_000_025, "simulator: it did not count expiring segments when it checked that holders share a search"),
     (4_000_001_000_070, "an answer relied on heads from a time when fewer members had a weight than there are copies"),
     (4_000_010_007_446, "a node only answered a peer whose deletions differed in an expired row, and never asked back"),
+    (4_000_010_001_103, "simulator: it expected a complete answer in the instant in which a node saved its new row"),
 ];
