@@ -142,4 +142,7 @@ const FIXED: &[(u64, &str)] = &[
     (4_000_001_000_070, "an answer relied on heads from a time when fewer members had a weight than there are copies"),
     (4_000_010_007_446, "a node only answered a peer whose deletions differed in an expired row, and never asked back"),
     (4_000_010_001_103, "simulator: it expected a complete answer in the instant in which a node saved its new row"),
+    (4_000_010_006_077, "simulator: it expected a host to leave with records whose notice was over only elsewhere"),
+    (4_000_010_002_435, "simulator: the same, with records that the host kept because its clock was in doubt"),
+    (4_000_010_003_472, "simulator: it expected a node with a clock in doubt to know that batches had expired"),
 ];

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use logmesh_protocol::member::{MemberRow, MemberState};
 use logmesh_protocol::replica::Input;
+use logmesh_protocol::retention::Definitions;
+use logmesh_protocol::segment::{Class, SegmentId};
 
+use crate::host::Host;
 use crate::world::{World, node};
 
 /// Stops a host of weight 0 in an idle mesh, if there is one, and starts it again.
@@ -22,14 +25,19 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
     let table = |world: &World| world.hosts[&node(staying)].replica.as_ref().expect("it runs").members_table().clone();
     let losses = table(world).losses();
     world.send_input(going, Input::Stop);
+    let (mut may_stay, mut may_be_missed) = (false, false);
     while world.is_up(going) {
+        may_stay = keeps_what_others_refuse(world, going);
+        may_be_missed = misses_what_has_expired(world, staying, going);
         world.run_for(STOP_STEP);
     }
     world.run_for(SPREAD_TIME);
-    if table(world).is_member(node(going)) || !world.query(staying) {
-        return Err(format!(
-            "short-lived hosts leave: {going} is still a member, or answers are incomplete without it"
-        ));
+    let (has_left, is_complete) = (!table(world).is_member(node(going)), world.query(staying));
+    if !has_left && !may_stay {
+        return Err(format!("short-lived hosts leave: {going} is still a member"));
+    }
+    if has_left && !is_complete && !may_be_missed {
+        return Err(format!("short-lived hosts leave: answers are incomplete without {going}"));
     }
     world.start(going);
     world.run_for(SPREAD_TIME);
@@ -37,6 +45,39 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
         return Err(format!("short-lived hosts return: {going} is no member, or its disk counts as lost"));
     }
     Ok(())
+}
+
+/// Tells whether a host must still keep a segment that has expired on a member with a weight, which therefore does not
+/// confirm it. Each node counts the notice period of a shorter retention by itself, and a clock can be in doubt.
+fn keeps_what_others_refuse(world: &World, index: u16) -> bool {
+    let host = &world.hosts[&node(index)];
+    let Some(replica) = &host.replica else { return false };
+    let takers = replica.members_table().members().filter(|row| row.state == MemberState::Joined && row.weight > 0);
+    let takers: Vec<&Host> = takers.map(|row| &world.hosts[&row.node]).collect();
+    let held = replica.segments().into_iter().filter(|status| !status.held.is_empty());
+    held.map(|status| status.segment)
+        .any(|id| !has_expired(world, host, &id) && takers.iter().any(|taker| has_expired(world, taker, &id)))
+}
+
+/// Tells whether the `observer` still expects batches that it lacks, and that have expired on their `origin`, which therefore
+/// does not hand them over.
+fn misses_what_has_expired(world: &World, observer: u16, origin: u16) -> bool {
+    let (observer, origin) = (&world.hosts[&node(observer)], &world.hosts[&node(origin)]);
+    let Some(replica) = &observer.replica else { return false };
+    let held = replica.segments();
+    let has = |id, count| held.iter().any(|status| status.segment == id && status.held.len() >= u64::from(count));
+    let mut lacking = replica.heads_of(origin.id).counts.into_iter().filter(|(id, count)| !has(*id, *count));
+    lacking.any(|(id, _)| has_expired(world, origin, &id) && !has_expired(world, observer, &id))
+}
+
+/// Tells whether a segment has expired by the retention that a host applies, and by the time that it is sure of.
+fn has_expired(world: &World, host: &Host, segment: &SegmentId) -> bool {
+    let Some(replica) = &host.replica else { return false };
+    let definitions = Definitions::of(replica.policies());
+    let class = |name: &str| definitions.named(name).map_or(Class::DEFAULT, |definition| definition.class);
+    let status = replica.classes().into_iter().find(|status| class(&status.name) == segment.class());
+    let time = replica.clock_status(host.now(world.nanos)).certain.saturating_sub(host.config.clock_skew_max);
+    status.is_some_and(|status| segment.is_expired(time, status.terms.retention))
 }
 
 const STOP_STEP: Duration = Duration::from_millis(200);
