@@ -176,8 +176,13 @@ impl SureTime {
     fn consider(&mut self, shown: Timestamp) {
         let is_near = |time: Timestamp| distance(shown, time) <= self.skew_max;
         if is_near(self.own) {
+            // An unproven time takes its candidate along. Otherwise, short downtimes would add up until the candidate is
+            // dropped, and the clock would count as confirmed.
+            self.candidate = match self.is_own_unproven() {
+                true => self.candidate.map(|candidate| Candidate { time: shown, ..candidate }),
+                false => self.candidate.filter(|candidate| is_near(candidate.time)),
+            };
             self.own = shown;
-            self.candidate = self.candidate.filter(|candidate| is_near(candidate.time));
             return;
         }
         if self.is_own_unproven() && shown < self.own {
@@ -320,6 +325,19 @@ mod tests {
             node.sure.observe(node.now());
         }
         assert_eq!(node.stands().0, 0, "a correction counts even if it was short");
+    }
+
+    #[test]
+    fn short_downtimes_do_not_confirm_the_clock_of_a_new_node() {
+        let mut node = Node::new(MONTH, None);
+        for _ in 0..5 {
+            node.run(STEP, &[]);
+            node.restart(6 * STEP, MONTH);
+            assert!(node.sure.is_own_unproven());
+            assert_eq!(node.stands(), (MONTH, false, false));
+        }
+        node.run(DAY - 5 * STEP, &[]);
+        assert_eq!(node.stands(), (MONTH, false, true), "the time that it has run counts across restarts");
     }
 
     #[test]
