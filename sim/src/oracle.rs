@@ -488,10 +488,10 @@ impl Oracle {
     }
 
     /// Checks whether the origin of a segment has announced its batches. Returns a batch that was acknowledged before
-    /// `before`, is missing on a holder, and is not covered by the announced `head`. Only the last few batches are
-    /// checked.
-    pub fn unannounced(&self, segment: &SegmentId, head: u32, holders: &[NodeId], before: u64) -> Option<u32> {
-        let batches = &self.segments.get(segment)?.batches;
+    /// `before`, is missing on a holder, and is not covered by the announced `head`, once with each holder that lacks it.
+    /// Only the last few batches are checked.
+    pub fn unannounced(&self, segment: &SegmentId, head: u32, holders: &[NodeId], before: u64) -> Vec<(u32, NodeId)> {
+        let Some(SegmentRecord { batches, .. }) = self.segments.get(segment) else { return Vec::new() };
         // Only batches that are intact on the origin's own disk are checked, and not those that it has dropped and fetched again.
         let is_first = |batch: &Batch, copy: &DiskCopy| batch.acknowledged.is_none_or(|at| copy.since <= at);
         let at_origin =
@@ -502,7 +502,8 @@ impl Oracle {
             let old = batch.as_ref().filter(|batch| batch.acknowledged.is_some_and(|at| at <= before));
             old.is_some_and(|batch| !is_told(batch))
         });
-        unannounced.and_then(|(seq, _)| u32::try_from(seq).ok())
+        let Some((seq, Some(batch))) = unannounced else { return Vec::new() };
+        holders.iter().filter(|holder| !batch.is_on(holder)).map(|holder| (seq as u32, *holder)).collect()
     }
 
     /// Returns statistics over all queries.

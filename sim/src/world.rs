@@ -73,7 +73,7 @@ pub struct World {
     /// Simulation time of the last convergence check.
     compared_at: u64,
     /// Batches that no announced head covered at the last check (see `check_heads`).
-    unannounced: BTreeSet<BatchPosition>,
+    unannounced: BTreeSet<(BatchPosition, NodeId)>,
     /// All delete requests, in order.
     deletions: Vec<DeletionId>,
     erasures: erasures::Ordered,

@@ -137,8 +137,8 @@ impl World {
     }
 
     /// Checks that the heads (batch counts) that a node announces by gossip cover all batches that other holders may
-    /// lack. A placement change can violate this briefly, so only batches that two consecutive checks find are
-    /// reported.
+    /// lack. A placement change can violate this briefly, so a batch is reported only if two consecutive checks find
+    /// that the same holder lacks it.
     fn check_heads(&mut self) {
         let before = self.nanos.saturating_sub(nanos(HEADS_SLACK));
         let mut unannounced = BTreeSet::new();
@@ -150,11 +150,11 @@ impl World {
                 |id: &SegmentId| id.origin() == host.id && id.journal.boot == host.boot && !self.oracle.is_expired(id);
             for (id, holders) in replica.holders().filter(|(id, _)| own(id)) {
                 let head = host.announced.heads.get(&(id.window, id.part)).copied().unwrap_or(0);
-                let seq = self.oracle.unannounced(&id, head, holders, before);
-                unannounced.extend(seq.map(|seq| (id, seq)));
+                let lacking = self.oracle.unannounced(&id, head, holders, before);
+                unannounced.extend(lacking.into_iter().map(|(seq, holder)| ((id, seq), holder)));
             }
         }
-        let mut twice = unannounced.intersection(&self.unannounced);
+        let mut twice = unannounced.intersection(&self.unannounced).map(|(position, _)| position);
         let broken =
             twice.next().map(|(id, seq)| format!("heads are announced: the head of {id:?} does not cover batch {seq}"));
         self.oracle.broken.extend(broken);
