@@ -14,10 +14,12 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use self::deletions::Deletions;
+use self::quarantines::Quarantines;
 use crate::hosts::{Hosts, node, slot};
 use crate::network::nanos;
 
 mod deletions;
+mod quarantines;
 
 /// Position of a batch: its segment and sequence number.
 pub type BatchPosition = (SegmentId, u32);
@@ -33,6 +35,8 @@ pub struct Oracle {
     copies: Vec<u64>,
     /// Delete requests.
     pub(crate) deletions: Deletions,
+    /// Damaged copies that were removed a moment ago.
+    pub(crate) quarantines: Quarantines,
     /// Violated guarantees. Each text begins with the name of the guarantee and a colon.
     pub broken: Vec<String>,
     /// Number of answers that were marked complete, and number of all other answers.
@@ -343,9 +347,14 @@ impl Oracle {
             hosts[&node].disk.ledger(segment).into_iter().map(|(seq, _)| (segment, seq)).collect();
         for position in &positions {
             // Corrupt copies count, too, because the holder may have confirmed the copy before the damage was found.
+            // For the same reason, a copy counts while the news of its removal is on its way.
             let named = self.find(*position).into_iter().flat_map(|batch| &batch.disks);
             let others = named.map(|copy| crate::hosts::node(copy.disk)).filter(|other| *other != node);
-            let others = others.filter(|other| hosts[other].disk.contains(position.0, position.1)).count();
+            let seems_held = |other: &NodeId| {
+                hosts[other].disk.contains(position.0, position.1)
+                    || self.quarantines.is_unnoticed(now, node, (*other, *position))
+            };
+            let others = others.filter(seems_held).count();
             if others + unnoticed < holders.saturating_sub(1).max(1) {
                 self.broken.push(format!(
                     "nothing is dropped too early: {node:?} drops {position:?}, and {others} other nodes have it"
@@ -525,7 +534,7 @@ impl Oracle {
     }
 }
 
-/// Time after which the other nodes have noticed that a node has lost its disk.
+/// Time after which the other nodes have noticed that a node has lost its disk or a copy.
 const NOTICE_TIME: Duration = Duration::from_secs(5);
 /// Number of batches at the end of each segment that `unannounced` checks.
 const UNANNOUNCED_CHECKED: usize = 8;

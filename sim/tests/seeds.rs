@@ -140,6 +140,7 @@ const FIXED: &[(u64, &str)] = &[
     (4_000_010_001_399, "short downtimes confirmed the fast clock of a new node, which then forgot a deletion"),
     (4_000_010_002_624, "simulator: it took two changes of placement in a row for one unannounced head"),
     (4_000_010_000_345, "simulator: it expected a new node that had met no other to doubt its fast clock"),
+    (4_000_010_005_208, "simulator: it expected a leaving node to know of damage before the news had arrived"),
     (2_000_000_000_031, "an answer relied on heads from before a stopped member departed with its copies"),
     (4_000_001_000_025, "simulator: it did not count expiring segments when it checked that holders share a search"),
     (4_000_001_000_070, "an answer relied on heads from a time when fewer members had a weight than there are copies"),

@@ -35,6 +35,9 @@ impl World {
             Packet::Batches(frames) => Input::Batches { from, frames },
             Packet::Extent(extent) => Input::Extent { from, extent: extent.id, bytes: extent.content },
         };
+        if let Input::Message { message: Message::Have { segments, .. }, .. } = &input {
+            self.oracle.quarantines.on_shown(from, to, segments);
+        }
         self.deliver(to, input);
     }
 
@@ -77,6 +80,9 @@ impl World {
             }
         }
         let (inputs, packets): DiskTaskResult = host.run_task(work);
+        if let [Input::Quarantined { segment, seqs }] = &inputs[..] {
+            self.oracle.quarantines.on_removed(self.nanos, id, *segment, seqs);
+        }
         self.note_durable(id, &inputs);
         for (to, packet) in packets {
             self.post(id, to, packet);
