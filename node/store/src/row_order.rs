@@ -124,28 +124,28 @@ impl RowOrder {
         Ok(())
     }
 
-    /// Returns for each row of the block `at` the index of its batch.
-    pub(crate) fn batches_of(&self, header: &Header, at: usize) -> Vec<u32> {
-        let entry = &header.blocks[at];
-        let (tenant, first, starts) = (&self.tenants[entry.tenant as usize], entry.first_stream, entry.stream_starts());
-        let earlier = header.blocks[..at].iter().filter(|other| other.tenant == entry.tenant);
-        // The rows that the first stream has in earlier blocks.
-        let before: u32 =
-            earlier.filter_map(|other| other.stream_rows.get(first.checked_sub(other.first_stream)? as usize)).sum();
-        let (mut batches, mut taken) = (vec![0; entry.row_count()], vec![0; entry.stream_rows.len()]);
-        let mut streams =
-            tenant.runs.iter().flat_map(|(stream, length)| std::iter::repeat_n(*stream, *length as usize));
-        for (batch, shape) in (0..).zip(&self.shapes).filter(|(_, shape)| shape.tenant == entry.tenant) {
-            for stream in streams.by_ref().take(shape.chunks.iter().map(|count| *count as usize).sum()) {
-                let local = stream.wrapping_sub(first) as usize;
-                let Some(nth) = taken.get_mut(local) else { continue };
-                let place = tenant.orders.get(&stream).map_or(*nth, |order| order[*nth as usize]);
-                *nth += 1;
-                let place = place.wrapping_sub(if local == 0 { before } else { 0 });
-                if place < entry.stream_rows[local] {
-                    batches[(starts[local] + place) as usize] = batch;
+    /// Returns the index of the batch of each row in the blocks of a tenant.
+    pub(crate) fn batches_of(&self, header: &Header, tenant: u32) -> Vec<u32> {
+        let (order, mut end) = (&self.tenants[tenant as usize], 0);
+        let start_of = |rows: &u32| {
+            end += *rows as usize;
+            end - *rows as usize
+        };
+        let starts = Vec::from_iter(header.stream_totals()[tenant as usize].iter().map(start_of));
+        let (mut batches, mut next, mut runs, mut run) = (vec![0; end], starts.clone(), order.runs.iter(), (0, 0));
+        for (batch, shape) in (0..).zip(&self.shapes).filter(|(_, shape)| shape.tenant == tenant) {
+            for _ in 0..shape.chunks.iter().map(|count| *count as usize).sum::<usize>() {
+                while run.1 == 0 {
+                    run = *runs.next().expect("decoding has compared the runs with the batches");
                 }
+                let next = &mut next[run.0 as usize];
+                batches[*next] = batch;
+                (*next, run.1) = (*next + 1, run.1 - 1);
             }
+        }
+        for (stream, places) in &order.orders {
+            let rows = &mut batches[starts[*stream as usize]..][..places.len()];
+            places.iter().zip(rows.to_vec()).for_each(|(place, batch)| rows[*place as usize] = batch);
         }
         batches
     }

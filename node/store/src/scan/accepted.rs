@@ -119,8 +119,8 @@ struct Scan<'a, 's> {
     findings: Findings,
     unread: Batches,
     marks: BTreeMap<u64, u32>,
-    /// The row order and the notes of the extent that was read last.
-    order: Option<(ExtentId, RowOrder, Vec<Notes>)>,
+    /// For the extent that was read last: the batch of each of the tenant's rows, and the notes of the batches.
+    order: Option<(ExtentId, Vec<u32>, Vec<Notes>)>,
     is_full: bool,
 }
 
@@ -207,15 +207,16 @@ impl Scan<'_, '_> {
 
     /// Returns the rows of a block that belong to the batches `seqs`. A block of format 2 returns those of all batches.
     fn read_block(&mut self, unit: &Unit, (listed, at): (&Listed, usize), seqs: &SeqSet) -> Option<Accepted> {
-        let header = &listed.filed.header;
-        if let Err(error) = self.read_order(&header.id) {
+        let (header, entry) = (&listed.filed.header, &listed.filed.header.blocks[at]);
+        if let Err(error) = self.read_order(&header.id, entry.tenant) {
             self.findings.unreadable.add(&header.id.segment, seqs);
             self.reader.examine(&header.id, &error, &mut self.findings);
             return None;
         }
         let (_, order, notes) = self.order.as_ref().expect("the row order was just read");
-        let (batches, is_wanted) =
-            (order.batches_of(header, at), Vec::from_iter(header.id.seqs().iter().map(|seq| seqs.contains(seq))));
+        let earlier = header.blocks[..at].iter().filter(|other| other.tenant == entry.tenant);
+        let batches = &order[earlier.map(|other| other.row_count()).sum::<usize>()..][..entry.row_count()];
+        let is_wanted = Vec::from_iter(header.id.seqs().iter().map(|seq| seqs.contains(seq)));
         // The block may be damaged, and this store then has the task to read only the other batches.
         batches.iter().find(|batch| is_wanted[**batch as usize])?;
         let (read, found) = self.reader.read(unit);
@@ -232,14 +233,15 @@ impl Scan<'_, '_> {
             .filter(|(rows, _)| !rows.is_empty())
     }
 
-    fn read_order(&mut self, id: &ExtentId) -> Result<(), ReadError> {
+    fn read_order(&mut self, id: &ExtentId, tenant: u32) -> Result<(), ReadError> {
         if self.order.as_ref().is_none_or(|(known, ..)| known != id) {
             // The header in the catalog lacks the streams and the notes.
             let filed = self.view.extent(id)?;
             let (header, bytes) = (&filed.header, self.view.part(&filed, 0)?.ok_or(ReadError::Damaged)?);
             let decoder = &mut Decoder::new().map_err(|_| ReadError::OutOfMemory)?;
             let order = RowOrder::decode(&bytes, header, decoder).map_err(|_| ReadError::Damaged)?;
-            self.order = Some((header.id, order, notes::decode(header).map_err(|_| ReadError::Damaged)?));
+            let notes = notes::decode(header).map_err(|_| ReadError::Damaged)?;
+            self.order = Some((header.id, order.batches_of(header, tenant), notes));
         }
         Ok(())
     }
