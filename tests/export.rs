@@ -78,6 +78,7 @@ fn mistakes_are_refused_before_anything_is_written() {
         ("tenant", "other", 400),
         ("batches", "x", 400),
         ("marks", "x", 400),
+        ("field", "a:number", 400),
         ("since", "2h", 400),
         ("batches", &format!("{segment}:0-4294967295"), 200),
     ] {

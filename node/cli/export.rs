@@ -53,7 +53,7 @@ pub(super) struct Export {
     /// The size from which an hour continues in another file. Only an hour with one file is replaced atomically
     #[arg(long, value_name = "SIZE", default_value = "4GiB", value_parser = parse_size)]
     file_size: u64,
-    /// Where to sort large hours. It needs two to three times the size of the lines of an hour [default: the directory
+    /// Where to sort large hours. It needs up to three times the size of the lines of an hour [default: the directory
     /// of --out, or $TMPDIR, or /var/tmp]
     #[arg(long, value_name = "DIR")]
     temp_dir: Option<PathBuf>,
@@ -87,7 +87,7 @@ impl Export {
         };
         manifest.begin(&allowed.tenants, range);
         destination.save_manifest(&manifest)?;
-        let schema = Schema::new(&fields, fields::UNITS);
+        let schema = Schema::new(&fields);
         let exporter = Exporter::new(&source, &destination, &schema, &mut manifest, self.file_size);
         let totals = exporter.export(&allowed.tenants, range)?;
         destination.save_manifest(&manifest)?;

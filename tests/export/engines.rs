@@ -49,7 +49,9 @@ fn check(engines: &[Engine]) {
     push_requests(&client, 0..3_500);
     push_samples(&mesh.client(1));
     wait_sealed(&client);
+    // The command must merge the pages of these rows with those above, and can copy those of the later ones.
     push_requests(&mesh.client(1), 3_000..5_000);
+    push_requests(&mesh.client(1), 5_000..7_000);
     delete(&client, r#"{pod="p1"} |= "user-7""#);
     let export = Export { format: "parquet", ..Export::new(&mesh, "web-logs", ALL) };
     export.run(0, &["--tenant", TENANTS, "--detect", "--field", "ratio:duration,unused:int,never"]);

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use clap::Args;
-use logmesh_export::{Column, Detector, FIELDS_MAX, Kind, Schema, Units, label_name};
-use logmesh_logql::{Conversion, unwrapped};
+use logmesh_export::{Column, Detector, FIELDS_MAX, Kind, Schema, label_name};
 use logmesh_protocol::time::TimeRange;
 
 use super::source::{Group, Source, Values, Wanted, groups, part_of};
@@ -44,8 +43,7 @@ impl Fields {
 
     /// Returns whether the flags allow the columns of an earlier run.
     pub(super) fn agree_with(&self, columns: &[Column]) -> bool {
-        let named =
-            Schema::new(&Vec::from_iter(self.named.iter().map(|(name, _)| (name.clone(), Kind::String))), UNITS);
+        let named = Schema::new(&Vec::from_iter(self.named.iter().map(|(name, _)| (name.clone(), Kind::String))));
         let is_wanted = |column: &&Column| {
             self.named.iter().any(|(name, kind)| *name == column.field && kind.is_none_or(|kind| kind == column.kind))
         };
@@ -141,17 +139,13 @@ fn for_each_group<'a>(
 
 fn parse_field(typed: &str) -> Result<(String, Option<Kind>), String> {
     let (name, kind) = typed.rsplit_once(':').map_or((typed, None), |(name, kind)| (name, Some(kind)));
-    let named = |kind| Kind::NAMED.iter().find(|(name, _)| *name == kind).map(|(_, kind)| *kind);
     let unknown = || format!("the type must be one of {}", Kind::NAMED.map(|(name, _)| name).join(", "));
     match name.trim() {
         "" => Err("the name is empty".to_owned()),
-        name => Ok((label_name(name), kind.map(|kind| named(kind).ok_or_else(unknown)).transpose()?)),
+        name => Ok((label_name(name), kind.map(|kind| Kind::named(kind).ok_or_else(unknown)).transpose()?)),
     }
 }
 
-/// The conversions of `unwrap`.
-pub(super) const UNITS: Units =
-    Units { seconds: |text| unwrapped(text, Conversion::Duration), bytes: |text| unwrapped(text, Conversion::Bytes) };
 /// Maximum estimated size of an export whose sample has all rows.
 const WHOLE_BYTES_MAX: u64 = 32 << 20;
 /// A larger export has one in this many rows in its sample. A prime, so that it does not follow a period of the rows.

@@ -145,7 +145,7 @@ impl<'a> Exporter<'a> {
 
     /// Reads an hour, and replaces its files if their records differ. Returns its state.
     fn write(&mut self, task: &Task<'_>, old: Option<HourState>) -> Result<HourState, Failure> {
-        let mut sorter = Sorter::new(self.destination.sorting(), SORT_BYTES);
+        let mut sorter = Sorter::new(self.schema, self.manifest.format, self.destination.sorting(), SORT_BYTES);
         let mut state = self.read(task, &mut sorter)?;
         if let Some(old) = old.as_ref().filter(|old| old.needs_more_than(&state.searched)) {
             return Ok(self.keep_outdated(task, old.clone()));
@@ -153,7 +153,7 @@ impl<'a> Exporter<'a> {
         self.bar.set_message(format!("writing {}", task.names.file(0)));
         let (staging, format) = (self.destination.staging(), self.manifest.format);
         let mut files = Files::new(self.schema, format, task.wanted.tenant, staging, self.file_bytes_max);
-        let digest = sorter.finish(|row| files.add(row)).map_err(|error| self.failure(error))?;
+        let digest = sorter.finish(|rows| files.add(rows)).map_err(|error| self.failure(error))?;
         let written = files.finish().map_err(|error| self.failure(error))?;
         (state.records, state.hash, state.files) =
             (digest.rows, format!("{:x}", digest.hash), written.paths.len() as u64);
@@ -181,7 +181,7 @@ impl<'a> Exporter<'a> {
     }
 
     /// Passes the rows of an hour to `sorter`. Returns its state, apart from the files.
-    fn read(&mut self, task: &Task<'_>, sorter: &mut Sorter) -> Result<HourState, Failure> {
+    fn read(&mut self, task: &Task<'_>, sorter: &mut Sorter<'_>) -> Result<HourState, Failure> {
         let mut state = HourState {
             seed: self.manifest.seed.clone(),
             start: task.wanted.range.start.as_nanos(),

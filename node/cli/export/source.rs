@@ -27,6 +27,7 @@ pub(super) struct Source {
     tenants: String,
     logql: String,
     seed: String,
+    takes_stripes: bool,
 }
 
 /// The rows to read.
@@ -78,7 +79,13 @@ pub(super) fn describe(
 
 impl Source {
     pub(super) fn new(client: Client, tenants: &[String], manifest: &Manifest) -> Self {
-        Self { client, tenants: tenants.join("|"), logql: manifest.logql.clone(), seed: manifest.seed.clone() }
+        Self {
+            client,
+            tenants: tenants.join("|"),
+            logql: manifest.logql.clone(),
+            seed: manifest.seed.clone(),
+            takes_stripes: manifest.format.takes_stripes(),
+        }
     }
 
     /// Passes the hours of `range` that have batches to `visit`, about a day at a time, until it breaks.
@@ -138,17 +145,15 @@ impl Source {
     }
 
     fn page(&self, wanted: Wanted<'_>, batches: &str, marks: &str) -> Result<Page, ClientError> {
-        let (mut parameters, stride) =
-            (vec![("batches", batches), ("marks", marks), ("seed", &self.seed)], &mut String::new());
-        match wanted.values {
+        let values = match wanted.values {
             Values::Columns(columns) => {
-                parameters.extend(columns.iter().map(|column| ("field", column.field.as_str())))
+                let fields = columns.iter().map(|column| ("field", format!("{}:{}", column.field, column.kind.name())));
+                fields.chain([("stripes", self.takes_stripes.to_string())]).collect()
             }
-            Values::Sample(rows) => {
-                *stride = rows.to_string();
-                parameters.push(("sample", stride));
-            }
-        }
+            Values::Sample(rows) => vec![("sample", rows.to_string())],
+        };
+        let mut parameters = vec![("batches", batches), ("marks", marks), ("seed", &self.seed)];
+        parameters.extend(values.iter().map(|(name, value)| (*name, value.as_str())));
         let mut rows = Bytes::from(self.post(ROWS_PATH, wanted.tenant, wanted.range, &parameters)?.body);
         let head = rows.split_to(rows.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1));
         let head = serde_json::from_slice(&head)

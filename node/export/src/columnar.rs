@@ -1,33 +1,34 @@
 //! Writes Parquet files. The types are those that DuckDB, Spark and ClickHouse all read: times are in microseconds.
 
-mod leaf;
+mod chunk;
 
 use std::fs::File;
+use std::io::BufWriter;
 use std::sync::Arc;
 
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
-use zstd::bulk::Compressor;
 
-use self::leaf::{Leaf, PageEncoder};
+use self::chunk::Chunk;
 use crate::ExportError;
-use crate::page::{Row, SERVICE_NAME, STANDARD_FIELDS};
-use crate::schema::{Cell, Column, FIRST_COLUMNS, Kind, LATER_COLUMNS, Schema, Value};
+use crate::encoding::PageEncoder;
+use crate::page::{Row, STANDARD_FIELDS};
+use crate::schema::{Column, FIRST_COLUMNS, Kind, LATER_COLUMNS, Schema};
+use crate::stripe::{Stripe, StripeBuilder};
 
 /// A Parquet file that is being written.
 pub(crate) struct ParquetFile<'a> {
     schema: &'a Schema,
-    tenant: &'a str,
-    out: SerializedFileWriter<File>,
+    out: SerializedFileWriter<BufWriter<File>>,
     encoder: PageEncoder,
-    /// The columns of the current row group. A map has one for its keys and one for its values.
-    leaves: Vec<Leaf>,
-    /// The rows of the current pages, which all columns end together.
-    page: Size,
-    /// The rows of the earlier pages of the row group.
+    /// Has the rows that are in no page yet.
+    builder: StripeBuilder,
+    /// The columns of the current row group.
+    chunks: Vec<Chunk>,
+    /// The rows of these columns.
     group: Size,
-    /// The size of the file with these pages.
+    /// The size of the file with them.
     file_bytes: usize,
 }
 
@@ -39,80 +40,66 @@ struct Size {
 }
 
 impl<'a> ParquetFile<'a> {
-    pub(crate) fn new(file: File, schema: &'a Schema, tenant: &'a str) -> Result<Self, ExportError> {
-        let message = Arc::new(parse_message_type(&message(schema))?);
-        let out = SerializedFileWriter::new(file, message, Arc::new(WriterProperties::default()))?;
-        let (encoder, leaves) = (PageEncoder::new(Compressor::new(ZSTD_LEVEL)?), leaves(&out));
-        Ok(Self { schema, tenant, out, encoder, leaves, page: Size::default(), group: Size::default(), file_bytes: 0 })
+    pub(crate) fn new(file: File, schema: &'a Schema, tenant: &str) -> Result<Self, ExportError> {
+        let (file, message) = (BufWriter::with_capacity(BUFFER_BYTES, file), parse_message_type(&message(schema))?);
+        let out = SerializedFileWriter::new(file, Arc::new(message), Arc::new(WriterProperties::default()))?;
+        let (encoder, builder, chunks) = (PageEncoder::new(), StripeBuilder::new(schema, tenant), chunks(&out));
+        Ok(Self { schema, out, encoder, builder, chunks, group: Size::default(), file_bytes: 0 })
     }
 
     /// Adds a row. Returns the approximate size of the file.
-    pub(crate) fn add(&mut self, row: &Row<'_>, misfits: &mut [u64]) -> Result<u64, ExportError> {
-        let ([timestamp, nanos, accepted, tenant, service], rest) =
-            self.leaves.split_first_chunk_mut().expect(HAS_LEAVES);
-        let (standard, rest) = rest.split_at_mut(STANDARD_FIELDS.len());
-        let ([body, label_names, label_values, names, values], chosen) =
-            rest.split_first_chunk_mut().expect(HAS_LEAVES);
-        let at = self.page.rows;
-        timestamp.push(Value::Int(row.head.time.div_euclid(1_000)));
-        nanos.push(Value::Int(row.head.time));
-        row.head.accepted().into_iter().for_each(|time| accepted.set(at, Value::Int(time.div_euclid(1_000))));
-        tenant.push(Value::Text(self.tenant.as_bytes()));
-        body.push(Value::Text(row.body));
-        for (name, value) in row.labels() {
-            label_names.push_entry(name);
-            label_values.push_entry(value);
-            if name == SERVICE_NAME.as_bytes() {
-                service.set(at, Value::Text(value));
-            }
-        }
-        self.schema.cells(row, misfits, |cell| match cell {
-            Cell::Attribute(name, value) => {
-                names.push_entry(name);
-                values.push_entry(value);
-            }
-            Cell::Field(column, value) => match column.checked_sub(STANDARD_FIELDS.len()) {
-                Some(column) => chosen[column].set(at, value),
-                None => standard[column].set(at, value),
-            },
-        })?;
-        [label_names, label_values, names, values].into_iter().for_each(Leaf::end_map);
-        self.page = Size { rows: at + 1, bytes: self.page.bytes + row.size_bytes() };
-        if self.page.rows >= PAGE.rows || self.page.bytes >= PAGE.bytes {
-            self.end_pages()?;
+    pub(crate) fn add_row(&mut self, row: &Row<'_>, misfits: &mut [u64]) -> Result<u64, ExportError> {
+        self.builder.set_labels(row.labels);
+        self.builder.begin_row(row.head, row.body);
+        row.cells(self.schema.columns.len(), |cell| self.builder.cell(cell))?;
+        self.builder.end_row();
+        if self.builder.is_full() {
+            self.end_stripe(misfits)?;
         }
         Ok(self.file_bytes as u64)
     }
 
-    pub(crate) fn finish(mut self) -> Result<(), ExportError> {
-        if self.page.rows > 0 {
-            self.end_pages()?;
+    /// Adds a stripe. Returns the approximate size of the file.
+    pub(crate) fn add_stripe(&mut self, stripe: &Stripe<'_>, misfits: &mut [u64]) -> Result<u64, ExportError> {
+        self.end_stripe(misfits)?;
+        for (chunk, leaf) in self.chunks.iter_mut().zip(stripe.leaves(self.schema)?) {
+            self.file_bytes += chunk.add(&leaf, &mut self.encoder)?;
         }
+        for (_, column) in stripe.misfits() {
+            *misfits.get_mut(column).ok_or(ExportError::Malformed)? += 1;
+        }
+        self.group =
+            Size { rows: self.group.rows + stripe.summary.rows, bytes: self.group.bytes + stripe.summary.bytes };
+        let memory_bytes: usize = self.chunks.iter().map(Chunk::size_bytes).sum();
+        if self.group.rows >= GROUP.rows || self.group.bytes >= GROUP.bytes || memory_bytes >= MEMORY_BYTES_MAX {
+            self.end_group()?;
+        }
+        Ok(self.file_bytes as u64)
+    }
+
+    pub(crate) fn finish(mut self, misfits: &mut [u64]) -> Result<(), ExportError> {
+        self.end_stripe(misfits)?;
         if self.group.rows > 0 {
             self.end_group()?;
         }
-        self.out.close()?;
+        self.out.into_inner()?.into_inner().map_err(std::io::IntoInnerError::into_error)?;
         Ok(())
     }
 
-    fn end_pages(&mut self) -> Result<(), ExportError> {
-        let page = std::mem::take(&mut self.page);
-        for leaf in &mut self.leaves {
-            self.file_bytes += leaf.end_page(page.rows, &mut self.encoder)?;
-        }
-        self.group = Size { rows: self.group.rows + page.rows, bytes: self.group.bytes + page.bytes };
-        let memory_bytes: usize = self.leaves.iter().map(Leaf::size_bytes).sum();
-        if self.group.rows >= GROUP.rows || self.group.bytes >= GROUP.bytes || memory_bytes >= MEMORY_BYTES_MAX {
-            self.end_group()?;
+    fn end_stripe(&mut self, misfits: &mut [u64]) -> Result<(), ExportError> {
+        if !self.builder.is_empty() {
+            let mut bytes = Vec::new();
+            self.builder.finish(&mut bytes);
+            self.add_stripe(&Stripe::decode(&bytes)?, misfits)?;
         }
         Ok(())
     }
 
     fn end_group(&mut self) -> Result<(), ExportError> {
-        let (leaves, rows) = (std::mem::replace(&mut self.leaves, leaves(&self.out)), self.group.rows);
+        let (chunks, rows) = (std::mem::replace(&mut self.chunks, chunks(&self.out)), self.group.rows);
         let mut group = self.out.next_row_group()?;
-        for leaf in leaves {
-            let (bytes, chunk) = leaf.finish(rows, &mut self.encoder)?;
+        for chunk in chunks {
+            let (bytes, chunk) = chunk.finish(rows, &mut self.encoder)?;
             group.append_column(&bytes, chunk)?;
         }
         group.close()?;
@@ -121,9 +108,8 @@ impl<'a> ParquetFile<'a> {
     }
 }
 
-fn leaves(out: &SerializedFileWriter<File>) -> Vec<Leaf> {
-    let columns = out.schema_descr().columns().iter();
-    columns.map(|column| Leaf::new(column.clone(), column.path().parts() != &LATER_COLUMNS[..1])).collect()
+fn chunks(out: &SerializedFileWriter<BufWriter<File>>) -> Vec<Chunk> {
+    out.schema_descr().columns().iter().cloned().map(Chunk::new).collect()
 }
 
 /// Returns the schema in Parquet's notation. The names of columns consist of letters, digits and underscores.
@@ -148,12 +134,8 @@ fn message(schema: &Schema) -> String {
     )
 }
 
-/// The size at which pages end.
-const PAGE: Size = Size { rows: 16 << 10, bytes: 2 << 20 };
 /// The size at which a row group ends. Engines read row groups in parallel.
 const GROUP: Size = Size { rows: 1 << 20, bytes: 256 << 20 };
-/// A row group also ends when its compressed pages, dictionaries and buffers take this much memory.
+/// A row group also ends when its compressed pages and dictionaries take this much memory.
 const MEMORY_BYTES_MAX: usize = 48 << 20;
-/// The fastest ordinary level.
-const ZSTD_LEVEL: i32 = 1;
-const HAS_LEAVES: &str = "the message has these columns";
+const BUFFER_BYTES: usize = 1 << 20;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::ExportError;
-use crate::page::{Item, Row, Text, pairs, take_item};
+use crate::page::{Cell, ItemKind, Row, STANDARD_FIELDS, pairs, take_item};
 use crate::schema::{Kind, is_standard};
 
 /// Counts the values of each field by their types.
@@ -31,8 +31,11 @@ impl Detector {
     pub fn add(&mut self, mut page: &[u8]) -> Result<(), ExportError> {
         while !page.is_empty() {
             match take_item(&mut page)? {
-                Item::Labels(labels) => pairs(labels).for_each(|(name, value)| count(&mut self.labels, name, value)),
-                Item::Row(row) => self.add_row(&Row::decode(&[], row)?)?,
+                (ItemKind::Labels, labels) => {
+                    pairs(labels).for_each(|(name, value)| count(&mut self.labels, name, value))
+                }
+                (ItemKind::Row, row) => self.add_row(&Row::decode(&[], row)?)?,
+                (ItemKind::Stripe, _) => return Err(ExportError::Malformed),
             }
         }
         Ok(())
@@ -61,11 +64,10 @@ impl Detector {
 
     fn add_row(&mut self, row: &Row<'_>) -> Result<(), ExportError> {
         self.rows += 1;
-        row.texts(|text| {
-            if let Text::Attribute(name, value) = text {
+        row.cells(STANDARD_FIELDS.len(), |cell| {
+            if let Cell::Attribute(name, value) = cell {
                 count(&mut self.fields, name, value);
             }
-            Ok(())
         })
     }
 }

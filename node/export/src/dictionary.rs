@@ -5,6 +5,8 @@ use std::hash::BuildHasher;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use crate::encoding::put_plain;
+
 /// Distinct values, each with a number.
 #[derive(Debug, Default)]
 pub(crate) struct Dictionary {
@@ -59,13 +61,6 @@ impl Dictionary {
         numbers.insert_unique(hasher.hash_one(value), number, |other| hasher.hash_one(value_at(plain, places, *other)));
         number
     }
-}
-
-/// Appends a value in Parquet's plain encoding.
-#[inline]
-pub(crate) fn put_plain(out: &mut Vec<u8>, value: &[u8]) {
-    out.extend_from_slice(&(value.len() as u32).to_le_bytes());
-    out.extend_from_slice(value);
 }
 
 #[inline]

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ExportError;
 use crate::columnar::ParquetFile;
-use crate::page::Row;
 use crate::schema::Schema;
+use crate::sort::Sorted;
 use crate::text::TextFile;
 
 /// The format of files.
@@ -57,6 +57,11 @@ impl Format {
             Self::Csv => "csv",
         }
     }
+
+    /// Returns whether files of this format can take a [`Stripe`](crate::Stripe) as it is.
+    pub fn takes_stripes(self) -> bool {
+        self == Self::Parquet
+    }
 }
 
 impl<'a> Files<'a> {
@@ -66,14 +71,17 @@ impl<'a> Files<'a> {
         Self { schema, format, tenant, directory, file_bytes_max, open: None, written }
     }
 
-    /// Adds a row.
-    pub fn add(&mut self, row: &Row<'_>) -> Result<(), ExportError> {
+    /// Adds rows from a [`Sorter`](crate::Sorter) for the same format.
+    pub fn add(&mut self, rows: Sorted<'_>) -> Result<(), ExportError> {
         if self.open.is_none() {
             self.open = Some(self.create()?);
         }
-        let bytes = match self.open.as_mut().expect("a file was just created") {
-            Open::Parquet(file) => file.add(row, &mut self.written.misfits)?,
-            Open::Text(file) => file.add(row, &mut self.written.misfits)?,
+        let misfits = &mut self.written.misfits;
+        let bytes = match (self.open.as_mut().expect("a file was just created"), rows) {
+            (Open::Parquet(file), Sorted::Row(row)) => file.add_row(row, misfits)?,
+            (Open::Parquet(file), Sorted::Stripe(stripe)) => file.add_stripe(stripe, misfits)?,
+            (Open::Text(file), Sorted::Row(row)) => file.add(row, misfits)?,
+            (Open::Text(_), Sorted::Stripe(_)) => unreachable!("the sorter splits all stripes for text"),
         };
         if bytes >= self.file_bytes_max { self.close() } else { Ok(()) }
     }
@@ -98,7 +106,7 @@ impl<'a> Files<'a> {
 
     fn close(&mut self) -> Result<(), ExportError> {
         match self.open.take() {
-            Some(Open::Parquet(file)) => file.finish(),
+            Some(Open::Parquet(file)) => file.finish(&mut self.written.misfits),
             Some(Open::Text(file)) => file.finish(),
             None => Ok(()),
         }

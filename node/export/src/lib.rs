@@ -1,24 +1,31 @@
 //! Writes records as Parquet, JSON lines and CSV.
 //!
-//! Nodes encode rows with a [`PageWriter`], in any order and perhaps several times. The command passes the pages of one hour
-//! to a [`Sorter`], and its distinct rows to [`Files`]. A [`Detector`] chooses the columns of the [`Schema`] from a sample.
+//! Nodes encode rows with a [`PageWriter`], in any order and perhaps several times. For Parquet, long runs of rows of one stream
+//! become a [`Stripe`], whose columns are already compressed. The command passes the pages of one hour to a [`Sorter`], and its
+//! distinct rows and stripes to [`Files`]. A [`Detector`] chooses the columns of the [`Schema`] from a sample.
 
 mod columnar;
 mod detect;
 mod dictionary;
+mod encoding;
 mod files;
 mod page;
 mod schema;
 mod sort;
+mod stripe;
 mod text;
+mod writer;
 
+use logmesh_protocol::varint::VarintError;
 use thiserror::Error;
 
 pub use detect::Detector;
 pub use files::{Files, Format, Written};
-pub use page::{Head, PageWriter, Row, STANDARD_FIELDS};
+pub use page::{Head, Row, STANDARD_FIELDS};
 pub use schema::{Column, FIELDS_MAX, Kind, Schema, Units, label_name};
-pub use sort::{Digest, Sorter};
+pub use sort::{Digest, Sorted, Sorter};
+pub use stripe::Stripe;
+pub use writer::{PageWriter, striped_rows};
 
 /// Why rows could not be written.
 #[derive(Debug, Error)]
@@ -35,6 +42,12 @@ pub enum ExportError {
     /// A CSV file could not be written.
     #[error(transparent)]
     Csv(#[from] csv::Error),
+}
+
+impl From<VarintError> for ExportError {
+    fn from(_: VarintError) -> Self {
+        Self::Malformed
+    }
 }
 
 #[cfg(test)]

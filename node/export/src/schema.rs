@@ -4,15 +4,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ExportError;
-use crate::page::{Row, SERVICE_NAME, STANDARD_FIELDS, Text};
+use crate::page::{SERVICE_NAME, STANDARD_FIELDS};
 
 /// The columns that labels, metadata and extracted fields fill.
 #[derive(Clone, Debug)]
 pub struct Schema {
     /// Those of [`STANDARD_FIELDS`], and then the chosen ones.
     pub(crate) columns: Vec<Column>,
-    units: Units,
 }
 
 /// The column of a field.
@@ -63,19 +61,10 @@ pub(crate) enum Value<'a> {
     Boolean(bool),
 }
 
-/// A part of a row.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Cell<'a> {
-    /// The index of a column, and its value.
-    Field(usize, Value<'a>),
-    /// A name and its value.
-    Attribute(&'a [u8], &'a [u8]),
-}
-
 impl Schema {
     /// Returns the schema with columns for these fields. A column gets the name of its field, or a number after it if this name
     /// is taken. Engines ignore the case of names, so this does, too.
-    pub fn new(fields: &[(String, Kind)], units: Units) -> Self {
+    pub fn new(fields: &[(String, Kind)]) -> Self {
         let standard = STANDARD_FIELDS.iter().zip(STANDARD_COLUMNS);
         let standard =
             standard.map(|(field, name)| Column { name: name.into(), field: (*field).into(), kind: Kind::String });
@@ -90,62 +79,12 @@ impl Schema {
                 std::iter::once(plain.clone()).chain(numbered).find(|name| taken.insert(name.to_ascii_lowercase()));
             columns.push(Column { name: name.expect("some number is free"), field: field.clone(), kind: *kind });
         }
-        Self { columns, units }
+        Self { columns }
     }
 
     /// Returns the columns in addition to those that every export has.
     pub fn chosen(&self) -> &[Column] {
         &self.columns[STANDARD_FIELDS.len()..]
-    }
-
-    /// Passes the cells of a row to `visit`. A text that its column cannot reproduce also becomes an attribute. Counts the
-    /// texts that leave their column empty in `misfits`.
-    #[inline]
-    pub(crate) fn cells(
-        &self,
-        row: &Row<'_>,
-        misfits: &mut [u64],
-        mut visit: impl FnMut(Cell<'_>),
-    ) -> Result<(), ExportError> {
-        row.texts(|text| {
-            match text {
-                Text::Attribute(name, value) => visit(Cell::Attribute(name, value)),
-                Text::Field { column: at, text, is_mapped } => {
-                    let column = self.columns.get(at).ok_or(ExportError::Malformed)?;
-                    let (value, is_exact) = self.convert(column.kind, text);
-                    match value {
-                        Some(value) => visit(Cell::Field(at, value)),
-                        None => misfits[at] += u64::from(!is_exact),
-                    }
-                    if !is_exact && !is_mapped {
-                        visit(Cell::Attribute(column.field.as_bytes(), text));
-                    }
-                }
-            }
-            Ok(())
-        })
-    }
-
-    /// Returns the value of a text, and whether it says all that the text does. An empty text is no value, as in LogQL.
-    #[inline]
-    fn convert<'a>(&self, kind: Kind, text: &'a [u8]) -> (Option<Value<'a>>, bool) {
-        let with = |read: fn(&str) -> Option<f64>| str::from_utf8(text).ok().and_then(read).map(Value::Float);
-        let exact = |value: Option<Value<'a>>| (value, value.is_some());
-        match kind {
-            Kind::String => exact(Some(Value::Text(text))),
-            Kind::Int | Kind::Float | Kind::Boolean | Kind::Duration | Kind::Bytes if text.is_empty() => (None, true),
-            Kind::Int => match plain_int(text) {
-                Some(number) => exact(Some(Value::Int(number))),
-                None => (whole_number(text).map(Value::Int), false),
-            },
-            Kind::Float => match plain_int(text) {
-                Some(number) => (Some(Value::Float(number as f64)), number.unsigned_abs() <= EXACT_MAX),
-                None => float(text).map_or((None, false), |number| (Some(Value::Float(number)), is_plain_float(text))),
-            },
-            Kind::Boolean => exact(boolean(text).map(Value::Boolean)),
-            Kind::Duration => exact(with(self.units.seconds)),
-            Kind::Bytes => exact(with(self.units.bytes)),
-        }
     }
 }
 
@@ -163,6 +102,34 @@ impl Kind {
     /// Returns the name.
     pub fn name(self) -> &'static str {
         Self::NAMED.iter().find(|(_, kind)| *kind == self).expect("all types are named").0
+    }
+
+    /// Returns the type with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::NAMED.iter().find(|(other, _)| *other == name).map(|(_, kind)| *kind)
+    }
+
+    /// Returns the value of a text, and whether it says all that the text does. An empty text is no value, as in LogQL.
+    #[inline(always)]
+    pub(crate) fn convert<'a>(self, text: &'a [u8], units: &Units) -> (Option<Value<'a>>, bool) {
+        let with = |read: fn(&str) -> Option<f64>| str::from_utf8(text).ok().and_then(read).map(Value::Float);
+        let exact = |value: Option<Value<'a>>| (value, value.is_some());
+        match self {
+            Self::String => exact(Some(Value::Text(text))),
+            Self::Int | Self::Float | Self::Boolean | Self::Duration | Self::Bytes if text.is_empty() => (None, true),
+            Self::Int => match plain_int(text) {
+                Some(number) => exact(Some(Value::Int(number))),
+                None => (whole_number(text).map(Value::Int), false),
+            },
+            Self::Float if let Some(number) = short_decimal(text) => exact(Some(Value::Float(number))),
+            Self::Float => match plain_int(text) {
+                Some(number) => (Some(Value::Float(number as f64)), number.unsigned_abs() <= EXACT_MAX),
+                None => float(text).map_or((None, false), |number| (Some(Value::Float(number)), is_plain_float(text))),
+            },
+            Self::Boolean => exact(boolean(text).map(Value::Boolean)),
+            Self::Duration => exact(with(units.seconds)),
+            Self::Bytes => exact(with(units.bytes)),
+        }
     }
 
     /// Returns the narrowest type that reproduces a text. Numbers such as `007` are strings.
@@ -201,6 +168,19 @@ fn plain_int(text: &[u8]) -> Option<i64> {
         number.checked_mul(10)?.checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
     };
     digits.iter().try_fold(0, add)
+}
+
+/// Reads a number such as `12.5`. Its digits and the power of ten are exact as floats, so their quotient is the nearest float.
+#[inline]
+fn short_decimal(text: &[u8]) -> Option<f64> {
+    let point = text.iter().position(|byte| *byte == b'.').filter(|_| text.len() <= EXACT_DIGITS_MAX)?;
+    let (whole, fraction) = (&text[..point], &text[point + 1..]);
+    if matches!(whole, [] | [b'0', _, ..]) || fraction.is_empty() {
+        return None;
+    }
+    let add = |number: i64, digit: &u8| Some(10 * number + i64::from(char::from(*digit).to_digit(10)?));
+    let digits = fraction.iter().try_fold(whole.iter().try_fold(0, add)?, add)?;
+    Some(digits as f64 / 10i64.pow(fraction.len() as u32) as f64)
 }
 
 /// Reads an integer in another notation, such as `007` or `2.0`.
@@ -247,5 +227,7 @@ const RESERVED: [&str; 14] = {
 };
 /// The magnitude up to which a float represents all integers.
 const EXACT_MAX: u64 = 1 << 53;
+/// The number of digits with which every integer is below [`EXACT_MAX`].
+const EXACT_DIGITS_MAX: usize = 15;
 /// The number of digits that identifies every float.
 const FLOAT_DIGITS_MAX: usize = 17;

@@ -1,5 +1,7 @@
 //! Tests of the whole path from pages to files.
 
+mod stripes;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 
@@ -14,16 +16,20 @@ use super::*;
 const UNITS: Units = Units { seconds: |text| text.strip_suffix('s')?.parse().ok(), bytes: |_| None };
 
 fn schema(fields: &[(&str, Kind)]) -> Schema {
-    Schema::new(&Vec::from_iter(fields.iter().map(|(name, kind)| ((*name).to_owned(), *kind))), UNITS)
+    Schema::new(&Vec::from_iter(fields.iter().map(|(name, kind)| ((*name).to_owned(), *kind))))
+}
+
+fn writer(schema: &Schema) -> PageWriter<'_> {
+    PageWriter::new(schema, "team", UNITS, 0)
 }
 
 /// Returns a page with one row for each line, whose only chosen field has the line as its value.
-fn page_of(lines: &[&str]) -> Vec<u8> {
-    let mut page = PageWriter::default();
+fn page_of(schema: &Schema, lines: &[&str]) -> Vec<u8> {
+    let mut page = writer(schema);
     page.labels([("service_name", "web")].into_iter());
     for (time, line) in (0..).zip(lines) {
-        page.begin_row(Head { time, key: [0, 0], accepted: Head::UNKNOWN }, line);
-        page.field(STANDARD_FIELDS.len(), line, false);
+        page.begin_row(Head { time, key: [0, 0], accepted: Head::UNKNOWN }, line, false);
+        page.field(STANDARD_FIELDS.len(), line.as_bytes(), false);
         page.end_row();
     }
     page.finish()
@@ -32,7 +38,7 @@ fn page_of(lines: &[&str]) -> Vec<u8> {
 /// Writes a page, and passes the files to `read`.
 fn export<T>(page: &[u8], schema: &Schema, format: Format, bytes_max: u64, read: impl FnOnce(Written) -> T) -> T {
     let directory = tempfile::tempdir().unwrap();
-    let mut sorter = Sorter::new(directory.path(), 1 << 20);
+    let mut sorter = Sorter::new(schema, format, directory.path(), 1 << 20);
     sorter.add(page).unwrap();
     let mut files = Files::new(schema, format, "team", directory.path(), bytes_max);
     sorter.finish(|row| files.add(row)).unwrap();
@@ -75,20 +81,21 @@ proptest! {
         rows in vec((0u64..12, 0i64..3, 0u64..3, 0i64..4), 0..700),
         memory_bytes in proptest::sample::select(vec![1, 1_000, 1 << 20]),
     ) {
-        let (directory, mut expected) = (tempfile::tempdir().unwrap(), BTreeMap::new());
-        let (mut sorter, mut page) = (Sorter::new(directory.path(), memory_bytes), PageWriter::default());
+        let (directory, schema, mut expected) = (tempfile::tempdir().unwrap(), schema(&[]), BTreeMap::new());
+        let (mut sorter, mut page) = (Sorter::new(&schema, Format::Csv, directory.path(), memory_bytes), writer(&schema));
         for (service, time, line, accepted) in rows {
             let (name, accepted) = (format!("service {service}"), if accepted == 0 { Head::UNKNOWN } else { accepted });
             page.labels([("service_name", name.as_str())].into_iter());
-            page.begin_row(Head { time, key: [service, line], accepted }, &line.to_string());
+            page.begin_row(Head { time, key: [service, line], accepted }, &line.to_string(), false);
             page.end_row();
             let first = expected.entry((name, time, line.to_string())).or_insert(accepted);
             *first = accepted.min(*first);
         }
         sorter.add(&page.finish()).unwrap();
         let (mut sorted, text) = (Vec::new(), |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap());
-        let digest = sorter.finish(|row| {
-            sorted.push(((text(row.labels().next().unwrap().1), row.head.time, text(row.body)), row.head.accepted));
+        let digest = sorter.finish(|rows| {
+            let Sorted::Row(row) = rows else { panic!("text has no stripes") };
+            sorted.push(((text(page::service_of(row.labels).unwrap()), row.head.time, text(row.body)), row.head.accepted));
             Ok(())
         });
         prop_assert_eq!(digest.unwrap().rows, expected.len() as u64);
@@ -101,12 +108,20 @@ proptest! {
 
     #[test]
     fn no_page_causes_a_panic(at in 0usize..100, byte: u8, length in 0usize..200) {
-        let (directory, schema, mut page) = (tempfile::tempdir().unwrap(), schema(&[("a", Kind::Int)]), page_of(&["1", "x"]));
+        let (directory, schema) = (tempfile::tempdir().unwrap(), schema(&[("a", Kind::Int)]));
+        let mut page = page_of(&schema, &["1", "x"]);
         page[at] = byte;
         page.truncate(length);
-        let (mut sorter, mut files) = (Sorter::new(directory.path(), 1), Files::new(&schema, Format::Jsonl, "", directory.path(), 1));
+        let mut sorter = Sorter::new(&schema, Format::Jsonl, directory.path(), 1);
+        let mut files = Files::new(&schema, Format::Jsonl, "", directory.path(), 1);
         _ = Detector::default().add(&page);
         _ = sorter.add(&page).and_then(|_| sorter.finish(|row| files.add(row)));
+    }
+
+    #[test]
+    fn a_decimal_is_the_nearest_float(text in "[0-9]{0,9}\\.[0-9]{0,9}") {
+        let expected = text.parse().ok().map(schema::Value::Float);
+        prop_assert_eq!(Kind::Float.convert(text.as_bytes(), &UNITS), (expected, Kind::of(text.as_bytes()) == Kind::Float));
     }
 }
 
@@ -114,20 +129,21 @@ proptest! {
 fn parquet_and_json_lines_have_the_same_rows() {
     let kinds =
         [("id", Kind::String), ("n", Kind::Int), ("x", Kind::Float), ("ok", Kind::Boolean), ("none", Kind::String)];
-    let (schema, mut page, count) = (schema(&kinds), PageWriter::default(), 20_001);
+    let (schema, count) = (schema(&kinds), 20_001);
+    let mut page = writer(&schema);
     for row in 0..count {
         let labels = [("pod", ["a", "b", "ü"][row % 3]), ("service_name", "web")];
         page.labels(labels.into_iter().take(if row < 5 { row % 2 } else { 2 }));
-        let accepted = if row % 7 == 0 { Head::UNKNOWN } else { 5_000 };
+        let accepted = if row % 7 == 0 { Head::UNKNOWN } else { 5 };
         let body = if row == 9 { "long\n".repeat(100_000) } else { format!("line \"{row}\"") };
-        page.begin_row(Head { time: 1_001 * (row as i64 - 2), key: [0, 0], accepted }, &body);
+        page.begin_row(Head { time: 1_001 * (row as i64 - 2), key: [0, 0], accepted }, &body, false);
         let values = [format!("id {row}"), format!("-{row}1"), format!("{row}.5"), (row % 3 == 0).to_string()];
         for (at, value) in values.iter().enumerate().filter(|(at, _)| row % (at + 2) != 1) {
-            page.field(STANDARD_FIELDS.len() + at, value, false);
+            page.field(STANDARD_FIELDS.len() + at, value.as_bytes(), false);
         }
-        page.field(0, "info", false);
-        page.field(0, "a second value", true);
-        (0..row % 6).for_each(|at| page.attribute(&format!("key{at}"), &format!("{row} {at}")));
+        page.field(0, b"info", false);
+        page.field(0, b"a second value", true);
+        (0..row % 6).for_each(|at| page.attribute(&format!("key{at}"), format!("{row} {at}").as_bytes()));
         page.end_row();
     }
     let page = page.finish();
@@ -145,7 +161,9 @@ fn parquet_and_json_lines_have_the_same_rows() {
     for (bytes_max, files) in [(u64::MAX, 1), (1, 2)] {
         export(&page, &schema, Format::Parquet, bytes_max, |written| {
             assert_eq!(written.paths.len(), files);
-            assert!(parquet_rows(&written) == expected);
+            let mut rows = parquet_rows(&written);
+            rows.sort_by_key(|row| (row["service_name"].is_string(), row["time_unix_nano"].as_i64()));
+            assert!(rows == expected);
             let reader = SerializedFileReader::new(File::open(&written.paths[0]).unwrap()).unwrap();
             let nanos = reader.metadata().row_group(0).column(1).statistics().unwrap();
             assert_eq!(nanos.min_bytes_opt(), Some(&(-2_002i64).to_le_bytes()[..]));
@@ -176,7 +194,8 @@ fn a_text_that_its_column_cannot_reproduce_is_an_attribute() {
         (Kind::Duration, "soon", Value::Null, true),
         (Kind::String, "", json!(""), false),
     ] {
-        export(&page_of(&[text]), &schema(&[("a", kind)]), Format::Parquet, u64::MAX, |written| {
+        let schema = schema(&[("a", kind)]);
+        export(&page_of(&schema, &[text]), &schema, Format::Parquet, u64::MAX, |written| {
             let (row, attributes) =
                 (&parquet_rows(&written)[0], if is_attribute { json!({"a": text}) } else { json!({}) });
             assert_eq!((&row["a"], &row["attributes"]), (&value, &attributes), "{kind:?} {text}");
@@ -192,7 +211,7 @@ fn columns_have_distinct_names_whatever_their_case() {
     let schema = schema(&fields.map(|field| (field, Kind::Int)));
     let names = Vec::from_iter(schema.chosen().iter().map(|column| column.name.as_str())).join(" ");
     assert_eq!(names, "Status status_3 status_2 timestamp_2 BODY_2 date_2 a_b a_b_2 _1 gr__e group");
-    let rows = export(&page_of(&["5"]), &schema, Format::Parquet, u64::MAX, |written| parquet_rows(&written));
+    let rows = export(&page_of(&schema, &["5"]), &schema, Format::Parquet, u64::MAX, |written| parquet_rows(&written));
     assert_eq!((&rows[0]["Status"], rows[0].as_object().unwrap().len()), (&json!(5), 22));
 }
 
@@ -200,7 +219,8 @@ fn columns_have_distinct_names_whatever_their_case() {
 fn no_cell_of_a_csv_file_is_a_formula() {
     let guarded = ["=1+1", "+A1", "-A1", "@SUM(A1)", "\t=1", "\r=1", " =1", "\n=1", "\0=1", "＝1", "'=1", "-5"];
     let lines = [&guarded[..], &["a=1", "\",=1", "a;b", " a"]].concat();
-    let text = export(&page_of(&lines), &schema(&[("a", Kind::Int)]), Format::Csv, u64::MAX, |written| {
+    let schema = schema(&[("a", Kind::Int)]);
+    let text = export(&page_of(&schema, &lines), &schema, Format::Csv, u64::MAX, |written| {
         fs::read_to_string(&written.paths[0]).unwrap()
     });
     assert!(text.contains(",\"a;b\","), "{text}");
@@ -214,10 +234,11 @@ fn no_cell_of_a_csv_file_is_a_formula() {
 
 #[test]
 fn fields_get_the_type_of_nearly_all_their_values() {
-    let (mut page, mut detector) = (PageWriter::default(), Detector::default());
+    let schema = schema(&[]);
+    let (mut page, mut detector) = (writer(&schema), Detector::default());
     page.labels([("shard", "3")].into_iter());
     for row in 0..2_000 {
-        page.begin_row(Head { time: 0, key: [0, 0], accepted: 0 }, "");
+        page.begin_row(Head { time: 0, key: [0, 0], accepted: 0 }, "", false);
         let unless = |each: i32, rare: &'static str, usual: &'static str| if row % each == 0 { rare } else { usual };
         let values = [
             unless(20, "-", "512"),
@@ -230,8 +251,8 @@ fn fields_get_the_type_of_nearly_all_their_values() {
         ["bytes", "took", "mixed", "ok", "zip", "hex"]
             .iter()
             .zip(values)
-            .for_each(|(name, value)| page.attribute(name, value));
-        [&format!("rare{row}"), "__error__", "trace_id"].iter().for_each(|name| page.attribute(name, "1"));
+            .for_each(|(name, value)| page.attribute(name, value.as_bytes()));
+        [&format!("rare{row}"), "__error__", "trace_id"].iter().for_each(|name| page.attribute(name, b"1"));
         page.end_row();
     }
     detector.add(&page.finish()).unwrap();

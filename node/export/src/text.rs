@@ -8,8 +8,8 @@ use std::io::{BufWriter, Write};
 use csv::{QuoteStyle, WriterBuilder};
 
 use crate::ExportError;
-use crate::page::{Row, SERVICE_NAME, STANDARD_FIELDS};
-use crate::schema::{Cell, FIRST_COLUMNS, LATER_COLUMNS, Schema, Value};
+use crate::page::{Cell, Row, SERVICE_NAME, STANDARD_FIELDS, pairs};
+use crate::schema::{FIRST_COLUMNS, LATER_COLUMNS, Schema, Value};
 
 /// A file of text that is being written.
 pub(crate) struct TextFile<'a> {
@@ -84,18 +84,19 @@ impl<'a> TextFile<'a> {
             self.cells.split_first_chunk_mut().expect(HAS_COLUMNS);
         let (standard, rest) = rest.split_at_mut(STANDARD_FIELDS.len());
         let ([body, labels, attributes], chosen) = rest.split_first_chunk_mut().expect(HAS_COLUMNS);
-        put_time(timestamp, row.head.time, quote);
+        put_time(timestamp, row.head.time.div_euclid(1_000), quote)?;
         put(nanos, row.head.time);
-        row.head.accepted().into_iter().for_each(|time| put_time(accepted, time, quote));
+        row.head.accepted().into_iter().try_for_each(|time| put_time(accepted, time, quote))?;
         put_text(tenant, self.tenant.as_bytes());
         put_text(body, row.body);
-        for (name, value) in row.labels() {
+        for (name, value) in pairs(row.labels) {
             put_member(labels, name, value);
             if name == SERVICE_NAME.as_bytes() {
                 put_text(service, value);
             }
         }
-        self.schema.cells(row, misfits, |cell| match cell {
+        row.cells(self.schema.columns.len(), |cell| match cell {
+            Cell::Misfit(at) => misfits[at] += 1,
             Cell::Attribute(name, value) => put_member(attributes, name, value),
             Cell::Field(at, value) => {
                 let cell = standard.get_mut(at).unwrap_or_else(|| &mut chosen[at - STANDARD_FIELDS.len()]);
@@ -126,9 +127,9 @@ fn put(out: &mut Vec<u8>, value: impl Display) {
     write!(out, "{value}").expect("a vector takes all bytes");
 }
 
-fn put_time(out: &mut Vec<u8>, nanos: i64, quote: &str) {
-    let time = jiff::Timestamp::from_microsecond(nanos.div_euclid(1_000)).expect("nanoseconds reach from 1677 to 2262");
-    put(out, format_args!("{quote}{time:.6}{quote}"));
+fn put_time(out: &mut Vec<u8>, micros: i64, quote: &str) -> Result<(), ExportError> {
+    let time = jiff::Timestamp::from_microsecond(micros).map_err(|_| ExportError::Malformed)?;
+    Ok(write!(out, "{quote}{time:.6}{quote}")?)
 }
 
 fn put_json(out: &mut Vec<u8>, text: &[u8]) {

@@ -79,8 +79,8 @@ pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
 pub use root::{Merge, MergedEntry, Scanner};
 pub use runner::{
-    Counter, EntryReader, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Picker, ReadEntry, Runner, Stats,
-    unwrapped,
+    Counter, EntryReader, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Picker, ReadEntry, ReadField,
+    Runner, Stats, unwrapped,
 };
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;

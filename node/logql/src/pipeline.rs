@@ -9,6 +9,7 @@ mod labels;
 mod line;
 mod live;
 mod logfmt;
+mod numbered;
 mod reader;
 mod step;
 mod value_automaton;
@@ -31,6 +32,7 @@ pub(crate) use labels::{ERROR, ERROR_DETAILS, FIELDS_MAX, Fields, Kind, Pairs, R
 pub(crate) use line::LineTest;
 pub(crate) use live::live_stages;
 pub(crate) use logfmt::scan as scan_logfmt;
+pub(crate) use numbered::NumberedFields;
 pub(crate) use reader::{Reader, ValueTest, convert, hidden_fields};
 pub(crate) use step::ENTRY;
 use step::{Run, Scratch, Step};

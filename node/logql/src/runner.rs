@@ -25,7 +25,7 @@ use crate::partial::Partial;
 use crate::plan::{Grid, Leaf, Part, Work};
 use crate::selector::StreamMatcher;
 pub use counter::Counter;
-pub use entries::{EntryReader, Implied, ReadEntry, unwrapped};
+pub use entries::{EntryReader, Implied, ReadEntry, ReadField, unwrapped};
 pub use fields::{FieldEntry, FieldReader, FieldSample, FieldScan};
 pub(crate) use limits::Allowance;
 use limits::Limits;

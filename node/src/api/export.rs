@@ -183,7 +183,8 @@ fn union(ranges: &[std::ops::Range<u32>]) -> SeqSet {
 pub const EXPORT_PATH: &str = "/logmesh/v1/export";
 /// Also takes `tenant`, and answers with the [`Hours`] that the range touches.
 pub const HOURS_PATH: &str = "/logmesh/v1/export/hours";
-/// Also takes `tenant`, `batches`, `marks`, `seed`, and each `field` or `sample`. Answers with a [`PageHead`] and rows.
+/// Also takes `tenant`, `batches`, `marks`, `seed`, and either `sample`, or `stripes` and each `field` as `NAME:TYPE`.
+/// Answers with a [`PageHead`] and rows.
 pub const ROWS_PATH: &str = "/logmesh/v1/export/rows";
 
 #[cfg(test)]

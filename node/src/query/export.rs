@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use logmesh_export::Kind;
 use logmesh_logql::{Expr, LogExpr, Part, QueryParams, plan};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
@@ -43,8 +44,8 @@ pub(crate) struct PageQuery {
 /// The fields that rows have.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Values {
-    /// These fields have columns, after the standard ones.
-    Columns(Vec<String>),
+    /// These fields have columns, after the standard ones. `stripes` says whether the client takes rows in stripes.
+    Columns { fields: Vec<(String, Kind)>, stripes: bool },
     /// All fields are attributes, and lines are left out. Returns the first rows of each stream, and then one in this many.
     Sample(u32),
 }

@@ -7,6 +7,7 @@
 //! serde_json is not suitable: it rejects raw control characters in strings, and its errors do not tell which of Loki's
 //! messages applies.
 
+mod members;
 mod pick;
 mod text;
 
@@ -14,9 +15,9 @@ use thiserror::Error;
 
 use super::labels::{FieldSink, TooManyFields, as_text};
 pub(super) use pick::{Place, push_value};
-pub(super) use text::sanitized_len;
-use text::{escape_len, quote_or_backslash};
+use text::escape_len;
 pub(crate) use text::{push_sanitized, unescape};
+pub(super) use text::{quote_or_backslash, sanitized_len};
 
 /// Why a line is not valid JSON. The messages are those of Loki. They contain no positions, because they become the
 /// value of a label: lines with the same error should belong to one stream.
@@ -243,6 +244,7 @@ impl<S: FieldSink> Scan<'_, '_, S> {
         Ok(())
     }
 
+    #[inline]
     fn number(&mut self) -> Result<(), JsonError> {
         self.at += usize::from(self.peek() == Some(b'-'));
         if self.peek() == Some(b'0') {
@@ -271,6 +273,7 @@ impl<S: FieldSink> Scan<'_, '_, S> {
     }
 
     /// Skips a string from its opening quote, and returns the position of its content.
+    #[inline]
     fn string(&mut self) -> Result<Raw, JsonError> {
         self.expect(b'"', JsonError::Object)?;
         let start = self.at;

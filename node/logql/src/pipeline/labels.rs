@@ -21,7 +21,7 @@ pub(crate) const ERROR_DETAILS: &str = "__error_details__";
 /// The kind of error of a line with more than [`FIELDS_MAX`] fields. The stages `json` and `logfmt` use their own.
 const FIELDS_ERROR: &str = "TooManyFieldsErr";
 /// The suffix for a label whose name is already in use.
-const EXTRACTED: &str = "_extracted";
+pub(super) const EXTRACTED: &str = "_extracted";
 /// Maximum labels extracted from one line. A line with more labels gets an error, and the excess labels are dropped.
 pub(crate) const FIELDS_MAX: usize = 512;
 
@@ -267,7 +267,7 @@ impl RowLabels<'_> {
     /// Returns whether the labels of the stream were changed.
     pub(crate) fn stream_changed(&self) -> bool {
         let changes = &self.fields.changes;
-        !changes.stream.is_empty() || self.stream.iter().any(|(name, _)| changes.hides(name))
+        !changes.stream.is_empty() || (changes.hides_any() && self.stream.iter().any(|(name, _)| changes.hides(name)))
     }
 
     /// Returns the metadata with all changes.

@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use super::json::quote_or_backslash;
 use super::labels::{TooManyFields, as_text};
 
 /// Why a line is not valid logfmt.
@@ -50,6 +51,10 @@ impl LogfmtValue<'_> {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.content.is_empty()
+    }
+
+    pub(crate) fn has_escapes(&self) -> bool {
+        self.escaped
     }
 
     /// Returns whether all escapes are valid. In a value with escapes, unescaped control characters are invalid too.
@@ -104,14 +109,28 @@ pub(crate) fn scan<'l>(
 }
 
 /// Returns the key or unquoted value at `at`.
+#[inline]
 fn word(line: &[u8], at: usize) -> &[u8] {
-    let len = line[at..].iter().take_while(|byte| !matches!(byte, 0..=b' ' | b'=' | b'"')).count();
-    &line[at..at + len]
+    // Sets the high bit of the first of eight bytes that is below a bound, and of none before it (H. S. Warren, Hacker's
+    // Delight, section 6-1).
+    let each = |byte: u8| u64::from_le_bytes([byte; 8]);
+    let below = |bytes: u64, bound: u8| bytes.wrapping_sub(each(bound)) & !bytes & each(0x80);
+    let mut end = at;
+    while let Some(bytes) = line[end..].first_chunk().copied().map(u64::from_le_bytes) {
+        let found = below(bytes, b' ' + 1) | below(bytes ^ each(b'='), 1) | below(bytes ^ each(b'"'), 1);
+        if found != 0 {
+            return &line[at..end + found.trailing_zeros() as usize / 8];
+        }
+        end += 8;
+    }
+    end += line[end..].iter().take_while(|byte| !matches!(byte, 0..=b' ' | b'=' | b'"')).count();
+    &line[at..end]
 }
 
 type Scanned<'l> = Result<(LogfmtValue<'l>, usize), (LogfmtError, usize)>;
 
 /// Parses the value at `at` and returns it with the position after it.
+#[inline]
 fn value(line: &[u8], at: usize) -> Scanned<'_> {
     if line.get(at) == Some(&b'"') {
         return quoted(line, at);
@@ -127,15 +146,12 @@ fn value(line: &[u8], at: usize) -> Scanned<'_> {
 fn quoted(line: &[u8], at: usize) -> Scanned<'_> {
     let mut end = at + 1;
     let mut escaped = false;
-    while let Some(byte) = line.get(end) {
-        match byte {
-            b'"' => return Ok((LogfmtValue { content: &line[at + 1..end], escaped }, end + 1)),
-            b'\\' => {
-                escaped = true;
-                end += 2;
-            }
-            _ => end += 1,
+    while let Some(len) = line.get(end..).and_then(quote_or_backslash) {
+        end += len;
+        if line[end] == b'"' {
+            return Ok((LogfmtValue { content: &line[at + 1..end], escaped }, end + 1));
         }
+        (escaped, end) = (true, end + 2);
     }
     Err((LogfmtError::Unterminated(line.len() + 1), line.len()))
 }

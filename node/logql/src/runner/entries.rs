@@ -11,14 +11,19 @@ use crate::ast::{Conversion, Stage};
 use crate::error::PlanError;
 use crate::fingerprint::Fingerprint;
 use crate::interrupt::Interrupt;
-use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, convert};
+use crate::pipeline::{Fields, NumberedFields, Output, Pairs, Pipeline, RowLabels, convert};
 
 /// Evaluates rows one by one, without allocating for each. The store must have applied the line tests of the scan.
 #[derive(Debug)]
 pub struct EntryReader {
     pipeline: Pipeline,
-    /// Extracts the fields of lines if the query has no parser.
+    /// The parser that runs after `pipeline`: the implied one, or the last stage of the query.
     parser: Option<Pipeline>,
+    /// Does the work of `parser` for most lines.
+    numbered: Option<NumberedFields>,
+    is_implied: bool,
+    /// The last line that was not UTF-8, with its invalid bytes replaced.
+    repaired: String,
     metadata: Pairs,
     fields: Fields,
     seed: u64,
@@ -43,12 +48,27 @@ pub enum Implied<'a> {
 #[derive(Debug)]
 pub struct ReadEntry<'a> {
     /// The line, as the stages have changed it.
-    pub line: &'a [u8],
+    pub line: &'a str,
     /// A hash of the stored stream, line and fingerprint. Entries are equal if this and their timestamps are.
     pub key: [u64; 2],
     labels: RowLabels<'a>,
-    /// The number of fields that the query itself has extracted.
+    /// Has the fields that `labels` lacks.
+    numbered: Option<&'a NumberedFields>,
+    /// The number of fields that are not implied.
     extracted: usize,
+}
+
+/// A field of a [`ReadEntry`].
+#[derive(Clone, Copy, Debug)]
+pub struct ReadField<'a> {
+    /// The name.
+    pub name: &'a str,
+    /// A small number that stands for the name in all entries of the reader.
+    pub number: Option<usize>,
+    /// The value in UTF-8.
+    pub value: &'a [u8],
+    /// Whether the field is only [`Implied`].
+    pub is_implied: bool,
 }
 
 impl EntryReader {
@@ -59,9 +79,19 @@ impl EntryReader {
             Implied::Names(names) if names.len() <= SEARCHED_NAMES_MAX => Some(Output::Names(names)),
             Implied::Names(_) | Implied::All => Some(Output::All),
         };
-        let parser = output.map(|output| Pipeline::new(&[Stage::Fields], &output)).transpose()?;
-        let (pipeline, (metadata, fields, stream)) = (Pipeline::new(stages, &Output::All)?.at(now), Default::default());
-        Ok(Self { pipeline, parser, metadata, fields, seed, stream, metadata_of: None })
+        let (is_implied, only_filter) = (output.is_some(), |stages: &[Stage]| stages.iter().all(Stage::is_filter));
+        let (stages, last) = match (output, stages.split_last()) {
+            (Some(output), _) => (stages, Some((&Stage::Fields, output))),
+            (None, Some((last, others))) if last.is_parser() && only_filter(others) => {
+                (others, Some((last, Output::All)))
+            }
+            (None, _) => (stages, None),
+        };
+        let numbered = last.as_ref().filter(|_| only_filter(stages)).and_then(|(stage, _)| NumberedFields::new(stage));
+        let parser = last.map(|(stage, output)| Pipeline::new(std::slice::from_ref(stage), &output)).transpose()?;
+        let (pipeline, (repaired, metadata, fields, stream, metadata_of)) =
+            (Pipeline::new(stages, &Output::All)?.at(now), Default::default());
+        Ok(Self { pipeline, parser, numbered, is_implied, repaired, metadata, fields, seed, stream, metadata_of })
     }
 
     /// Sets the flag that cancels the query. Results are meaningless once it is set.
@@ -78,11 +108,14 @@ impl EntryReader {
 
     /// Returns the entry of a row, unless a filter drops it.
     pub fn read<'a>(&'a mut self, rows: &'a Rows, row: usize) -> Option<ReadEntry<'a>> {
-        let Self { pipeline, parser, metadata, fields, stream: (stream, hashes), metadata_of, .. } = self;
+        let Self {
+            pipeline, parser, numbered, repaired, metadata, fields, stream: (stream, hashes), metadata_of, ..
+        } = self;
         let (at, stored) = (rows.metadata_at.get(row).copied(), rows.line(row));
         let fingerprint = match *metadata_of {
             Some((known, fingerprint)) if known == at => fingerprint,
             Some(_) | None => {
+                numbered.iter_mut().for_each(NumberedFields::forget_labels);
                 pipeline.set_metadata(metadata, stream, rows.metadata_of(row));
                 metadata_of.insert((at, Fingerprint::of(rows.metadata_of(row)))).1
             }
@@ -92,12 +125,20 @@ impl EntryReader {
         if !pipeline.keeps(stored, &mut labels) {
             return None;
         }
-        let (line, extracted) = (pipeline.line(stored), labels.fields.len());
-        if let Some(parser) = parser {
-            parser.keeps(line, &mut labels);
+        let (bytes, extracted) =
+            (pipeline.line(stored), if self.is_implied { labels.fields.len() } else { usize::MAX });
+        let valid = str::from_utf8(bytes).ok();
+        let is_read =
+            numbered.as_mut().zip(valid).is_some_and(|(numbered, line)| numbered.read(line, stream, metadata));
+        if let Some(parser) = parser.as_mut().filter(|_| !is_read) {
+            parser.keeps(bytes, &mut labels);
         }
+        if valid.is_none() {
+            *repaired = String::from_utf8_lossy(bytes).into_owned();
+        }
+        let (line, numbered) = (valid.unwrap_or(repaired), numbered.as_ref().filter(|_| is_read));
         let key = hashes.map(|hash| XxHash3_64::oneshot_with_seed(hash, stored));
-        Some(ReadEntry { line, key: [key[0], key[1] ^ fingerprint.0], labels, extracted })
+        Some(ReadEntry { line, key: [key[0], key[1] ^ fingerprint.0], labels, numbered, extracted })
     }
 }
 
@@ -117,12 +158,21 @@ impl ReadEntry<'_> {
         self.labels.metadata_labels()
     }
 
-    /// Returns the extracted fields and the error, each with whether it is only [`Implied`].
-    pub fn fields(&self) -> impl Iterator<Item = (&str, &str, bool)> {
-        let fields =
-            self.labels.fields.iter().enumerate().map(|(at, (name, value))| (name, value, at >= self.extracted));
+    /// Passes the extracted fields and the error to `visit`.
+    #[inline]
+    pub fn fields(&self, mut visit: impl FnMut(ReadField<'_>)) {
+        for (at, (name, value)) in self.labels.fields.iter().enumerate() {
+            visit(ReadField { name, number: None, value: value.as_bytes(), is_implied: at >= self.extracted });
+        }
+        if let Some(numbered) = self.numbered {
+            for (number, name, value) in numbered.iter(self.line) {
+                visit(ReadField { name, number: Some(number), value, is_implied: self.extracted == 0 });
+            }
+        }
         let errors = self.labels.fields.error_labels().filter(|(name, _)| self.labels.metadata.value(name).is_none());
-        fields.chain(errors.map(|(name, value)| (name, value, false)))
+        errors.for_each(|(name, value)| {
+            visit(ReadField { name, number: None, value: value.as_bytes(), is_implied: false })
+        });
     }
 }
 

@@ -8,7 +8,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use logmesh_export::FIELDS_MAX;
+use logmesh_export::{FIELDS_MAX, Kind};
 use logmesh_protocol::segment::Window;
 
 use super::super::held::hold;
@@ -66,14 +66,12 @@ fn page_query(params: &Params) -> Result<PageQuery, Refused> {
     let marks = marks.ok_or_else(|| bad_request("parameter marks: must be the value in the previous page"))?;
     let seed = u64::from_str_radix(params.required("seed")?, 16);
     let seed = seed.map_err(|_| bad_request("parameter seed: must be up to 16 hexadecimal digits"))?;
-    let fields: Vec<String> = params.all("field").map(str::to_owned).collect();
+    let typed = |text: &str| text.rsplit_once(':').and_then(|(name, kind)| Some((name.to_owned(), Kind::named(kind)?)));
+    let fields: Option<Vec<_>> = params.all("field").map(typed).collect();
+    let fields = fields.ok_or_else(|| bad_request("parameter field: must be a name and a type, such as status:int"))?;
     if fields.len() > FIELDS_MAX {
         return Err(bad_request(format!("parameter field: more than {FIELDS_MAX} fields")));
     }
-    Ok(PageQuery {
-        batches,
-        marks,
-        seed,
-        values: params.number("sample")?.map_or(Values::Columns(fields), Values::Sample),
-    })
+    let columns = Values::Columns { fields, stripes: params.first("stripes") == Some("true") };
+    Ok(PageQuery { batches, marks, seed, values: params.number("sample")?.map_or(columns, Values::Sample) })
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
-use logmesh_export::{Head, PageWriter, STANDARD_FIELDS};
-use logmesh_logql::{EntryReader, Implied, Part, ReadEntry};
+use logmesh_export::{Head, PageWriter, STANDARD_FIELDS, Schema, Units, striped_rows};
+use logmesh_logql::{Conversion, EntryReader, Implied, Part, ReadEntry, ReadField, unwrapped};
 use logmesh_protocol::rows::{LineText, Rows};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::time::Timestamp;
@@ -63,7 +63,8 @@ impl Run<'_> {
         let (picker, tests) = (scan.picker(self.cancelled), scan.line_tests(self.cancelled));
         let lines = picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker));
         let wanted = RowRequest { tests: &tests, condition: Some(scan.condition()), lines, ..*wanted };
-        let mut encoder = Encoder::new(&page.values, self.tenants.len() > 1);
+        let schema = Schema::new(if let Values::Columns { fields, .. } = &page.values { fields } else { &[] });
+        let mut encoder = Encoder::new(&page.values, &schema, tenant, self.tenants.len() > 1);
         let reader = scan.entry_reader(encoder.implied(), page.seed).map_err(|error| error.to_string())?;
         let mut reader = reader.ok_or("an export needs a log query")?.until(self.cancelled);
         let unread = Unread { batches: page.batches.clone(), marks: page.marks.clone() };
@@ -104,12 +105,13 @@ impl Run<'_> {
 }
 
 /// Encodes the entries of a page.
-struct Encoder {
-    page: PageWriter,
+struct Encoder<'a> {
+    page: PageWriter<'a>,
     rows: u64,
     columns: Columns,
     /// For a sample, the distance between its later rows.
     stride: Option<usize>,
+    stripes: bool,
     /// Whether streams have the label of their tenant, which files do not need.
     is_tagged: bool,
     /// The columns that the current labels fill, and their values.
@@ -122,25 +124,21 @@ struct Columns {
     by_name: HashMap<String, usize>,
     /// For each place among the values of a row: the name that was there last, and its column. Most rows have the same.
     recent: Vec<(String, Option<usize>)>,
+    /// The result for each [`ReadField::number`] that has occurred.
+    by_number: Vec<Option<Option<usize>>>,
 }
 
-impl Encoder {
-    fn new(values: &Values, is_tagged: bool) -> Self {
-        let (names, stride): (Vec<String>, _) = match values {
-            Values::Columns(names) => {
-                (STANDARD_FIELDS.map(str::to_owned).into_iter().chain(names.clone()).collect(), None)
-            }
-            Values::Sample(stride) => (Vec::new(), Some(*stride as usize)),
+impl<'a> Encoder<'a> {
+    fn new(values: &Values, schema: &'a Schema, tenant: &'a str, is_tagged: bool) -> Self {
+        let names = STANDARD_FIELDS.into_iter().chain(schema.chosen().iter().map(|column| column.field.as_str()));
+        let (names, stride, stripes): (Vec<String>, _, _) = match values {
+            Values::Columns { stripes, .. } => (names.map(str::to_owned).collect(), None, *stripes),
+            Values::Sample(stride) => (Vec::new(), Some(*stride as usize), false),
         };
-        let columns = Columns { by_name: names.iter().cloned().zip(0..).collect(), names, recent: Vec::new() };
-        Self {
-            page: PageWriter::with_capacity(2 * PAGE_BYTES),
-            rows: 0,
-            columns,
-            stride,
-            is_tagged,
-            label_fields: Vec::new(),
-        }
+        let (recent, by_number, label_fields) = Default::default();
+        let columns = Columns { by_name: names.iter().cloned().zip(0..).collect(), names, recent, by_number };
+        let page = PageWriter::new(schema, tenant, UNITS, 2 * PAGE_BYTES);
+        Self { page, rows: 0, columns, stride, stripes, is_tagged, label_fields }
     }
 
     fn implied(&self) -> Implied<'_> {
@@ -160,6 +158,8 @@ impl Encoder {
         is_cancelled: &(dyn Fn() -> bool + Sync),
     ) -> ControlFlow<usize> {
         let (mut has_own_labels, rows_before) = (false, self.rows);
+        let inner = if self.stripes { striped_rows(&rows.timestamps[range.clone()]) } else { 0..0 };
+        let mut striped = range.start + inner.start..range.start + inner.end;
         while let Some(row) = range.next() {
             if self.page.size_bytes() >= PAGE_BYTES_MAX || is_cancelled() {
                 return ControlFlow::Break(row);
@@ -170,8 +170,13 @@ impl Encoder {
                 self.set_labels(&entry);
                 has_own_labels = !has_changed_labels;
             }
-            let accepted = accepted[row].map_or(Head::UNKNOWN, Timestamp::as_nanos);
-            self.add(Head { time: rows.timestamps[row].as_nanos(), key: entry.key, accepted }, &entry);
+            // Each change of the labels would end a stripe.
+            if has_changed_labels {
+                striped = 0..0;
+            }
+            let accepted = accepted[row].map_or(Head::UNKNOWN, |time| time.as_nanos().div_euclid(1_000));
+            let head = Head { time: rows.timestamps[row].as_nanos(), key: entry.key, accepted };
+            self.add(head, &entry, striped.contains(&row));
             if let Some(stride) = self.stride.filter(|_| self.rows - rows_before >= SAMPLE_FIRST_ROWS) {
                 range.start = range.start.saturating_add(stride.saturating_sub(1));
             }
@@ -186,32 +191,39 @@ impl Encoder {
         self.label_fields.extend(entry.labels().filter_map(field));
     }
 
-    fn add(&mut self, head: Head, entry: &ReadEntry<'_>) {
+    fn add(&mut self, head: Head, entry: &ReadEntry<'_>, is_striped: bool) {
         let Self { page, columns, stride, label_fields, .. } = self;
         self.rows += 1;
-        match str::from_utf8(if stride.is_some() { &[] } else { entry.line }) {
-            Ok(line) => page.begin_row(head, line),
-            Err(_) => page.begin_row(head, &String::from_utf8_lossy(entry.line)),
-        }
-        label_fields.iter().for_each(|(column, value)| page.field(*column, value, true));
+        page.begin_row(head, if stride.is_some() { "" } else { entry.line }, is_striped);
+        label_fields.iter().for_each(|(column, value)| page.field(*column, value.as_bytes(), true));
         let mut place = 0;
         entry.metadata().for_each(|(name, value)| {
             let column = columns.find(&mut place, name);
-            column.into_iter().for_each(|column| page.field(column, value, true));
+            column.into_iter().for_each(|column| page.field(column, value.as_bytes(), true));
             if column.is_none_or(|column| column >= STANDARD_FIELDS.len()) {
-                page.attribute(name, value);
+                page.attribute(name, value.as_bytes());
             }
         });
-        entry.fields().for_each(|(name, value, is_implied)| match columns.find(&mut place, name) {
-            Some(column) => page.field(column, value, false),
-            None if is_implied && stride.is_none() => {}
-            None => page.attribute(name, value),
+        entry.fields(|field| match columns.of_field(&mut place, &field) {
+            Some(column) => page.field(column, field.value, false),
+            None if field.is_implied && stride.is_none() => {}
+            None => page.attribute(field.name, field.value),
         });
         page.end_row();
     }
 }
 
 impl Columns {
+    /// Like [`Columns::find`], but compares no names if the field has a number.
+    #[inline]
+    fn of_field(&mut self, place: &mut usize, field: &ReadField<'_>) -> Option<usize> {
+        let Some(number) = field.number else { return self.find(place, field.name) };
+        if number >= self.by_number.len() {
+            self.by_number.resize(number + 1, None);
+        }
+        *self.by_number[number].get_or_insert_with(|| self.by_name.get(field.name).copied())
+    }
+
     /// Returns the column of the value at `place` in its row, and advances `place`.
     fn find(&mut self, place: &mut usize, name: &str) -> Option<usize> {
         if *place == self.recent.len() {
@@ -227,6 +239,9 @@ impl Columns {
     }
 }
 
+/// The conversions of `unwrap`.
+const UNITS: Units =
+    Units { seconds: |text| unwrapped(text, Conversion::Duration), bytes: |text| unwrapped(text, Conversion::Bytes) };
 /// Maximum hours in a list.
 const HOURS_MAX: usize = 24;
 /// The size from which a page ends after a block or a batch.

@@ -6,7 +6,7 @@ use crate::paths::PathStep;
 use crate::pipeline::labels::{FieldSink, TooManyFields};
 
 /// A sink that ignores all fields, for scans that only need the positions of values.
-struct NoFields;
+pub(super) struct NoFields;
 
 impl FieldSink for NoFields {
     fn wants(&mut self, _: &str) -> Result<bool, TooManyFields> {

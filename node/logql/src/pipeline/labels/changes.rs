@@ -26,8 +26,15 @@ impl Changes {
     }
 
     /// Returns whether the stream label or metadata with this name was removed.
+    #[inline]
     pub(super) fn hides(&self, name: &str) -> bool {
-        !self.hidden.is_empty() && self.hidden.value(name).is_some()
+        self.hides_any() && self.hidden.value(name).is_some()
+    }
+
+    /// Returns whether any stream label or metadata was removed.
+    #[inline]
+    pub(super) fn hides_any(&self) -> bool {
+        !self.hidden.is_empty()
     }
 
     /// Removes the stream label or metadata with this name.

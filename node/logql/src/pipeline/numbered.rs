@@ -1,0 +1,354 @@
+//! Extracts all fields of JSON and logfmt lines without copying them. Each name is built once, and gets a number.
+//!
+//! The result is that of the stages `json`, `logfmt` and `fields`. Lines with errors or other rare cases are left to these.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use foldhash::fast::RandomState;
+use logmesh_protocol::record::Labels;
+use memchr::memmem::Finder;
+
+use super::json::{JsonScanner, push_sanitized};
+use super::labels::{ERROR, ERROR_DETAILS, EXTRACTED, FIELDS_MAX, Pairs, TooManyFields};
+use super::logfmt;
+use crate::ast::Stage;
+
+/// Does the work of one parser.
+#[derive(Debug)]
+pub(crate) struct NumberedFields {
+    syntax: Syntax,
+    json: JsonScanner,
+    /// Finds the text that every line of an access log has.
+    access: Finder<'static>,
+    keys: Keys,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Syntax {
+    Json,
+    Logfmt,
+    Any,
+}
+
+/// The keys of all lines so far, and the values of the current line.
+#[derive(Debug)]
+pub(super) struct Keys {
+    /// Begins with [`Keys::JSON`] and [`Keys::LOGFMT`].
+    keys: Vec<Key>,
+    /// Finds a key by its parent and its text.
+    by_text: HashMap<(usize, Vec<u8>), usize, RandomState>,
+    names: Vec<Name>,
+    by_name: HashMap<String, usize, RandomState>,
+    /// The key that was read last.
+    last: usize,
+    /// The number of keys in the current line.
+    count: usize,
+    values: Vec<Value>,
+    /// The values that had escapes.
+    decoded: String,
+    /// Count the lines, and the changes of their labels.
+    line: u64,
+    labels: u64,
+}
+
+#[derive(Debug, Default)]
+struct Key {
+    /// As it is written.
+    text: Vec<u8>,
+    /// The key of the object that it is in.
+    parent: usize,
+    name: usize,
+    /// The key that followed it last time.
+    next: usize,
+}
+
+#[derive(Debug, Default)]
+struct Name {
+    text: String,
+    /// The name that its values get, if any, and the labels for which this holds.
+    label: (Option<usize>, u64),
+    /// The last line that had a value with this name.
+    line: u64,
+}
+
+#[derive(Debug)]
+struct Value {
+    name: usize,
+    place: Range<usize>,
+    /// Whether `place` is in [`Keys::decoded`] instead of the line.
+    is_decoded: bool,
+}
+
+impl NumberedFields {
+    /// Returns `None` unless the stage is a parser without options.
+    pub(crate) fn new(stage: &Stage) -> Option<Self> {
+        let syntax = match stage {
+            Stage::Json(fields) if fields.is_empty() => Syntax::Json,
+            Stage::Logfmt { strict: false, keep_empty: false, fields } if fields.is_empty() => Syntax::Logfmt,
+            Stage::Fields => Syntax::Any,
+            _ => return None,
+        };
+        Some(Self { syntax, json: JsonScanner::default(), access: Finder::new(" \""), keys: Keys::new() })
+    }
+
+    /// Notes that the following lines have another stream or other metadata.
+    pub(crate) fn forget_labels(&mut self) {
+        self.keys.labels += 1;
+    }
+
+    /// Extracts the fields of a line whose labels no stage has changed. Returns false if the stage must do it.
+    pub(crate) fn read(&mut self, line: &str, stream: &Labels, metadata: &Pairs) -> bool {
+        let (line, keys) = (line.as_bytes(), &mut self.keys);
+        let read = match self.syntax {
+            Syntax::Json => self.json.members(line, keys),
+            Syntax::Any if line.trim_ascii_start().starts_with(b"{") => self.json.members(line, keys),
+            Syntax::Any if self.access.find(line).is_some() => None,
+            Syntax::Logfmt | Syntax::Any => keys.read_logfmt(line),
+        };
+        read.and_then(|()| keys.label(stream, metadata)).is_some()
+    }
+
+    /// Returns the number of the name, the name and the value of each field of `line`, which must have been read last.
+    #[inline]
+    pub(crate) fn iter<'a>(&'a self, line: &'a str) -> impl Iterator<Item = (usize, &'a str, &'a [u8])> {
+        self.keys.values.iter().map(move |Value { name, place, is_decoded }| {
+            let text = if *is_decoded { self.keys.decoded.as_str() } else { line };
+            (*name, self.keys.names[*name].text.as_str(), &text.as_bytes()[place.clone()])
+        })
+    }
+}
+
+impl Keys {
+    /// The parents of the outermost keys.
+    pub(super) const JSON: usize = 0;
+    const LOGFMT: usize = 1;
+
+    fn new() -> Self {
+        let root = || Key { parent: usize::MAX, ..Key::default() };
+        let (by_text, names, by_name, last, count, values, decoded) = Default::default();
+        let keys = vec![root(), root()];
+        let mut keys = Self { keys, by_text, names, by_name, last, count, values, decoded, line: 0, labels: 1 };
+        keys.name(String::new());
+        keys
+    }
+
+    pub(super) fn begin_line(&mut self, root: usize) {
+        (self.last, self.count, self.line) = (root, 0, self.line + 1);
+        self.values.clear();
+        self.decoded.clear();
+    }
+
+    /// Returns the text of the key that probably follows in the object `parent`.
+    #[inline]
+    pub(super) fn expected(&self, parent: usize) -> Option<&[u8]> {
+        let key = &self.keys[self.keys[self.last].next];
+        (key.parent == parent).then_some(key.text.as_slice())
+    }
+
+    /// Moves to the expected key, and returns it.
+    #[inline]
+    pub(super) fn advance(&mut self) -> Option<usize> {
+        (self.last, self.count) = (self.keys[self.last].next, self.count + 1);
+        (self.count <= FIELDS_MAX).then_some(self.last)
+    }
+
+    /// Makes a key the expected one. `content` is the part of its text that is in its name.
+    pub(super) fn expect(&mut self, parent: usize, text: &[u8], content: &[u8]) -> Option<()> {
+        let wanted = (parent, text.to_vec());
+        self.keys[self.last].next = match self.by_text.get(&wanted) {
+            Some(known) => *known,
+            None => {
+                let mut name = self.names[self.keys[parent].name].text.clone();
+                if self.keys.len() >= KEYS_MAX || name.len() + text.len() > NAME_BYTES_MAX {
+                    return None;
+                }
+                name.extend((!name.is_empty()).then_some('_'));
+                push_sanitized(&mut name, content);
+                let key = Key { text: text.to_vec(), parent, name: self.name(name), next: 0 };
+                self.by_text.insert(wanted, self.keys.len());
+                self.keys.push(key);
+                self.keys.len() - 1
+            }
+        };
+        Some(())
+    }
+
+    /// Adds a part of the line as the value of a key.
+    #[inline]
+    pub(super) fn add(&mut self, key: usize, place: Range<usize>) {
+        self.values.push(Value { name: self.keys[key].name, place, is_decoded: false });
+    }
+
+    /// Adds the text that `decode` appends as the value of a key.
+    pub(super) fn add_decoded(&mut self, key: usize, decode: impl FnOnce(&mut String)) {
+        let start = self.decoded.len();
+        decode(&mut self.decoded);
+        self.values.push(Value { name: self.keys[key].name, place: start..self.decoded.len(), is_decoded: true });
+    }
+
+    fn read_logfmt(&mut self, line: &[u8]) -> Option<()> {
+        self.begin_line(Self::LOGFMT);
+        if memchr::memchr(b'=', line).is_none() {
+            return Some(());
+        }
+        let scanned = logfmt::scan(line, false, |text, value| {
+            if value.is_empty() {
+                return Ok(());
+            }
+            if self.expected(Self::LOGFMT) != Some(text) {
+                self.expect(Self::LOGFMT, text, text).ok_or(TooManyFields)?;
+            }
+            let (key, start) =
+                (self.advance().ok_or(TooManyFields)?, value.raw().as_ptr().addr() - line.as_ptr().addr());
+            match value.has_escapes() {
+                true => self.add_decoded(key, |out| value.push_to(out)),
+                false => self.add(key, start..start + value.raw().len()),
+            }
+            Ok(())
+        });
+        scanned.ok()
+    }
+
+    /// Gives the values the names of their labels, and keeps the first one of each name.
+    fn label(&mut self, stream: &Labels, metadata: &Pairs) -> Option<()> {
+        let mut kept = 0;
+        for at in 0..self.values.len() {
+            let name = self.values[at].name;
+            if self.names[name].label.1 != self.labels {
+                self.names[name].label = (self.label_of(name, stream, metadata)?, self.labels);
+            }
+            let Some(label) = self.names[name].label.0 else { continue };
+            if std::mem::replace(&mut self.names[label].line, self.line) != self.line {
+                self.values[at].name = label;
+                if kept < at {
+                    self.values.swap(kept, at);
+                }
+                kept += 1;
+            }
+        }
+        self.values.truncate(kept);
+        Some(())
+    }
+
+    /// Returns the name of the label that a field becomes, if it becomes one. Fails if this would displace metadata.
+    fn label_of(&mut self, name: usize, stream: &Labels, metadata: &Pairs) -> Option<Option<usize>> {
+        let text = self.names[name].text.as_str();
+        if matches!(text, ERROR | ERROR_DETAILS | "") {
+            return Some(None);
+        }
+        if stream.value(text).is_none() && metadata.value(text).is_none() {
+            return Some(Some(name));
+        }
+        let text = [text, EXTRACTED].concat();
+        match stream.value(&text) {
+            Some(_) => Some(None),
+            None => metadata.value(&text).is_none().then(|| Some(self.name(text))),
+        }
+    }
+
+    fn name(&mut self, text: String) -> usize {
+        *self.by_name.entry(text).or_insert_with_key(|text| {
+            self.names.push(Name { text: text.clone(), ..Name::default() });
+            self.names.len() - 1
+        })
+    }
+}
+
+/// Maximum known keys. Lines with further ones are left to the stage.
+const KEYS_MAX: usize = 4_096;
+/// Maximum length of a known key with its path. Lines with longer ones are left to the stage.
+const NAME_BYTES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use logmesh_protocol::record::put_metadata;
+    use logmesh_protocol::time::Timestamp;
+    use proptest::collection::vec;
+    use proptest::prelude::{Strategy, prop_oneof, proptest};
+
+    use super::super::{Fields, Output, Pipeline, RowLabels};
+    use super::*;
+
+    /// Compares the fields of lines with those of a stage, and returns how many lines are not left to it. Each line has the
+    /// names of its labels, and of its metadata.
+    fn check(stage: Stage, lines: &[(String, Vec<String>, Vec<String>)]) -> usize {
+        let (mut numbered, mut count) = (NumberedFields::new(&stage).unwrap(), 0);
+        let (mut pipeline, mut names) = (Pipeline::new(&[stage], &Output::All).unwrap(), HashMap::new());
+        for (at, (line, stream, pairs)) in lines.iter().enumerate() {
+            if at > 0 && (stream, pairs) != (&lines[at - 1].1, &lines[at - 1].2) {
+                numbered.forget_labels();
+            }
+            let stream = &Labels::new(stream.iter().map(|name| (name.clone(), "1".to_owned())));
+            let (mut bytes, mut metadata, fields) = (Vec::new(), Pairs::default(), &mut Fields::default());
+            pairs.iter().for_each(|name| put_metadata(&mut bytes, name, "2"));
+            metadata.set_metadata(stream, &bytes);
+            let mut labels = RowLabels { stream, metadata: &metadata, fields, timestamp: Timestamp::MIN };
+            pipeline.keeps(line.as_bytes(), &mut labels);
+            if numbered.read(line, stream, &metadata) {
+                let found = numbered.iter(line).map(|(_, name, value)| (name, str::from_utf8(value).unwrap()));
+                let all = stream.iter().chain(metadata.iter()).chain(found);
+                assert_eq!(Vec::from_iter(all), Vec::from_iter(labels.iter()), "{line}");
+                for (number, name, _) in numbered.iter(line) {
+                    assert_eq!(names.entry(number).or_insert_with(|| name.to_owned()), name);
+                }
+                count += 1;
+            }
+        }
+        count
+    }
+
+    fn logfmt() -> Stage {
+        Stage::Logfmt { strict: false, keep_empty: false, fields: Vec::new() }
+    }
+
+    fn line() -> impl Strategy<Value = String> {
+        let scalar =
+            r#"-?[0-9]{1,2}(\.5)?|true|false|null|NaN|nul|\[1,\{"a":2\}\]|\[|"(a|é| |=|\\n|\\"|\\u00e9|\\x){0,3}""#;
+        let object = |value: proptest::strategy::BoxedStrategy<String>| {
+            let member = (KEY, " ?: ?", value).prop_map(|(key, colon, value)| format!("\"{key}\"{colon}{value}"));
+            (vec(member, 0..5), " ?, ?").prop_map(|(members, comma)| format!("{{{}}}", members.join(comma.as_str())))
+        };
+        let json = object(scalar.prop_recursive(2, 8, 4, object).boxed());
+        let pair = (KEY, r#"=(1|é|"a b"|"a\\"b"|""|a=b|"a)?|"#).prop_map(|(key, value)| key + &value);
+        prop_oneof![
+            (" ?", json, "( x)?", 0..400usize).prop_map(|(before, json, after, length)| {
+                format!("{before}{json}{after}").chars().take(length).collect::<String>()
+            }),
+            vec(pair, 0..6).prop_map(|pairs| pairs.join(" ")),
+            r#"h - - \[t\] "GET /\?a=b HTTP/1.1" 200 5( a=1)?"#,
+        ]
+    }
+
+    const KEY: &str = r"a|b|a_b|a\.b|a_extracted|1|é| a|__error__|\\u0061|";
+    const NAME: &str = "a|a_extracted|a_b";
+
+    proptest! {
+        #[test]
+        fn fields_are_those_of_the_stage(groups in vec((vec(line(), 1..6), vec(NAME, 0..3), vec(NAME, 0..2)), 1..6)) {
+            let lines = groups.iter().flat_map(|(lines, stream, metadata)| {
+                lines.iter().map(|line| (line.clone(), stream.clone(), metadata.clone()))
+            });
+            let lines = Vec::from_iter(lines);
+            for stage in [Stage::Json(Vec::new()), logfmt(), Stage::Fields] {
+                check(stage, &lines);
+            }
+        }
+    }
+
+    #[test]
+    fn usual_lines_are_read_and_those_beyond_the_limits_are_left() {
+        let pairs = |keys: Range<usize>| String::from_iter(keys.map(|key| format!("k{key}=1 ")));
+        let many = (0..KEYS_MAX / 100 + 2).map(|line| pairs(100 * line..100 * (line + 1)));
+        for (lines, expected) in [
+            (vec![r#"{"a":1,"b":{"c":"x\ny","d":[1]},"e":null}"#.to_owned(), r#"a=1 b="c d""#.to_owned()], 2),
+            (vec!["plain text".to_owned(), pairs(0..FIELDS_MAX)], 2),
+            (vec![pairs(0..FIELDS_MAX + 1), format!("{}=1", "k".repeat(NAME_BYTES_MAX + 1))], 0),
+            (vec![format!("{}1{}", "{\"\":".repeat(101), "}".repeat(101))], 0),
+            (many.collect(), KEYS_MAX / 100),
+        ] {
+            let lines = Vec::from_iter(lines.into_iter().map(|line| (line, vec!["a".to_owned()], Vec::new())));
+            assert_eq!(check(Stage::Fields, &lines), expected, "{}", lines[0].0);
+        }
+    }
+}
