@@ -69,7 +69,8 @@ bench-entry: setup-tests
 .PHONY: bench-backup
 soak: bench-backup
 bench-backup: setup-tests
-	LOGMESH_TEST_GB=$(or $(GB),1) $(E2E) backup::speed:: -- --ignored --nocapture
+	LOGMESH_TEST_GB=$(or $(GB),1) \
+		$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) cargo test --workspace --test e2e,$(E2E)) backup::speed:: -- --ignored --nocapture
 
 # Kills nodes 20 times while Alertmanager and Prometheus receive alerts and samples.
 .PHONY: soak-alerts
@@ -244,7 +245,8 @@ bench-quiet: setup
 .PHONY: bench-archive
 soak: bench-archive
 bench-archive: setup-tests
-	$(E2E) archive::writing::bench:: -- --ignored --nocapture
+	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) cargo test --workspace --test e2e,$(E2E)) \
+		archive::writing::bench:: -- --ignored --nocapture
 
 # Searches GB gigabytes of lines that only the archive has, with three nodes.
 .PHONY: bench-archive-reading
