@@ -19,7 +19,13 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
     let (node, client) = (&old.nodes[0], old.client(0));
     run(node, "retention set default --archive 365d").ok();
     delete(&client, "{app=\"web\"} |= \"id=1\"");
+    // Without the marker, the old hours stay on the node.
+    let (marker, aside) = (archive.join("v1/archive-id"), directory.path().join("archive-id"));
+    fs::rename(&marker, &aside).unwrap();
     [0, 800, 801].into_iter().for_each(|hour| push_hour(&client, now, hour, 10));
+    let full = format!("backup --full --to {}", directory.path().join("full").display());
+    assert!(!run(node, &full).ok().contains("lacks"));
+    fs::rename(&aside, &marker).unwrap();
     eventually(LONG_TIMEOUT, "the old hours leave the node, and the state in the archive lists them", || {
         let is_offloaded = client.metric("logmesh_archive_offloaded_segments_total") >= Some(2.0);
         let lists = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains("archive/hours/");
@@ -27,6 +33,8 @@ fn archived_hours_come_back_in_place_or_onto_the_nodes() {
     });
     let said = run(node, &format!("backup --to {}", place.display())).ok();
     assert!(said.contains("leaves out 2 hours that only the archive has"), "{said}");
+    let said = run(node, &full).ok();
+    assert!(said.contains("earlier backups have 2 hours that a full one lacks"), "{said}");
     drop(old);
 
     let (plain, same) = (Mesh::start(1, &[]), Mesh::start(1, &settings));

@@ -20,6 +20,8 @@ fn a_restore_selects_tenants_and_hours_and_loses_no_old_hour_silently() {
     assert_eq!(counts(), [0, 0]);
     restore(&format!("--tenant shop --start {} --end {}", now - 6 * HOUR, now - 4 * HOUR)).ok();
     assert_eq!(counts(), [0, 10]);
+    let said = run(&new.nodes[0], &format!("backup --to {}", place.display())).fails(2);
+    assert!(said.contains("lacks most of its records"), "a drill must not write the newest backup: {said}");
     assert!(!run(&new.nodes[0], "limits").ok().contains("70MiB"));
 
     let said = restore("--records-only").fails(1);
