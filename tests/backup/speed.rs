@@ -30,6 +30,8 @@ fn backup_and_restore_against_a_copy() {
     let records = count(&node.client(), "default", ALL);
     let backup = measure(node, &format!("backup --json --to {}", place.display()));
     drop(old);
+    // The backup bypasses the page cache, but each copy should read from it.
+    objects(&place).into_iter().for_each(|path| drop(fs::read(path).unwrap()));
     let mut copies = [0, 1, 2].map(|_| copy(&place, &directory.path().join("copy")));
     copies.sort_by(f64::total_cmp);
     let new = Mesh::start(1, &[]);

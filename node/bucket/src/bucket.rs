@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::directory::Directory;
+use crate::draft::{Content, Draft};
 use crate::location::{Between, is_name};
 use crate::s3::S3;
 use crate::{Access, BucketError, Counts, Location};
@@ -129,6 +130,33 @@ impl Bucket {
                 self.on_disk(directory, |counts| counts.puts += 1, move |directory| directory.put(&owned, copy)).await
             }
             Backend::S3(s3) => s3.put_file(self.patience, name, source, length).await,
+        };
+        outcome.map(|()| self.counts.lock().bytes_written += length).map_err(self.failed("write", name))
+    }
+
+    /// Begins an object of usually at most `bytes_max`, whose name is not known yet.
+    pub async fn draft(&self, bytes_max: usize) -> Result<Draft, BucketError> {
+        let failure = format!("cannot write to {}", self.location);
+        let content = match &self.backend {
+            Backend::Directory(directory) => {
+                let file = self.on_disk(directory, |_| {}, Directory::unnamed).await;
+                Content::File(file.map_err(|error| error.within(&failure))?)
+            }
+            // Growing would copy the object, and need its memory twice. Pages that are never written cost none.
+            Backend::S3(_) => Content::Memory(Vec::with_capacity(bytes_max)),
+        };
+        Ok(Draft { content, bytes: 0, failure })
+    }
+
+    /// Like [`Self::put`], for a draft of this bucket.
+    pub async fn put_draft(&self, name: &str, draft: Draft) -> Result<(), BucketError> {
+        let (owned, length) = (checked(name)?.to_owned(), draft.bytes);
+        let outcome = match (draft.content, &self.backend) {
+            (Content::Memory(bytes), _) => return self.put(name, bytes.into()).await,
+            (Content::File(file), Backend::Directory(directory)) => {
+                self.on_disk(directory, |counts| counts.puts += 1, move |directory| directory.name(file, &owned)).await
+            }
+            (Content::File(_), Backend::S3(_)) => Err(BucketError::Invalid("the draft is for a directory".to_owned())),
         };
         outcome.map(|()| self.counts.lock().bytes_written += length).map_err(self.failed("write", name))
     }

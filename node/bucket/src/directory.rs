@@ -1,5 +1,7 @@
 //! Objects as files. A file gets its name only after its fsync, so no reader sees a part of one.
 
+mod stream;
+
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -8,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use self::stream::Stream;
 use crate::location::{Between, PARTIAL, is_name};
 use crate::{BucketError, LISTED_MAX, Listed, OBJECT_BYTES_MAX};
 
@@ -15,6 +18,12 @@ use crate::{BucketError, LISTED_MAX, Listed, OBJECT_BYTES_MAX};
 pub(crate) struct Directory {
     root: PathBuf,
     is_private: bool,
+}
+
+/// A file that is being written. It is removed unless it gets the name of an object.
+pub(crate) struct Unnamed {
+    path: PathBuf,
+    stream: Stream,
 }
 
 impl Directory {
@@ -44,6 +53,16 @@ impl Directory {
             let _ = fs::remove_file(&partial);
             classify(&error)
         })
+    }
+
+    pub(crate) fn unnamed(&self) -> Result<Unnamed, BucketError> {
+        self.remove_abandoned();
+        let (path, file) = self.begin().map_err(|error| self.explain(&error))?;
+        Ok(Unnamed { path, stream: Stream::new(file) })
+    }
+
+    pub(crate) fn name(&self, mut file: Unnamed, name: &str) -> Result<(), BucketError> {
+        file.stream.sync().and_then(|()| self.publish(&file.path, name)).map_err(|error| classify(&error))
     }
 
     pub(crate) fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, BucketError> {
@@ -177,6 +196,18 @@ impl Directory {
     }
 }
 
+impl Unnamed {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), BucketError> {
+        self.stream.append(bytes).map_err(|error| classify(&error))
+    }
+}
+
+impl Drop for Unnamed {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
 fn sync(directory: &Path) -> io::Result<()> {
     match File::open(directory)?.sync_all() {
         // Some network file systems cannot sync directories, and need not.
@@ -221,6 +252,19 @@ mod tests {
         });
         assert!(matches!(outcome, Err(BucketError::Full(_))), "{outcome:?}");
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn an_unnamed_file_becomes_an_object_or_leaves_nothing() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::new(root.path(), false);
+        let [mut kept, mut dropped] = [(); 2].map(|()| directory.unnamed().unwrap());
+        [&mut kept, &mut dropped].into_iter().for_each(|file| file.append(b"x").unwrap());
+        assert!(names(&directory).is_empty());
+        drop(dropped);
+        directory.name(kept, "a/b").unwrap();
+        assert_eq!(directory.get("a/b", None).unwrap(), "x");
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
     }
 
     #[test]

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
 use logmesh::api::transfer::{self, Batches, Head, Inventory, Wanted};
+use logmesh_bucket::{BucketError, Draft};
 use logmesh_protocol::codec::LARGE_BYTES_MAX;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_store::object::{Builder, ExtentCopy};
+use logmesh_store::object::{Encoder, Ending, ExtentCopy};
 use parking_lot::Mutex;
 
 use super::link::{Link, Setback};
@@ -24,6 +25,14 @@ pub(super) struct Round<'a> {
     pub(super) written: Mutex<Vec<Entry>>,
     /// Why nodes have not sent batches.
     pub(super) problems: Mutex<BTreeSet<String>>,
+}
+
+/// An object that is being written.
+#[derive(Default)]
+struct Unfinished {
+    encoder: Encoder,
+    /// Begins with the first bytes.
+    draft: Option<Draft>,
 }
 
 impl<'a> Round<'a> {
@@ -49,23 +58,26 @@ impl<'a> Round<'a> {
 
     /// Writes the extents of one answer, which usually become one object. Returns their batches.
     fn copy_some(&self, wanted: &[Wanted]) -> Result<Batches, Setback> {
-        // Objects grow with the backup. A small backup then touches little new memory, and keeps all workers busy.
+        // Objects grow with the backup. Restoring a small one then touches little new memory, and keeps all workers busy.
         let bytes_max = (self.progress.bytes() / GROWTH_DIVISOR).max(FIRST_OBJECT_BYTES);
         let mut answer = self.progress.time("receive", || self.link.extents(bytes_max, wanted))?;
-        let (mut builder, mut received) = (Builder::new(), Batches::default());
+        let (mut object, mut received) = (Unfinished::default(), Batches::default());
         let broken = |error| Setback::passing(format!("the answer of the node broke off: {error}"));
         while let Some(extent) = self.progress.time("receive", || self.next_extent(&mut answer)).map_err(broken)? {
-            if !builder.fits(&extent) {
-                self.write(std::mem::take(&mut builder))?;
+            if !object.encoder.fits(&extent) {
+                self.finish(std::mem::take(&mut object))?;
             }
-            match self.progress.time("verify", || builder.add(&extent)) {
-                Ok(()) => received.add(extent.id.segment, &extent.id.seqs()),
+            match self.progress.time("hash", || object.encoder.add(&extent)) {
+                Ok(pieces) => {
+                    pieces.iter().try_for_each(|piece| self.append(&mut object.draft, piece))?;
+                    received.add(extent.id.segment, &extent.id.seqs());
+                }
                 Err(error) => {
                     _ = self.problems.lock().insert(format!("an extent of {} arrived {error}", extent.id.segment))
                 }
             }
         }
-        self.write(builder).map(|()| received)
+        self.finish(object).map(|()| received)
     }
 
     fn next_extent(&self, answer: &mut impl Read) -> io::Result<Option<ExtentCopy>> {
@@ -83,16 +95,30 @@ impl<'a> Round<'a> {
         }
     }
 
-    fn write(&self, builder: Builder) -> Result<(), Setback> {
-        let Some(object) = self.progress.time("hash", || builder.finish()) else { return Ok(()) };
-        let entry = Entry::new(*object.name(), object.bytes().len() as u64, object.footer());
-        let written = self.progress.time("write", || self.site.put(&entry.name.to_string(), object.bytes().clone()));
-        // The bucket has repeated its request already.
-        written.map_err(|error| Setback::Lasting(error.into()))?;
+    fn append(&self, draft: &mut Option<Draft>, bytes: &[u8]) -> Result<(), Setback> {
+        let append = || match draft {
+            Some(draft) => draft.append(bytes),
+            None => draft.insert(self.site.draft()?).append(bytes),
+        };
+        self.progress.time("write", append).map_err(lasting)
+    }
+
+    fn finish(&self, Unfinished { encoder, draft }: Unfinished) -> Result<(), Setback> {
+        let (Some(Ending { bytes, object_bytes, name, footer }), Some(mut draft)) = (encoder.finish(), draft) else {
+            return Ok(());
+        };
+        let put = || draft.append(&bytes).and_then(|()| self.site.put_draft(&name, draft));
+        self.progress.time("commit", put).map_err(lasting)?;
+        let entry = Entry::new(name, object_bytes, &footer);
         self.progress.advance(entry.batches.len(), entry.bytes);
         self.written.lock().push(entry);
         Ok(())
     }
+}
+
+/// The bucket has repeated its request already.
+fn lasting(error: BucketError) -> Setback {
+    Setback::Lasting(error.into())
 }
 
 /// Divides the batches into lists of one hour and class, the oldest first, because it expires first. A large hour is divided

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use logmesh::snapshot::{self, Snapshot, Stamp};
-use logmesh_bucket::{Bucket, BucketError, Listed, Location, Patience};
+use logmesh_bucket::{Bucket, BucketError, Draft, Listed, Location, Patience};
 use logmesh_protocol::time::Timestamp;
 use logmesh_store::object::{self, Footer, Name, Object};
 use rustix::fs::Mode;
@@ -105,6 +105,15 @@ impl Site {
 
     pub(crate) fn put(&self, name: &str, bytes: impl Into<Bytes>) -> Result<(), BucketError> {
         self.runtime.block_on(self.bucket.put(name, bytes.into()))
+    }
+
+    /// Begins an object.
+    pub(crate) fn draft(&self) -> Result<Draft, BucketError> {
+        self.runtime.block_on(self.bucket.draft(object::TARGET_BYTES as usize))
+    }
+
+    pub(crate) fn put_draft(&self, name: &Name, draft: Draft) -> Result<(), BucketError> {
+        self.runtime.block_on(self.bucket.put_draft(&name.to_string(), draft))
     }
 
     pub(crate) fn delete(&self, name: &str) -> Result<(), BucketError> {

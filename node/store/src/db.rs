@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -365,14 +366,28 @@ impl<'a> View<'a> {
 
     /// Returns one value, or `None` if the key does not exist.
     pub(crate) fn value(&self, family: Family, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, ReadError> {
-        let mut options = ReadOptions::default();
-        let has_records = matches!(family, Family::Tail | Family::Blocks | Family::SmallBlocks);
-        options.fill_cache(!has_records);
-        // Skip RocksDB's checksums for `Blocks`, because every read verifies the BLAKE3 hashes of the blocks.
-        options.set_verify_checksums(family != Family::Blocks);
         let Some(snapshot) = self.snapshot() else { return Ok(None) };
-        let read = snapshot.get_pinned_cf_opt(self.db.family(family), key, options);
+        let read = snapshot.get_pinned_cf_opt(self.db.family(family), key, value_options(family));
         read.map_err(|error| self.db.read_failed(family, error))
+    }
+
+    /// Passes the values of these keys to `sink` in order, without copying them.
+    pub(crate) fn read_values(
+        &self,
+        family: Family,
+        keys: Range<Vec<u8>>,
+        sink: &mut dyn FnMut(&[u8]) -> Result<(), ReadError>,
+    ) -> Result<(), ReadError> {
+        let Some(snapshot) = self.snapshot() else { return Ok(()) };
+        let mut options = value_options(family);
+        options.set_iterate_upper_bound(keys.end);
+        let mut values = snapshot.raw_iterator_cf_opt(self.db.family(family), options);
+        values.seek(keys.start);
+        while let Some(value) = values.value() {
+            sink(value)?;
+            values.next();
+        }
+        values.status().map_err(|error| self.db.read_failed(family, error))
     }
 
     /// Returns the value of a key that should exist, or `None` if it is missing or damaged. An error means that the
@@ -409,6 +424,15 @@ impl Drop for View<'_> {
             self.db.delete_files(&self.db.readers.leave(era));
         }
     }
+}
+
+fn value_options(family: Family) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    let has_records = matches!(family, Family::Tail | Family::Blocks | Family::SmallBlocks);
+    options.fill_cache(!has_records);
+    // Skip RocksDB's checksums for `Blocks`, because every read verifies the BLAKE3 hashes of the blocks.
+    options.set_verify_checksums(family != Family::Blocks);
+    options
 }
 
 /// A key and its value.

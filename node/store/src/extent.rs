@@ -186,12 +186,18 @@ impl Sealed {
 
 /// Returns an extent in the format that peers exchange, from its stored header and its parts.
 pub(crate) fn join<'a>(header: &[u8], parts: impl Iterator<Item = &'a [u8]> + Clone) -> Bytes {
-    let mut out = Vec::with_capacity(5 + header.len() + parts.clone().map(<[u8]>::len).sum::<usize>());
+    let mut out = begin(header, 5 + header.len() + parts.clone().map(<[u8]>::len).sum::<usize>());
+    parts.for_each(|part| out.extend_from_slice(part));
+    out.into()
+}
+
+/// Returns the bytes before the parts of an extent of this `length` in the format that peers exchange.
+fn begin(header: &[u8], length: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(length);
     out.push(VERSION);
     out.put_u32_le(u32::try_from(header.len()).expect("headers are bounded"));
     out.extend_from_slice(header);
-    parts.for_each(|part| out.extend_from_slice(part));
-    out.into()
+    out
 }
 
 /// Returns the stored header and the parts of an extent in the format that peers exchange. Verifies nothing.
@@ -333,6 +339,25 @@ impl View<'_> {
         let blocks = (1..=filed.header.blocks.len()).map(part).collect::<Result<_, _>>()?;
         let filters = filed.header.filters.map(|_| part(1 + filed.header.blocks.len())).transpose()?;
         Ok(Sealed { header: filed.header, stored_header: filed.stored_header, row_order, blocks, filters })
+    }
+
+    /// Returns a whole extent in the format that peers exchange, and verifies its parts. Reads its pieces in one pass, so the
+    /// disk reads ahead, and copies each once.
+    pub(crate) fn extent_bytes(&self, id: &ExtentId) -> Result<Bytes, ReadError> {
+        let Filed { place, header, stored_header } = self.extent(id)?;
+        let length = travel_bytes(stored_header.len(), &header) as usize;
+        let mut out = begin(&stored_header, length);
+        let (mut at, pieces) = (out.len(), header.parts().count() * header.layout().pieces_max);
+        self.read_values(place.family(), place.key(0)..place.key(pieces), &mut |piece| {
+            let fits = out.len() + piece.len() <= length;
+            fits.then(|| out.extend_from_slice(piece)).ok_or(ReadError::Damaged)
+        })?;
+        for part in header.parts() {
+            let bytes = out.get(at..at + part.stored_bytes as usize).ok_or(ReadError::Damaged)?;
+            part.verify(bytes).map_err(|_| ReadError::Damaged)?;
+            at += bytes.len();
+        }
+        Ok(out.into())
     }
 
     /// Passes the batches of an extent that `wanted` selects to `sink`, each verified against its ledger entry. Returns

@@ -15,7 +15,7 @@ use thiserror::Error;
 use crate::columns::ColumnError;
 use crate::extent::join;
 use crate::ledger::decode_entries;
-pub use crate::object::builder::Builder;
+pub use crate::object::builder::{Builder, Encoder, Ending};
 pub use crate::object::copy::{ExtentCopy, Summary};
 pub use crate::object::footer::{Entry, Footer};
 pub use crate::object::gather::Gathered;
@@ -36,16 +36,22 @@ impl Object {
             // The footer tells a cut object from a changed one.
             return Err(Footer::decode(name, &bytes, bytes.len() as u64).err().unwrap_or(ObjectError::Damaged));
         }
-        Self::decode(bytes).and_then(|object| (object.name == *name).then_some(object).ok_or(ObjectError::Misnamed))
+        let object = Self::with_hash(bytes, name.hash)?;
+        if object.name == *name { Ok(object) } else { Err(ObjectError::Misnamed) }
     }
 
     /// Decodes an object whose name is unknown. Its hash is then computed, and proves nothing.
     pub fn decode(bytes: Bytes) -> Result<Self, ObjectError> {
+        let hash = blake3::hash(&bytes);
+        Self::with_hash(bytes, *hash.as_bytes())
+    }
+
+    fn with_hash(bytes: Bytes, hash: [u8; 32]) -> Result<Self, ObjectError> {
         let footer = Footer::read(&bytes, bytes.len() as u64)?;
         if !bytes.starts_with(&MAGIC) {
             return Err(ObjectError::Damaged);
         }
-        Ok(Self { name: footer.name(*blake3::hash(&bytes).as_bytes()), footer, bytes })
+        Ok(Self { name: footer.name(hash), footer, bytes })
     }
 
     /// Returns the name.
@@ -131,7 +137,7 @@ impl From<ColumnError> for ObjectError {
     }
 }
 
-/// The size up to which [`Builder::fits`] accepts extents. It needs one request, and fits into memory.
+/// The size up to which [`Encoder::fits`] accepts extents. It needs one request, and fits into memory.
 pub const TARGET_BYTES: u64 = 64 << 20;
 
 /// Maximum size of an object. One extent alone, or an erasure, can exceed [`TARGET_BYTES`]. Check the size of a file against

@@ -1,20 +1,42 @@
-//! Builds an object from extents.
+//! Builds an object from extents: in memory, or piece by piece for a writer.
 
+use bytes::Bytes;
 use logmesh_protocol::time::Timestamp;
 
 use crate::extent::split;
 use crate::ledger::{encode_entries, encoded_bytes};
 use crate::object::footer::{self, ENTRY_BYTES_MAX, check_next};
-use crate::object::{BYTES_MAX, Entry, ExtentCopy, Footer, MAGIC, Object, ObjectError, TARGET_BYTES};
+use crate::object::{BYTES_MAX, Entry, ExtentCopy, Footer, MAGIC, Name, Object, ObjectError, TARGET_BYTES};
 
 /// Collects extents for one object. The same extents in the same order give the same object.
 #[derive(Debug, Default)]
 pub struct Builder {
+    encoder: Encoder,
     /// The object up to the end of the parts.
     front: Vec<u8>,
+}
+
+/// Turns extents into the bytes of one object. It keeps only their ledgers and headers.
+#[derive(Debug, Default)]
+pub struct Encoder {
+    /// The hash of the object up to the end of the parts.
+    hasher: blake3::Hasher,
     ledgers: Vec<u8>,
     headers: Vec<u8>,
     entries: Vec<Entry>,
+}
+
+/// The end of an encoded object.
+#[derive(Debug)]
+pub struct Ending {
+    /// The last bytes of the object.
+    pub bytes: Vec<u8>,
+    /// The size of the whole object.
+    pub object_bytes: u64,
+    /// The name of the object.
+    pub name: Name,
+    /// The list of its extents.
+    pub footer: Footer,
 }
 
 impl Builder {
@@ -23,25 +45,41 @@ impl Builder {
         Self::default()
     }
 
-    /// Whether it has no extent.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
-    /// Returns an upper bound of the size of the object.
-    pub fn bytes(&self) -> u64 {
-        let footer = self.entries.len() * ENTRY_BYTES_MAX + Footer::TRAILER_BYTES;
-        (self.front.len().max(MAGIC.len()) + self.ledgers.len() + self.headers.len() + footer) as u64
-    }
-
-    /// Whether `extent` has the window and class of the others, and keeps the object within [`TARGET_BYTES`]. The first
-    /// extent always fits.
+    /// See [`Encoder::fits`].
     pub fn fits(&self, extent: &ExtentCopy) -> bool {
-        self.is_empty() || check_next(&self.entries, &extent.id).is_ok() && self.bytes_with(extent) <= TARGET_BYTES
+        self.encoder.fits(extent)
     }
 
     /// Verifies an extent against its hashes, and adds it. After an error, the builder is unchanged.
     pub fn add(&mut self, extent: &ExtentCopy) -> Result<(), ObjectError> {
+        for piece in self.encoder.add(extent)? {
+            // Growing would copy the object, and need its memory twice. Pages that are never written cost none.
+            if self.front.len() + piece.len() > SMALL_BYTES_MAX {
+                self.front.reserve_exact((TARGET_BYTES as usize).saturating_sub(self.front.len()));
+            }
+            self.front.extend_from_slice(&piece);
+        }
+        Ok(())
+    }
+
+    /// Returns the object, or `None` if it has no extent.
+    pub fn finish(mut self) -> Option<Object> {
+        let Ending { bytes, name, footer, .. } = self.encoder.finish()?;
+        self.front.extend_from_slice(&bytes);
+        Some(Object { name, footer, bytes: self.front.into() })
+    }
+}
+
+impl Encoder {
+    /// Whether `extent` has the window and class of the others, and keeps the object within [`TARGET_BYTES`]. The first
+    /// extent always fits.
+    pub fn fits(&self, extent: &ExtentCopy) -> bool {
+        self.entries.is_empty()
+            || check_next(&self.entries, &extent.id).is_ok() && self.bytes_with(extent) <= TARGET_BYTES
+    }
+
+    /// Verifies an extent against its hashes, and returns the next bytes of the object. After an error, the encoder is unchanged.
+    pub fn add(&mut self, extent: &ExtentCopy) -> Result<[Bytes; 2], ObjectError> {
         check_next(&self.entries, &extent.id)?;
         if self.bytes_with(extent) > BYTES_MAX {
             return Err(ObjectError::TooLarge);
@@ -49,6 +87,7 @@ impl Builder {
         let sealed = extent.open()?;
         let (header, parts) = split(&extent.bytes)?;
         let ledger = encode_entries(&extent.ledger);
+        let magic = Bytes::from_static(if self.entries.is_empty() { &MAGIC } else { &[] });
         self.entries.push(Entry {
             id: extent.id,
             digest: sealed.describe()?.digest,
@@ -59,32 +98,29 @@ impl Builder {
             ledger: 0..ledger.len() as u64,
             header: 0..header.len() as u64,
         });
-        if self.front.is_empty() {
-            self.front.extend_from_slice(&MAGIC);
-        }
-        // Growing would copy the object, and need its memory twice. Pages that are never written cost none.
-        if self.front.len() + parts.len() > SMALL_BYTES_MAX {
-            self.front.reserve_exact((TARGET_BYTES as usize).saturating_sub(self.front.len()));
-        }
-        self.front.extend_from_slice(&parts);
+        self.hasher.update(&magic).update(&parts);
         self.ledgers.extend_from_slice(&ledger);
         self.headers.extend_from_slice(&header);
-        Ok(())
+        Ok([magic, parts])
     }
 
-    /// Returns the object, or `None` if it has no extent.
-    pub fn finish(self) -> Option<Object> {
-        let Self { front: mut out, ledgers, headers, entries } = self;
+    /// Returns the end of the object, or `None` if it has no extent.
+    pub fn finish(self) -> Option<Ending> {
+        let Self { mut hasher, ledgers: mut bytes, headers, entries } = self;
         entries.first()?;
-        out.extend_from_slice(&ledgers);
-        out.extend_from_slice(&headers);
-        footer::append(&mut out, &entries);
-        Some(Object::decode(out.into()).expect("`add` has checked each extent"))
+        bytes.extend_from_slice(&headers);
+        footer::append(&mut bytes, &entries);
+        let object_bytes = hasher.update(&bytes).count();
+        let footer = Footer::read(&bytes, object_bytes).expect("`add` has checked each extent");
+        Some(Ending { name: footer.name(*hasher.finalize().as_bytes()), footer, object_bytes, bytes })
     }
 
+    /// Returns an upper bound of the size of the object with one more extent.
     fn bytes_with(&self, extent: &ExtentCopy) -> u64 {
+        let footer = (self.entries.len() + 1) * ENTRY_BYTES_MAX + Footer::TRAILER_BYTES;
         let ledger = encoded_bytes(extent.id.to.saturating_sub(extent.id.from));
-        self.bytes() + (extent.bytes.len() + ENTRY_BYTES_MAX) as u64 + ledger
+        let rest = self.ledgers.len() + self.headers.len() + extent.bytes.len() + footer;
+        self.hasher.count().max(MAGIC.len() as u64) + rest as u64 + ledger
     }
 }
 

@@ -70,10 +70,10 @@ impl Gather<'_> {
         if let Held::Extent(id, ledger) = &held
             && *wanted == id.seqs()
         {
-            match self.view.sealed(id) {
-                Ok(sealed) => {
+            match self.view.extent_bytes(id) {
+                Ok(bytes) => {
                     self.end_run();
-                    self.push(ExtentCopy { id: *id, bytes: sealed.to_bytes(), ledger: ledger.clone() });
+                    self.push(ExtentCopy { id: *id, bytes, ledger: ledger.clone() });
                     return Ok(());
                 }
                 Err(ReadError::Damaged | ReadError::Unknown) => {}

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::segment::{Class, SegmentId, Window};
+use logmesh_protocol::segment::{Class, ExtentId, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
@@ -22,6 +22,8 @@ proptest! {
         world.append(&segment(0), 0, &batches);
         if sealed > 0 {
             world.store.seal(&segment(0), 0..sealed.min(count)).unwrap();
+            let (view, id) = (world.store.db().view(), ExtentId { segment: segment(0), from: 0, to: sealed.min(count) });
+            prop_assert_eq!(view.extent_bytes(&id).unwrap(), view.sealed(&id).unwrap().to_bytes());
         }
         for seqs in [SeqSet::from_range(0..20), (0..count).filter(|seq| mask >> seq & 1 == 1 || *seq == 0).collect()] {
             let extents = world.store.extents_for_object(&segment(0), &seqs, u64::MAX).unwrap().extents;
@@ -131,6 +133,8 @@ fn gathering_reports_damage_and_ends_at_its_limit() {
     assert_eq!((gather(1).extents.len(), gather(1).rest), (1, SeqSet::from_range(1..3)));
     flip(&world.store, Target::Tail(segment(0), 2), 20).unwrap();
     assert_eq!((gather(u64::MAX).extents.len(), gather(u64::MAX).damaged), (2, SeqSet::from_range(2..3)));
+    flip(&world.store, Target::Block(ExtentId { segment: segment(0), from: 1, to: 2 }, 0), 20).unwrap();
+    assert_eq!((gather(u64::MAX).extents.len(), gather(u64::MAX).damaged), (1, SeqSet::from_range(1..3)));
 }
 
 pub(super) fn object_of(extents: &[ExtentCopy]) -> Object {
