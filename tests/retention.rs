@@ -31,6 +31,8 @@ fn check_budget(nodes: usize) {
     assert_eq!(push(&b, 100).status, 204);
     mesh.wait_converged(LONG_TIMEOUT);
     assert_eq!(counts(&c, 200), (json!({ "noisy": "100", "quiet": "1" }), false));
+    let place = mesh.directory().join("backup");
+    run(&a, &format!("backup --to {}", place.display())).unwrap();
 
     if nodes > 1 {
         mesh.nodes[nodes - 1].kill9();
@@ -52,6 +54,11 @@ fn check_budget(nodes: usize) {
     mesh.wait_converged(LONG_TIMEOUT);
     assert_eq!(counts(&c, 200), (json!({ "noisy": "100", "quiet": "3" }), true));
     eventually(LONG_TIMEOUT, "the answer is complete", || query(&c, 200).is_complete().then_some(()));
+
+    retention(&a, "set noisy --budget 1GiB").unwrap();
+    assert!(counts(&a, 200).1, "a larger budget brings nothing back");
+    run(&a, &format!("restore --from {} --rewind --yes", place.display())).unwrap();
+    assert_eq!(counts(&c, 200), (json!({ "noisy": "200", "quiet": "3" }), false));
 }
 
 #[test]
@@ -85,10 +92,14 @@ fn changes_survive_a_kill_and_mistakes_delete_nothing() {
 }
 
 fn retention(client: &Client, words: &str) -> Result<String, String> {
+    run(client, &format!("retention {words}"))
+}
+
+fn run(client: &Client, words: &str) -> Result<String, String> {
     let url = client.url("");
-    let arguments: Vec<&str> = ["retention"].into_iter().chain(words.split(' ')).chain(["--node", &url]).collect();
+    let arguments: Vec<&str> = words.split(' ').chain(["--node", &url]).collect();
     let (status, out, error) = run_logmesh(&arguments);
-    println!("$ logmesh retention {words}\n{out}{error}");
+    println!("$ logmesh {words}\n{out}{error}");
     if status.success() { Ok(out) } else { Err(error) }
 }
 

@@ -77,15 +77,20 @@ impl Restore {
         let mut chosen =
             Choice { site, contents, backup: self.backup, range: selected, rewinds: self.rewind }.read()?;
         chosen.faults.iter().for_each(|fault| warn(&site.show(fault)));
-        let Some(report) = progress.time("state", || self.restore_state(link, &chosen, range))? else {
+        let request = self.request(&chosen, range);
+        let Some(mut report) = progress.time("state", || self.restore_state(link, &chosen, &request))? else {
             return Ok(Exit::Done);
         };
-        let sending = Sending { link, site, contents, progress, tenants: &self.tenant, keeping: &report.keeping };
+        let keeping = &report.keeping.clone();
+        let sending = Sending { link, site, contents, progress, tenants: &self.tenant, keeping };
         let sent = sending.run(std::mem::take(&mut chosen.objects));
         progress.finish();
         let (jobs, gaps) = sent.inspect_err(|_| warn("the restore has not finished; run it again to continue"))?;
         gaps.iter().for_each(|gap| warn(&format!("answers of the mesh are incomplete: {}", printable(gap))));
         chosen.faults.extend(jobs.iter().filter_map(|job| job.fault.clone()));
+        if !self.no_records && keeping.values().any(|keeping| keeping.warns) {
+            report.changes.extend(self.end_warnings(link, &chosen, request)?);
+        }
         let (refused, kept): (Vec<&Job>, Vec<&Job>) =
             jobs.iter().partition(|job| sending.refusing(&job.entry).is_some());
         let refused_hours =
@@ -128,24 +133,33 @@ impl Restore {
         }
     }
 
-    /// Shows the changes of the state, and makes them. Returns `None` after a dry run.
-    fn restore_state(&self, link: &Link, chosen: &Chosen, range: TimeRange) -> Result<Option<StateReport>, Failure> {
+    fn request(&self, chosen: &Chosen, range: TimeRange) -> StateRequest {
         let mut volumes = BTreeMap::new();
         for Entry { name, bytes, .. } in &chosen.objects {
             let volume = volumes.entry(name.class).or_insert(Volume { oldest: name.window, bytes: 0 });
             *volume = Volume { oldest: volume.oldest.min(name.window), bytes: volume.bytes + bytes };
         }
-        let bytes = human_bytes(volumes.values().map(|volume| volume.bytes).sum());
         let (has_policies, tenants) = (!self.records_only && self.tenant.is_empty(), self.tenant.clone());
-        let request = StateRequest {
+        StateRequest {
             rewinds: self.rewind,
             has_policies,
             tenants,
             range,
             volumes,
             extension: self.extend_retention,
-        };
-        let preview = link.insist(|link| link.restore_state(&request, &chosen.state, true))?;
+            restored_until: None,
+        }
+    }
+
+    /// Shows the changes of the state, and makes them. Returns `None` after a dry run.
+    fn restore_state(
+        &self,
+        link: &Link,
+        chosen: &Chosen,
+        request: &StateRequest,
+    ) -> Result<Option<StateReport>, Failure> {
+        let bytes = human_bytes(request.volumes.values().map(|volume| volume.bytes).sum());
+        let preview = link.insist(|link| link.restore_state(request, &chosen.state, true))?;
         let windows = || chosen.objects.iter().map(|entry| entry.name.window);
         let hours = windows().min().zip(windows().max()).map(|(first, last)| show_hours(first, last));
         self.say(&format!(
@@ -171,12 +185,23 @@ impl Restore {
             false => self.consent.is_given(None)?,
         };
         let Some(report) =
-            goes_on.then(|| link.insist(|link| link.restore_state(&request, &chosen.state, false))).transpose()?
+            goes_on.then(|| link.insist(|link| link.restore_state(request, &chosen.state, false))).transpose()?
         else {
             return Ok(None);
         };
         report.notes.iter().filter(|note| !preview.notes.contains(note)).for_each(|note| warn(&printable(note)));
         Ok(Some(report))
+    }
+
+    /// Ends the warnings about evicted hours, if the backup was whole. Returns the changes.
+    fn end_warnings(&self, link: &Link, chosen: &Chosen, request: StateRequest) -> Result<Vec<String>, Failure> {
+        if chosen.began.is_none() || !chosen.faults.is_empty() || !chosen.gaps.is_empty() {
+            return Ok(Vec::new());
+        }
+        let request = StateRequest { restored_until: chosen.began, ..request };
+        let changes = link.insist(|link| link.restore_state(&request, &chosen.state, false))?.changes;
+        changes.iter().for_each(|change| self.say(&format!("  {}", printable(change))));
+        Ok(changes)
     }
 
     fn print_result(
@@ -215,7 +240,7 @@ impl Restore {
 }
 
 /// Says which hours of a class the mesh would not keep.
-fn warn_of_expiry(Keeping { name, life, unexpired_from, unevicted_from }: &Keeping, oldest: Window) {
+fn warn_of_expiry(Keeping { name, life, unexpired_from, unevicted_from, .. }: &Keeping, oldest: Window) {
     let (name, first) = (printable(name), *unexpired_from.max(unevicted_from));
     let why = match unevicted_from > unexpired_from {
         true => "its disk budget has evicted them; raise it with `logmesh retention set`".to_owned(),

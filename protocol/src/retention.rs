@@ -127,6 +127,12 @@ impl Definition {
         Self { kept_from: Window(0), evicted_before: now, withdrawals, ..*self }.eviction_rows()
     }
 
+    /// Returns the rows that say that the windows from `first` on have their records again, or none if nothing changes.
+    pub fn restoration(&self, first: Window) -> Option<[PolicyRow; 2]> {
+        let (evicted_before, withdrawals) = (first.max(self.kept_from), self.withdrawals.saturating_add(1));
+        (evicted_before < self.evicted_before).then(|| Self { evicted_before, withdrawals, ..*self }.eviction_rows())
+    }
+
     /// Writes numbers with a fixed width, so that the latest window is the greatest value and wins.
     fn eviction_rows(self) -> [PolicyRow; 2] {
         let evicted = format!("{:010}", self.evicted_before.0);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use logmesh::snapshot::{Moment, Snapshot, Stamp};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::segment::Window;
-use logmesh_protocol::time::TimeRange;
+use logmesh_protocol::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
 
 use crate::Failure;
@@ -32,6 +32,8 @@ pub(super) struct Choice<'a> {
 pub(super) struct Chosen {
     /// Says where it is from.
     pub(super) title: String,
+    /// When the backup began. `None` for an archive, and for a backup that has not finished.
+    pub(super) began: Option<Timestamp>,
     pub(super) state: Snapshot,
     pub(super) objects: Vec<Entry>,
     /// Why the backup is incomplete.
@@ -66,8 +68,8 @@ impl Choice<'_> {
         faults.retain(|_| !contents.is_interrupted(stamp));
         manifest.objects.retain(|entry| self.is_selected(entry.name.window));
         let (state, objects, gaps) = (manifest.state, manifest.objects, manifest.gaps);
-        let mut chosen =
-            Chosen { title: format!("backup {}", stamp.time), state, objects, gaps, faults, ..Chosen::default() };
+        let (title, began) = (format!("backup {}", stamp.time), Some(stamp.time.timestamp()));
+        let mut chosen = Chosen { title, began, state, objects, gaps, faults, ..Chosen::default() };
         let mut ignored = BTreeSet::new();
         for later in contents.manifests.keys().filter(|later| later.time > stamp.time) {
             // One intact copy has all deletions.

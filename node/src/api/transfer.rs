@@ -76,6 +76,9 @@ pub struct StateRequest {
     pub volumes: BTreeMap<Class, Volume>,
     /// Lengthens retentions so that all these records stay for this time.
     pub extension: Option<Duration>,
+    /// Says that all records in `range` are restored, from a complete backup that began at this time. The request then only
+    /// ends warnings about evictions.
+    pub restored_until: Option<Timestamp>,
 }
 
 /// The records of a class in a backup.
@@ -109,6 +112,8 @@ pub struct Keeping {
     pub unexpired_from: Window,
     /// The first hour that the budget of the class has not evicted.
     pub unevicted_from: Window,
+    /// Whether queries warn that a budget has deleted records.
+    pub warns: bool,
 }
 
 /// The outcome of storing an object.
@@ -229,4 +234,4 @@ pub const ALWAYS: TimeRange = TimeRange { start: Timestamp::MIN, end: Timestamp:
 /// them fit into memory.
 pub const OBJECT_BYTES: u64 = 34 << 20;
 /// The first byte of each body.
-pub const VERSION: u8 = 1;
+pub const VERSION: u8 = 2;

@@ -74,6 +74,10 @@ enum Kind {
 impl Plan {
     pub(super) fn new(present: &Snapshot, backup: &Snapshot, request: &StateRequest, facts: &Facts) -> Self {
         let (inputs, mut plan) = (Inputs { present, backup, request, facts }, Self::default());
+        if let Some(until) = request.restored_until {
+            plan.end_evictions(inputs, until);
+            return plan;
+        }
         plan.add_retentions(inputs);
         plan.add_deletions(inputs);
         if request.rewinds {

@@ -8,6 +8,7 @@ use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions, Terms};
 use logmesh_protocol::segment::{Class, Window};
+use logmesh_protocol::time::Timestamp;
 
 use super::{Inputs, Plan};
 use crate::api::transfer::Keeping;
@@ -55,6 +56,24 @@ impl Plan {
         }
         let settings = self.add_settings(inputs, retention_min);
         classes.into_iter().for_each(|class| self.add_class(inputs, class, &settings));
+    }
+
+    /// Ends the warnings about evicted hours that are back. A warning has only an end, so the last such hour must be back.
+    pub(super) fn end_evictions(&mut self, Inputs { present, backup, request, .. }: Inputs<'_>, until: Timestamp) {
+        let theirs = Definitions::of(&backup.policies);
+        let (start, last) = (request.range.start, request.range.end.saturating_sub(Duration::from_nanos(1)));
+        for (name, ours) in Definitions::of(&present.policies).iter() {
+            let old = theirs.iter().map(|(_, old)| old).find(|old| old.class == ours.class);
+            // The backup lacks the older hours of a class with an archive.
+            let has_hours = old.map_or(ours.class == Class::DEFAULT, |old| old.wanted.archive.is_none());
+            let end = ours.evicted_before;
+            let is_back = has_hours && end <= Window::of(until) && end.0 <= Window::of(last).0.saturating_add(1);
+            let first = old.map_or(Window(0), |old| old.evicted_before).max(Window::of(start));
+            if let Some(rows) = ours.restoration(first).filter(|_| is_back && request.tenants.is_empty()) {
+                self.report.changes.push(format!("class {name}: queries no longer warn of the restored hours"));
+                self.retention_rows.extend(rows);
+            }
+        }
     }
 
     /// Tells whether the mesh continues the archive of the backup, and whether it has any afterwards. The rows of another
@@ -196,7 +215,9 @@ impl Plan {
         // A change of a class ends its eviction.
         let unevicted_from = known.filter(|_| terms == before).map_or(Window(0), |known| known.kept_from);
         let unexpired_from = Window::of(facts.now.saturating_sub(life));
-        self.report.keeping.insert(class, Keeping { name: name.to_owned(), life, unexpired_from, unevicted_from });
+        let warns = known.is_some_and(|known| known.evicted_before > Window(0));
+        let keeping = Keeping { name: name.to_owned(), life, unexpired_from, unevicted_from, warns };
+        self.report.keeping.insert(class, keeping);
     }
 }
 

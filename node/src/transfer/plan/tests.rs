@@ -5,6 +5,7 @@ use std::time::Duration;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::retention::Definitions;
 use logmesh_protocol::segment::Class;
+use logmesh_protocol::time::TimeRange;
 
 use super::*;
 use crate::api::transfer::{ALWAYS, Volume};
@@ -37,6 +38,31 @@ fn classes_keep_the_restored_records() {
     let report = Plan::new(&backup, &backup, &extended, &facts()).report;
     assert!(report.keeping.values().all(|keeping| keeping.life == Duration::from_hours(52 * 24)), "{report:?}");
     assert!(report.notes[0].contains("its oldest hours will be evicted"), "{report:?}");
+}
+
+#[test]
+fn a_warning_about_an_eviction_ends_only_for_the_hours_that_are_back() {
+    let class = ("retention/class/a", "7 86400/1000 86400/1000");
+    let evicted = |before| state("", &[class, ("retention/evicted/7", before)]);
+    let (raised, mut in_force) = (evicted("0000000100"), evicted("0000000100"));
+    in_force.policies.merge(Definitions::of(&raised.policies).named("a").unwrap().eviction(Window(60)));
+    let hours = |start, end| TimeRange { start: Window(start).start(), end: Window(end).start() };
+    let whole = || StateRequest { restored_until: Some(Window(100).start()), ..request() };
+    for (present, backup, request, expected) in [
+        (&raised, "0000000000", whole(), (0, 0)),
+        (&raised, "0000000040", whole(), (0, 40)),
+        (&raised, "0000000100", whole(), (0, 100)),
+        (&in_force, "0000000040", whole(), (60, 60)),
+        (&raised, "0000000040", StateRequest { range: hours(70, 100), ..whole() }, (0, 70)),
+        (&raised, "0000000040", StateRequest { range: hours(0, 99), ..whole() }, (0, 100)),
+        (&raised, "0000000040", StateRequest { tenants: vec!["t".to_owned()], ..whole() }, (0, 100)),
+        (&raised, "0000000040", StateRequest { restored_until: Some(Window(99).start()), ..whole() }, (0, 100)),
+    ] {
+        let mut table = present.policies.clone();
+        table.merge(Plan::new(present, &evicted(backup), &request, &facts()).retention_rows);
+        let class = *Definitions::of(&table).named("a").unwrap();
+        assert_eq!((class.kept_from.0, class.evicted_before.0), expected, "{backup} {request:?}");
+    }
 }
 
 #[test]
@@ -102,7 +128,15 @@ fn state(changes: &str, rows: &[(&str, &str)]) -> Snapshot {
 
 fn request() -> StateRequest {
     let (range, volumes) = (ALWAYS, BTreeMap::new());
-    StateRequest { rewinds: false, has_policies: true, tenants: Vec::new(), range, volumes, extension: None }
+    StateRequest {
+        rewinds: false,
+        has_policies: true,
+        tenants: Vec::new(),
+        range,
+        volumes,
+        extension: None,
+        restored_until: None,
+    }
 }
 
 fn facts() -> Facts {
