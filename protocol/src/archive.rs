@@ -11,6 +11,7 @@
 //! notices when the archive has lost objects. A wrong clock can offload early, but cannot hide records.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use crate::deletion::Deletion;
 use crate::policy::PolicyTable;
@@ -45,6 +46,18 @@ pub struct Offloaded {
     pub is_informed: bool,
 }
 
+/// The batches that the objects of an hour must have, as far as one node knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Expected {
+    /// Their least number, from the register.
+    pub count: u64,
+    /// Batches of this node that the last listing had.
+    pub listed: Batches,
+}
+
+/// The first and the last window in which the archive lacks objects that an erasure must search. `None` if it lacks none.
+pub type Lacking = Option<RangeInclusive<Window>>;
+
 /// Work on the bucket. Each step begins with checking that the location is the archive of this mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -58,6 +71,8 @@ pub enum Step {
     Erase {
         /// The first window to look at.
         from: Window,
+        /// The last one.
+        to: Window,
         /// The erasures.
         erasures: Vec<Deletion>,
     },
@@ -103,6 +118,13 @@ pub enum Outcome {
     Emptied,
     /// [`Step::Erase`] has ended before this window.
     ErasedBefore(Window),
+    /// [`Step::Erase`] has searched the objects that exist, but has not found all [`Expected`] batches.
+    ErasedExcept {
+        /// The windows that lack objects, in order.
+        lacking: Vec<Window>,
+        /// The window before which the step has ended, unless it is done.
+        next: Option<Window>,
+    },
     /// The step has failed, perhaps after a part of its work.
     Failed {
         /// A sentence for operators.
@@ -119,6 +141,8 @@ pub enum ArchiveErasure {
     Pending,
     /// All objects were rewritten, but a node that has not confirmed the erasure may still upload some.
     Rewritten,
+    /// The objects that exist do not have them, but missing ones may. Their hours are searched again until they are back.
+    Lacking,
     /// No object has them.
     Clean,
     /// The mesh has no archive, or an empty one that no class uses.
@@ -134,6 +158,14 @@ impl Registered {
     /// some of those, it must not get such a batch, which would make up their number.
     pub fn precedes(self, accepted: Timestamp) -> bool {
         self.second < accepted.as_nanos().div_euclid(SECOND_NANOS)
+    }
+}
+
+impl Expected {
+    /// Tells whether objects with these batches are all objects of the hour.
+    pub fn is_met(&self, found: &Batches) -> bool {
+        let has = |(id, seqs): (&SegmentId, &SeqSet)| found.get(id).is_some_and(|found| found.is_superset(seqs));
+        found.values().map(SeqSet::len).sum::<u64>() >= self.count && self.listed.iter().all(has)
     }
 }
 

@@ -108,27 +108,37 @@ fn late_records_do_not_hide_a_lost_object() {
 }
 
 #[test]
-fn erased_records_leave_the_archive_and_a_new_mesh_continues_it() {
+fn erased_records_leave_the_archive_also_in_objects_that_return_and_a_new_mesh_continues_it() {
     let directory = TempDir::new().unwrap();
     let mut mesh = start(1, directory.path());
     let client = mesh.client(0);
     run(&client, "retention set default --archive 1y").unwrap();
-    push(&client, 100, "hunter2", 5);
+    [200, 100, 4].into_iter().for_each(|hours_ago| push(&client, hours_ago, "hunter2", 5));
     push(&client, 100, "harmless", 10);
     push(&client, 3, "recent", 20);
-    wait_offloaded(&client, 1);
-    let has_password = || {
-        let extents = archived(directory.path()).into_iter().flat_map(|(_, object)| Vec::from_iter(object.extents()));
-        let mut batches = extents.flat_map(|extent| extent.unwrap().batches().unwrap());
-        batches.any(|batch| batch.windows(7).any(|bytes| bytes == b"hunter2"))
-    };
-    assert!(has_password());
+    wait_offloaded(&client, 2);
+    let secret = || archived(directory.path()).into_iter().filter(|(_, object)| has_password(object));
+    let is_listed = || client.metric("logmesh_archive_waiting_bytes") == Some(0.0);
+    let lost = eventually(LONG_TIMEOUT, "three hours have the password", || {
+        Some(Vec::from_iter(secret())).filter(|objects| objects.len() == 3 && is_listed())
+    });
+    // One of these hours has left the node, and the other has not.
+    lost[1..].iter().for_each(|(path, _)| fs::remove_file(path).unwrap());
 
     run(&client, r#"delete {app="a"}|="hunter2" --since 30d --now --yes"#).unwrap();
-    let is_done = || !run(&client, "delete --status").unwrap().contains("being erased");
-    eventually(LONG_TIMEOUT, "the erasure ends", || is_done().then_some(()));
-    assert!(!has_password());
-    assert_eq!(count(&client), (30, true));
+    let status = || run(&client, "delete --status").unwrap();
+    for (path, object) in &lost[1..] {
+        let start = jiff::Timestamp::from_second(i64::from(object.name().window.0) * 3600).unwrap();
+        let said = format!("The archive lacks objects between {}", start.strftime("%FT%T"));
+        eventually(LONG_TIMEOUT, &said, || {
+            assert!(status().contains("being erased"));
+            status().contains(&said).then_some(())
+        });
+        assert_eq!(secret().count(), 0);
+        fs::write(path, object.bytes()).unwrap();
+    }
+    eventually(LONG_TIMEOUT, "the erasure ends", || (!status().contains("being erased")).then_some(()));
+    assert_eq!((secret().count(), count(&client)), (0, (30, true)));
 
     mesh.nodes[0].kill9();
     let successor = start(1, directory.path());
@@ -200,6 +210,11 @@ fn archived(root: &Path) -> Vec<(PathBuf, Object)> {
     }
     objects.sort_by_key(|(_, object)| object.name().window);
     objects
+}
+
+fn has_password(object: &Object) -> bool {
+    let mut batches = object.extents().flat_map(|extent| extent.unwrap().batches().unwrap());
+    batches.any(|batch| batch.windows(7).any(|bytes| bytes == b"hunter2"))
 }
 
 fn records_in(object: &Object) -> u64 {

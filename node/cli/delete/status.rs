@@ -1,5 +1,6 @@
 //! `logmesh delete --status`: how far each deletion has come, and where its bytes remain.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use logmesh::api::deletions::{ErasureStage, ErasureStatus, NodeRemains, RemainsReason, RequestProgress};
@@ -35,9 +36,15 @@ pub(super) fn show(ErasureStatus { requests, remains }: &ErasureStatus) -> Strin
         lines.push("Bytes of erased entries may remain on these nodes:".to_owned());
         lines.extend(remains.iter().map(place));
     }
-    if requests.iter().any(|progress| progress.in_archive) {
+    if requests.iter().any(|progress| progress.in_archive && progress.missing_in_archive.is_none()) {
         lines.push(IN_ARCHIVE.to_owned());
     }
+    let missing = BTreeSet::from_iter(requests.iter().filter_map(|progress| progress.missing_in_archive.as_ref()));
+    lines.extend(missing.into_iter().map(|[start, end]| {
+        printable(&format!(
+            "The archive lacks objects between {start} and {end}, which may have the entries. Put them back, and they are erased."
+        ))
+    }));
     if requests.iter().any(|progress| !progress.secret) {
         lines.push("The query of a deletion stays on the disks, unless it was made with --secret.".to_owned());
     }
@@ -51,6 +58,9 @@ fn state(progress: &RequestProgress, is_clean: bool) -> String {
             format!("hidden; erased in {}", human_duration(Duration::from_secs(progress.seconds_left.unwrap_or(0))))
         }
         ErasureStage::Final => "hidden; waits for its erasure".to_owned(),
+        ErasureStage::Erasing if progress.missing_in_archive.is_some() => {
+            "being erased; objects of the archive are missing".to_owned()
+        }
         ErasureStage::Erasing if progress.in_archive => "being erased, also in the archive".to_owned(),
         ErasureStage::Erasing => "being erased".to_owned(),
         ErasureStage::Erased if is_clean => "erased".to_owned(),

@@ -64,6 +64,9 @@ pub struct RequestProgress {
     pub obstacle: Option<String>,
     /// Whether the erasure is ordered, and objects of the archive may still have the records.
     pub in_archive: bool,
+    /// If only objects that the archive lacks may have them: the start of their first hour and the end of their last, in
+    /// RFC 3339.
+    pub missing_in_archive: Option<[String; 2]>,
 }
 
 open_enum! {

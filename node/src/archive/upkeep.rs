@@ -1,12 +1,13 @@
 //! Performs the upkeep of the archive: deletes expired objects, rewrites those with erased records, and saves the state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use logmesh_bucket::Bucket;
-use logmesh_protocol::archive::Outcome;
+use logmesh_protocol::archive::{Batches, Expected, Hour, Outcome};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::object::{Footer, Name, Object, ObjectError, PREFIX, class_prefix, day_prefix, parse_day};
@@ -14,15 +15,15 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::info;
 
-use super::catalog::{self, Catalog, Fault, ListedObject, Traffic};
-use super::objects::{Found, Objects, StepError};
+use super::catalog::{self, Catalog, Described, Fault, ListedObject, Traffic};
+use super::objects::{Found, Objects, StepError, add_batches};
 use crate::clock::Clock;
 use crate::snapshot::{self, Snapshot, Stamp};
 
 /// One step of an erasure.
 pub(crate) struct Erasure {
-    /// The first window to look at.
-    pub(crate) from: Window,
+    /// The windows to look at.
+    pub(crate) windows: RangeInclusive<Window>,
     /// The times in which records may be covered.
     pub(crate) ranges: Vec<TimeRange>,
     /// Returns an object without the covered records, or `None` if it has none.
@@ -67,23 +68,38 @@ pub(crate) async fn has_objects(bucket: &Bucket) -> Result<bool, StepError> {
     Ok(false)
 }
 
-/// Replaces the objects that have covered records. Deletes an old object only after the new one was read back.
+/// Replaces the objects that have covered records, and names the windows that lack `expected` batches.
 pub(crate) async fn erase(
     objects: Objects<'_>,
     catalog: &Catalog,
     erasure: &Erasure,
     clean: &mut Clean,
+    mut expected: BTreeMap<Hour, Expected>,
 ) -> Result<Outcome, StepError> {
-    let mut pass = Pass { objects, erasure, clean, replaced: Vec::new(), damaged: None };
-    let outcome = pass.run(catalog).await;
-    if !pass.replaced.is_empty() {
-        sleep(LISTING_TIME).await;
+    expected.retain(|hour, _| erasure.reaches(hour.window));
+    let mut pass = Pass { objects, erasure, clean, expected, replaced: Vec::new(), damaged: None };
+    let next = pass.run(catalog).await?;
+    let searched = pass.expected.keys().map(|hour| hour.window).filter(|window| next.is_none_or(|next| *window < next));
+    let lacking = Vec::from_iter(BTreeSet::from_iter(searched));
+    match (pass.damaged, next) {
+        (Some(error), _) => Err(error),
+        (None, _) if !lacking.is_empty() => Ok(Outcome::ErasedExcept { lacking, next }),
+        (None, Some(next)) => Ok(Outcome::ErasedBefore(next)),
+        (None, None) => Ok(Outcome::Done),
     }
-    for name in &pass.replaced {
-        objects.bucket.delete(&name.to_string()).await?;
-        info!(object = objects.address(name), "records erased from an object of the archive");
+}
+
+/// Replaces all intact objects that have covered records, however long it takes.
+pub(crate) async fn erase_intact(objects: Objects<'_>, catalog: &Catalog, erasure: &Erasure) -> Result<(), StepError> {
+    let (clean, expected) = (&mut Clean::new(), BTreeMap::new());
+    let mut pass = Pass { objects, erasure, clean, expected, replaced: Vec::new(), damaged: None };
+    let mut searched = None;
+    while pass.run(catalog).await?.is_some() {
+        if searched.replace(pass.clean.len()) == searched {
+            return Err(StepError::Other("the bucket lists an object that it does not return".to_owned()));
+        }
     }
-    pass.damaged.map_or(outcome, Err)
+    Ok(())
 }
 
 /// The progress of one step of an erasure.
@@ -91,6 +107,8 @@ struct Pass<'a> {
     objects: Objects<'a>,
     erasure: &'a Erasure,
     clean: &'a mut Clean,
+    /// The hours whose objects have not all been found.
+    expected: BTreeMap<Hour, Expected>,
     /// The objects whose successors are stored.
     replaced: Vec<Name>,
     /// The first object that cannot be rewritten. It fails the step, but does not hold up the others.
@@ -98,36 +116,66 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
+    /// Replaces objects, and returns the window before which it has ended early. Deletes an old object only after the new one
+    /// was read back.
+    async fn run(&mut self, catalog: &Catalog) -> Result<Option<Window>, StepError> {
+        let next = self.rewrite_some(catalog).await;
+        if !self.replaced.is_empty() {
+            sleep(LISTING_TIME).await;
+        }
+        for name in std::mem::take(&mut self.replaced) {
+            self.objects.bucket.delete(&name.to_string()).await?;
+            info!(object = self.objects.address(&name), "records erased from an object of the archive");
+        }
+        next
+    }
+
     /// Rewrites objects in the order of their hours, for about [`ERASE_FOR`].
-    async fn run(&mut self, catalog: &Catalog) -> Result<Outcome, StepError> {
+    async fn rewrite_some(&mut self, catalog: &Catalog) -> Result<Option<Window>, StepError> {
         let (bucket, erasure, began, traffic) = (self.objects.bucket, self.erasure, Instant::now(), Traffic::default());
+        let (from, to) = erasure.windows.clone().into_inner();
         for (day, classes) in days_of(bucket, erasure).await? {
             let mut listed: Vec<ListedObject> = Vec::new();
             for class in classes {
-                let windows = Window(day * 24).max(erasure.from)..=Window(day * 24 + 23);
+                let windows = Window(day * 24).max(from)..=Window(day * 24 + 23).min(to);
                 listed.extend(catalog::list(bucket, class, windows, &traffic).await?);
             }
-            listed.retain(|object| erasure.reaches(object.name.window) && !self.clean.contains(&object.name.hash));
+            listed.retain(|object| erasure.reaches(object.name.window));
             listed.sort_by_key(|object| object.name.window);
-            for (object, footer) in catalog.describe(bucket, listed, &traffic).await {
-                let name = object.name;
+            let described = catalog.describe(bucket, listed, &traffic).await;
+            self.note_found(&described);
+            for (ListedObject { name, .. }, footer) in described {
                 let is_there = match footer {
-                    Ok(footer) if !erasure.may_cover(&footer) => continue,
                     Err(Fault::Unreachable(message)) => return Err(StepError::Other(message)),
+                    Ok(footer) if !erasure.may_cover(&footer) || self.clean.contains(&name.hash) => continue,
                     Ok(_) | Err(Fault::Gone | Fault::Damaged(_)) => self.rewrite(name).await?,
                 };
                 // Another node may have replaced the object for other erasures, so the hour must be listed again.
                 if !is_there || (began.elapsed() >= ERASE_FOR && self.has_advanced(name)) {
-                    return Ok(Outcome::ErasedBefore(name.window));
+                    return Ok(Some(name.window));
                 }
             }
         }
-        Ok(Outcome::Done)
+        Ok(None)
+    }
+
+    /// Notes the hours that have all their objects.
+    fn note_found(&mut self, described: &[Described]) {
+        let mut found: BTreeMap<Hour, Batches> = BTreeMap::new();
+        for (ListedObject { name, .. }, footer) in described {
+            let batches = found.entry(Hour { class: name.class, window: name.window }).or_default();
+            footer.iter().for_each(|footer| add_batches(batches, footer));
+        }
+        for (hour, batches) in found {
+            if self.expected.get(&hour).is_some_and(|expected| expected.is_met(&batches)) {
+                self.expected.remove(&hour);
+            }
+        }
     }
 
     /// Tells whether the next step would come further than this one.
     fn has_advanced(&self, last: Name) -> bool {
-        self.clean.len() < CLEAN_MAX || last.window > self.erasure.from
+        self.clean.len() < CLEAN_MAX || last.window > *self.erasure.windows.start()
     }
 
     /// Stores an object without its covered records, if it has any. Returns whether it still exists.
@@ -186,7 +234,8 @@ impl Erasure {
     fn reaches(&self, window: Window) -> bool {
         // The first window also has the records before 1970.
         let start = if window.0 == 0 { Timestamp::MIN } else { window.start() };
-        window >= self.from && self.ranges.iter().any(|range| range.start < window.end() && start < range.end)
+        let overlaps = |range: &TimeRange| range.start < window.end() && start < range.end;
+        self.windows.contains(&window) && self.ranges.iter().any(overlaps)
     }
 
     fn may_cover(&self, footer: &Footer) -> bool {

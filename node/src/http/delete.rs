@@ -258,6 +258,7 @@ mod tests {
             row: deletion.clone(),
             stage: RequestStage::Cancellable(HOUR),
             in_archive: false,
+            lacking: None,
         };
         let listed = json!(show(&request));
         assert_eq!((&listed["start_time"], &listed["end_time"]), (&json!(1.5), &json!(7)));

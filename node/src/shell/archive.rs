@@ -1,5 +1,6 @@
 //! Performs the state machine's steps on the archive, one at a time. Nothing else waits for them.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -69,8 +70,12 @@ impl Performer<'_> {
         match step {
             Step::Check => Ok(Outcome::Done),
             Step::Keep(keep) => {
-                let erase = erase_within(self.app, keep.hour.window).await?;
-                self.keeper.keep(objects, self.archive, &keep, erase).await
+                let (window, rows) = (keep.hour.window, erasures_within(self.app, keep.hour.window).await?);
+                // An object can have returned since the erasure, which notices missing ones reliably only in the register.
+                if !keep.verify.is_empty() && !rows.is_empty() {
+                    upkeep::erase_intact(objects, catalog, &erasure(self.app, window..=window, &rows)?).await?;
+                }
+                self.keeper.keep(objects, self.archive, &keep, erase_extents(self.app, &rows)?).await
             }
             Step::Expire(firsts) => {
                 upkeep::expire(objects, &firsts).await?;
@@ -78,9 +83,15 @@ impl Performer<'_> {
                 let is_wanted = retention.definitions.iter().any(|(_, class)| class.wanted.archive.is_some());
                 Ok(if is_wanted || upkeep::has_objects(&bucket).await? { Outcome::Done } else { Outcome::Emptied })
             }
-            Step::Erase { from, erasures } => {
-                let erasure = self.erasure(from, &erasures)?;
-                upkeep::erase(objects, catalog, &erasure, &mut self.clean.1).await
+            Step::Erase { from, to, erasures } => {
+                let ids: Vec<_> = erasures.iter().map(Deletion::id).collect();
+                if self.clean.0 != ids {
+                    self.clean = (ids, Clean::new());
+                }
+                let erasure = erasure(self.app, from..=to, &erasures)?;
+                let expected =
+                    self.app.mesh.ask(|replica, _| replica.expected_in_archive()).await.ok_or_else(stopping)?;
+                upkeep::erase(objects, catalog, &erasure, &mut self.clean.1, expected).await
             }
             Step::Save => upkeep::save(&bucket, self.snapshot().await?).await,
         }
@@ -98,19 +109,6 @@ impl Performer<'_> {
         Ok(bucket)
     }
 
-    fn erasure(&mut self, from: Window, rows: &[Deletion]) -> Result<Erasure, StepError> {
-        let ids: Vec<_> = rows.iter().map(Deletion::id).collect();
-        let eraser = self.app.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
-        if self.clean.0 != ids {
-            self.clean = (ids, Clean::new());
-        }
-        let rewrite = move |object: &Object| {
-            let may_cover = |it: &Summary| it.tenants.iter().any(|tenant| eraser.may_cover(tenant, it.first, it.last));
-            object.erase(&may_cover, &|tenant, labels, record| eraser.covers(tenant, labels, record))
-        };
-        Ok(Erasure { from, ranges: rows.iter().map(Deletion::reach).collect(), rewrite: Arc::new(rewrite) })
-    }
-
     async fn snapshot(&self) -> Result<Snapshot, StepError> {
         let settings = self.app.settings.watch().borrow().0.clone();
         let snapshot = self.app.mesh.ask(|replica, _| Snapshot::of(replica, settings)).await.flatten();
@@ -118,13 +116,27 @@ impl Performer<'_> {
     }
 }
 
-/// Returns the function that applies the erasures of a window to an extent.
-async fn erase_within(app: &App, window: Window) -> Result<Box<Erase>, StepError> {
-    let ids = app.mesh.ask(move |replica, _| {
-        let rows = replica.deletions().entries().filter(|(_, row)| row.is_erasure() && overlaps(window, &row.reach()));
-        rows.map(|(id, _)| id).collect::<Vec<_>>()
+fn erasure(app: &App, windows: RangeInclusive<Window>, rows: &[Deletion]) -> Result<Erasure, StepError> {
+    let ids: Vec<_> = rows.iter().map(Deletion::id).collect();
+    let eraser = app.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
+    let rewrite = move |object: &Object| {
+        let may_cover = |it: &Summary| it.tenants.iter().any(|tenant| eraser.may_cover(tenant, it.first, it.last));
+        object.erase(&may_cover, &|tenant, labels, record| eraser.covers(tenant, labels, record))
+    };
+    Ok(Erasure { windows, ranges: rows.iter().map(Deletion::reach).collect(), rewrite: Arc::new(rewrite) })
+}
+
+async fn erasures_within(app: &App, window: Window) -> Result<Vec<Deletion>, StepError> {
+    let rows = app.mesh.ask(move |replica, _| {
+        let rows = replica.deletions().rows().filter(|row| row.is_erasure() && overlaps(window, &row.reach()));
+        rows.cloned().collect()
     });
-    let ids = ids.await.ok_or_else(|| StepError::Other("this node is stopping".to_owned()))?;
+    rows.await.ok_or_else(stopping)
+}
+
+/// Returns the function that applies erasures to an extent.
+fn erase_extents(app: &App, rows: &[Deletion]) -> Result<Box<Erase>, StepError> {
+    let ids: Vec<_> = rows.iter().map(Deletion::id).collect();
     let eraser = app.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
     Ok(Box::new(move |extent: &ExtentCopy| {
         let may_cover = |it: Summary| it.tenants.iter().any(|tenant| eraser.may_cover(tenant, it.first, it.last));
@@ -133,6 +145,10 @@ async fn erase_within(app: &App, window: Window) -> Result<Box<Erase>, StepError
             false => Ok(None),
         }
     }))
+}
+
+fn stopping() -> StepError {
+    StepError::Other("this node is stopping".to_owned())
 }
 
 /// The state machine repeats a step that has failed, and shows the failure meanwhile. So requests are not retried for long.

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::ArchiveErasure;
 use super::register::Register;
+use super::{ArchiveErasure, Lacking};
 use crate::deletion::DeletionId;
 use crate::policy::PolicyTable;
 use crate::segment::{Class, Window};
@@ -15,7 +15,7 @@ use crate::time::{TimeRange, Timestamp};
 pub(crate) struct Rows {
     is_used: bool,
     pub(crate) register: Register,
-    erasures: BTreeMap<DeletionId, Progress>,
+    erasures: BTreeMap<DeletionId, (Progress, Lacking)>,
     /// The hour in which expired objects were last deleted.
     pub(crate) expired_in: Option<Window>,
 }
@@ -50,14 +50,19 @@ impl Rows {
     }
 
     pub(crate) fn progress(&self, erasure: DeletionId) -> Progress {
-        self.erasures.get(&erasure).copied().unwrap_or(Progress::BEGUN)
+        self.erasures.get(&erasure).map_or(Progress::BEGUN, |(progress, _)| *progress)
+    }
+
+    pub(crate) fn lacking(&self, erasure: DeletionId) -> Lacking {
+        self.erasures.get(&erasure)?.1.clone()
     }
 
     /// Returns how far the records of an erasure have left the archive.
     pub(crate) fn erasure(&self, erasure: DeletionId) -> ArchiveErasure {
         match self.progress(erasure) {
             _ if !self.is_used => ArchiveErasure::NoArchive,
-            Progress { is_final: true, next: Progress::END } => ArchiveErasure::Clean,
+            Progress::FINISHED if self.lacking(erasure).is_some() => ArchiveErasure::Lacking,
+            Progress::FINISHED => ArchiveErasure::Clean,
             Progress { is_final: false, next: Progress::END } => ArchiveErasure::Rewritten,
             Progress { .. } => ArchiveErasure::Pending,
         }
@@ -71,17 +76,25 @@ impl Rows {
 
 impl Progress {
     pub(crate) const BEGUN: Self = Self { is_final: false, next: Window(0) };
+    pub(crate) const FINISHED: Self = Self { is_final: true, next: Self::END };
     /// The value of `next` after a pass.
     pub(crate) const END: Window = Window(u32::MAX);
 
     /// Returns the key and the value of the policy.
-    pub(crate) fn encode(self, erasure: DeletionId) -> (String, String) {
-        (format!("{ERASED}{erasure}"), format!("{} {}", self.is_final, self.next.0))
+    pub(crate) fn encode(self, erasure: DeletionId, lacking: &Lacking) -> (String, String) {
+        let lacking = lacking.as_ref().map(|it| format!(" {} {}", it.start().0, it.end().0)).unwrap_or_default();
+        (format!("{ERASED}{erasure}"), format!("{} {}{lacking}", self.is_final, self.next.0))
     }
 
-    fn decode(text: &str) -> Option<Self> {
-        let (is_final, next) = text.split_once(' ')?;
-        Some(Self { is_final: is_final.parse().ok()?, next: Window(next.parse().ok()?) })
+    fn decode(text: &str) -> Option<(Self, Lacking)> {
+        let (is_final, windows) = text.split_once(' ')?;
+        let windows: Vec<_> = windows.split(' ').map(|word| word.parse().ok().map(Window)).collect::<Option<_>>()?;
+        let (next, lacking) = match windows[..] {
+            [next] => (next, None),
+            [next, first, last] if first <= last => (next, Some(first..=last)),
+            _ => return None,
+        };
+        Some((Self { is_final: is_final.parse().ok()?, next }, lacking))
     }
 }
 

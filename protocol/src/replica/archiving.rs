@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::context::Context;
 use super::interface::Output;
-use crate::archive::{Hour, Progress, Step};
+use crate::archive::{Hour, Lacking, Progress, Step};
 use crate::segment::{Class, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Instant;
@@ -32,6 +32,8 @@ pub(super) struct Archiving {
     pub(super) state_digest: ([[u8; 16]; 2], [u8; 16]),
     /// Whether the last step was upkeep. Upkeep and uploads take turns.
     pub(super) was_upkeep: bool,
+    /// When a step last missed objects that an erasure must search, and the pause until it looks for them again.
+    missed: (Instant, Duration),
 }
 
 /// What this node knows about the archive's copy of a segment.
@@ -57,7 +59,8 @@ pub(super) enum Mark {
     None,
     /// The present hour.
     Expiry(Window),
-    Erasure(Progress),
+    /// The progress of the erasures, and the windows that each of them lacks.
+    Erasure(Progress, Vec<Lacking>),
     /// The digest of the state.
     State(String),
 }
@@ -87,6 +90,17 @@ impl Archiving {
     pub(super) fn put_off(&mut self, context: &Context, failed: &Chore) {
         let until = context.now.instant + self.failure.as_ref().map_or(PAUSE_MIN, Failure::pause) * 2;
         self.chores.iter_mut().flatten().filter(|(chore, _)| chore == failed).for_each(|(_, since)| *since = until);
+    }
+
+    /// Notes that objects are missing. Each `is_repeated` search doubles the pause.
+    pub(super) fn note_missing(&mut self, context: &Context, is_repeated: bool) {
+        let pause = if is_repeated { self.missed.1 * 2 } else { Duration::ZERO };
+        self.missed = (context.now.instant, pause.clamp(PAUSE_MIN, CHECK_EVERY));
+    }
+
+    /// Tells whether it is time to look for missing objects.
+    pub(super) fn may_search_again(&self, context: &Context) -> bool {
+        context.ago(self.missed.0) >= self.missed.1
     }
 
     /// Tells whether a node without other work should check the location.

@@ -11,7 +11,7 @@ use super::archiving::{Chore, Mark};
 use super::expiry::is_past;
 use super::interface::Event;
 use super::segments::Segment;
-use crate::archive::{Batches, EMPTY_KEY, Hour, Keep, Offloaded, Outcome, Registered, Step, UPLOAD_BYTES};
+use crate::archive::{Batches, EMPTY_KEY, Expected, Hour, Keep, Offloaded, Outcome, Registered, Step, UPLOAD_BYTES};
 use crate::id::NodeId;
 use crate::segment::{SegmentId, Window};
 use crate::seq_set::SeqSet;
@@ -70,6 +70,17 @@ impl Replica {
         }
     }
 
+    /// Returns the unexpired hours of which the archive must have objects. Call it before listing them.
+    pub fn expected_in_archive(&self) -> BTreeMap<Hour, Expected> {
+        let registered = self.offloaded(&TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }).hours.into_iter();
+        let mut hours =
+            BTreeMap::from_iter(registered.map(|(hour, count)| (hour, Expected { count, ..Expected::default() })));
+        for (id, segment) in self.archived_segments().filter(|(_, segment)| !segment.archived.listed.is_empty()) {
+            hours.entry(Hour::of(id)).or_default().listed.insert(*id, segment.archived.listed.clone());
+        }
+        hours
+    }
+
     /// Returns the state of this node's work for the archive.
     pub fn archive_status(&self) -> ArchiveStatus {
         let context = &self.context;
@@ -123,9 +134,10 @@ impl Replica {
             (Step::Keep(keep), Outcome::Kept { listed, verified }) => self.on_kept(keep, &listed, &verified),
             (Step::Keep(keep), _) => self.postpone(keep.hour, FAILED_PAUSE),
             (_, Outcome::Failed { .. } | Outcome::Kept { .. }) => self.archiving.put_off(&self.context, &chore),
-            (_, Outcome::Done) => self.on_chore_done(&chore, None),
+            (_, Outcome::Done) => self.on_chore_done(&chore, None, &[]),
             (_, Outcome::Emptied) => self.on_emptied(&chore),
-            (_, Outcome::ErasedBefore(next)) => self.on_chore_done(&chore, Some(next)),
+            (_, Outcome::ErasedBefore(next)) => self.on_chore_done(&chore, Some(next), &[]),
+            (_, Outcome::ErasedExcept { lacking, next }) => self.on_chore_done(&chore, next, &lacking),
         }
         self.begin_step();
     }

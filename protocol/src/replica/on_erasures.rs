@@ -9,7 +9,7 @@ use super::Replica;
 use super::interface::DiskState;
 use super::lifetimes::make_room;
 use super::members::RETURNING;
-use crate::archive::ArchiveErasure;
+use crate::archive::{ArchiveErasure, Lacking};
 use crate::deletion::{Deletion, DeletionId, ROWS_MAX};
 use crate::id::NodeId;
 use crate::member::MemberRow;
@@ -27,6 +27,8 @@ pub struct RequestStatus {
     pub stage: RequestStage,
     /// Whether the erasure is ordered, and objects of the archive may still have the records.
     pub in_archive: bool,
+    /// The windows whose missing objects may have the records, if no other objects of the archive have them.
+    pub lacking: Lacking,
 }
 
 /// How far a delete request has come. Its records are hidden in all stages.
@@ -93,7 +95,9 @@ impl Replica {
                 (None, left) => RequestStage::Cancellable(left),
             };
             let in_archive = stage == RequestStage::Erasing && self.is_in_archive(erasure);
-            all.push(RequestStatus { id, row: row.clone(), stage, in_archive });
+            let archive = &self.context.classes.archive;
+            let lacking = archive.lacking(erasure).filter(|_| in_archive && self.awaits_objects(erasure));
+            all.push(RequestStatus { id, row: row.clone(), stage, in_archive, lacking });
         }
         all.sort_by_key(|request| (request.row.created, request.id));
         all
@@ -185,7 +189,8 @@ impl Replica {
             return;
         }
         let finished: Vec<_> = self.erasure_ids().filter(|id| !self.is_in_archive(*id)).collect();
-        let are_all = finished.len() == self.erasure_ids().count();
+        // Objects that are lost for good must not use up the room for requests.
+        let are_all = self.erasure_ids().all(|id| !self.is_in_archive(id) || self.awaits_objects(id));
         self.requests.finish(finished);
         let is_first = self.members.live().next().is_none_or(|node| self.context.id < node);
         if are_all && is_first && self.policies.is_settled(&self.context) {
@@ -195,7 +200,11 @@ impl Replica {
     }
 
     fn is_in_archive(&self, erasure: DeletionId) -> bool {
-        matches!(self.context.classes.archive.erasure(erasure), ArchiveErasure::Pending | ArchiveErasure::Rewritten)
+        self.context.classes.archive.erasure(erasure) < ArchiveErasure::Clean
+    }
+
+    fn awaits_objects(&self, erasure: DeletionId) -> bool {
+        self.context.classes.archive.erasure(erasure) == ArchiveErasure::Lacking
     }
 
     fn erasure_ids(&self) -> impl Iterator<Item = DeletionId> {

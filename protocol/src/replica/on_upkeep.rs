@@ -5,15 +5,17 @@
 //! one that reaches the bucket thus does it. If two do it at once, they only waste requests.
 
 use std::mem::discriminant;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::Replica;
 use super::archiving::{Chore, Mark};
 use super::confirmations::is_confirmed;
-use crate::archive::{ArchiveErasure, EMPTY_KEY, Hour, ID_KEY, PREFIX, Progress, Rows, Step};
+use crate::archive::{ArchiveErasure, EMPTY_KEY, Hour, ID_KEY, Lacking, PREFIX, Progress, Rows, Step};
 use crate::codec;
 use crate::deletion::Deletion;
 use crate::policy::PolicyRow;
+use crate::query::overlaps;
 use crate::segment::{Class, Window};
 
 impl Replica {
@@ -27,7 +29,7 @@ impl Replica {
         if self.context.config.archive_after.is_none() {
             return;
         }
-        let found = [self.state_chore(), self.erasure_chore(), self.expiry_chore()];
+        let found = [self.state_chore(), self.erasure_chore().or_else(|| self.missing_chore()), self.expiry_chore()];
         for (known, chore) in self.archiving.chores.iter_mut().zip(found) {
             // Policies that change all the time must not put off their saving.
             let goes_on = known.take().filter(|(known, _)| Some(known) == chore.as_ref() || known.step == Step::Save);
@@ -46,8 +48,9 @@ impl Replica {
         (context.ago(*since) >= wait).then(|| chore.clone())
     }
 
-    /// Records the result of a step. `next` is the window before which an erasure has ended early.
-    pub(super) fn on_chore_done(&mut self, chore: &Chore, next: Option<Window>) {
+    /// Records the result of a step. `next` is the window before which an erasure has ended early, and `short` has the
+    /// windows in which it has missed objects.
+    pub(super) fn on_chore_done(&mut self, chore: &Chore, next: Option<Window>, short: &[Window]) {
         let (table, now) = (self.policies.table().clone(), self.context.certain());
         let put = |key: &str, value: String| table.put(key, value, None, now).ok();
         let rows: Vec<PolicyRow> = match (&chore.step, &chore.mark) {
@@ -56,12 +59,20 @@ impl Replica {
                 let clear = |&(class, window): &(Class, Window)| register.clear(&table, Hour { class, window }, now);
                 classes.iter().flat_map(clear).chain(put(Rows::EXPIRED_KEY, window.0.to_string())).collect()
             }
-            (Step::Erase { erasures, .. }, Mark::Erasure(begun)) => {
-                let progress = Progress { next: next.unwrap_or(Progress::END), ..*begun };
-                erasures.iter().filter_map(|row| self.progress_row(row, progress)).collect()
+            (Step::Erase { from, erasures, .. }, Mark::Erasure(begun, lacked)) => {
+                let (searched, is_repeated) = (*from..next.unwrap_or(Progress::END), *begun == Progress::FINISHED);
+                if next.is_none() && !short.is_empty() {
+                    self.archiving.note_missing(&self.context, is_repeated);
+                }
+                let progress = if is_repeated { *begun } else { Progress { next: searched.end, ..*begun } };
+                let row = |(row, lacked): (&Deletion, &Lacking)| {
+                    let short = short.iter().copied().filter(|window| overlaps(*window, &row.reach()));
+                    self.progress_row(row, progress, &still_lacking(lacked, &searched, short))
+                };
+                erasures.iter().zip(lacked).filter_map(row).collect()
             }
             (_, Mark::State(digest)) => put(Rows::SAVED_KEY, digest.clone()).into_iter().collect(),
-            (_, Mark::None | Mark::Expiry(_) | Mark::Erasure(_)) => return,
+            (_, Mark::None | Mark::Expiry(_) | Mark::Erasure(..)) => return,
         };
         let is_same = |(known, _): &mut (Chore, _)| discriminant(&known.step) == discriminant(&chore.step);
         self.archiving.chores.iter_mut().for_each(|known| drop(known.take_if(is_same)));
@@ -70,7 +81,7 @@ impl Replica {
 
     /// Ends the use of an archive that has lost its last object, unless a class still has it.
     pub(super) fn on_emptied(&mut self, chore: &Chore) {
-        self.on_chore_done(chore, None);
+        self.on_chore_done(chore, None, &[]);
         let row = self.policies.table().put(EMPTY_KEY, String::new(), None, self.context.certain()).ok();
         let classes = &self.context.classes;
         let has_hours = classes.archive.register.between(Window(0), Progress::END).next().is_some();
@@ -81,13 +92,14 @@ impl Replica {
 
     /// Returns none if another node has come further. The row expires with the records; if it is needed for longer, the
     /// archive is searched again.
-    fn progress_row(&self, erasure: &Deletion, progress: Progress) -> Option<PolicyRow> {
-        let context = &self.context;
-        let (key, value) = progress.encode(erasure.id());
+    fn progress_row(&self, erasure: &Deletion, progress: Progress, lacking: &Lacking) -> Option<PolicyRow> {
+        let (context, archive, id) = (&self.context, &self.context.classes.archive, erasure.id());
+        let (key, value) = progress.encode(id, lacking);
         let expires =
             erasure.expires(context.retentions().max()?, context.config.clock_skew_max).max(context.certain());
         let row = self.policies.table().put(&key, value, Some(expires), context.certain()).ok();
-        row.filter(|_| progress > context.classes.archive.progress(erasure.id()))
+        let has_changed = archive.lacking(id).is_some() && archive.lacking(id) != *lacking;
+        row.filter(|_| progress > archive.progress(id) || (progress == Progress::FINISHED && has_changed))
     }
 
     /// Returns the next step for the erasures that have come least far. A pass is final if all nodes had confirmed the
@@ -95,7 +107,7 @@ impl Replica {
     fn erasure_chore(&self) -> Option<Chore> {
         let rows = self.deletions.table().rows().filter(|row| row.is_erasure());
         let open = rows.map(|row| (self.context.classes.archive.progress(row.id()), row));
-        let open: Vec<_> = open.filter(|(done, _)| !(done.is_final && done.next == Progress::END)).collect();
+        let open: Vec<_> = open.filter(|(done, _)| *done != Progress::FINISHED).collect();
         let is_everywhere = !open.is_empty() && (self.not_erased_on().is_empty() || planted!(ErasurePassFinal));
         let next = |done: Progress| match done {
             Progress { is_final: false, .. } if is_everywhere => Some(Progress { is_final: true, ..Progress::BEGUN }),
@@ -104,7 +116,22 @@ impl Replica {
         };
         let least = open.iter().filter_map(|(done, _)| next(*done)).min()?;
         let erasures = open.iter().filter(|(done, _)| next(*done) == Some(least)).map(|(_, row)| (*row).clone());
-        Some(Chore { step: Step::Erase { from: least.next, erasures: erasures.collect() }, mark: Mark::Erasure(least) })
+        Some(self.search(erasures.collect(), least, (least.next, Progress::END)))
+    }
+
+    /// Returns a step for the hours that lacked objects in a final pass. An operator may put them back.
+    fn missing_chore(&self) -> Option<Chore> {
+        let archive = &self.context.classes.archive;
+        let rows = self.deletions.table().entries().filter(|(id, _)| archive.erasure(*id) == ArchiveErasure::Lacking);
+        let (erasures, lacking): (Vec<_>, Vec<_>) = rows.map(|(id, row)| (row.clone(), archive.lacking(id))).unzip();
+        let windows = hull(lacking.into_iter().flatten().flat_map(|it| [*it.start(), *it.end()]))?;
+        let is_due = self.archiving.may_search_again(&self.context);
+        is_due.then(|| self.search(erasures, Progress::FINISHED, windows.into_inner()))
+    }
+
+    fn search(&self, erasures: Vec<Deletion>, begun: Progress, (from, to): (Window, Window)) -> Chore {
+        let lacked = erasures.iter().map(|row| self.context.classes.archive.lacking(row.id())).collect();
+        Chore { step: Step::Erase { from, to, erasures }, mark: Mark::Erasure(begun, lacked) }
     }
 
     /// Returns a step if the archive lacks the present deletions, policies or settings. The archive's own rows change all
@@ -166,8 +193,46 @@ impl Replica {
     }
 }
 
+/// Returns the windows that lack objects after a step has `searched` some, and has found these `short`.
+fn still_lacking(before: &Lacking, searched: &Range<Window>, short: impl Iterator<Item = Window>) -> Lacking {
+    let unsearched = before.clone().map(|before| {
+        let (first, last) = before.into_inner();
+        let earlier = (first < searched.start).then(|| [first, last.min(Window(searched.start.0 - 1))]);
+        earlier.into_iter().chain((last >= searched.end).then(|| [first.max(searched.end), last])).flatten()
+    });
+    hull(unsearched.into_iter().flatten().chain(short))
+}
+
+fn hull(windows: impl Iterator<Item = Window>) -> Lacking {
+    windows.map(|window| window..=window).reduce(|a, b| *a.start().min(b.start())..=*a.end().max(b.end()))
+}
+
 /// How long the first node waits for further changes.
 const GATHER: Duration = Duration::from_secs(2);
 /// Minimum and maximum time that each node leaves to the one before it.
 const TURN_MIN: Duration = Duration::from_secs(5);
 const TURN_MAX: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_lacks_objects_until_a_step_finds_them() {
+        for (before, searched, short, expected) in [
+            (None, 0..9, &[][..], None),
+            (None, 0..9, &[3, 5], Some((3, 5))),
+            (Some((3, 5)), 9..20, &[], Some((3, 5))),
+            (Some((3, 5)), 9..20, &[12], Some((3, 12))),
+            (Some((3, 12)), 3..6, &[], Some((6, 12))),
+            (Some((3, 12)), 3..12, &[4], Some((4, 12))),
+            (Some((3, 12)), 6..13, &[], Some((3, 5))),
+            (Some((3, 12)), 0..u32::MAX, &[], None),
+        ] {
+            let lacking = |bounds: Option<(u32, u32)>| bounds.map(|(first, last)| Window(first)..=Window(last));
+            let searched = Window(searched.start)..Window(searched.end);
+            let found = still_lacking(&lacking(before), &searched, short.iter().copied().map(Window));
+            assert_eq!(found, lacking(expected), "{before:?} {searched:?}");
+        }
+    }
+}

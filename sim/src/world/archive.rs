@@ -128,7 +128,7 @@ impl World {
             Phase::Begin(Step::Save) => Phase::Answer(Outcome::Done),
             Phase::Begin(Step::Keep(keep)) => self.begin_keep((id, boot), keep),
             Phase::Begin(Step::Expire(firsts)) => self.expire_objects(id, &firsts),
-            Phase::Begin(Step::Erase { from, erasures }) => self.begin_erase(from, &erasures),
+            Phase::Begin(Step::Erase { from, erasures, .. }) => self.begin_erase(from, &erasures),
             Phase::Put(keep, object, verified) => self.end_keep((id, boot), &keep, Some(object), verified),
             Phase::Replace(name, object, outcome) => match self.bucket.put((id, boot), object) {
                 true => {

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{OFFLOADED, archived, count, push, run, start, start_with, wait_offloaded, wait_status};
+use super::{OFFLOADED, archived, count, has_password, push, run, start, start_with, wait_offloaded, wait_status};
 use crate::harness::s3::Fault;
 use crate::harness::webhook::Webhook;
 use crate::harness::{LONG_TIMEOUT, Mesh, S3, binary, eventually, one_at_a_time, wait_event};
@@ -86,6 +86,26 @@ fn objects_that_were_damaged_cut_or_lost_are_replaced_before_the_node_drops_its_
     wait_offloaded(&client, 3);
     assert_eq!((archived(directory.path()).len(), count(&client)), (3, (30, true)));
     assert!(client.metric("logmesh_archive_damaged_objects_total") > Some(0.0));
+}
+
+#[test]
+fn an_old_object_that_returns_after_an_erasure_is_erased_before_the_node_drops_its_copy() {
+    let directory = TempDir::new().unwrap();
+    let mesh = start(1, directory.path());
+    let client = mesh.client(0);
+    run(&client, "retention set a --keep 1d --archive 1y").unwrap();
+    run(&client, "retention assign a --tenant default").unwrap();
+    push(&client, 5, "hunter2", 10);
+    let (path, object) = eventually(LONG_TIMEOUT, "the upload", || archived(directory.path()).pop());
+    run(&client, r#"delete {app="a"}|="hunter2" --since 1d --now --yes"#).unwrap();
+    let is_done = || !run(&client, "delete --status").unwrap().contains("being erased");
+    eventually(LONG_TIMEOUT, "the erasure ends", || is_done().then_some(()));
+    fs::write(path, object.bytes()).unwrap();
+
+    run(&client, "retention set a --keep 1h --yes").unwrap();
+    run(&client, "retention apply a --yes").unwrap();
+    wait_offloaded(&client, 1);
+    assert!(!archived(directory.path()).iter().any(|(_, object)| has_password(object)));
 }
 
 #[test]

@@ -17,6 +17,7 @@ use crate::api::deletions::{
 };
 use crate::app::{App, SharedApp};
 use crate::auth::Right;
+use crate::clock::rfc3339;
 use crate::http::caller::Caller;
 use crate::http::refusal::Refused;
 
@@ -133,6 +134,7 @@ fn progress(status: RequestStatus, app: &App) -> RequestProgress {
         seconds_left,
         obstacle,
         in_archive: status.in_archive,
+        missing_in_archive: status.lacking.map(|windows| [windows.start().start(), windows.end().end()].map(rfc3339)),
     }
 }
 
