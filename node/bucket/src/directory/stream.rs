@@ -71,7 +71,8 @@ impl Stream {
             Some(thread) => thread,
             None => self.thread.insert(start(self.file.clone())?),
         };
-        thread.full.send(full).map_err(|_| stopped())?;
+        // If the thread has ended, its error waits in the other channel.
+        let _ = thread.full.send(full);
         self.lent += 1;
         self.filling = if self.lent < BUFFERS_MAX { Buffer::new() } else { self.take_back()? };
         self.filling.memory.truncate(self.filling.padding);
