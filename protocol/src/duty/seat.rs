@@ -317,9 +317,11 @@ impl Seat {
     fn copy(&self, context: &mut Context, role: Role) {
         let states = self.states.beyond(&Lineage::default());
         let mut keepers = self.keepers(context);
-        // A node that declines may only be resting, and then leads if no other is left.
-        let missing = KEEPERS.saturating_sub(keepers.len());
-        keepers.extend(self.first_others(context, missing, |node| self.passed.get(&node) == Some(&Passed::Declined)));
+        // A node that has declined or resigned may only be resting, and then leads if no other is left.
+        for passed in [Passed::Declined, Passed::Silent] {
+            let missing = KEEPERS.saturating_sub(keepers.len());
+            keepers.extend(self.first_others(context, missing, |node| self.passed.get(&node) == Some(&passed)));
+        }
         for keeper in keepers {
             context.send(keeper, Row { states: states.clone(), ..self.row(role, Ask::Nothing) });
         }
@@ -332,7 +334,8 @@ impl Seat {
     }
 
     fn keep(&mut self, context: &mut Context, state: State) {
-        if self.states.insert(state) {
+        let insert = if state.node == context.node { States::insert_own } else { States::insert };
+        if insert(&mut self.states, state) {
             context.unsaved.insert(self.key.clone());
         }
     }

@@ -33,7 +33,7 @@ impl States {
     pub(super) fn decode(saved: &[u8]) -> Self {
         let mut states = Self::default();
         for state in codec::decode_large::<Vec<State>>(SAVED_VERSION, saved).unwrap_or_default() {
-            states.insert(state);
+            states.insert_own(state);
         }
         states
     }
@@ -43,16 +43,30 @@ impl States {
         if self.0.is_empty() { Vec::new() } else { codec::encode(SAVED_VERSION, &self.0) }
     }
 
-    /// Adds a state in place of those that it descends from. Returns false if it is known already, or exceeds a limit.
+    /// Adds the state of a peer in place of those that it descends from. Returns false if it is known already, or exceeds a
+    /// limit. It displaces no other state, because this node may have the only copy of that.
     pub(super) fn insert(&mut self, state: State) -> bool {
+        self.insert_within(state, STATES_MAX)
+    }
+
+    /// Like [`States::insert`], for a state that no peer would send again.
+    pub(super) fn insert_own(&mut self, state: State) -> bool {
+        self.insert_within(state, STATES_MAX + 1)
+    }
+
+    fn insert_within(&mut self, state: State, most: usize) -> bool {
         let is_sound = state.bytes.len() <= STATE_BYTES_MAX && state.lineage.is_sound();
-        if !is_sound || self.0.iter().any(|known| known.lineage.covers(&state.lineage)) {
+        let rivals = self.0.iter().filter(|known| !state.lineage.covers(&known.lineage)).count();
+        let fits = rivals < most || rivals < self.0.len();
+        if !is_sound || !fits || self.0.iter().any(|known| known.lineage.covers(&state.lineage)) {
             return false;
         }
         self.0.retain(|known| !state.lineage.covers(&known.lineage));
         self.0.push(state);
         self.0.sort_by_key(|state| Reverse(state.lineage.latest()));
-        self.0.truncate(if planted!(RivalStateDropped) { 1 } else { STATES_MAX });
+        if planted!(RivalStateDropped) {
+            self.0.truncate(1);
+        }
         true
     }
 
@@ -107,6 +121,6 @@ pub(super) fn is_credible(at: Timestamp, now: Timestamp) -> bool {
 
 /// Maximum time that a leader waits because the clock of the last one was ahead of its own.
 const AHEAD_MAX: Duration = Duration::from_secs(10);
-/// Maximum states of one duty. The nodes that have further ones send them again after the next turn.
+/// Maximum states of one duty, besides this node's own. The nodes that have further ones send them again after the next turn.
 const STATES_MAX: usize = 4;
 const SAVED_VERSION: u8 = 1;

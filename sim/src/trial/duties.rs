@@ -52,7 +52,8 @@ fn partition(world: &mut World) -> Result<(), String> {
     let others = Vec::from_iter(world.indices().filter(|index| !sides[0].contains(index)));
     let both_ways = world.duties().rng.random_bool(0.7) || world.hosts.len() > SMALL_MESH;
     world.inject(&Fault::Cut { from: sides[0].clone(), to: others, both_ways });
-    check_sides(world, &sides, if both_ways { TAKEOVER_MAX } else { UNSEEN_TAKEOVER_MAX })
+    let most = if both_ways { TAKEOVER_MAX } else { unseen_takeover_max(world) };
+    check_sides(world, &sides, most)
 }
 
 /// Cuts the streams between two sides, but not their gossip.
@@ -60,7 +61,14 @@ fn mute(world: &mut World) -> Result<(), String> {
     let sides = draw_sides(world);
     world.note(|| format!("streams between {sides:?} are cut"));
     world.duties().muted = sides[0].iter().copied().collect();
-    check_sides(world, &sides, UNSEEN_TAKEOVER_MAX)
+    let most = unseen_takeover_max(world);
+    check_sides(world, &sides, most)
+}
+
+/// A node rests after a hung turn for as long as gossip shows another candidate.
+fn unseen_takeover_max(world: &mut World) -> Duration {
+    let now = world.nanos;
+    UNSEEN_TAKEOVER_MAX + Duration::from_nanos(world.duties().rest_until.saturating_sub(now))
 }
 
 fn draw_sides(world: &mut World) -> [Vec<u16>; 2] {
@@ -97,7 +105,7 @@ fn crash_leader(world: &mut World) -> Result<(), String> {
 fn stop_leader(world: &mut World) -> Result<(), String> {
     let (number, leader) = await_copied_turn(world)?;
     world.inject(&Fault::Stop { node: leader });
-    await_heir(world, number, HANDOVER_MAX)?;
+    await_heir(world, number, HANDOVER_MAX + clock_lead(world, leader))?;
     while world.is_up(leader) {
         world.run_for(STEP);
     }
@@ -134,6 +142,7 @@ fn hang(world: &mut World) -> Result<(), String> {
     world.duties().hangs_on = Some(leader);
     await_turn(world, 0, TURN_TIME_MAX + TAKEOVER_MAX, |turn| turn.host != leader)?;
     world.duties().hangs_on = None;
+    world.duties().rest_until = world.nanos + nanos(TURN_TIME_MAX);
     Ok(())
 }
 
@@ -182,6 +191,13 @@ fn await_turn(
     Err(format!("duties get their turns: {duty} is not taken over within {most:?}"))
 }
 
+/// Returns how far the clock of a host is ahead of others. Its heir waits that long, so that no time is evaluated twice.
+fn clock_lead(world: &World, index: u16) -> Duration {
+    let skews = world.hosts.values().map(|host| host.clock.skew(world.nanos));
+    let lead = world.hosts[&node(index)].clock.skew(world.nanos) - skews.min().unwrap_or(0);
+    Duration::from_nanos(lead.unsigned_abs()).min(CLOCK_LEAD_MAX)
+}
+
 fn last_turn(world: &mut World) -> &TurnRecord {
     world.duties().turns[0].last().expect("a turn was awaited")
 }
@@ -193,6 +209,8 @@ const TAKEOVER_MAX: Duration = Duration::from_secs(30);
 const UNSEEN_TAKEOVER_MAX: Duration = Duration::from_secs(90);
 /// The same after a clean stop.
 const HANDOVER_MAX: Duration = Duration::from_secs(5);
+/// Maximum time for which an heir waits for its clock.
+const CLOCK_LEAD_MAX: Duration = Duration::from_secs(10);
 /// Time limit until each duty has had one leader for a while.
 const SETTLING_MAX: Duration = Duration::from_secs(60);
 const SETTLING_STEP: Duration = Duration::from_secs(3);

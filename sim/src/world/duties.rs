@@ -27,6 +27,8 @@ pub(crate) struct Duties {
     pub(crate) muted: BTreeSet<u16>,
     /// The host on which the turns of the first duty never end.
     pub(crate) hangs_on: Option<u16>,
+    /// The simulation time until which a host declines the first duty, because a turn has hung there.
+    pub(crate) rest_until: u64,
     pub(crate) rng: ChaCha8Rng,
     hosts: Vec<DutyHost>,
     /// Whether some turns are slow or fail, and some hosts lack duties.
@@ -102,6 +104,7 @@ impl World {
             turns: vec![Vec::new(); count],
             muted: BTreeSet::new(),
             hangs_on: None,
+            rest_until: 0,
             hosts: self.indices().map(host).collect(),
             rng,
             is_troubled: true,
