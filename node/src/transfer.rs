@@ -31,7 +31,7 @@ pub(crate) async fn inventory(app: &App) -> Result<Inventory, QueryError> {
     if let Join::Unanswered(_) | Join::Refused(_) = join {
         completeness.note_unjoined(join.unready().unwrap_or_default());
     }
-    let gaps = if completeness.complete { Vec::new() } else { completeness.warnings() };
+    let mut gaps = if completeness.complete { Vec::new() } else { completeness.warnings() };
     let segments: Vec<_> = sources.iter().collect();
     let mut copied = Batches::default();
     // Placement hashes each segment for each member, which must not delay the state machine for long.
@@ -46,6 +46,9 @@ pub(crate) async fn inventory(app: &App) -> Result<Inventory, QueryError> {
     let members = app.mesh.ask(members).await.ok_or(QueryError::Stopping)?;
     // The archive is asked last, because a node drops a segment only after its hour is in the register.
     let offloaded = app.mesh.ask(|replica, _| replica.offloaded(&ALWAYS)).await.ok_or(QueryError::Stopping)?;
+    if !offloaded.is_informed {
+        gaps.push("this node does not know yet which hours are in the archive; try again in a moment".to_owned());
+    }
     let archived = offloaded.hours.into_iter().map(|(hour, batches)| ((hour.class, hour.window), batches)).collect();
     Ok(Inventory { gaps, members, sources, copied, archived })
 }

@@ -7,8 +7,9 @@
 //! 1. it has itself read back objects with all batches of the segment, and checked their hashes, and
 //! 2. the live nodes have an entry for the hour in the *register*, which says how many batches the archive has of it.
 //!
-//! A query scans the nodes first, and then the hours in the register. So it finds each batch in one of the two places, and
-//! notices when the archive has lost objects. A wrong clock can offload early, but cannot hide records.
+//! A query scans the nodes first, and then the hours in the registers of the coordinator and of those nodes. So it finds each
+//! batch in one of the two places, and notices when the archive has lost objects. A wrong clock can offload early, but cannot
+//! hide records.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -23,7 +24,7 @@ mod register;
 mod rows;
 
 pub use self::rows::{EMPTY_KEY, ID_KEY, PREFIX};
-pub(crate) use self::rows::{Progress, Rows};
+pub(crate) use self::rows::{Expiry, Progress, Rows};
 
 /// One window of one retention class. Each object belongs to one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,6 +37,9 @@ pub struct Hour {
 
 /// Some batches of some segments.
 pub type Batches = BTreeMap<SegmentId, SeqSet>;
+
+/// Some windows of some classes.
+pub type Hours = BTreeMap<Class, SeqSet>;
 
 /// The hours that a query must read from the archive, after the nodes have scanned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,6 +151,18 @@ pub enum ArchiveErasure {
     Clean,
     /// The mesh has no archive, or an empty one that no class uses.
     NoArchive,
+}
+
+impl Offloaded {
+    /// Adds the hours that other nodes know. Nothing is known about the batches of those that are new.
+    pub fn include(&mut self, told: &Hours) {
+        let mut all = BTreeMap::new();
+        for (class, windows) in told {
+            all.extend(windows.iter().map(|window| (Hour { class: *class, window: Window(window) }, 0)));
+        }
+        all.extend(self.hours.drain(..));
+        self.hours.extend(all);
+    }
 }
 
 impl Registered {

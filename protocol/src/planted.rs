@@ -146,6 +146,10 @@ pub enum Bug {
     OnlyOriginUploads,
     /// Offloads without an entry in the register.
     RegisterSkipped,
+    /// Does not tell the coordinator of a query which hours are in the archive.
+    OffloadsUntold,
+    /// Deletes expired objects without telling the nodes whose notice periods end later.
+    ExpiryUnannounced,
     /// Deletes objects when their time on the nodes is over.
     ArchiveExpiredEarly,
     /// Deletes objects by the wall clock of one node.
@@ -229,6 +233,8 @@ impl Bug {
         Bug::LateBatchOffloaded,
         Bug::OnlyOriginUploads,
         Bug::RegisterSkipped,
+        Bug::OffloadsUntold,
+        Bug::ExpiryUnannounced,
         Bug::ArchiveExpiredEarly,
         Bug::ArchiveExpiredByOneClock,
         Bug::UncheckedUploaded,

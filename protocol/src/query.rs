@@ -14,7 +14,7 @@ mod peers;
 mod plan;
 mod sharing;
 
-pub use archived::{Division, Offer, Remainder};
+pub use archived::{Coverage, Division, Offer, Remainder};
 pub use brief::BriefSurvey;
 pub use completeness::{Completeness, MissingFrom, MissingInArchive, Reason};
 pub use coordinator::{Query, ScanOrder, Step};

@@ -421,6 +421,7 @@ impl World {
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
         let class = self.class_for(to, ticket);
+        self.note_use(to, class);
         let nanos = self.nanos;
         let host = &mut self.hosts[&to];
         host.queue_append(Append { ticket, window, class, raw_bytes, copies });

@@ -13,7 +13,7 @@ use logmesh_sim::swarm::{
 };
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 74] = [
+const FROM: [(Bug, u64); 76] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -84,6 +84,8 @@ const FROM: [(Bug, u64); 74] = [
     (Bug::LateBatchOffloaded, ARCHIVE_SEEDS_FROM + 3),
     (Bug::OnlyOriginUploads, ARCHIVE_SEEDS_FROM + 2),
     (Bug::RegisterSkipped, ARCHIVE_SEEDS_FROM + 2),
+    (Bug::OffloadsUntold, 5_100_000_000_340),
+    (Bug::ExpiryUnannounced, 5_000_224_891_767),
     (Bug::ArchiveExpiredEarly, ARCHIVE_SEEDS_FROM + 2),
     (Bug::ArchiveExpiredByOneClock, ARCHIVE_SEEDS_FROM + 7),
     (Bug::UncheckedUploaded, ARCHIVE_SEEDS_FROM + 17),

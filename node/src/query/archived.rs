@@ -66,11 +66,12 @@ enum Stop {
 impl Coordinator {
     /// Adds the records that only the archive has to `results`, or says there why they are missing.
     pub(super) async fn add_archive(&self, rest: Rest<'_>, results: &mut ScanResults) -> Result<(), QueryError> {
-        let Offloaded { hours, is_informed } = self.offloaded(rest.work.range()).await?;
-        if !is_informed {
+        let mut offloaded = self.offloaded(rest.work.range()).await?;
+        offloaded.include(rest.remainder.offloaded());
+        if !offloaded.is_informed {
             note(results, "this node does not know yet which hours are in the archive; query again in a moment");
         }
-        let windows = wanted_windows(&rest, hours);
+        let windows = wanted_windows(&rest, offloaded.hours);
         if windows.first().is_none_or(|next| has_enough(rest.work, &results.outcomes, next.window)) {
             return Ok(());
         }

@@ -306,8 +306,8 @@ impl ScanResults {
                     let note = parts.note.take();
                     self.nodes += 1;
                     query.on_scan(node, self.add(parts));
-                    if let Some(ArchiveNote::Read { batches, is_reader }) = note {
-                        query.on_read(node, batches);
+                    if let Some(ArchiveNote::Read { coverage, is_reader }) = note {
+                        query.on_read(node, coverage);
                         self.readers.get_or_insert_default().extend(is_reader.then_some(node));
                     }
                 }

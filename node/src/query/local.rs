@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use logmesh_logql::{Budget, Interrupt};
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{LocalScan, ScanOrder, Selection};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::SegmentId;
@@ -138,9 +140,15 @@ impl Local {
         self.lane(&ask).turns.run(|postponed| self.attempt(ask.clone(), postponed)).await
     }
 
-    /// Returns whether this node is ready to scan for other coordinators.
-    pub(crate) async fn may_scan_for_peers(&self) -> bool {
-        self.mesh.ask(|replica, _| replica.may_scan_for_peers()).await == Some(true)
+    /// Returns whether this node is ready to scan for another coordinator. Waits a little if it has just started.
+    pub(crate) async fn may_scan_for(&self, coordinator: NodeId) -> bool {
+        for _ in 0..STARTING_CHECKS_MAX {
+            match self.mesh.ask(move |replica, _| replica.may_scan_for(coordinator)).await {
+                Some(false) => tokio::time::sleep(STARTING_PAUSE).await,
+                is_ready => return is_ready.is_some(),
+            }
+        }
+        false
     }
 
     /// Answers the request for a scan of this node's own query, and reserves memory for the result.
@@ -195,7 +203,7 @@ impl Local {
         let start = self.mesh.ask(move |replica, _| {
             let mut scan = LocalScan::start(replica, range, order)?;
             if has_archive || replica.has_archive() {
-                scan.make_exact();
+                scan.make_exact(replica);
             }
             Some((scan, has_archive && replica.may_scan_archive()))
         });
@@ -203,7 +211,7 @@ impl Local {
         let (store, scope, cancelled) = (self.store.clone(), Scope::new(tenants, selector), Interrupt::default());
         match self.run(Job { store, scope, work, selection: scan.selection(), cancelled, permit }, postponed).await {
             Ok(scanned) => {
-                let note = scan.batches().map(|batches| ArchiveNote::Read { batches, is_reader });
+                let note = scan.coverage().map(|coverage| ArchiveNote::Read { coverage, is_reader });
                 self.finish(scan, Scanned { note, ..scanned }).await
             }
             Err(message) => Answer::Failed(message),
@@ -292,3 +300,6 @@ const LONG_SCANS_MAX: usize = 4;
 const ARCHIVE_SCANS_MAX: usize = 8;
 /// Like [`LONG_SCANS_MAX`], for scans of the archive.
 const LONG_ARCHIVE_SCANS_MAX: usize = 2;
+/// How often a node that has just started checks whether it may scan for a coordinator, and the time between two checks.
+const STARTING_CHECKS_MAX: u32 = 20;
+const STARTING_PAUSE: Duration = Duration::from_millis(50);

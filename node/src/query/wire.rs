@@ -12,7 +12,7 @@ use logmesh_logql::{LevelPart, Part, Partial, Pass, PatternPart};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;
-use logmesh_protocol::query::{BriefSurvey, OwnScan, SurveyAnswer};
+use logmesh_protocol::query::{BriefSurvey, Coverage, OwnScan, SurveyAnswer};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
@@ -81,8 +81,8 @@ pub(crate) struct ArchiveScan {
 pub(crate) enum ArchiveNote {
     /// The node has scanned its own data.
     Read {
-        /// The batches that it has read.
-        batches: Vec<(SegmentId, SeqSet)>,
+        /// What it has read, and what it has left to the archive.
+        coverage: Coverage,
         /// Whether it can answer [`Ask::ScanArchive`].
         is_reader: bool,
     },

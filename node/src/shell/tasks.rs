@@ -192,7 +192,7 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
     let answer = async {
         let _permit = if lasts { Some(answers.acquire().await.ok()?) } else { None };
         let answer =
-            if lasts && !local.may_scan_for_peers().await { Answer::Unvouched } else { local.answer(ask).await };
+            if lasts && !local.may_scan_for(request.from).await { Answer::Unvouched } else { local.answer(ask).await };
         tokio::task::spawn_blocking(move || encode_answer(version, answer)).await.ok()
     };
     let going_on = async {

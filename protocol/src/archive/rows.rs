@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::register::Register;
-use super::{ArchiveErasure, Lacking};
+use super::{ArchiveErasure, Hour, Lacking, Registered};
 use crate::deletion::DeletionId;
 use crate::policy::PolicyTable;
 use crate::segment::{Class, Window};
@@ -18,6 +18,18 @@ pub(crate) struct Rows {
     erasures: BTreeMap<DeletionId, (Progress, Lacking)>,
     /// The hour in which expired objects were last deleted.
     pub(crate) expired_in: Option<Window>,
+    /// The last expiry under each version of each class's definition.
+    pub(crate) expiries: BTreeMap<(Class, u64), Expiry>,
+}
+
+/// The objects of a class that a node is about to delete. Each node counts the notice period of a shorter term by itself, so
+/// the others would miss these objects, and upload them again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Expiry {
+    /// The first window that is kept.
+    pub(crate) kept_from: Window,
+    /// The window in which the node has begun.
+    pub(crate) begun_in: Window,
 }
 
 /// How far an erasure has come in the archive. A pass that began before all nodes had confirmed the erasure is followed by
@@ -36,6 +48,16 @@ impl Rows {
         let read = |(key, text): (&str, &str)| Some((key[ERASED.len()..].parse().ok()?, Progress::decode(text)?));
         self.erasures = table.with_prefix(ERASED).filter_map(read).collect();
         self.expired_in = table.get(Self::EXPIRED_KEY).and_then(|text| text.parse().ok()).map(Window);
+        self.expiries = table.with_prefix(EXPIRING).filter_map(Expiry::decode).collect();
+    }
+
+    /// Returns the entry of an hour in the register, or one without batches if those that it counts have expired since.
+    pub(crate) fn expected(&self, hour: Hour) -> Registered {
+        let entry = self.register.entry(hour);
+        let mut expiries = self.expiries.range((hour.class, 0)..=(hour.class, u64::MAX)).map(|(_, expiry)| expiry);
+        // The objects may be counted once more while the step runs.
+        let is_later = |it: &Expiry| entry.precedes(it.begun_in.end().saturating_add(Window::LENGTH));
+        if expiries.any(|it| hour.window < it.kept_from && is_later(it)) { Registered::default() } else { entry }
     }
 
     /// Tells whether the mesh has an archive that may have objects.
@@ -98,6 +120,19 @@ impl Progress {
     }
 }
 
+impl Expiry {
+    /// Returns the key and the value of the policy.
+    pub(crate) fn encode(self, (class, version): (Class, u64)) -> (String, String) {
+        (format!("{EXPIRING}{}/{version}", class.0), format!("{} {}", self.kept_from.0, self.begun_in.0))
+    }
+
+    fn decode((key, text): (&str, &str)) -> Option<((Class, u64), Self)> {
+        let ((class, version), (kept_from, begun_in)) = (key[EXPIRING.len()..].split_once('/')?, text.split_once(' ')?);
+        let expiry = Self { kept_from: Window(kept_from.parse().ok()?), begun_in: Window(begun_in.parse().ok()?) };
+        Some(((Class(class.parse().ok()?), version.parse().ok()?), expiry))
+    }
+}
+
 /// The beginning of all keys of the archive.
 pub const PREFIX: &str = "archive/";
 /// The key of the random text that tells the archive of this mesh from any other location.
@@ -105,3 +140,22 @@ pub const ID_KEY: &str = "archive/id";
 /// The key of a row that exists while the archive has no objects and no class uses it.
 pub const EMPTY_KEY: &str = "archive/empty";
 const ERASED: &str = "archive/erased/";
+const EXPIRING: &str = "archive/expiring/";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_batches_that_were_counted_before_their_expiry_are_not_expected() {
+        let mut rows = Rows::default();
+        let register = ("archive/hours/7/0", "3:5:360000 4:6:370000 9:7:360000");
+        rows.adopt(&PolicyTable::from_iter([
+            register,
+            ("archive/expiring/7/1", "9 100"),
+            ("archive/expiring/8/1", "99 100"),
+        ]));
+        let expected = [3, 4, 9].map(|window| rows.expected(Hour { class: Class(7), window: Window(window) }).batches);
+        assert_eq!(expected, [0, 6, 7]);
+    }
+}

@@ -1,11 +1,15 @@
 //! The part of a query that the archive answers: which batches it adds to the scans of the nodes, and which node reads them.
 //!
 //! A node drops only batches that the archive has. So a listing after the scans has every batch that they lacked. In a mesh
-//! with an archive, each node says exactly which batches it has read, and the archive supplies each other one once.
+//! with an archive, each node says exactly which batches it has read, and the archive supplies each other one once. Each
+//! node also names the hours that it knows to be in the archive, because a coordinator that was away may not know them yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
+
 use super::completeness::Completeness;
+use crate::archive::Hours;
 use crate::id::{Boot, JournalId, NodeId};
 use crate::segment::{ExtentId, SegmentId, Window};
 use crate::seq_set::SeqSet;
@@ -14,11 +18,21 @@ use crate::seq_set::SeqSet;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remainder {
     /// The batches that nodes have read.
-    pub(super) read: BTreeMap<SegmentId, SeqSet>,
+    read: BTreeMap<SegmentId, SeqSet>,
     /// The batches that the plan knows of, and no node can read.
-    pub(super) lacking: BTreeMap<SegmentId, SeqSet>,
+    lacking: BTreeMap<SegmentId, SeqSet>,
     /// The nodes that have scanned without saying what they have read.
     pub(super) inexact: BTreeSet<NodeId>,
+    offloaded: Hours,
+}
+
+/// What one node has read, and what it has left to the archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// The batches that it has read.
+    pub(super) batches: Vec<(SegmentId, SeqSet)>,
+    /// The hours of its register in the range of the query.
+    pub(super) offloaded: Hours,
 }
 
 /// An extent in an object.
@@ -41,6 +55,16 @@ pub struct Division {
 }
 
 impl Remainder {
+    /// Returns the remainder of a plan, before any node has scanned.
+    pub(super) fn new(lacking: BTreeMap<SegmentId, SeqSet>) -> Self {
+        Self { lacking, ..Self::default() }
+    }
+
+    /// Returns the hours that the scanning nodes know to be in the archive.
+    pub fn offloaded(&self) -> &Hours {
+        &self.offloaded
+    }
+
     /// Returns a node that has not said which batches it has read. The archive cannot be read then, because batches could
     /// count twice.
     pub fn inexact(&self) -> Option<NodeId> {
@@ -82,7 +106,11 @@ impl Remainder {
         }
     }
 
-    pub(super) fn add_read(&mut self, batches: impl IntoIterator<Item = (SegmentId, SeqSet)>) {
+    pub(super) fn add(&mut self, Coverage { batches, offloaded }: Coverage) {
+        for (class, windows) in offloaded {
+            let known = self.offloaded.entry(class).or_default();
+            *known = known.union(&windows);
+        }
         for (segment, seqs) in batches.into_iter().filter(|(_, seqs)| !seqs.is_empty()) {
             let known = self.read.entry(segment).or_default();
             *known = known.union(&seqs);
@@ -139,7 +167,7 @@ mod tests {
             read in btree_set(0u32..20, 0..8), offers in vec((0u32..16, 1u32..6, any::<bool>()), 0..8),
         ) {
             let (mut remainder, offers) = (Remainder::default(), Vec::from_iter(offers.into_iter().map(offer)));
-            remainder.add_read([(segment(1), read.iter().copied().collect())]);
+            remainder.add(Coverage { batches: vec![(segment(1), read.iter().copied().collect())], ..Coverage::default() });
             let chosen = remainder.cover(&offers);
             for seq in 0..22 {
                 let having = || offers.iter().filter(|offer| offer.id.seqs().contains(seq));
@@ -162,8 +190,7 @@ mod tests {
     #[test]
     fn batches_that_no_node_can_read_are_missing_until_the_archive_has_all() {
         let lacking = [(segment(1), SeqSet::from_range(2..6))].into();
-        let (mut remainder, mut completeness) =
-            (Remainder { lacking, ..Remainder::default() }, Completeness::default());
+        let (mut remainder, mut completeness) = (Remainder::new(lacking), Completeness::default());
         let node = segment(1).origin();
         completeness.note(MissingFrom { node, reason: Reason::Unreadable, included_until: None, at_least_batches: 4 });
         for (found, is_complete) in [(0..4, false), (0..5, false), (5..9, true)] {

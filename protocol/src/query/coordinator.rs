@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::archived::Remainder;
+use super::archived::{Coverage, Remainder};
 use super::completeness::{Completeness, MissingFrom, Reason};
 use super::peers::Peers;
 use super::plan::{self, Known, OwnScan, SurveyAnswer};
@@ -146,10 +146,10 @@ impl Query {
         self.remainder.inexact.insert(node);
     }
 
-    /// Notes the [batches](super::LocalScan::batches) of a scan, after [`Query::on_scan`].
-    pub fn on_read(&mut self, node: NodeId, batches: impl IntoIterator<Item = (SegmentId, SeqSet)>) {
+    /// Notes the [coverage](super::LocalScan::coverage) of a scan, after [`Query::on_scan`].
+    pub fn on_read(&mut self, node: NodeId, coverage: Coverage) {
         if self.remainder.inexact.remove(&node) {
-            self.remainder.add_read(batches);
+            self.remainder.add(coverage);
         }
     }
 
@@ -231,7 +231,7 @@ impl Query {
             orders.entry(node).or_default().assigned = assigned;
         }
         let scans = orders.keys().map(|node| (*node, Report::Missing)).collect();
-        self.remainder = Remainder { lacking: assignment.lacking, ..Remainder::default() };
+        self.remainder = Remainder::new(assignment.lacking);
         self.phase = Phase::Scan { completeness: assignment.completeness, scans };
         Step::Scan(orders)
     }

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::archived::Coverage;
 use super::coordinator::ScanOrder;
 use super::plan::OwnScan;
+use crate::archive::Hours;
 use crate::replica::{OwnSegment, Replica};
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
@@ -17,6 +19,8 @@ pub struct LocalScan {
     own: Vec<OwnSegment>,
     /// Whether the scan reads only the batches that the node has at its start.
     is_exact: bool,
+    /// The hours in the node's register at the start of an exact scan.
+    offloaded: Hours,
 }
 
 /// Batches to read from one segment.
@@ -33,19 +37,23 @@ impl LocalScan {
     /// left since the survey.
     pub fn start(replica: &Replica, range: TimeRange, order: ScanOrder) -> Option<Self> {
         let own = own_segments(replica, &range, order.own.as_ref())?;
-        Some(Self { range, order, own, is_exact: false })
+        Some(Self { range, order, own, is_exact: false, offloaded: Hours::new() })
     }
 
     /// Makes the scan read only the batches that the node has now, so that it can tell them. A mesh with an archive needs this.
-    pub fn make_exact(&mut self) {
+    pub fn make_exact(&mut self, replica: &Replica) {
         self.is_exact = true;
+        for (hour, _) in replica.offloaded(&self.range).hours.into_iter().filter(|_| !planted!(OffloadsUntold)) {
+            self.offloaded.entry(hour.class).or_default().insert(hour.window.0);
+        }
     }
 
-    /// Returns the batches that the scan reads, if it is exact.
-    pub fn batches(&self) -> Option<Vec<(SegmentId, SeqSet)>> {
+    /// Returns what the scan reads and what it leaves to the archive, if it is exact.
+    pub fn coverage(&self) -> Option<Coverage> {
         let only =
             |(segment, selection)| if let Selection::Only(seqs) = selection { Some((segment, seqs)) } else { None };
-        self.is_exact.then(|| self.selection().into_iter().filter_map(only).collect())
+        let batches = || self.selection().into_iter().filter_map(only).collect();
+        self.is_exact.then(|| Coverage { batches: batches(), offloaded: self.offloaded.clone() })
     }
 
     /// Returns the segments to read. A segment appears once, so no batch is read twice.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::confirmations::Confirmations;
-use crate::archive::Rows;
+use crate::archive::{Hour, Rows};
 use crate::codec::{self, DecodeError};
 use crate::policy::PolicyTable;
 use crate::retention::{Definition, Definitions, Terms};
@@ -103,6 +103,12 @@ impl Classes {
     /// Tells whether any class has an archive now.
     pub(super) fn has_archive(&self) -> bool {
         self.defined.keys().any(|class| self.terms(*class).archive.is_some())
+    }
+
+    /// Tells whether a node has found that the objects of an hour have expired under the present definition of its class.
+    pub(super) fn has_left_archive(&self, hour: Hour) -> bool {
+        let expiry = self.definition(hour.class).and_then(|it| self.archive.expiries.get(&(it.class, it.version)));
+        expiry.is_some_and(|expiry| hour.window < expiry.kept_from)
     }
 
     /// Returns how much of a class's notice period has passed.

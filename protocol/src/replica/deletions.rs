@@ -36,8 +36,8 @@ pub(super) struct Deletions {
     differing: BTreeSet<NodeId>,
     /// Peers that are reconciled with this node.
     reconciled: BTreeSet<NodeId>,
-    /// Whether any peer was reconciled at an earlier tick since the start.
-    was_reconciled: bool,
+    /// The first tick since the start at which any peer was reconciled.
+    first_reconciled_at: Option<Instant>,
 }
 
 /// What a peer has said about its table.
@@ -124,9 +124,9 @@ impl Deletions {
         self.reconciled.contains(&node)
     }
 
-    /// Tells whether this node has been reconciled with any peer since its start.
-    pub(super) fn has_met_a_peer(&self) -> bool {
-        self.was_reconciled || !self.reconciled.is_empty()
+    /// Tells whether this node has been in touch with peers for long enough since its start that all have noticed the start.
+    pub(super) fn is_start_noticed(&self, context: &Context) -> bool {
+        self.first_reconciled_at.is_some_and(|at| context.ago(at) >= RETURNING)
     }
 
     /// Adds a deletion, or the cancellation of one, and sends it to all live members at once.
@@ -227,7 +227,9 @@ impl Deletions {
         }
         self.known_by.retain(|node, known| members.is_live(*node) && context.ago(known.at) < GOSSIP_WAIT);
         self.waiting.retain(|node| members.is_live(*node));
-        self.was_reconciled = self.has_met_a_peer();
+        if !self.reconciled.is_empty() {
+            self.first_reconciled_at.get_or_insert(context.now.instant);
+        }
         self.reconciled.retain(|node| members.is_live(*node));
         let is_due = |node: &NodeId| members.is_member(*node) && !self.known_by.contains_key(node);
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose

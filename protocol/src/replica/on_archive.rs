@@ -64,8 +64,9 @@ impl Replica {
         let hours = archive.register.between(Window::of(range.start), Window::of(last));
         let may_have = archive.is_used() || context.config.archive_after.is_some();
         let is_recent = Window::of(range.start) >= Window::of(context.certain().saturating_sub(Window::LENGTH));
+        let least = |(hour, _)| (hour, archive.expected(hour).batches);
         Offloaded {
-            hours: hours.filter(|(hour, _)| is_kept(hour)).collect(),
+            hours: hours.filter(|(hour, _)| is_kept(hour)).map(least).collect(),
             is_informed: !may_have || is_recent || self.policies.is_reconciled(),
         }
     }
@@ -154,6 +155,9 @@ impl Replica {
         let plain = |step| Chore { step, mark: Mark::None };
         let chore = keep.map(Step::Keep).map(plain).or(upkeep).or_else(|| is_needed.then(|| plain(Step::Check)));
         if let Some(chore) = chore {
+            if let Step::Expire(firsts) = &chore.step {
+                self.announce_expiry(firsts);
+            }
             self.archiving.begin(&mut self.context, chore, self.deletions.table().digest_of_erasures());
         }
     }
@@ -195,7 +199,7 @@ impl Replica {
         let first = due.iter().position(|(_, wanted)| !wanted.is_for_others);
         let at = first.unwrap_or_else(|| self.context.below(due.len() as u64) as usize);
         let (hour, Wanted { upload, verify, .. }) = due.into_iter().nth(at)?;
-        Some(Keep { hour, upload, verify, registered: self.context.classes.archive.register.entry(hour) })
+        Some(Keep { hour, upload, verify, registered: self.context.classes.archive.expected(hour) })
     }
 
     fn add_wanted(&self, wanted: &mut Wanted, id: &SegmentId, segment: &Segment) {
@@ -299,7 +303,10 @@ impl Replica {
     fn publish_register(&mut self) {
         let mut register = std::mem::take(&mut self.context.classes.archive.register);
         let context = &self.context;
-        let is_over = |hour: Hour| hour.window.end().saturating_add(context.retention(hour.class)) <= context.certain();
+        let is_over = |hour: Hour| {
+            hour.window.end().saturating_add(context.retention(hour.class)) <= context.certain()
+                || context.classes.has_left_archive(hour)
+        };
         let rows = register.publish(self.policies.table(), context.certain(), is_over);
         self.context.classes.archive.register = register;
         if !rows.is_empty() {
@@ -310,8 +317,9 @@ impl Replica {
     /// Returns the unexpired segments of the classes with an archive.
     fn archived_segments(&self) -> impl Iterator<Item = (&SegmentId, &Segment)> {
         let context = &self.context;
-        let is_archived = |id: &SegmentId| context.is_archived(id.class()) && !is_past(context, id.class(), id.window);
-        self.segments.iter().filter(move |(id, _)| is_archived(id))
+        let has_expired =
+            |hour: Hour| is_past(context, hour.class, hour.window) || context.classes.has_left_archive(hour);
+        self.segments.iter().filter(move |(id, _)| context.is_archived(id.class()) && !has_expired(Hour::of(id)))
     }
 
     /// Tells whether a segment needs no step now.

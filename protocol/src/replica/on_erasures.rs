@@ -182,9 +182,7 @@ impl Replica {
     /// Notes the erasures that all nodes and the archive have performed. One node then forgets the oldest, if there are too many.
     fn finish_erasures(&mut self) {
         let digest = self.deletions.table().digest_of_erasures();
-        // A new node can get the deletions before the members.
-        let knows_peers = || self.members.live().next().is_some() || self.members.reachable().next().is_none();
-        let is_done = digest != [0; 16] && knows_peers() && self.remains().is_empty();
+        let is_done = digest != [0; 16] && self.is_erased_everywhere();
         if !self.requests.hear(&self.context, is_done.then_some(digest)) {
             return;
         }
@@ -197,6 +195,13 @@ impl Replica {
             let row = make_room(&self.context, self.deletions.table(), self.policies.table());
             row.into_iter().for_each(|row| self.policies.change(&mut self.context, &self.members, &[row]));
         }
+    }
+
+    /// Tells whether all nodes have performed the erasures that this node knows.
+    pub(super) fn is_erased_everywhere(&self) -> bool {
+        // A new node can get the deletions before the members.
+        let knows_peers = self.members.live().next().is_some() || self.members.reachable().next().is_none();
+        knows_peers && self.remains().is_empty()
     }
 
     fn is_in_archive(&self, erasure: DeletionId) -> bool {

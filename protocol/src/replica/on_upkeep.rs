@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::Replica;
 use super::archiving::{Chore, Mark};
 use super::confirmations::is_confirmed;
-use crate::archive::{ArchiveErasure, EMPTY_KEY, Hour, ID_KEY, Lacking, PREFIX, Progress, Rows, Step};
+use crate::archive::{ArchiveErasure, EMPTY_KEY, Expiry, Hour, ID_KEY, Lacking, PREFIX, Progress, Rows, Step};
 use crate::codec;
 use crate::deletion::Deletion;
 use crate::policy::PolicyRow;
@@ -46,6 +46,21 @@ impl Replica {
         let rank = members.live().filter(|node| key(*node) < key(context.id)).count() as u32;
         let wait = GATHER + self.archive_unit().clamp(TURN_MIN, TURN_MAX) * rank;
         (context.ago(*since) >= wait).then(|| chore.clone())
+    }
+
+    /// Tells all nodes which objects a step is about to delete.
+    pub(super) fn announce_expiry(&mut self, firsts: &[(Class, Window)]) {
+        let (classes, table, now) = (&self.context.classes, self.policies.table(), self.context.certain());
+        let row = |&(class, kept_from): &(Class, Window)| {
+            let (key, value) =
+                Expiry { kept_from, begun_in: Window::of(now) }.encode((class, classes.definition(class)?.version));
+            let is_new = table.get(&key) != Some(&value) && !planted!(ExpiryUnannounced);
+            table.put(&key, value, None, now).ok().filter(|_| is_new)
+        };
+        let rows: Vec<PolicyRow> = firsts.iter().filter_map(row).collect();
+        if !rows.is_empty() {
+            self.policies.change(&mut self.context, &self.members, &rows);
+        }
     }
 
     /// Records the result of a step. `next` is the window before which an erasure has ended early, and `short` has the
@@ -108,7 +123,7 @@ impl Replica {
         let rows = self.deletions.table().rows().filter(|row| row.is_erasure());
         let open = rows.map(|row| (self.context.classes.archive.progress(row.id()), row));
         let open: Vec<_> = open.filter(|(done, _)| *done != Progress::FINISHED).collect();
-        let is_everywhere = !open.is_empty() && (self.not_erased_on().is_empty() || planted!(ErasurePassFinal));
+        let is_everywhere = !open.is_empty() && (self.is_erased_everywhere() || planted!(ErasurePassFinal));
         let next = |done: Progress| match done {
             Progress { is_final: false, .. } if is_everywhere => Some(Progress { is_final: true, ..Progress::BEGUN }),
             Progress { next: Progress::END, .. } => None,

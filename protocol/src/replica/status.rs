@@ -334,10 +334,10 @@ impl Replica {
         node == self.context.id || self.deletions.is_reconciled_with(node)
     }
 
-    /// Tells whether this node may scan for another coordinator. A restart can lose deletions that were not on its disk, and
-    /// the coordinator may not have noticed the restart. So the node must first have compared its deletions with a peer.
-    pub fn may_scan_for_peers(&self) -> bool {
-        self.deletions.has_met_a_peer()
+    /// Tells whether this node may scan for a coordinator. A restart can lose deletions that were not on its disk, and the
+    /// coordinator may not have noticed the restart yet. So at first, the node must have compared its deletions with that one.
+    pub fn may_scan_for(&self, coordinator: NodeId) -> bool {
+        self.is_reconciled_with(coordinator) || self.deletions.is_start_noticed(&self.context)
     }
 
     pub(crate) fn lost_copies(&self) -> [u8; 16] {

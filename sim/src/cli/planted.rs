@@ -88,6 +88,8 @@ fn first_seed(bug: Bug) -> u64 {
         | Bug::LateBatchOffloaded
         | Bug::OnlyOriginUploads
         | Bug::RegisterSkipped
+        | Bug::OffloadsUntold
+        | Bug::ExpiryUnannounced
         | Bug::ArchiveExpiredEarly
         | Bug::ArchiveExpiredByOneClock
         | Bug::UncheckedUploaded

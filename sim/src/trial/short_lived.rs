@@ -77,7 +77,7 @@ fn has_expired(world: &World, host: &Host, segment: &SegmentId) -> bool {
     let class = |name: &str| definitions.named(name).map_or(Class::DEFAULT, |definition| definition.class);
     let status = replica.classes().into_iter().find(|status| class(&status.name) == segment.class());
     let time = replica.clock_status(host.now(world.nanos)).certain.saturating_sub(host.config.clock_skew_max);
-    status.is_some_and(|status| segment.is_expired(time, status.terms.retention))
+    status.is_some_and(|status| segment.is_expired(time, status.terms.life()))
 }
 
 const STOP_STEP: Duration = Duration::from_millis(200);

@@ -28,8 +28,6 @@ pub(super) struct Bucket {
     distrusted: BTreeSet<(NodeId, Boot, u64)>,
     /// The hours that a host has read back in order to offload them.
     offloading: BTreeSet<Hour>,
-    /// The hours whose objects a host has deleted as expired.
-    expired: BTreeSet<Hour>,
     rng: ChaCha8Rng,
 }
 
@@ -53,8 +51,8 @@ pub(super) enum Phase {
 
 impl Bucket {
     pub(super) fn new(seed: u64) -> Self {
-        let (objects, faults, distrusted, offloading, expired) = Default::default();
-        Self { objects, next_name: 0, faults, distrusted, offloading, expired, rng: ChaCha8Rng::seed_from_u64(seed) }
+        let (objects, faults, distrusted, offloading) = Default::default();
+        Self { objects, next_name: 0, faults, distrusted, offloading, rng: ChaCha8Rng::seed_from_u64(seed) }
     }
 
     /// Tells whether nodes may have stopped comparing the segments of an hour.
@@ -194,7 +192,6 @@ impl World {
     fn expire_objects(&mut self, id: NodeId, firsts: &[(Class, Window)]) -> Phase {
         let is_past = |hour: Hour| firsts.iter().any(|(class, first)| hour.class == *class && hour.window < *first);
         let deleted: Vec<_> = self.bucket.objects.extract_if(.., |_, object| is_past(object.hour)).collect();
-        self.bucket.expired.extend(deleted.iter().map(|(_, object)| object.hour));
         for segment in batches_of(deleted.iter().map(|(_, object)| object)).into_keys() {
             self.check_expired(id, segment);
         }

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_protocol::id::{Boot, NodeId};
+use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::replica::{Durability, Input, Replica, Ticket};
-use logmesh_protocol::retention::{Definitions, Terms};
+use logmesh_protocol::retention::{Definitions, Terms, used_key};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::Timestamp;
 
@@ -66,6 +67,10 @@ impl World {
 
     pub(super) fn define_class(&mut self, index: u16, name: &str, terms: Terms) {
         let Some(replica) = self.responsive(index) else { return };
+        // A node that has not joined would be refused the mesh's location, or would claim it for itself alone.
+        if terms.archive.is_some() && self.hosts.len() > 1 && !self.has_met_a_seed(replica) {
+            return;
+        }
         let Ok(row) = replica.define_class(name, terms) else { return };
         let mut table = (**replica.policies()).clone();
         let is_new = table.row(&row.key).is_none();
@@ -96,6 +101,18 @@ impl World {
         let definitions = Definitions::of(replica.policies());
         let turn = ticket.0 as usize % (definitions.iter().count() + 1);
         definitions.iter().nth(turn).map_or(Class::DEFAULT, |(_, definition)| definition.class)
+    }
+
+    /// Notes that the tenant uses a class, as a node does before it stores records. Otherwise, the hosts would forget erasures
+    /// whose records can still be uploaded.
+    pub(super) fn note_use(&mut self, to: NodeId, class: Class) {
+        if self.spec.config.archive_after.is_none() || class == Class::DEFAULT {
+            return;
+        }
+        let key = used_key("default", class);
+        if self.hosts[&to].replica.as_ref().is_some_and(|replica| replica.policies().get(&key).is_none()) {
+            self.hosts[&to].handle_input(self.nanos, Input::Policy(PolicyRow::new(key, String::new())));
+        }
     }
 
     /// Checks that a removed value never returns to the host that has saved its removal. Convergence extends this to all

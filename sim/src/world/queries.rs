@@ -10,7 +10,7 @@ use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{
     BriefSurvey, Completeness, LocalScan, Peers, Query, Reason, ScanOrder, Selection, Step, SurveyRow,
 };
-use logmesh_protocol::replica::Input;
+use logmesh_protocol::replica::{Input, Replica};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -80,7 +80,7 @@ impl World {
                     }
                     step = pending.query.next_step();
                 }
-                Next::Done(completeness) => return self.judge(&pending, &completeness),
+                Next::Done(completeness) => return self.judge(&mut pending, completeness),
             }
         }
     }
@@ -113,11 +113,7 @@ impl World {
 
     fn begin_query(&self, coordinator: NodeId, range: TimeRange) -> Option<(PendingQuery, Step)> {
         let host = self.hosts.get(&coordinator)?;
-        let members = host.replica.as_ref()?.members();
-        let is_founder =
-            |id: &NodeId| self.spec.nodes.get(usize::from(slot_of(*id))).is_some_and(|node| node.is_founder);
-        if !members.iter().any(|member| member.node != coordinator && is_founder(&member.node)) {
-            // A node coordinates no queries before it has met one of its seed nodes, which are the founders.
+        if !self.has_met_a_seed(host.replica.as_ref()?) {
             return None;
         }
         let (query, step) = Query::new(range, self.spec.config.copies, self.peers_of(coordinator)?);
@@ -138,6 +134,12 @@ impl World {
             missed: None,
         };
         Some((pending, step))
+    }
+
+    /// Tells whether a node knows one of its seed nodes, which are the founders. Until then, it coordinates no queries.
+    pub(super) fn has_met_a_seed(&self, replica: &Replica) -> bool {
+        let is_founder = |id: NodeId| self.spec.nodes.get(usize::from(slot_of(id))).is_some_and(|node| node.is_founder);
+        replica.members().iter().any(|member| member.node != replica.id() && is_founder(member.node))
     }
 
     fn peers_of(&self, coordinator: NodeId) -> Option<Peers> {
@@ -193,7 +195,7 @@ impl World {
                 self.queries.insert(number, pending);
             }
             Next::Done(completeness) => {
-                self.judge(&pending, &completeness);
+                self.judge(&mut pending, completeness);
             }
         }
     }
@@ -261,7 +263,10 @@ impl World {
                 pending.query.on_survey(other, rows, answer);
             }
             Request::Scan(orders) => match LocalScan::start(replica, pending.range, orders[&other].clone()) {
-                Some(scan) if other == pending.coordinator || replica.may_scan_for_peers() => {
+                Some(mut scan) if replica.may_scan_for(pending.coordinator) => {
+                    if host.config.archive_after.is_some() {
+                        scan.make_exact(replica);
+                    }
                     pending.scans.insert(other, (host.boot, scan));
                 }
                 Some(_) | None => {
@@ -300,6 +305,7 @@ impl World {
             }
         }
         let Some(replica) = &self.hosts[&other].replica else { return };
+        let coverage = scan.coverage();
         let Some(lacking) = scan.finish(replica, unread) else {
             pending.is_unvouched = true;
             pending.query.on_unvouched(other);
@@ -310,10 +316,11 @@ impl World {
             *known = known.union(seqs);
         }
         pending.query.on_scan(other, lacking);
+        coverage.into_iter().for_each(|coverage| pending.query.on_read(other, coverage));
         pending.found.insert(other, found);
     }
 
-    fn judge(&mut self, pending: &PendingQuery, completeness: &Completeness) -> bool {
+    fn judge(&mut self, pending: &mut PendingQuery, mut completeness: Completeness) -> bool {
         // Only an operator or a clean stop excuses a node. One that the mesh has given up may still accept records.
         let has_handed_over = |row: &MemberRow| self.has_stopped_as(row) && !self.indispensable.contains(&row.node);
         let is_excused = |row: &MemberRow| {
@@ -325,11 +332,13 @@ impl World {
         self.expire();
         let before = self.oracle.broken.len();
         let mut found = pending.all_found(&mut self.oracle.broken);
-        let has_archive = self.read_archive(pending.coordinator, &pending.range, &mut found);
+        let remainder = pending.query.take_remainder();
+        self.read_archive((pending.coordinator, &pending.range), remainder, &mut found, &mut completeness);
+        let (completeness, has_archive) = (&completeness, completeness.archive.is_empty());
         if has_archive {
             self.check_surveyed(pending, &found, completeness);
         }
-        let claims_complete = completeness.complete && has_archive;
+        let claims_complete = completeness.complete;
         if let Some((node, id)) = pending.missed.filter(|_| claims_complete) {
             self.oracle.broken.push(format!("deleted records stay hidden: {node:?} has scanned without knowing {id}"));
         }

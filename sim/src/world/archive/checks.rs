@@ -3,8 +3,10 @@
 
 use logmesh_protocol::archive::{ArchiveErasure, Batches, Hour};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::query::{Completeness, MissingInArchive, Remainder};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
 
 use super::super::World;
@@ -35,32 +37,38 @@ impl World {
         self.offloaded_count += 1;
     }
 
-    /// Adds the batches that a coordinator reads from the archive after the scans. Returns whether it got all of them.
+    /// Adds the batches that a coordinator reads from the archive after the scans, and says in `completeness` what is missing.
     pub(in crate::world) fn read_archive(
         &mut self,
-        coordinator: NodeId,
-        range: &TimeRange,
+        (coordinator, range): (NodeId, &TimeRange),
+        mut remainder: Remainder,
         found: &mut Batches,
-    ) -> bool {
-        let Some(offloaded) = self.hosts[&coordinator].replica.as_ref().map(|replica| replica.offloaded(range)) else {
-            return true;
-        };
+        completeness: &mut Completeness,
+    ) {
+        let Some(replica) = &self.hosts[&coordinator].replica else { return };
+        let mut offloaded = replica.offloaded(range);
+        offloaded.include(remainder.offloaded());
+        let mut faults = Vec::from_iter((!offloaded.is_informed).then(|| "hours may be unknown".to_owned()));
         if !offloaded.hours.is_empty() && !self.bucket.is_reachable(coordinator) {
-            return false;
+            faults.push("the bucket is unreachable".to_owned());
+            offloaded.hours.clear();
         }
-        let mut is_whole = offloaded.is_informed;
         for (hour, least) in offloaded.hours {
-            let archived = batches_of(self.intact_objects().filter(|object| object.hour == hour));
-            // Each node counts the notice period of a shorter term by itself. One that lags misses the expired objects, and
-            // rightly calls its answer incomplete. Such an answer must still have all other batches.
-            let has_expired = self.bucket.expired.contains(&hour);
-            is_whole &= has_expired || archived.values().map(|seqs| seqs.len()).sum::<u64>() >= least;
-            for (segment, seqs) in archived {
+            for (segment, seqs) in batches_of(self.intact_objects().filter(|object| object.hour == hour)) {
+                remainder.on_found(&segment, &seqs, completeness);
                 let known = found.entry(segment).or_default();
                 *known = known.union(&seqs);
             }
+            // The damage of an object shows only if the query needs one of its batches.
+            let listed = batches_of(self.bucket.objects.values().filter(|object| object.hour == hour));
+            if !listed.iter().all(|(segment, seqs)| found.get(segment).is_some_and(|read| read.is_superset(seqs))) {
+                faults.push(format!("an object of {hour:?} is damaged"));
+            }
+            if listed.values().map(SeqSet::len).sum::<u64>() < least {
+                faults.push(format!("objects of {hour:?} are missing"));
+            }
         }
-        is_whole
+        faults.into_iter().for_each(|message| completeness.note_archive(MissingInArchive { message, object: None }));
     }
 
     /// Checks that no object has records of an erasure that a host calls done.
