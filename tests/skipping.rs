@@ -252,6 +252,8 @@ const VALUES: &[&str] = &[
     "3s",
     "true",
     "null",
+    "NaN",
+    "-Infinity",
     "",
     "a \"b\"\n",
     "C:\\new",

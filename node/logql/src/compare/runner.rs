@@ -150,7 +150,7 @@ impl SetRunner {
             matcher: StreamMatcher::new(&log.selector)?,
             range,
             filters: compile(&log.stages, &Output::FilterOnly)?,
-            objects: extractor(FieldSource::Json, Stage::Json(Vec::new()))?,
+            objects: extractor(FieldSource::Json, Stage::Fields)?,
             texts: extractor(FieldSource::Logfmt, logfmt)?,
             metadata: Pairs::default(),
             fields: Fields::default(),
@@ -174,15 +174,11 @@ impl SetRunner {
         if !self.filters.has_steps() {
             return true;
         }
-        let mut keeps = |line: &[u8]| {
-            self.filters.keeps(line, &mut labels_of((&mut self.metadata, &mut self.fields), rows, stream, row))
-        };
-        keeps(rows.line(row)) || with_quoted_constants(rows.line(row)).is_some_and(|line| keeps(&line))
+        self.filters.keeps(rows.line(row), &mut labels_of((&mut self.metadata, &mut self.fields), rows, stream, row))
     }
 
     fn line(&mut self, rows: &Rows, stream: &Labels, row: usize) -> Line {
-        let repaired = with_quoted_constants(rows.line(row));
-        let text = repaired.as_deref().unwrap_or(rows.line(row));
+        let text = rows.line(row);
         let is_object = text.trim_ascii_start().starts_with(b"{");
         let (source, extractor) = if is_object { &mut self.objects } else { &mut self.texts };
         let mut labels = labels_of((&mut self.metadata, &mut self.fields), rows, stream, row);
@@ -199,7 +195,7 @@ impl SetRunner {
 }
 
 /// Returns a JSON line with quotes around `NaN` and `Infinity`, or `None` if it needs none. Python writes these constants, and
-/// they would hide all later fields.
+/// serde_json rejects them.
 fn with_quoted_constants(line: &[u8]) -> Option<Vec<u8>> {
     const CONSTANTS: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
     if !line.starts_with(b"{") || CONSTANTS[..2].iter().all(|word| memchr::memmem::find(line, word).is_none()) {

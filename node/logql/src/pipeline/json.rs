@@ -4,8 +4,10 @@
 //! The parser always checks the whole object. If it stopped after the last needed field, the same line could have an
 //! error in one query and none in another. Text after the object is ignored.
 //!
-//! serde_json is not suitable: it rejects raw control characters in strings, and its errors do not tell which of Loki's
-//! messages applies.
+//! Unlike Loki, it accepts `NaN`, `Infinity` and `-Infinity`, which Python writes.
+//!
+//! serde_json is not suitable: it rejects these and raw control characters in strings, and its errors do not tell which of
+//! Loki's messages applies.
 
 mod members;
 mod pick;
@@ -58,6 +60,19 @@ impl From<TooManyFields> for JsonError {
 /// Maximum nesting of objects and arrays.
 const DEPTH_MAX: usize = 100;
 
+/// The values that are not JSON, but which programs write for floats that are not finite.
+const NON_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+
+/// What the parser does with the values of [`NON_FINITE`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum NonFinite {
+    /// It skips them like `null`. The stage `json` has never given them a label, and one would turn each sum into NaN.
+    #[default]
+    Skipped,
+    /// It offers their text.
+    Offered,
+}
+
 /// The buffers of the parser, which are reused for each line.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JsonScanner {
@@ -66,13 +81,20 @@ pub(crate) struct JsonScanner {
     /// A string with its escapes decoded.
     unescaped: String,
     shape: Shape,
+    non_finite: NonFinite,
 }
 
 impl JsonScanner {
     /// Offers every scalar of the object `line` to `sink`. If the line is malformed, `sink` still gets the fields
     /// before the error.
-    pub(crate) fn scan(&mut self, line: &[u8], sink: &mut impl FieldSink) -> Result<(), JsonError> {
+    pub(crate) fn scan(
+        &mut self,
+        line: &[u8],
+        non_finite: NonFinite,
+        sink: &mut impl FieldSink,
+    ) -> Result<(), JsonError> {
         self.name.clear();
+        self.non_finite = non_finite;
         let mut scan = Scan { line, at: 0, depth: 0, scratch: self, sink };
         scan.skip_blank();
         if scan.peek() != Some(b'{') {
@@ -224,6 +246,8 @@ impl<S: FieldSink> Scan<'_, '_, S> {
             Some(b't') => self.word("true", offered),
             Some(b'f') => self.word("false", offered),
             Some(b'n') => self.word("null", false),
+            Some(b'N' | b'I') => self.non_finite(offered),
+            Some(b'-') if self.line.get(self.at + 1) == Some(&b'I') => self.non_finite(offered),
             Some(b'-' | b'0'..=b'9') => {
                 let start = self.at;
                 self.number()?;
@@ -242,6 +266,15 @@ impl<S: FieldSink> Scan<'_, '_, S> {
             self.sink.take(&self.scratch.name, word);
         }
         Ok(())
+    }
+
+    /// Parses a value of [`NON_FINITE`]. It must be a whole word, because the index of a block has no key for a part of one.
+    #[cold]
+    fn non_finite(&mut self, offered: bool) -> Result<(), JsonError> {
+        let rest = &self.line[self.at..];
+        let found = rest.split(|byte| b",}] \t\n\r".contains(byte)).next().unwrap_or_default();
+        let word = NON_FINITE.into_iter().find(|word| word.as_bytes() == found).ok_or(JsonError::Value)?;
+        self.word(word, offered && self.scratch.non_finite == NonFinite::Offered)
     }
 
     #[inline]
@@ -416,7 +449,7 @@ mod tests {
 
     fn scan(line: &[u8]) -> Result<BTreeMap<String, String>, JsonError> {
         let mut taken = Taken::default();
-        JsonScanner::default().scan(line, &mut taken).map(|()| taken.0)
+        JsonScanner::default().scan(line, NonFinite::Offered, &mut taken).map(|()| taken.0)
     }
 
     /// Flattens a value parsed by serde_json. The generated keys contain only letters, so the flattened names are
@@ -473,9 +506,9 @@ mod tests {
             let mut scanner = JsonScanner::default();
             for line in &lines {
                 let mut taken = Taken::default();
-                let found = scanner.scan(line.as_bytes(), &mut taken);
+                let found = scanner.scan(line.as_bytes(), NonFinite::Offered, &mut taken);
                 let mut alone = Taken::default();
-                prop_assert_eq!(found, JsonScanner::default().scan(line.as_bytes(), &mut alone), "{}", line);
+                prop_assert_eq!(found, JsonScanner::default().scan(line.as_bytes(), NonFinite::Offered, &mut alone), "{}", line);
                 prop_assert_eq!(taken.0, alone.0, "{}", line);
             }
         }

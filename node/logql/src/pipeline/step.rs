@@ -5,7 +5,7 @@ use logmesh_protocol::time::Timestamp;
 use super::escape_sequences;
 use super::filter::Filter;
 use super::format::{Formats, LineFormat};
-use super::json::{JsonError, JsonScanner, Place, push_sanitized, push_value, sanitized_len};
+use super::json::{JsonError, JsonScanner, NonFinite, Place, push_sanitized, push_value, sanitized_len};
 use super::labels::{ERROR, ERROR_DETAILS, Extract, FieldSink, RowLabels, TooManyFields, Wanted};
 use super::line::LineTest;
 use super::logfmt;
@@ -124,7 +124,7 @@ impl Step {
     /// Runs the step and returns whether the line passes.
     pub(super) fn run(&mut self, run: &mut Run<'_>, row: &mut RowLabels<'_>) -> bool {
         match self {
-            Step::Json => json(run, row),
+            Step::Json => json(NonFinite::Skipped, run, row),
             Step::JsonPaths { labels, paths } => json_paths(labels, paths, run, row),
             Step::Logfmt { strict, keep_empty, fields } if fields.is_empty() => {
                 logfmt_all(*strict, *keep_empty, run, row);
@@ -164,11 +164,11 @@ fn text<'l>(run: &'l Run<'_>) -> std::borrow::Cow<'l, str> {
     }
 }
 
-fn json(run: &mut Run<'_>, row: &mut RowLabels<'_>) {
+fn json(non_finite: NonFinite, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
     let Scratch { json, line, changed, .. } = &mut *run.scratch;
     let line = if *changed { line.as_bytes() } else { run.stored };
     let mut extract = Extract { row: &mut *row, wanted: run.wanted };
-    if let Err(error) = json.scan(line, &mut extract) {
+    if let Err(error) = json.scan(line, non_finite, &mut extract) {
         row.fields.set_error(JSON_ERROR, error.to_string());
     }
 }
@@ -265,7 +265,7 @@ fn any_fields(access: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut Ro
         access.get_or_insert_with(|| Box::new(Matcher::access(is_wanted))).captures(&text(run), &mut take);
     }
     if is_object {
-        json(run, row);
+        json(NonFinite::Offered, run, row);
     } else if !is_access {
         logfmt_all(false, false, run, row);
     }

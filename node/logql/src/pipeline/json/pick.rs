@@ -1,7 +1,7 @@
 //! Extracts values from a JSON line by their paths, and reads the labels of lines packed by Promtail.
 
 use super::text::unescape;
-use super::{JsonError, JsonScanner, Raw, Scan};
+use super::{JsonError, JsonScanner, NON_FINITE, Raw, Scan};
 use crate::paths::PathStep;
 use crate::pipeline::labels::{FieldSink, TooManyFields};
 
@@ -73,12 +73,13 @@ impl JsonScanner {
     }
 }
 
-/// Appends the value at the given position as the value of a label: strings unquoted, null as empty, anything else
-/// verbatim.
+/// Appends the value at the given position as the value of a label: strings unquoted, null and [`NON_FINITE`] as empty,
+/// anything else verbatim.
 pub(crate) fn push_value(line: &[u8], (start, end): (usize, usize), out: &mut String) {
     match line.get(start..end).unwrap_or_default() {
         b"null" => {}
         [b'"', content @ .., b'"'] => push_content(content, out),
+        other if NON_FINITE.iter().any(|word| word.as_bytes() == other) => {}
         other => out.push_str(&String::from_utf8_lossy(other)),
     }
 }

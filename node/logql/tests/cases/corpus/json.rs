@@ -6,6 +6,7 @@ pub(super) fn suites() -> Vec<Suite> {
     vec![
         flat(),
         values(),
+        non_finite(),
         names(),
         expressions(),
         odd_expressions(),
@@ -56,6 +57,19 @@ fn values() -> Suite {
                 "| json | t=1 | keep x",
                 "__error__=LabelFilterErr; __error_details__=strconv.ParseFloat: parsing \"true\": invalid syntax",
             ),
+        ],
+    )
+}
+
+fn non_finite() -> Suite {
+    on_line(
+        "floats that are not finite, as Python writes them",
+        r#"{"a": NaN, "b": {"c": -Infinity}, "list": [NaN, 2], "d": 1, "s": "NaN", "e": Infinity}"#,
+        &[
+            ("| fields", "a=NaN; b_c=-Infinity; d=1; s=NaN; e=Infinity"),
+            ("| fields | e>1e300 | keep d, x", "d=1"),
+            ("| json", "d=1; s=NaN"),
+            ("| json a, d, second=\"list[1]\"", "a=; d=1; second=2"),
         ],
     )
 }
@@ -200,7 +214,7 @@ fn error_messages() -> Suite {
         (r#"{"a":{"b":["c"#, &object, ""),
         (r#"{"a":[{"b":"c"#, &error("Value is array, but can't find closing ']' symbol"), ""),
         (r#"{"a":x}"#, &error("Unknown value type"), ""),
-        (r#"{"a":NaN}"#, &error("Unknown value type"), ""),
+        (r#"{"a":NaNa}"#, &error("Unknown value type"), ""),
         (r#"{"a":"b}"#, &error("Value is string, but can't find closing '\"' symbol"), ""),
         (r#"{"a":"\z"}"#, &error("Encountered an invalid escape sequence in a string"), ""),
         (r#"{"a":[1,2}"#, &error("Value is array, but can't find closing ']' symbol"), ""),
