@@ -115,15 +115,14 @@ bench-export: setup
 	LOGMESH_BENCH_GB=$(GB) LOGMESH_BENCH_KINDS='$(KINDS)' \
 		$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) cargo test --workspace --test e2e,$(E2E)) export::bench:: -- --ignored --nocapture
 
-# Computes the reference tables for experiments again with SciPy and statsmodels, and prints the simulated verdicts.
+# Checks the reference tables for experiments against SciPy and statsmodels, and prints the simulated verdicts.
 STATISTICS := $(TARGET)/tmp/statistics
 .PHONY: soak-experiment bench-experiment
 soak: soak-experiment
 soak-experiment: setup-tests
 	python3 -m venv $(STATISTICS)
 	$(STATISTICS)/bin/pip install --quiet --no-compile numpy==2.4.6 scipy==1.17.1 statsmodels==0.15.0
-	$(STATISTICS)/bin/python -B node/experiment/tests/reference.py >$(STATISTICS)/reference.jsonl
-	cp $(STATISTICS)/reference.jsonl node/experiment/tests/
+	$(STATISTICS)/bin/python -B node/experiment/tests/reference.py node/experiment/tests/reference.jsonl
 	cargo test -p logmesh-experiment --lib -- --nocapture
 
 # Compares an experiment with DuckDB on the exported files. Each of the UNITS has ten lines.

@@ -1,9 +1,12 @@
 """Prints 100 random tables as JSON lines, with the intervals and p-values of SciPy and statsmodels.
 
-`make soak-experiment` writes them to reference.jsonl, which the tests of this crate read.
+The tests of this crate read them from reference.jsonl. `make soak-experiment` passes that file, to compare instead.
 """
 
 import json
+import math
+import sys
+from pathlib import Path
 
 import numpy as np
 from scipy import stats
@@ -37,7 +40,28 @@ def table(random: np.random.Generator) -> dict[str, object]:
     return {"variants": rows, "split": stats.chisquare(units, shares * units.sum()).pvalue}
 
 
-if __name__ == "__main__":
+def agree(one: object, other: object) -> bool:
+    """Compares two tables. The last digits of a sum depend on the processor."""
+    if isinstance(one, dict) and isinstance(other, dict):
+        return agree(list(one), list(other)) and agree(list(one.values()), list(other.values()))
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(agree, one, other))
+    if isinstance(one, float) and isinstance(other, float):
+        return math.isclose(one, other, rel_tol=1e-6)
+    return one == other
+
+
+def main() -> None:
     generator = np.random.default_rng(1)
-    for _ in range(100):
-        print(json.dumps(table(generator), separators=(",", ":")))
+    lines = [json.dumps(table(generator), separators=(",", ":")) for _ in range(100)]
+    if len(sys.argv) == 1:
+        print(*lines, sep="\n")
+        return
+    stored = Path(sys.argv[1]).read_text().splitlines()
+    for number, (line, other) in enumerate(zip(lines, stored, strict=True), start=1):
+        if not agree(json.loads(line), json.loads(other)):
+            sys.exit(f"line {number} of {sys.argv[1]} should be {line}")
+
+
+if __name__ == "__main__":
+    main()
