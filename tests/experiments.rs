@@ -31,7 +31,18 @@ fn the_result_is_the_same_on_one_node_and_on_five_and_for_lines_sent_twice() {
         (&report["verdict"], &report["winner"], &report["mixed_units"]),
         (&json!("pass"), &json!("b"), &json!(30))
     );
-    assert_eq!(notes(&report), ["no_unit 12", "no_variant 6", "no_value 20", "not_a_number 40", "mixed_units 30"]);
+    assert_eq!(
+        notes(&report),
+        [
+            "no_unit 12",
+            "no_variant 6",
+            "no_value 20",
+            "not_a_number 40",
+            "mixed_units 30",
+            "early_outcome 2070",
+            "early_outcome 2070"
+        ]
+    );
     assert_eq!(report["groups"].as_array().unwrap().len(), 3);
     let check = |client: &Client, when: &str| assert_eq!(ask(client, SHOP).json()["data"], report, "{when}");
     wait_sealed(&alone.client(0));
@@ -89,8 +100,11 @@ fn the_command_prints_verdicts_and_advice() {
         ),
         (0, "--value price --outcome event:bought", "left out 40 lines of the outcome whose \"price\" is not a number"),
         (0, "--outcome event:bought --value price --per-unit mean --by country", "\nde     b "),
-        (0, "--outcome event:bought --outcome-unit event", "0 lines of the outcome follow an exposure"),
+        (0, "--outcome event:bought --outcome-unit event", "left out 1 unit of the outcome without an exposure"),
         (0, "--outcome event:absent", "the outcome has 0 lines"),
+        (6, "--outcome event:bought --guardrail event:absent --check", "no unit has a line of the guardrail 1."),
+        (0, "--outcome event:bought --guardrail event:absent --if-empty pass --check", "b is better"),
+        (2, "--outcome event:bought --tolerance 5", "write 5% for a share of the control's rate, or 0.05"),
         (5, "--outcome event:bought --better lower --check", "b is worse than control in the outcome."),
         (5, "--outcome event:bought --control b --check", "control is worse than b"),
         (5, "--guardrail event:bought --outcome event:seen --check", "in the guardrail 1."),
@@ -116,6 +130,58 @@ fn the_command_prints_verdicts_and_advice() {
     );
     let said = run(&mesh, 6, "--outcome event:bought --check");
     assert!(said.contains("found only 1 variant, \"control\", with 1500 units; check --variant"), "{said}");
+}
+
+#[test]
+fn lines_of_python_and_pandas_give_the_right_verdict() {
+    let _turn = one_at_a_time();
+    let (mesh, mut lines) = (Mesh::start(1, &[SEALS_SOON]), Vec::new());
+    for unit in 0..2000_u64 {
+        // The canary sells as much as the control. It has more errors, NaN in its lines, and ids that are floats.
+        let (is_canary, nth) = (unit % 2 == 1, unit / 2);
+        let (model, score, id) =
+            if is_canary { ("b", "NaN", format!("{unit}.0")) } else { ("control", "0.5", unit.to_string()) };
+        let mut add = |event: &str, id: &str, rest: &str| {
+            let line = format!(r#"{{"score": {score}, "event": "{event}", "user": {{"id": {id}}}{rest}}}"#);
+            lines.push(json!([(start() + unit).to_string(), line]));
+        };
+        add(
+            "seen",
+            &unit.to_string(),
+            &format!(r#", "model": "{model}", "arm": "{}""#, ["a", "B", "A", "B"][unit as usize % 4]),
+        );
+        add("left", &id, &format!(r#", "bought": {}, "price": " 2.5", "ms": -Infinity"#, nth % 4 == 0));
+        if nth % if is_canary { 2 } else { 10 } == 0 {
+            add("failed", &id, "");
+        }
+        if let Some(id) = [r#""None""#, "NaN", r#""nan""#, "null", r#""007""#, r#""1e1""#].get(unit as usize) {
+            add("left", id, r#", "bought": true"#);
+        }
+    }
+    push(&mesh.client(0), &lines);
+    for _ in 0..2 {
+        for (code, flags, expected) in [
+            (
+                5,
+                "--outcome event:left --tolerance 5% --guardrail event:failed",
+                "b is worse than control in the guardrail 1.",
+            ),
+            (5, "--outcome {app=`shop`}|json|event=`failed` --better lower", " 50.0%  +40.0 points"),
+            (6, "--outcome event:left --value bought", " 0.2500  +0.0000 "),
+            (6, "--outcome event:left --value price", " 2.500  +0.000 "),
+            (6, "--outcome event:left", "left out 4 lines of the outcome without a unit"),
+            (6, "--outcome event:left", "left out 2 units of the outcome without an exposure, and counted 2000"),
+            (6, "--outcome event:left --value ms --tolerance 1", "most lines of the outcome are left out"),
+            (6, "--outcome event:seen --value score --better lower", "100.0% in \"b\" have no number, but 0.0%"),
+        ] {
+            let said = run(&mesh, code, &format!("{flags} --check"));
+            assert!(said.contains(expected), "{flags}: {said}");
+        }
+        wait_sealed(&mesh.client(0));
+    }
+    let report =
+        &ask(&mesh.client(0), "exposure=event:seen&unit=user.id&variant=arm&outcome=event:failed").json()["data"];
+    assert_eq!(report["summary"], "No verdict: a variant has two spellings.");
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl Experiment {
 }
 
 const EXAMPLES: &str = "\
---value, --per-unit, --better, --tolerance and --outcome-unit apply to the --outcome or --guardrail before them.
+--value, --per-unit, --better, --tolerance, --outcome-unit and --if-empty apply to the --outcome or --guardrail before them.
 
 Examples:
   logmesh experiment --exposure event:seen --outcome event:bought --unit user --variant model

@@ -41,6 +41,7 @@ impl Outcomes {
                 ("better", direction),
                 ("tolerance", value("tolerance")),
                 ("outcome_unit", value("outcome-unit")),
+                ("if_empty", value("if-empty")),
             ];
             parameters.extend(values.map(|(name, value)| (name, value.unwrap_or_default())));
         }
@@ -78,7 +79,7 @@ impl FromArgMatches for Outcomes {
 }
 
 /// The name, the value and the help of each flag.
-const FLAGS: [(&str, &str, &str); 7] = [
+const FLAGS: [(&str, &str, &str); 8] = [
     (
         "outcome",
         "QUERY",
@@ -95,7 +96,12 @@ const FLAGS: [(&str, &str, &str); 7] = [
     (
         "tolerance",
         "LOSS",
-        "Pass once any loss is known to be smaller than this: a share of the control's value such as 2%, or a difference",
+        "Pass once any loss is known to be smaller than this: a share of the control's value such as 2%, or a difference (0.01 is one point of a rate)",
     ),
     ("outcome-unit", "FIELD", "The field with the unit in the lines of the outcome [default: that of the exposure]"),
+    (
+        "if-empty",
+        "wait|pass",
+        "Whether a variant can pass if no unit has a line, which a wrong query also causes [default: wait]",
+    ),
 ];

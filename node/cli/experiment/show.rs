@@ -1,7 +1,7 @@
 //! Prints the report of an experiment as one table for each outcome.
 
 use logmesh::api::wording::human_count;
-use logmesh_experiment::{Better, Estimate, Finding, Measure, Outcome, Report, Variant};
+use logmesh_experiment::{Better, Estimate, Finding, Measure, Outcome, Report, Tolerance, Variant};
 
 use crate::output::{printable, table};
 
@@ -31,7 +31,15 @@ fn heading(at: usize, outcome: &Outcome) -> String {
         Measure::Mean => format!("mean of {value} per unit"),
     };
     let direction = if outcome.better == Better::Higher { "higher" } else { "lower" };
-    printable(&format!("{name} ({measure}, {direction} is better): {}", outcome.query))
+    // Single precision hides the rounding error of a percentage.
+    let tolerance = outcome.tolerance.map_or(String::new(), |tolerance| match tolerance {
+        Tolerance::Relative(share) => format!(", tolerates {}% of the control's value", (100.0 * share) as f32),
+        Tolerance::Absolute(loss) if outcome.measure == Measure::Rate => {
+            format!(", tolerates {} points", (100.0 * loss) as f32)
+        }
+        Tolerance::Absolute(loss) => format!(", tolerates {loss}"),
+    });
+    printable(&format!("{name} ({measure}, {direction} is better{tolerance}): {}", outcome.query))
 }
 
 /// Returns the table for an outcome, or one with only the units.

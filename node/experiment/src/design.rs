@@ -37,6 +37,8 @@ pub struct Outcome {
     pub better: Better,
     /// The loss that is still acceptable.
     pub tolerance: Option<Tolerance>,
+    /// The meaning of an absence of lines.
+    pub if_empty: IfEmpty,
 }
 
 /// The number that a unit contributes to an outcome.
@@ -73,6 +75,17 @@ pub enum Tolerance {
     Absolute(f64),
 }
 
+/// What it means if the units have no lines of an outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IfEmpty {
+    /// The query may be wrong, so no variant passes.
+    #[default]
+    Wait,
+    /// The query is known to be right, and nothing has happened.
+    Pass,
+}
+
 /// The intended shares of at least two variants. They add up to 1.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Split(pub(crate) Vec<(String, f64)>);
@@ -85,6 +98,32 @@ impl FromStr for Better {
             "higher" => Ok(Self::Higher),
             "lower" => Ok(Self::Lower),
             _ => Err("must be higher or lower"),
+        }
+    }
+}
+
+impl FromStr for IfEmpty {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "wait" => Ok(Self::Wait),
+            "pass" => Ok(Self::Pass),
+            _ => Err("must be wait or pass"),
+        }
+    }
+}
+
+impl Tolerance {
+    /// Reads the tolerance for a measure. Refuses one that every rate meets, because it was meant as a percentage.
+    pub fn parse(text: &str, measure: Measure) -> Result<Self, String> {
+        match text.parse()? {
+            Self::Absolute(loss) if measure == Measure::Rate && loss >= 1.0 => Err(format!(
+                "a rate is at most 1, so {loss} would tolerate every loss; write {loss}% for a share of the control's rate, \
+                 or {} for percentage points",
+                loss / 100.0
+            )),
+            tolerance @ (Self::Absolute(_) | Self::Relative(_)) => Ok(tolerance),
         }
     }
 }

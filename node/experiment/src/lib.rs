@@ -6,6 +6,7 @@
 //!
 //! This crate must never do I/O, read a clock or know LogQL.
 
+mod coverage;
 mod design;
 mod events;
 mod names;
@@ -14,7 +15,8 @@ mod shards;
 mod statistics;
 mod units;
 
-pub use design::{Better, Design, Measure, OUTCOMES_MAX, Outcome, Split, Tolerance};
+pub use coverage::{Coverage, Lines};
+pub use design::{Better, Design, IfEmpty, Measure, OUTCOMES_MAX, Outcome, Split, Tolerance};
 pub use events::{Defect, EventList};
 pub use names::{GROUPS_MAX, Names, VARIANTS_MAX};
 pub use report::{

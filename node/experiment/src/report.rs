@@ -1,11 +1,14 @@
 //! Judges the variants of an experiment. The report is the answer of the route, so fields may only be added.
 
+mod doubts;
 mod notes;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use self::doubts::Doubt;
+use crate::coverage::Coverage;
 use crate::design::{Better, Design, Measure, Outcome, Split, Tolerance};
 use crate::events::Defect;
 use crate::statistics::{Sample, chi_squared, newcombe, sequence, student, welch, wilson};
@@ -21,10 +24,10 @@ pub struct Counts {
     pub mixed_units: u64,
     /// The number of lines that are left out, by source and defect. Source 0 is the exposure, and the outcomes follow.
     pub defects: BTreeMap<(usize, Defect), u64>,
-    /// For each source, whether its query has found lines.
-    pub has_lines: Vec<bool>,
-    /// For each outcome, whether a unit has it.
-    pub has_units: Vec<bool>,
+    /// The use of the lines of each outcome.
+    pub coverage: Vec<Coverage>,
+    /// Two variants whose names are spellings of one name, such as `A` and `a`.
+    pub alike_variants: Option<[String; 2]>,
     /// Whether lines may be missing.
     pub is_incomplete: bool,
 }
@@ -183,6 +186,8 @@ pub struct Note {
 #[derive(Clone, Copy)]
 struct Judge<'a> {
     outcomes: &'a [Outcome],
+    /// The doubt about each outcome.
+    doubts: &'a [Option<Doubt<'a>>],
     control: Option<&'a str>,
     shares: &'a BTreeMap<&'a str, f64>,
     /// The chance that one sequence ever misses.
@@ -203,9 +208,13 @@ impl Report {
         let control = named_control(design, counts).or_else(|| guessed_control(counts));
         // All sequences hold together (Bonferroni).
         let alpha = ALPHA / (shares.len().saturating_sub(1) * design.outcomes.len()).max(1) as f64;
-        let decides =
-            !counts.is_incomplete && counts.unusable_outcome().is_none() && split.is_some_and(|split| split.matches);
-        let judge = Judge { outcomes: &design.outcomes, control, shares: &shares, alpha, decides };
+        let doubts =
+            Vec::from_iter(design.outcomes.iter().enumerate().map(|(at, outcome)| Doubt::of(counts, at, outcome)));
+        let decides = !counts.is_incomplete
+            && counts.alike_variants.is_none()
+            && !doubts.iter().flatten().any(|doubt| doubt.prevents_any_verdict())
+            && split.is_some_and(|split| split.matches);
+        let judge = Judge { outcomes: &design.outcomes, doubts: &doubts, control, shares: &shares, alpha, decides };
         let mut variants = judge.variants(&counts.variants);
         for variant in variants.iter_mut().filter(|variant| Some(&*variant.name) != control) {
             variant.verdict = Some(judge.verdict(variant));
@@ -226,18 +235,8 @@ impl Report {
             groups: counts.groups.iter().map(group).collect(),
             ..Self::default()
         };
-        (report.summary, report.notes) = notes::explain(design, counts, &report);
+        (report.summary, report.notes) = notes::explain(design, counts, &doubts, &report);
         report
-    }
-}
-
-impl Counts {
-    /// Returns the first outcome that has lines which are left out, and none that counts. Such a guardrail would always hold.
-    fn unusable_outcome(&self) -> Option<usize> {
-        self.defects
-            .keys()
-            .filter_map(|(source, _)| source.checked_sub(1))
-            .find(|at| self.has_units.get(*at) == Some(&false))
     }
 }
 
@@ -251,10 +250,10 @@ impl Judge<'_> {
     fn variants(&self, arms: &BTreeMap<String, Arm>) -> Vec<Variant> {
         let variant = |(name, arm): (&String, &Arm)| {
             let control = self.control.filter(|control| control != name).and_then(|control| arms.get(control));
-            let estimate = |(at, (outcome, sample)): (usize, (&Outcome, &Sample))| {
-                self.estimate(outcome, *sample, control.and_then(|control| control.outcomes.get(at).copied()))
+            let estimate = |(at, sample): (usize, &Sample)| {
+                self.estimate(at, *sample, control.and_then(|control| control.outcomes.get(at).copied()))
             };
-            let outcomes = self.outcomes.iter().zip(&arm.outcomes).enumerate().map(estimate).collect();
+            let outcomes = (0..self.outcomes.len()).zip(&arm.outcomes).map(estimate).collect();
             let intended_share = self.shares.get(name.as_str()).copied().unwrap_or_default();
             Variant { name: name.clone(), units: arm.units, intended_share, verdict: None, outcomes }
         };
@@ -263,19 +262,20 @@ impl Judge<'_> {
         variants
     }
 
-    fn estimate(&self, outcome: &Outcome, sample: Sample, control: Option<Sample>) -> Estimate {
-        let is_rate = outcome.measure == Measure::Rate;
+    fn estimate(&self, at: usize, sample: Sample, control: Option<Sample>) -> Estimate {
+        let is_rate = self.outcomes[at].measure == Measure::Rate;
         let has_interval = |sample: &Sample| sample.count >= if is_rate { 1 } else { 2 };
         let control = control.filter(|control| has_interval(control) && has_interval(&sample));
         Estimate {
             units: sample.count,
             value: (sample.count > 0).then_some(sample.mean),
             interval: has_interval(&sample).then(|| if is_rate { wilson(sample) } else { student(sample) }),
-            difference: control.map(|control| self.difference(outcome, control, sample)),
+            difference: control.map(|control| self.difference(at, control, sample)),
         }
     }
 
-    fn difference(&self, outcome: &Outcome, control: Sample, other: Sample) -> Difference {
+    fn difference(&self, at: usize, control: Sample, other: Sample) -> Difference {
+        let outcome = &self.outcomes[at];
         let ((interval, p_value), samples) = match outcome.measure {
             Measure::Rate => (newcombe(control, other), [control.smoothed(), other.smoothed()]),
             Measure::Sum | Measure::Mean => (welch(control, other), [control, other]),
@@ -289,8 +289,9 @@ impl Judge<'_> {
         let gain =
             sequence.map(|[low, high]| if outcome.better == Better::Higher { [low, high] } else { [-high, -low] });
         let finding = match gain.filter(|_| self.decides) {
-            Some([least, _]) if least > 0.0 => Finding::Better,
             Some([_, most]) if most < -tolerated.unwrap_or(0.0) => Finding::Worse,
+            Some(_) if self.doubts[at].is_some_and(|doubt| doubt != Doubt::FewValues) => Finding::Undecided,
+            Some([least, _]) if least > 0.0 => Finding::Better,
             Some([least, _]) if tolerated.is_some_and(|loss| least > -loss) => Finding::WithinTolerance,
             Some(_) | None => Finding::Undecided,
         };
@@ -302,7 +303,7 @@ impl Judge<'_> {
     fn verdict(&self, variant: &Variant) -> Verdict {
         if variant.outcomes.iter().any(|estimate| estimate.finding() == Finding::Worse) {
             Verdict::Fail
-        } else if variant.outcomes.is_empty() || first_open(self.outcomes, variant).is_some() {
+        } else if variant.outcomes.is_empty() || first_open(self.outcomes, self.doubts, variant).is_some() {
             Verdict::NotEnoughData
         } else {
             Verdict::Pass
@@ -317,9 +318,10 @@ impl Judge<'_> {
     }
 }
 
-/// Returns the first outcome of a variant that needs a finding and has none: the goal, or a guardrail with a tolerance.
-fn first_open(outcomes: &[Outcome], variant: &Variant) -> Option<usize> {
-    let is_needed = |at: usize| at == 0 || outcomes[at].tolerance.is_some();
+/// Returns the first outcome of a variant that needs a finding and has none: the goal, a guardrail with a tolerance, or one
+/// in doubt.
+fn first_open(outcomes: &[Outcome], doubts: &[Option<Doubt<'_>>], variant: &Variant) -> Option<usize> {
+    let is_needed = |at: usize| at == 0 || outcomes[at].tolerance.is_some() || doubts[at].is_some();
     (0..variant.outcomes.len()).find(|at| is_needed(*at) && variant.outcomes[*at].finding() == Finding::Undecided)
 }
 

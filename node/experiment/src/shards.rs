@@ -124,6 +124,7 @@ impl Recorder<'_> {
     }
 
     /// Adds a line of an outcome. `entry` must be equal for copies of the line. A rate needs neither this nor the value.
+    /// The value NaN only counts the line as left out in the variant of its unit.
     #[inline]
     pub fn observe(&mut self, unit: &[u8], time: i64, value: f64, entry: u64) {
         let (detail, entry) = if self.role.counts_each() { (value.to_bits(), entry) } else { (0, 0) };

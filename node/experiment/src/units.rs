@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::hint::black_box;
 
+use crate::coverage::{Coverage, Lines};
 use crate::design::Measure;
 use crate::events::{Defect, Event, EventList, Role, pair_of};
-use crate::names::Names;
+use crate::names::{Names, VARIANTS, VARIANTS_MAX};
 
 /// The units of a shard, in a table with linear probing.
 ///
-/// A slot has the hash of the unit, the time of its first exposure, and its state: variant, group, `MIXED`, and a bit for
-/// each outcome that it has. Each outcome with values adds a fixed-point sum of two words, and a mean also a count.
+/// A slot has the hash of the unit, the time of its first exposure, and its state: variant, group, `MIXED`, `UNEXPOSED`, and
+/// two bits for each outcome. Each outcome with values adds a fixed-point sum of two words, and a mean also a count.
 #[derive(Debug)]
 pub struct Units {
     words: Vec<u64>,
@@ -22,6 +23,8 @@ pub struct Units {
     outcomes: Vec<(Measure, usize)>,
     /// The number of lines that are left out, by their source and defect.
     defects: BTreeMap<[u8; 2], u64>,
+    /// For each outcome, [`Coverage::values`] by the numbers of the variants.
+    values: Vec<[Lines; VARIANTS_MAX]>,
 }
 
 /// A unit with at least one exposure.
@@ -42,7 +45,8 @@ impl Units {
                 Measure::Mean => 3,
             };
         }
-        Self { words: vec![0; width], slots: 1, len: 0, width, outcomes, defects: BTreeMap::new() }
+        let (defects, values) = (BTreeMap::new(), vec![Default::default(); measures.len()]);
+        Self { words: vec![0; width], slots: 1, len: 0, width, outcomes, defects, values }
     }
 
     /// Joins the lists that all scans have returned for one shard. Equal events count once if `are_exact`, which says that
@@ -64,10 +68,28 @@ impl Units {
         Some(units)
     }
 
-    /// Returns the units.
+    /// Returns the units that have an exposure.
     pub fn iter(&self) -> impl Iterator<Item = Unit<'_>> {
-        let used = self.words.chunks_exact(self.width).filter(|words| words[HASH] != 0);
+        let used =
+            self.words.chunks_exact(self.width).filter(|words| words[HASH] != 0 && words[STATE] & UNEXPOSED == 0);
         used.map(|words| Unit { words, outcomes: &self.outcomes })
+    }
+
+    /// Returns what became of the lines of an outcome. [`Coverage::read`] is empty.
+    pub fn coverage(&self, outcome: usize, names: &Names) -> Coverage {
+        let (mut coverage, mut units) = (Coverage::default(), [0; 256]);
+        // The state of an empty slot has no bits.
+        for state in self.words.chunks_exact(self.width).map(|words| words[STATE]).filter(|state| state & MIXED == 0) {
+            let [counts, is_early] = [FIRST_OUTCOME, FIRST_EARLY].map(|first| state & first << outcome != 0);
+            let is_exposed = state & UNEXPOSED == 0;
+            units[usize::from(pair_of(state)[0])] += u64::from(counts);
+            coverage.early_units += u64::from(is_early & !counts & is_exposed);
+            coverage.unmatched_units += u64::from(is_early & !is_exposed);
+        }
+        let variants = &names.lists()[VARIANTS];
+        coverage.units = variants.iter().cloned().zip(units).collect();
+        coverage.values = variants.iter().cloned().zip(self.values[outcome]).collect();
+        coverage
     }
 
     /// Returns the number of lines that are left out for each source and defect. Source 0 is the exposure, and the outcomes
@@ -109,9 +131,7 @@ impl Units {
 
     #[inline]
     fn expose(&mut self, names: &Names, event: &Event) {
-        if (self.len + 1) * 5 > self.slots * 4 {
-            self.grow();
-        }
+        self.reserve();
         let start = self.find(event.unit);
         let (slot, [variant, group]) = (&mut self.words[start..=start + STATE], pair_of(event.detail));
         if slot[HASH] == 0 {
@@ -129,18 +149,48 @@ impl Units {
 
     #[inline]
     fn observe(&mut self, outcome: usize, event: &Event) {
-        let (start, (measure, at)) = (self.find(event.unit), self.outcomes[outcome]);
-        let slot = &mut self.words[start..start + self.width];
-        if slot[HASH] == 0 || event.time < slot[TIME] as i64 {
+        let (mut start, (measure, at)) = (self.find(event.unit), self.outcomes[outcome]);
+        if self.words[start + HASH] == 0 {
+            start = self.add_unexposed(event.unit);
+        }
+        let (slot, value) = (&mut self.words[start..start + self.width], f64::from_bits(event.detail));
+        if slot[STATE] & UNEXPOSED != 0 || event.time < slot[TIME] as i64 {
+            slot[STATE] |= FIRST_EARLY << outcome;
+            return;
+        }
+        if measure != Measure::Rate
+            && slot[STATE] & MIXED == 0
+            && let Some(lines) = self.values[outcome].get_mut(usize::from(pair_of(slot[STATE])[0]))
+        {
+            lines.count(!value.is_nan());
+        }
+        if value.is_nan() {
             return;
         }
         slot[STATE] |= FIRST_OUTCOME << outcome;
         if measure != Measure::Rate {
-            let sum = sum_in(&slot[at..]).saturating_add((f64::from_bits(event.detail) * SCALE) as i128);
+            let sum = sum_in(&slot[at..]).saturating_add((value * SCALE) as i128);
             (slot[at], slot[at + 1]) = (sum as u64, (sum >> 64) as u64);
         }
         if measure == Measure::Mean {
             slot[at + 2] += 1;
+        }
+    }
+
+    /// Adds a unit that has only outcomes, so that it is counted once. Returns the index of its first word.
+    fn add_unexposed(&mut self, unit: u64) -> usize {
+        self.reserve();
+        let start = self.find(unit);
+        self.words[start..=start + STATE].copy_from_slice(&[unit, 0, UNEXPOSED]);
+        self.len += 1;
+        start
+    }
+
+    /// Makes space for one more unit.
+    #[inline]
+    fn reserve(&mut self) {
+        if (self.len + 1) * 5 > self.slots * 4 {
+            self.grow();
         }
     }
 
@@ -207,6 +257,11 @@ const STATE: usize = 2;
 const PAIR: u64 = 0xffff;
 /// The bit of the state that says that the unit saw several variants.
 const MIXED: u64 = 1 << 16;
-const FIRST_OUTCOME: u64 = 1 << 17;
+/// The bit that says that the unit has outcomes, but no exposure.
+const UNEXPOSED: u64 = 1 << 17;
+/// The first of the bits that say that an outcome has a line that counts.
+const FIRST_OUTCOME: u64 = 1 << 18;
+/// The first of the bits that say that an outcome has a line before any exposure.
+const FIRST_EARLY: u64 = FIRST_OUTCOME << crate::OUTCOMES_MAX;
 const DOUBLED_SLOTS_MAX: usize = 8192;
 const CACHE_LINE_WORDS: usize = 8;

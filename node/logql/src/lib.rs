@@ -43,6 +43,7 @@ mod root;
 mod runner;
 mod selector;
 mod series_labels;
+mod spelling;
 mod summary;
 mod template;
 mod time;
@@ -80,10 +81,11 @@ pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntr
 pub use root::{Merge, MergedEntry, Scanner};
 pub use runner::{
     Counter, EntryReader, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Picker, ReadEntry, ReadField,
-    Runner, Stats, unwrapped,
+    Runner, Stats, label_of, unwrapped,
 };
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;
+pub use spelling::{id_spelling, is_absent, usual_spelling};
 pub use summary::Summary;
 pub use template::{
     AlertData, AlertTemplate, Names, OUTPUT_BYTES_MAX, STEPS_MAX, TEMPLATE_BYTES_MAX, TEMPLATE_NESTING_MAX, Template,

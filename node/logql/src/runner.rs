@@ -26,7 +26,7 @@ use crate::plan::{Grid, Leaf, Part, Work};
 use crate::selector::StreamMatcher;
 pub use counter::Counter;
 pub use entries::{EntryReader, Implied, ReadEntry, ReadField, unwrapped};
-pub use fields::{FieldEntry, FieldReader, FieldSample, FieldScan};
+pub use fields::{FieldEntry, FieldReader, FieldSample, FieldScan, label_of};
 pub(crate) use limits::Allowance;
 use limits::Limits;
 use log::LogRunner;

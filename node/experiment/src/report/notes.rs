@@ -1,12 +1,17 @@
 //! Puts a report into words: its verdict, the problems of the data, and what to do about them.
 
-use super::{Counts, Finding, Note, Report, UNITS_MIN, Variant, Verdict, first_open, named_control};
+use super::{Counts, Doubt, Finding, Note, Report, UNITS_MIN, Variant, Verdict, first_open, named_control};
 use crate::design::Design;
 use crate::events::Defect;
 use crate::units::VALUE_MAX;
 
 /// Returns the summary and the notes of a report that lacks only these.
-pub(super) fn explain(design: &Design, counts: &Counts, report: &Report) -> (String, Vec<Note>) {
+pub(super) fn explain(
+    design: &Design,
+    counts: &Counts,
+    doubts: &[Option<Doubt<'_>>],
+    report: &Report,
+) -> (String, Vec<Note>) {
     let mut notes = Vec::from_iter(counts.defects.iter().filter_map(|(key, count)| defect(design, *key, *count)));
     if report.mixed_units > 0 {
         let units = counted(report.mixed_units, "unit");
@@ -17,7 +22,10 @@ pub(super) fn explain(design: &Design, counts: &Counts, report: &Report) -> (Str
     if report.variants.len() > 1 && named_control(design, counts).is_none() {
         notes.push(note("guessed_control", 0, format!("took {control:?} as the control; --control names another")));
     }
-    notes.extend((0..design.outcomes.len()).filter_map(|at| unused(design, counts, at)));
+    for (at, doubt) in doubts.iter().enumerate().filter(|_| !counts.variants.is_empty()) {
+        notes.extend(unjoined(design, counts, at));
+        notes.extend(doubt.and_then(|doubt| absence(design, counts, at, doubt)));
+    }
     notes.extend(report.variants.iter().filter(|_| report.variants.len() > 1).filter_map(too_few));
     for group in &report.groups {
         for (variant, at) in group.variants.iter().filter_map(|variant| Some((variant, first_worse(variant)?))) {
@@ -26,17 +34,17 @@ pub(super) fn explain(design: &Design, counts: &Counts, report: &Report) -> (Str
             notes.push(note("worse_group", variant.units, text));
         }
     }
-    let summary = match obstacle(design, counts, report) {
+    let summary = match obstacle(design, counts, doubts, report) {
         Some((reason, note)) => {
             notes.push(note);
             format!("No verdict: {reason}.")
         }
-        None => Vec::from_iter(report.variants[1..].iter().map(|variant| sentence(report, variant))).join(" "),
+        None => Vec::from_iter(report.variants[1..].iter().map(|variant| sentence(report, doubts, variant))).join(" "),
     };
     (summary, notes)
 }
 
-fn sentence(report: &Report, variant: &Variant) -> String {
+fn sentence(report: &Report, doubts: &[Option<Doubt<'_>>], variant: &Variant) -> String {
     let (name, control) = (&variant.name, &report.variants[0].name);
     let is_small = |variant| too_few(variant).is_some();
     match variant.verdict.unwrap_or_default() {
@@ -51,14 +59,29 @@ fn sentence(report: &Report, variant: &Variant) -> String {
             format!("No verdict on {name}: too few units.")
         }
         Verdict::NotEnoughData => {
-            let open = source_name(first_open(&report.outcomes, variant).unwrap_or(0) + 1);
-            format!("No verdict on {name} yet: the {open} needs more units, or has no difference.")
+            let at = first_open(&report.outcomes, doubts, variant).unwrap_or(0);
+            let open = source_name(at + 1);
+            match doubts[at] {
+                Some(Doubt::Empty) => format!("No verdict on {name}: no unit has a line of the {open}."),
+                Some(Doubt::Unjoined(other)) => {
+                    format!("No verdict on {name}: no unit of {other} has a line of the {open}.")
+                }
+                Some(Doubt::FewValues) => format!("No verdict on {name}: too few units."),
+                Some(Doubt::MostlyLeftOut | Doubt::UnevenValues(_)) | None => {
+                    format!("No verdict on {name} yet: the {open} needs more units, or has no difference.")
+                }
+            }
         }
     }
 }
 
 /// Returns why no variant can have a verdict, briefly and as a note.
-fn obstacle(design: &Design, counts: &Counts, report: &Report) -> Option<(&'static str, Note)> {
+fn obstacle(
+    design: &Design,
+    counts: &Counts,
+    doubts: &[Option<Doubt<'_>>],
+    report: &Report,
+) -> Option<(&'static str, Note)> {
     let (units, control) = (counted(report.units, "unit"), report.control.as_deref().unwrap_or_default());
     let (kind, reason, text) = match &report.variants[..] {
         _ if counts.is_incomplete => {
@@ -75,6 +98,13 @@ fn obstacle(design: &Design, counts: &Counts, report: &Report) -> Option<(&'stat
                 "found only 1 variant, {name:?}, with {units}; check --variant ({field}), or widen --exposure or the time range"
             );
             ("single_variant", "there is only one variant", text)
+        }
+        _ if let Some([one, other]) = &counts.alike_variants => {
+            let text = format!(
+                "the variants {one:?} and {other:?} differ only in their spelling; log one, or unify them in --exposure with \
+                 label_format"
+            );
+            ("alike_variants", "a variant has two spellings", text)
         }
         [first, ..] if first.name != control => {
             let names = Vec::from_iter(report.variants.iter().map(|variant| format!("{:?}", variant.name))).join(", ");
@@ -96,16 +126,32 @@ fn obstacle(design: &Design, counts: &Counts, report: &Report) -> Option<(&'stat
             );
             ("wrong_split", "the split is not the intended one", text)
         }
-        _ if let Some(at) = counts.unusable_outcome() => {
-            let text = format!("0 lines of the {} count; repair its query or its fields", source_name(at + 1));
-            ("unusable_outcome", "an outcome has no usable lines", text)
-        }
+        _ if let Some(found) = doubts.iter().enumerate().find_map(|(at, doubt)| left_out(at, (*doubt)?)) => found,
         _ if design.outcomes.is_empty() => {
             ("no_outcome", "there is no outcome", "only the units are counted; add --outcome for a verdict".to_owned())
         }
         _ => return None,
     };
     Some((reason, note(kind, report.units, text)))
+}
+
+/// Returns the kind, the reason and the text for a doubt that prevents any verdict.
+fn left_out(at: usize, doubt: Doubt<'_>) -> Option<(&'static str, &'static str, String)> {
+    let name = source_name(at + 1);
+    match doubt {
+        Doubt::MostlyLeftOut => {
+            let text = format!("most lines of the {name} are left out; repair its fields, or filter these lines out");
+            Some(("unusable_outcome", "most lines of an outcome are left out", text))
+        }
+        Doubt::UnevenValues(shares) => {
+            let [more, fewer] = shares.map(|(variant, share)| format!("{:.1}% in {variant:?}", 100.0 * share));
+            let text = format!(
+                "of the lines of the {name}, {more} have no number, but {fewer}; find out why, because the rest may not be typical"
+            );
+            Some(("uneven_values", "a variant lacks more values than another", text))
+        }
+        Doubt::Empty | Doubt::Unjoined(_) | Doubt::FewValues => None,
+    }
 }
 
 fn defect(design: &Design, (source, defect): (usize, Defect), count: u64) -> Option<Note> {
@@ -134,18 +180,48 @@ fn defect(design: &Design, (source, defect): (usize, Defect), count: u64) -> Opt
     Some(note(kind, count, format!("left out {} of the {} {problem}", counted(count, "line"), source_name(source))))
 }
 
-/// Returns a note if no unit has an outcome.
-fn unused(design: &Design, counts: &Counts, at: usize) -> Option<Note> {
-    let (name, outcome) = (source_name(at + 1), &design.outcomes[at]);
-    if counts.variants.is_empty() || counts.has_units.get(at) != Some(&false) || counts.unusable_outcome() == Some(at) {
-        None
-    } else if counts.has_lines.get(at + 1) == Some(&true) {
-        let (theirs, ours) = (&outcome.unit, &design.unit);
-        let text = format!("0 lines of the {name} follow an exposure; check that {theirs:?} has the ids of {ours:?}");
-        Some(note("unmatched_outcome", 0, text))
-    } else {
-        Some(note("no_outcome_lines", 0, format!("the {name} has 0 lines; check its query, {}", outcome.query)))
+/// Returns notes on the units whose lines of an outcome follow no exposure.
+fn unjoined(design: &Design, counts: &Counts, at: usize) -> Vec<Note> {
+    let (Some(coverage), name, mut notes) = (counts.coverage.get(at), source_name(at + 1), Vec::new()) else {
+        return Vec::new();
+    };
+    let (theirs, ours, with_lines) = (&design.outcomes[at].unit, &design.unit, coverage.counted_units());
+    if coverage.unmatched_units > 0 {
+        let text = format!(
+            "left out {} of the {name} without an exposure, and counted {with_lines}; if they took part, check that {theirs:?} \
+             spells the ids as {ours:?} does in the exposures, and that the time range has these",
+            counted(coverage.unmatched_units, "unit")
+        );
+        notes.push(note("unmatched_outcome", coverage.unmatched_units, text));
     }
+    // Some units always have outcomes from before the experiment.
+    if coverage.early_units > with_lines {
+        let text = format!(
+            "the {name} only precedes the first exposure for {}, and follows it for {with_lines}; unless these lines are older \
+             than the experiment, check the clocks and the precision of the times",
+            counted(coverage.early_units, "unit")
+        );
+        notes.push(note("early_outcome", coverage.early_units, text));
+    }
+    notes
+}
+
+/// Returns the note for a doubt about the absence of lines.
+fn absence(design: &Design, counts: &Counts, at: usize, doubt: Doubt<'_>) -> Option<Note> {
+    let (name, query) = (source_name(at + 1), &design.outcomes[at].query);
+    let (kind, problem) = match doubt {
+        Doubt::Empty if counts.coverage[at].read.total() == 0 => {
+            ("no_outcome_lines", format!("the {name} has 0 lines; check its query, {query}"))
+        }
+        Doubt::Empty => ("empty_outcome", format!("0 lines of the {name} follow an exposure; check its ids and times")),
+        Doubt::Unjoined(variant) => {
+            let problem =
+                format!("no unit of {variant:?} has a line of the {name}, but lines that are left out may be theirs");
+            ("unjoined_variant", format!("{problem}; check the ids that this variant logs"))
+        }
+        Doubt::MostlyLeftOut | Doubt::UnevenValues(_) | Doubt::FewValues => return None,
+    };
+    Some(note(kind, 0, format!("{problem}; if that is right, set --if-empty to pass")))
 }
 
 fn too_few(variant: &Variant) -> Option<Note> {

@@ -3,6 +3,8 @@
 use serde_json::Value;
 
 use super::*;
+use crate::coverage::Lines;
+use crate::design::IfEmpty;
 
 #[test]
 fn intervals_and_tests_agree_with_scipy_and_statsmodels_to_four_digits() {
@@ -78,6 +80,7 @@ fn doubtful_data_gets_no_verdict_but_a_note() {
         (even.clone(), "a", "a=1,b=1,c=1", "wrong_split"),
         (even.clone(), "a", "a=1,c=1", "wrong_split"),
         (even.clone(), "c", "", "no_control"),
+        (Counts { alike_variants: Some(["B", "b"].map(str::to_owned)), ..even.clone() }, "a", "", "alike_variants"),
         (Counts { is_incomplete: true, ..even }, "a", "", "incomplete"),
         (counts(&[("a", 100, &[0]), ("b", 99, &[99])]), "a", "", "too_few_units"),
         (counts(&[("a", 900, &[90])]), "a", "", "single_variant"),
@@ -92,12 +95,45 @@ fn doubtful_data_gets_no_verdict_but_a_note() {
 }
 
 #[test]
-fn a_guardrail_without_usable_lines_prevents_a_verdict() {
-    let design = Design { outcomes: vec![Outcome::default(); 2], ..Design::default() };
-    let quiet = Counts { has_units: vec![true, false], ..counts(&[("a", 900, &[90, 0]), ("b", 900, &[450, 0])]) };
-    assert_eq!(Report::new(&design, &quiet).verdict, Verdict::Pass);
-    let report = Report::new(&design, &Counts { defects: [((2, Defect::NoUnit), 7)].into(), ..quiet });
-    assert_eq!((report.verdict, &*report.notes.last().unwrap().kind), (Verdict::NotEnoughData, "unusable_outcome"));
+fn a_guardrail_holds_only_if_its_lines_were_joined() {
+    use Verdict::{Fail, NotEnoughData, Pass};
+    let check = |[goal, a, b]: [u64; 3], change: &dyn Fn(&mut Counts), if_empty, expected: (Verdict, &str)| {
+        let guardrail = Outcome { better: Better::Lower, if_empty, ..Outcome::default() };
+        let design = Design { outcomes: vec![Outcome::default(), guardrail], ..Design::default() };
+        let mut counts = counts(&[("control", 900, &[300, a]), ("b", 900, &[goal, b])]);
+        change(&mut counts);
+        let report = Report::new(&design, &counts);
+        let kinds = Vec::from_iter(report.notes.iter().map(|note| note.kind.as_str())).join(" ");
+        assert_eq!((report.verdict, &*kinds), expected, "{:?}", counts.coverage[1]);
+    };
+    let wait = IfEmpty::Wait;
+    check([600, 0, 0], &|_| {}, wait, (NotEnoughData, "no_outcome_lines"));
+    check([600, 0, 0], &|_| {}, IfEmpty::Pass, (Pass, ""));
+    check([100, 0, 0], &|_| {}, wait, (Fail, "no_outcome_lines"));
+
+    let unmatched =
+        |counts: &mut Counts| (counts.coverage[1].read.usable, counts.coverage[1].unmatched_units) = (200, 80);
+    check([600, 0, 0], &unmatched, wait, (NotEnoughData, "unmatched_outcome empty_outcome"));
+    check([600, 90, 0], &unmatched, wait, (NotEnoughData, "unmatched_outcome unjoined_variant"));
+    check([600, 90, 90], &unmatched, wait, (Pass, "unmatched_outcome"));
+    check([600, 3, 0], &unmatched, wait, (Pass, "unmatched_outcome"));
+    check([600, 90, 0], &|_| {}, wait, (Pass, ""));
+    let anonymous = |counts: &mut Counts| counts.defects = [((2, Defect::NoUnit), 80)].into();
+    check([600, 90, 0], &anonymous, wait, (NotEnoughData, "no_unit unjoined_variant"));
+    check([600, 9, 9], &|counts| counts.coverage[1].early_units = 19, wait, (Pass, "early_outcome"));
+
+    for (left_out, expected) in [(180, (Pass, "")), (181, (NotEnoughData, "unusable_outcome"))] {
+        check([600, 90, 90], &|counts| counts.coverage[1].read.left_out = left_out, IfEmpty::Pass, expected);
+    }
+    for (usable, left_out, expected) in
+        [(970, 30, (Pass, "")), (0, 0, (Pass, "")), (800, 200, (NotEnoughData, "uneven_values"))]
+    {
+        let values =
+            [("control".to_owned(), Lines { usable: 1000, left_out: 0 }), ("b".to_owned(), Lines { usable, left_out })];
+        check([600, 90, 90], &|counts| counts.coverage[1].values = values.clone().into(), wait, expected);
+    }
+    let few = |counts: &mut Counts| counts.variants.get_mut("b").unwrap().outcomes[1].count = 5;
+    check([600, 90, 5], &few, wait, (NotEnoughData, "too_few_units"));
 }
 
 #[test]
@@ -117,13 +153,20 @@ fn bad_splits_and_tolerances_are_refused() {
     }
     assert_eq!("a=75%, b=25%".parse(), Ok(Split(vec![("a".to_owned(), 0.75), ("b".to_owned(), 0.25)])));
     assert!(["", "%", "-1", "NaN%", "inf"].iter().all(|text| text.parse::<Tolerance>().is_err()));
+    let is_valid = |measure| ["0.99", "1", "5", "5%", "200%"].map(|text| Tolerance::parse(text, measure).is_ok());
+    assert_eq!((is_valid(Measure::Rate), is_valid(Measure::Sum)), ([true, false, false, true, true], [true; 5]));
 }
 
 /// Returns the counts of variants, each with its name, its units and the units that have each outcome.
 fn counts(variants: &[(&str, u64, &[u64])]) -> Counts {
     let arm = |units, hits: &[u64]| Arm { units, outcomes: hits.iter().map(|hits| rate(*hits, units)).collect() };
+    let coverage = |at: usize| {
+        let units = BTreeMap::from_iter(variants.iter().map(|(name, _, hits)| ((*name).to_owned(), hits[at])));
+        Coverage { read: Lines { usable: units.values().sum(), left_out: 0 }, units, ..Coverage::default() }
+    };
+    let coverage = (0..variants.first().map_or(0, |(_, _, hits)| hits.len())).map(coverage).collect();
     let variants = variants.iter().map(|(name, units, hits)| ((*name).to_owned(), arm(*units, hits))).collect();
-    Counts { variants, ..Counts::default() }
+    Counts { variants, coverage, ..Counts::default() }
 }
 
 fn rate(hits: u64, count: u64) -> Sample {

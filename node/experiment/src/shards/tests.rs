@@ -63,6 +63,39 @@ fn the_lists_of_nodes_that_share_lines_count_each_line_once() {
 }
 
 #[test]
+fn units_and_lines_that_do_not_count_are_counted() {
+    // Each line has its source, unit, variant, time and value. The unit 3 is in two variants.
+    let lines = "0,1,a,5,0 0,2,b,5,0 0,3,a,5,0 0,3,b,5,0 0,4,b,5,0 \
+                 2,1,,4,1 2,1,,5,1 2,1,,6,NaN 2,2,,4,1 2,3,,6,1 2,4,,6,NaN 2,8,,6,1 2,8,,7,1 2,9,,6,1";
+    let line = |(id, text): (u64, &str)| {
+        let parts = Vec::from_iter(text.split(','));
+        let keys = [parts[1], parts[2], ""].map(str::to_owned);
+        Line {
+            id,
+            source: parts[0].parse().unwrap(),
+            keys,
+            time: parts[3].parse().unwrap(),
+            value: parts[4].parse().unwrap(),
+        }
+    };
+    let lines = Vec::from_iter((0..).zip(lines.split(' ')).map(line));
+    for joins in [true, false] {
+        let (names, shards) = record(&lines, Shards::new(&MEASURES, 7, 0, joins), usize::MAX).unwrap().finish();
+        let (mut all, mut exposed) = (crate::Coverage::default(), 0);
+        for shard in shards {
+            let units = match shard {
+                Shard::Joined(units) => units,
+                Shard::Listed(lists) => Units::join(&MEASURES, &names, lists, true).unwrap(),
+            };
+            all.merge(units.coverage(1, &names));
+            exposed += units.iter().count();
+        }
+        assert_eq!((exposed, all.unmatched_units, all.early_units, all.units["a"], all.units["b"]), (4, 2, 1, 1, 0));
+        assert_eq!(["a", "b"].map(|name| (all.values[name].usable, all.values[name].left_out)), [(1, 1), (0, 1)]);
+    }
+}
+
+#[test]
 fn limits_are_errors() {
     let shards = || Shards::new(&MEASURES, 7, 0, true);
     assert_eq!(record(&lines(), shards(), 100).err(), Some(JoinError::Memory));

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::columns::Table;
 use super::{FieldSource, Unit, numbers};
+use crate::spelling::{is_printed_float, usual_spelling};
 
 /// The values of some lines.
 #[derive(Default)]
@@ -72,10 +73,10 @@ impl<'a> Cell<'a> {
 
     /// Returns the value as a category: `1.0` is `1`, and `True` is `true`.
     pub(super) fn value(&self) -> Cow<'a, str> {
+        let usual = usual_spelling(self.text.as_bytes());
         match (self.text, self.number) {
-            ("True" | "TRUE", _) => "true".into(),
-            ("False" | "FALSE", _) => "false".into(),
-            (text, Some((number, Unit::None))) if text.contains(['.', 'e', 'E']) => {
+            (text, _) if *usual != *text.as_bytes() => String::from_utf8_lossy(&usual).into_owned().into(),
+            (text, Some((number, Unit::None))) if is_printed_float(text) => {
                 let shown = format!("{:?}", number + 0.0);
                 shown.strip_suffix(".0").unwrap_or(&shown).to_owned().into()
             }

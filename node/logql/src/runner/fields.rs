@@ -20,6 +20,7 @@ use crate::parser::parse;
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, push_sanitized};
 use crate::plan::{Leaf, Origins, Part, QueryParams, plan};
 use crate::selector::StreamMatcher;
+use crate::spelling::boolean;
 
 /// The fields to read from the entries of a log query.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -201,9 +202,8 @@ impl FieldReader {
             text.extend_from_slice(value.as_bytes());
             (text.len() - value.len()..text.len(), column)
         });
-        let sample = self.sample.as_ref().and_then(value).map_or((FieldSample::Missing, None), |(value, column)| {
-            (parse_float(value).map_or(FieldSample::Text, FieldSample::Number), column)
-        });
+        let sample = self.sample.as_ref().and_then(value);
+        let sample = sample.map_or((FieldSample::Missing, None), |(value, column)| (FieldSample::of(value), column));
         self.found.push(Found { keys, sample, has_error: labels.fields.error().is_some() });
         Some(self.found.len() as u32 - 1)
     }
@@ -225,8 +225,16 @@ impl FieldReader {
     }
 }
 
-/// Returns the label that parsers make of a field.
-fn label_of(field: &str) -> String {
+impl FieldSample {
+    /// Reads a value that is not empty. A boolean is 1 or 0.
+    fn of(value: &str) -> Self {
+        let number = boolean(value.as_bytes()).map(f64::from).or_else(|| parse_float(value.trim_ascii()).ok());
+        number.map_or(Self::Text, Self::Number)
+    }
+}
+
+/// Returns the label that parsers make of a field, such as `user_age` for `user.age`.
+pub fn label_of(field: &str) -> String {
     let mut label = String::new();
     push_sanitized(&mut label, field.as_bytes());
     label

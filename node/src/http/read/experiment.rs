@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_experiment::{Design, Measure, OUTCOMES_MAX, Outcome};
+use logmesh_experiment::{Design, Measure, OUTCOMES_MAX, Outcome, Tolerance};
 use logmesh_logql::words::{all_streams, is_meant_as_logql};
 use logmesh_logql::{self as logql, Expr, FieldScan, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
@@ -75,7 +75,7 @@ fn outcomes(params: &Params, unit: &str) -> Result<Vec<Outcome>, Refused> {
     if count > OUTCOMES_MAX {
         return Err(bad_request(format!("an experiment can have at most {OUTCOMES_MAX} outcomes and guardrails")));
     }
-    for name in ["outcome", "value", "per_unit", "better", "tolerance", "outcome_unit"] {
+    for name in ["outcome", "value", "per_unit", "better", "tolerance", "outcome_unit", "if_empty"] {
         if all(name).skip(count).any(|value| !value.is_empty()) {
             return Err(bad_request(format!("parameter {name}: its outcome is missing or empty")));
         }
@@ -88,13 +88,15 @@ fn outcomes(params: &Params, unit: &str) -> Result<Vec<Outcome>, Refused> {
             (Some(_), Some("mean")) => Measure::Mean,
             _ => return Err(Refused::bad_request("parameter per_unit: must be sum or mean, and needs a value")),
         };
+        let tolerance = nth("tolerance", at).map(|text| Tolerance::parse(text, measure)).transpose();
         Ok(Outcome {
             query: query.to_owned(),
             unit: nth("outcome_unit", at).unwrap_or(unit).to_owned(),
             measure,
             value: value.map(str::to_owned),
             better: parsed("better", nth("better", at))?.unwrap_or_default(),
-            tolerance: parsed("tolerance", nth("tolerance", at))?,
+            tolerance: tolerance.map_err(|why| bad_request(format!("parameter tolerance: {why}")))?,
+            if_empty: parsed("if_empty", nth("if_empty", at))?.unwrap_or_default(),
         })
     };
     params.all("outcome").enumerate().map(outcome).collect()

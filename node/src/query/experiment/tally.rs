@@ -1,9 +1,9 @@
 //! Adds up the units of an experiment. The sums are exact, so they do not depend on the division into shards and passes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use logmesh_experiment::{Arm, Counts, Defect, Measure, Names, Sample, Units};
-use logmesh_logql::Moments;
+use logmesh_experiment::{Arm, Counts, Coverage, Defect, Lines, Measure, Names, Sample, Units};
+use logmesh_logql::{Moments, usual_spelling};
 use serde::{Deserialize, Serialize};
 
 /// The sums over some units.
@@ -13,28 +13,21 @@ pub(crate) struct Tally {
     cells: BTreeMap<[String; 2], Cell>,
     mixed_units: u64,
     defects: BTreeMap<(usize, Defect), u64>,
-    /// The sources whose queries have found lines.
-    pub(in super::super) with_lines: BTreeSet<usize>,
+    /// The use of the lines of each outcome.
+    coverage: BTreeMap<usize, Coverage>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Cell {
     units: u64,
-    outcomes: Vec<Sums>,
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Sums {
-    moments: Moments,
-    /// Whether a unit has a line.
-    has_units: bool,
+    outcomes: Vec<Moments>,
 }
 
 impl Tally {
     /// Adds the units of a shard.
     pub(in super::super) fn add(&mut self, units: &Units, measures: &[Measure], names: &Names) {
         let [variants, groups] = names.lists();
-        let empty = Cell { units: 0, outcomes: vec![Sums::default(); measures.len()] };
+        let empty = Cell { units: 0, outcomes: vec![Moments::default(); measures.len()] };
         let mut cells = vec![empty; variants.len() * groups.len()];
         for unit in units.iter() {
             let Some([variant, group]) = unit.variant_and_group() else {
@@ -43,13 +36,10 @@ impl Tally {
             };
             let Some(cell) = cells.get_mut(usize::from(variant) * groups.len() + usize::from(group)) else { continue };
             cell.units += 1;
-            for (at, sums) in cell.outcomes.iter_mut().enumerate() {
+            for (at, moments) in cell.outcomes.iter_mut().enumerate() {
                 match unit.value(at) {
-                    Some(value) => {
-                        sums.moments.add(value);
-                        sums.has_units = true;
-                    }
-                    None => sums.moments.count += u64::from(measures[at] != Measure::Mean),
+                    Some(value) => moments.add(value),
+                    None => moments.count += u64::from(measures[at] != Measure::Mean),
                 }
             }
         }
@@ -58,6 +48,12 @@ impl Tally {
             self.cells.entry(key).or_default().merge(cell);
         }
         units.defects().for_each(|(key, count)| *self.defects.entry(key).or_default() += count);
+        (0..measures.len()).for_each(|at| self.coverage.entry(at).or_default().merge(units.coverage(at, names)));
+    }
+
+    /// Adds the lines of an outcome that a scan has read.
+    pub(in super::super) fn add_read(&mut self, outcome: usize, lines: Lines) {
+        self.coverage.entry(outcome).or_default().read.add(lines);
     }
 
     /// Adds the sums over other units.
@@ -65,7 +61,7 @@ impl Tally {
         other.cells.into_iter().for_each(|(key, cell)| self.cells.entry(key).or_default().merge(&cell));
         other.defects.into_iter().for_each(|(key, count)| *self.defects.entry(key).or_default() += count);
         self.mixed_units += other.mixed_units;
-        self.with_lines.extend(other.with_lines);
+        other.coverage.into_iter().for_each(|(at, coverage)| self.coverage.entry(at).or_default().merge(coverage));
     }
 
     /// Returns the approximate size in memory.
@@ -74,7 +70,7 @@ impl Tally {
     }
 
     /// Returns the input of the report.
-    pub(super) fn into_counts(self, outcomes: usize, has_groups: bool, is_complete: bool) -> Counts {
+    pub(super) fn into_counts(mut self, outcomes: usize, has_groups: bool, is_complete: bool) -> Counts {
         let (mut variants, mut groups) = (BTreeMap::<String, Cell>::new(), BTreeMap::<String, BTreeMap<_, _>>::new());
         for ([variant, group], cell) in self.cells {
             variants.entry(variant.clone()).or_default().merge(&cell);
@@ -82,11 +78,9 @@ impl Tally {
                 groups.entry(group).or_default().insert(variant, cell.to_arm());
             }
         }
-        let has_units =
-            |at| variants.values().any(|cell| cell.outcomes.get(at).is_some_and(|sums: &Sums| sums.has_units));
         Counts {
-            has_units: (0..outcomes).map(has_units).collect(),
-            has_lines: (0..=outcomes).map(|source| self.with_lines.contains(&source)).collect(),
+            coverage: (0..outcomes).map(|at| self.coverage.remove(&at).unwrap_or_default()).collect(),
+            alike_variants: alike(variants.keys()),
             variants: variants.into_iter().map(|(name, cell)| (name, cell.to_arm())).collect(),
             groups,
             mixed_units: self.mixed_units,
@@ -99,19 +93,25 @@ impl Tally {
 impl Cell {
     fn merge(&mut self, other: &Self) {
         self.units += other.units;
-        self.outcomes.resize(other.outcomes.len(), Sums::default());
-        for (sums, more) in self.outcomes.iter_mut().zip(&other.outcomes) {
-            sums.moments.merge(&more.moments);
-            sums.has_units |= more.has_units;
-        }
+        self.outcomes.resize(other.outcomes.len(), Moments::default());
+        self.outcomes.iter_mut().zip(&other.outcomes).for_each(|(moments, more)| moments.merge(more));
     }
 
     fn to_arm(&self) -> Arm {
-        let sample = |Sums { moments, .. }: &Sums| Sample {
+        let sample = |moments: &Moments| Sample {
             count: moments.count,
             mean: moments.sum.mean(moments.count),
             variance: moments.variance(),
         };
         Arm { units: self.units, outcomes: self.outcomes.iter().map(sample).collect() }
     }
+}
+
+/// Returns two names that differ only in their case, in white space around them, or as `1` and `1.0` do.
+fn alike<'a>(mut names: impl Iterator<Item = &'a String>) -> Option<[String; 2]> {
+    let mut known = BTreeMap::new();
+    names.find_map(|name| {
+        let other = known.insert(usual_spelling(name.trim().to_lowercase().as_bytes()).into_owned(), name)?;
+        Some([other.clone(), name.clone()])
+    })
 }

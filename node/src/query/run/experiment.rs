@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
-use logmesh_experiment::{Defect, JoinError, Measure, OUTCOMES_MAX, Recorder, SHARDS, Shard, Shards, VALUE_MAX};
-use logmesh_logql::{FieldEntry, FieldReader, FieldSample, Lease, Repeated};
+use logmesh_experiment::{Defect, JoinError, Lines, Measure, OUTCOMES_MAX, Recorder, SHARDS, Shard, Shards, VALUE_MAX};
+use logmesh_logql::{FieldEntry, FieldReader, FieldSample, Lease, Repeated, id_spelling};
 use logmesh_protocol::rows::{Counting, LineText, Rows};
 use parking_lot::Mutex;
 
@@ -26,7 +26,7 @@ struct Worker<'a> {
     recorder: Recorder<'a>,
     /// The measure of the outcome, or `None` for the exposure.
     measure: Option<Measure>,
-    lines: u64,
+    lines: Lines,
 }
 
 impl Run<'_> {
@@ -47,8 +47,10 @@ impl Run<'_> {
         let pass = Pass { scan, shards, lease: Mutex::new(scan.budget.lease()), reads_lines };
         let (mut read, mut tally) = (ReadStats::default(), Tally::default());
         for source in 0..scan.sources.len() {
-            let Some(more) = self.source(&pass, source)? else { return Ok(None) };
-            tally.with_lines.extend((more.rows_kept > 0).then_some(source));
+            let Some((more, lines)) = self.source(&pass, source)? else { return Ok(None) };
+            if let Some(outcome) = source.checked_sub(1) {
+                tally.add_read(outcome, lines);
+            }
             read.add(more);
         }
         let (end, (names, shards)) = (pass.shards.kept().end, pass.shards.finish());
@@ -64,7 +66,7 @@ impl Run<'_> {
     }
 
     /// Reads a source on all threads of the scan. Returns `None` if excerpts are not enough.
-    fn source(&self, pass: &Pass<'_>, source: usize) -> Result<Option<ReadStats>, String> {
+    fn source(&self, pass: &Pass<'_>, source: usize) -> Result<Option<(ReadStats, Lines)>, String> {
         let (fields, part) = (&pass.scan.sources[source], pass.scan.sources[source].part());
         let scan = part.scan().map_err(|error| error.to_string())?;
         let counter = scan.counter(self.cancelled).map_err(|error| error.to_string())?.ok_or("not a scan of fields")?;
@@ -93,23 +95,24 @@ impl Run<'_> {
                     reader: scan.field_reader(fields, self.cancelled).map_err(|error| error.to_string())?,
                     recorder: pass.shards.recorder(source),
                     measure: source.checked_sub(1).map(|at| pass.scan.measures[at]),
-                    lines: 0,
+                    lines: Lines::default(),
                 }),
             };
             let added = self.cancelled.within(|| worker.add(pass.scan, rows));
             added.and_then(|()| pass.shrink()).map_err(|error| error.to_string())?;
             Ok(if worker.reader.needs_text() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         };
-        let mut read = self.scan(&wanted, Receiver::Unordered(&add))?;
+        let (mut read, mut lines) = (self.scan(&wanted, Receiver::Unordered(&add))?, Lines::default());
         for worker in workers.into_iter().filter_map(Mutex::into_inner) {
             if worker.reader.needs_text() {
                 return Ok(None);
             }
-            read.rows_kept += worker.lines;
+            read.rows_kept += worker.lines.total();
+            lines.add(worker.lines);
             worker.recorder.finish();
         }
         pass.shrink().map_err(|error| error.to_string())?;
-        Ok(Some(read))
+        Ok(Some((read, lines)))
     }
 }
 
@@ -132,24 +135,33 @@ impl Worker<'_> {
         };
         let (Self { reader, recorder, measure, lines }, mut result) = (self, Ok(()));
         reader.read(rows, |entry| {
-            *lines += 1;
             let time = rows.timestamps[entry.row].as_nanos();
             let hash = entries.get(entry.row).or(streams.get(entry.stream)).copied().unwrap_or(0);
-            match value_of(&entry, *measure) {
-                Err(defect) => recorder.reject(defect, time, hash),
-                Ok(value) if measure.is_some() => recorder.observe(entry.keys[0], time, value, hash),
-                Ok(_) => result = result.and_then(|()| recorder.expose(entry.keys, time)),
+            let Some(unit) = id_spelling(entry.keys[0]) else {
+                lines.count(false);
+                return recorder.reject(Defect::NoUnit, time, hash);
+            };
+            let value = value_of(&entry, *measure);
+            lines.count(value.is_ok());
+            match value {
+                Err(defect) => {
+                    recorder.reject(defect, time, hash);
+                    if matches!(measure, Some(Measure::Sum | Measure::Mean)) {
+                        recorder.observe(&unit, time, f64::NAN, hash);
+                    }
+                }
+                Ok(value) if measure.is_some() => recorder.observe(&unit, time, value, hash),
+                Ok(_) => result = result.and_then(|()| recorder.expose([&unit, entry.keys[1], entry.keys[2]], time)),
             }
         });
         result
     }
 }
 
-/// Returns the value of a line, or why it must be left out. An exposure has no measure.
+/// Returns the value of a line with a unit, or why it must be left out. An exposure has no measure.
 #[inline]
 fn value_of(entry: &FieldEntry<'_>, measure: Option<Measure>) -> Result<f64, Defect> {
     match (measure, entry.sample) {
-        _ if entry.keys[0].is_empty() => Err(Defect::NoUnit),
         _ if entry.has_error => Err(Defect::PipelineError),
         (None, _) if entry.keys[1].is_empty() => Err(Defect::NoVariant),
         (None | Some(Measure::Rate), _) => Ok(1.0),
