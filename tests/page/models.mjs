@@ -117,6 +117,13 @@ async function useFlag(page) {
   await page.getByText("Matches the intended split").waitFor();
   await page.goBack();
   await eventually(async () => assert.equal(await page.getByLabel("Intended split").inputValue(), "off=ninety"));
+
+  const design = "exposure=event:seen&unit=user&variant=version&control=v1&outcome=event:bought&outcome=event:crashed";
+  await page.goto(`${nodes[0]}/experiments?${design}`);
+  await verdictIs(page, "No verdict");
+  await page.getByRole("group", { name: "Guardrail 1" }).getByLabel("Without lines").selectOption("pass");
+  await page.getByLabel("Control").press("Enter");
+  await verdictIs(page, "Pass");
 }
 
 async function compareWithSaved(page) {
@@ -136,7 +143,7 @@ async function compareWithSaved(page) {
   const rule = {
     alert: "Drift",
     expr: 'sum(count_over_time({service_name="ranker"} [10m]))',
-    annotations: { logmesh_condition: "difference", logmesh_saved: "training" },
+    annotations: { logmesh_condition: "difference", logmesh_saved: "training", logmesh_ignore: "age" },
   };
   const old = {
     alert: "Old",
@@ -168,6 +175,7 @@ async function compareWithSaved(page) {
   await look(page, "alerts");
   await alert.getByRole("link", { name: "Lines of Drift" }).click();
   await finding(/missing field.*income/).waitFor();
+  assert.equal(await finding("age outside").count(), 0, "the rule ignores this field");
 }
 
 async function loseNode(page) {

@@ -36,9 +36,11 @@ interface Baseline {
 }
 
 const TITLE = "What is different here?";
+/** The fields that the histogram already shows. */
+const LEVELS = "detected_level,level,level_extracted,severity,severity_text,severity_number";
 
 export function toggleDifferences(): void {
-  place.value = { ...place.value, compare: !place.value.compare };
+  place.value = { ...place.value, compare: !place.value.compare, options: {} };
   history.replaceState(null, "", addressFor(place.value));
   if (!place.value.compare) focusActive();
 }
@@ -61,7 +63,8 @@ export const Differences = (): VNode | null =>
 function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNode {
   const panel = useRef<HTMLElement>(null);
   const [result, setResult] = useState<Reply<Report> | Error | null>(null);
-  const { saved } = place.value;
+  const { saved, options = {} } = place.value;
+  const given = Object.entries(options).map(pair => pair.join(" "));
   useLayoutEffect(() => panel.current!.focus(), []);
   useEffect(() => {
     const running = new AbortController();
@@ -73,7 +76,7 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
       show,
     );
     return () => running.abort();
-  }, [of.run, selection?.[0], selection?.[1], saved]);
+  }, [of.run, selection?.[0], selection?.[1], saved, given.join()]);
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.key !== "Escape") return;
     event.stopPropagation();
@@ -109,6 +112,7 @@ function Panel({ of, selection }: { of: Answer; selection: Range | null }): VNod
         ))}
         {report && <p class={report.findings.length ? "sr" : "note"}>{summary(report, !!selection)}</p>}
       </div>
+      {given.length > 0 && <p class="note">As in the rule: {cut(given.join("; "), 600)}.</p>}
       {report && <Sections report={report} names={names} />}
     </section>
   );
@@ -178,18 +182,19 @@ const readBaselines = (signal?: AbortSignal): Promise<Baseline[]> => getJson("lo
 /** Compares each group, too, if the baseline was saved with groups. */
 async function compareWith(saved: string, query: string, range: Range, signal: AbortSignal): Promise<Reply<Report>> {
   const each = (await readBaselines(signal)).find(({ name }) => name === saved)?.each ?? undefined;
-  return askOwn<Report>("compare", { query, ...bounds(range), saved, each }, signal);
+  return askOwn<Report>("compare", { query, ...bounds(range), saved, each, ...place.value.options }, signal);
 }
 
 function compare({ query, range }: Answer, selection: Range | null, signal: AbortSignal): Promise<Reply<Report>> {
+  const { options } = place.value;
   const params = {
     query: selection ? query : withStage(query, '| detected_level=~"error|critical|fatal"'),
     ...bounds(selection ?? range),
     baseline_query: query,
     baseline_start: nanos(range[0]),
     baseline_end: nanos(range[1]),
-    // The histogram already shows the levels.
-    ignore: "detected_level,level,level_extracted,severity,severity_text,severity_number",
+    ...options,
+    ignore: options?.ignore ? `${LEVELS},${options.ignore}` : LEVELS,
   };
   if (selection && selection[0] <= range[0] && selection[1] >= range[1])
     return Promise.reject(new Error("The whole range is selected. Select only a part of it."));

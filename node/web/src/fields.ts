@@ -34,19 +34,27 @@ export function findFields(line: Line): Found {
   return result;
 }
 
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*/g;
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"?|-?\d[\d.eE+-]*|NaN|-?Infinity/g;
+/** Python writes these floats without quotes. Only the stage `fields` gives them a label. */
+const NON_FINITE = new Set(["NaN", "Infinity", "-Infinity"]);
 
 /** Keeps numbers as they are written. JavaScript would round long ids, and filters for them would find nothing. */
-const keepDigits = (token: string): string => (token[0] === '"' || String(+token) === token ? token : `"${token}"`);
+const keepDigits = (token: string): string =>
+  token[0] === '"' || (String(+token) === token && !NON_FINITE.has(token)) ? token : `"${token}"`;
 
 export function parseFields(text: string): Found {
   const fields: Labels = Object.create(null);
   if (/^\s*\{/.test(text)) {
     try {
-      const json = JSON.parse(text.replace(STRING_OR_NUMBER, keepDigits));
+      let parser: Parser = "json";
+      const quoted = text.replace(STRING_OR_NUMBER, token => {
+        if (NON_FINITE.has(token)) parser = "fields";
+        return keepDigits(token);
+      });
+      const json = JSON.parse(quoted);
       const lists: Labels = Object.create(null);
       flatten(json, "", fields, lists);
-      return { parser: "json", fields, lists, isWhole: true, json };
+      return { parser, fields, lists, isWhole: true, json };
     } catch {
       // The line only looks like JSON.
     }

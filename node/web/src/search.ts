@@ -29,6 +29,13 @@ import { iso, parseSpanIn, parseTime, type Range, rangeOf, type Span, stepOf, wr
 import { askMetric, type Metric } from "./typed";
 import { guessQuery, type Search, textOf, traceSearch, translate, type Translation } from "./words";
 
+const COMPARE_OPTIONS = ["fields", "ignore", "threshold"] as const;
+export type CompareOptions = Partial<Record<(typeof COMPARE_OPTIONS)[number], string>>;
+
+/** Returns the options of a comparison for which `read` has a value. */
+export const readCompareOptions = (read: (name: string) => string | null | undefined): CompareOptions =>
+  Object.fromEntries(COMPARE_OPTIONS.map(name => [name, read(name)]).filter(([, value]) => value));
+
 /** What an address says. */
 export interface Place extends Search {
   view: "logs" | "alerts" | "experiments" | "mesh";
@@ -40,6 +47,8 @@ export interface Place extends Search {
   compare?: boolean;
   /** The name of the saved baseline that it compares with. */
   saved?: string;
+  /** Further parameters of the comparison, which the rule of an alert has set. */
+  options?: CompareOptions;
   /** Empty while the stream of `line` is not known. */
   query: string;
   span: Span;
@@ -166,6 +175,7 @@ export function placeOf(params: URLSearchParams): Place {
     question: readQuestion(params),
     compare: params.get("compare") === "true",
     saved: params.get("saved") ?? "",
+    options: readCompareOptions(name => params.get(name)),
     query: params.get("query") || (line && !words ? "" : ALL),
     words,
     trace,
@@ -192,6 +202,7 @@ export function addressFor(of: Place): string {
     if (columns.length) params.set("columns", columns.join());
     if (compare) params.set("compare", "true");
     if (compare && of.saved) params.set("saved", of.saved);
+    if (compare) for (const [name, value] of Object.entries(of.options ?? {})) params.set(name, value);
   }
   if (view === "experiments" && of.experiment) writeDesign(of.experiment, params);
   if (tenant.value) params.set("tenant", tenant.value);

@@ -2,7 +2,7 @@
 
 import type { Labels } from "../lines";
 import { quote, withStage } from "../logql";
-import { type Place, placeOf } from "../search";
+import { type Place, placeOf, readCompareOptions } from "../search";
 import { linesOf, windowOf } from "../typed";
 import type { Rule } from "./api";
 
@@ -38,6 +38,8 @@ export function placeOfAlert(rule: Rule, labels: Labels, since: number, until = 
   if (condition === "silent") return { ...place, span: { since: Math.ceil((Date.now() - begin) / DAY + 1) * DAY } };
   const [from, to] = [Math.floor(begin / 1000) * 1000, Math.ceil(until / 1000) * 1000];
   const span = { from: Math.floor((from - BEFORE) / 60e3) * 60e3, to };
-  const comparison = condition === "difference" && { compare: true, saved: rule.annotations?.logmesh_saved };
+  const option = (name: string) => rule.annotations?.[`logmesh_${name}`];
+  const options = readCompareOptions(option);
+  const comparison = condition === "difference" && { compare: true, saved: option("saved"), options };
   return { ...place, span, selection: [from, to], ...comparison };
 }

@@ -12,7 +12,7 @@ export interface Design extends Record<(typeof TEXTS)[number], string> {
 export type Outcome = Record<(typeof OF_OUTCOME)[number], string>;
 
 const TEXTS = ["key", "exposure", "unit", "variant", "by", "control", "split"] as const;
-const OF_OUTCOME = ["outcome", "value", "per_unit", "better", "tolerance", "outcome_unit"] as const;
+const OF_OUTCOME = ["outcome", "value", "per_unit", "better", "tolerance", "outcome_unit", "if_empty"] as const;
 
 /** The node's limit and its default. */
 export const OUTCOMES_MAX = 8;

@@ -68,6 +68,7 @@ const LABELS: Record<string, string> = {
   "--value": "Value",
   "--tolerance": "Tolerated loss",
   "--outcome-unit": "Unit, if named otherwise",
+  "--if-empty": "Without lines",
   "--by": "Groups",
   "--control": "Control",
   "--split": "Intended split",
@@ -168,6 +169,12 @@ function OutcomeFields({ outcome, at, span, required, change, remove }: OutcomeP
         <Text {...shared} name="tolerance" label="Tolerated loss" example="5%" />
         <Text {...shared} name="outcome_unit" label="Unit, if named otherwise" example="" source={source} />
       </div>
+      <Choose
+        {...shared}
+        name="if_empty"
+        label="Without lines"
+        options={{ "": "wait, because the query may be wrong", pass: "pass, because the query is right" }}
+      />
     </fieldset>
   );
 }
