@@ -62,12 +62,14 @@ fn wait_for(mesh: &Mesh, at: usize, command: &str, words: &str) {
 fn save_training(mesh: &Mesh) {
     let rows = (0..1_000)
         .map(|at| (at, features(0, at)))
-        .map(|(at, (country, plan, age))| format!("{at},{country},{plan},{age},1\n"));
+        .map(|(at, (country, plan, age))| format!("{at};{country};{plan};{age},0;1\r\n"));
     let file = mesh.directory().join("train.csv");
-    fs::write(&file, ",country,plan,age,clicked\n".to_owned() + &rows.collect::<String>()).unwrap();
-    let flags = "--prefix features --ignore features.clicked --each features.country";
+    fs::write(&file, "Training data\r\n;country;plan;age;clicked\r\n".to_owned() + &rows.collect::<String>()).unwrap();
+    let flags = "--prefix features --ignore clicked --each country";
     let save = format!("baseline save training --file {} {flags}", file.display());
-    check(mesh, 0, &save, (0, "1,000 lines, 3 fields, 2 groups of features_country"));
+    check(mesh, 0, &format!("{save} --ignore cliked"), (2, "did you mean features_clicked?"));
+    let output = check(mesh, 0, &save, (0, "1,000 lines, 3 fields, 2 groups of features_country"));
+    assert!(output.contains("features_age      numbers     0.0%     18 to 77"), "{output}");
 }
 
 #[test]
@@ -83,6 +85,9 @@ fn a_canary_gets_the_same_verdict_on_five_nodes_with_repeated_lines_and_none_wit
         |version| format!("compare {RANKER} --by model_version --of 1,{version} --check --each features_country");
     check(&mesh, 1, &canary(2), (0, "pass: no field differs"));
     check(&mesh, 1, &canary(5), (6, "not enough data: the selection has 20 lines"));
+    check(&mesh, 1, &format!("{} --fields features_plan,features_aeg", canary(3)), (6, "did you mean features_age?"));
+    check(&mesh, 1, &canary(2).replace("model_version", "model.verison"), (6, "did you mean model_version?"));
+    check(&mesh, 1, &format!("compare {RANKER} --by model_version --of 1,9"), (0, r#"no line has model_version="9""#));
     let [spread, once] = ["default", "once"].map(|tenant| {
         let output = check(&mesh, 3, &format!("{} --json --tenant {tenant}", canary(3)), (5, "out of range"));
         serde_json::from_str::<Value>(&output).unwrap()["data"].clone()
@@ -96,7 +101,7 @@ fn a_canary_gets_the_same_verdict_on_five_nodes_with_repeated_lines_and_none_wit
     save_training(&mesh);
     let saved = format!("compare {RANKER} --by model_version --of 2 --saved training --check");
     wait_for(&mesh, 4, "baseline list", "train.csv");
-    check(&mesh, 4, &saved, (0, "pass"));
+    check(&mesh, 4, &format!("{saved} --each country --fields age,plan"), (0, "pass"));
     check(&mesh, 4, &format!("{saved} --tenant once"), (1, "there is no baseline"));
     mesh.nodes[0].kill9();
     mesh.wait_member(4, "a", "away");
@@ -113,7 +118,7 @@ fn a_baseline_survives_undo_restart_and_restore_but_not_the_erasure_of_its_texts
     let compare = format!("compare {RANKER} --by model_version --of 4 --saved good --check");
     let vanished = (5, r#"vanished value: features_plan="secret-plan""#);
     check(&mesh, 0, &save(9, ""), (2, "there are 0 lines"));
-    check(&mesh, 0, &save(1, " --each contry"), (2, "no value of contry"));
+    check(&mesh, 0, &save(1, " --each contry"), (2, "did you mean features_country?"));
     check(&mesh, 0, &save(1, ""), (0, "400 lines"));
     check(&mesh, 0, &format!("{compare} --each features_plan"), (1, "save it with --each features_plan"));
     check(&mesh, 0, &save(4, ""), (1, "--replace"));
@@ -151,6 +156,16 @@ fn notifications_name_the_feature_the_group_and_the_old_model() {
     let age = |max: &str, option: &str, value: &str| json!({ "logmesh_condition": "age", "logmesh_max_age": max, option: value });
     let rules = [
         rule("Drift", "features_country", json!({ "logmesh_condition": "difference", "logmesh_saved": "training" })),
+        rule(
+            "Typo",
+            "",
+            json!({ "logmesh_condition": "difference", "logmesh_saved": "training", "logmesh_fields": "age,pln" }),
+        ),
+        rule(
+            "Blind",
+            "",
+            json!({ "logmesh_condition": "difference", "logmesh_saved": "training", "logmesh_fields": "aeg" }),
+        ),
         rule("Old", "model_version", age("365d", "logmesh_trained", "model.trained_at")),
         rule("Stale", "model_version", age("1ms", "logmesh_saved", "training")),
         rule("Fresh", "model_version", age("1d", "logmesh_saved", "training")),
@@ -169,11 +184,16 @@ fn notifications_name_the_feature_the_group_and_the_old_model() {
     for (name, words) in [
         ("Drift", r#"for features_country="de", out of range: features_age is not between 18 and 77"#),
         ("Drift", r#""features_country":"de","field":"features_age""#),
+        ("Typo", "(logmesh_fields: no line has a value for the field pln; did you mean features_plan?)"),
         ("Old", "the model was trained (model_trained_at)"),
         ("Stale", "the baseline training was saved"),
     ] {
         eventually(SHORT_TIMEOUT, words, || summaries(name).contains(words).then_some(()));
     }
+    let rules = || mesh.client(0).json("/prometheus/api/v1/rules").to_string();
+    eventually(SHORT_TIMEOUT, "the error of a rule", || {
+        rules().contains("aeg; did you mean features_age?").then_some(())
+    });
     assert!(!summaries("Drift").contains("\"us\"") && summaries("Fresh").is_empty(), "{:?}", webhook.alerts());
 }
 

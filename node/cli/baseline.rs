@@ -9,11 +9,14 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use logmesh::api::baselines::{self as api, LIST_PATH, PATH};
 use logmesh::api::changes::USER_HEADER;
+use logmesh::api::wording::measurement;
+use logmesh_logql::compare::{Choice, Measure, Outline, Reading};
+use logmesh_logql::label_of;
 
-use self::file::{Format, Sample};
+use self::file::{Contents, Dialect, Wanted};
 use super::client::{Client, Target};
 use super::consent::user;
-use super::output::{counted, human_count, printable, table};
+use super::output::{counted, human_count, printable, table, warn};
 use super::period::Period;
 use super::query::ANSWER_TIMEOUT;
 use super::{Exit, Failure};
@@ -59,12 +62,11 @@ struct Save {
     logql: Option<String>,
     #[command(flatten)]
     period: Period,
-    /// Read the rows of a file with CSV or JSON lines instead, or of the standard input with -
+    /// Read the rows of a file with CSV or JSON instead, or of the standard input with -
     #[arg(long, value_name = "FILE", conflicts_with_all = ["logql", "since", "from", "to"])]
     file: Option<PathBuf>,
-    /// The format of the file [default: recognised from its beginning]
-    #[arg(long, conflicts_with = "logql")]
-    format: Option<Format>,
+    #[command(flatten)]
+    dialect: Dialect,
     /// The beginning that the file's columns have in the logs. With `features`, the column age is features_age
     #[arg(long, value_name = "NAME", conflicts_with = "logql")]
     prefix: Option<String>,
@@ -107,22 +109,25 @@ impl Baseline {
 
 impl Save {
     fn run(self) -> Result<String, Failure> {
-        let prefix = self.prefix.as_deref().map(|prefix| prefix.trim_end_matches(['_', '.']));
-        let of_prefix = prefix.filter(|_| self.fields.is_empty()).map(|prefix| format!("{prefix}_*"));
+        let prefix = label_of(self.prefix.as_deref().unwrap_or_default().trim_end_matches(['_', '.']));
+        let (fields, ignored) = (self.fields.join(","), self.ignore.join(","));
+        let choice = Choice::new(&fields, &ignored);
         let mut parameters = vec![
             ("name", self.name.clone()),
             ("each", self.each.clone().unwrap_or_default()),
-            ("fields", of_prefix.unwrap_or_else(|| self.fields.join(","))),
-            ("ignore", self.ignore.join(",")),
+            ("prefix", prefix.clone()),
+            ("fields", fields),
+            ("ignore", ignored),
             ("replace", self.replace.to_string()),
             ("query", self.logql.clone().unwrap_or_default()),
         ];
         let mut body = String::new();
         if let Some(path) = &self.file {
-            let sample = read(path, self.format, prefix)?;
+            let contents = read(path, &self.dialect, Wanted { prefix: &prefix, choice: &choice })?;
+            contents.notes.iter().for_each(|note| warn(&printable(note)));
             let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned();
-            parameters.extend([("file", name), ("lines", sample.rows.min(u32::MAX.into()).to_string())]);
-            body = sample.into_body();
+            parameters.extend([("file", name), ("lines", contents.rows.min(u32::MAX.into()).to_string())]);
+            body = contents.lines;
         } else {
             parameters.extend(self.period.parameters());
         }
@@ -130,11 +135,14 @@ impl Save {
         let parameters: Vec<_> = parameters.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let (client, user) = (self.place.client()?, user());
         let answer = client.post(PATH, &parameters, &self.place.headers(user.as_deref()), body.as_bytes())?;
-        let saved: api::Baseline = answer.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
+        let api::Saved { about: saved, outlines } =
+            answer.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
         let groups =
             saved.each.map(|each| format!(", {} of {each}", counted(saved.groups, "group"))).unwrap_or_default();
         let (lines, fields) = (human_count(saved.lines), counted(saved.fields, "field"));
-        Ok(printable(&format!("saved the baseline {}: {lines} lines, {fields}{groups}", saved.name)))
+        let summary = printable(&format!("saved the baseline {}: {lines} lines, {fields}{groups}", saved.name));
+        let head = ["FIELD", "TYPE", "MISSING", "VALUES"].map(str::to_owned).to_vec();
+        Ok(table(&Vec::from_iter([head].into_iter().chain(outlines.iter().map(row)))) + &summary)
     }
 }
 
@@ -149,12 +157,33 @@ impl Place {
     }
 }
 
-fn read(path: &Path, format: Option<Format>, prefix: Option<&str>) -> Result<Sample, Failure> {
-    let sample = match path == Path::new("-") {
-        true => Sample::read(io::stdin().lock(), format, prefix),
-        false => File::open(path).and_then(|file| Sample::read(file, format, prefix)),
+fn read(path: &Path, dialect: &Dialect, wanted: Wanted<'_>) -> Result<Contents, Failure> {
+    let contents = match path == Path::new("-") {
+        true => file::read(io::stdin().lock(), dialect, wanted),
+        false => File::open(path).and_then(|file| file::read(file, dialect, wanted)),
     };
-    sample.map_err(|source| Failure::File { what: format!("cannot read {}", path.display()), source })
+    contents.map_err(|source| Failure::File { what: format!("cannot read {}", path.display()), source })
+}
+
+/// Returns the row that shows how a field was read.
+fn row(Outline { field, missing, reading }: &Outline) -> Vec<String> {
+    let missing = format!("{:.1}%", 100.0 * missing);
+    let (kind, missing, values) = match reading {
+        Reading::Numbers { min, max, unit } => {
+            let [min, max] = [min, max].map(|end| measurement(&Measure::Numbers { percentile: 0, unit: *unit }, *end));
+            ("numbers", &*missing, format!("{min} to {max}"))
+        }
+        Reading::Categories { values, .. } if values.is_empty() => ("texts", &*missing, "each is rare".to_owned()),
+        Reading::Categories { values, has_more } => {
+            let shown = values.iter().map(|value| format!("{:?}", format!("{value:.VALUE_CHARACTERS_MAX$}")));
+            ("categories", &*missing, Vec::from_iter(shown.chain(has_more.then(|| "...".to_owned()))).join(", "))
+        }
+        Reading::Ids => ("ids or times", &*missing, "not compared unless --fields names it".to_owned()),
+        Reading::Deployment => ("deployment", "-", "not compared unless --fields names it".to_owned()),
+        Reading::Clock => ("clock", "-", "not compared".to_owned()),
+        Reading::Empty => ("none", &*missing, "always missing, or an array".to_owned()),
+    };
+    [field.as_str(), kind, missing, &values].map(printable).to_vec()
 }
 
 fn list(place: &Place, json: bool) -> Result<String, Failure> {
@@ -183,6 +212,8 @@ fn remove(place: &Place, name: &str, forever: bool) -> Result<String, Failure> {
     Ok(format!("removed the baseline {name}{}", if forever { "" } else { "; `logmesh undo` brings it back" }))
 }
 
+/// Maximum length of a value in the list of fields. Longer ones are cut.
+const VALUE_CHARACTERS_MAX: usize = 24;
 const EXAMPLES: &str = "\
 Examples:
   logmesh baseline save training --file train.csv --ignore clicked --each country

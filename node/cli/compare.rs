@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::client::{Answer, Client, Target};
 use super::consent::say;
 use super::node_names::warn_with_names;
-use super::output::{human_count, printable, table};
+use super::output::{human_count, printable, table, warn};
 use super::period::{Period, now};
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, Waiting};
@@ -100,6 +100,7 @@ impl Compare {
         let reply: Reply<Report> = answer.json(&client)?;
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show(&reply.data) };
         writeln!(io::stdout(), "{}", text.trim_end())?;
+        reply.data.unmatched.iter().for_each(|name| warn(&printable(&name.to_string())));
         warn_with_names(&client, self.tenant.as_deref(), &reply.warnings);
         Ok(Exit::Done)
     }
@@ -113,6 +114,8 @@ impl Compare {
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show_drift(&data) };
         // A closed pipe must not change the exit code.
         say(&format!("{}\n", text.trim_end()));
+        let unmatched = data.report.unmatched.iter().map(ToString::to_string);
+        unmatched.filter(|text| *text != data.reason).for_each(|text| warn(&printable(&text)));
         warn_with_names(client, self.tenant.as_deref(), &warnings);
         Ok(match data.check {
             Check::Fail if self.check => Exit::CheckFailed,
@@ -184,10 +187,10 @@ impl Compare {
             (Check::Fail, true) => "fail",
             (Check::Pass, false) => "alike",
             (Check::Fail, false) => "drift",
+            (Check::NotEnoughData, _) if !report.unmatched.is_empty() => "no verdict",
             (Check::NotEnoughData, _) => "not enough data",
         };
         lines.push(format!("{verdict}: {}", drift.reason));
-        lines.extend((report.selection.lines == 0 && self.by.is_some()).then(|| PARSER_HINT.trim_start().to_owned()));
         Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n")
     }
 
@@ -209,11 +212,10 @@ impl Compare {
             rows.push(row(format!("{:.2}", finding.score), "", finding));
             rows.extend(finding.with.iter().map(|with| row(String::new(), "  with ", with)));
         }
-        let hint = if self.by.is_some() { PARSER_HINT } else { "" };
         let verdict = match report.verdict {
             Verdict::Different => String::new(),
             Verdict::Alike => "No difference exceeds both the threshold and what chance explains.".to_owned(),
-            Verdict::TooFewLines => format!("Too few entries: each set needs at least {LINES_MIN}.{hint}"),
+            Verdict::TooFewLines => format!("Too few entries: each set needs at least {LINES_MIN}."),
         };
         format!("{}\n{verdict}", table(&rows))
     }
@@ -231,7 +233,6 @@ fn row(score: String, prefix: &str, finding: &Finding) -> Vec<String> {
     vec![score, measurement(measure, *baseline), measurement(measure, *selection), printable(&what)]
 }
 
-const PARSER_HINT: &str = " If --by names a field in the lines, add | json or | logfmt.";
 const EXAMPLES: &str = "\
 Examples:
   logmesh compare '{app=\"web\"}' --since 10m                         # with the 10 minutes before

@@ -18,6 +18,10 @@ fn only_tokens_that_may_read_its_lines_see_a_baseline() {
         [&reader, &blind, &owner, &narrow].map(|it| it.post(path, &[], b"").unwrap().status),
         [403, 403, 200, 409]
     );
+    let invalid = "/logmesh/v1/baseline?name=%2F&unknown=1&query=x";
+    for (client, tenant, status) in [(&blind, "shop", 403), (&owner, "other", 403), (&owner, "shop", 400)] {
+        assert_eq!(client.post(invalid, &[("x-scope-orgid", tenant)], b"").unwrap().status, status);
+    }
     assert_eq!([&reader, &narrow].map(|it| it.json("/logmesh/v1/baselines").as_array().unwrap().len()), [1, 0]);
     let compare = |it: &Client| {
         it.get_with("/logmesh/v1/compare", &[("query", r#"{service_name="ranker"}"#), ("saved", "good")])

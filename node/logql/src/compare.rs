@@ -11,8 +11,10 @@ mod cells;
 mod choice;
 mod columns;
 mod drift;
+mod file;
 mod findings;
 mod numbers;
+mod outline;
 mod profile;
 mod runner;
 mod sample;
@@ -20,17 +22,22 @@ mod statistics;
 #[cfg(test)]
 mod tests;
 mod trials;
+mod unmatched;
 
 use std::collections::BTreeSet;
 
 use logmesh_protocol::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
-pub use choice::{Choice, field_name};
+pub use cells::is_missing;
+pub use choice::Choice;
 pub use drift::{Check, Drift, DriftOptions, Group, LARGE};
+pub use file::{column_name, with_quoted_constants};
+pub use outline::{Outline, Reading};
 pub use profile::Profile;
 pub use runner::{SampleRunner, SampleScan};
 pub use sample::{SampleLimit, Samples};
+pub use unmatched::{Parameter, Unmatched};
 
 /// The request that a coordinator sends to each node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,19 +82,25 @@ pub struct Report {
     pub baseline: SetSize,
     /// The differences, largest first.
     pub findings: Vec<Finding>,
+    /// The names in the request that select nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmatched: Vec<Unmatched>,
 }
 
 impl Report {
-    /// Finds the differences whose score exceeds `threshold` and that chance does not explain. Leaves out the fields in
-    /// `ignored`.
-    pub fn new(samples: &Samples, threshold: f64, ignored: &[String]) -> Self {
+    /// Finds the differences in the chosen fields whose score exceeds `threshold` and that chance does not explain.
+    pub fn new(samples: &Samples, threshold: f64, choice: &Choice) -> Self {
         let [selection, baseline] = samples.sizes();
         if selection.examined.min(baseline.examined) < LINES_MIN as u64 {
-            return Self { verdict: Verdict::TooFewLines, selection, baseline, findings: Vec::new() };
+            let (findings, unmatched) = Default::default();
+            return Self { verdict: Verdict::TooFewLines, selection, baseline, findings, unmatched };
         }
-        let findings = findings::find(&columns::Table::new(samples, ignored), threshold);
+        let mut table = columns::Table::new(samples);
+        let unmatched = choice.unmatched(&table.names(), None);
+        table.columns.retain(|column| choice.allows(column.name));
+        let findings = findings::find(&table, threshold);
         let verdict = if findings.is_empty() { Verdict::Alike } else { Verdict::Different };
-        Self { verdict, selection, baseline, findings }
+        Self { verdict, selection, baseline, findings, unmatched }
     }
 }
 

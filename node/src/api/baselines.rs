@@ -1,5 +1,6 @@
 //! Saved baselines of comparisons.
 
+use logmesh_logql::compare::Outline;
 use serde::{Deserialize, Serialize};
 
 /// A saved baseline, without its distributions. [`LIST_PATH`] answers with a list of them.
@@ -36,6 +37,16 @@ pub struct Baseline {
     pub each: Option<String>,
     /// Number of groups.
     pub groups: usize,
+}
+
+/// The answer to a request that saves a baseline.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Saved {
+    /// The baseline.
+    #[serde(flatten)]
+    pub about: Baseline,
+    /// How its fields were read.
+    pub outlines: Vec<Outline>,
 }
 
 /// The route that lists the baselines.

@@ -3,8 +3,8 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use logmesh_logql::compare::{Choice, LINES_MIN, LineSet, Profile, Samples, field_name};
-use logmesh_logql::{self as logql, Expr};
+use logmesh_logql::compare::{Choice, LineSet, Outline, Profile};
+use logmesh_logql::{self as logql, Expr, label_of};
 use logmesh_protocol::time::Timestamp;
 
 use super::body;
@@ -14,7 +14,7 @@ use super::params::Params;
 use super::read::HOUR;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::baselines::{Baseline, FILE_BYTES_MAX};
+use crate::api::baselines::{Baseline, FILE_BYTES_MAX, Saved};
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
 use crate::changes::{Author, Change, Subject, Turn};
@@ -39,16 +39,19 @@ pub(super) async fn save(
     (caller, author): (Caller, Author),
     uri: Uri,
     body: Body,
-) -> Result<SortedJson<Baseline>, Refused> {
-    let lines = body::read_form(body, FILE_BYTES_MAX).await?;
-    let known = ["name", "query", "start", "end", "since", "file", "lines", "each", "fields", "ignore", "replace"];
-    let params = Params::read_known(&uri, &known)?;
-    let (name, replaces) = (read_name(&params)?, params.flag("replace")?);
+) -> Result<SortedJson<Saved>, Refused> {
     let (tenant, selector) = (caller.writable_tenant()?, caller.grant().selector.clone());
+    let has_query = Params::read(&uri, &Bytes::new()).first("query").is_some();
+    if has_query && caller.grant().check(Rule::Needs(Right::Read)).is_err() {
+        return Err(Refused::new(StatusCode::FORBIDDEN, "a baseline from a query also needs the right read"));
+    }
+    let lines = body::read_form(body, FILE_BYTES_MAX).await?;
+    let params = Params::read_known(&uri, SAVE_PARAMETERS)?;
+    let (name, replaces) = (read_name(&params)?, params.flag("replace")?);
     let about = Baseline { name, tenant, selector, author: author.user.clone(), ..Baseline::default() };
     check_name(&app, &about, replaces)?;
     let mut header = Header { about, is_retired: true, ..Header::default() };
-    let profile = match (params.first("query"), params.first("file")) {
+    let (profile, outlines) = match (params.first("query"), params.first("file")) {
         (Some(_), None) => profile_of_query(&app, &caller, &params, &mut header).await?,
         (None, Some(file)) => {
             header.about.file = Some(format!("{file:.NAME_CHARACTERS_MAX$}"));
@@ -58,7 +61,7 @@ pub(super) async fn save(
             return Err(Refused::bad_request("give either the parameter query or file"));
         }
     };
-    describe(&mut header.about, &profile)?;
+    describe(&mut header.about, &profile);
     let version = app.queries.run_blocking(move || Version::new(header, &profile)).await?;
     uncancelled(async move {
         let (turn, about, node) = (Turn::take(&app, author).await, version.header.about.clone(), app.node);
@@ -66,7 +69,7 @@ pub(super) async fn save(
         baselines::add(&app.policies, version, move |replica| Rank::of(replica, node)).await?;
         let subject = Subject::Baseline { tenant: about.tenant.clone(), name: about.name.clone() };
         turn.apply(&Change { subject, value: Some(label(&about)) }).await?;
-        Ok(SortedJson(about))
+        Ok(SortedJson(Saved { about, outlines }))
     })
     .await
 }
@@ -77,8 +80,9 @@ pub(super) async fn remove(
     (caller, author): (Caller, Author),
     uri: Uri,
 ) -> Result<StatusCode, Refused> {
+    let tenant = caller.writable_tenant()?;
     let params = Params::read_known(&uri, &["name", "forever"])?;
-    let (tenant, name, is_forever) = (caller.writable_tenant()?, read_name(&params)?, params.flag("forever")?);
+    let (name, is_forever) = (read_name(&params)?, params.flag("forever")?);
     app.queries.refuse_while_looking()?;
     uncancelled(async move {
         let (turn, table) = (Turn::take(&app, author).await, app.policies.table());
@@ -102,7 +106,7 @@ pub(super) async fn remove(
 /// Returns the parameters `fields` and `ignore`, and `each`.
 pub(super) fn read_choice(params: &Params) -> (Choice, Option<String>) {
     let [fields, ignored] = ["fields", "ignore"].map(|name| Vec::from_iter(params.all(name)).join(","));
-    (Choice::new(&fields, &ignored), params.first("each").map(field_name))
+    (Choice::new(&fields, &ignored), params.first("each").map(label_of))
 }
 
 async fn profile_of_query(
@@ -110,9 +114,9 @@ async fn profile_of_query(
     caller: &Caller,
     params: &Params,
     header: &mut Header,
-) -> Result<Profile, Refused> {
-    if caller.grant().check(Rule::Needs(Right::Read)).is_err() {
-        return Err(Refused::new(StatusCode::FORBIDDEN, "a baseline from a query also needs the right read"));
+) -> Result<(Profile, Vec<Outline>), Refused> {
+    if params.first("prefix").is_some() {
+        return Err(Refused::bad_request("parameter prefix: only a file needs it"));
     }
     let log = logql::parse(params.required("query")?).map_err(|error| Refused::bad_request(error.to_string()))?;
     if matches!(log, Expr::Metric(_)) {
@@ -131,36 +135,21 @@ async fn profile_of_query(
     Ok(app.queries.profile(&scope, &LineSet { query: log.to_string(), range }, read_choice(params)).await?)
 }
 
-async fn profile_of_file(app: &App, params: &Params, lines: Bytes) -> Result<Profile, Refused> {
+async fn profile_of_file(app: &App, params: &Params, lines: Bytes) -> Result<(Profile, Vec<Outline>), Refused> {
     let (choice, each) = read_choice(params);
-    let read = move || Samples::of_json_lines(&lines).map(|samples| Profile::of_selection(&samples, choice, each));
-    let mut profile = app.queries.run_blocking(read).await?.map_err(Refused::bad_request)?;
-    profile.is_file = true;
+    let prefix = label_of(params.first("prefix").unwrap_or_default().trim_end_matches(['_', '.']));
+    let read = app.queries.run_blocking(move || Profile::of_file(&lines, &prefix, choice, each)).await?;
+    let (mut profile, outlines) = read.map_err(Refused::bad_request)?;
     profile.size.lines = profile.size.lines.max(params.number("lines")?.map_or(0, u64::from));
-    Ok(profile)
+    Ok((profile, outlines))
 }
 
-/// Completes the description of a baseline, or refuses one that no comparison could use.
-fn describe(about: &mut Baseline, profile: &Profile) -> Result<(), Refused> {
-    let lines = profile.size.examined;
-    if lines < LINES_MIN as u64 {
-        return Err(Refused::bad_request(format!("there are {lines} lines; a baseline needs at least {LINES_MIN}")));
-    }
-    if profile.fields() == 0 {
-        return Err(Refused::bad_request(
-            "the lines have no field to compare; check the names in --fields and --ignore",
-        ));
-    }
-    if let Some(each) = profile.each.as_ref().filter(|_| profile.groups() == 0) {
-        return Err(Refused::bad_request(format!(
-            "no value of {each} has {LINES_MIN} lines; check the name in --each"
-        )));
-    }
+/// Completes the description of a baseline.
+fn describe(about: &mut Baseline, profile: &Profile) {
     about.id = format!("{:08x}", rand::random::<u32>());
     about.saved = rfc3339(Timestamp::from_nanos(Clock::timestamp().as_nanos() / 1_000_000_000 * 1_000_000_000));
-    (about.lines, about.examined, about.each) = (profile.size.lines, lines, profile.each.clone());
+    (about.lines, about.examined, about.each) = (profile.size.lines, profile.size.examined, profile.each.clone());
     (about.fields, about.groups) = (profile.fields(), profile.groups());
-    Ok(())
 }
 
 /// Fails if the name is taken, unless the client may replace that baseline and wants to.
@@ -199,6 +188,8 @@ impl From<BaselineError> for Refused {
     }
 }
 
+const SAVE_PARAMETERS: &[&str] =
+    &["name", "query", "start", "end", "since", "file", "prefix", "lines", "each", "fields", "ignore", "replace"];
 /// Maximum length of a name. That of a file is cut.
 const NAME_CHARACTERS_MAX: usize = 100;
 /// Maximum earlier deletions that a baseline remembers. Further ones count as if they came later.

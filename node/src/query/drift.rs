@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_logql::compare::{Choice, Drift, DriftOptions, LineSet, Profile, SetSize};
+use logmesh_logql::compare::{Choice, Drift, DriftOptions, LineSet, Outline, Profile, SetSize, Unmatched};
 use logmesh_logql::{self as logql, Expr, MatchOp, QueryParams, QueryResult, parse_timestamp};
 use logmesh_protocol::query::Completeness;
 
@@ -36,12 +36,8 @@ impl QueryService {
                 (query.unwrap_or_default(), [selection.clone(), selection], Some(*profile))
             }
         };
-        if let Some((each, profile)) = options.each.as_ref().zip(saved.as_ref())
-            && profile.each.as_ref() != Some(each)
-        {
-            return Err(QueryError::Invalid(format!(
-                "the baseline has no groups of {each}; save it with --each {each}"
-            )));
+        if let Some(profile) = &saved {
+            options = options.for_saved(profile).map_err(QueryError::Invalid)?;
         }
         options.choice = options.choice.without_filters([&sets[0].query, &query]);
         let samples = self.sample(scope, sets).await?;
@@ -52,18 +48,30 @@ impl QueryService {
         Ok((drift, samples.completeness))
     }
 
-    /// Returns the profile of a set. Fails if lines may be missing.
+    /// Explains why no line of `set` has this value of the field `by`.
+    pub(crate) async fn explain_split(
+        &self,
+        scope: &Scope,
+        set: LineSet,
+        (by, value): (String, String),
+    ) -> Result<Option<Unmatched>, QueryError> {
+        let (samples, completeness) = self.sample(scope, [set.clone(), set]).await?.into_parts();
+        self.run_blocking(move || Unmatched::of_split(&samples, &by, &value).filter(|_| completeness.complete)).await
+    }
+
+    /// Returns the profile of a set, and how its fields were read. Fails if lines may be missing.
     pub(crate) async fn profile(
         &self,
         scope: &Scope,
         set: &LineSet,
         (choice, each): (Choice, Option<String>),
-    ) -> Result<Profile, QueryError> {
+    ) -> Result<(Profile, Vec<Outline>), QueryError> {
         let (samples, completeness) = self.sample(scope, [set.clone(), set.clone()]).await?.into_parts();
         require_complete(&completeness)?;
-        let mut profile = self.run_blocking(move || Profile::of_selection(&samples, choice, each)).await?;
+        let read = self.run_blocking(move || Profile::of_selection(&samples, choice, each)).await?;
+        let (mut profile, outlines) = read.map_err(QueryError::Invalid)?;
         self.recount(scope, set, &mut profile.size).await?;
-        Ok(profile)
+        Ok((profile, outlines))
     }
 
     /// Corrects the size of a sampled set, which includes a line once for each node that has received it.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_logql::compare::{Comparison, LineSet, Report, SampleLimit, Samples};
+use logmesh_logql::compare::{Choice, Comparison, LineSet, Report, SampleLimit, Samples};
 use logmesh_logql::{self as logql, Expr, LevelPart, LogExpr, Pattern, QueryParams, Stage};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
@@ -115,17 +115,16 @@ impl QueryService {
         Ok(Evaluated { result: result.map_err(QueryError::Invalid)?, completeness, admitted })
     }
 
-    /// Returns the fields in which a selection differs from a baseline by at least `threshold`, except those in
-    /// `ignored`.
+    /// Returns the chosen fields in which a selection differs from a baseline by at least `threshold`.
     pub(crate) async fn compare(
         &self,
         scope: &Scope,
         selection_and_baseline: [LineSet; 2],
         threshold: f64,
-        ignored: Vec<String>,
+        choice: Choice,
     ) -> Result<Evaluated<Report>, QueryError> {
         let Evaluated { result: samples, completeness, admitted } = self.sample(scope, selection_and_baseline).await?;
-        let result = self.run_blocking(move || Report::new(&samples, threshold, &ignored)).await?;
+        let result = self.run_blocking(move || Report::new(&samples, threshold, &choice)).await?;
         Ok(Evaluated { result, completeness, admitted })
     }
 

@@ -27,6 +27,10 @@ pub(super) fn explain(
         notes.extend(doubt.and_then(|doubt| absence(design, counts, at, doubt)));
     }
     notes.extend(report.variants.iter().filter(|_| report.variants.len() > 1).filter_map(too_few));
+    if matches!(&report.groups[..], [only] if only.name.is_empty()) {
+        let text = "no exposure has the field in --by, so there are no groups; check its name".to_owned();
+        notes.push(note("no_groups", report.units, text));
+    }
     for group in &report.groups {
         for (variant, at) in group.variants.iter().filter_map(|variant| Some((variant, first_worse(variant)?))) {
             let (name, what, group) = (&variant.name, source_name(at + 1), &group.name);

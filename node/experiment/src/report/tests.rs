@@ -85,6 +85,7 @@ fn doubtful_data_gets_no_verdict_but_a_note() {
         (counts(&[("a", 100, &[0]), ("b", 99, &[99])]), "a", "", "too_few_units"),
         (counts(&[("a", 900, &[90])]), "a", "", "single_variant"),
         (counts(&[]), "a", "", "no_exposures"),
+        (Counts { groups: [Default::default()].into(), ..counts(&[]) }, "a", "", "no_groupsno_exposures"),
     ] {
         let (control, split) = (Some(control.to_owned()), split.parse().ok());
         let report =

@@ -4,9 +4,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::columns::Table;
+use icu_normalizer::ComposingNormalizerBorrowed;
+
+use super::columns::{Column, Table};
 use super::{FieldSource, Unit, numbers};
-use crate::spelling::{is_printed_float, usual_spelling};
+use crate::spelling::{is_absent, is_printed_float, usual_spelling};
 
 /// The values of some lines.
 #[derive(Default)]
@@ -35,7 +37,9 @@ impl<'a> Cells<'a> {
             let column = &table.columns[at];
             let of_set =
                 column.cells.iter().zip(&column.sources).filter(move |((line, _), _)| table.sets[*line] == set);
-            of_set.filter_map(|((line, text), source)| Some((*line, Cell::read(text, *source)?)))
+            let has_codes = has_codes(column);
+            let present = of_set.filter(move |((_, text), _)| !is_missing(text) || (has_codes && *text == "NA"));
+            present.map(|((line, text), source)| (*line, Cell::read(text, *source)))
         };
         for (line, cell) in table.columns.iter().position(|it| Some(it.name) == each).into_iter().flat_map(cells) {
             let group = *names.entry(cell.value()).or_insert(groups.len());
@@ -61,14 +65,10 @@ impl<'a> Cells<'a> {
 }
 
 impl<'a> Cell<'a> {
-    /// Returns `None` for a text that stands for no value.
-    fn read(text: &'a str, source: FieldSource) -> Option<Self> {
-        if ABSENT.contains(&text) {
-            return None;
-        }
+    fn read(text: &'a str, source: FieldSource) -> Self {
         let mut units = [Unit::None, Unit::Seconds, Unit::Bytes].into_iter();
         let number = units.find_map(|unit| Some((rounded(numbers::parse(text, unit)?, text), unit)));
-        Some(Self { text, number, source })
+        Self { text, number, source }
     }
 
     /// Returns the value as a category: `1.0` is `1`, and `True` is `true`.
@@ -80,9 +80,26 @@ impl<'a> Cell<'a> {
                 let shown = format!("{:?}", number + 0.0);
                 shown.strip_suffix(".0").unwrap_or(&shown).to_owned().into()
             }
-            (text, _) => text.into(),
+            (text, _) => composed(text),
         }
     }
+}
+
+/// Returns whether programs or spreadsheets write this text for a missing value.
+pub fn is_missing(text: &str) -> bool {
+    is_absent(text) || MISSING.contains(&text)
+}
+
+/// Returns whether most values are codes such as `EU` and `APAC`. Among these, `NA` is North America or Namibia.
+fn has_codes(column: &Column<'_>) -> bool {
+    let values = || column.cells.iter().map(|(_, text)| *text).filter(|text| !is_missing(text));
+    let is_code = |text: &&str| (2..=5).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_uppercase());
+    2 * values().filter(is_code).filter(|text| !["TRUE", "FALSE"].contains(text)).count() > values().count()
+}
+
+/// Returns a text in Unicode's normal form C. macOS writes `ü` as `u` with a combining mark.
+pub(super) fn composed(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() { text.into() } else { ComposingNormalizerBorrowed::new_nfc().normalize(text) }
 }
 
 /// Returns how often each value occurs.
@@ -104,5 +121,9 @@ fn rounded(number: f64, text: &str) -> f64 {
     if is_long { format!("{single:e}").parse().unwrap_or(number) } else { number }
 }
 
-/// The texts that programs write for a missing value.
-const ABSENT: &[&str] = &["NaN", "nan", "null", "NULL", "None", "<NA>", "<nil>"];
+/// Further missing values of Python, JavaScript, SQL, R, SAS, Weka, web servers and Excel.
+#[rustfmt::skip]
+const MISSING: &[&str] = &[
+    "NAN", "NaT", "undefined", "Null", "\\N", "NA", "N/A", "n/a", ".", "?", "-", "#N/A", "#NV", "#DIV/0!", "#NUM!", "#VALUE!",
+    "#REF!", "#NULL!",
+];

@@ -1,11 +1,18 @@
 //! Decides which fields describe the lines. Ids, times and the names of processes differ between any two sets.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
 use serde::{Deserialize, Serialize};
 
 use super::Unit;
 use super::cells::{Cell, numbers_of};
+use super::columns::is_clock;
+use super::file::column_name;
+use super::unmatched::{Parameter, UNMATCHED_MAX, Unmatched};
 use crate::ast::{Expr, LabelFilter, Stage};
 use crate::parser::parse;
+use crate::runner::label_of;
 
 /// The fields that a user wants to compare. A name that ends with `*` matches all that begin like it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,13 +20,35 @@ pub struct Choice {
     /// Empty for all fields.
     fields: Vec<String>,
     ignored: Vec<String>,
+    /// The fields that tell the two sets apart.
+    #[serde(skip)]
+    dividing: Vec<String>,
 }
 
 impl Choice {
     /// Reads two lists of names that are separated by commas.
     pub fn new(fields: &str, ignored: &str) -> Self {
-        let read = |list: &str| list.split(',').map(field_name).filter(|name| !name.is_empty()).collect();
-        Self { fields: read(fields), ignored: read(ignored) }
+        let pattern = |name: &str| name.strip_suffix('*').map_or_else(|| label_of(name), |start| label_of(start) + "*");
+        let read = |list: &str| list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(pattern).collect();
+        Self { fields: read(fields), ignored: read(ignored), dividing: Vec::new() }
+    }
+
+    /// Returns the choice among the `known` fields of a file. Names may lack the prefix of these.
+    pub fn with_prefix(mut self, prefix: &str, known: &BTreeSet<&str>) -> Self {
+        self.fields.iter_mut().chain(&mut self.ignored).for_each(|name| *name = prefixed(prefix, name, known));
+        self
+    }
+
+    /// Chooses the fields with a prefix, unless the user has chosen some.
+    pub(super) fn or_all_of(mut self, prefix: &str) -> Self {
+        self.fields.extend((self.is_open() && !prefix.is_empty()).then(|| format!("{prefix}_*")));
+        self
+    }
+
+    /// Also ignores the field that tells the two sets apart.
+    pub fn without(mut self, dividing: Option<&str>) -> Self {
+        self.dividing.extend(dividing.map(str::to_owned));
+        self
     }
 
     /// Also ignores the fields by which the queries of two sets differ. A file has an empty query.
@@ -33,13 +62,39 @@ impl Choice {
             log.selector.matchers.into_iter().chain(filters).collect()
         });
         let differing = one.iter().chain(&other).filter(|matcher| one.contains(matcher) != other.contains(matcher));
-        self.ignored.extend(differing.map(|matcher| matcher.name.clone()));
+        self.dividing.extend(differing.map(|matcher| matcher.name.clone()));
         self
     }
 
-    pub(super) fn allows(&self, field: &str) -> bool {
+    /// Returns whether a field is chosen.
+    pub fn allows(&self, field: &str) -> bool {
         let matches = |name: &String| name.strip_suffix('*').map_or(name == field, |start| field.starts_with(start));
-        (self.is_open() || self.fields.iter().any(matches)) && !self.ignored.iter().any(matches)
+        (self.is_open() || self.fields.iter().any(matches)) && !self.ignored.iter().chain(&self.dividing).any(matches)
+    }
+
+    /// Returns the names, including `each`, that match none of the `known` fields.
+    pub(super) fn unmatched(&self, known: &BTreeSet<&str>, each: Option<&str>) -> Vec<Unmatched> {
+        let fields = self.fields.iter().map(|name| (Parameter::Fields, name.as_str()));
+        let ignored = self.ignored.iter().filter(|name| !is_clock(name)).map(|name| (Parameter::Ignore, name.as_str()));
+        let all = each.map(|name| (Parameter::Each, name)).into_iter().chain(fields).chain(ignored);
+        let absent = all.filter(|(_, name)| is_clock(name) || matching(name, known).next().is_none());
+        let explain = |(parameter, name)| match is_clock(name) {
+            true => {
+                Unmatched::new(parameter, name, format!("{name} counts as the time of a line; give it another name"))
+            }
+            false => Unmatched::absent(parameter, name, known),
+        };
+        absent.take(UNMATCHED_MAX).map(explain).collect()
+    }
+
+    /// Returns the names of the wanted fields. There are none if all are wanted.
+    pub(super) fn wanted(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(String::as_str)
+    }
+
+    /// Returns the names of the fields that the user has left out.
+    pub(super) fn ignored(&self) -> impl Iterator<Item = &str> {
+        self.ignored.iter().map(String::as_str)
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -59,9 +114,20 @@ impl Choice {
     }
 }
 
-/// Returns the name that a field has in queries, such as `user_age` for `user.age`.
-pub fn field_name(typed: &str) -> String {
-    typed.trim().replace(|c: char| !c.is_ascii_alphanumeric() && c != '*', "_")
+/// Returns the `known` fields that a name matches.
+pub(super) fn matching<'a>(name: &str, known: &BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
+    let start = name.strip_suffix('*');
+    let following = known.range::<str, _>((Bound::Included(start.unwrap_or(name)), Bound::Unbounded)).copied();
+    following.take_while(move |field| start.map_or(*field == name, |start| field.starts_with(start)))
+}
+
+/// Returns a name with the prefix if it then matches a `known` field, and else as it is.
+pub(super) fn prefixed(prefix: &str, name: &str, known: &BTreeSet<&str>) -> String {
+    let (start, star) = name.strip_suffix('*').map_or((name, ""), |start| (start, "*"));
+    // Only a label that would begin with a digit gets an underscore.
+    let bare = start.strip_prefix('_').filter(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    let mut longer = bare.into_iter().chain([start]).map(|start| column_name(prefix, start) + star);
+    longer.find(|longer| matching(longer, known).next().is_some()).unwrap_or_else(|| name.to_owned())
 }
 
 /// Returns whether a field has ids or times.

@@ -1,6 +1,6 @@
 //! The sampled lines as a table with one column for each field.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_protocol::record::metadata_pairs;
 
@@ -24,7 +24,7 @@ pub(super) struct Column<'a> {
 }
 
 impl<'a> Table<'a> {
-    pub(super) fn new(samples: &'a Samples, ignored: &[String]) -> Self {
+    pub(super) fn new(samples: &'a Samples) -> Self {
         let mut lines: Vec<_> = (0..2).flat_map(|set| samples.0[set].lines().map(move |line| (set, line))).collect();
         lines.sort_by_key(|(_, line)| line.timestamp);
         let mut columns: BTreeMap<&str, Column<'_>> = BTreeMap::new();
@@ -37,9 +37,13 @@ impl<'a> Table<'a> {
                 }
             }
         }
-        ignored.iter().for_each(|name| _ = columns.remove(name.as_str()));
-        columns.retain(|name, _| !CLOCKS.iter().any(|clock| name.trim_matches('_').eq_ignore_ascii_case(clock)));
+        columns.retain(|name, _| !is_clock(name));
         Self { sets: lines.iter().map(|(set, _)| *set).collect(), columns: columns.into_values().collect() }
+    }
+
+    /// Returns the names of the fields.
+    pub(super) fn names(&self) -> BTreeSet<&'a str> {
+        self.columns.iter().map(|column| column.name).collect()
     }
 
     /// Returns how many of these lines belong to each set.
@@ -76,7 +80,11 @@ impl<'a> Column<'a> {
     }
 }
 
-/// Fields with the time of the line. They differ between any two time ranges.
+/// Returns whether a field has the time of the line. Such fields differ between any two time ranges.
+pub(super) fn is_clock(name: &str) -> bool {
+    CLOCKS.iter().any(|clock| name.trim_matches('_').eq_ignore_ascii_case(clock))
+}
+
 const CLOCKS: &[&str] = &["ts", "time", "timestamp", "date", "datetime", "asctime", "time_local", "observed_timestamp"];
 /// Maximum fields. Those that first occur in later lines are ignored. A guess.
-const COLUMNS_MAX: usize = 50_000;
+pub(super) const COLUMNS_MAX: usize = 50_000;

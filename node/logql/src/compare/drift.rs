@@ -1,11 +1,14 @@
 //! Compares a selection with a profile, as a whole and in each group, and gives the verdict for a canary.
 
+mod gaps;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::cells::{Cells, count_values};
+use super::choice::prefixed;
 use super::columns::Table;
 use super::findings::FINDINGS_MAX;
 use super::profile::{Part, Profile, Shape, entry};
@@ -75,10 +78,23 @@ pub enum Check {
     NotEnoughData,
 }
 
+impl DriftOptions {
+    /// Returns the options for a saved baseline, in which names may lack its prefix. Fails if it lacks the groups.
+    pub fn for_saved(self, profile: &Profile) -> Result<Self, String> {
+        let known = profile.names();
+        let each = self.each.map(|each| prefixed(&profile.prefix, &each, &known));
+        if let Some(each) = each.as_ref().filter(|_| each != profile.each) {
+            let saved = profile.each.as_ref().map(|saved| format!(", but of {saved}")).unwrap_or_default();
+            return Err(format!("the baseline has no groups of {each}{saved}; save it with --each {each}"));
+        }
+        Ok(Self { choice: self.choice.with_prefix(&profile.prefix, &known), each, ..self })
+    }
+}
+
 impl Drift {
     /// Compares the selection of `samples` with `saved`, or else with their baseline.
     pub fn new(samples: &Samples, saved: Option<Profile>, options: &DriftOptions) -> Self {
-        let (table, [size, baseline_size]) = (Table::new(samples, &[]), samples.sizes());
+        let (table, [size, baseline_size]) = (Table::new(samples), samples.sizes());
         let DriftOptions { threshold, choice, each } = options;
         let profile = saved.unwrap_or_else(|| Profile::new(&table, (1, baseline_size), choice.clone(), each.clone()));
         let (whole, groups) = Cells::read(&table, 0, each.as_deref());
@@ -109,7 +125,9 @@ impl Drift {
         let differs = !findings.is_empty() || groups.iter().any(|group| !group.findings.is_empty());
         let noise_max = threshold.clamp(NOISE_MIN, LARGE);
         let (verdict, check) = verdicts(differs, [whole.lines, profile.whole.lines], noise_max);
-        let report = Report { verdict, selection: size, baseline: profile.size, findings };
+        let mut unmatched = gaps::unmatched(&table, &whole, &profile, options);
+        unmatched.extend(gaps::unread(samples, &profile, choice));
+        let report = Report { verdict, selection: size, baseline: profile.size, findings, unmatched };
         left_out = left_out.into_iter().take(LEFT_OUT_MAX).collect();
         let (reason, each) = (String::new(), each.clone());
         let mut drift = Self { report, check, reason, minor, each, groups, groups_left_out, left_out };
@@ -123,9 +141,9 @@ impl Drift {
         self.groups.iter_mut().for_each(|group| group.check = Check::NotEnoughData);
     }
 
-    /// Returns the verdict and its reason. A comparison of nothing does not pass.
+    /// Returns the verdict and its reason. A comparison of nothing, or of less than the user has asked for, does not pass.
     fn explain(&self, has_fields: bool, noise_max: f64) -> (Check, String) {
-        let Report { selection, baseline, findings, .. } = &self.report;
+        let Report { selection, baseline, findings, unmatched, .. } = &self.report;
         let each = self.each.as_deref().unwrap_or_default();
         let unjudged = self.groups.iter().filter(|group| group.check == Check::NotEnoughData).count();
         let lacking = |reason| (Check::NotEnoughData, reason);
@@ -139,6 +157,7 @@ impl Drift {
                     findings.iter().map(|it| it.field.clone()).chain(of_groups).filter(|it| seen.insert(it.clone()));
                 (Check::Fail, format!("differences in {}", Vec::from_iter(names.take(NAMED_MAX)).join(", ")))
             }
+            Check::Pass | Check::NotEnoughData if let Some(first) = unmatched.first() => lacking(first.to_string()),
             Check::NotEnoughData => lacking(format!(
                 "the selection has {} lines and the baseline {}; {} in each are enough",
                 selection.examined,

@@ -2,17 +2,19 @@
 //! line, and no text that occurs in fewer than [`OCCURRENCES_MIN`] lines. Nodes store its JSON, so its form must not change.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use super::cells::{Cell, Cells, count_values, numbers_of};
-use super::choice::{Choice, is_code, is_counter, is_id_or_time};
+use super::choice::{Choice, is_code, is_counter, is_id_or_time, prefixed};
 use super::columns::Table;
+use super::file::File;
 use super::findings::OCCURRENCES_MIN;
 use super::numbers::{CATEGORIES_MAX, EDGES, quantile};
-use super::{GROUPS_MAX, LINES_MIN, Samples, SetSize, Unit};
+use super::{GROUPS_MAX, LINES_MIN, Outline, Samples, SetSize, Unit};
+use crate::pipeline::FIELDS_MAX;
 
 /// The distributions of the fields of a set, and of its largest groups.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,6 +25,9 @@ pub struct Profile {
     pub each: Option<String>,
     /// Whether the lines come from a file. It lacks the other fields of logs, and logs lack its ids.
     pub is_file: bool,
+    /// The beginning that the columns of the file have in the logs.
+    #[serde(default)]
+    pub(super) prefix: String,
     pub(super) choice: Choice,
     pub(super) whole: Part,
     pub(super) groups: BTreeMap<String, Part>,
@@ -75,9 +80,61 @@ pub(super) struct Histogram {
 pub(super) struct Exact(pub(super) f64);
 
 impl Profile {
-    /// Summarises the selection of `samples`, to save it.
-    pub fn of_selection(samples: &Samples, choice: Choice, each: Option<String>) -> Self {
-        Self::new(&Table::new(samples, &[]), (0, samples.sizes()[0]), choice, each)
+    /// Summarises the selection of `samples`, to save it. Fails if no comparison could use it, or if a name matches no field.
+    pub fn of_selection(
+        samples: &Samples,
+        choice: Choice,
+        each: Option<String>,
+    ) -> Result<(Self, Vec<Outline>), String> {
+        let table = Table::new(samples);
+        Self::new(&table, (0, samples.sizes()[0]), choice, each).checked(&table.names())
+    }
+
+    /// Like [`Profile::of_selection`], for the JSON lines of a file whose fields begin with `prefix` in the logs.
+    pub fn of_file(
+        text: &[u8],
+        prefix: &str,
+        choice: Choice,
+        each: Option<String>,
+    ) -> Result<(Self, Vec<Outline>), String> {
+        let file = File { text, prefix };
+        let names = file.names()?;
+        let names = names.iter().map(String::as_str).collect();
+        let choice = choice.with_prefix(prefix, &names).or_all_of(prefix);
+        let each = each.map(|each| prefixed(prefix, &each, &names));
+        let samples = file.sample(|name| choice.allows(name) || each.as_deref() == Some(name))?;
+        let profile = Self::new(&Table::new(&samples), (0, samples.sizes()[0]), choice, each);
+        if profile.fields() > FIELDS_MAX {
+            return Err(format!(
+                "the file has {} columns, and queries read only {FIELDS_MAX} fields of a line; choose some with --fields \
+                 or --ignore",
+                profile.fields()
+            ));
+        }
+        Self { is_file: true, prefix: prefix.to_owned(), ..profile }.checked(&names)
+    }
+
+    fn checked(self, names: &BTreeSet<&str>) -> Result<(Self, Vec<Outline>), String> {
+        if self.size.examined < LINES_MIN as u64 {
+            return Err(format!("there are {} lines; a baseline needs at least {LINES_MIN}", self.size.examined));
+        }
+        let unmatched = self.choice.unmatched(names, self.each.as_deref());
+        if !unmatched.is_empty() {
+            return Err(Vec::from_iter(unmatched.iter().map(ToString::to_string)).join(" "));
+        }
+        if self.fields() == 0 {
+            return Err("the lines have no field to compare; check --fields and --ignore".to_owned());
+        }
+        if let Some(each) = self.each.as_ref().filter(|_| self.groups.is_empty()) {
+            return Err(format!("no value of {each} has {LINES_MIN} lines; give --each a field with fewer values"));
+        }
+        let outlines = self.outlines(names);
+        Ok((self, outlines))
+    }
+
+    /// Returns the names of the fields, including those that were left out by name.
+    pub(super) fn names(&self) -> BTreeSet<&str> {
+        self.whole.fields.keys().chain(&self.each).map(String::as_str).chain(self.choice.ignored()).collect()
     }
 
     pub(super) fn new(table: &Table<'_>, (set, size): (usize, SetSize), choice: Choice, each: Option<String>) -> Self {
@@ -85,7 +142,8 @@ impl Profile {
         let mut groups: Vec<_> = groups.into_iter().filter(|(_, cells)| cells.lines >= LINES_MIN).collect();
         groups.sort_by_key(|(_, cells)| Reverse(cells.lines));
         let groups = groups.into_iter().take(GROUPS_MAX).map(|(name, cells)| (name, Part::new(&cells, &choice)));
-        Self { size, each, is_file: false, whole: Part::new(&whole, &choice), groups: groups.collect(), choice }
+        let (whole, groups) = (Part::new(&whole, &choice), groups.collect());
+        Self { size, each, is_file: false, prefix: String::new(), whole, groups, choice }
     }
 
     /// Returns the number of fields.

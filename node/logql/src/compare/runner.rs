@@ -2,11 +2,10 @@
 
 use logmesh_protocol::record::{Labels, put_metadata};
 use logmesh_protocol::rows::{self, Rows, StreamRows};
-use logmesh_protocol::time::{TimeRange, Timestamp};
-use serde::de::IgnoredAny;
+use logmesh_protocol::time::TimeRange;
 use twox_hash::XxHash3_64;
 
-use super::sample::{Line, SampleLimit, Samples};
+use super::sample::{Line, Samples};
 use super::{Comparison, FieldSource, LineSet};
 use crate::ast::{Expr, LineFilter, LogExpr, Stage};
 use crate::error::{EvalError, PlanError};
@@ -93,34 +92,6 @@ impl SampleRunner {
     }
 }
 
-impl Samples {
-    /// Returns the JSON lines of a file as the selection, or says which line is not an object.
-    pub fn of_json_lines(text: &[u8]) -> Result<Self, String> {
-        let set = LineSet {
-            query: r#"{file="1"}"#.to_owned(),
-            range: TimeRange { start: Timestamp::default(), end: Timestamp::MAX },
-        };
-        let comparison = Comparison { sets: [set.clone(), set], limit: SampleLimit::first(1) };
-        let (mut runner, _) = SampleRunner::new(&comparison, &Interrupt::default())?;
-        // Without labels, no column is renamed.
-        let (labels, set) = (Labels::new([]), &mut runner.sets[0]);
-        for (at, line) in
-            text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).enumerate().filter(|it| !it.1.is_empty())
-        {
-            let (timestamps, line_ends) = (vec![Timestamp::from_nanos(at as i64)], vec![line.len() as u32]);
-            let rows = Rows { timestamps, lines: line.to_vec().into(), line_ends, ..Rows::default() };
-            let repaired = with_quoted_constants(line);
-            if !line.starts_with(b"{")
-                || serde_json::from_slice::<IgnoredAny>(repaired.as_deref().unwrap_or(line)).is_err()
-            {
-                return Err(format!("line {} is not a JSON object", at + 1));
-            }
-            runner.samples.0[0].add(hash(0, &rows, 0), || set.line(&rows, &labels, 0));
-        }
-        Ok(runner.finish())
-    }
-}
-
 /// The compiled query of one set.
 #[derive(Debug)]
 struct SetRunner {
@@ -194,25 +165,6 @@ impl SetRunner {
     }
 }
 
-/// Returns a JSON line with quotes around `NaN` and `Infinity`, or `None` if it needs none. Python writes these constants, and
-/// serde_json rejects them.
-fn with_quoted_constants(line: &[u8]) -> Option<Vec<u8>> {
-    const CONSTANTS: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
-    if !line.starts_with(b"{") || CONSTANTS[..2].iter().all(|word| memchr::memmem::find(line, word).is_none()) {
-        return None;
-    }
-    let (mut quoted, mut rest, mut is_in_text) = (Vec::with_capacity(line.len() + 8), line, false);
-    while let Some(first) = rest.first() {
-        let constant = CONSTANTS.iter().find(|word| !is_in_text && rest.starts_with(word));
-        let length = constant.map_or(if *first == b'\\' { rest.len().min(2) } else { 1 }, |word| word.len());
-        let quote = constant.map(|_| b'"');
-        quoted.extend(quote.iter().chain(&rest[..length]).chain(&quote));
-        is_in_text ^= *first == b'"';
-        rest = &rest[length..];
-    }
-    (quoted.len() > line.len()).then_some(quoted)
-}
-
 /// Returns the labels of a row before the first stage.
 fn labels_of<'a>(
     (metadata, fields): (&'a mut Pairs, &'a mut Fields),
@@ -232,7 +184,7 @@ fn hash(stream: u64, rows: &Rows, row: usize) -> u64 {
     XxHash3_64::oneshot(parts.map(u64::to_le_bytes).as_flattened())
 }
 
-fn encode<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Box<[u8]> {
+pub(super) fn encode<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Box<[u8]> {
     let mut bytes = Vec::new();
     for (name, value) in pairs.filter(|(name, value)| name.len() <= TEXT_BYTES_MAX && !value.is_empty()) {
         put_metadata(&mut bytes, name, if value.len() <= TEXT_BYTES_MAX { value } else { "" });
@@ -249,4 +201,4 @@ fn line_filters(log: &LogExpr) -> impl Iterator<Item = &LineFilter> {
 }
 
 /// Maximum length of a name or value. A field with a longer name is ignored. A longer value only counts as present.
-const TEXT_BYTES_MAX: usize = 512;
+pub(super) const TEXT_BYTES_MAX: usize = 512;

@@ -1,6 +1,7 @@
 //! Comparisons from rows to reports.
 
 mod drift;
+mod names;
 
 use std::sync::Arc;
 
@@ -75,7 +76,7 @@ fn merged(query: &str, nodes: &[Vec<Record>]) -> Samples {
 }
 
 fn report(query: &str, records: Vec<Record>) -> Report {
-    Report::new(&merged(query, &[records]), THRESHOLD, &[])
+    Report::new(&merged(query, &[records]), THRESHOLD, &Choice::default())
 }
 
 fn describe(finding: &Finding) -> String {
@@ -155,7 +156,7 @@ fn a_finding_needs_both_size_and_significance() {
             at += 37;
             format!("hit={}", at % 100 < percent[usize::from(is_selected)])
         });
-        Report::new(&merged(ALL, &[records]), threshold, &[]).verdict
+        Report::new(&merged(ALL, &[records]), threshold, &Choice::default()).verdict
     };
     assert_eq!(verdict(1_000, [44, 56], THRESHOLD), Verdict::Alike);
     assert_eq!(verdict(1_000, [44, 56], 0.01), Verdict::Different);
@@ -185,7 +186,7 @@ fn large_sets_are_counted_exactly_and_sampled() {
 fn a_line_that_two_nodes_have_is_examined_once() {
     let records = records(0, [50, 50], |random, _| request(random));
     let twice = merged(ALL, &[records.clone(), records.clone()]);
-    assert_eq!(Report::new(&twice, THRESHOLD, &[]), report(ALL, records));
+    assert_eq!(Report::new(&twice, THRESHOLD, &Choice::default()), report(ALL, records));
 }
 
 proptest! {
@@ -208,7 +209,7 @@ proptest! {
             node.insert(random.below(node.len() as u64 + 1) as usize, record.clone());
         }
         let (spread, together) = (merged(ALL, &spread), merged(ALL, &[records]));
-        prop_assert_eq!(Report::new(&spread, THRESHOLD, &[]), Report::new(&together, THRESHOLD, &[]));
+        prop_assert_eq!(Report::new(&spread, THRESHOLD, &Choice::default()), Report::new(&together, THRESHOLD, &Choice::default()));
         prop_assert!(spread == together);
     }
 }

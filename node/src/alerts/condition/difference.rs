@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_logql::LogExpr;
-use logmesh_logql::compare::{Choice, DriftOptions, Finding, LARGE, LineSet};
+use logmesh_logql::compare::{Choice, DriftOptions, Finding, LARGE, LineSet, Parameter, Unmatched};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
@@ -26,9 +26,9 @@ pub(super) struct Difference {
     /// The name of a saved baseline, which replaces the earlier time.
     saved: Option<String>,
     threshold: f64,
-    /// The fields to compare, separated by commas. Empty for all.
-    fields: String,
-    ignored: Vec<String>,
+    choice: Choice,
+    /// Whether the rule names the fields to compare.
+    has_fields: bool,
 }
 
 impl Difference {
@@ -52,10 +52,9 @@ impl Difference {
         let threshold = options.text(THRESHOLD).map_or(Some(LARGE), |text| text.parse().ok());
         let threshold = threshold.filter(|number| (0.0..f64::INFINITY).contains(number));
         let threshold = threshold.ok_or_else(|| format!("{THRESHOLD} must be a number from 0 up, such as {LARGE}"))?;
-        let ignored = options.text(IGNORE).into_iter().flat_map(|fields| fields.split(','));
-        let ignored = ignored.map(|field| field.trim().to_owned()).collect();
-        let fields = options.text(FIELDS).unwrap_or_default().to_owned();
-        Ok(Self { counted, baseline, offset, saved, threshold, fields, ignored })
+        let [fields, ignored] = [FIELDS, IGNORE].map(|name| options.text(name).unwrap_or_default());
+        let (choice, has_fields) = (Choice::new(fields, ignored), !fields.is_empty());
+        Ok(Self { counted, baseline, offset, saved, threshold, choice, has_fields })
     }
 
     /// Returns the fields that differ. The value of each is its score.
@@ -84,21 +83,24 @@ impl Difference {
         };
         let each = self.counted.by.first().cloned();
         let baseline = match baseline {
-            Against::Lines(earlier) if each.is_none() && self.fields.is_empty() => {
-                let report = queries.compare(scope, [selection, earlier], threshold, self.ignored.clone());
+            Against::Lines(earlier) if each.is_none() && !self.has_fields => {
+                let report = queries.compare(scope, [selection, earlier], threshold, self.choice.clone());
                 let (report, completeness) = report.await?.into_parts();
-                return Ok((series(&report.findings, &Pairs::new()), completeness));
+                return Ok((with_unmatched(series(&report.findings, &Pairs::new()), &report.unmatched)?, completeness));
             }
             Against::Lines(_) | Against::Saved(..) => baseline,
         };
-        let options = DriftOptions { threshold, choice: Choice::new(&self.fields, &self.ignored.join(",")), each };
+        let options = DriftOptions { threshold, choice: self.choice.clone(), each };
         let (drift, completeness) = queries.drift(scope, (selection, baseline), options).await?;
         let label = |value: &String| Pairs::from_iter(drift.each.iter().map(|each| (each.clone(), value.clone())));
         let mut of_groups: Vec<_> =
             drift.groups.iter().flat_map(|it| series(&it.findings, &label(&it.value))).collect();
         of_groups.sort_by(|one, other| other.value.total_cmp(&one.value));
         of_groups.truncate(GROUP_ALERTS_MAX);
-        Ok(([series(&drift.report.findings, &Pairs::new()), of_groups].concat(), completeness))
+        let all = [series(&drift.report.findings, &Pairs::new()), of_groups].concat();
+        // The lines of a missing node may have the field.
+        let unmatched = if completeness.complete { &drift.report.unmatched[..] } else { &[] };
+        Ok((with_unmatched(all, unmatched)?, completeness))
     }
 
     /// Returns the lines of a period, or of its end if the streams have too many. Tallies give their number.
@@ -128,6 +130,27 @@ fn series(findings: &[Finding], group: &Pairs) -> Vec<Observed> {
         observed(labels, finding.score, place + &describe(finding))
     });
     series.collect()
+}
+
+/// Tells of the names in a rule that select nothing. A rule that watches less than it says must not look healthy, so it fails
+/// unless it has alerts to tell it. A field that is rare may be ignored, which concerns only the alert of a similar field.
+fn with_unmatched(mut series: Vec<Observed>, unmatched: &[Unmatched]) -> Result<Vec<Observed>, QueryError> {
+    for Unmatched { parameter, name, nearest, summary } in unmatched {
+        let (place, field) = match parameter {
+            Parameter::Fields => (FIELDS, None),
+            Parameter::Each | Parameter::By | Parameter::Of => ("by", None),
+            Parameter::Query => ("expr", None),
+            Parameter::Ignore => (IGNORE, nearest.as_ref().or(Some(name))),
+            Parameter::Saved => (SAVED, Some(name)),
+        };
+        if series.is_empty() && field.is_none() {
+            return Err(QueryError::Invalid(format!("{place}: {summary}")));
+        }
+        for alert in series.iter_mut().filter(|alert| field.is_none() || alert.labels.get("field") == field) {
+            *alert.annotations.entry("summary".to_owned()).or_default() += &format!(" ({place}: {summary})");
+        }
+    }
+    Ok(series)
 }
 
 /// Maximum lines of the selected streams in each of the two periods. A period with more is shortened at its start.

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_logql::compare::{Drift, DriftOptions, Finding, LineSet, THRESHOLD};
+use logmesh_logql::compare::{Drift, DriftOptions, Finding, LineSet, Report, THRESHOLD};
 use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
 use serde_json::{Value, json};
@@ -24,10 +24,11 @@ pub(in super::super) async fn compare(State(app): State<SharedApp>, request: Htt
         return drift(&app, &request).await;
     }
     let (sets, threshold) = (sets(&request)?, threshold(&request.params)?);
-    let ignored = request.params.all("ignore").flat_map(|names| names.split(','));
-    let ignored: Vec<String> = ignored.chain(request.params.first("by")).map(str::to_owned).collect();
-    let report = app.queries.compare(&request.scope, sets, threshold, ignored).await?;
-    request.answer(&json!(report.result).to_string(), &report.completeness)
+    let choice = read_choice(&request.params).0.without(by(&request.params)?.as_deref());
+    let (mut report, completeness) =
+        app.queries.compare(&request.scope, sets.clone(), threshold, choice).await?.into_parts();
+    explain_empty_sets(&app, &request, &sets, &mut report).await?;
+    request.answer(&json!(report).to_string(), &completeness)
 }
 
 /// Answers a request with `saved`, `each`, `fields` or `check`.
@@ -44,14 +45,38 @@ async fn drift(app: &App, request: &ReadRequest) -> Result<Response, Refused> {
     let earlier = if let Against::Lines(set) = &baseline { Some(set.clone()) } else { None };
     let (mut drift, completeness) = app.queries.drift(scope, (selection.clone(), baseline), options).await?;
     app.queries.recount(scope, &selection, &mut drift.report.selection).await?;
-    if let Some(earlier) = earlier {
-        app.queries.recount(scope, &earlier, &mut drift.report.baseline).await?;
+    if let Some(earlier) = &earlier {
+        app.queries.recount(scope, earlier, &mut drift.report.baseline).await?;
+    }
+    let sets = Vec::from_iter([selection].into_iter().chain(earlier));
+    if let Some(reason) = explain_empty_sets(app, request, &sets, &mut drift.report).await? {
+        drift.reason = reason;
     }
     let mut data = with_summaries(&drift);
     if let Some(about) = saved {
         data["saved"] = json!(about);
     }
     request.answer(&data.to_string(), &completeness)
+}
+
+/// Adds to a report why `by` and `of` have left the selection or the baseline empty, and returns the first reason.
+async fn explain_empty_sets(
+    app: &App,
+    request: &ReadRequest,
+    sets: &[LineSet],
+    report: &mut Report,
+) -> Result<Option<String>, Refused> {
+    let Some((by, values)) = by(&request.params)?.zip(request.params.first("of")) else { return Ok(None) };
+    let sizes = [report.selection, report.baseline];
+    for (((set, size), value), log) in sets.iter().zip(sizes).zip(values.rsplit(',')).zip(undivided(&request.params)?) {
+        if size.lines == 0 {
+            let whole = LineSet { query: Expr::Log(log).to_string(), range: set.range };
+            let found = app.queries.explain_split(&request.scope, whole, (by.clone(), value.to_owned())).await?;
+            report.unmatched.extend(found);
+        }
+    }
+    report.unmatched.dedup();
+    Ok(report.unmatched.first().filter(|_| sizes.iter().any(|size| size.lines == 0)).map(ToString::to_string))
 }
 
 /// Returns the JSON of a result, with a sentence for each finding.
@@ -100,26 +125,39 @@ fn sets(request: &ReadRequest) -> Result<[LineSet; 2], Refused> {
     Ok([LineSet { query, range }, LineSet { query: baseline_query, range: baseline_range }])
 }
 
+/// Returns the queries of the selection and the baseline.
 fn queries(params: &Params) -> Result<[LogExpr; 2], Refused> {
-    let selection = log_query(params.required("query")?)?;
-    let baseline = params.first("baseline_query").map_or(Ok(selection.clone()), log_query);
-    let mut logs = [selection, baseline.map_err(|error| bad_request(format!("parameter baseline_query: {error}")))?];
-    if params.first("by").or(params.first("of")).is_none() {
-        return Ok(logs);
-    }
-    let name = params.required("by")?;
-    if name.starts_with(|c: char| c.is_ascii_digit()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-        return Err(Refused::bad_request("parameter by: must be the name of a label, such as service_version"));
-    }
+    let mut logs = undivided(params)?;
+    let Some(name) = by(params)? else { return Ok(logs) };
     let values: Vec<&str> = params.required("of")?.split(',').collect();
     if values.len() > 2 {
         return Err(Refused::bad_request("parameter of: must be one value, or two with a comma between them"));
     }
     for (log, value) in logs.iter_mut().zip(values.into_iter().rev()) {
-        let matcher = Matcher { name: name.to_owned(), op: MatchOp::Equal, value: value.to_owned() };
+        let matcher = Matcher { name: name.clone(), op: MatchOp::Equal, value: value.to_owned() };
         log.stages.push(Stage::LabelFilter(LabelFilter::Text(matcher)));
     }
     Ok(logs)
+}
+
+/// Like [`queries`], without the filters of `by` and `of`.
+fn undivided(params: &Params) -> Result<[LogExpr; 2], Refused> {
+    let selection = log_query(params.required("query")?)?;
+    let baseline = params.first("baseline_query").map_or(Ok(selection.clone()), log_query);
+    Ok([selection, baseline.map_err(|error| bad_request(format!("parameter baseline_query: {error}")))?])
+}
+
+/// Returns the label that divides the lines into the two sets.
+fn by(params: &Params) -> Result<Option<String>, Refused> {
+    if params.first("by").or(params.first("of")).is_none() {
+        return Ok(None);
+    }
+    let name = params.required("by")?;
+    if name.starts_with(|c: char| c.is_ascii_digit()) || !name.chars().all(|c| c.is_alphanumeric() || "_.-".contains(c))
+    {
+        return Err(Refused::bad_request("parameter by: must be the name of a label, such as service_version"));
+    }
+    Ok(Some(logql::label_of(name)))
 }
 
 fn log_query(text: &str) -> Result<LogExpr, Refused> {

@@ -114,12 +114,7 @@ fn a_saved_file_matches_logs_in_other_notations_also_when_concealed() {
         )
     };
     let file = Vec::from_iter((0..600).map(row)).join("\n");
-    let mut profile = Profile::of_selection(
-        &Samples::of_json_lines(file.as_bytes()).unwrap(),
-        Choice::default(),
-        Some("plan".into()),
-    );
-    profile.is_file = true;
+    let (mut profile, _) = Profile::of_file(file.as_bytes(), "", Choice::default(), Some("plan".into())).unwrap();
     let compare = |profile: &Profile, plans| {
         let line = |random: &mut Random, _| {
             let rate = f64::from(random.below(3) as f32 / 10.0);
@@ -133,5 +128,4 @@ fn a_saved_file_matches_logs_in_other_notations_also_when_concealed() {
     profile.conceal();
     assert!(!serde_json::to_string(&profile).unwrap().contains("plan1"));
     assert_eq!([compare(&profile, 2), compare(&profile, 1)], [(Check::Pass, false), (Check::Fail, false)]);
-    assert_eq!(Samples::of_json_lines(b"{}\n{\"a\":}"), Err("line 2 is not a JSON object".to_owned()));
 }
