@@ -15,6 +15,8 @@ pub struct Coverage {
     pub early_units: u64,
     /// For each variant, the number of units with a line that counts. Variants without any can be missing.
     pub units: BTreeMap<String, u64>,
+    /// For each variant, the number of units with a line before their first exposure.
+    pub before: BTreeMap<String, u64>,
     /// For each variant, the lines of its units after their exposures. Only for outcomes with values.
     pub values: BTreeMap<String, Lines>,
 }
@@ -35,6 +37,7 @@ impl Coverage {
         self.unmatched_units += other.unmatched_units;
         self.early_units += other.early_units;
         other.units.into_iter().for_each(|(name, units)| *self.units.entry(name).or_default() += units);
+        other.before.into_iter().for_each(|(name, units)| *self.before.entry(name).or_default() += units);
         other.values.into_iter().for_each(|(name, lines)| self.values.entry(name).or_default().add(lines));
     }
 

@@ -368,7 +368,11 @@ const ALPHA: f64 = 0.05;
 /// The usual limit for a mismatch of the sample ratio.
 const SPLIT_P_VALUE_MIN: f64 = 0.001;
 const METHOD: &str = "asymptotic confidence sequence (Gaussian mixture), 95 %";
-const CONTROLS: [&str; 9] = ["control", "baseline", "stable", "current", "champion", "old", "off", "false", "default"];
+#[rustfmt::skip]
+const CONTROLS: &[&str] = &[
+    "control", "baseline", "stable", "current", "champion", "old", "off", "false", "default", "holdout", "original", "legacy",
+    "disabled", "none", "no",
+];
 const TREATMENTS: [&str; 7] = ["canary", "candidate", "challenger", "treatment", "new", "on", "true"];
 
 #[cfg(test)]

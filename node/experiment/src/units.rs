@@ -77,17 +77,19 @@ impl Units {
 
     /// Returns what became of the lines of an outcome. [`Coverage::read`] is empty.
     pub fn coverage(&self, outcome: usize, names: &Names) -> Coverage {
-        let (mut coverage, mut units) = (Coverage::default(), [0; 256]);
+        let (mut coverage, mut units, mut before) = (Coverage::default(), [0; 256], [0; 256]);
         // The state of an empty slot has no bits.
         for state in self.words.chunks_exact(self.width).map(|words| words[STATE]).filter(|state| state & MIXED == 0) {
             let [counts, is_early] = [FIRST_OUTCOME, FIRST_EARLY].map(|first| state & first << outcome != 0);
             let is_exposed = state & UNEXPOSED == 0;
             units[usize::from(pair_of(state)[0])] += u64::from(counts);
+            before[usize::from(pair_of(state)[0])] += u64::from(is_early & is_exposed);
             coverage.early_units += u64::from(is_early & !counts & is_exposed);
             coverage.unmatched_units += u64::from(is_early & !is_exposed);
         }
         let variants = &names.lists()[VARIANTS];
         coverage.units = variants.iter().cloned().zip(units).collect();
+        coverage.before = variants.iter().cloned().zip(before).collect();
         coverage.values = variants.iter().cloned().zip(self.values[outcome]).collect();
         coverage
     }

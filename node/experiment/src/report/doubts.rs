@@ -1,7 +1,7 @@
 //! Finds the outcomes whose numbers may come from faults of the logging or of the query, instead of from the variants.
 
 use super::{Counts, UNITS_MIN};
-use crate::coverage::{Coverage, Lines};
+use crate::coverage::Coverage;
 use crate::design::{IfEmpty, Outcome};
 use crate::events::Defect;
 use crate::statistics::{Sample, newcombe};
@@ -13,6 +13,8 @@ pub(super) enum Doubt<'a> {
     MostlyLeftOut,
     /// The first variant lacks far more values than the second. Each comes with the share of its lines that lack one.
     UnevenValues([(&'a str, f64); 2]),
+    /// Far more units of the first variant than of the second have a line before their exposure, which no variant can cause.
+    UnevenStart([(&'a str, f64); 2]),
     /// No unit has a line.
     Empty,
     /// No unit of this variant has a line, and lines that could not be joined may be theirs.
@@ -28,8 +30,10 @@ impl<'a> Doubt<'a> {
         let has_few = |sample: &Sample| sample.count < UNITS_MIN;
         if coverage.read.left_out > coverage.read.usable {
             Some(Self::MostlyLeftOut)
-        } else if let Some(shares) = uneven(coverage) {
+        } else if let Some(shares) = uneven_values(coverage) {
             Some(Self::UnevenValues(shares))
+        } else if let Some(shares) = uneven_start(counts, coverage) {
+            Some(Self::UnevenStart(shares))
         } else if outcome.if_empty == IfEmpty::Pass {
             None
         } else if coverage.counted_units() == 0 {
@@ -44,20 +48,29 @@ impl<'a> Doubt<'a> {
     /// Returns whether it also prevents a failure. The others do not, because a broken variant can lose all its outcomes.
     pub(super) fn prevents_any_verdict(self) -> bool {
         match self {
-            Self::MostlyLeftOut | Self::UnevenValues(_) => true,
+            Self::MostlyLeftOut | Self::UnevenValues(_) | Self::UnevenStart(_) => true,
             Self::Empty | Self::Unjoined(_) | Self::FewValues => false,
         }
     }
 }
 
-/// Returns two variants whose shares of lines without a value differ by more than [`GAP_MAX`] and than chance explains.
-fn uneven(coverage: &Coverage) -> Option<[(&str, f64); 2]> {
-    let share = |lines: &Lines| {
-        let mean = lines.left_out as f64 / lines.total() as f64;
-        Sample { count: lines.total(), mean, variance: mean * (1.0 - mean) }
+fn uneven_values(coverage: &Coverage) -> Option<[(&str, f64); 2]> {
+    uneven(coverage.values.iter().map(|(name, lines)| (name.as_str(), lines.left_out, lines.total())))
+}
+
+fn uneven_start<'a>(counts: &'a Counts, coverage: &Coverage) -> Option<[(&'a str, f64); 2]> {
+    let before = |name| coverage.before.get(name).copied().unwrap_or(0);
+    uneven(counts.variants.iter().map(|(name, arm)| (name.as_str(), before(name), arm.units)))
+}
+
+/// Returns two variants whose shares differ by more than [`GAP_MAX`] and than chance explains. Each variant comes with a part
+/// and its total.
+fn uneven<'a>(variants: impl Iterator<Item = (&'a str, u64, u64)>) -> Option<[(&'a str, f64); 2]> {
+    let share = |(name, part, count): (&'a str, u64, u64)| {
+        let mean = part as f64 / count as f64;
+        (name, Sample { count, mean, variance: mean * (1.0 - mean) })
     };
-    let with_lines = coverage.values.iter().filter(|(_, lines)| lines.total() > 0);
-    let shares = Vec::from_iter(with_lines.map(|(name, lines)| (name.as_str(), share(lines))));
+    let shares = Vec::from_iter(variants.filter(|(.., count)| *count > 0).map(share));
     let mut pairs = shares.iter().flat_map(|more| shares.iter().map(move |fewer| [*more, *fewer]));
     let pair = pairs.find(|[(_, more), (_, fewer)]| {
         more.mean - fewer.mean > GAP_MAX && newcombe(*fewer, *more).1.is_some_and(|p_value| p_value < GAP_P_VALUE_MIN)
@@ -79,7 +92,7 @@ fn unjoined(counts: &Counts, at: usize) -> Option<&str> {
     Some(name)
 }
 
-/// Maximum difference between the shares of lines without a value in two variants. A guess.
+/// Maximum difference between two variants in a share that should be equal. A guess.
 const GAP_MAX: f64 = 0.05;
 /// The same limit as for the split.
 const GAP_P_VALUE_MIN: f64 = super::SPLIT_P_VALUE_MIN;

@@ -71,7 +71,7 @@ fn sentence(report: &Report, doubts: &[Option<Doubt<'_>>], variant: &Variant) ->
                     format!("No verdict on {name}: no unit of {other} has a line of the {open}.")
                 }
                 Some(Doubt::FewValues) => format!("No verdict on {name}: too few units."),
-                Some(Doubt::MostlyLeftOut | Doubt::UnevenValues(_)) | None => {
+                Some(Doubt::MostlyLeftOut | Doubt::UnevenValues(_) | Doubt::UnevenStart(_)) | None => {
                     format!("No verdict on {name} yet: the {open} needs more units, or has no difference.")
                 }
             }
@@ -154,6 +154,14 @@ fn left_out(at: usize, doubt: Doubt<'_>) -> Option<(&'static str, &'static str, 
             );
             Some(("uneven_values", "a variant lacks more values than another", text))
         }
+        Doubt::UnevenStart(shares) => {
+            let [more, fewer] = shares.map(|(variant, share)| format!("{:.1}% in {variant:?}", 100.0 * share));
+            let text = format!(
+                "of the units, {more} have a line of the {name} before their exposure, but {fewer}; log the exposure before \
+                 the variant acts, and check the clocks"
+            );
+            Some(("uneven_start", "the variants differ before the exposure", text))
+        }
         Doubt::Empty | Doubt::Unjoined(_) | Doubt::FewValues => None,
     }
 }
@@ -223,7 +231,7 @@ fn absence(design: &Design, counts: &Counts, at: usize, doubt: Doubt<'_>) -> Opt
                 format!("no unit of {variant:?} has a line of the {name}, but lines that are left out may be theirs");
             ("unjoined_variant", format!("{problem}; check the ids that this variant logs"))
         }
-        Doubt::MostlyLeftOut | Doubt::UnevenValues(_) | Doubt::FewValues => return None,
+        Doubt::MostlyLeftOut | Doubt::UnevenValues(_) | Doubt::UnevenStart(_) | Doubt::FewValues => return None,
     };
     Some(note(kind, 0, format!("{problem}; if that is right, set --if-empty to pass")))
 }

@@ -122,6 +122,10 @@ fn a_guardrail_holds_only_if_its_lines_were_joined() {
     let anonymous = |counts: &mut Counts| counts.defects = [((2, Defect::NoUnit), 80)].into();
     check([600, 90, 0], &anonymous, wait, (NotEnoughData, "no_unit unjoined_variant"));
     check([600, 9, 9], &|counts| counts.coverage[1].early_units = 19, wait, (Pass, "early_outcome"));
+    for (before, expected) in [(110, (Pass, "")), (400, (NotEnoughData, "uneven_start"))] {
+        let before = [("control".to_owned(), 90), ("b".to_owned(), before)];
+        check([600, 50, 5], &|counts| counts.coverage[1].before = before.clone().into(), wait, expected);
+    }
 
     for (left_out, expected) in [(180, (Pass, "")), (181, (NotEnoughData, "unusable_outcome"))] {
         check([600, 90, 90], &|counts| counts.coverage[1].read.left_out = left_out, IfEmpty::Pass, expected);
@@ -140,7 +144,7 @@ fn a_guardrail_holds_only_if_its_lines_were_joined() {
 #[test]
 fn the_control_is_the_older_variant() {
     for [control, other] in
-        [["stable", "canary"], ["v9", "v10"], ["1.9", "1.10"], ["Off", "blue"], ["prod", "new"], ["A", "B"]]
+        [["stable", "canary"], ["v9", "v10"], ["1.9", "1.10"], ["Off", "blue"], ["prod", "new"], ["none", "discount"]]
     {
         let report = Report::new(&Design::default(), &counts(&[(control, 5, &[]), (other, 5, &[])]));
         assert_eq!((report.control.as_deref(), &*report.variants[0].name), (Some(control), control));

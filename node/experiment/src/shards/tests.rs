@@ -91,6 +91,7 @@ fn units_and_lines_that_do_not_count_are_counted() {
             exposed += units.iter().count();
         }
         assert_eq!((exposed, all.unmatched_units, all.early_units, all.units["a"], all.units["b"]), (4, 2, 1, 1, 0));
+        assert!(all.before.values().sum::<u64>() >= all.early_units);
         assert_eq!(["a", "b"].map(|name| (all.values[name].usable, all.values[name].left_out)), [(1, 1), (0, 1)]);
     }
 }
