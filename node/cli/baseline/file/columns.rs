@@ -124,7 +124,8 @@ impl Column<'_> {
         let (name, first) = (self.name, self.texts().next()?);
         let has_na = |column: &Self| column.cells.iter().any(|(_, text)| *text == "NA");
         let is_code = |text: &str| text.len() <= 5 && text.bytes().all(|byte| byte.is_ascii_uppercase());
-        if self.texts().all(|text| text.strip_suffix('%').is_some_and(is_number)) {
+        let is_local = |text: &str| is_number(text) && text.trim().parse::<f64>().is_err();
+        if self.texts().any(|text| text.strip_suffix('%').is_some_and(is_local)) {
             Some(format!("{name} has values such as {first:?}, which are read as texts; write them as the logs do"))
         } else if has_na(self)
             && self.texts().all(|text| is_code(text) && !["TRUE", "FALSE"].contains(&text))

@@ -79,7 +79,8 @@ fn the_column_and_the_file_decide_the_notation_of_a_number() {
     ] {
         check(file, flags, rows, "");
     }
-    check("a,b\n1,5%\n2,7%", "", "{a:1,b:5%}{a:2,b:7%}", "read as texts");
+    check("a,b\n1,5%\n2,7%", "", "{a:1,b:5%}{a:2,b:7%}", "");
+    check("a;b\n1;5,5%\n2;7,5%", "", "{a:1,b:5,5%}{a:2,b:7,5%}", "read as texts");
     check("a,b\nNA,EU\n2,NA", "", "{a:NA,b:EU}{a:2,b:NA}", "--missing NA");
     refuse("a;b\n\n12;x\n1,234;y", "line 4, column a: \"1,234\" has either three decimals or");
     refuse("a;b\n1.5;x\n1,5;y", "line 3, column a: \"1,5\" has another decimal sign than \"1.5\"");

@@ -66,6 +66,8 @@ impl<'a> Cells<'a> {
 
 impl<'a> Cell<'a> {
     fn read(text: &'a str, source: FieldSource) -> Self {
+        let bare = text.trim_matches(SIGNS).trim_ascii();
+        let text = if bare.len() < text.len() && numbers::parse(bare, Unit::None).is_some() { bare } else { text };
         let mut units = [Unit::None, Unit::Seconds, Unit::Bytes].into_iter();
         let number = units.find_map(|unit| Some((rounded(numbers::parse(text, unit)?, text), unit)));
         Self { text, number, source }
@@ -121,6 +123,8 @@ fn rounded(number: f64, text: &str) -> f64 {
     if is_long { format!("{single:e}").parse().unwrap_or(number) } else { number }
 }
 
+/// The signs around a number that do not make it a text.
+const SIGNS: [char; 6] = ['%', '$', '€', '£', '¥', '₹'];
 /// Further missing values of Python, JavaScript, SQL, R, SAS, Weka, web servers and Excel.
 #[rustfmt::skip]
 const MISSING: &[&str] = &[

@@ -77,7 +77,7 @@ impl Choice {
         let fields = self.fields.iter().map(|name| (Parameter::Fields, name.as_str()));
         let ignored = self.ignored.iter().filter(|name| !is_clock(name)).map(|name| (Parameter::Ignore, name.as_str()));
         let all = each.map(|name| (Parameter::Each, name)).into_iter().chain(fields).chain(ignored);
-        let absent = all.filter(|(_, name)| is_clock(name) || matching(name, known).next().is_none());
+        let absent = all.filter(|(_, name)| matching(name, known).next().is_none());
         let explain = |(parameter, name)| match is_clock(name) {
             true => {
                 Unmatched::new(parameter, name, format!("{name} counts as the time of a line; give it another name"))

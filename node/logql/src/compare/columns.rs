@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_protocol::record::metadata_pairs;
 
-use super::{FieldSource, Finding, Measure, Samples};
+use super::numbers::parse;
+use super::{FieldSource, Finding, Measure, Samples, Unit};
 
 /// The lines of both sets, numbered in order of time.
 pub(super) struct Table<'a> {
@@ -37,7 +38,7 @@ impl<'a> Table<'a> {
                 }
             }
         }
-        columns.retain(|name, _| !is_clock(name));
+        columns.retain(|name, column| !is_clock(name) || column.is_time_taken());
         Self { sets: lines.iter().map(|(set, _)| *set).collect(), columns: columns.into_values().collect() }
     }
 
@@ -60,6 +61,13 @@ impl<'a> Column<'a> {
             self.sources.push(source);
             self.cells.push((line, value));
         }
+    }
+
+    /// Returns whether this is a field `time` that says how long something has taken.
+    fn is_time_taken(&self) -> bool {
+        let is_short = |value: &str| parse(value, Unit::None).is_some_and(|number| number < TIME_TAKEN_MAX);
+        let taken = self.cells.iter().filter(|(_, value)| is_short(value) || parse(value, Unit::Seconds).is_some());
+        self.name.eq_ignore_ascii_case("time") && 2 * taken.count() > self.cells.len()
     }
 
     /// Returns the lines of each value.
@@ -86,5 +94,7 @@ pub(super) fn is_clock(name: &str) -> bool {
 }
 
 const CLOCKS: &[&str] = &["ts", "time", "timestamp", "date", "datetime", "asctime", "time_local", "observed_timestamp"];
+/// Greater numbers in a field `time` are points in time, such as 20261227.
+const TIME_TAKEN_MAX: f64 = 1e7;
 /// Maximum fields. Those that first occur in later lines are ignored. A guess.
 pub(super) const COLUMNS_MAX: usize = 50_000;

@@ -9,7 +9,7 @@ use twox_hash::XxHash3_64;
 
 use super::cells::{Cell, Cells, count_values, numbers_of};
 use super::choice::{Choice, is_code, is_counter, is_id_or_time, prefixed};
-use super::columns::Table;
+use super::columns::{Table, is_clock};
 use super::file::File;
 use super::findings::OCCURRENCES_MIN;
 use super::numbers::{CATEGORIES_MAX, EDGES, quantile};
@@ -118,7 +118,8 @@ impl Profile {
         if self.size.examined < LINES_MIN as u64 {
             return Err(format!("there are {} lines; a baseline needs at least {LINES_MIN}", self.size.examined));
         }
-        let unmatched = self.choice.unmatched(names, self.each.as_deref());
+        let read = names.iter().copied().filter(|name| !is_clock(name) || self.whole.fields.contains_key(*name));
+        let unmatched = self.choice.unmatched(&read.collect(), self.each.as_deref());
         if !unmatched.is_empty() {
             return Err(Vec::from_iter(unmatched.iter().map(ToString::to_string)).join(" "));
         }
@@ -184,6 +185,11 @@ impl Part {
 }
 
 impl Shape {
+    /// Returns whether most of the `present` values are too rare to be listed, so that a change among them goes unnoticed.
+    pub(super) fn is_sparse(&self, present: usize) -> bool {
+        matches!(self, Self::Values { counts, .. } if 2 * counts.values().sum::<usize>() < present)
+    }
+
     fn new(name: &str, cells: &[Cell<'_>]) -> Self {
         if let Some(histogram) = Histogram::new(cells).filter(|_| !is_code(name)) {
             return Self::Numbers(histogram);

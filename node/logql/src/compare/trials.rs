@@ -15,7 +15,7 @@ pub(super) struct Trials<'a> {
     field: &'a str,
     sources: BTreeSet<FieldSource>,
     trials: Vec<Trial>,
-    /// Whether the field has ids, times or a counter, so that only its presence is tested.
+    /// Whether the field has ids, times, a counter or mostly rare texts, so that its tests cannot show that it is unchanged.
     pub(super) is_unique: bool,
 }
 
@@ -55,6 +55,7 @@ impl<'a> Trials<'a> {
                 all.add(Change::ChangedType, Measure::Numeric, [numeric, known.numeric], present);
             }
         }
+        all.is_unique |= known.shape.is_sparse(known.present);
         all
     }
 

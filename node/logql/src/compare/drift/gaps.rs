@@ -72,6 +72,8 @@ fn obstacle(field: &str, selection: &Cells<'_>, profile: &Profile, choice: &Choi
         Some("the baseline was saved without it")
     } else if profile.choice.is_deployment(field) || saved.is_some_and(|saved| saved.shape == Shape::Unique) {
         Some("it counts as an id, a time or a part of the deployment; give --fields its full name, also when you save")
+    } else if saved.is_some_and(|saved| saved.shape.is_sparse(saved.present)) {
+        Some("most of its values are rare texts; log a plain number or a coarser category")
     } else {
         (saved.is_none() && selection.of(field).is_empty()).then_some("its value is always missing")
     }

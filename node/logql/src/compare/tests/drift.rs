@@ -69,6 +69,22 @@ fn each_kind_of_change_is_named_and_nothing_else() {
 }
 
 #[test]
+fn a_field_is_either_compared_or_named() {
+    let compare = |fields, line: fn(u64) -> String| {
+        let line = |random: &mut Random, is_selected| line(random.below(800) + 800 * u64::from(is_selected));
+        let options = DriftOptions { choice: Choice::new(fields, ""), ..options(None) };
+        let drift = Drift::new(&merged(ALL, &[records(7, [400, 400], line)]), None, &options);
+        (drift.check, drift.left_out.contains("x"))
+    };
+    assert_eq!(compare("", |number| format!("x={number}.5%")), (Check::Fail, false));
+    assert_eq!(compare("", |number| format!("x=${number}.50")), (Check::Fail, false));
+    assert_eq!(compare("time", |number| format!("time={number}")), (Check::Fail, false));
+    assert_eq!(compare("", |number| format!("time={} y=1", 1_790_000_000 + number)), (Check::Pass, false));
+    assert_eq!(compare("", |number| format!("x=sku{number} y=1")), (Check::Pass, true));
+    assert_eq!(compare("x,y", |number| format!("x=sku{number} y=1")), (Check::NotEnoughData, true));
+}
+
+#[test]
 fn a_change_in_a_small_group_is_found_only_by_groups() {
     let older = |random: &mut Random| Some((48 + random.below(30)).to_string());
     assert_eq!(drift([1_000, 1_000], None, "age de", older).check, Check::Pass);
