@@ -100,7 +100,7 @@ fn equal_seeds_give_equal_traces_everywhere() {
 const TRACES: &[(u64, u64)] = &[
     (1, 0xfbb3_48cf_ec43_f6f9),
     (2, 0x5da7_08dd_400c_13ae),
-    (3, 0x9719_dc53_3afa_6b66),
+    (3, 0x9a7e_39d5_be2a_6322),
     (5, 0x6ed7_8878_38e7_e6c5),
     (8, 0x858c_f871_c52c_01c5),
     (13, 0x7dd4_5227_734e_e63c),
