@@ -96,6 +96,7 @@ impl Drift {
     pub fn new(samples: &Samples, saved: Option<Profile>, options: &DriftOptions) -> Self {
         let (table, [size, baseline_size]) = (Table::new(samples), samples.sizes());
         let DriftOptions { threshold, choice, each } = options;
+        let known = saved.iter().flat_map(Profile::names).chain(table.names()).map(str::to_owned).collect();
         let profile = saved.unwrap_or_else(|| Profile::new(&table, (1, baseline_size), choice.clone(), each.clone()));
         let (whole, groups) = Cells::read(&table, 0, each.as_deref());
         let (fields, mut left_out) = divide_fields(&whole, &profile, choice);
@@ -125,7 +126,7 @@ impl Drift {
         let differs = !findings.is_empty() || groups.iter().any(|group| !group.findings.is_empty());
         let noise_max = threshold.clamp(NOISE_MIN, LARGE);
         let (verdict, check) = verdicts(differs, [whole.lines, profile.whole.lines], noise_max);
-        let mut unmatched = gaps::unmatched(&table, &whole, &profile, options);
+        let mut unmatched = gaps::unmatched(&known, &whole, &profile, options);
         unmatched.extend(gaps::unread(samples, &profile, choice));
         let report = Report { verdict, selection: size, baseline: profile.size, findings, unmatched };
         left_out = left_out.into_iter().take(LEFT_OUT_MAX).collect();

@@ -7,15 +7,14 @@ use logmesh_protocol::record::metadata_pairs;
 use super::DriftOptions;
 use crate::compare::cells::Cells;
 use crate::compare::choice::matching;
-use crate::compare::columns::Table;
 use crate::compare::profile::{Profile, Shape};
 use crate::compare::unmatched::{UNMATCHED_MAX, nearest};
 use crate::compare::{Choice, LINES_MIN, Parameter, Samples, Unmatched};
 use crate::pipeline::FIELDS_MAX;
 
-/// Returns the names that select nothing. Few lines say too little about which fields exist.
+/// Returns the names that select none of the `known` fields, or only ones that are not compared. Few lines say too little about which fields exist.
 pub(super) fn unmatched(
-    table: &Table<'_>,
+    known: &BTreeSet<String>,
     selection: &Cells<'_>,
     profile: &Profile,
     options: &DriftOptions,
@@ -24,7 +23,7 @@ pub(super) fn unmatched(
         return Vec::new();
     }
     let (choice, saved) = (&options.choice, &profile.whole.fields);
-    let known: BTreeSet<&str> = table.names().into_iter().chain(profile.names()).collect();
+    let known: BTreeSet<&str> = known.iter().map(String::as_str).collect();
     let mut all = choice.unmatched(&known, options.each.as_deref());
     let unused = choice.wanted().filter_map(|name| {
         let obstacles: Option<Vec<_>> =
