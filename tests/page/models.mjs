@@ -122,7 +122,7 @@ async function useFlag(page) {
   await page.goto(`${nodes[0]}/experiments?${design}`);
   await verdictIs(page, "No verdict");
   await page.getByRole("group", { name: "Guardrail 1" }).getByLabel("Without lines").selectOption("pass");
-  await page.getByLabel("Control").press("Enter");
+  await page.getByRole("textbox", { name: "Control" }).press("Enter");
   await verdictIs(page, "Pass");
 }
 
