@@ -175,7 +175,7 @@ const FIXED: &[(u64, &str)] = &[
     (4_001_209_492_496, "a node that rested after a hung turn did not lead although no other candidate was left"),
     (4_001_006_120_485, "simulator: it expected an heir not to wait for the faster clock of the last leader"),
     (5_000_201_224_041, "simulator: it took a damaged object that no query needed for a missing one"),
-    (5_000_224_891_767, "nodes whose notice periods ended later missed the objects that had expired"),
+    (5_000_226_203_703, "nodes whose notice periods ended later missed the objects that had expired"),
     (
         5_100_000_000_076,
         "simulator: it overlooked the term of the archive when it compared the retentions of two hosts",
@@ -183,7 +183,7 @@ const FIXED: &[(u64, &str)] = &[
     (5_100_000_000_269, "a node that rested after a hung turn got no states, and took over with an old one"),
     (5_100_000_000_340, "a node that had been away called an answer complete without hours that others had offloaded"),
     (5_100_000_001_610, "simulator: it did not record that the tenant used a class, so erasures were forgotten early"),
-    (5_100_000_003_163, "expired objects counted as lost after their class was changed again"),
+    (5_100_000_005_171, "expired objects counted as lost after their class was changed again"),
     (5_100_000_003_328, "a fifth rival displaced the only copy of a duty's state"),
     (
         5_100_000_003_706,
