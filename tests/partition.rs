@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Namespaces, Protocol, Record, SHORT_TIMEOUT, count, eventually, find_all,
-    one_at_a_time, records, size_from_env, skip,
+    Client, LONG_TIMEOUT, Mesh, Namespaces, Protocol, Record, SHORT_TIMEOUT, eventually, find_all, one_at_a_time,
+    records, size_from_env, skip,
 };
 
 #[test]
@@ -93,7 +93,13 @@ fn assert_whole(client: &Client, all: &[Record]) {
     });
     found.assert_has(lines(all));
     found.assert_nothing_else(lines(all));
-    assert_eq!(count(client, KEPT), all.len() as u64);
+    let query = format!("sum(count_over_time({KEPT}[1d]))");
+    let counted = eventually(SHORT_TIMEOUT, "a count is complete", || {
+        let reply = client.get_with("/loki/api/v1/query", &[("query", &query)]).ok()?;
+        print!("{}", reply.warnings());
+        reply.is_complete().then(|| reply.json())
+    });
+    assert_eq!(counted["data"]["result"][0]["value"][1], all.len().to_string());
 }
 
 fn lines(records: &[Record]) -> impl Iterator<Item = &str> {
