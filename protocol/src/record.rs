@@ -6,7 +6,7 @@
 
 mod labels;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thiserror::Error;
 
@@ -174,6 +174,9 @@ impl<'a> Chunk<'a> {
         for _ in 0..stream_count {
             streams.push(take_bytes(&mut input)?);
         }
+        if !are_distinct(&streams) {
+            return Err(ChunkError::Stream);
+        }
         let record_count = u32::try_from(take_u64(&mut input)?).map_err(|_| ChunkError::Count)?;
         Ok(Self { streams, record_count, records: input })
     }
@@ -195,6 +198,10 @@ impl<'a> Chunk<'a> {
             last_metadata: &[],
         }
     }
+}
+
+fn are_distinct(streams: &[&[u8]]) -> bool {
+    streams.is_sorted_by(|one, other| one < other) || BTreeSet::from_iter(streams).len() == streams.len()
 }
 
 /// The records of a chunk, in order.
@@ -279,9 +286,9 @@ pub enum ChunkError {
     /// Label names are not in strictly ascending order, or a value is empty.
     #[error("labels are not in canonical order")]
     LabelsUnsorted,
-    /// A record refers to a stream that is not in the table, or the streams are not in the order of their first
-    /// records.
-    #[error("a record refers to a stream out of order")]
+    /// A record refers to a stream that is not in the table, or the streams are repeated or not in the order of their
+    /// first records.
+    #[error("a stream is repeated, or a record refers to one out of order")]
     Stream,
     /// The counts contradict the content.
     #[error("the counts contradict the content")]
@@ -334,6 +341,14 @@ mod tests {
             let text: Vec<u8> = (0..len).map(|at| if at == place { 0x80 } else { 0x7f }).collect();
             assert_eq!(is_ascii(&text), place == len);
         }
+    }
+
+    #[test]
+    fn a_table_with_a_stream_twice_is_invalid() {
+        let mut bytes = write(&[2, 1, 3].map(|stream| (stream, 0, Vec::new(), String::new())));
+        let at = bytes.iter().position(|byte| *byte == b'3').unwrap();
+        bytes[at] = b'2';
+        assert_eq!(read(&bytes), Err(ChunkError::Stream));
     }
 
     proptest! {
