@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use icu_normalizer::ComposingNormalizerBorrowed;
 
 use super::columns::{Column, Table};
+use super::notation::{price, without_currency};
 use super::{FieldSource, Unit, numbers};
 use crate::spelling::{is_absent, is_printed_float, usual_spelling};
 
@@ -66,11 +67,12 @@ impl<'a> Cells<'a> {
 
 impl<'a> Cell<'a> {
     fn read(text: &'a str, source: FieldSource) -> Self {
-        let bare = text.trim_matches(SIGNS).trim_ascii();
+        let bare = without_currency(text.trim_matches('%'));
         let text = if bare.len() < text.len() && numbers::parse(bare, Unit::None).is_some() { bare } else { text };
         let mut units = [Unit::None, Unit::Seconds, Unit::Bytes].into_iter();
-        let number = units.find_map(|unit| Some((rounded(numbers::parse(text, unit)?, text), unit)));
-        Self { text, number, source }
+        let number = units.find_map(|unit| Some((numbers::parse(text, unit)?, unit)));
+        let number = number.or_else(|| Some((price(text)?, Unit::None)));
+        Self { text, number: number.map(|(number, unit)| (rounded(number, text), unit)), source }
     }
 
     /// Returns the value as a category: `1.0` is `1`, and `True` is `true`.
@@ -78,7 +80,7 @@ impl<'a> Cell<'a> {
         let usual = usual_spelling(self.text.as_bytes());
         match (self.text, self.number) {
             (text, _) if *usual != *text.as_bytes() => String::from_utf8_lossy(&usual).into_owned().into(),
-            (text, Some((number, Unit::None))) if is_printed_float(text) => {
+            (text, Some((number, Unit::None))) if is_printed_float(text) || price(text).is_some() => {
                 let shown = format!("{:?}", number + 0.0);
                 shown.strip_suffix(".0").unwrap_or(&shown).to_owned().into()
             }
@@ -123,8 +125,6 @@ fn rounded(number: f64, text: &str) -> f64 {
     if is_long { format!("{single:e}").parse().unwrap_or(number) } else { number }
 }
 
-/// The signs around a number that do not make it a text.
-const SIGNS: [char; 6] = ['%', '$', '€', '£', '¥', '₹'];
 /// Further missing values of Python, JavaScript, SQL, R, SAS, Weka, web servers and Excel.
 #[rustfmt::skip]
 const MISSING: &[&str] = &[

@@ -78,6 +78,12 @@ fn a_field_is_either_compared_or_named() {
     };
     assert_eq!(compare("", |number| format!("x={number}.5%")), (Check::Fail, false));
     assert_eq!(compare("", |number| format!("x=${number}.50")), (Check::Fail, false));
+    assert_eq!(
+        compare("", |number| format!("x=${},{:03}.50", 1 + number / 1_000, number % 1_000)),
+        (Check::Fail, false)
+    );
+    assert_eq!(compare("", |number| format!("x=-${number}")), (Check::Fail, false));
+    assert_eq!(compare("", |number| format!("x={number},50€")), (Check::Fail, false));
     assert_eq!(compare("time", |number| format!("time={number}")), (Check::Fail, false));
     assert_eq!(compare("", |number| format!("time={} y=1", 1_790_000_000 + number)), (Check::Pass, false));
     assert_eq!(compare("", |number| format!("x=sku{number} y=1")), (Check::Pass, true));
