@@ -4,7 +4,7 @@ mod advice;
 mod credentials;
 mod websocket;
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
@@ -221,7 +221,9 @@ impl Client {
         let retry_after = header("retry-after").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
         let records = header(RECORDS).and_then(RecordCounts::parse);
         let status = response.status();
-        let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec().map_err(lost)?;
+        let mut body = Vec::with_capacity(response.body().content_length().unwrap_or(0).min(ANSWER_BYTES_MAX) as usize);
+        let mut reader = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).reader();
+        reader.read_to_end(&mut body).map_err(|error| lost(error.into()))?;
         Ok(Answer { status, copies, records, complete, retry_after, body })
     }
 }

@@ -265,7 +265,13 @@ impl<'a> Iterator for Records<'a> {
 #[inline(always)]
 fn take_text<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], VarintError> {
     let text = take_bytes(input)?;
-    if is_ascii(text) || std::str::from_utf8(text).is_ok() { Ok(text) } else { Err(VarintError::NotUtf8) }
+    if is_utf8(text) { Ok(text) } else { Err(VarintError::NotUtf8) }
+}
+
+/// Whether bytes are UTF-8. Faster than the standard library for short lines in ASCII.
+#[inline(always)]
+pub fn is_utf8(text: &[u8]) -> bool {
+    is_ascii(text) || std::str::from_utf8(text).is_ok()
 }
 
 /// Whether all bytes are ASCII. Faster for short lines than the standard library, which checks the last bytes one by one.

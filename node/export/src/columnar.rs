@@ -2,7 +2,6 @@
 
 mod chunk;
 
-use std::fs::File;
 use std::io::BufWriter;
 use std::sync::Arc;
 
@@ -16,11 +15,12 @@ use crate::encoding::PageEncoder;
 use crate::page::{Row, STANDARD_FIELDS};
 use crate::schema::{Column, FIRST_COLUMNS, Kind, LATER_COLUMNS, Schema};
 use crate::stripe::{Stripe, StripeBuilder};
+use crate::uncached::Uncached;
 
 /// A Parquet file that is being written.
 pub(crate) struct ParquetFile<'a> {
     schema: &'a Schema,
-    out: SerializedFileWriter<BufWriter<File>>,
+    out: SerializedFileWriter<BufWriter<Uncached>>,
     encoder: PageEncoder,
     /// Has the rows that are in no page yet.
     builder: StripeBuilder,
@@ -40,7 +40,7 @@ struct Size {
 }
 
 impl<'a> ParquetFile<'a> {
-    pub(crate) fn new(file: File, schema: &'a Schema, tenant: &str) -> Result<Self, ExportError> {
+    pub(crate) fn new(file: Uncached, schema: &'a Schema, tenant: &str) -> Result<Self, ExportError> {
         let (file, message) = (BufWriter::with_capacity(BUFFER_BYTES, file), parse_message_type(&message(schema))?);
         let out = SerializedFileWriter::new(file, Arc::new(message), Arc::new(WriterProperties::default()))?;
         let (encoder, builder, chunks) = (PageEncoder::new(), StripeBuilder::new(schema, tenant), chunks(&out));
@@ -108,7 +108,7 @@ impl<'a> ParquetFile<'a> {
     }
 }
 
-fn chunks(out: &SerializedFileWriter<BufWriter<File>>) -> Vec<Chunk> {
+fn chunks(out: &SerializedFileWriter<BufWriter<Uncached>>) -> Vec<Chunk> {
     out.schema_descr().columns().iter().cloned().map(Chunk::new).collect()
 }
 

@@ -6,6 +6,7 @@
 
 use logmesh_protocol::varint::{put_i64, put_u64, take_i64, take_u64};
 use zstd::bulk::Compressor;
+use zstd::zstd_safe::CParameter;
 
 use crate::ExportError;
 use crate::page::take_array;
@@ -93,7 +94,9 @@ impl Bits {
 
 impl PageEncoder {
     pub(crate) fn new() -> Self {
-        Self { compressor: Compressor::new(ZSTD_LEVEL).expect("the level exists"), compressed: Vec::new() }
+        let mut compressor = Compressor::default();
+        ZSTD.into_iter().try_for_each(|parameter| compressor.set_parameter(parameter)).expect("the values are valid");
+        Self { compressor, compressed: Vec::new() }
     }
 
     pub(crate) fn compress(&mut self, raw: &[u8]) -> &[u8] {
@@ -204,5 +207,6 @@ pub(crate) const DELTA_MAX: u64 = 1 << 54;
 const BLOCK: usize = 128;
 const MINIBLOCKS: usize = 4;
 const MINIBLOCK: usize = BLOCK / MINIBLOCKS;
-/// The fastest ordinary level. Lower ones save a tenth of the time, and make files larger by half.
-const ZSTD_LEVEL: i32 = 1;
+/// The fastest ordinary level; lower ones make files larger by half. With a small table and long matches, it spends less time on
+/// the chance repetitions in ids, which save little.
+const ZSTD: [CParameter; 3] = [CParameter::CompressionLevel(1), CParameter::HashLog(11), CParameter::MinMatch(7)];

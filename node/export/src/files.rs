@@ -10,6 +10,7 @@ use crate::columnar::ParquetFile;
 use crate::schema::Schema;
 use crate::sort::Sorted;
 use crate::text::TextFile;
+use crate::uncached::Uncached;
 
 /// The format of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +96,7 @@ impl<'a> Files<'a> {
 
     fn create(&mut self) -> Result<Open<'a>, ExportError> {
         let path = self.directory.join(self.written.paths.len().to_string());
-        let file = File::create(&path)?;
+        let file = Uncached::new(File::create(&path)?);
         self.written.paths.push(path);
         Ok(match self.format {
             Format::Parquet => Open::Parquet(Box::new(ParquetFile::new(file, self.schema, self.tenant)?)),

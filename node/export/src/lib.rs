@@ -14,6 +14,7 @@ mod schema;
 mod sort;
 mod stripe;
 mod text;
+mod uncached;
 mod writer;
 
 use logmesh_protocol::varint::VarintError;

@@ -158,29 +158,41 @@ pub(crate) fn is_standard(field: &str) -> bool {
 }
 
 /// Reads an integer that is written as it would be printed.
-#[inline]
-fn plain_int(text: &[u8]) -> Option<i64> {
+#[inline(always)]
+pub(crate) fn plain_int(text: &[u8]) -> Option<i64> {
     let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |digits| (-1, digits));
     if digits.first().is_none_or(|first| *first == b'0' && text.len() > 1) {
         return None;
     }
-    let add = |number: i64, digit: &u8| {
-        number.checked_mul(10)?.checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
-    };
-    digits.iter().try_fold(0, add)
+    match digits.len() <= EXACT_DIGITS_MAX {
+        true => Some(sign * digits.iter().try_fold(0, add_digit)?),
+        false => str::from_utf8(text).ok().filter(|_| digits[0].is_ascii_digit())?.parse().ok(),
+    }
+}
+
+#[inline(always)]
+fn add_digit(number: i64, digit: &u8) -> Option<i64> {
+    let digit = digit.wrapping_sub(b'0');
+    (digit < 10).then(|| 10 * number + i64::from(digit))
 }
 
 /// Reads a number such as `12.5`. Its digits and the power of ten are exact as floats, so their quotient is the nearest float.
-#[inline]
-fn short_decimal(text: &[u8]) -> Option<f64> {
-    let point = text.iter().position(|byte| *byte == b'.').filter(|_| text.len() <= EXACT_DIGITS_MAX)?;
-    let (whole, fraction) = (&text[..point], &text[point + 1..]);
-    if matches!(whole, [] | [b'0', _, ..]) || fraction.is_empty() {
+#[inline(always)]
+pub(crate) fn short_decimal(text: &[u8]) -> Option<f64> {
+    if text.len() > EXACT_DIGITS_MAX {
         return None;
     }
-    let add = |number: i64, digit: &u8| Some(10 * number + i64::from(char::from(*digit).to_digit(10)?));
-    let digits = fraction.iter().try_fold(whole.iter().try_fold(0, add)?, add)?;
-    Some(digits as f64 / 10i64.pow(fraction.len() as u32) as f64)
+    let (mut whole, mut point) = (0, 0);
+    while let Some(more) = add_digit(whole, text.get(point)?) {
+        (whole, point) = (more, point + 1);
+    }
+    let fraction = text[point..].strip_prefix(b".").filter(|fraction| !fraction.is_empty())?;
+    if matches!(text[..point], [] | [b'0', _, ..]) {
+        return None;
+    }
+    let add = |(number, unit), digit| Some((add_digit(number, digit)?, 10 * unit));
+    let (number, unit): (i64, i64) = fraction.iter().try_fold((whole, 1), add)?;
+    Some(number as f64 / unit as f64)
 }
 
 /// Reads an integer in another notation, such as `007` or `2.0`.

@@ -28,7 +28,7 @@ fn page_of(schema: &Schema, lines: &[&str]) -> Vec<u8> {
     let mut page = writer(schema);
     page.labels([("service_name", "web")].into_iter());
     for (time, line) in (0..).zip(lines) {
-        page.begin_row(Head { time, key: [0, 0], accepted: Head::UNKNOWN }, line, false);
+        page.begin_row(Head { time, key: [0, 0], accepted: Head::UNKNOWN }, line.as_bytes(), false);
         page.field(STANDARD_FIELDS.len(), line.as_bytes(), false);
         page.end_row();
     }
@@ -86,7 +86,7 @@ proptest! {
         for (service, time, line, accepted) in rows {
             let (name, accepted) = (format!("service {service}"), if accepted == 0 { Head::UNKNOWN } else { accepted });
             page.labels([("service_name", name.as_str())].into_iter());
-            page.begin_row(Head { time, key: [service, line], accepted }, &line.to_string(), false);
+            page.begin_row(Head { time, key: [service, line], accepted }, line.to_string().as_bytes(), false);
             page.end_row();
             let first = expected.entry((name, time, line.to_string())).or_insert(accepted);
             *first = accepted.min(*first);
@@ -136,7 +136,7 @@ fn parquet_and_json_lines_have_the_same_rows() {
         page.labels(labels.into_iter().take(if row < 5 { row % 2 } else { 2 }));
         let accepted = if row % 7 == 0 { Head::UNKNOWN } else { 5 };
         let body = if row == 9 { "long\n".repeat(100_000) } else { format!("line \"{row}\"") };
-        page.begin_row(Head { time: 1_001 * (row as i64 - 2), key: [0, 0], accepted }, &body, false);
+        page.begin_row(Head { time: 1_001 * (row as i64 - 2), key: [0, 0], accepted }, body.as_bytes(), false);
         let values = [format!("id {row}"), format!("-{row}1"), format!("{row}.5"), (row % 3 == 0).to_string()];
         for (at, value) in values.iter().enumerate().filter(|(at, _)| row % (at + 2) != 1) {
             page.field(STANDARD_FIELDS.len() + at, value.as_bytes(), false);
@@ -238,7 +238,7 @@ fn fields_get_the_type_of_nearly_all_their_values() {
     let (mut page, mut detector) = (writer(&schema), Detector::default());
     page.labels([("shard", "3")].into_iter());
     for row in 0..2_000 {
-        page.begin_row(Head { time: 0, key: [0, 0], accepted: 0 }, "", false);
+        page.begin_row(Head { time: 0, key: [0, 0], accepted: 0 }, b"", false);
         let unless = |each: i32, rare: &'static str, usual: &'static str| if row % each == 0 { rare } else { usual };
         let values = [
             unless(20, "-", "512"),

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::fs::File;
 use std::io::{BufWriter, Write};
 
 use csv::{QuoteStyle, WriterBuilder};
@@ -10,6 +9,7 @@ use csv::{QuoteStyle, WriterBuilder};
 use crate::ExportError;
 use crate::page::{Cell, Row, SERVICE_NAME, STANDARD_FIELDS, pairs};
 use crate::schema::{FIRST_COLUMNS, LATER_COLUMNS, Schema, Value};
+use crate::uncached::Uncached;
 
 /// A file of text that is being written.
 pub(crate) struct TextFile<'a> {
@@ -23,21 +23,21 @@ pub(crate) struct TextFile<'a> {
 
 enum Out {
     /// The file, and the text before each cell.
-    JsonLines(BufWriter<File>, Vec<String>),
-    Csv(Box<csv::Writer<File>>),
+    JsonLines(BufWriter<Uncached>, Vec<String>),
+    Csv(Box<csv::Writer<Uncached>>),
 }
 
 /// Writes a text into a cell.
 type PutText = fn(&mut Vec<u8>, &[u8]);
 
 impl<'a> TextFile<'a> {
-    pub(crate) fn json_lines(file: File, schema: &'a Schema, tenant: &'a str) -> Self {
+    pub(crate) fn json_lines(file: Uncached, schema: &'a Schema, tenant: &'a str) -> Self {
         let key = |(at, name)| format!("{}\"{name}\":", if at == 0 { '{' } else { ',' });
         let keys = names(schema).enumerate().map(key).collect();
         Self::new(Out::JsonLines(BufWriter::with_capacity(BUFFER_BYTES, file), keys), schema, tenant)
     }
 
-    pub(crate) fn csv(file: File, schema: &'a Schema, tenant: &'a str) -> Result<Self, ExportError> {
+    pub(crate) fn csv(file: Uncached, schema: &'a Schema, tenant: &'a str) -> Result<Self, ExportError> {
         // Some spreadsheets also split at semicolons and tabs, unless the text is quoted.
         let mut out =
             WriterBuilder::new().quote_style(QuoteStyle::NonNumeric).buffer_capacity(BUFFER_BYTES).from_writer(file);

@@ -39,12 +39,12 @@ impl<'a> PageWriter<'a> {
         self.builder.iter_mut().for_each(|builder| builder.set_labels(&self.labels));
     }
 
-    /// Begins a row. `is_striped` should hold for the rows that [`striped_rows`] returns. It only affects the speed.
+    /// Begins a row whose body is UTF-8. `is_striped` should hold for the rows that [`striped_rows`] returns. It only affects the speed.
     #[inline]
-    pub fn begin_row(&mut self, head: Head, body: &str, is_striped: bool) {
+    pub fn begin_row(&mut self, head: Head, body: &[u8], is_striped: bool) {
         self.is_striped = is_striped;
         if !is_striped {
-            return self.items.begin_row(head, body.as_bytes());
+            return self.items.begin_row(head, body);
         }
         if self.builder.as_ref().is_some_and(|builder| builder.should_end_before(head.time)) {
             self.end_stripe();
@@ -54,7 +54,7 @@ impl<'a> PageWriter<'a> {
             builder.set_labels(&self.labels);
             builder
         };
-        self.builder.get_or_insert_with(new).begin_row(head, body.as_bytes());
+        self.builder.get_or_insert_with(new).begin_row(head, body);
     }
 
     /// Adds an attribute in UTF-8 to the row. The names in a row must differ.
@@ -65,8 +65,15 @@ impl<'a> PageWriter<'a> {
 
     /// Adds the text of a column in UTF-8 to the row. A text that the column cannot reproduce also becomes an attribute,
     /// unless `is_mapped` says that the labels or the attributes have it already.
-    #[inline]
+    #[inline(always)]
     pub fn field(&mut self, at: usize, text: &[u8], is_mapped: bool) {
+        if !(self.is_striped && self.builder.as_mut().is_some_and(|builder| builder.usual_field(at, text))) {
+            self.any_field(at, text, is_mapped);
+        }
+    }
+
+    #[inline(never)]
+    fn any_field(&mut self, at: usize, text: &[u8], is_mapped: bool) {
         let column = &self.schema.columns[at];
         let (value, is_exact) = column.kind.convert(text, &self.units);
         match value {

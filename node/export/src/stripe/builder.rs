@@ -109,6 +109,14 @@ impl StripeBuilder {
         }
     }
 
+    /// Converts the text of a column and adds it, if it is of the usual form. Returns whether it was.
+    #[inline(always)]
+    pub(crate) fn usual_field(&mut self, column: usize, text: &[u8]) -> bool {
+        let Some(bytes) = self.fields[column].set_usual(self.times.len() - 1, text) else { return false };
+        self.bytes += VALUE_BYTES + bytes;
+        true
+    }
+
     #[inline]
     pub(crate) fn end_row(&mut self) {
         self.attributes.end_row();

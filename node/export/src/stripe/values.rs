@@ -1,13 +1,16 @@
 //! Collects the values of one column of a stripe, and encodes them.
 
 use super::{Content, Leaf, number_bytes};
-use crate::dictionary::Dictionary;
+use crate::dictionary::{Dictionary, Recent};
 use crate::encoding::{Bits, DELTA_MAX, PageEncoder, put_deltas, put_plain, repeat_end};
-use crate::schema::{Kind, Value};
+use crate::schema::{Kind, Value, plain_int, short_decimal};
 
 /// A column in which rows may lack a value.
 pub(super) struct Optional {
+    /// Says which rows have a value. All further rows up to `rows` have one.
     defined: Bits,
+    /// The row after the last one with a value.
+    rows: usize,
     values: Values,
 }
 
@@ -15,6 +18,8 @@ enum Values {
     Texts(Texts),
     Ints(Vec<i64>),
     Floats(Vec<[u8; 8]>),
+    /// Floats whose texts have units.
+    Amounts(Vec<[u8; 8]>),
     Booleans(Bits),
 }
 
@@ -24,6 +29,7 @@ pub(super) struct Texts {
     count: usize,
     is_plain: bool,
     dictionary: Dictionary,
+    recent: Recent,
     numbers: Vec<u16>,
     plain: Vec<u8>,
 }
@@ -52,50 +58,86 @@ impl Optional {
         let values = match kind {
             Kind::String => Values::Texts(Texts::default()),
             Kind::Int => Values::Ints(Vec::new()),
-            Kind::Float | Kind::Duration | Kind::Bytes => Values::Floats(Vec::new()),
+            Kind::Float => Values::Floats(Vec::new()),
+            Kind::Duration | Kind::Bytes => Values::Amounts(Vec::new()),
             Kind::Boolean => Values::Booleans(Bits::default()),
         };
-        Self { defined: Bits::default(), values }
+        Self { defined: Bits::default(), rows: 0, values }
     }
 
     /// Sets the value of a row, unless it has one or the type is wrong. Skipped rows are null.
     #[inline(always)]
     pub(super) fn set(&mut self, row: usize, value: Value<'_>) {
-        if self.defined.len > row {
+        if self.rows > row {
             return;
         }
         match (&mut self.values, value) {
             (Values::Texts(texts), Value::Text(text)) => texts.push(text),
             (Values::Ints(numbers), Value::Int(number)) => numbers.push(number),
-            (Values::Floats(numbers), Value::Float(number)) => numbers.push(number.to_le_bytes()),
+            (Values::Floats(numbers) | Values::Amounts(numbers), Value::Float(number)) => {
+                numbers.push(number.to_le_bytes())
+            }
             (Values::Booleans(bits), Value::Boolean(value)) => bits.push(value),
             _ => return,
         }
-        self.defined.pad(row);
-        self.defined.push(true);
+        self.define(row, 1);
+    }
+
+    /// Does the work of [`Kind::convert`] and [`Optional::set`] for the most frequent texts, which the column reproduces. Returns
+    /// the size of the value's text, or `None` if it has set nothing.
+    #[inline(always)]
+    pub(super) fn set_usual(&mut self, row: usize, text: &[u8]) -> Option<usize> {
+        let mut bytes = 0;
+        match &mut self.values {
+            _ if self.rows > row => return None,
+            Values::Texts(texts) => {
+                texts.push(text);
+                bytes = text.len();
+            }
+            Values::Ints(numbers) => numbers.push(plain_int(text)?),
+            Values::Floats(numbers) => numbers.push(short_decimal(text)?.to_le_bytes()),
+            Values::Amounts(_) | Values::Booleans(_) => return None,
+        }
+        self.define(row, 1);
+        Some(bytes)
     }
 
     /// Gives a text to `count` rows from `row` on.
     pub(super) fn repeat(&mut self, row: usize, count: usize, text: &[u8]) {
         if let Values::Texts(texts) = &mut self.values {
             texts.repeat([text].into_iter(), count);
-            self.defined.pad(row);
-            self.defined.push_pattern(1, count, |_| true);
+            self.define(row, count);
         }
+    }
+
+    /// Notes that `count` rows from `row` on have values.
+    #[inline(always)]
+    fn define(&mut self, row: usize, count: usize) {
+        if self.rows < row {
+            self.write_defined(row);
+        }
+        self.rows = row + count;
+    }
+
+    /// Extends `defined` to this number of rows.
+    fn write_defined(&mut self, rows: usize) {
+        self.defined.push_pattern(1, self.rows - self.defined.len, |_| true);
+        self.defined.pad(rows);
     }
 
     /// Moves the values of `rows` rows to a leaf.
     pub(super) fn finish(&mut self, rows: usize, leaves: &mut Leaves<'_>) {
-        self.defined.pad(rows);
+        self.write_defined(rows);
         self.defined.put_levels(&mut leaves.raw);
         self.defined.clear();
+        self.rows = 0;
         match &mut self.values {
             Values::Texts(texts) => texts.finish(rows, leaves),
             Values::Ints(numbers) => {
                 leaves.put_ints(rows, numbers);
                 numbers.clear();
             }
-            Values::Floats(numbers) => {
+            Values::Floats(numbers) | Values::Amounts(numbers) => {
                 leaves.put_plain(rows, numbers.len(), numbers.as_flattened());
                 numbers.clear();
             }
@@ -108,13 +150,13 @@ impl Optional {
 }
 
 impl Texts {
-    #[inline]
+    #[inline(always)]
     pub(super) fn push(&mut self, text: &[u8]) {
         self.count += 1;
         if self.is_plain {
             return put_plain(&mut self.plain, text);
         }
-        let number = self.dictionary.insert(text);
+        let number = self.recent.insert(&mut self.dictionary, text);
         self.numbers.push(number as u16);
         if number as usize >= DISTINCT_MAX.min(DISTINCT_FIRST + self.count / VALUES_PER_DISTINCT_MIN) {
             self.make_plain();

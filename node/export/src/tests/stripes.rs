@@ -24,7 +24,7 @@ fn page_of_runs(schema: &Schema, runs: &[Run], stripes: bool) -> Vec<u8> {
         for (at, number) in numbers.clone().enumerate() {
             let accepted = if number % 5 == 0 { Head::UNKNOWN } else { *accepted };
             let head = Head { time: 1_001 * (number / 3), key: [*stream as u64, number as u64], accepted };
-            page.begin_row(head, &format!("line {number}"), striped.contains(&at));
+            page.begin_row(head, format!("line {number}").as_bytes(), striped.contains(&at));
             let n = if number % 100 == 2 { "-".to_owned() } else { (number * number % 1_000).to_string() };
             let texts = [number, number % 300, number % 2].map(|number| format!("text {number}"));
             let others = [
@@ -98,7 +98,7 @@ fn a_stripe_with_equal_or_unsorted_rows_is_sorted() {
         let mut page = writer(&schema);
         page.labels([].into_iter());
         for time in times {
-            page.begin_row(Head { time, key: [0, 0], accepted: 0 }, "", true);
+            page.begin_row(Head { time, key: [0, 0], accepted: 0 }, b"", true);
             page.end_row();
         }
         let rows = export(&page.finish(), &schema, Format::Parquet, u64::MAX, |written| parquet_rows(&written));
@@ -113,7 +113,7 @@ proptest! {
         let mut page = writer(&schema);
         page.labels([("a", "b")].into_iter());
         for time in 0..300 {
-            page.begin_row(Head { time, key: [0, 0], accepted: 0 }, "", true);
+            page.begin_row(Head { time, key: [0, 0], accepted: 0 }, b"", true);
             page.field(STANDARD_FIELDS.len(), if time == 5 { b"x" } else { b"1" }, false);
             page.end_row();
         }

@@ -277,7 +277,7 @@ impl<S: FieldSink> Scan<'_, '_, S> {
         self.word(word, offered && self.scratch.non_finite == NonFinite::Offered)
     }
 
-    #[inline]
+    #[inline(always)]
     fn number(&mut self) -> Result<(), JsonError> {
         self.at += usize::from(self.peek() == Some(b'-'));
         if self.peek() == Some(b'0') {

@@ -2,8 +2,10 @@
 //!
 //! The result is that of the stages `json`, `logfmt` and `fields`. Lines with errors or other rare cases are left to these.
 
+use std::array;
 use std::collections::HashMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use logmesh_protocol::record::Labels;
@@ -40,10 +42,9 @@ pub(super) struct Keys {
     by_text: HashMap<(usize, Vec<u8>), usize, RandomState>,
     names: Vec<Name>,
     by_name: HashMap<String, usize, RandomState>,
-    /// The key that was read last.
-    last: usize,
-    /// The number of keys in the current line.
-    count: usize,
+    /// The stream of the lines, and the names of their metadata.
+    stream: Arc<Labels>,
+    metadata: Vec<String>,
     values: Vec<Value>,
     /// The values that had escapes.
     decoded: String,
@@ -52,13 +53,26 @@ pub(super) struct Keys {
     labels: u64,
 }
 
+/// How far a line is read.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    /// The key that was read last.
+    key: usize,
+    /// The number of keys so far.
+    count: usize,
+}
+
 #[derive(Debug, Default)]
 struct Key {
     /// As it is written.
     text: Vec<u8>,
+    /// The first 16 bytes of `text`, and a mask for as many as it has.
+    start: (u128, u128),
     /// The key of the object that it is in.
     parent: usize,
     name: usize,
+    /// The name that its values get, if any, and the labels for which this holds.
+    label: (Option<usize>, u64),
     /// The key that followed it last time.
     next: usize,
 }
@@ -66,8 +80,6 @@ struct Key {
 #[derive(Debug, Default)]
 struct Name {
     text: String,
-    /// The name that its values get, if any, and the labels for which this holds.
-    label: (Option<usize>, u64),
     /// The last line that had a value with this name.
     line: u64,
 }
@@ -92,29 +104,39 @@ impl NumberedFields {
         Some(Self { syntax, json: JsonScanner::default(), access: Finder::new(" \""), keys: Keys::new() })
     }
 
-    /// Notes that the following lines have another stream or other metadata.
-    pub(crate) fn forget_labels(&mut self) {
+    /// Sets the stream of the following lines.
+    pub(crate) fn set_stream(&mut self, stream: &Arc<Labels>) {
+        self.keys.stream = stream.clone();
         self.keys.labels += 1;
     }
 
-    /// Extracts the fields of a line whose labels no stage has changed. Returns false if the stage must do it.
-    pub(crate) fn read(&mut self, line: &str, stream: &Labels, metadata: &Pairs) -> bool {
-        let (line, keys) = (line.as_bytes(), &mut self.keys);
+    /// Sets the metadata of the following lines.
+    pub(crate) fn set_metadata(&mut self, metadata: &Pairs) {
+        let names = || metadata.iter().map(|(name, _)| name);
+        if !names().eq(&self.keys.metadata) {
+            self.keys.metadata = names().map(str::to_owned).collect();
+            self.keys.labels += 1;
+        }
+    }
+
+    /// Extracts the fields of a line in UTF-8 whose labels no stage has changed. Returns false if the stage must do it.
+    pub(crate) fn read(&mut self, line: &[u8]) -> bool {
+        let keys = &mut self.keys;
         let read = match self.syntax {
             Syntax::Json => self.json.members(line, keys),
             Syntax::Any if line.trim_ascii_start().starts_with(b"{") => self.json.members(line, keys),
             Syntax::Any if self.access.find(line).is_some() => None,
             Syntax::Logfmt | Syntax::Any => keys.read_logfmt(line),
         };
-        read.and_then(|()| keys.label(stream, metadata)).is_some()
+        read.is_some()
     }
 
     /// Returns the number of the name, the name and the value of each field of `line`, which must have been read last.
     #[inline]
-    pub(crate) fn iter<'a>(&'a self, line: &'a str) -> impl Iterator<Item = (usize, &'a str, &'a [u8])> {
+    pub(crate) fn iter<'a>(&'a self, line: &'a [u8]) -> impl Iterator<Item = (usize, &'a str, &'a [u8])> {
         self.keys.values.iter().map(move |Value { name, place, is_decoded }| {
-            let text = if *is_decoded { self.keys.decoded.as_str() } else { line };
-            (*name, self.keys.names[*name].text.as_str(), &text.as_bytes()[place.clone()])
+            let text = if *is_decoded { self.keys.decoded.as_bytes() } else { line };
+            (*name, self.keys.names[*name].text.as_str(), &text[place.clone()])
         })
     }
 }
@@ -126,37 +148,42 @@ impl Keys {
 
     fn new() -> Self {
         let root = || Key { parent: usize::MAX, ..Key::default() };
-        let (by_text, names, by_name, last, count, values, decoded) = Default::default();
+        let (by_text, names, by_name, stream, metadata, values, decoded) = Default::default();
         let keys = vec![root(), root()];
-        let mut keys = Self { keys, by_text, names, by_name, last, count, values, decoded, line: 0, labels: 1 };
+        let mut keys = Self { keys, by_text, names, by_name, stream, metadata, values, decoded, line: 0, labels: 1 };
         keys.name(String::new());
         keys
     }
 
-    pub(super) fn begin_line(&mut self, root: usize) {
-        (self.last, self.count, self.line) = (root, 0, self.line + 1);
+    pub(super) fn begin_line(&mut self, root: usize) -> Progress {
+        self.line += 1;
         self.values.clear();
         self.decoded.clear();
+        Progress { key: root, count: 0 }
     }
 
-    /// Returns the text of the key that probably follows in the object `parent`.
-    #[inline]
-    pub(super) fn expected(&self, parent: usize) -> Option<&[u8]> {
-        let key = &self.keys[self.keys[self.last].next];
-        (key.parent == parent).then_some(key.text.as_slice())
+    /// Returns the length of the key that probably follows in the object `parent`, if `rest` begins with it.
+    #[inline(always)]
+    pub(super) fn expected(&self, progress: Progress, parent: usize, rest: &[u8]) -> Option<usize> {
+        let Key { text, start: (start, mask), parent: own, .. } = &self.keys[self.keys[progress.key].next];
+        let follows = match rest.first_chunk().filter(|_| text.len() <= size_of::<u128>()) {
+            Some(bytes) => u128::from_le_bytes(*bytes) & mask == *start,
+            None => rest.starts_with(text),
+        };
+        (follows && *own == parent).then_some(text.len())
     }
 
     /// Moves to the expected key, and returns it.
-    #[inline]
-    pub(super) fn advance(&mut self) -> Option<usize> {
-        (self.last, self.count) = (self.keys[self.last].next, self.count + 1);
-        (self.count <= FIELDS_MAX).then_some(self.last)
+    #[inline(always)]
+    pub(super) fn advance(&self, progress: &mut Progress) -> Option<usize> {
+        *progress = Progress { key: self.keys[progress.key].next, count: progress.count + 1 };
+        (progress.count <= FIELDS_MAX).then_some(progress.key)
     }
 
     /// Makes a key the expected one. `content` is the part of its text that is in its name.
-    pub(super) fn expect(&mut self, parent: usize, text: &[u8], content: &[u8]) -> Option<()> {
+    pub(super) fn expect(&mut self, progress: Progress, parent: usize, text: &[u8], content: &[u8]) -> Option<()> {
         let wanted = (parent, text.to_vec());
-        self.keys[self.last].next = match self.by_text.get(&wanted) {
+        self.keys[progress.key].next = match self.by_text.get(&wanted) {
             Some(known) => *known,
             None => {
                 let mut name = self.names[self.keys[parent].name].text.clone();
@@ -165,7 +192,9 @@ impl Keys {
                 }
                 name.extend((!name.is_empty()).then_some('_'));
                 push_sanitized(&mut name, content);
-                let key = Key { text: text.to_vec(), parent, name: self.name(name), next: 0 };
+                let word = |byte: fn(&u8) -> u8| u128::from_le_bytes(array::from_fn(|at| text.get(at).map_or(0, byte)));
+                let start = (word(|byte| *byte), word(|_| u8::MAX));
+                let key = Key { text: text.to_vec(), start, parent, name: self.name(name), ..Key::default() };
                 self.by_text.insert(wanted, self.keys.len());
                 self.keys.push(key);
                 self.keys.len() - 1
@@ -175,76 +204,74 @@ impl Keys {
     }
 
     /// Adds a part of the line as the value of a key.
-    #[inline]
-    pub(super) fn add(&mut self, key: usize, place: Range<usize>) {
-        self.values.push(Value { name: self.keys[key].name, place, is_decoded: false });
+    #[inline(always)]
+    pub(super) fn add(&mut self, key: usize, place: Range<usize>) -> Option<()> {
+        self.add_value(key, place, false)
     }
 
     /// Adds the text that `decode` appends as the value of a key.
-    pub(super) fn add_decoded(&mut self, key: usize, decode: impl FnOnce(&mut String)) {
+    pub(super) fn add_decoded(&mut self, key: usize, decode: impl FnOnce(&mut String)) -> Option<()> {
         let start = self.decoded.len();
         decode(&mut self.decoded);
-        self.values.push(Value { name: self.keys[key].name, place: start..self.decoded.len(), is_decoded: true });
+        self.add_value(key, start..self.decoded.len(), true)
+    }
+
+    /// Adds a value with the name of its label, unless it becomes none or the line has one with this name.
+    #[inline(always)]
+    fn add_value(&mut self, key: usize, place: Range<usize>, is_decoded: bool) -> Option<()> {
+        let label = match self.keys[key].label {
+            (label, labels) if labels == self.labels => label,
+            _ => self.find_label(key)?,
+        };
+        if let Some(name) = label
+            && std::mem::replace(&mut self.names[name].line, self.line) != self.line
+        {
+            self.values.push(Value { name, place, is_decoded });
+        }
+        Some(())
     }
 
     fn read_logfmt(&mut self, line: &[u8]) -> Option<()> {
-        self.begin_line(Self::LOGFMT);
+        let mut progress = self.begin_line(Self::LOGFMT);
         if memchr::memchr(b'=', line).is_none() {
             return Some(());
         }
+        let start_of = |part: &[u8]| part.as_ptr().addr() - line.as_ptr().addr();
         let scanned = logfmt::scan(line, false, |text, value| {
             if value.is_empty() {
                 return Ok(());
             }
-            if self.expected(Self::LOGFMT) != Some(text) {
-                self.expect(Self::LOGFMT, text, text).ok_or(TooManyFields)?;
+            if self.expected(progress, Self::LOGFMT, &line[start_of(text)..]) != Some(text.len()) {
+                self.expect(progress, Self::LOGFMT, text, text).ok_or(TooManyFields)?;
             }
-            let (key, start) =
-                (self.advance().ok_or(TooManyFields)?, value.raw().as_ptr().addr() - line.as_ptr().addr());
-            match value.has_escapes() {
+            let (key, start) = (self.advance(&mut progress).ok_or(TooManyFields)?, start_of(value.raw()));
+            let added = match value.has_escapes() {
                 true => self.add_decoded(key, |out| value.push_to(out)),
                 false => self.add(key, start..start + value.raw().len()),
-            }
-            Ok(())
+            };
+            added.ok_or(TooManyFields)
         });
         scanned.ok()
     }
 
-    /// Gives the values the names of their labels, and keeps the first one of each name.
-    fn label(&mut self, stream: &Labels, metadata: &Pairs) -> Option<()> {
-        let mut kept = 0;
-        for at in 0..self.values.len() {
-            let name = self.values[at].name;
-            if self.names[name].label.1 != self.labels {
-                self.names[name].label = (self.label_of(name, stream, metadata)?, self.labels);
+    /// Returns the name of the label that a key becomes, if it becomes one. Fails if this would displace metadata.
+    #[cold]
+    fn find_label(&mut self, key: usize) -> Option<Option<usize>> {
+        let name = self.keys[key].name;
+        let (text, is_metadata) = (&self.names[name].text, |text: &String| self.metadata.contains(text));
+        let label = if matches!(text.as_str(), ERROR | ERROR_DETAILS | "") {
+            None
+        } else if self.stream.value(text).is_none() && !is_metadata(text) {
+            Some(name)
+        } else {
+            match [text, EXTRACTED].concat() {
+                text if self.stream.value(&text).is_some() => None,
+                text if is_metadata(&text) => return None,
+                text => Some(self.name(text)),
             }
-            let Some(label) = self.names[name].label.0 else { continue };
-            if std::mem::replace(&mut self.names[label].line, self.line) != self.line {
-                self.values[at].name = label;
-                if kept < at {
-                    self.values.swap(kept, at);
-                }
-                kept += 1;
-            }
-        }
-        self.values.truncate(kept);
-        Some(())
-    }
-
-    /// Returns the name of the label that a field becomes, if it becomes one. Fails if this would displace metadata.
-    fn label_of(&mut self, name: usize, stream: &Labels, metadata: &Pairs) -> Option<Option<usize>> {
-        let text = self.names[name].text.as_str();
-        if matches!(text, ERROR | ERROR_DETAILS | "") {
-            return Some(None);
-        }
-        if stream.value(text).is_none() && metadata.value(text).is_none() {
-            return Some(Some(name));
-        }
-        let text = [text, EXTRACTED].concat();
-        match stream.value(&text) {
-            Some(_) => Some(None),
-            None => metadata.value(&text).is_none().then(|| Some(self.name(text))),
-        }
+        };
+        self.keys[key].label = (label, self.labels);
+        Some(label)
     }
 
     fn name(&mut self, text: String) -> usize {
@@ -276,20 +303,23 @@ mod tests {
         let (mut numbered, mut count) = (NumberedFields::new(&stage).unwrap(), 0);
         let (mut pipeline, mut names) = (Pipeline::new(&[stage], &Output::All).unwrap(), HashMap::new());
         for (at, (line, stream, pairs)) in lines.iter().enumerate() {
-            if at > 0 && (stream, pairs) != (&lines[at - 1].1, &lines[at - 1].2) {
-                numbered.forget_labels();
+            let is_new = at == 0 || *stream != lines[at - 1].1;
+            let stream = &Arc::new(Labels::new(stream.iter().map(|name| (name.clone(), "1".to_owned()))));
+            if is_new {
+                numbered.set_stream(stream);
             }
-            let stream = &Labels::new(stream.iter().map(|name| (name.clone(), "1".to_owned())));
             let (mut bytes, mut metadata, fields) = (Vec::new(), Pairs::default(), &mut Fields::default());
             pairs.iter().for_each(|name| put_metadata(&mut bytes, name, "2"));
             metadata.set_metadata(stream, &bytes);
+            numbered.set_metadata(&metadata);
             let mut labels = RowLabels { stream, metadata: &metadata, fields, timestamp: Timestamp::MIN };
             pipeline.keeps(line.as_bytes(), &mut labels);
-            if numbered.read(line, stream, &metadata) {
-                let found = numbered.iter(line).map(|(_, name, value)| (name, str::from_utf8(value).unwrap()));
+            if numbered.read(line.as_bytes()) {
+                let found =
+                    numbered.iter(line.as_bytes()).map(|(_, name, value)| (name, str::from_utf8(value).unwrap()));
                 let all = stream.iter().chain(metadata.iter()).chain(found);
                 assert_eq!(Vec::from_iter(all), Vec::from_iter(labels.iter()), "{line}");
-                for (number, name, _) in numbered.iter(line) {
+                for (number, name, _) in numbered.iter(line.as_bytes()) {
                     assert_eq!(names.entry(number).or_insert_with(|| name.to_owned()), name);
                 }
                 count += 1;
@@ -320,7 +350,7 @@ mod tests {
         ]
     }
 
-    const KEY: &str = r"a|b|a_b|a\.b|a_extracted|1|é| a|__error__|\\u0061|";
+    const KEY: &str = r"a|b|a_b|a\.b|a_extracted|1|é| a|__error__|\\u0061|abcdefghijkl[mn]{0,5}|";
     const NAME: &str = "a|a_extracted|a_b";
 
     proptest! {

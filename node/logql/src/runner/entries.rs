@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::record::Labels;
+use logmesh_protocol::record::{Labels, is_utf8};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::Timestamp;
-use twox_hash::XxHash3_64;
+use twox_hash::{XxHash3_64, XxHash3_128};
 
 use crate::ast::{Conversion, Stage};
 use crate::error::PlanError;
@@ -47,8 +47,8 @@ pub enum Implied<'a> {
 /// A row that has passed the pipeline.
 #[derive(Debug)]
 pub struct ReadEntry<'a> {
-    /// The line, as the stages have changed it.
-    pub line: &'a str,
+    /// The line in UTF-8, as the stages have changed it.
+    pub line: &'a [u8],
     /// A hash of the stored stream, line and fingerprint. Entries are equal if this and their timestamps are.
     pub key: [u64; 2],
     labels: RowLabels<'a>,
@@ -104,9 +104,11 @@ impl EntryReader {
         let bytes = stored.to_bytes();
         self.stream = (labels.clone(), [self.seed, !self.seed].map(|seed| XxHash3_64::oneshot_with_seed(seed, &bytes)));
         self.metadata_of = None;
+        self.numbered.iter_mut().for_each(|numbered| numbered.set_stream(labels));
     }
 
     /// Returns the entry of a row, unless a filter drops it.
+    #[inline(always)]
     pub fn read<'a>(&'a mut self, rows: &'a Rows, row: usize) -> Option<ReadEntry<'a>> {
         let Self {
             pipeline, parser, numbered, repaired, metadata, fields, stream: (stream, hashes), metadata_of, ..
@@ -115,8 +117,8 @@ impl EntryReader {
         let fingerprint = match *metadata_of {
             Some((known, fingerprint)) if known == at => fingerprint,
             Some(_) | None => {
-                numbered.iter_mut().for_each(NumberedFields::forget_labels);
                 pipeline.set_metadata(metadata, stream, rows.metadata_of(row));
+                numbered.iter_mut().for_each(|numbered| numbered.set_metadata(metadata));
                 metadata_of.insert((at, Fingerprint::of(rows.metadata_of(row)))).1
             }
         };
@@ -127,18 +129,18 @@ impl EntryReader {
         }
         let (bytes, extracted) =
             (pipeline.line(stored), if self.is_implied { labels.fields.len() } else { usize::MAX });
-        let valid = str::from_utf8(bytes).ok();
-        let is_read =
-            numbered.as_mut().zip(valid).is_some_and(|(numbered, line)| numbered.read(line, stream, metadata));
+        let valid = is_utf8(bytes).then_some(bytes);
+        let is_read = numbered.as_mut().zip(valid).is_some_and(|(numbered, line)| numbered.read(line));
         if let Some(parser) = parser.as_mut().filter(|_| !is_read) {
             parser.keeps(bytes, &mut labels);
         }
         if valid.is_none() {
             *repaired = String::from_utf8_lossy(bytes).into_owned();
         }
-        let (line, numbered) = (valid.unwrap_or(repaired), numbered.as_ref().filter(|_| is_read));
-        let key = hashes.map(|hash| XxHash3_64::oneshot_with_seed(hash, stored));
-        Some(ReadEntry { line, key: [key[0], key[1] ^ fingerprint.0], labels, numbered, extracted })
+        let (line, numbered) = (valid.unwrap_or(repaired.as_bytes()), numbered.as_ref().filter(|_| is_read));
+        let hash = XxHash3_128::oneshot_with_seed(hashes[0], stored);
+        let key = [hash as u64, (hash >> 64) as u64 ^ hashes[1] ^ fingerprint.0];
+        Some(ReadEntry { line, key, labels, numbered, extracted })
     }
 }
 
@@ -159,7 +161,7 @@ impl ReadEntry<'_> {
     }
 
     /// Passes the extracted fields and the error to `visit`.
-    #[inline]
+    #[inline(always)]
     pub fn fields(&self, mut visit: impl FnMut(ReadField<'_>)) {
         for (at, (name, value)) in self.labels.fields.iter().enumerate() {
             visit(ReadField { name, number: None, value: value.as_bytes(), is_implied: at >= self.extracted });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use logmesh_export::{FIELDS_MAX, Kind};
 use logmesh_protocol::segment::Window;
@@ -53,10 +53,12 @@ pub(in super::super) async fn export_rows(
     }
     let page = app.queries.export_page(tenant, request.log_query()?, range, page_query(&request.params)?).await?;
     let (head, rows) = page.result;
-    let memory = page.admitted.map(|admitted| admitted.into_memory(rows.iter().map(Bytes::len).sum()));
+    let bytes: usize = rows.iter().map(Bytes::len).sum();
+    let memory = page.admitted.map(|admitted| admitted.into_memory(bytes));
     let head = Bytes::from(format!("{}\n", serde_json::json!(head)));
+    let length = [(CONTENT_LENGTH, head.len() + bytes)];
     let body = Body::from_stream(futures::stream::iter([head].into_iter().chain(rows).map(Ok::<_, Infallible>)));
-    Ok(hold(([(CONTENT_TYPE, "application/octet-stream")], body).into_response(), memory))
+    Ok(hold(([(CONTENT_TYPE, "application/octet-stream")], length, body).into_response(), memory))
 }
 
 fn page_query(params: &Params) -> Result<PageQuery, Refused> {

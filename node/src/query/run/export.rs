@@ -194,7 +194,7 @@ impl<'a> Encoder<'a> {
     fn add(&mut self, head: Head, entry: &ReadEntry<'_>, is_striped: bool) {
         let Self { page, columns, stride, label_fields, .. } = self;
         self.rows += 1;
-        page.begin_row(head, if stride.is_some() { "" } else { entry.line }, is_striped);
+        page.begin_row(head, if stride.is_some() { &[] } else { entry.line }, is_striped);
         label_fields.iter().for_each(|(column, value)| page.field(*column, value.as_bytes(), true));
         let mut place = 0;
         entry.metadata().for_each(|(name, value)| {
@@ -204,11 +204,14 @@ impl<'a> Encoder<'a> {
                 page.attribute(name, value.as_bytes());
             }
         });
-        entry.fields(|field| match columns.of_field(&mut place, &field) {
-            Some(column) => page.field(column, field.value, false),
-            None if field.is_implied && stride.is_none() => {}
-            None => page.attribute(field.name, field.value),
-        });
+        entry.fields(
+            #[inline(always)]
+            |field| match columns.of_field(&mut place, &field) {
+                Some(column) => page.field(column, field.value, false),
+                None if field.is_implied && stride.is_none() => {}
+                None => page.attribute(field.name, field.value),
+            },
+        );
         page.end_row();
     }
 }

@@ -4,7 +4,7 @@ use memchr::memchr2;
 
 /// Returns the position of the first quote or backslash. Most strings are so short that comparing eight bytes at a time
 /// is faster than a call of `memchr`.
-#[inline]
+#[inline(always)]
 pub(in super::super) fn quote_or_backslash(bytes: &[u8]) -> Option<usize> {
     let mut at = 0;
     while let Some((chunk, _)) = bytes[at..].split_first_chunk::<8>() {
