@@ -356,7 +356,7 @@ fn is_past_at(context: &Context, class: Class, window: Window, time: Timestamp) 
 
 /// Tells whether a new node keeps an expired segment, because its clock may have been ahead since its first start. Waiting for
 /// longer than the retention could fill the disk. Evictions and the word of an operator need no such proof.
-fn awaits_proof(context: &Context, id: &SegmentId) -> bool {
+pub(super) fn awaits_proof(context: &Context, id: &SegmentId) -> bool {
     let (class, is_evicted) = (id.class(), context.is_evicted(id.class(), id.window));
     context.sure.is_newer_than(context.retention(class)) && !is_evicted && !is_confirmed(context, class)
 }

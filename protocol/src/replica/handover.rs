@@ -35,7 +35,7 @@ pub(super) fn judge(
     let (holders, is_leaving) = (order.holders(), facts.members.is_leaving_itself());
     // Shortly before a segment expires, holders may have deleted it already, so it is no longer handed over. Only a
     // leaving node continues, because it may have the only copy.
-    let is_late = if is_leaving { facts.is_gone(&id) } else { facts.expiry.is_expiring(facts.context, &id) };
+    let is_late = if is_leaving { facts.may_abandon(&id) } else { facts.expiry.is_expiring(facts.context, &id) };
     if holders.contains(&facts.context.id) || is_late {
         return Verdict::Keep;
     }

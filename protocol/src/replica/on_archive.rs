@@ -308,6 +308,11 @@ impl Replica {
                 || context.classes.has_left_archive(hour)
         };
         let rows = register.publish(self.policies.table(), context.certain(), is_over);
+        // An hour can lose its entry, and then get a longer term. Reading it back again restores the entry.
+        for (id, segment) in self.segments.iter_mut().filter(|(_, segment)| segment.archived.verified.is_some()) {
+            let is_lost = register.entry(Hour::of(id)).batches == 0 && !is_over(Hour::of(id));
+            segment.archived.verified.take_if(|_| is_lost && !planted!(RegisterSkipped));
+        }
         self.context.classes.archive.register = register;
         if !rows.is_empty() {
             self.policies.change(&mut self.context, &self.members, &rows);

@@ -137,7 +137,7 @@ impl Replica {
         let shows_segments = self.stop.as_ref().is_some_and(|stop| stop.shows_segments(&self.context, ids.len()));
         for id in ids {
             let Some(segment) = self.segments.find(&id) else { continue };
-            let is_kept = !segment.held.is_empty() && !self.facts().is_gone(&id);
+            let is_kept = !segment.held.is_empty() && !self.facts().may_abandon(&id);
             let confirmed = segment.handed_over_to(&self.members);
             if !segment.quarantined.is_empty() || (is_kept && confirmed.is_empty()) {
                 progress.note_unsent(id.window);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::context::Context;
-use super::expiry::Expiry;
+use super::expiry::{Expiry, awaits_proof};
 use super::members::Members;
 use super::segments::{Segment, Segments};
 use crate::id::NodeId;
@@ -62,6 +62,13 @@ impl Facts<'_> {
     /// Tells whether a segment has expired on all nodes, or is being deleted here. Nothing more is stored in it.
     pub(super) fn is_gone(&self, id: &SegmentId) -> bool {
         self.expiry.is_expired(self.context, id) || self.segments.is_dropping(id)
+    }
+
+    /// Tells whether this node may go away without handing a segment over. A new node does not rely on its unproven clock for
+    /// this if the clock of a peer is behind, even if that one is not trusted either.
+    pub(super) fn may_abandon(&self, id: &SegmentId) -> bool {
+        let is_disputed = || awaits_proof(self.context, id) && self.members.has_earlier_clock(self.context);
+        self.is_gone(id) && (self.segments.is_dropping(id) || !is_disputed())
     }
 
     /// Tells whether other nodes may have deleted a segment already, because clocks differ or because they offload it.

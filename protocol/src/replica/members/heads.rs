@@ -38,10 +38,7 @@ impl Members {
 
     /// Returns how many batches a segment has according to its origin, if known.
     pub(in crate::replica) fn head(&self, segment: &SegmentId) -> Option<u32> {
-        let peer = self.peer(segment.origin())?;
-        let said = peer.said.heads.get(&(segment.window, segment.part));
-        let said = said.filter(|_| peer.boot == Some(segment.journal.boot));
-        said.max(peer.heads.counts.get(segment)).copied()
+        self.peer(segment.origin())?.head(segment)
     }
 
     /// Treats the heads of all nodes as incomplete if a member or a disk was lost, or if segments need another number of
@@ -72,6 +69,12 @@ impl Members {
 }
 
 impl PeerState {
+    fn head(&self, segment: &SegmentId) -> Option<u32> {
+        let said = self.said.heads.get(&(segment.window, segment.part));
+        let said = said.filter(|_| self.boot == Some(segment.journal.boot));
+        said.max(self.heads.counts.get(segment)).copied()
+    }
+
     /// Returns the known number of batches in each segment of the node: the larger of the announced and the remembered
     /// number. The announcement can be the older one, see [`PeerState::hear_heads`].
     fn counts(&self, node: NodeId, context: &Context) -> BTreeMap<SegmentId, u32> {
@@ -101,6 +104,7 @@ impl PeerState {
     /// - Remembered heads of its present journal are dropped, because the announcement replaces them.
     /// - Shortly after this node's own start, an announcement may be older than the remembered heads. Then all
     ///   remembered heads are kept.
+    /// - A node with another member table may expect fewer copies. If it withdraws a head, its heads count as incomplete.
     pub(super) fn hear_heads(
         &mut self,
         node: NodeId,
@@ -114,6 +118,11 @@ impl PeerState {
             self.told_at = context.now.instant;
         }
         let (is_older, was_older) = (self.said.at < self.heads.at, before.1.at < self.heads.at);
+        let mut relied_on = Vec::new();
+        if self.said.members != digest && self.heads.at.is_some() {
+            let said = before.0.into_iter().flat_map(|boot| of_journal(JournalId { node, boot }, &before.1));
+            relied_on.extend(said.map(|(segment, _)| segment).chain(self.heads.counts.keys().copied()));
+        }
         let counts = &mut self.heads.counts;
         if let (Some(earlier), said) = before
             && earlier != boot
@@ -129,6 +138,10 @@ impl PeerState {
         if !counts.is_empty() {
             let is_told = |segment: &SegmentId| segment.journal.boot == boot || self.said.settled;
             counts.retain(|segment, _| (is_older || !is_told(segment)) && !context.is_over(segment, certain));
+        }
+        let is_withdrawn = |segment: &SegmentId| self.head(segment).is_none() && !context.is_over(segment, certain);
+        if relied_on.iter().any(is_withdrawn) {
+            self.heads.at = None;
         }
         self.note_heads_time(digest, context.peer_time_max());
     }
