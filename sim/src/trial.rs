@@ -104,9 +104,9 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
     if reads.lost > 0 && !plan.damages_disks {
         return Err(format!("acknowledged batches become visible: {} are in no answer", reads.lost));
     }
-    if !plan.damages_disks && !world.indices().find(|index| world.is_up(*index)).is_none_or(|index| world.query(index))
-    {
-        // All nodes are up and have the same data, and no disk was damaged, so the answer must be complete.
+    let first = world.indices().find(|index| world.is_up(*index));
+    if !plan.damages_disks && !first.is_none_or(|index| world.query(index)) && !world.has_expired_damage() {
+        // All nodes are up and have the same data, and nothing was damaged, so the answer must be complete.
         return Err("a healthy mesh gives complete answers: one is incomplete".to_owned());
     }
     check_idle(plan, world)?;

@@ -191,4 +191,12 @@ const FIXED: &[(u64, &str)] = &[
     ),
     (5_100_000_004_177, "simulator: it expected a resting node to lead in a partition that gossip did not show"),
     (5_100_000_010_450, "simulator: it let a host that had never joined erase the archive of the mesh"),
+    (5_200_000_000_029, "simulator: it expected late records of a fast clock to stay for a whole retention"),
+    (5_200_000_003_181, "an answer relied on heads that a node had withdrawn after it had given up other members"),
+    (5_200_000_004_053, "simulator: it expected a damaged object to be replaced although its batches had expired"),
+    (5_200_000_010_942, "a new node left with the only copy of records that had expired only by its fast clock"),
+    (5_200_000_013_895, "simulator: it expected a new node with an unconfirmed clock to forget expired heads"),
+    (5_200_000_014_293, "a segment was not offloaded, because its hour had left the register before its term grew"),
+    (5_200_000_015_392, "simulator: a short pause ended a longer one, whose delayed timers still waited"),
+    (5_200_000_016_863, "simulator: it expected a node with a clock in doubt to move expired batches"),
 ];

@@ -60,14 +60,15 @@ fn keeps_what_others_refuse(world: &World, index: u16) -> bool {
 }
 
 /// Tells whether the `observer` still expects batches that it lacks, and that have expired on their `origin`, which therefore
-/// does not hand them over.
+/// does not hand them over. An observer may expect them for as long as its clock is unconfirmed.
 fn misses_what_has_expired(world: &World, observer: u16, origin: u16) -> bool {
     let (observer, origin) = (&world.hosts[&node(observer)], &world.hosts[&node(origin)]);
     let Some(replica) = &observer.replica else { return false };
     let held = replica.segments();
     let has = |id, count| held.iter().any(|status| status.segment == id && status.held.len() >= u64::from(count));
     let mut lacking = replica.heads_of(origin.id).counts.into_iter().filter(|(id, count)| !has(*id, *count));
-    lacking.any(|(id, _)| has_expired(world, origin, &id) && !has_expired(world, observer, &id))
+    let is_expected = |id: &SegmentId| observer.announced.clock_unconfirmed || !has_expired(world, observer, id);
+    lacking.any(|(id, _)| has_expired(world, origin, &id) && is_expected(&id))
 }
 
 /// Tells whether a segment has expired by the retention that a host applies, and by the time that it is sure of.

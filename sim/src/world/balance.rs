@@ -62,7 +62,12 @@ impl World {
 
     /// Describes a node that is short of disk and keeps its data although all others have room.
     pub fn unmoved(&self) -> Option<String> {
-        let short = self.indices().find(|index| self.disk_percent(*index) >= SHORT_PERCENT)?;
+        // A node with a clock in doubt keeps expired batches, which no other node takes.
+        let is_short = |index: &u16| {
+            let stored = self.hosts[&node(*index)].disk.ids().filter(|(id, ..)| !self.oracle.is_expired(id));
+            self.capacities.batches.get(index).is_some_and(|most| 100 * stored.count() as u64 / most >= SHORT_PERCENT)
+        };
+        let short = self.indices().find(is_short)?;
         let replica = self.hosts[&node(short)].replica.as_ref().filter(|it| it.row().state == MemberState::Joined)?;
         let has_room = |place: &Place| {
             let host = &self.hosts[&place.node];

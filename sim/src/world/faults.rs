@@ -113,7 +113,8 @@ impl World {
                 self.exempt(node, by * 8);
             }
             Fault::Pause { node, time } => {
-                self.hosts.pause(node, now + nanos(time));
+                // The events that an earlier pause has delayed wait for its end.
+                self.hosts.pause(node, self.hosts.paused_until(node).max(now + nanos(time)));
                 self.exempt(node, time);
             }
             Fault::SlowDisk { node, quality } => {

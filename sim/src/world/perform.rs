@@ -13,7 +13,7 @@ use logmesh_protocol::version::Versions;
 
 use super::archive::Phase;
 use super::{ScheduledEvent, World, slot_of};
-use crate::host::{Action, CrashPoint, DiskTask, DiskTaskResult};
+use crate::host::{Action, CrashPoint, DiskTask, DiskTaskResult, Host};
 use crate::network::{Packet, draw, nanos};
 
 impl World {
@@ -187,12 +187,17 @@ impl World {
     }
 
     /// Checks that nothing expires early: a node may delete a segment only when its retention has passed on a correct
-    /// clock. A segment that a wrong clock dated into the future expires one retention period after it was written.
+    /// clock. A segment that a wrong clock dated into the future expires one retention period after it was written, or after
+    /// its window has ended on that clock.
     pub(super) fn check_expired(&mut self, id: NodeId, segment: SegmentId) {
         self.expire();
-        let kept_since = self.nanos.saturating_sub(nanos(self.retention(segment.class())));
+        let retention = self.retention(segment.class());
+        let kept_since = self.nanos.saturating_sub(nanos(retention));
         let is_misdated = segment.window.start() > self.latest().saturating_add(DAY);
-        if is_misdated && self.oracle.is_older(&segment, kept_since) {
+        let has_ended = |origin: &Host| segment.is_expired(origin.now(self.nanos).timestamp, retention);
+        let is_old =
+            || self.oracle.is_older(&segment, kept_since) || self.hosts.get(&segment.origin()).is_some_and(has_ended);
+        if is_misdated && is_old() {
             self.oracle.mark_expired(segment);
         }
         if !self.oracle.is_expired(&segment) {

@@ -18,6 +18,13 @@ impl World {
         batches_of(self.intact_objects())
     }
 
+    /// Tells whether a damaged object has a batch that has expired on some hosts, so that none may upload it again. Hosts with
+    /// a later notice period still look for it.
+    pub(crate) fn has_expired_damage(&self) -> bool {
+        let damaged = self.bucket.objects.values().filter(|object| object.is_damaged);
+        damaged.flat_map(|object| &object.batches).any(|batch| self.oracle.is_expired(&batch.segment))
+    }
+
     /// Returns the number of objects.
     pub fn object_count(&self) -> usize {
         self.bucket.objects.len()
