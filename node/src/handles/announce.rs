@@ -193,6 +193,7 @@ fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
         (CLEAN, announcement.clean),
         (FULL, is_unable),
         (SETTLED, announcement.settled),
+        (DAMAGED, announcement.damaged),
         (CLOCK_UNCONFIRMED, announcement.clock_unconfirmed),
     ] {
         if said {
@@ -235,6 +236,7 @@ fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
         disk,
         fill,
         settled,
+        damaged: said(DAMAGED),
         versions,
         clock_unconfirmed,
     }
@@ -275,6 +277,7 @@ const DISK: &str = "disk";
 const DISK_FAILED: &str = "failed";
 const FILL: &str = "fill";
 const SETTLED: &str = "settled";
+const DAMAGED: &str = "damaged";
 /// The gossip fact that a node sets while its peers should ignore its clock. Older releases never set it, so their
 /// clocks are never ignored.
 const CLOCK_UNCONFIRMED: &str = "clock_unconfirmed";
@@ -341,6 +344,7 @@ mod tests {
             disk: DiskState::Failed,
             fill: Fill { disk: 85, budget: 50 },
             settled: true,
+            damaged: true,
             versions: Versions::PRESENT,
             clock_unconfirmed: true,
         }

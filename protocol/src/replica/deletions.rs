@@ -106,7 +106,11 @@ impl Deletions {
     }
 
     /// Reconciles the tables with a peer that has just returned, without waiting for the next tick.
-    pub(super) fn on_returned(&mut self, context: &mut Context, node: NodeId) {
+    pub(super) fn on_returned(&mut self, context: &mut Context, members: &Members, node: NodeId) {
+        // Gossip mentions a start before it considers the node up. Its table is not compared until then.
+        if !members.is_live(node) {
+            return;
+        }
         if !self.differing.contains(&node) || planted!(MissedDeletionServed) {
             self.reconciled.insert(node);
             return;

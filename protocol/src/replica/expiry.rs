@@ -235,7 +235,8 @@ impl Expiry {
     /// Notes segments whose windows are further in the future than clients may write. Without this, a clock that is ten
     /// years ahead would create segments that stay for ten years.
     fn note_misdated(&mut self, context: &Context, segments: &Segments) {
-        if self.was_in_doubt {
+        // If a new node's clock is behind, its correction during a downtime would use up the retention.
+        if self.was_in_doubt || context.sure.is_own_unproven() {
             return;
         }
         let certain = context.certain();

@@ -468,6 +468,8 @@ pub struct Announcement {
     /// Whether all batches from before the node's last start have all their copies. If so, only segments in `heads` can
     /// lack copies.
     pub settled: bool,
+    /// Whether the node has damaged batches that no other node has replaced yet.
+    pub damaged: bool,
     /// The message versions that the node supports.
     pub versions: Versions,
     /// Whether peers should ignore the node's wall clock, because it has jumped or was never confirmed.
@@ -479,7 +481,7 @@ impl Announcement {
     pub fn differs_in_heads_alone(&self, other: &Self) -> bool {
         let rest = |said: &Self| {
             let store = (said.members, said.deletions, said.erased, said.policies, said.disk, said.settled);
-            (store, said.fill, said.clean, said.versions, said.clock_unconfirmed)
+            (store, said.fill, said.clean, said.damaged, said.versions, said.clock_unconfirmed)
         };
         rest(self) == rest(other)
     }

@@ -39,7 +39,7 @@ impl Replica {
         }
         if matches!(heard.change, Some(Change::Restarted | Change::Returned)) {
             self.compare_soon(node);
-            self.deletions.on_returned(&mut self.context, node);
+            self.deletions.on_returned(&mut self.context, &self.members, node);
             self.policies.on_returned(&mut self.context, node);
         }
         heard.is_ability_changed
@@ -147,7 +147,7 @@ impl Replica {
             let change = self.members.remove(&mut self.context, node, MemberTable::give_up);
             self.on_table_changed(change);
         }
-        for node in self.members.find_retired(&self.context) {
+        for node in self.members.find_retired(&self.context, self.is_damaged()) {
             let change = self.members.remove(&mut self.context, node, MemberTable::retire);
             self.on_table_changed(change);
         }
@@ -165,6 +165,10 @@ impl Replica {
         }
     }
 
+    fn is_damaged(&self) -> bool {
+        self.segments.quarantined().next().is_some()
+    }
+
     fn announcement(&self) -> Announcement {
         let (heads, settled) = (self.push.open_heads(self.facts()), self.is_settled());
         Announcement {
@@ -180,6 +184,7 @@ impl Replica {
             disk: self.disk.state(),
             fill: self.fill(),
             settled,
+            damaged: self.is_damaged(),
             versions: self.context.config.versions,
             clock_unconfirmed: !self.context.sure.is_trusted(self.context.now),
         }

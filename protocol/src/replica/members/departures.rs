@@ -87,7 +87,8 @@ impl Members {
     }
 
     /// Returns the nodes in reserve that answers no longer need: repair has had time to restore their copies, and none was lost.
-    pub(in crate::replica) fn find_retired(&mut self, context: &Context) -> Vec<NodeId> {
+    /// `is_damaged` tells whether this node lacks damaged batches, which a node in reserve may have.
+    pub(in crate::replica) fn find_retired(&mut self, context: &Context, is_damaged: bool) -> Vec<NodeId> {
         let (table, known) = (&self.table, &self.departures.in_reserve);
         let since = |node| (node, known.get(&node).copied().unwrap_or(context.now.instant));
         self.departures.in_reserve =
@@ -95,7 +96,9 @@ impl Members {
         let repair_time = context.config.depart_after / RESERVE_DIVISOR;
         let due = self.departures.in_reserve.iter().filter(|(_, since)| context.ago(**since) >= repair_time);
         let due: Vec<NodeId> = due.map(|(node, _)| *node).filter(|node| table.is_clean(*node)).collect();
-        if due.is_empty() || planted!(NeverRetired) || self.may_have_lost_copies() { Vec::new() } else { due }
+        let is_any_damaged = || is_damaged || self.live().any(|node| self.peers[&node].said.damaged);
+        let must_wait = due.is_empty() || is_any_damaged() || self.may_have_lost_copies();
+        if must_wait || planted!(NeverRetired) { Vec::new() } else { due }
     }
 
     /// Tells whether a member may have lost a disk that the table does not show yet: it is away without a clean stop, or has
