@@ -49,7 +49,7 @@ pub struct Host {
     /// Message versions that the running release speaks. Those in `config` apply from the next start.
     pub versions: Versions,
     /// Whether other nodes know that the host is running. Becomes false when the host stops cleanly, leaves, loses its
-    /// disk or is forgotten. Becomes true again when an established node has heard from it.
+    /// disk or is forgotten. Becomes true again when an established member that has not stopped has heard from it.
     pub is_established: bool,
     /// Incarnation (version number) of the host's member row at its last start. A node that has this row or a newer one
     /// knows that the host is running.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use logmesh_protocol::config::Config;
 use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::{Boot, NodeId};
-use logmesh_protocol::replica::{Append, Input, Ticket, confirmed_clock};
+use logmesh_protocol::member::MemberRow;
+use logmesh_protocol::replica::{Append, Input, Replica, Ticket, confirmed_clock};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Instant;
 use rand::{Rng, SeedableRng};
@@ -340,7 +341,7 @@ impl World {
         host.is_established = is_founding || host.is_established && !(was_clean || is_empty || had_left);
         host.start(nanos, seed);
         // Until another node knows of the restart, the other nodes may believe that the host has stopped cleanly.
-        host.is_established &= host.replica.as_ref().is_some_and(logmesh_protocol::replica::Replica::is_heard);
+        host.is_established &= host.replica.as_ref().is_some_and(Replica::is_heard);
         let (boot, is_established) = (host.boot, host.is_established);
         self.has_unestablished |= !is_established;
         self.gossip.start(index, boot, !is_empty, nanos);
@@ -553,19 +554,21 @@ impl World {
         if !self.has_unestablished {
             return;
         }
-        let established =
-            self.hosts.values().filter(|host| host.is_established).filter_map(|host| host.replica.as_ref());
-        let mut known: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for row in established.flat_map(|replica| replica.members_table().rows()) {
-            let latest = known.entry(row.node).or_default();
-            *latest = row.incarnation.max(*latest);
-        }
-        let running = self.hosts.values_mut().filter(|host| host.replica.is_some());
-        self.has_unestablished = false;
-        for host in running.filter(|host| !host.is_established) {
-            host.is_established = known.get(&host.id).is_some_and(|latest| *latest >= host.start_incarnation);
-            self.has_unestablished |= !host.is_established;
-        }
+        // No answer needs a node that has left or has declared a clean stop, so its knowledge does not count.
+        let is_witness = |replica: &&Replica| replica.row().state.is_member() && replica.row().clean.is_none();
+        let established = self.hosts.values().filter(|host| host.is_established);
+        let witnesses: Vec<&Replica> =
+            established.filter_map(|host| host.replica.as_ref()).filter(is_witness).collect();
+        let is_known = |host: &Host| {
+            let mine = host.replica.as_ref()?.row();
+            // After the loss of a disk, a slow clock gives a lower incarnation than that of the old row.
+            let is_new = |row: &MemberRow| row.incarnation >= host.start_incarnation && row.disks.contains(&mine.disk);
+            Some((host.id, witnesses.iter().filter_map(|witness| witness.members_table().row(host.id)).any(is_new)))
+        };
+        let unestablished: Vec<_> =
+            self.hosts.values().filter(|host| !host.is_established).filter_map(is_known).collect();
+        self.has_unestablished = unestablished.iter().any(|(_, is_known)| !is_known);
+        unestablished.into_iter().for_each(|(id, is_known)| self.hosts[&id].is_established = is_known);
     }
 
     fn mark(&mut self, words: &[u64]) {

@@ -199,4 +199,18 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_014_293, "a segment was not offloaded, because its hour had left the register before its term grew"),
     (5_200_000_015_392, "simulator: a short pause ended a longer one, whose delayed timers still waited"),
     (5_200_000_016_863, "simulator: it expected a node with a clock in doubt to move expired batches"),
+    (
+        5_200_000_044_038,
+        "a restarted node scanned with old deletions, because a peer that was not up counted as compared",
+    ),
+    (5_200_000_058_933, "simulator: it expected a host to hand over what the others had evicted"),
+    (5_200_000_097_915, "the correction of a new node's slow clock used up the retention of a misdated segment"),
+    (
+        5_200_000_122_393,
+        "a stopped node was retired although it had the last copy of a batch that was damaged elsewhere",
+    ),
+    (5_200_000_159_439, "simulator: it expected a lone new node to keep its records for longer than the retention"),
+    (5_200_000_163_090, "simulator: it counted a start as known if only a host that had left knew of it"),
+    (5_200_000_170_633, "simulator: it took the row from before the loss of a disk for the new one"),
+    (5_200_000_223_035, "a restarted node scanned without a deletion that had not reached its disk"),
 ];

@@ -79,7 +79,9 @@ fn wait_for_departure(world: &mut World, period: Duration, staying: &[u16], goin
 /// Checks that the loss of a disk does not make answers depend on hosts whose copies were restored before.
 fn check_retired(world: &mut World, (observer, victim): (u16, u16), gone: &[u16]) -> Result<(), String> {
     let is_missed = |world: &World| gone.iter().any(|index| table(world, observer).counts_as_given_up(node(*index)));
-    if is_missed(world) {
+    // They may have the last copy of a damaged batch.
+    let is_damaged = world.hosts.values().flat_map(|host| &host.replica).any(|it| !it.quarantined().is_empty());
+    if is_missed(world) || is_damaged {
         return Ok(());
     }
     replace_disk(world, victim);

@@ -71,14 +71,18 @@ fn misses_what_has_expired(world: &World, observer: u16, origin: u16) -> bool {
     lacking.any(|(id, _)| has_expired(world, origin, &id) && is_expected(&id))
 }
 
-/// Tells whether a segment has expired by the retention that a host applies, and by the time that it is sure of.
+/// Tells whether a segment has expired by the retention or the budget that a host applies, and by the time that it is sure of.
 fn has_expired(world: &World, host: &Host, segment: &SegmentId) -> bool {
     let Some(replica) = &host.replica else { return false };
     let definitions = Definitions::of(replica.policies());
     let class = |name: &str| definitions.named(name).map_or(Class::DEFAULT, |definition| definition.class);
     let status = replica.classes().into_iter().find(|status| class(&status.name) == segment.class());
     let time = replica.clock_status(host.now(world.nanos)).certain.saturating_sub(host.config.clock_skew_max);
-    status.is_some_and(|status| segment.is_expired(time, status.terms.life()))
+    let Some(status) = status else { return false };
+    // An eviction waits for the notice period of the host, and a class with an archive has none.
+    let evicts = status.pending.is_none() && status.terms.archive.is_none();
+    let is_evicted = evicts && definitions.named(&status.name).is_some_and(|it| segment.window < it.kept_from);
+    is_evicted || segment.is_expired(time, status.terms.life())
 }
 
 const STOP_STEP: Duration = Duration::from_millis(200);

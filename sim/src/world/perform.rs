@@ -197,7 +197,11 @@ impl World {
         let has_ended = |origin: &Host| segment.is_expired(origin.now(self.nanos).timestamp, retention);
         let is_old =
             || self.oracle.is_older(&segment, kept_since) || self.hosts.get(&segment.origin()).is_some_and(has_ended);
-        if is_misdated && is_old() {
+        // A new node that meets no peer relies on its own fast clock once it has run for a whole retention.
+        let host = &self.hosts[&id];
+        let is_own =
+            segment.origin() == id && host.announced.clock_unconfirmed && segment.window.start() > self.latest();
+        if (is_misdated && is_old()) || (is_own && has_ended(host) && self.oracle.is_older(&segment, kept_since)) {
             self.oracle.mark_expired(segment);
         }
         if !self.oracle.is_expired(&segment) {
