@@ -209,6 +209,7 @@ const FIXED: &[(u64, &str)] = &[
         5_200_000_122_393,
         "a stopped node was retired although it had the last copy of a batch that was damaged elsewhere",
     ),
+    (5_200_000_149_898, "a node left although the only holder of an offloaded hour had told it of damage"),
     (5_200_000_159_439, "simulator: it expected a lone new node to keep its records for longer than the retention"),
     (5_200_000_163_090, "simulator: it counted a start as known if only a host that had left knew of it"),
     (5_200_000_170_633, "simulator: it took the row from before the loss of a disk for the new one"),

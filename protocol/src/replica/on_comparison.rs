@@ -78,6 +78,12 @@ impl Replica {
             // the segment expires.
             let must_answer = matches!(intent, Intent::Handoff(_) | Intent::Drop);
             if self.facts().is_gone(&id) || (self.facts().is_expiring(&id) && !must_answer) {
+                // A peer that has found damage takes back its confirmation to a stopping node.
+                if let Some(segment) = self.segments.find_mut(&id).filter(|_| self.stop.is_some())
+                    && !has.held.is_superset(&segment.held)
+                {
+                    segment.note_lacking(from);
+                }
                 continue;
             }
             let compared = self.compare_segment(from, (salt, intent), has);
