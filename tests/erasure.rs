@@ -67,7 +67,8 @@ fn a_secret_leaves_every_file_although_a_node_is_away_and_is_killed_while_it_era
         let found = find_all(&mesh.client(at), "{app=\"shop\"}");
         assert_eq!((found.lines.len() as u64, found.complete), (PUSHES, true), "node {at}");
     }
-    assert!(!history(&client, "Logins").contains(MARKER) && history(&client, "Any").contains("firing"));
+    assert!(!history(&client, "Logins").contains(MARKER));
+    assert!(history(&client, "Any").contains("firing"), "events that quote nothing stay");
     assert_eq!(client.json("/loki/api/v1/delete")[0]["query"], "(secret)");
     assert!(!search(mesh.directory(), "POST /logmesh/v1/deletions query=\"(secret)\"").is_empty(), "it is audited");
     assert_eq!(search(mesh.directory(), MARKER), BTreeSet::new(), "repair has brought nothing back");
@@ -125,8 +126,9 @@ fn fire_alerts(client: &Client) {
     let group = json!({ "name": "g", "interval": "1s", "query_offset": "0s", "rules": [quoting, { "alert": "Any", "expr": any }] });
     let reply = client.post("/loki/api/v1/rules/n", &[], group.to_string().as_bytes()).unwrap();
     assert_eq!(reply.status, 202, "{}", reply.text());
-    eventually(SHORT_TIMEOUT, "the history has the marker", || {
-        history(client, "Logins").contains(MARKER).then_some(())
+    // A kill can lose the events of the last second.
+    eventually(SHORT_TIMEOUT, "the history has both alerts", || {
+        (history(client, "Logins").contains(MARKER) && history(client, "Any").contains("firing")).then_some(())
     });
 }
 
