@@ -214,4 +214,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_163_090, "simulator: it counted a start as known if only a host that had left knew of it"),
     (5_200_000_170_633, "simulator: it took the row from before the loss of a disk for the new one"),
     (5_200_000_223_035, "a restarted node scanned without a deletion that had not reached its disk"),
+    (5_200_000_330_731, "a stopping node saved a register without an hour that only the archive had"),
 ];

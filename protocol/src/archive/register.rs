@@ -1,7 +1,8 @@
 //! The register: for each hour that a node may have offloaded, how many batches the archive has at least, and since when.
 //!
 //! One policy holds 32 days of a class, so a century fits into the table. Concurrent changes of a policy replace each other.
-//! Therefore, each node remembers the greatest number that it has seen for each hour, and writes it again.
+//! Therefore, each node remembers the greatest number that it has seen for each hour, and writes it again
+//! before it saves the policy.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::context::Context;
 use super::interface::Output;
 use crate::archive::{Hour, Lacking, Progress, Step};
+use crate::policy::{PolicyRow, PolicyTable};
 use crate::segment::{Class, Window};
 use crate::seq_set::SeqSet;
 use crate::time::Instant;
@@ -149,6 +150,20 @@ impl Failure {
     fn pause(&self) -> Duration {
         (self.last.since(self.since) / 2).clamp(PAUSE_MIN, PAUSE_MAX)
     }
+}
+
+/// Returns the policies with the entries of the register that this node knows, and that `table` lacks.
+pub(super) fn register_rows(context: &mut Context, table: &PolicyTable) -> Vec<PolicyRow> {
+    let mut register = std::mem::take(&mut context.classes.archive.register);
+    let rows = register.publish(table, context.certain(), |hour| has_outlived(context, hour));
+    context.classes.archive.register = register;
+    rows
+}
+
+/// Tells whether an hour needs no entry in the register any more.
+pub(super) fn has_outlived(context: &Context, hour: Hour) -> bool {
+    hour.window.end().saturating_add(context.retention(hour.class)) <= context.certain()
+        || context.classes.has_left_archive(hour)
 }
 
 /// The first pause after a failure.

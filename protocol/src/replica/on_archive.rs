@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Replica;
-use super::archiving::{Chore, Mark};
+use super::archiving::{Chore, Mark, has_outlived, register_rows};
 use super::expiry::is_past;
 use super::interface::Event;
 use super::segments::Segment;
@@ -301,19 +301,13 @@ impl Replica {
     }
 
     fn publish_register(&mut self) {
-        let mut register = std::mem::take(&mut self.context.classes.archive.register);
-        let context = &self.context;
-        let is_over = |hour: Hour| {
-            hour.window.end().saturating_add(context.retention(hour.class)) <= context.certain()
-                || context.classes.has_left_archive(hour)
-        };
-        let rows = register.publish(self.policies.table(), context.certain(), is_over);
+        let rows = register_rows(&mut self.context, self.policies.table());
+        let (context, register) = (&self.context, &self.context.classes.archive.register);
         // An hour can lose its entry, and then get a longer term. Reading it back again restores the entry.
         for (id, segment) in self.segments.iter_mut().filter(|(_, segment)| segment.archived.verified.is_some()) {
-            let is_lost = register.entry(Hour::of(id)).batches == 0 && !is_over(Hour::of(id));
+            let is_lost = register.entry(Hour::of(id)).batches == 0 && !has_outlived(context, Hour::of(id));
             segment.archived.verified.take_if(|_| is_lost && !planted!(RegisterSkipped));
         }
-        self.context.classes.archive.register = register;
         if !rows.is_empty() {
             self.policies.change(&mut self.context, &self.members, &rows);
         }

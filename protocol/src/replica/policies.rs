@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::archiving::register_rows;
 use super::context::{Context, Timer};
 use super::exchanges::{EXCHANGES_AT_ONCE, Exchanges, divide};
 use super::interface::{Output, Persistent};
@@ -158,10 +159,16 @@ impl Policies {
     }
 
     fn on_changed(&mut self, context: &mut Context, members: &Members) {
+        context.classes.adopt(&self.table);
+        // A concurrent change can replace a part of the register. If that reached the disk, a restart would forget hours
+        // that only the archive has.
+        let restored = if context.classes.archive.is_used() { register_rows(context, &self.table) } else { Vec::new() };
+        if !restored.is_empty() && Arc::make_mut(&mut self.table).merge(restored) {
+            context.classes.adopt(&self.table);
+        }
         self.differing = members.peers().filter(|(_, peer)| self.differs(peer)).map(|(node, _)| node).collect();
         self.strangers.retain(|node| self.differing.contains(node));
         self.is_durable = false;
-        context.classes.adopt(&self.table);
         context.output(Output::ApplyPolicies(self.table.clone()));
         context.arm(Timer::Announce, Duration::ZERO);
         self.persist(context);

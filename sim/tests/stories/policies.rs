@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use logmesh_protocol::archive::ID_KEY;
 use logmesh_protocol::config::Config;
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::message::Message;
@@ -65,6 +66,24 @@ fn ten_thousand_large_rows_reach_another_node_and_its_disk() {
     run_checked(&mut world, 15);
     restart(&mut world, 1);
     assert_eq!(tokens(&world), [10_000, 10_000]);
+}
+
+#[test]
+fn a_concurrent_change_and_a_crash_take_nothing_from_the_register_of_the_archive() {
+    let mut world = mesh(2);
+    let now = hour(&world, 0);
+    let (key, offset) = (format!("archive/hours/0/{}", now.0 / 768 * 768), now.0 % 768);
+    let entry = format!("{offset}:5:1");
+    receive(&mut world, vec![PolicyRow::new(ID_KEY, "test"), PolicyRow::new(&key, entry.clone())]);
+    run_checked(&mut world, 1);
+    let rival = replica(&world, 0).policies().put(&key, String::new(), None, now.end()).unwrap();
+    world.crash(1);
+    receive(&mut world, vec![rival]);
+    world.run_for(Duration::from_millis(100));
+    assert_eq!(replica(&world, 0).policy_durability(&key), Durability::Durable);
+    world.crash(0);
+    world.start(0);
+    assert_eq!(replica(&world, 0).policies().get(&key), Some(entry.as_str()));
 }
 
 #[test]
