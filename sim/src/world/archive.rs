@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use logmesh_protocol::archive::{Batches, Hour, ID_KEY, Keep, Outcome, Step};
-use logmesh_protocol::deletion::Deletion;
+use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::replica::Input;
-use logmesh_protocol::segment::{Class, Window};
+use logmesh_protocol::segment::{Class, SegmentId, Window};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -28,6 +28,10 @@ pub(super) struct Bucket {
     distrusted: BTreeSet<(NodeId, Boot, u64)>,
     /// The hours that a host has read back in order to offload them.
     offloading: BTreeSet<Hour>,
+    /// The hosts that a search for the records of an erasure has not waited for, because they were forgotten or unknown.
+    unawaited: BTreeSet<(DeletionId, NodeId)>,
+    /// For each batch, the hosts that have uploaded it, and the erasures that they knew.
+    uploads: BTreeMap<(SegmentId, u32), Vec<(NodeId, BTreeSet<DeletionId>)>>,
     rng: ChaCha8Rng,
 }
 
@@ -51,8 +55,9 @@ pub(super) enum Phase {
 
 impl Bucket {
     pub(super) fn new(seed: u64) -> Self {
-        let (objects, faults, distrusted, offloading) = Default::default();
-        Self { objects, next_name: 0, faults, distrusted, offloading, rng: ChaCha8Rng::seed_from_u64(seed) }
+        let (objects, faults, distrusted, offloading, unawaited, uploads) = Default::default();
+        let rng = ChaCha8Rng::seed_from_u64(seed);
+        Self { objects, next_name: 0, faults, distrusted, offloading, unawaited, uploads, rng }
     }
 
     /// Tells whether nodes may have stopped comparing the segments of an hour.
@@ -126,7 +131,10 @@ impl World {
             Phase::Begin(Step::Save) => Phase::Answer(Outcome::Done),
             Phase::Begin(Step::Keep(keep)) => self.begin_keep((id, boot), keep),
             Phase::Begin(Step::Expire(firsts)) => self.expire_objects(id, &firsts),
-            Phase::Begin(Step::Erase { from, erasures, .. }) => self.begin_erase(from, &erasures),
+            Phase::Begin(Step::Erase { from, erasures, .. }) => {
+                self.note_unawaited(id, &erasures);
+                self.begin_erase(from, &erasures)
+            }
             Phase::Put(keep, object, verified) => self.end_keep((id, boot), &keep, Some(object), verified),
             Phase::Replace(name, object, outcome) => match self.bucket.put((id, boot), object) {
                 true => {
@@ -160,7 +168,10 @@ impl World {
         match batches.is_empty() {
             true => self.end_keep((id, boot), &keep, None, verified),
             false if disk.fails_reads => self.failed(id),
-            false => Phase::Put(keep.clone(), Object { hour: keep.hour, batches, is_damaged: false }, verified),
+            false => {
+                self.note_upload(id, &batches);
+                Phase::Put(keep.clone(), Object { hour: keep.hour, batches, is_damaged: false }, verified)
+            }
         }
     }
 

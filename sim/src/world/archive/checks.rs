@@ -2,7 +2,9 @@
 //! the records of erasures.
 
 use logmesh_protocol::archive::{ArchiveErasure, Batches, Hour};
+use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{Completeness, MissingInArchive, Remainder};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::segment::SegmentId;
@@ -11,6 +13,7 @@ use logmesh_protocol::time::TimeRange;
 
 use super::super::World;
 use super::{Object, batches_of};
+use crate::disk::Records;
 
 impl World {
     /// Returns the batches in all intact objects.
@@ -78,6 +81,31 @@ impl World {
         faults.into_iter().for_each(|message| completeness.note_archive(MissingInArchive { message, object: None }));
     }
 
+    /// Notes the hosts that `searcher` does not expect to confirm the erasures.
+    pub(super) fn note_unawaited(&mut self, searcher: NodeId, erasures: &[Deletion]) {
+        let Some(replica) = &self.hosts[&searcher].replica else { return };
+        let is_awaited = |id: NodeId| replica.members_table().row(id).is_some_and(MemberRow::is_expected);
+        for host in self.hosts.values().filter(|host| !is_awaited(host.id)) {
+            self.bucket.unawaited.extend(erasures.iter().map(|row| (row.id(), host.id)));
+        }
+    }
+
+    /// Notes which erasures a host knows when it reads batches for an upload.
+    pub(super) fn note_upload(&mut self, id: NodeId, batches: &[Records]) {
+        let Some(replica) = &self.hosts[&id].replica else { return };
+        let erasures = replica.deletions().rows().filter(|row| row.is_erasure());
+        let upload = (id, erasures.map(Deletion::id).collect());
+        for batch in batches {
+            self.bucket.uploads.entry((batch.segment, batch.seq)).or_default().push(Clone::clone(&upload));
+        }
+    }
+
+    /// Tells whether a host has uploaded a batch while neither it knew of an erasure, nor the erasure of it.
+    fn has_escaped(&self, batch: &Records, erasure: DeletionId) -> bool {
+        let mut uploads = self.bucket.uploads.get(&(batch.segment, batch.seq)).into_iter().flatten();
+        uploads.any(|(id, known)| !known.contains(&erasure) && self.bucket.unawaited.contains(&(erasure, *id)))
+    }
+
     /// Checks that no object has records of an erasure that a host calls done.
     pub(in crate::world) fn check_archive(&mut self) {
         if self.bucket.objects.is_empty() {
@@ -87,7 +115,8 @@ impl World {
         let broken = rows().find_map(|(replica, row)| {
             let is_clean = row.is_erasure() && replica.archive_erasure(row) == ArchiveErasure::Clean;
             let mut batches = self.intact_objects().filter(|_| is_clean).flat_map(|object| &object.batches);
-            let batch = batches.find(|batch| batch.covered_by([row]) & !batch.erased != 0)?;
+            let batch = batches
+                .find(|batch| batch.covered_by([row]) & !batch.erased != 0 && !self.has_escaped(batch, row.id()))?;
             Some(format!("a clean archive has no erased records: {:?} overlooks {batch:?}", replica.id()))
         });
         self.oracle.broken.extend(broken);
