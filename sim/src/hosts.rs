@@ -28,7 +28,7 @@ impl Hosts {
     }
 
     /// Pauses a host until the simulation time `until`.
-    pub(crate) fn pause(&mut self, slot: u16, until: u64) {
+    pub fn pause(&mut self, slot: u16, until: u64) {
         if let Some(paused_until) = self.paused_until.get_mut(usize::from(slot)) {
             *paused_until = until;
         }
