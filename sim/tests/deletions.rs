@@ -4,7 +4,21 @@ use std::time::Duration;
 
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::replica::Input;
+use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
+
+#[test]
+fn a_node_that_hears_a_peer_but_cannot_get_its_deletions_gives_no_complete_answer() {
+    let mut world = mesh(2);
+    world.inject(&Fault::Cut { from: vec![0], to: vec![1], both_ways: false });
+    world.run_for(secs(5));
+    delete(&mut world, 1, "{a=\"1\"}");
+    world.run_for(secs(6));
+    world.inject(&Fault::HealAll);
+    assert_eq!((known(&world), world.query(0)), (vec![0, 1], false));
+    world.run_for(secs(3));
+    assert_eq!((known(&world), world.query(0)), (vec![1, 1], true));
+}
 
 #[test]
 fn a_deletion_reaches_all_nodes_within_100_ms() {

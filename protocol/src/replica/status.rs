@@ -336,8 +336,11 @@ impl Replica {
 
     /// Tells whether this node may scan for a coordinator. A restart can lose deletions that were not on its disk, and the
     /// coordinator may not have noticed the restart yet. So at first, the node must have compared its deletions with that one.
+    /// The same holds for a coordinator that was away with other deletions: over a one-way link, it has missed no heartbeat.
     pub fn may_scan_for(&self, coordinator: NodeId) -> bool {
-        self.is_reconciled_with(coordinator) || self.deletions.is_start_noticed(&self.context)
+        let Self { context, members, deletions, .. } = self;
+        let has_missed = members.peer(coordinator).is_some() && !deletions.is_announced_by(members, coordinator);
+        self.is_reconciled_with(coordinator) || (deletions.is_start_noticed(context) && !has_missed)
     }
 
     pub(crate) fn lost_copies(&self) -> [u8; 16] {
