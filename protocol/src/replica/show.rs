@@ -46,8 +46,9 @@ pub(super) fn seek_quarantined(scope: &mut Scope<'_>) {
     }
     for peer in scope.members.reachable() {
         let facts = scope.facts();
-        // A running node that leaves or has left is not in the placement order, but still has its batches.
-        let may_have = |id: &SegmentId| !facts.members.is_placed(peer) || facts.order(id).all().contains(&peer);
+        // A running node that leaves, has left or has weight 0 is not in the placement order, but can still have batches.
+        let is_ordered = facts.members.is_placed(peer) && facts.members.has_weight(peer);
+        let may_have = |id: &SegmentId| !is_ordered || facts.order(id).all().contains(&peer);
         let sought = ids.iter().copied().filter(may_have).take(SEGMENTS_MAX).collect();
         show(scope, peer, sought, Intent::Repair);
     }

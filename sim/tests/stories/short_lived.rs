@@ -27,6 +27,23 @@ fn a_host_of_weight_0_holds_only_its_own_records_and_leaves_all_copies_behind() 
 }
 
 #[test]
+fn its_copy_repairs_a_damaged_batch_while_no_member_is_a_holder() {
+    let mut world = mesh(&[1, 1]);
+    world.append(0, 2);
+    run_checked(&mut world, 1);
+    world.crash(1);
+    world.inject(&Fault::Leave { node: 0 });
+    run_checked(&mut world, 1);
+    world.inject(&Fault::Relocate { node: 1, zone: "", weight: 0 });
+    world.start(1);
+    run_checked(&mut world, 40);
+    assert_eq!([0, 1].map(|index| world.host(index).disk.ids().count()), [1, 1]);
+    report_damage(&mut world, 0);
+    run_checked(&mut world, 1);
+    world.converge_within(secs(120)).unwrap();
+}
+
+#[test]
 fn it_returns_with_its_disk_and_stopped_members_stay_clean() {
     let mut world = mesh(&[1, 1, 1, 1, 0]);
     write(&mut world, &[4], 10);
