@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use super::expiry::is_past_elsewhere;
 use super::interface::DiskState;
 use super::shedding::{Pressure, ROOM_PERCENT, SHORT_PERCENT, Shedding};
 use crate::member::{MemberRow, MemberState};
@@ -46,7 +47,7 @@ pub struct BalanceStatus {
     pub has_released: bool,
     /// The percentage of its share that the node has shed.
     pub shed_percent: u8,
-    /// Size of the segments that the node has without being their holder.
+    /// Size of the segments that the node has without being their holder, unless they have expired for the holders.
     pub moving_bytes: u64,
     /// Whether the disk is short, and the node cannot move more data to others.
     pub is_stuck: bool,
@@ -203,11 +204,14 @@ impl Replica {
         (u64::from(percent) * (all - surplus) / all.max(1)) as u32
     }
 
+    /// Returns the size of the copies that will move to their holders, and that of all segments. Holders refuse a segment
+    /// that has expired for them, so it stays here for as long as this node doubts its clock.
     fn surplus_and_all_bytes(&self) -> (u64, u64) {
         self.segments.iter().fold((0, 0), |(surplus, all), (id, segment)| {
             let (bytes, is_holder) =
                 (segment.disk_bytes(), self.facts().holders(id, segment).contains(&self.context.id));
-            (surplus + if is_holder { 0 } else { bytes }, all + bytes)
+            let stays = is_holder || is_past_elsewhere(&self.context, id.class(), id.window);
+            (surplus + if stays { 0 } else { bytes }, all + bytes)
         })
     }
 }
