@@ -165,9 +165,16 @@ fn await_copied_turn(world: &mut World) -> Result<(u32, u16), String> {
     Ok((number as u32, world.duties().turns[0][number].host))
 }
 
-/// Checks that the next turn of the first duty descends from the one with this number.
+/// Checks that the next turn of the first duty descends from the one with this number. A second leader that continues a
+/// rival of it fetches nothing. It gets the state in answer to its next copy, so the turn after that is checked.
 fn await_heir(world: &mut World, number: u32, most: Duration) -> Result<(), String> {
-    let heir = await_turn(world, 0, most, |_| true)?;
+    let mut heir = await_turn(world, 0, most, |_| true)?;
+    let turns = &world.duties().turns[0];
+    let unknown = turns[heir].lineage.difference(&turns[number as usize].lineage);
+    let is_own_rival = |other: u32| other as usize != heir && turns[other as usize].host == turns[heir].host;
+    if !turns[heir].lineage.contains(number) && unknown.iter().any(is_own_rival) {
+        heir = await_turn(world, 0, most, |_| true)?;
+    }
     match world.duties().turns[0][heir].lineage.contains(number) {
         true => Ok(()),
         false => Err(format!("states of duties survive: turn {heir} takes over without turn {number}")),
