@@ -31,6 +31,8 @@ pub(crate) struct Duties {
     pub(crate) rest_until: u64,
     pub(crate) rng: ChaCha8Rng,
     hosts: Vec<DutyHost>,
+    /// For each duty, the number of hosts that lack it for as long as faults last.
+    lacking: Vec<u32>,
     /// Whether some turns are slow or fail, and some hosts lack duties.
     is_troubled: bool,
     /// Whether each tick checks that all duties get their turns.
@@ -99,13 +101,16 @@ impl World {
                 served_at: vec![0; count],
             }
         };
+        let hosts: Vec<DutyHost> = self.indices().map(host).collect();
+        let lacking = |duty: usize| hosts.iter().filter(|host| host.learns_at[duty] == u64::MAX).count() as u32;
         self.duties = Some(Box::new(Duties {
             intervals,
             turns: vec![Vec::new(); count],
             muted: BTreeSet::new(),
             hangs_on: None,
             rest_until: 0,
-            hosts: self.indices().map(host).collect(),
+            lacking: (0..count).map(lacking).collect(),
+            hosts,
             rng,
             is_troubled: true,
             is_watched: true,

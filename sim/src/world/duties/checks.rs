@@ -77,7 +77,7 @@ impl World {
                 let served_at = &mut host.served_at[duty];
                 *served_at =
                     if can_lead && self.hosts.paused_until(*index) <= now { latest.max(*served_at) } else { now };
-                if now - *served_at > nanos(duties.intervals[duty] + TAKEOVER_MAX) {
+                if now - *served_at > nanos(duties.intervals[duty] + takeover_max(duties.lacking[duty])) {
                     *served_at = now;
                     let host = node(*index);
                     self.oracle.broken.push(format!("duties get their turns: {duty} has none on the side of {host:?}"));
@@ -102,6 +102,16 @@ impl World {
     }
 }
 
+/// Returns the time limit for a takeover if `lacking` hosts do not know the duty. If these can be all near candidates, a far
+/// one must find that out. It waits for each node ahead of it, and begins again when it restarts.
+fn takeover_max(lacking: u32) -> Duration {
+    TAKEOVER_MAX + if lacking >= NEAR_CANDIDATES { FAR_PATIENCE * lacking } else { Duration::ZERO }
+}
+
+/// Number of candidates that expect a sign after each turn: the leader and those that get its copies.
+const NEAR_CANDIDATES: u32 = 3;
+/// Time that any other candidate waits for each node ahead of it.
+const FAR_PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum time beyond its interval for which a duty has no turn while faults follow each other.
 const TAKEOVER_MAX: Duration = Duration::from_secs(40);
 /// Time in which each duty must have had one leader.
