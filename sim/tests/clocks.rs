@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use logmesh_protocol::config::Config;
-use logmesh_protocol::replica::{Replica, RetentionStatus, confirmed_clock};
+use logmesh_protocol::replica::{Input, Replica, RetentionStatus, confirmed_clock};
 use logmesh_protocol::segment::Window;
 use logmesh_sim::spec::{Fault, Spec};
 use logmesh_sim::world::{World, node};
@@ -103,6 +103,29 @@ fn a_new_node_with_a_clock_ahead_deletes_nothing_on_its_first_day() {
         assert_eq!(batches(&world), vec![1; usize::from(count)]);
         assert_promises_kept(world);
     }
+}
+
+/// All wall clocks agree, but only the new node believes its own. Its record has a correct timestamp.
+#[test]
+fn a_new_node_hands_over_records_that_have_expired_only_by_its_clock() {
+    let mut world = mesh(3);
+    let window = now_window(&mut world);
+    world.crash(0);
+    world.wipe(0);
+    world.host(0).config.weight = 0;
+    (0..3).for_each(|index| jump(&mut world, index, 30 * 24));
+    (1..3).for_each(|index| world.crash(index));
+    world.start(0);
+    world.run_for(secs(5));
+    world.append_at(0, 1, window);
+    world.run_for(HOUR + HOUR / 2);
+    (1..3).for_each(|index| world.start(index));
+    world.run_for(secs(30));
+    assert_eq!(batches(&world), [1, 0, 0]);
+    world.send_input(0, Input::Stop);
+    world.run_for(secs(30));
+    assert_eq!(batches(&world), [1, 1, 1]);
+    assert_promises_kept(world);
 }
 
 #[test]

@@ -413,13 +413,6 @@ impl Members {
         lately.map(|(_, at, ago)| at.saturating_add(ago)).collect()
     }
 
-    /// Tells whether the wall clock of a live member, trusted or not, is further behind this node's than clocks may differ.
-    pub(super) fn has_earlier_clock(&self, context: &Context) -> bool {
-        let least = context.now.timestamp.saturating_sub(context.config.clock_skew_max);
-        let mut live = self.peers().filter(|(node, peer)| peer.live && self.is_member(*node));
-        live.any(|(_, peer)| peer.said.at.is_some_and(|at| at.saturating_add(context.ago(peer.told_at)) < least))
-    }
-
     /// Causes a new placement of all segments, because the number of copies has changed.
     pub(super) fn place_again(&mut self, context: &Context) {
         self.forget_heads_after_losses(context);

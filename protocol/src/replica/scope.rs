@@ -64,11 +64,10 @@ impl Facts<'_> {
         self.expiry.is_expired(self.context, id) || self.segments.is_dropping(id)
     }
 
-    /// Tells whether this node may go away without handing a segment over. A new node does not rely on its unproven clock for
-    /// this if the clock of a peer is behind, even if that one is not trusted either.
+    /// Tells whether this node may go away without handing a segment over. That can lose the only copy, so it needs the same
+    /// proof of the time as a deletion. Peers whose wall clocks agree are no proof, because all clocks can jump together.
     pub(super) fn may_abandon(&self, id: &SegmentId) -> bool {
-        let is_disputed = || awaits_proof(self.context, id) && self.members.has_earlier_clock(self.context);
-        self.is_gone(id) && (self.segments.is_dropping(id) || !is_disputed())
+        self.segments.is_dropping(id) || (self.expiry.is_expired(self.context, id) && !awaits_proof(self.context, id))
     }
 
     /// Tells whether other nodes may have deleted a segment already, because clocks differ or because they offload it.
