@@ -54,6 +54,8 @@ pub struct Host {
     /// Incarnation (version number) of the host's member row at its last start. A node that has this row or a newer one
     /// knows that the host is running.
     pub start_incarnation: u64,
+    /// When the host last started without a saved time, and thus believed its wall clock.
+    pub(crate) new_since: Option<u64>,
     /// Whether the host was told to shut down.
     pub is_stopping: bool,
     /// The incarnations in which the host has declared a clean stop.
@@ -190,6 +192,7 @@ impl Host {
             versions: Versions::PRESENT,
             is_established: false,
             start_incarnation: 0,
+            new_since: None,
             is_stopping: false,
             clean_incarnations: BTreeSet::new(),
             has_left: false,
@@ -221,6 +224,9 @@ impl Host {
         self.clock.restart(nanos);
         self.boot = Boot::new(self.now(nanos).timestamp, seed);
         self.started_at = nanos;
+        if self.disk.expiry.is_empty() {
+            self.new_since = Some(nanos);
+        }
         self.starts += 1;
         self.versions = self.config.versions;
         self.is_stopping = false;

@@ -120,10 +120,7 @@ impl World {
         for event in events {
             self.note(|| format!("{id:?} {event:?}"));
             match event {
-                Event::Left => {
-                    self.expire();
-                    self.oracle.on_left((self.nanos, self.spec.config.copies), id, &self.hosts);
-                }
+                Event::Left => self.check_left(id, self.spec.config.copies),
                 Event::Dropped { segment, expired: true } => self.check_expired(id, segment),
                 Event::Offloaded(segment) => {
                     self.check_offloaded(id, segment);
@@ -168,10 +165,18 @@ impl World {
         let row = row.filter(|row| !row.has_unsent());
         if row.is_some_and(|row| host.clean_incarnations.insert(row.incarnation) && row.has_handed_over()) {
             self.budgets.on_moved(self.nanos);
-            self.expire();
             // The check allows for one copy less than its argument.
-            self.oracle.on_left((self.nanos, self.spec.config.copies.min(3)), id, &self.hosts);
+            self.check_left(id, self.spec.config.copies.min(3));
         }
+    }
+
+    /// Checks that a host that leaves has handed over all segments that it may not delete.
+    fn check_left(&mut self, id: NodeId, copies: u8) {
+        self.expire();
+        let held = self.hosts[&id].disk.ids().map(|(segment, ..)| segment);
+        let expired: Vec<_> = held.filter(|segment| self.has_expired_by_first_clock(id, segment)).collect();
+        expired.into_iter().for_each(|segment| self.oracle.mark_expired(segment));
+        self.oracle.on_left((self.nanos, copies), id, &self.hosts);
     }
 
     fn on_departed(&mut self, observer: NodeId, id: NodeId) {
@@ -197,16 +202,23 @@ impl World {
         let has_ended = |origin: &Host| segment.is_expired(origin.now(self.nanos).timestamp, retention);
         let is_old =
             || self.oracle.is_older(&segment, kept_since) || self.hosts.get(&segment.origin()).is_some_and(has_ended);
-        // A new node that meets no peer relies on its own fast clock once it has run for a whole retention.
-        let host = &self.hosts[&id];
-        let is_own =
-            segment.origin() == id && host.announced.clock_unconfirmed && segment.window.start() > self.latest();
-        if (is_misdated && is_old()) || (is_own && has_ended(host) && self.oracle.is_older(&segment, kept_since)) {
+        if (is_misdated && is_old()) || self.has_expired_by_first_clock(id, &segment) {
             self.oracle.mark_expired(segment);
         }
         if !self.oracle.is_expired(&segment) {
             self.oracle.broken.push(format!("nothing expires early: {id:?} has deleted {segment:?}"));
         }
+    }
+
+    /// Tells whether a segment that a fast clock has dated has expired on the fast clock of a new host. A new node that meets
+    /// no confirmed clock relies on its own once it has run for a whole retention.
+    fn has_expired_by_first_clock(&self, id: NodeId, segment: &SegmentId) -> bool {
+        let (host, retention) = (&self.hosts[&id], self.retention(segment.class()));
+        let Some(since) = host.new_since.filter(|_| host.announced.clock_unconfirmed) else { return false };
+        // Clocks drift by less than one percent.
+        let has_waited = Duration::from_nanos(self.nanos - since) >= retention / 100 * 99;
+        let is_dated_ahead = segment.window.start() > host.clock.correct_time(since);
+        has_waited && is_dated_ahead && segment.is_expired(host.now(self.nanos).timestamp, retention)
     }
 
     /// Performs an action of a host. Returns whether the host is still running.
