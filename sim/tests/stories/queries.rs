@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use logmesh_protocol::config::Config;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_sim::spec::Fault;
-use logmesh_sim::world::node;
+use logmesh_sim::world::{World, node};
 
-use super::{assert_promises_kept, left, mesh, replica, run_checked, secs, write};
+use super::{assert_promises_kept, left, mesh, replica, restart, run_checked, secs, write};
 
 /// Regression test for seed 30000842: an origin lists a batch when the query begins, and then finds that it is damaged.
 /// It must report the batch as missing when it scans.
@@ -146,4 +147,22 @@ fn answers_stay_complete_without_a_node_that_stopped_cleanly() {
     world.crash(1);
     world.run_for(secs(5));
     assert!(!world.query(2), "answers are incomplete without a node that crashed");
+}
+
+#[test]
+fn a_remembered_head_ends_when_its_segment_expires() {
+    let retention = secs(25);
+    let mut world = World::new(3, 3, &Config { retention, ..World::fast_config() });
+    world.run_for(secs(3));
+    world.crash(1);
+    write(&mut world, &[2], 1);
+    restart(&mut world, 2);
+    world.run_for(secs(10));
+    world.crash(2);
+    let heads = |world: &World| replica(world, 0).heads_of(node(2)).counts;
+    let segment = *heads(&world).keys().next().expect("the segment lacks a copy");
+    while world.hosts[&node(0)].now(world.nanos).timestamp <= segment.window.end().saturating_add(retention + secs(1)) {
+        world.run_for(secs(1));
+    }
+    assert!(heads(&world).is_empty(), "answers would miss batches that holders may drop");
 }

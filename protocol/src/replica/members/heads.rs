@@ -17,10 +17,13 @@ use crate::segment::SegmentId;
 use crate::time::Timestamp;
 
 impl Members {
-    /// Returns the last known heads of `node`.
+    /// Returns the last known heads of `node`, except those of expired segments.
     pub(in crate::replica) fn heads(&self, context: &Context, node: NodeId) -> Heads {
         let Some(peer) = self.peer(node) else { return Heads::default() };
-        Heads { at: peer.heads.at, counts: peer.counts(node, context) }
+        let (mut counts, now) = (peer.counts(node, context), context.forgetting_time());
+        // Holders can drop a segment before `tidy` forgets its head.
+        counts.retain(|segment, _| !context.is_over(segment, now));
+        Heads { at: peer.heads.at, counts }
     }
 
     /// Returns the heads of all nodes, to be persisted for the next start.
