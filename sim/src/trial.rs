@@ -6,6 +6,7 @@ use std::time::Duration;
 use logmesh_protocol::config::Config;
 use logmesh_protocol::config::Mechanisms;
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::query::Reason;
 use logmesh_protocol::replica::{MemberState, Replica};
 use logmesh_protocol::version::Versions;
 
@@ -105,7 +106,7 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
         return Err(format!("acknowledged batches become visible: {} are in no answer", reads.lost));
     }
     let first = world.indices().find(|index| world.is_up(*index));
-    if !plan.damages_disks && !first.is_none_or(|index| world.query(index)) && !world.has_expired_damage() {
+    if !plan.damages_disks && first.is_some_and(|index| !answers_in_full(world, index, None)) {
         // All nodes are up and have the same data, and nothing was damaged, so the answer must be complete.
         return Err("a healthy mesh gives complete answers: one is incomplete".to_owned());
     }
@@ -129,13 +130,23 @@ fn check_recovery(plan: &Plan, world: &mut World) -> Result<Duration, String> {
     Ok(took)
 }
 
-/// Waits if a node is just saving a change of its own row, because it has left or has released its segments. It refuses
-/// to scan for a coordinator with the earlier row, and the queries of the checks take no time in which the row could spread.
+/// Queries a host, and tells whether the answer is complete, except for batches that have expired on some hosts and that this
+/// one still expects. Such batches can be in a damaged object, or in the heads of the node `outlived`.
+fn answers_in_full(world: &mut World, index: u16, outlived: Option<NodeId>) -> bool {
+    let Some(answer) = world.completeness(index) else { return false };
+    let has_nodes = answer.missing.iter().all(|it| it.reason == Reason::Unreadable && Some(it.node) == outlived);
+    has_nodes && answer.unjoined.is_none() && (answer.archive.is_empty() || world.has_expired_damage())
+}
+
+/// Waits if a node is just saving or spreading a change of its own row, because it has left or has released its segments.
+/// Answers are incomplete meanwhile, and the queries of the checks take no time in which the row could spread.
 fn await_own_rows(world: &mut World) -> Result<(), String> {
-    let is_saving = |replica: &Replica| replica.members_table().row(replica.id()) != Some(replica.row());
+    let knows = |replica: &Replica, other: &Replica| replica.members_table().row(other.id()) == Some(other.row());
     // Each node can release its segments once, and leave once.
     for _ in 0..=2 * world.hosts.len() {
-        if !world.hosts.values().filter_map(|host| host.replica.as_ref()).any(is_saving) {
+        let running = || world.hosts.values().filter_map(|host| host.replica.as_ref());
+        let members = || running().filter(|replica| replica.row().state.is_member());
+        if running().all(|replica| knows(replica, replica) && members().all(|member| knows(member, replica))) {
             return Ok(());
         }
         world.run_for(GOSSIP_DELAY);

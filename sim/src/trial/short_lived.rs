@@ -7,6 +7,7 @@ use logmesh_protocol::replica::Input;
 use logmesh_protocol::retention::Definitions;
 use logmesh_protocol::segment::{Class, SegmentId};
 
+use super::{answers_in_full, await_own_rows};
 use crate::host::Host;
 use crate::world::{World, node};
 
@@ -32,11 +33,14 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
         world.run_for(STOP_STEP);
     }
     world.run_for(SPREAD_TIME);
-    let (has_left, is_complete) = (!table(world).is_member(node(going)), world.query(staying));
+    await_own_rows(world)?;
+    may_be_missed |= misses_what_has_expired(world, staying, going);
+    let has_left = !table(world).is_member(node(going));
+    let is_complete = answers_in_full(world, staying, may_be_missed.then(|| node(going)));
     if !has_left && !may_stay {
         return Err(format!("short-lived hosts leave: {going} is still a member"));
     }
-    if has_left && !is_complete && !may_be_missed {
+    if has_left && !is_complete {
         return Err(format!("short-lived hosts leave: answers are incomplete without {going}"));
     }
     world.start(going);
@@ -59,8 +63,9 @@ fn keeps_what_others_refuse(world: &World, index: u16) -> bool {
         .any(|id| !has_expired(world, host, &id) && takers.iter().any(|taker| has_expired(world, taker, &id)))
 }
 
-/// Tells whether the `observer` still expects batches that it lacks, and that have expired on their `origin`, which therefore
-/// does not hand them over. An observer may expect them for as long as its clock is unconfirmed.
+/// Tells whether the `observer` still expects batches that it lacks, and that have expired on another host: on their
+/// `origin`, which therefore does not hand them over, or on a holder. An observer may expect them for as long as its clock is
+/// unconfirmed.
 fn misses_what_has_expired(world: &World, observer: u16, origin: u16) -> bool {
     let (observer, origin) = (&world.hosts[&node(observer)], &world.hosts[&node(origin)]);
     let Some(replica) = &observer.replica else { return false };
@@ -68,7 +73,9 @@ fn misses_what_has_expired(world: &World, observer: u16, origin: u16) -> bool {
     let has = |id, count| held.iter().any(|status| status.segment == id && status.held.len() >= u64::from(count));
     let mut lacking = replica.heads_of(origin.id).counts.into_iter().filter(|(id, count)| !has(*id, *count));
     let is_expected = |id: &SegmentId| observer.announced.clock_unconfirmed || !has_expired(world, observer, id);
-    lacking.any(|(id, _)| has_expired(world, origin, &id) && is_expected(&id))
+    // A holder may have got wider terms since it dropped the segment.
+    let is_gone = |id: &SegmentId| has_expired(world, origin, id) || world.oracle.is_expired(id);
+    lacking.any(|(id, _)| is_gone(&id) && is_expected(&id))
 }
 
 /// Tells whether a segment has expired by the retention or the budget that a host applies, and by the time that it is sure of.

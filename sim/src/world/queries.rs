@@ -64,8 +64,13 @@ enum Next {
 impl World {
     /// Queries a host for all records. No simulation time passes. Returns whether the answer is marked complete.
     pub fn query(&mut self, index: u16) -> bool {
+        self.completeness(index).is_some_and(|completeness| completeness.complete)
+    }
+
+    /// Like [`World::query`], but returns what the answer says of its completeness; none if the host coordinates no queries.
+    pub(crate) fn completeness(&mut self, index: u16) -> Option<Completeness> {
         let range = TimeRange { start: Timestamp::MIN, end: Timestamp::MAX };
-        let Some((mut pending, mut step)) = self.begin_query(node(index), range) else { return false };
+        let (mut pending, mut step) = self.begin_query(node(index), range)?;
         loop {
             match self.perform(&mut pending, step) {
                 Next::Ask(nodes) => {
@@ -80,7 +85,7 @@ impl World {
                     }
                     step = pending.query.next_step();
                 }
-                Next::Done(completeness) => return self.judge(&mut pending, completeness),
+                Next::Done(completeness) => return Some(self.judge(&mut pending, completeness)),
             }
         }
     }
@@ -320,7 +325,7 @@ impl World {
         pending.found.insert(other, found);
     }
 
-    fn judge(&mut self, pending: &mut PendingQuery, mut completeness: Completeness) -> bool {
+    fn judge(&mut self, pending: &mut PendingQuery, mut completeness: Completeness) -> Completeness {
         // Only an operator or a clean stop excuses a node. One that the mesh has given up may still accept records.
         let has_handed_over = |row: &MemberRow| self.has_stopped_as(row) && !self.indispensable.contains(&row.node);
         let is_excused = |row: &MemberRow| {
@@ -362,7 +367,7 @@ impl World {
             staleness: lacking.staleness,
             took: Duration::from_nanos(ended - began),
         });
-        claims_complete
+        completeness.clone()
     }
 
     /// Checks that the answer contains every batch that a node listed in the survey, unless a node failed to complete
