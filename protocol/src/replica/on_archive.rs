@@ -265,7 +265,8 @@ impl Replica {
             may_offload |= read.is_some();
         }
         if may_offload && !planted!(RegisterSkipped) {
-            let entry = Registered::new(listed.values().map(SeqSet::len).sum(), self.context.now.timestamp);
+            // An entry with a date in the future would outlast the expiry of its objects.
+            let entry = Registered::new(listed.values().map(SeqSet::len).sum(), self.context.certain());
             self.context.classes.archive.register.raise(keep.hour, entry);
         } else if !has_advanced {
             self.postpone(keep.hour, FUTILE_PAUSE);
