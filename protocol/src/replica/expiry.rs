@@ -344,15 +344,17 @@ pub(super) fn is_past(context: &Context, class: Class, window: Window) -> bool {
     is_past_at(context, class, window, context.certain())
 }
 
-/// Tells whether peers with correct clocks refuse a class's segments of a window because they have expired. This node may
-/// still keep them while its own clock is in doubt.
+/// Tells whether peers with correct clocks refuse a class's segments of a window because they have expired or are evicted.
+/// This node may still keep them while its own clock is in doubt.
 pub(super) fn is_past_elsewhere(context: &Context, class: Class, window: Window) -> bool {
     is_past_at(context, class, window, context.sure.latest(context.now))
 }
 
 fn is_past_at(context: &Context, class: Class, window: Window, time: Timestamp) -> bool {
     let expires = window.end().saturating_add(context.retention(class));
-    expires.saturating_add(context.config.clock_skew_max) <= time || context.is_evicted(class, window)
+    let kept_from = context.classes.kept_from(class);
+    let is_evicted = window < kept_from && kept_from <= Window::of(time);
+    expires.saturating_add(context.config.clock_skew_max) <= time || is_evicted
 }
 
 /// Tells whether a new node keeps an expired segment, because its clock may have been ahead since its first start. Waiting for
