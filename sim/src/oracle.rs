@@ -110,7 +110,7 @@ impl Batch {
     /// Returns whether the answering nodes knew a holder of this batch. Copies that arrived after the query began do not
     /// count, because the survey of the query may have missed them.
     fn was_known(&self, answer: &Answer<'_>) -> bool {
-        self.whole().any(|copy| copy.since <= answer.began && answer.remembered.contains(&node(copy.disk)))
+        self.whole().any(|copy| answer.remembered.get(&node(copy.disk)).is_some_and(|until| copy.since <= *until))
     }
 }
 
@@ -128,7 +128,8 @@ pub struct Answer<'a> {
     /// Whether the answer is marked complete.
     pub claims_complete: bool,
     /// All members known to the nodes that answered.
-    pub remembered: &'a BTreeSet<NodeId>,
+    /// Each has the simulation time up to which the answer can know of its copies.
+    pub remembered: &'a BTreeMap<NodeId, u64>,
 }
 
 /// What an answer lacks.

@@ -336,6 +336,7 @@ impl World {
         }
         let is_empty = host.disk.state.is_empty();
         let had_left = std::mem::take(&mut host.has_left);
+        host.established_until = if host.is_established { nanos } else { host.established_until };
         // Hosts that start with the simulation are established: other nodes know that they are running. A restart after
         // a clean stop, a departure or the loss of the disk ends this state.
         host.is_established = is_founding || host.is_established && !(was_clean || is_empty || had_left);

@@ -1,7 +1,7 @@
 //! Simulates queries. A client sends a query to a node, which coordinates it with the protocol's [`Query`]. Each step
 //! takes time on the network and on the disks, so faults can occur between the steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_protocol::deletion::DeletionId;
@@ -332,7 +332,14 @@ impl World {
             !row.state.is_member() && (self.removal_requested.contains(&row.node) || has_handed_over(row))
         };
         let remembered = pending.query.table().rows().filter(|row| !is_excused(row));
-        let remembered: BTreeSet<NodeId> = remembered.map(|row| row.node).collect();
+        // Nobody can know which copies a host has received since a start that is still unheard.
+        let known_until = |row: &MemberRow| match self.hosts.get(&row.node) {
+            Some(host) if row.clean.is_some() && row.incarnation < host.start_incarnation && !host.is_established => {
+                host.established_until.min(pending.began)
+            }
+            Some(_) | None => pending.began,
+        };
+        let remembered: BTreeMap<NodeId, u64> = remembered.map(|row| (row.node, known_until(row))).collect();
         // Batches that expired since the survey need not be in the answer.
         self.expire();
         let before = self.oracle.broken.len();
