@@ -220,6 +220,7 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_064_320, "simulator: it measured a new node's wait for its clock by the age of the batches"),
     (5_200_000_065_423, "copies that no holder takes hid a short disk"),
     (5_200_000_133_150, "simulator: it overlooked that batches had expired on a holder"),
+    (5_200_000_155_825, "an operator confirmed the wrong clock of a new node, which the command did not show"),
     (5_200_000_186_850, "a remembered head outlived its segment after a shorter retention"),
     (5_200_000_301_033, "a new node left without records after all clocks had jumped together"),
     (5_200_000_305_711, "simulator: it expected an erasure to cover uploads of a forgotten node"),

@@ -29,6 +29,11 @@ impl Replica {
         context.sure.doubt(context.now).is_some() && has_no_witness
     }
 
+    /// Tells whether a confirmation would let this new node delete by a clock that no peer has confirmed.
+    pub fn is_clock_unproven(&self) -> bool {
+        self.context.sure.is_own_unproven()
+    }
+
     /// Returns the terms that apply to a class when all notice periods are over.
     pub(super) fn wanted_terms(&self, class: Class) -> Terms {
         let wanted = self.context.classes.definition(class).map_or(Terms::UNLIMITED, |definition| definition.wanted);

@@ -88,6 +88,11 @@ impl World {
 
     pub(super) fn confirm_class(&mut self, index: u16, name: &str) {
         let Some(replica) = self.responsive(index).filter(|replica| !replica.awaits_clock()) else { return };
+        // The command shows the time of an unproven clock, and the operator does not confirm one that is ahead.
+        let shown = self.hosts[&replica.id()].now(self.nanos).timestamp;
+        if replica.is_clock_unproven() && shown > self.latest() {
+            return;
+        }
         let Some(definition) = Definitions::of(replica.policies()).named(name).copied() else { return };
         let Ok(row) = replica.confirm_class(definition.class) else { return };
         self.policies.terms.entry(definition.class).or_default().push((definition.wanted, self.nanos));

@@ -71,10 +71,18 @@ pub(super) async fn harm_of_confirmation(app: &App, name: &str) -> Result<Harm, 
             "If two nodes exceed the budget of {budget}, or one with its own records, all delete the oldest hours, too."
         )
     }));
-    if app.mesh.ask(|replica, _| replica.awaits_clock()).await.ok_or(PolicyError::Stopping)? {
+    let clock = app.mesh.ask(|replica, _| (replica.awaits_clock(), replica.is_clock_unproven()));
+    let (is_in_doubt, is_unproven) = clock.await.ok_or(PolicyError::Stopping)?;
+    if is_in_doubt {
         harm.notes.push(format!(
             "The clock of this node is in doubt. You also confirm that the time is {}. If it is earlier, records of all \
              classes are deleted too soon.",
+            rfc3339(Clock::timestamp())
+        ));
+    } else if is_unproven {
+        harm.notes.push(format!(
+            "This node is new, and no other has confirmed its clock. You also confirm that the time is {}. If it is \
+             earlier, records of this class are deleted too soon.",
             rfc3339(Clock::timestamp())
         ));
     }
