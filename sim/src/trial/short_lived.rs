@@ -52,15 +52,15 @@ pub(super) fn check(world: &mut World) -> Result<(), String> {
 }
 
 /// Tells whether a host must still keep a segment that has expired on a member with a weight, which therefore does not
-/// confirm it. Each node counts the notice period of a shorter retention by itself, and a clock can be in doubt.
+/// confirm it. Each node counts the notice period of a shorter retention by itself, and a clock can be in doubt or unproven.
 fn keeps_what_others_refuse(world: &World, index: u16) -> bool {
     let host = &world.hosts[&node(index)];
     let Some(replica) = &host.replica else { return false };
     let takers = replica.members_table().members().filter(|row| row.state == MemberState::Joined && row.weight > 0);
     let takers: Vec<&Host> = takers.map(|row| &world.hosts[&row.node]).collect();
     let held = replica.segments().into_iter().filter(|status| !status.held.is_empty());
-    held.map(|status| status.segment)
-        .any(|id| !has_expired(world, host, &id) && takers.iter().any(|taker| has_expired(world, taker, &id)))
+    let keeps = |id: &SegmentId| replica.is_clock_unproven() || !has_expired(world, host, id);
+    held.map(|status| status.segment).any(|id| keeps(&id) && takers.iter().any(|taker| has_expired(world, taker, &id)))
 }
 
 /// Tells whether the `observer` still expects batches that it lacks, and that have expired on another host: on their
