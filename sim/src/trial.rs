@@ -204,7 +204,7 @@ fn heal(plan: &Plan, world: &mut World) {
 fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
     let begin = world.nanos;
     loop {
-        let before = world.network.traffic;
+        let (before, offloaded) = (world.network.traffic, world.offloaded_count);
         world.run_for(QUIET_PERIOD);
         if plan.spec.config.shed_pause.is_some() {
             world.measure();
@@ -216,6 +216,7 @@ fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
             .or_else(|| world.unfinished_erasure())
             .or_else(|| world.unfinished_archive())
             .or(moves)
+            .or_else(|| (world.offloaded_count > offloaded).then(|| "hosts still offload segments".to_owned()))
         {
             if world.nanos - begin > nanos(IDLE_MAX + plan.spec.config.shed_pause.unwrap_or_default() * SHED_PAUSES_MAX)
             {

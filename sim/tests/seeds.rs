@@ -231,4 +231,6 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_407_742, "an entry of the register with a future date outlasted its objects"),
     (5_200_000_415_705, "simulator: it expected copies that hosts had exchanged after an unheard start"),
     (5_200_000_421_574, "batches were missing in the ledger of a segment that a wrong clock had expired"),
+    (5_200_000_446_278, "simulator: it expected a new host to leave without records that it may not delete yet"),
+    (5_200_000_447_211, "simulator: it measured the traffic of an idle mesh while hosts offloaded"),
 ];
