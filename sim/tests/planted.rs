@@ -97,8 +97,10 @@ const FROM: [(Bug, u64); 75] = [
     (Bug::ErasurePassFinal, ARCHIVE_SEEDS_FROM + 4),
 ];
 
+type Story = fn() -> World;
+
 /// The bugs that random faults hardly ever reach, each with a story that does, and the promise that it breaks.
-const STORIES: [(Bug, fn() -> World, &str); 1] = [(Bug::OffloadsUntold, a_frozen_host_is_asked, "sound completeness")];
+const STORIES: [(Bug, Story, &str); 1] = [(Bug::OffloadsUntold, a_frozen_host_is_asked, "sound completeness")];
 
 #[test]
 fn every_planted_bug_is_detected() {

@@ -30,10 +30,13 @@ pub(super) struct Bucket {
     offloading: BTreeSet<Hour>,
     /// The hosts that a search for the records of an erasure has not waited for, because they were forgotten or unknown.
     unawaited: BTreeSet<(DeletionId, NodeId)>,
-    /// For each batch, the hosts that have uploaded it, and the erasures that they knew.
-    uploads: BTreeMap<(SegmentId, u32), Vec<(NodeId, BTreeSet<DeletionId>)>>,
+    /// The uploads of each batch.
+    uploads: BTreeMap<(SegmentId, u32), Vec<Upload>>,
     rng: ChaCha8Rng,
 }
+
+/// The host that has uploaded a batch, and the erasures that it knew.
+type Upload = (NodeId, BTreeSet<DeletionId>);
 
 /// An object. The listing of a damaged one looks intact.
 #[derive(Clone)]
