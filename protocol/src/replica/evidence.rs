@@ -7,7 +7,8 @@
 //!   this node has.
 //! - May this node stop? [`Segment::handed_over_to`] tells which peers have confirmed the same since the stop began.
 //!
-//! Evidence is valid only until the peer restarts, because the peer may have lost its disk in the meantime.
+//! Evidence is valid only until the peer restarts, because the peer may have lost its disk in the meantime. It also ends when
+//! the member table shows such a loss.
 
 use std::collections::BTreeMap;
 
@@ -124,6 +125,11 @@ impl Segment {
         if let Some(record) = self.evidence.0.get_mut(&peer) {
             (record.equal, record.handed_over) = (None, None);
         }
+    }
+
+    /// Forgets all that a peer has shown, because it has lost its disk.
+    pub(super) fn forget_evidence(&mut self, peer: NodeId) {
+        self.evidence.0.remove(&peer);
     }
 
     /// Returns when this node last asked a peer to confirm that it has all batches; none if it has answered.

@@ -358,6 +358,15 @@ impl Members {
         self.peer(node)?.boot
     }
 
+    /// Returns the peers for which `rows` have a new disk, and whose start with that disk gossip has not shown.
+    pub(super) fn unseen_losses(&self, rows: &[MemberRow]) -> Vec<NodeId> {
+        let is_unseen = |row: &&MemberRow| {
+            let (Some(known), Some(boot)) = (self.table.row(row.node), self.boot(row.node)) else { return false };
+            row.real_disks().any(|disk| disk != boot && !known.disks.contains(&disk))
+        };
+        rows.iter().filter(is_unseen).map(|row| row.node).collect()
+    }
+
     /// Returns the live members except this node.
     pub(super) fn live(&self) -> impl Iterator<Item = NodeId> {
         self.peers().filter(|(node, peer)| peer.live && self.is_member(*node)).map(|(node, _)| node)

@@ -100,8 +100,21 @@ impl Replica {
     }
 
     pub(super) fn merge_rows(&mut self, rows: Vec<MemberRow>) {
+        let lost = self.members.unseen_losses(&rows);
         let change = self.members.merge(&mut self.context, rows);
+        if change != TableChange::None {
+            lost.into_iter().for_each(|node| self.on_disk_lost(node));
+        }
         self.on_table_changed(change);
+    }
+
+    /// Treats a peer as restarted before gossip says so. Otherwise, this node would announce a table that has the loss, and
+    /// leave out the heads of the segments that have lost a copy.
+    fn on_disk_lost(&mut self, node: NodeId) {
+        self.segments.iter_mut().for_each(|(_, segment)| segment.forget_evidence(node));
+        self.push.on_restarted(&mut self.context, &self.members, node);
+        self.push.on_ability_changed();
+        self.compare_soon(node);
     }
 
     pub(super) fn forget(&mut self, node: NodeId) {

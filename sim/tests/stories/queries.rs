@@ -166,3 +166,29 @@ fn a_remembered_head_ends_when_its_segment_expires() {
     }
     assert!(heads(&world).is_empty(), "answers would miss batches that holders may drop");
 }
+
+/// Regression test for seed 5200000440793. Other nodes trust the heads of an origin again when it has their member table.
+#[test]
+fn an_origin_announces_its_heads_if_the_table_shows_a_lost_disk_before_gossip_does() {
+    let mut world = World::new(3, 3, &Config { seal_after: secs(2), ..World::fast_config() });
+    world.run_for(secs(3));
+    write(&mut world, &[0], 5);
+    restart(&mut world, 0);
+    world.run_for(secs(5));
+    write(&mut world, &[0], 5);
+    world.run_for(secs(20));
+    let said = |world: &mut World| (world.host(0).announced.settled, world.host(0).announced.heads.len());
+    assert_eq!(said(&mut world), (true, 0), "both journals have all their copies");
+    world.partition(&[0], &[1, 2]);
+    world.crash(1);
+    world.wipe(1);
+    world.start(1);
+    world.run_for(secs(5));
+    world.merge_member_tables();
+    world.run_for(secs(2));
+    assert_eq!(said(&mut world), (false, 1));
+    world.network.heal();
+    world.run_for(secs(20));
+    assert_eq!(said(&mut world), (true, 0));
+    assert_promises_kept(world);
+}
