@@ -156,8 +156,13 @@ impl Context {
 
     /// Tells whether the budget of a class has evicted a window. Ignores an eviction that reaches into the future.
     pub(super) fn is_evicted(&self, class: Class, window: Window) -> bool {
+        self.is_evicted_at(class, window, self.certain())
+    }
+
+    /// Like [`Context::is_evicted`], but the future begins after `time`.
+    pub(super) fn is_evicted_at(&self, class: Class, window: Window, time: Timestamp) -> bool {
         let kept_from = self.classes.kept_from(class);
-        window < kept_from && kept_from <= Window::of(self.certain())
+        window < kept_from && kept_from <= Window::of(time)
     }
 
     /// Tells whether a segment is evicted, or its retention is over at `time`.

@@ -352,9 +352,7 @@ pub(super) fn is_past_elsewhere(context: &Context, class: Class, window: Window)
 
 fn is_past_at(context: &Context, class: Class, window: Window, time: Timestamp) -> bool {
     let expires = window.end().saturating_add(context.retention(class));
-    let kept_from = context.classes.kept_from(class);
-    let is_evicted = window < kept_from && kept_from <= Window::of(time);
-    expires.saturating_add(context.config.clock_skew_max) <= time || is_evicted
+    expires.saturating_add(context.config.clock_skew_max) <= time || context.is_evicted_at(class, window, time)
 }
 
 /// Tells whether a new node keeps an expired segment, because its clock may have been ahead since its first start. Waiting for

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Replica;
 use super::context::Timer;
-use super::expiry::{awaits_proof, is_past};
+use super::expiry::is_past;
 use super::interface::{Append, DiskState, Event, Output, Purpose, StoreFailure, StoredBatch};
 use super::serve::Request;
 use super::show::seek_quarantined;
@@ -71,7 +71,7 @@ impl Replica {
             self.receiving.on_answered(&id, seq);
             self.erasures.on_written(&self.context, id, seq..seq + 1);
             if self.facts().is_gone(&id) {
-                if self.is_still_kept(&id) {
+                if self.facts().has_ledger(&id) {
                     self.segments.insert(&mut self.context, id, (seq, entry), false);
                 }
                 self.journal.on_stored_too_late(&mut self.context, id, seq);
@@ -91,12 +91,6 @@ impl Replica {
             self.persistence.set_changed(true);
             self.context.arm(Timer::Announce, Duration::ZERO);
         }
-    }
-
-    /// Tells whether a segment that has expired while the store was writing to it stays on the disk for now. Its ledger must
-    /// have these batches, because the clock that has expired it may turn out to be wrong.
-    fn is_still_kept(&self, id: &SegmentId) -> bool {
-        !self.segments.is_dropping(id) && (self.segments.find(id).is_some() || awaits_proof(&self.context, id))
     }
 
     fn on_durable(&mut self, batch: &StoredBatch, grows_tail: bool) {
@@ -140,7 +134,7 @@ impl Replica {
         let is_from_peer = self.receiving.on_adopted(&extent);
         let Some(batches) = batches else { return };
         self.erasures.on_replaced(&mut self.context, extent);
-        if self.facts().is_gone(&extent.segment) && !self.is_still_kept(&extent.segment) {
+        if !self.facts().has_ledger(&extent.segment) {
             return;
         }
         // A restore brings full extents one after the other. Each would look like a full tail, and be sealed again.

@@ -70,6 +70,12 @@ impl Facts<'_> {
         self.segments.is_dropping(id) || (self.expiry.is_expired(self.context, id) && !awaits_proof(self.context, id))
     }
 
+    /// Tells whether a segment's ledger must list what the store has written. This includes an expired segment that is still on
+    /// the disk, because the clock that has expired it may turn out to be wrong.
+    pub(super) fn has_ledger(&self, id: &SegmentId) -> bool {
+        !self.segments.is_dropping(id) && (self.segments.find(id).is_some() || !self.may_abandon(id))
+    }
+
     /// Tells whether other nodes may have deleted a segment already, because clocks differ or because they offload it.
     /// Such segments are not compared.
     pub(super) fn is_expiring(&self, id: &SegmentId) -> bool {

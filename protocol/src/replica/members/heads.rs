@@ -20,10 +20,7 @@ impl Members {
     /// Returns the last known heads of `node`, except those of expired segments.
     pub(in crate::replica) fn heads(&self, context: &Context, node: NodeId) -> Heads {
         let Some(peer) = self.peer(node) else { return Heads::default() };
-        let (mut counts, now) = (peer.counts(node, context), context.forgetting_time());
-        // Holders can drop a segment before `tidy` forgets its head.
-        counts.retain(|segment, _| !context.is_over(segment, now));
-        Heads { at: peer.heads.at, counts }
+        Heads { at: peer.heads.at, counts: peer.counts(node, context) }
     }
 
     /// Returns the heads of all nodes, to be persisted for the next start.
@@ -78,10 +75,12 @@ impl PeerState {
         said.max(self.heads.counts.get(segment)).copied()
     }
 
-    /// Returns the known number of batches in each segment of the node: the larger of the announced and the remembered
-    /// number. The announcement can be the older one, see [`PeerState::hear_heads`].
+    /// Returns the known number of batches in each unexpired segment of the node: the larger of the announced and the
+    /// remembered number. The announcement can be the older one, see [`PeerState::hear_heads`].
     fn counts(&self, node: NodeId, context: &Context) -> BTreeMap<SegmentId, u32> {
-        let mut counts = self.heads.counts.clone();
+        let (mut counts, now) = (self.heads.counts.clone(), context.forgetting_time());
+        // Holders can drop a segment before `tidy` forgets its head.
+        counts.retain(|segment, _| !context.is_over(segment, now));
         for (segment, count) in self.counts_said(node, context) {
             let known = counts.entry(segment).or_default();
             *known = count.max(*known);
