@@ -26,6 +26,7 @@ use std::time::Duration;
 
 pub use message::Message;
 pub use roster::Roster;
+pub use seat::{FAR_PATIENCE, KEEPERS};
 pub use states::{State, edit_saved};
 pub(crate) use view::Member;
 pub use view::View;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::order::KEEPERS;
+pub use self::order::{FAR_PATIENCE, KEEPERS};
 use self::turns::Turns;
 use super::Duty;
 use super::context::Context;

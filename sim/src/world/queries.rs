@@ -346,9 +346,9 @@ impl World {
         let mut found = pending.all_found(&mut self.oracle.broken);
         let remainder = pending.query.take_remainder();
         self.read_archive((pending.coordinator, &pending.range), remainder, &mut found, &mut completeness);
-        let (completeness, has_archive) = (&completeness, completeness.archive.is_empty());
+        let has_archive = completeness.archive.is_empty();
         if has_archive {
-            self.check_surveyed(pending, &found, completeness);
+            self.check_surveyed(pending, &found, &completeness);
         }
         let claims_complete = completeness.complete;
         if let Some((node, id)) = pending.missed.filter(|_| claims_complete) {
@@ -358,7 +358,7 @@ impl World {
         let answer = Answer { began, ended, range, found: &found, claims_complete, remembered: &remembered };
         let lacking = self.oracle.check_answer(&answer);
         if has_archive {
-            self.check_included(&answer, completeness);
+            self.check_included(&answer, &completeness);
         }
         self.mark(&[7, u64::from(claims_complete), lacking.batches]);
         let coordinator = pending.coordinator;
@@ -374,7 +374,7 @@ impl World {
             staleness: lacking.staleness,
             took: Duration::from_nanos(ended - began),
         });
-        completeness.clone()
+        completeness
     }
 
     /// Checks that the answer contains every batch that a node listed in the survey, unless a node failed to complete

@@ -94,8 +94,8 @@ impl Seat {
 }
 
 /// Number of nodes besides the leader that have each state.
-pub(super) const KEEPERS: usize = 2;
+pub const KEEPERS: usize = 2;
 /// The patience of the second candidate. The next ones wait for multiples of it.
 const NEAR_PATIENCE: Duration = Duration::from_secs(3);
 /// The patience of a candidate that gets no copies, for each node ahead of it.
-const FAR_PATIENCE: Duration = Duration::from_secs(10);
+pub const FAR_PATIENCE: Duration = Duration::from_secs(10);

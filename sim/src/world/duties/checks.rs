@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use logmesh_protocol::duty::{FAR_PATIENCE, KEEPERS};
+
 use super::number_of;
 use crate::network::nanos;
 use crate::world::{World, node};
@@ -105,13 +107,9 @@ impl World {
 /// Returns the time limit for a takeover if `lacking` hosts do not know the duty. If these can be all near candidates, a far
 /// one must find that out. It waits for each node ahead of it, and begins again when it restarts.
 fn takeover_max(lacking: u32) -> Duration {
-    TAKEOVER_MAX + if lacking >= NEAR_CANDIDATES { FAR_PATIENCE * lacking } else { Duration::ZERO }
+    TAKEOVER_MAX + if lacking as usize > KEEPERS { FAR_PATIENCE * lacking } else { Duration::ZERO }
 }
 
-/// Number of candidates that expect a sign after each turn: the leader and those that get its copies.
-const NEAR_CANDIDATES: u32 = 3;
-/// Time that any other candidate waits for each node ahead of it.
-const FAR_PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum time beyond its interval for which a duty has no turn while faults follow each other.
 const TAKEOVER_MAX: Duration = Duration::from_secs(40);
 /// Time in which each duty must have had one leader.
