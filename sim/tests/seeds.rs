@@ -233,4 +233,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_421_574, "batches were missing in the ledger of a segment that a wrong clock had expired"),
     (5_200_000_446_278, "simulator: it expected a new host to leave without records that it may not delete yet"),
     (5_200_000_447_211, "simulator: it measured the traffic of an idle mesh while hosts offloaded"),
+    (5_200_000_440_793, "an origin announced a table with a lost disk, but not the heads that had lost a copy"),
 ];

@@ -2,11 +2,12 @@
 
 use super::Replica;
 use super::confirmations::{Confirmation, confirmation_key, of_definition};
+use super::expiry::awaits_proof;
 use super::on_classes::ClassError;
 use crate::codec;
 use crate::policy::PolicyRow;
 use crate::retention::Terms;
-use crate::segment::Class;
+use crate::segment::{Class, SegmentId};
 
 impl Replica {
     /// Returns the row that lets a class apply its wanted terms at once, for [`Input::Policy`](super::Input::Policy).
@@ -32,6 +33,11 @@ impl Replica {
     /// Tells whether a confirmation would let this new node delete by a clock that no peer has confirmed.
     pub fn is_clock_unproven(&self) -> bool {
         self.context.sure.is_own_unproven()
+    }
+
+    /// Tells whether this new node keeps a segment even if it has expired, because no peer has confirmed its clock.
+    pub fn awaits_proof(&self, segment: &SegmentId) -> bool {
+        awaits_proof(&self.context, segment)
     }
 
     /// Returns the terms that apply to a class when all notice periods are over.

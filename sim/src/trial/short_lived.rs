@@ -59,7 +59,7 @@ fn keeps_what_others_refuse(world: &World, index: u16) -> bool {
     let takers = replica.members_table().members().filter(|row| row.state == MemberState::Joined && row.weight > 0);
     let takers: Vec<&Host> = takers.map(|row| &world.hosts[&row.node]).collect();
     let held = replica.segments().into_iter().filter(|status| !status.held.is_empty());
-    let keeps = |id: &SegmentId| replica.is_clock_unproven() || !has_expired(world, host, id);
+    let keeps = |id: &SegmentId| replica.awaits_proof(id) || !has_expired(world, host, id);
     held.map(|status| status.segment).any(|id| keeps(&id) && takers.iter().any(|taker| has_expired(world, taker, &id)))
 }
 
