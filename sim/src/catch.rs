@@ -5,7 +5,10 @@ use std::ops::Range;
 
 use logmesh_protocol::planted::{self, Bug};
 
+pub use self::stories::{Story, story_of};
 use crate::{swarm, trial};
+
+mod stories;
 
 /// A detected bug.
 #[derive(Clone, Debug)]

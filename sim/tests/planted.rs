@@ -4,19 +4,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
-use logmesh_protocol::config::Config;
-use logmesh_protocol::planted::{Bug, plant};
-use logmesh_protocol::retention::Terms;
-use logmesh_protocol::segment::Window;
-use logmesh_sim::catch::catch;
-use logmesh_sim::spec::Fault;
+use logmesh_protocol::planted::Bug;
+use logmesh_sim::catch::{catch, story_of};
 use logmesh_sim::swarm::{
     ARCHIVE_SEEDS_FROM, BALANCE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM, REQUEST_SEEDS,
     SHORT_LIVED_SEEDS_FROM,
 };
-use logmesh_sim::world::{World, node};
 
 /// First seed to try for each bug.
 const FROM: [(Bug, u64); 75] = [
@@ -97,14 +91,9 @@ const FROM: [(Bug, u64); 75] = [
     (Bug::ErasurePassFinal, ARCHIVE_SEEDS_FROM + 4),
 ];
 
-type Story = fn() -> World;
-
-/// The bugs that random faults hardly ever reach, each with a story that does, and the promise that it breaks.
-const STORIES: [(Bug, Story, &str); 1] = [(Bug::OffloadsUntold, a_frozen_host_is_asked, "sound completeness")];
-
 #[test]
 fn every_planted_bug_is_detected() {
-    let drawn = Bug::ALL.into_iter().filter(|bug| STORIES.iter().all(|(told, ..)| told != bug));
+    let drawn = Bug::ALL.into_iter().filter(|bug| story_of(*bug).is_none());
     assert_eq!(Vec::from_iter(drawn), FROM.map(|(bug, _)| bug));
     let caught = FROM.map(|(bug, from)| (bug, catch(bug, from..from + SEEDS_MAX)));
     for (bug, caught) in &caught {
@@ -116,34 +105,9 @@ fn every_planted_bug_is_detected() {
 
 #[test]
 fn stories_detect_the_rare_bugs() {
-    for (bug, story, promise) in STORIES {
-        assert_eq!(story().oracle.broken, Vec::<String>::new(), "without {bug:?}");
-        plant(Some(bug));
-        let broken = story().oracle.broken;
-        plant(None);
-        assert!(broken.first().is_some_and(|first| first.starts_with(promise)), "{bug:?}: {broken:?}");
-    }
-}
-
-/// Two hosts offload an hour while the third is frozen. It wakes up, and answers before it has noticed anything.
-fn a_frozen_host_is_asked() -> World {
-    let second = Duration::from_secs(1);
-    let config = Config { archive_after: Some(second), shorter_retention_after: second, ..World::fast_config() };
-    let mut world = World::new(3, 3, &config);
-    world.run_for(3 * second);
-    let terms = Terms { retention: Window::LENGTH, budget_bytes: None, archive: Some(Window::LENGTH * 12) };
-    world.inject(&Fault::DefineClass { node: 0, name: "cold", terms });
-    world.run_for(10 * second);
-    world.inject(&Fault::Pause { node: 2, time: 41 * second });
-    world.partition(&[2], &[0, 1]);
-    let now = Window::of(world.hosts[&node(0)].now(world.nanos).timestamp);
-    (0..8).for_each(|_| _ = world.append_at(0, 2, Window(now.0 - 5)));
-    world.run_for(40 * second);
-    assert!(world.offloaded_count >= 2);
-    world.inject(&Fault::HealAll);
-    world.hosts.pause(2, world.nanos);
-    assert!(world.query(2));
-    world
+    let told = Bug::ALL.into_iter().filter_map(|bug| Some((bug, story_of(bug)?.catch())));
+    let promises = told.map(|(bug, broken)| (bug, broken.and_then(|text| Some(text.split_once(':')?.0.to_owned()))));
+    assert_eq!(Vec::from_iter(promises), [(Bug::OffloadsUntold, Some("sound completeness".to_owned()))]);
 }
 
 #[test]

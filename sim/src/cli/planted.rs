@@ -6,7 +6,8 @@ use std::thread;
 
 use clap::Args;
 use logmesh_protocol::planted::Bug;
-use logmesh_sim::{catch, swarm};
+use logmesh_sim::catch::{self, Caught};
+use logmesh_sim::swarm;
 
 /// Options of `logmesh-sim planted`.
 #[derive(Args)]
@@ -36,25 +37,26 @@ impl Planted {
             for _ in 0..threads {
                 scope.spawn(|| {
                     while let Some(bug) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        let from = self.from.max(first_seed(*bug));
-                        match catch::catch(*bug, from..from + self.seeds) {
-                            Some(caught) => println!(
-                                "{:<26} detected after {:>4} seeds, by seed {}: {}",
-                                format!("{bug:?}"),
-                                caught.seeds,
-                                caught.seed,
-                                caught.promise
-                            ),
-                            None => {
-                                missed.fetch_add(1, Ordering::Relaxed);
-                                println!("{:<26} NOT DETECTED in {} seeds", format!("{bug:?}"), self.seeds);
-                            }
-                        }
+                        let (name, found) = (format!("{bug:?}"), self.detect(*bug));
+                        missed.fetch_add(usize::from(found.is_err()), Ordering::Relaxed);
+                        println!("{name:<26} {}", found.unwrap_or_else(|why| why));
                     }
                 });
             }
         });
         if missed.into_inner() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    /// Says what has detected a bug, or what has missed it.
+    fn detect(&self, bug: Bug) -> Result<String, String> {
+        if let Some(story) = catch::story_of(bug) {
+            let promise = story.catch().ok_or("NOT DETECTED by its story")?;
+            return Ok(format!("detected by its story: {promise}"));
+        }
+        let from = self.from.max(first_seed(bug));
+        let caught = catch::catch(bug, from..from + self.seeds);
+        let Caught { seeds, seed, promise } = caught.ok_or_else(|| format!("NOT DETECTED in {} seeds", self.seeds))?;
+        Ok(format!("detected after {seeds:>4} seeds, by seed {seed}: {promise}"))
     }
 }
 
@@ -88,12 +90,11 @@ fn first_seed(bug: Bug) -> u64 {
         | Bug::LateBatchOffloaded
         | Bug::OnlyOriginUploads
         | Bug::RegisterSkipped
-        | Bug::OffloadsUntold
-        | Bug::ExpiryUnannounced
         | Bug::ArchiveExpiredEarly
         | Bug::ArchiveExpiredByOneClock
         | Bug::UncheckedUploaded
         | Bug::ErasurePassFinal => swarm::ARCHIVE_SEEDS_FROM,
+        Bug::ExpiryUnannounced => 5_000_226_203_703,
         _ => 0,
     }
 }
