@@ -24,7 +24,9 @@ fn a_confirmed_retention_deletes_at_once_while_pushes_are_refused() {
     assert!(run(&client, "retention apply nope --yes").unwrap_err().contains("no class"));
     assert!(run(&client, "set mesh.retention 3d").unwrap().contains("logmesh retention apply"));
     assert!(run(&client, "retention list").unwrap().contains("default changes to keep 3d"));
-    assert!(run(&client, "retention apply --dry-run").unwrap().contains("1 of 1 records"));
+    let preview = run(&client, "retention apply --dry-run").unwrap();
+    assert!(preview.contains("1 of 1 records"));
+    assert!(preview.contains("This node is new") && preview.contains("You also confirm that the time is 2"));
     assert!(run(&client, "retention apply").unwrap_err().contains("--yes"));
     let other_terms = client.post("/logmesh/v1/retention/apply?class=default&terms=keep+4d,+budget+none", &[], b"");
     assert_eq!(other_terms.unwrap().status, 409);
