@@ -2,6 +2,7 @@
 //!
 //! Only the node that scans a batch hides its deleted records. So a query uses a peer only if the two nodes are
 //! *reconciled*: they have had each other's deletions since the peer last came back. Later deletions reach both at once.
+//! A peer that does not answer them is no longer reconciled, because gossip can overlook a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,6 +37,8 @@ pub(super) struct Deletions {
     differing: BTreeSet<NodeId>,
     /// Peers that are reconciled with this node.
     reconciled: BTreeSet<NodeId>,
+    /// Since when each peer owes an answer to this node's rows.
+    asked: BTreeMap<NodeId, Instant>,
     /// The first tick since the start at which any peer was reconciled.
     first_reconciled_at: Option<Instant>,
 }
@@ -102,6 +105,7 @@ impl Deletions {
         set_membership(&mut self.differing, node, differs);
         if !members.is_live(node) || !differs {
             set_membership(&mut self.reconciled, node, members.is_live(node));
+            self.asked.remove(&node);
         }
     }
 
@@ -141,6 +145,7 @@ impl Deletions {
         self.on_changed(context, members);
         let digest = self.table.digest();
         for node in members.live() {
+            self.asked.entry(node).or_insert(context.now.instant);
             context.send(node, Message::Deletions { digest, rows: vec![row.clone()], asks: true });
         }
     }
@@ -166,7 +171,7 @@ impl Deletions {
         }
         if !asks {
             // The peer answers after it has merged this node's rows. The tables can still differ in expired rows.
-            self.reconciled.insert(from);
+            self.note_answer(from);
         } else if !is_equal || self.saved.has_failed() {
             self.send_rows(context, from, false);
         }
@@ -179,8 +184,13 @@ impl Deletions {
         }
     }
 
-    fn note_known(&mut self, context: &Context, node: NodeId, is_durable: bool) {
+    fn note_answer(&mut self, node: NodeId) {
         self.reconciled.insert(node);
+        self.asked.remove(&node);
+    }
+
+    fn note_known(&mut self, context: &Context, node: NodeId, is_durable: bool) {
+        self.note_answer(node);
         let was_durable = self.known_by.get(&node).is_some_and(|known| known.is_durable);
         self.known_by.insert(node, Known { at: context.now.instant, is_durable: is_durable || was_durable });
     }
@@ -234,7 +244,9 @@ impl Deletions {
         if !self.reconciled.is_empty() {
             self.first_reconciled_at.get_or_insert(context.now.instant);
         }
-        self.reconciled.retain(|node| members.is_live(*node));
+        let is_late = |node: &NodeId| self.asked.get(node).is_some_and(|at| context.ago(*at) >= ANSWER_WAIT);
+        self.reconciled.retain(|node| members.is_live(*node) && !(is_late(node) && self.differing.contains(node)));
+        self.asked.retain(|_, at| context.ago(*at) < ANSWER_WAIT);
         let is_due = |node: &NodeId| members.is_member(*node) && !self.known_by.contains_key(node);
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose
         // tables differ.
@@ -269,6 +281,9 @@ impl Deletions {
         if asks || self.is_reconciled_with(to) {
             self.exchanges.note(context, to);
         }
+        if asks {
+            self.asked.entry(to).or_insert(context.now.instant);
+        }
         let digest = self.table.digest();
         let parts = divide(self.table.rows(), |row| row.query.len() + row.tenant.len() + ROW_BYTES);
         let last = parts.len() - 1;
@@ -281,5 +296,7 @@ impl Deletions {
 /// After a peer has said that it has the same table, gossip to the contrary is ignored for this time. Gossip is slower
 /// than messages, so it may describe an older table.
 const GOSSIP_WAIT: Duration = Duration::from_secs(10);
+/// Time in which a peer must answer this node's rows to stay reconciled. It includes a write to the peer's disk; a guess.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Approximate size of a row without its query and tenant.
 const ROW_BYTES: usize = 80;
