@@ -234,4 +234,6 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_446_278, "simulator: it expected a new host to leave without records that it may not delete yet"),
     (5_200_000_447_211, "simulator: it measured the traffic of an idle mesh while hosts offloaded"),
     (5_200_000_440_793, "an origin announced a table with a lost disk, but not the heads that had lost a copy"),
+    (5_200_000_489_697, "two nodes stayed reconciled although a deletion had not crossed an unnoticed partition"),
+    (5_200_000_492_943, "a node without the register relied on heads that left out offloaded segments"),
 ];

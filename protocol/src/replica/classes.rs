@@ -21,6 +21,8 @@ pub(super) struct Classes {
     applied: BTreeMap<Class, Applied>,
     pub(super) confirmations: Confirmations,
     pub(super) archive: Rows,
+    /// The digest of the policies from which these classes and the register come.
+    pub(super) policies: [u8; 16],
     /// For each class but the default one, the oldest window of which this node holds a segment.
     pub(super) oldest_held: BTreeMap<Class, Window>,
 }
@@ -56,6 +58,7 @@ impl Classes {
 
     /// Reads the definitions. Each change of a class begins a new notice period.
     pub(super) fn adopt(&mut self, table: &PolicyTable) {
+        self.policies = table.digest();
         self.confirmations = Confirmations::of(table);
         self.archive.adopt(table);
         self.defined = Definitions::of(table).iter().map(|(_, definition)| (definition.class, *definition)).collect();

@@ -170,6 +170,11 @@ impl Context {
         segment.is_expired(time, self.retention(segment.class())) || self.is_evicted(segment.class(), segment.window)
     }
 
+    /// Tells whether the mesh has an archive, or may have one of which this node has not heard yet.
+    pub(super) fn may_have_archive(&self) -> bool {
+        self.classes.archive.is_used() || self.config.archive_after.is_some()
+    }
+
     /// Returns the latest time that a correct clock of a peer can show.
     pub(super) fn peer_time_max(&self) -> Timestamp {
         self.certain().saturating_add(self.config.clock_skew_max)

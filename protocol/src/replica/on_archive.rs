@@ -62,12 +62,11 @@ impl Replica {
         let now = context.forgetting_time();
         let is_kept = |hour: &Hour| hour.window.end().saturating_add(context.retention(hour.class)) > now;
         let hours = archive.register.between(Window::of(range.start), Window::of(last));
-        let may_have = archive.is_used() || context.config.archive_after.is_some();
         let is_recent = Window::of(range.start) >= Window::of(context.certain().saturating_sub(Window::LENGTH));
         let least = |(hour, _)| (hour, archive.expected(hour).batches);
         Offloaded {
             hours: hours.filter(|(hour, _)| is_kept(hour)).map(least).collect(),
-            is_informed: !may_have || is_recent || self.policies.is_reconciled(),
+            is_informed: !context.may_have_archive() || is_recent || self.policies.is_reconciled(),
         }
     }
 

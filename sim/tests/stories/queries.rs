@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use logmesh_protocol::config::Config;
 use logmesh_protocol::replica::Input;
+use logmesh_protocol::retention::Terms;
+use logmesh_protocol::segment::Window;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_sim::spec::Fault;
@@ -191,4 +193,46 @@ fn an_origin_announces_its_heads_if_the_table_shows_a_lost_disk_before_gossip_do
     world.run_for(secs(20));
     assert_eq!(said(&mut world), (true, 0));
     assert_promises_kept(world);
+}
+
+/// Regression test for seed 5200000489697. After a long partition, the failure detectors are slow to notice the next one.
+#[test]
+fn no_answer_is_complete_without_a_deletion_from_a_partition_that_nobody_noticed() {
+    let mut world = mesh(3);
+    write(&mut world, &[0, 1, 2], 5);
+    world.partition(&[0, 1], &[2]);
+    world.run_for(secs(8));
+    world.network.heal();
+    world.run_for(secs(2));
+    world.partition(&[0, 1], &[2]);
+    world.inject(&Fault::Delete { node: 2 });
+    world.run_for(secs(4));
+    let sees_all = |index| replica(&world, index).members().iter().all(|member| member.live);
+    assert!(sees_all(0) && sees_all(2));
+    world.network.heal();
+    assert!(!world.query(0));
+    world.run_for(secs(5));
+    assert!(world.query(0) && replica(&world, 0).deletions().rows().count() == 1);
+}
+
+/// Regression test for seed 5200000492943. An origin announces no heads of the segments that it has offloaded.
+#[test]
+fn heads_are_incomplete_for_a_node_that_lacks_the_register_of_the_archive() {
+    let config = Config { archive_after: Some(secs(1)), shorter_retention_after: secs(1), ..World::fast_config() };
+    for seed in 0..10 {
+        let mut world = World::new(seed, 3, &config);
+        world.run_for(secs(3));
+        let terms = Terms { retention: Window::LENGTH, budget_bytes: None, archive: Some(Window::LENGTH * 12) };
+        world.inject(&Fault::DefineClass { node: 0, name: "cold", terms });
+        world.run_for(secs(10));
+        world.crash(2);
+        world.wipe(2);
+        world.start(2);
+        while replica(&world, 2).policies().digest() != replica(&world, 0).policies().digest() {
+            assert_eq!(replica(&world, 2).heads_of(node(0)).at, None, "seed {seed}");
+            world.run_for(Duration::from_millis(2));
+        }
+        world.run_for(secs(25));
+        assert!(replica(&world, 2).heads_of(node(0)).at.is_some());
+    }
 }

@@ -14,7 +14,6 @@ use crate::replica::context::Context;
 use crate::replica::interface::Announcement;
 use crate::replica::state::KeptHeads;
 use crate::segment::SegmentId;
-use crate::time::Timestamp;
 
 impl Members {
     /// Returns the last known heads of `node`, except those of expired segments.
@@ -145,15 +144,18 @@ impl PeerState {
         if relied_on.iter().any(is_withdrawn) {
             self.heads.at = None;
         }
-        self.note_heads_time(digest, context.peer_time_max());
+        self.note_heads_time(context, digest);
     }
 
     /// Notes the time of the announcement as the time up to which the heads are complete. Ignores it if the member
-    /// tables differ, because one of the nodes may not know of a loss yet. Also ignores a time after `latest`, because
-    /// it comes from a wrong clock.
-    fn note_heads_time(&mut self, digest: [u8; 16], latest: Timestamp) {
-        let is_complete = self.heads.counts.len() + self.said.heads.len() <= HEADS_MAX && self.said.at <= Some(latest);
-        if self.said.members == digest && self.said.settled && is_complete {
+    /// tables differ, because one of the nodes may not know of a loss yet. With an archive, the policies
+    /// must be equal too, because only the register tells of offloaded segments. Also ignores a time from a wrong clock.
+    fn note_heads_time(&mut self, context: &Context, digest: [u8; 16]) {
+        let (said, latest) = (&self.said, context.peer_time_max());
+        let is_complete = self.heads.counts.len() + said.heads.len() <= HEADS_MAX && said.at <= Some(latest);
+        let may_offload = context.may_have_archive() && said.versions.know_archives();
+        let has_register = !may_offload || said.policies == context.classes.policies;
+        if said.members == digest && said.settled && is_complete && has_register {
             self.heads.at = self.said.at.max(self.heads.at);
         }
     }
