@@ -236,4 +236,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_440_793, "an origin announced a table with a lost disk, but not the heads that had lost a copy"),
     (5_200_000_489_697, "two nodes stayed reconciled although a deletion had not crossed an unnoticed partition"),
     (5_200_000_492_943, "a node without the register relied on heads that left out offloaded segments"),
+    (5_200_000_520_892, "simulator: it noticed late that hosts shed segments, and so expected a longer notice"),
 ];

@@ -1,8 +1,10 @@
 //! Checks that neither a single node nor moved copies make a disk budget evict.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::placement::{self, Place};
 use logmesh_protocol::segment::{Class, SegmentId, Window};
 
@@ -54,6 +56,17 @@ impl Shares {
 }
 
 impl World {
+    /// Notes if a host knows of a member that sheds or has released its segments. Call it at each announcement of the host.
+    pub(super) fn note_moves(&mut self, id: NodeId) {
+        let Some(replica) = self.hosts[&id].replica.as_ref().filter(|_| self.budgets.moved_at.is_none()) else {
+            return;
+        };
+        let sheds = placement::shed_by(replica.policies()).values().any(|shed| *shed > 0);
+        if sheds || replica.members_table().rows().any(MemberRow::has_released) {
+            self.budgets.on_moved(self.nanos.saturating_sub(nanos(ANNOUNCEMENT_DELAY)));
+        }
+    }
+
     /// Returns the number of batches that must exceed the budget if the host `by` evicts the window `last` of a class: those
     /// that both it and another host have stored, or those that it has accepted itself.
     pub(super) fn batches_to_evict(&self, by: NodeId, class: Class, last: Window) -> u64 {
@@ -74,3 +87,6 @@ impl World {
         own.min(other).max(accepted)
     }
 }
+
+/// Maximum time from a change of a host's tables until it announces them.
+const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(1);

@@ -119,9 +119,6 @@ impl World {
                 ));
             }
             let positions = super::balance::places_of(replica);
-            if positions.iter().any(|place| place.shed > 0 || !place.released.is_empty()) {
-                self.budgets.on_moved(self.nanos.saturating_sub(nanos(HEADS_SLACK)));
-            }
             let copies = usize::from(self.spec.config.copies);
             for (segment, holders) in replica.holders().take(PLACEMENTS_CHECKED) {
                 let mut order = logmesh_protocol::placement::order(&segment, &positions);

@@ -247,6 +247,7 @@ impl World {
             Action::Acknowledged(ticket, copies) => return self.on_acknowledged(id, ticket, copies),
             Action::Refused(ticket) => self.on_refused(id, ticket),
             Action::Announced(said) => {
+                self.note_moves(id);
                 let boot = self.hosts[&id].boot;
                 self.hosts[&id].announced = said.clone();
                 self.gossip.announce(slot_of(id), boot, said, self.nanos);
