@@ -22,7 +22,7 @@ const FROM: [(Bug, u64); 75] = [
     (Bug::AssignedTwice, 1),
     (Bug::HeadsUntold, 0),
     (Bug::HoleInPart, 6),
-    (Bug::RootCachedTooLong, 40),
+    (Bug::RootCachedTooLong, 326),
     (Bug::StandInKeeps, 1),
     (Bug::DroppedTooEarly, 10),
     (Bug::ViewIgnored, 1),

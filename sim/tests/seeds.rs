@@ -99,13 +99,13 @@ fn equal_seeds_give_equal_traces_everywhere() {
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
     (1, 0xfbb3_48cf_ec43_f6f9),
-    (2, 0x5da7_08dd_400c_13ae),
+    (2, 0x37c6_4947_563e_e95f),
     (3, 0x9a7e_39d5_be2a_6322),
     (5, 0x6ed7_8878_38e7_e6c5),
     (8, 0xb219_c83e_76c4_8cd5),
     (13, 0x7dd4_5227_734e_e63c),
     (21, 0xed86_772f_668b_c5b5),
-    (34, 0xff9a_7034_e12d_2535),
+    (34, 0xeab1_ebd0_cfc0_7e17),
 ];
 
 /// Seeds that found a bug, with its description.
@@ -237,4 +237,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_489_697, "two nodes stayed reconciled although a deletion had not crossed an unnoticed partition"),
     (5_200_000_492_943, "a node without the register relied on heads that left out offloaded segments"),
     (5_200_000_520_892, "simulator: it noticed late that hosts shed segments, and so expected a longer notice"),
+    (5_200_000_631_886, "a leaving node relied on a copy that a peer had dropped while it was no holder"),
 ];

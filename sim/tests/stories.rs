@@ -20,6 +20,8 @@ mod budgets;
 mod confirmations;
 #[path = "stories/departures.rs"]
 mod departures;
+#[path = "stories/handover.rs"]
+mod handover;
 #[path = "stories/policies.rs"]
 mod policies;
 #[path = "stories/queries.rs"]
@@ -499,6 +501,15 @@ fn run_checked(world: &mut World, seconds: u64) {
         world.check_always();
     }
     assert_eq!(world.oracle.broken, Vec::<String>::new());
+}
+
+/// Runs the simulation in steps until a condition holds. Fails after a minute.
+fn run_until(world: &mut World, step: Duration, mut is_reached: impl FnMut(&World) -> bool) {
+    let end = world.age() + secs(60);
+    while !is_reached(world) {
+        assert!(world.age() < end, "the condition was not reached");
+        world.run_for(step);
+    }
 }
 
 fn restart(world: &mut World, index: u16) {

@@ -3,8 +3,8 @@
 //! This evidence answers three questions:
 //!
 //! - May a client be answered? [`Segment::copies`] counts the nodes that have reported a batch as durable.
-//! - May this node drop its copy? [`Segment::equal_since`] tells when a peer last showed that it has all batches that
-//!   this node has.
+//! - May this node drop its copy? [`Segment::confirmed_at`] tells when a holder last answered that it has all batches that
+//!   this node has. A repair round does not count: the holder would not learn that it must stop relying on this node.
 //! - May this node stop? [`Segment::handed_over_to`] tells which peers have confirmed the same since the stop began.
 //!
 //! Evidence is valid only until the peer restarts, because the peer may have lost its disk in the meantime. It also ends when
@@ -33,8 +33,10 @@ struct Record {
     boot: Option<Boot>,
     /// Batches that the peer has reported as durable. Peers report them only to the origin of the segment.
     held: SeqSet,
-    /// The Merkle root of the segment when both nodes last held the same batches, and the time when the peer showed it.
-    equal: Option<(Digest, Instant)>,
+    /// The Merkle root of the segment when both nodes last held the same batches.
+    equal: Option<Digest>,
+    /// The Merkle root that the peer has confirmed as a holder when this node asked to drop its copy, and the time.
+    confirmed: Option<(Digest, Instant)>,
     /// The Merkle root that the peer has confirmed since this node began to stop, and the lost disks and members that this
     /// node knew then. The news of a lost disk can arrive before the news that its node has restarted. A peer that is itself
     /// stopping does not confirm anything.
@@ -60,15 +62,19 @@ impl Segment {
         self.record(members, peer).map(|record| record.held.clone()).unwrap_or_default()
     }
 
-    /// Returns when a peer last showed that it has all batches of the segment that this node has now.
-    pub(super) fn equal_since(&self, members: &Members, peer: NodeId) -> Option<Instant> {
-        let (root, at) = self.record(members, peer)?.equal?;
-        (Some(root) == self.root() || planted!(RootCachedTooLong)).then_some(at)
+    /// Returns when a holder last confirmed that this node may drop the batches of the segment that it has now.
+    pub(super) fn confirmed_at(&self, members: &Members, peer: NodeId) -> Option<Instant> {
+        let (root, at) = self.record(members, peer)?.confirmed?;
+        self.has_root(root).then_some(at)
     }
 
     /// Tells whether a peer has shown that it has all batches of the segment that this node has now.
     pub(super) fn is_equal_at(&self, members: &Members, peer: NodeId) -> bool {
-        self.equal_since(members, peer).is_some()
+        self.record(members, peer).and_then(|record| record.equal).is_some_and(|root| self.has_root(root))
+    }
+
+    fn has_root(&self, root: Digest) -> bool {
+        Some(root) == self.root() || planted!(RootCachedTooLong)
     }
 
     /// Returns the live members that have confirmed, since this node began to stop, that they have all batches of the
@@ -103,9 +109,20 @@ impl Segment {
     }
 
     /// Notes that a peer has the same batches as this node. `root` is their Merkle root.
-    pub(super) fn note_equal(&mut self, members: &Members, peer: NodeId, root: Digest, now: Instant) {
+    pub(super) fn note_equal(&mut self, members: &Members, peer: NodeId, root: Digest) {
         let record = self.record_mut(members, peer);
-        (record.equal, record.asked) = (Some((root, now)), None);
+        (record.equal, record.asked) = (Some(root), None);
+    }
+
+    /// Notes that a holder has confirmed `root` after this node had asked to drop its copy.
+    pub(super) fn note_confirmed(&mut self, members: &Members, peer: NodeId, root: Digest, now: Instant) {
+        self.record_mut(members, peer).confirmed = Some((root, now));
+    }
+
+    /// Forgets the confirmations of all peers but `holders`. The others may drop their copies before they are holders again.
+    pub(super) fn keep_confirmations_of(&mut self, holders: &[NodeId]) {
+        let others = self.evidence.0.iter_mut().filter(|(peer, _)| !holders.contains(peer));
+        others.for_each(|(_, record)| record.confirmed = None);
     }
 
     /// Notes that a peer has confirmed `root` after this node had begun to stop.
@@ -116,14 +133,14 @@ impl Segment {
     /// Notes that a peer may lack some of this node's batches.
     pub(super) fn note_unequal(&mut self, peer: NodeId) {
         if let Some(record) = self.evidence.0.get_mut(&peer) {
-            record.equal = None;
+            (record.equal, record.confirmed) = (None, None);
         }
     }
 
     /// Notes that a peer has said that it lacks some of this node's batches. It must also confirm a handover again.
     pub(super) fn note_lacking(&mut self, peer: NodeId) {
         if let Some(record) = self.evidence.0.get_mut(&peer) {
-            (record.equal, record.handed_over) = (None, None);
+            (record.equal, record.confirmed, record.handed_over) = (None, None, None);
         }
     }
 
@@ -175,10 +192,10 @@ mod tests {
         let answers = |segment: &Segment, members: &Members| {
             let root = Some(Digest::from_bytes([7; 32]));
             let record = segment.record(members, peer);
-            (segment.copies(members, 0), record.is_some_and(|record| record.equal.map(|(root, _)| root) == root))
+            (segment.copies(members, 0), record.is_some_and(|record| record.equal == root))
         };
         segment.note_held(&members, peer, &SeqSet::from_range(0..9), false);
-        segment.note_equal(&members, peer, Digest::from_bytes([7; 32]), Instant::default());
+        segment.note_equal(&members, peer, Digest::from_bytes([7; 32]));
         assert_eq!(answers(&segment, &members), (2, true));
         assert_eq!(segment.held_by(&members, peer), segment.held, "only batches that are held here count");
         hear(&mut members, 2);

@@ -39,13 +39,14 @@ pub(super) fn judge(
     if holders.contains(&facts.context.id) || is_late {
         return Verdict::Keep;
     }
+    let (context, members) = (&*scope.context, scope.members);
+    let Some(segment) = scope.segments.find_mut(&id) else { return Verdict::Keep };
+    segment.keep_confirmations_of(holders);
     if is_changing(&id) {
         // Dropping the segment now would also delete the batch that is being stored, which the holders might not have
         // yet.
         return Verdict::Wait;
     }
-    let (context, members) = (&*scope.context, scope.members);
-    let Some(segment) = scope.segments.find_mut(&id) else { return Verdict::Keep };
     if segment.held.is_empty() && segment.quarantined.is_empty() {
         return Verdict::Drop;
     }
@@ -58,7 +59,7 @@ pub(super) fn judge(
     let are_all_up = planted!(DroppedTooEarly) || holders.iter().all(is_up);
     let mut are_all_equal = are_all_up;
     for holder in holders.iter().copied().filter(|holder| members.is_live(*holder)) {
-        let ago = segment.equal_since(members, holder).map(|at| context.ago(at));
+        let ago = segment.confirmed_at(members, holder).map(|at| context.ago(at));
         // While a holder is away, the segment cannot be dropped, so the other holders need not confirm it again.
         let is_older = |age| ago.is_none_or(|ago| are_all_up && ago >= age && !planted!(RootCachedTooLong));
         are_all_equal &= !is_older(lately);

@@ -192,7 +192,7 @@ impl Replica {
         let segment = self.segments.find_mut(&has.segment).filter(|segment| segment.held == has.held);
         // The peer's copy does not count as a replica if the peer is about to drop it.
         if let Some(segment) = segment.filter(|_| intent != Intent::Drop) {
-            segment.note_equal(&self.members, from, mine, self.context.now.instant);
+            segment.note_equal(&self.members, from, mine);
         }
         Some(theirs)
     }
@@ -204,9 +204,11 @@ impl Replica {
         for (id, shown) in segments.into_iter().take(SEGMENTS_MAX) {
             let Some(segment) = self.segments.find_mut(&id) else { continue };
             let Some(root) = segment.root().filter(|root| root.salted(word) == shown) else { continue };
-            segment.note_equal(&self.members, from, root, self.context.now.instant);
-            if matches!(intent, Intent::Handoff(_)) {
-                segment.note_handed_over(&self.members, from, root);
+            segment.note_equal(&self.members, from, root);
+            match intent {
+                Intent::Handoff(_) => segment.note_handed_over(&self.members, from, root),
+                Intent::Drop => segment.note_confirmed(&self.members, from, root, self.context.now.instant),
+                Intent::Repair | Intent::Answer => {}
             }
         }
     }

@@ -255,7 +255,7 @@ impl Rounds {
 
 fn note_equal(scope: &mut Scope<'_>, id: SegmentId, peer: NodeId, root: Digest) {
     if let Some(segment) = scope.segments.find_mut(&id) {
-        segment.note_equal(scope.members, peer, root, scope.context.now.instant);
+        segment.note_equal(scope.members, peer, root);
     }
 }
 

@@ -11,7 +11,7 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
 
-use super::{assert_promises_kept, left, mesh, replica, restart, run_checked, secs, write};
+use super::{assert_promises_kept, left, mesh, replica, restart, run_checked, run_until, secs, write};
 
 /// Regression test for seed 30000842: an origin lists a batch when the query begins, and then finds that it is damaged.
 /// It must report the batch as missing when it scans.
@@ -228,10 +228,11 @@ fn heads_are_incomplete_for_a_node_that_lacks_the_register_of_the_archive() {
         world.crash(2);
         world.wipe(2);
         world.start(2);
-        while replica(&world, 2).policies().digest() != replica(&world, 0).policies().digest() {
-            assert_eq!(replica(&world, 2).heads_of(node(0)).at, None, "seed {seed}");
-            world.run_for(Duration::from_millis(2));
-        }
+        run_until(&mut world, Duration::from_millis(2), |world| {
+            let is_equal = replica(world, 2).policies().digest() == replica(world, 0).policies().digest();
+            assert!(is_equal || replica(world, 2).heads_of(node(0)).at.is_none(), "seed {seed}");
+            is_equal
+        });
         world.run_for(secs(25));
         assert!(replica(&world, 2).heads_of(node(0)).at.is_some());
     }
