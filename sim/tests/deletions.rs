@@ -110,6 +110,31 @@ fn deletions_are_removed_when_the_data_they_cover_has_expired() {
     assert_eq!(known(&world), [0, 0, 0]);
 }
 
+/// Regression test for seed 5200000652517. Tables that differ in an expired row are reconciled only by an answer.
+#[test]
+fn a_member_scans_for_a_node_that_has_left_and_has_forgotten_an_expired_deletion() {
+    let config =
+        logmesh_protocol::config::Config { retention: secs(60), clock_skew_max: secs(120), ..World::fast_config() };
+    // With so many peers, a node that starts does not ask each of them at once.
+    let mut world = World::new(11, 6, &config);
+    let nanos = world.nanos;
+    world.host(1).clock.set_skew(nanos, -100_000_000_000);
+    world.run_for(secs(3));
+    delete(&mut world, 0, "{a=\"1\"}");
+    world.run_for(secs(50 * 60));
+    world.inject(&Fault::Leave { node: 5 });
+    let has_forgotten = (0..600).any(|_| {
+        world.run_for(secs(1));
+        known(&world)[5] == 0
+    });
+    assert!(has_forgotten);
+    world.crash(1);
+    world.start(1);
+    world.run_for(secs(20));
+    assert_eq!(known(&world), [0, 1, 0, 0, 0, 0]);
+    assert!(world.query(5));
+}
+
 fn mesh(count: u16) -> World {
     let mut world = World::new(5, count, &World::fast_config());
     world.run_for(secs(3));

@@ -247,7 +247,10 @@ impl Deletions {
         let is_late = |node: &NodeId| self.asked.get(node).is_some_and(|at| context.ago(*at) >= ANSWER_WAIT);
         self.reconciled.retain(|node| members.is_live(*node) && !(is_late(node) && self.differing.contains(node)));
         self.asked.retain(|_, at| context.ago(*at) < ANSWER_WAIT);
-        let is_due = |node: &NodeId| members.is_member(*node) && !self.known_by.contains_key(node);
+        // A node that has left still coordinates queries, so it is asked until it is reconciled.
+        let is_due = |node: &NodeId| {
+            (members.is_member(*node) || !self.reconciled.contains(node)) && !self.known_by.contains_key(node)
+        };
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose
         // tables differ.
         let due = match self.is_lost {
