@@ -29,7 +29,8 @@ async fn the_timing_of_gossip_matches_the_model() {
         let (mut noticing, mut spreading) = (Times::default(), Times::default());
         // Only a small mesh learns the usual time between heartbeats.
         let is_small = Pace::of(count as usize).silence_intervals.is_none();
-        let (runs, warm_up) = if is_small { (RUNS, WARM_UP) } else { (LARGE_RUNS, PAUSE) };
+        let warm_up = if is_small { WARM_UP } else { PAUSE };
+        let runs = if count < LARGE_NODES { RUNS } else { LARGE_RUNS };
         for seed in 0..runs {
             let mesh = start(count as u8, lost_per_mille as u32, seed).await;
             sleep(warm_up).await;
@@ -190,6 +191,8 @@ const TOLERANCE_PER_CENT: u64 = 12;
 /// Deviation in milliseconds that is always allowed, because a percentage is too strict for short times.
 const TOLERANCE_MS: u64 = 100;
 const RUNS: u64 = 20;
+/// From this size on, a run takes seconds, and its many nodes make up for fewer runs.
+const LARGE_NODES: u64 = 50;
 const LARGE_RUNS: u64 = 6;
 /// Number of facts that spread in each run.
 const SPREADS: u8 = 5;
