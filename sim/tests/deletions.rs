@@ -115,7 +115,7 @@ fn deletions_are_removed_when_the_data_they_cover_has_expired() {
 fn a_member_scans_for_a_node_that_has_left_and_has_forgotten_an_expired_deletion() {
     let config =
         logmesh_protocol::config::Config { retention: secs(60), clock_skew_max: secs(120), ..World::fast_config() };
-    // With so many peers, a node that starts does not ask each of them at once.
+    // A restarted node asks at most three differing peers right away. With five, the others wait for its ticks.
     let mut world = World::new(11, 6, &config);
     let nanos = world.nanos;
     world.host(1).clock.set_skew(nanos, -100_000_000_000);
