@@ -147,10 +147,14 @@ impl Clients {
         let Some((node, client)) = self.known().any_node() else { return false };
         let (start, end, began) = (range.start.to_string(), range.end.to_string(), Instant::now());
         let params = [("query", r#"{app="fleet"}"#), ("start", &start), ("end", &end), ("limit", "5000")];
-        let Some(reply) = client.get_with("/loki/api/v1/query_range", &params).ok().filter(|reply| reply.status == 200)
-        else {
-            self.known().unanswered += 1;
-            return false;
+        let reply = match client.get_with("/loki/api/v1/query_range", &params) {
+            Ok(reply) if reply.status == 200 => reply,
+            failed => {
+                let reason = failed.map_or_else(|it| it.to_string(), |it| format!("{} {}", it.status, it.text()));
+                println!("a query failed after {:.1?} on {node}: {}", began.elapsed(), reason.trim());
+                self.known().unanswered += 1;
+                return false;
+            }
         };
         let json = reply.json();
         let streams = json["data"]["result"].as_array().into_iter().flatten();
