@@ -15,7 +15,7 @@ use crate::harness::{
 };
 
 #[test]
-#[ignore = "a benchmark of two minutes, for a quiet machine; run it with make bench-fleet"]
+#[ignore = "a benchmark of three minutes, for a quiet machine; run it with make bench-fleet"]
 fn the_cost_of_a_node_does_not_grow_with_the_mesh() {
     let _turn = one_at_a_time();
     raise_file_limit();
@@ -25,6 +25,22 @@ fn the_cost_of_a_node_does_not_grow_with_the_mesh() {
     for ((name, small), (_, large)) in small.iter().zip(&large) {
         println!("| {name} | {small:.2} | {large:.2} |");
     }
+    let meshes = sizes[1].div_ceil(sizes[0]);
+    let shared = query_cpu_of_neighbours(meshes, sizes[0]);
+    println!(
+        "\nCPU of a count for each node, with {meshes} meshes of {} on the host: {:.2} ms",
+        sizes[0],
+        shared * 1e3
+    );
+}
+
+/// Returns the CPU time of a count for each node, if several meshes share the host and are asked in turn. Any work takes
+/// longer when more processes share the processor, so only this figure has the conditions of the large mesh.
+fn query_cpu_of_neighbours(meshes: usize, size: usize) -> f64 {
+    let directories: Vec<_> = (0..meshes).map(|_| tempfile::tempdir().unwrap()).collect();
+    let nodes: Vec<Node> = directories.iter().flat_map(|directory| start(directory.path(), size)).collect();
+    fill(&nodes);
+    query_cpu_seconds(&nodes, size, idle_cost(&nodes).0) / size as f64
 }
 
 /// Returns the figures of a mesh with their names.
@@ -32,24 +48,17 @@ fn measure(size: usize) -> Vec<(&'static str, f64)> {
     let directory = tempfile::tempdir().unwrap();
     let (began, mut nodes) = (Instant::now(), start(directory.path(), size));
     let joining = began.elapsed();
-    for node in &nodes {
-        Protocol::LokiJson.push_well(&node.client(), "fleet", &records(RECORDS));
-    }
-    wait_quiet(&nodes);
+    fill(&nodes);
     let settling = began.elapsed();
-    let (before, began) = (cpu_seconds(&nodes), Instant::now());
-    let bytes_before = loopback_bytes();
-    sleep(IDLE);
-    let node_seconds = began.elapsed().as_secs_f64() * size as f64;
-    let (idle_cpu, bytes) = ((cpu_seconds(&nodes) - before) / node_seconds, loopback_bytes() - bytes_before);
+    let (idle_cpu, idle_bytes) = idle_cost(&nodes);
     let memory = nodes.iter().map(|node| node.memory("VmRSS")).sum::<u64>() / size as u64;
-    let query_cpu = query_cpu_seconds(&nodes, idle_cpu);
+    let query_cpu = query_cpu_seconds(&nodes, size, idle_cpu);
     let [killed, frozen] = fail_two(&mut nodes);
     vec![
         ("seconds until all have joined", joining.as_secs_f64()),
         ("seconds until repair has compared them", settling.as_secs_f64()),
         ("CPU of an idle node, % of a core", idle_cpu * 100.0),
-        ("traffic that an idle node sends, kB/s", bytes as f64 / 1e3 / node_seconds),
+        ("traffic that an idle node sends, kB/s", idle_bytes / 1e3),
         ("memory of a node, MB", memory as f64 / 1e6),
         ("CPU of a count on all nodes, ms", query_cpu * 1e3),
         ("the same for each node, ms", query_cpu * 1e3 / size as f64),
@@ -72,8 +81,12 @@ fn start(directory: &Path, size: usize) -> Vec<Node> {
     nodes
 }
 
-/// Waits until only regular repair rounds remain. After a join, each node compares its segments with all others.
-fn wait_quiet(nodes: &[Node]) {
+/// Sends records to each node, and waits until only regular repair rounds remain. After a join, each node compares its
+/// segments with all others.
+fn fill(nodes: &[Node]) {
+    for node in nodes {
+        Protocol::LokiJson.push_well(&node.client(), "fleet", &records(RECORDS));
+    }
     let rounds = |node: &Node| node.client().metric("logmesh_repair_rounds_total").unwrap_or_default();
     eventually(LONG_TIMEOUT, "the repair rounds after the joins end", || {
         let before: Vec<f64> = nodes.iter().map(rounds).collect();
@@ -82,15 +95,26 @@ fn wait_quiet(nodes: &[Node]) {
     });
 }
 
-/// Returns the CPU time of one count, summed over all nodes, without their cost when idle.
-fn query_cpu_seconds(nodes: &[Node], idle_cpu: f64) -> f64 {
-    let client = nodes[1].client();
-    let ask = || assert_eq!(count(&client, &Protocol::LokiJson.selector("fleet")), (RECORDS * nodes.len()) as u64);
+/// Returns the share of a core that an idle node takes, and the bytes that it sends in a second.
+fn idle_cost(nodes: &[Node]) -> (f64, f64) {
+    let (cpu, bytes, began) = (cpu_seconds(nodes), loopback_bytes(), Instant::now());
+    sleep(IDLE);
+    let node_seconds = began.elapsed().as_secs_f64() * nodes.len() as f64;
+    ((cpu_seconds(nodes) - cpu) / node_seconds, (loopback_bytes() - bytes) as f64 / node_seconds)
+}
+
+/// Returns the CPU time of one count, summed over the nodes of its mesh, without their cost when idle. `nodes` has one or more
+/// meshes of `size` nodes.
+fn query_cpu_seconds(nodes: &[Node], size: usize, idle_cpu: f64) -> f64 {
+    let clients: Vec<_> = nodes.chunks(size).map(|mesh| mesh[1].client()).collect();
+    let selector = Protocol::LokiJson.selector("fleet");
+    let ask = || clients.iter().for_each(|client| assert_eq!(count(client, &selector), (RECORDS * size) as u64));
     // The first query opens connections.
     ask();
     let (before, began) = (cpu_seconds(nodes), Instant::now());
     (0..QUERIES).for_each(|_| ask());
-    (cpu_seconds(nodes) - before - idle_cpu * nodes.len() as f64 * began.elapsed().as_secs_f64()) / f64::from(QUERIES)
+    let idle = idle_cpu * nodes.len() as f64 * began.elapsed().as_secs_f64();
+    (cpu_seconds(nodes) - before - idle) / f64::from(QUERIES) / clients.len() as f64
 }
 
 /// Kills one node and freezes another. Returns for each the time until all others show it as away. Fails if a healthy node
@@ -140,7 +164,7 @@ fn loopback_bytes() -> u64 {
 
 /// Records that each node accepts.
 const RECORDS: usize = 100;
-const QUERIES: u32 = 30;
+const QUERIES: u32 = 100;
 /// Time in which a node has at most two regular repair rounds.
 const QUIET: Duration = Duration::from_secs(5);
 /// Time over which the cost of idle nodes is averaged. Each node announces its clock once in it.
