@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::{MemberRow, MemberState};
-use logmesh_protocol::replica::Replica;
+use logmesh_protocol::replica::{Announcement, Replica};
 use logmesh_protocol::segment::{SegmentId, Window};
 
 use super::{ScheduledEvent, World, slot_of};
@@ -136,7 +136,7 @@ impl World {
 
     /// Checks that the heads (batch counts) that a node announces by gossip cover all batches that other holders may
     /// lack. A placement change can violate this briefly, so a batch is reported only if two consecutive checks find
-    /// that the same holder lacks it.
+    /// that the same holder lacks it, and no head has covered it in between.
     fn check_heads(&mut self) {
         let before = self.nanos.saturating_sub(nanos(HEADS_SLACK));
         let mut unannounced = BTreeSet::new();
@@ -157,6 +157,13 @@ impl World {
             twice.next().map(|(id, seq)| format!("heads are announced: the head of {id:?} does not cover batch {seq}"));
         self.oracle.broken.extend(broken);
         self.unannounced = unannounced;
+    }
+
+    /// Forgets the batches that [`Self::check_heads`] has found uncovered, if the announcement of `origin` covers them.
+    pub(super) fn note_heads(&mut self, origin: NodeId, said: &Announcement) {
+        self.unannounced.retain(|((id, seq), _)| {
+            id.origin() != origin || said.heads.get(&(id.window, id.part)).is_none_or(|head| head <= seq)
+        });
     }
 
     /// Returns whether the next convergence check is due. These checks are expensive.

@@ -248,6 +248,7 @@ impl World {
             Action::Refused(ticket) => self.on_refused(id, ticket),
             Action::Announced(said) => {
                 self.note_moves(id);
+                self.note_heads(id, &said);
                 let boot = self.hosts[&id].boot;
                 self.hosts[&id].announced = said.clone();
                 self.gossip.announce(slot_of(id), boot, said, self.nanos);
