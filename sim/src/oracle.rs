@@ -110,7 +110,11 @@ impl Batch {
     /// Returns whether the answering nodes knew a holder of this batch. Copies that arrived after the query began do not
     /// count, because the survey of the query may have missed them.
     fn was_known(&self, answer: &Answer<'_>) -> bool {
-        self.whole().any(|copy| answer.remembered.get(&node(copy.disk)).is_some_and(|until| copy.since <= *until))
+        self.known_copies(answer).next().is_some()
+    }
+
+    fn known_copies(&self, answer: &Answer<'_>) -> impl Iterator<Item = &DiskCopy> {
+        self.whole().filter(|copy| answer.remembered.get(&node(copy.disk)).is_some_and(|until| copy.since <= *until))
     }
 }
 
@@ -474,9 +478,9 @@ impl Oracle {
     }
 
     /// Checks "sound completeness" for an answer that claims to include everything that `origin` acknowledged before
-    /// its clock showed `until`. A batch is exempt if it has a damaged copy, or if the answering nodes know none of its
-    /// holders.
-    pub fn check_included(&mut self, origin: NodeId, until: Timestamp, answer: &Answer<'_>) {
+    /// its clock showed `until`, at simulation time `said`. A batch is exempt if it has a damaged copy, or if the answering
+    /// nodes know none of its holders. They cannot know of a copy that the origin has fetched again after `said`.
+    pub fn check_included(&mut self, origin: NodeId, (until, said): (Timestamp, u64), answer: &Answer<'_>) {
         let nothing = SeqSet::new();
         let living = self.segments.iter().filter(|(id, record)| id.origin() == origin && !record.is_expired);
         for (segment, record) in living.filter(|(id, _)| id.window.overlaps(&answer.range)) {
@@ -484,9 +488,12 @@ impl Oracle {
             let batches = (0..).zip(&record.batches).filter_map(|(seq, batch)| Some((seq, batch.as_ref()?)));
             let mut missing = batches.filter(|(seq, batch)| {
                 let is_meant = batch.acknowledged.is_some() && batch.shown < until && !batch.is_unseen;
+                let is_fetched_later = |copy: &DiskCopy| {
+                    node(copy.disk) == origin && copy.since > said && batch.acknowledged < Some(copy.since)
+                };
                 is_meant
                     && batch.disks.iter().all(|copy| copy.is_whole)
-                    && batch.was_known(answer)
+                    && batch.known_copies(answer).any(|copy| !is_fetched_later(copy))
                     && !found.contains(*seq)
             });
             if let Some((seq, batch)) = missing.next() {

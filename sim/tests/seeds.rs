@@ -240,4 +240,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_631_886, "a leaving node relied on a copy that a peer had dropped while it was no holder"),
     (5_200_000_652_517, "a member never reconciled its deletions with a node that had left, and did not scan for it"),
     (5_200_000_802_010, "simulator: it overlooked a head that was announced between two checks"),
+    (5_200_000_810_737, "simulator: it expected two nodes without disks to know what one fetched after they parted"),
 ];

@@ -409,8 +409,11 @@ impl World {
         for missing in &completeness.missing {
             let Some(until) = missing.included_until else { continue };
             // A clock that was set back showed the same time twice, so the claim is ambiguous.
-            if !self.hosts[&missing.node].clock.was_put_back() {
-                self.oracle.check_included(missing.node, until, answer);
+            let clock = &self.hosts[&missing.node].clock;
+            if !clock.was_put_back() {
+                let ago = clock.now(self.nanos).timestamp.as_nanos() - until.as_nanos();
+                let said = self.nanos.saturating_sub(u64::try_from(ago).unwrap_or(0));
+                self.oracle.check_included(missing.node, (until, said), answer);
             }
         }
     }
