@@ -34,8 +34,8 @@ fn the_cost_of_a_node_does_not_grow_with_the_mesh() {
     );
 }
 
-/// Returns the CPU time of a count for each node, if several meshes share the host and are asked in turn. Any work takes
-/// longer when more processes share the processor, so only this figure has the conditions of the large mesh.
+/// Returns the CPU time of a count for each node, if several meshes share the host and are asked at once. Any work takes
+/// longer when more processes take turns on a core, so only this figure has the conditions of the large mesh.
 fn query_cpu_of_neighbours(meshes: usize, size: usize) -> f64 {
     let directories: Vec<_> = (0..meshes).map(|_| tempfile::tempdir().unwrap()).collect();
     let nodes: Vec<Node> = directories.iter().flat_map(|directory| start(directory.path(), size)).collect();
@@ -108,7 +108,13 @@ fn idle_cost(nodes: &[Node]) -> (f64, f64) {
 fn query_cpu_seconds(nodes: &[Node], size: usize, idle_cpu: f64) -> f64 {
     let clients: Vec<_> = nodes.chunks(size).map(|mesh| mesh[1].client()).collect();
     let selector = Protocol::LokiJson.selector("fleet");
-    let ask = || clients.iter().for_each(|client| assert_eq!(count(client, &selector), (RECORDS * size) as u64));
+    let ask = || {
+        std::thread::scope(|scope| {
+            for client in &clients {
+                scope.spawn(|| assert_eq!(count(client, &selector), (RECORDS * size) as u64));
+            }
+        });
+    };
     // The first query opens connections.
     ask();
     let (before, began) = (cpu_seconds(nodes), Instant::now());
