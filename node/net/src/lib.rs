@@ -21,6 +21,7 @@ mod request;
 mod send;
 mod serve;
 mod settings;
+mod spare;
 mod swarm;
 
 pub use counters::{Counters, PeerCounters};

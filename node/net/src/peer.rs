@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::AsyncWriteExt;
@@ -18,6 +18,7 @@ use crate::peer_id::peer_of;
 use crate::queue::Queue;
 use crate::reader::Reader;
 use crate::settings::Settings;
+use crate::spare::SpareStreams;
 
 /// A member, its send queue and the state of its connection.
 pub(crate) struct Peer {
@@ -25,6 +26,7 @@ pub(crate) struct Peer {
     pub(crate) queue: Queue,
     pub(crate) link: watch::Sender<Link>,
     pub(crate) counts: PeerCounts,
+    pub(crate) spares: SpareStreams<Stream>,
     /// Whether a frame was sent, or the member has returned, since the last [`Peer::take_use`].
     was_used: AtomicBool,
     /// Shared with each [`Waiting`].
@@ -38,7 +40,7 @@ pub(crate) struct Peer {
 }
 
 /// The state of the connections to one member.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Link {
     /// Whether there is a connection that seems to work.
     pub(crate) connected: bool,
@@ -82,6 +84,7 @@ impl Peer {
             queue: Queue::new(settings.send_queue_bytes_max, settings.backoff_max),
             link: watch::channel(Link::default()).0,
             counts: PeerCounts::default(),
+            spares: SpareStreams::new(),
             was_used: AtomicBool::new(false),
             waiting: Arc::default(),
             peer: peer_of(node),
@@ -113,6 +116,18 @@ impl Peer {
         async move {
             let _ = link.wait_for(|link| link.timeouts != before).await;
         }
+    }
+
+    /// Writes `request` to a spare stream or to a new one, and waits until the peer has accepted it.
+    pub(crate) async fn begin_request(&self, request: &[Bytes]) -> Result<Reader<Stream>, OpenError> {
+        let link = *self.link.borrow();
+        if let Some(stream) = self.spares.take(link, Instant::now()) {
+            match timeout(self.settings.stream_timeout, greet(stream, request)).await.map_err(|_| OpenError::Away)? {
+                Ok(reader) => return Ok(reader),
+                Err(error) => debug!(peer = ?self.node, %error, "spare stream closed"),
+            }
+        }
+        self.open(REQUESTS, request).await
     }
 
     /// Opens a stream, writes `hello` to it and waits until the peer has accepted it.
@@ -147,16 +162,7 @@ impl Peer {
 
     async fn try_open(&self, protocol: &StreamProtocol, hello: &[Bytes]) -> Result<Reader<Stream>, std::io::Error> {
         let opened = self.opener.lock().await.open_stream(self.peer, protocol.clone()).await;
-        let mut stream = opened.map_err(std::io::Error::other)?;
-        for part in hello {
-            stream.write_all(part).await?;
-        }
-        stream.flush().await?;
-        let mut reader = Reader::new(stream);
-        match reader.read_byte().await? {
-            ACCEPTED => Ok(reader),
-            _ => Err(std::io::ErrorKind::InvalidData.into()),
-        }
+        greet(opened.map_err(std::io::Error::other)?, hello).await
     }
 
     /// Waits for a connection. With `force`, requests a new connection even if there already is one.
@@ -179,12 +185,25 @@ impl Peer {
     }
 }
 
+/// Writes `hello` to a stream, and waits until the peer has accepted it.
+async fn greet(mut stream: Stream, hello: &[Bytes]) -> Result<Reader<Stream>, std::io::Error> {
+    for part in hello {
+        stream.write_all(part).await?;
+    }
+    stream.flush().await?;
+    let mut reader = Reader::new(stream);
+    match reader.read_byte().await? {
+        ACCEPTED => Ok(reader),
+        _ => Err(std::io::ErrorKind::InvalidData.into()),
+    }
+}
+
 /// Protocol of streams that carry frames in one direction.
 pub(crate) const FRAMES: StreamProtocol = StreamProtocol::new("/logmesh/frames/1");
-/// Protocol of streams that carry one request and its response.
+/// Protocol of streams that carry requests and their responses, one at a time.
 pub(crate) const REQUESTS: StreamProtocol = StreamProtocol::new("/logmesh/requests/1");
-/// The first byte that the accepting node writes to a stream. The peer may drop a stream after libp2p has opened it, so
-/// only this byte proves that the peer accepted it.
+/// The first byte that the accepting node writes to a stream, and before each further response. The peer may drop a stream
+/// after libp2p has opened it, so only this byte proves that the peer accepted it.
 pub(crate) const ACCEPTED: u8 = 1;
 /// Pause before each attempt to open a stream.
 const RETRY_PAUSES: [Duration; 6] = [

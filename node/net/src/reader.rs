@@ -19,12 +19,22 @@ pub(crate) struct Reader<S> {
 
 impl<S: AsyncRead + Unpin> Reader<S> {
     pub(crate) fn new(stream: S) -> Self {
-        let buffer = vec![0; BUFFER_BYTES].into_boxed_slice();
+        let buffer = vec![0; FIRST_BUFFER_BYTES].into_boxed_slice();
         Self { stream, buffer, start: 0, end: 0, message: BytesMut::new(), length: None }
     }
 
     pub(crate) fn stream_mut(&mut self) -> &mut S {
         &mut self.stream
+    }
+
+    /// Returns the stream, unless that would lose bytes that were read ahead.
+    pub(crate) fn into_stream(self) -> Option<S> {
+        (self.start == self.end && self.message.is_empty()).then_some(self.stream)
+    }
+
+    /// Waits until the next message begins.
+    pub(crate) async fn wait_for_message(&mut self) -> io::Result<()> {
+        self.fill(LENGTH_BYTES).await
     }
 
     pub(crate) async fn read_byte(&mut self) -> io::Result<u8> {
@@ -60,6 +70,9 @@ impl<S: AsyncRead + Unpin> Reader<S> {
     async fn fill(&mut self, wanted: usize) -> io::Result<()> {
         while self.message.len() < wanted {
             if self.start == self.end {
+                if self.end == self.buffer.len() && self.end < BUFFER_BYTES {
+                    self.buffer = vec![0; BUFFER_BYTES].into_boxed_slice();
+                }
                 self.start = 0;
                 self.end = 0;
                 self.end = self.stream.read(&mut self.buffer).await?;
@@ -96,7 +109,9 @@ impl From<io::Error> for ReadError {
 
 /// Sent instead of a length to mark the end of a complete response.
 pub(crate) const END: u32 = u32::MAX;
-/// Size of the read buffer in bytes: two yamux frames.
+/// Size of the read buffer until a read fills it. A node has streams to all members, and most carry only short messages.
+const FIRST_BUFFER_BYTES: usize = 2 << 10;
+/// Size of the read buffer after that: two yamux frames.
 const BUFFER_BYTES: usize = 32 << 10;
 /// Maximum bytes reserved for each received byte of a message. High, because the buffer is copied whenever it grows.
 const GROWTH: usize = 64;
@@ -156,6 +171,17 @@ mod tests {
                 }
             }
             prop_assert_eq!(read, messages);
+        }
+    }
+
+    #[test]
+    fn only_a_long_message_enlarges_the_buffer() {
+        for (length, buffer_bytes) in [(100_u32, FIRST_BUFFER_BYTES), (100_000, BUFFER_BYTES)] {
+            let message = Vec::from_iter((0..length).map(|at| (at % 251) as u8));
+            let bytes = [&length.to_le_bytes()[..], &message].concat();
+            let mut reader = Reader::new(&bytes[..]);
+            assert_eq!(reader.read_message(message.len()).now_or_never().unwrap().unwrap().unwrap(), message);
+            assert_eq!(reader.buffer.len(), buffer_bytes);
         }
     }
 

@@ -1,22 +1,25 @@
 //! Sends requests to members and receives the responses.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use libp2p::Stream;
 use thiserror::Error;
 
-use crate::peer::{OpenError, Peer, REQUESTS, Waiting};
+use crate::peer::{Link, OpenError, Peer, Waiting};
 use crate::reader::{ReadError, Reader};
 
 /// A response that arrives in pieces. Dropping it cancels the request at the other node.
 pub struct Response {
-    reader: Reader<Stream>,
+    /// `None` after the last piece.
+    reader: Option<Reader<Stream>>,
     peer: Arc<Peer>,
     timed_out: BoxFuture<'static, ()>,
     piece_bytes_max: usize,
-    ended: bool,
+    /// The state of the connections when the peer accepted the request.
+    link: Link,
     _waiting: Waiting,
 }
 
@@ -25,17 +28,18 @@ impl Response {
     ///
     /// There is no time limit while the connection works; callers set their own.
     pub async fn next(&mut self) -> Result<Option<Bytes>, RequestError> {
-        if self.ended {
-            return Ok(None);
-        }
+        let Some(reader) = &mut self.reader else { return Ok(None) };
         let read = tokio::select! {
-            read = self.reader.read_message(self.piece_bytes_max) => read,
+            read = reader.read_message(self.piece_bytes_max) => read,
             () = &mut self.timed_out => Err(ReadError::Io),
         };
         match read {
-            Ok(piece) => {
-                self.ended = piece.is_none();
-                Ok(piece)
+            Ok(Some(piece)) => Ok(Some(piece)),
+            Ok(None) => {
+                if let Some(stream) = self.reader.take().and_then(Reader::into_stream) {
+                    self.peer.spares.keep(stream, self.link, Instant::now());
+                }
+                Ok(None)
             }
             Err(ReadError::Io) => Err(RequestError::Lost),
             Err(ReadError::TooLong) => {
@@ -52,14 +56,14 @@ pub(crate) async fn send_request(
     request: Bytes,
     piece_bytes_max: usize,
 ) -> Result<Response, RequestError> {
-    if peer.queue.away_until().is_some_and(|until| until > std::time::Instant::now()) {
+    if peer.queue.away_until().is_some_and(|until| until > Instant::now()) {
         return Err(RequestError::Away);
     }
     let length = u32::try_from(request.len()).map_err(|_| RequestError::TooLong)?;
     let hello = [Bytes::copy_from_slice(&length.to_le_bytes()), request];
-    let (opening, timed_out) = (peer.open(REQUESTS, &hello), peer.connection_timed_out());
+    let (_waiting, timed_out) = (peer.begin_waiting(), peer.connection_timed_out());
     let opened = tokio::select! {
-        opened = opening => opened,
+        opened = peer.begin_request(&hello) => opened,
         () = peer.connection_timed_out() => Err(OpenError::Away),
     };
     let reader = opened.map_err(|error| match error {
@@ -67,8 +71,8 @@ pub(crate) async fn send_request(
         OpenError::Refused => RequestError::Busy,
     })?;
     peer.counts.requests_out.add(1);
-    let _waiting = peer.begin_waiting();
-    Ok(Response { reader, peer, timed_out: Box::pin(timed_out), piece_bytes_max, ended: false, _waiting })
+    let link = *peer.link.borrow();
+    Ok(Response { reader: Some(reader), peer, timed_out: Box::pin(timed_out), piece_bytes_max, link, _waiting })
 }
 
 /// Why there is no response, or only a part of one.

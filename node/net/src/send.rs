@@ -45,7 +45,7 @@ async fn pause(peer: &Peer) {
 
 /// Writes frames until the stream fails.
 async fn write_queue(peer: &Peer, stream: &mut Stream) -> io::Error {
-    let (mut pending, mut waiting) = (Vec::with_capacity(PENDING_BYTES), None);
+    let (mut pending, mut waiting) = (Vec::new(), None);
     loop {
         let frame = match peer.queue.pop() {
             Some(frame) => frame,

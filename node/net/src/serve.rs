@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
@@ -19,6 +20,7 @@ use crate::peer::{ACCEPTED, Peer};
 use crate::peer_id::node_of;
 use crate::reader::{END, ReadError, Reader};
 use crate::settings::Settings;
+use crate::spare::UNUSED_MAX;
 
 /// A request from a member.
 #[derive(Debug)]
@@ -106,11 +108,9 @@ impl RequestServer {
             let Some(peer) = peer else { continue };
             each.retain(|_, permits| permits.available_permits() < self.settings.requests_per_peer_max);
             let permits = each.entry(peer.node).or_insert_with(|| self.permits_of_one_peer());
-            let permit =
-                permits.clone().try_acquire_owned().and_then(|own| Ok((own, self.all.clone().try_acquire_owned()?)));
-            match permit {
+            match permits.clone().try_acquire_owned() {
                 Ok(permit) => {
-                    answers.spawn(self.clone().answer(peer, stream, permit));
+                    answers.spawn(self.clone().serve(peer, stream, permit));
                 }
                 Err(_) => peer.counts.requests_refused.add(1),
             }
@@ -121,29 +121,40 @@ impl RequestServer {
         Arc::new(Semaphore::new(self.settings.requests_per_peer_max))
     }
 
-    async fn answer(self, peer: Arc<Peer>, stream: Stream, _permits: (OwnedSemaphorePermit, OwnedSemaphorePermit)) {
-        let (mut reader, _waiting) = (Reader::new(stream), peer.begin_waiting());
-        let read = timeout(self.settings.stream_timeout, self.read_request(&mut reader)).await;
-        let body = match read {
+    /// Answers the requests of a stream. Between them, the stream counts only towards the limit of its peer.
+    async fn serve(self, peer: Arc<Peer>, stream: Stream, _permit: OwnedSemaphorePermit) {
+        let mut reader = Reader::new(stream);
+        while self.answer(&peer, &mut reader).await {
+            // Closing the stream at once could also lose the part of the response that is in flight.
+            let Ok(Ok(())) = timeout(NEXT_REQUEST_TIMEOUT, reader.wait_for_message()).await else { return };
+        }
+    }
+
+    /// Answers one request. Returns whether the response is complete.
+    async fn answer(&self, peer: &Peer, reader: &mut Reader<Stream>) -> bool {
+        let Ok(_permit) = self.all.try_acquire() else {
+            peer.counts.requests_refused.add(1);
+            return false;
+        };
+        let _waiting = peer.begin_waiting();
+        let body = match timeout(self.settings.stream_timeout, self.read_request(reader)).await {
             Ok(Ok(Some(body))) => body,
             Ok(Ok(None) | Err(ReadError::TooLong)) => {
                 peer.counts.malformed.add(1);
                 debug!(peer = ?peer.node, "malformed request, stream closed");
-                return;
+                return false;
             }
-            Ok(Err(ReadError::Io)) | Err(_) => return,
+            Ok(Err(ReadError::Io)) | Err(_) => return false,
         };
         peer.counts.requests_in.add(1);
         let (pieces, queued) = mpsc::channel(WAITING_PIECES_MAX);
         let reply = ReplySender { pieces, piece_bytes_max: self.settings.frame_bytes_max };
         let request = IncomingRequest { from: peer.node, body, reply };
+        let respond =
+            async { self.requests.send(request).await.is_ok() && write_answer(reader.stream_mut(), queued).await };
         tokio::select! {
-            sent = self.requests.send(request) => if sent.is_err() { return },
-            () = peer.connection_timed_out() => return,
-        }
-        tokio::select! {
-            () = write_answer(reader.stream_mut(), queued) => {}
-            () = peer.connection_timed_out() => {}
+            is_complete = respond => is_complete,
+            () = peer.connection_timed_out() => false,
         }
     }
 
@@ -155,19 +166,19 @@ impl RequestServer {
 }
 
 /// Writes the pieces of a response. If the requester disconnects, this function returns early and drops `queued`, so
-/// that the next [`ReplySender::send`] fails.
-async fn write_answer(stream: &mut Stream, mut queued: mpsc::Receiver<Piece>) {
+/// that the next [`ReplySender::send`] fails. Returns whether the response is complete.
+async fn write_answer(stream: &mut Stream, mut queued: mpsc::Receiver<Piece>) -> bool {
     let mut nothing = [0; 1];
     loop {
         let piece = tokio::select! {
             piece = queued.recv() => piece,
-            // The requester writes nothing after its request, so any result means that it has closed the stream.
-            _ = stream.read(&mut nothing) => return,
+            // The requester writes nothing during a response, so any result means that it has closed the stream.
+            _ = stream.read(&mut nothing) => return false,
         };
         let (beginning, body) = match piece {
             Some(Piece::More(body)) => (u32::try_from(body.len()).unwrap_or(END), body),
             Some(Piece::Last) => (END, Bytes::new()),
-            None => return,
+            None => return false,
         };
         let written = async {
             stream.write_all(&beginning.to_le_bytes()).await?;
@@ -175,12 +186,10 @@ async fn write_answer(stream: &mut Stream, mut queued: mpsc::Receiver<Piece>) {
             stream.flush().await
         };
         if written.await.is_err() {
-            return;
+            return false;
         }
         if beginning == END {
-            // Wait until the requester closes the stream. If this node closed it first, data in flight could be lost.
-            let _ = timeout(HANG_UP_TIMEOUT, stream.read(&mut nothing)).await;
-            return;
+            return true;
         }
     }
 }
@@ -189,4 +198,5 @@ async fn write_answer(stream: &mut Stream, mut queued: mpsc::Receiver<Piece>) {
 const WAITING_REQUESTS_MAX: usize = 64;
 /// Maximum pieces of one response that wait to be written.
 const WAITING_PIECES_MAX: usize = 2;
-const HANG_UP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+/// Time after which a stream without a further request is closed. The requester has stopped using it by then.
+const NEXT_REQUEST_TIMEOUT: Duration = UNUSED_MAX.saturating_add(Duration::from_secs(10));

@@ -180,6 +180,34 @@ async fn excess_requests_are_refused_and_never_hang() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_running_requests_count_towards_the_limit_of_all_peers() {
+    let (one, two) = (start().await, start().await);
+    let mut asked = start_with(Identity::generate(), Settings { requests_max: 1, ..settings() }).await;
+    introduce(&[&one, &two, &asked]);
+    // From the second turn on, the refused node has a spare stream.
+    for (first, second) in [(&one, &two), (&two, &one), (&one, &two)] {
+        let mut response = first.net.request(asked.node, Bytes::new()).await.unwrap();
+        assert_eq!(ask(&second.net, asked.node, b"?").await, Err(RequestError::Busy));
+        asked.incoming.requests.recv().await.unwrap().reply.finish().await.unwrap();
+        assert_eq!(response.next().await, Ok(None));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_never_gets_the_rest_of_an_earlier_response() {
+    let (one, two) = two().await;
+    let (echo, _net, _answering) = two.answer_by_echo();
+    for pieces in 0..6 {
+        let mut response = one.net.request(echo, Bytes::from_static(b"old")).await.unwrap();
+        for _ in 0..pieces {
+            response.next().await.unwrap();
+        }
+        drop(response);
+        assert_eq!(ask(&one.net, echo, b"new").await, Ok(b"new".to_vec()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn dropping_a_response_cancels_the_request_at_the_peer() {
     let (one, mut two) = two().await;
     let mut response = one.net.request(two.node, Bytes::from_static(b"endless")).await.unwrap();
@@ -215,10 +243,13 @@ async fn a_peer_that_reads_nothing_does_not_delay_others() {
         }
         // Wait until the slow peer has filled its receive queue and stopped reading.
         let counters = one.net.counters().peers[&slow.node].clone();
-        counters.connected && slow.net.counters().peers[&one.node].frames_in >= 64
+        let has_stopped = counters.connected && slow.net.counters().peers[&one.node].frames_in >= 64;
+        // The sender can take one more frame from its queue after that.
+        let last = one.net.try_send(slow.node, large.clone());
+        sent += usize::from(last.is_ok());
+        has_stopped && last == Err(SendError::Full)
     })
     .await;
-    assert_eq!(one.net.try_send(slow.node, large.clone()), Err(SendError::Full));
     let most = settings().receive_queue_bytes_max + settings().send_queue_bytes_max + (4 << 20);
     assert!(sent << 20 <= most, "{sent} MiB were queued");
     one.send(quick.node, &large).await;
