@@ -32,11 +32,12 @@ impl BriefSurvey {
     /// Returns the same answer as a plain survey. The coordinator needs no member rows with it, because it has them all.
     /// Returns none if the node has another member table. The coordinator must then send the plain survey.
     pub fn answer(&self, replica: &Replica) -> Option<SurveyAnswer> {
-        Some(replica.survey(&self.range, &self.except(replica.members_table())?))
+        Some(replica.survey_without(&self.range, self.except(replica.members_table())?))
     }
 
-    fn except(&self, table: &MemberTable) -> Option<Vec<NodeId>> {
-        (table.digest() == self.members).then(|| toggled(table, &self.unusual).into_iter().collect())
+    /// Returns a test for the nodes that scan their own segments. Listing them would make each node visit all members.
+    fn except(&self, table: &MemberTable) -> Option<impl Fn(NodeId) -> bool> {
+        (table.digest() == self.members).then_some(|node| table.is_member(node) != self.unusual.contains(&node))
     }
 }
 
@@ -71,8 +72,9 @@ mod tests {
     fn only_a_node_with_the_same_table_restores_the_list_of_nodes() {
         for except in [nodes([]), nodes([1, 2, 3]), nodes([2]), nodes([1, 3, 9])] {
             let survey = BriefSurvey::new(&table(3), RANGE, &except);
-            assert_eq!(survey.except(&table(3)), Some(except));
-            assert_eq!(survey.except(&table(4)), None);
+            let restored = nodes(0..=10).into_iter().filter(|node| survey.except(&table(3)).unwrap()(*node));
+            assert_eq!(Vec::from_iter(restored), except);
+            assert!(survey.except(&table(4)).is_none());
         }
     }
 

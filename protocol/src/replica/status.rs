@@ -365,6 +365,11 @@ impl Replica {
     /// but cannot read. Leaves out the segments that a node in `except` has written and still has, because that node
     /// scans them itself.
     pub fn survey(&self, range: &TimeRange, except: &[NodeId]) -> SurveyAnswer {
+        self.survey_without(range, |node| except.contains(&node))
+    }
+
+    /// Like [`Replica::survey`], with a test for the nodes that scan their own segments.
+    pub(crate) fn survey_without(&self, range: &TimeRange, is_excepted: impl Fn(NodeId) -> bool) -> SurveyAnswer {
         let mut answer = SurveyAnswer { members: self.members.digest(), ..SurveyAnswer::default() };
         // Without the table of deletions, this node could return deleted records. Therefore, it reports all its batches
         // as damaged.
@@ -374,7 +379,7 @@ impl Replica {
         for (id, segment) in self.segments.iter().filter(|(id, _)| query::overlaps(id.window, range)) {
             let answers_itself = *journals.entry(id.journal).or_insert_with(|| {
                 let row = self.members.table().row(id.origin());
-                except.contains(&id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot))
+                is_excepted(id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot))
             });
             if answers_itself && are_deletions_known && segment.is_known() && segment.quarantined.is_empty() {
                 continue;
