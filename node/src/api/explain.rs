@@ -120,10 +120,11 @@ impl Explanation {
         self.hints.extend(other.hints.iter().cloned());
     }
 
-    /// Adds the scan of a node.
+    /// Adds the scan of a node. The nodes stay in the order of their ids.
     pub fn add_node(&mut self, scan: NodeScan) {
-        let Some(known) = self.nodes.iter_mut().find(|known| known.node == scan.node) else {
-            return self.nodes.push(scan);
+        let known = match self.nodes.binary_search_by(|known| known.node.cmp(&scan.node)) {
+            Ok(at) => &mut self.nodes[at],
+            Err(at) => return self.nodes.insert(at, scan),
         };
         known.seconds += scan.seconds;
         scan.report.iter().for_each(|report| known.report.get_or_insert_default().add(report));
