@@ -215,6 +215,22 @@ pub(crate) enum Answer {
     Archive(ArchiveNote),
 }
 
+impl Answer {
+    /// Returns whether encoding the answer takes less time than passing it to another thread.
+    pub(crate) fn is_short(&self) -> bool {
+        match self {
+            Self::Survey { members, answer } => {
+                members.len() + answer.rows.len() + answer.damaged.len() <= SHORT_ROWS_MAX
+            }
+            Self::Scanned(scanned) => {
+                scanned.note.is_none() && scanned.damaged.is_empty() && scanned.outcome.size_bytes() <= SHORT_BYTES_MAX
+            }
+            Self::Failed(_) | Self::Unvouched | Self::Report(_) | Self::OtherMembers => true,
+            Self::Archive(_) => false,
+        }
+    }
+}
+
 /// The result of a scan, or a part of it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Scanned {
@@ -331,6 +347,11 @@ const UNREADABLE_OF_FIRST_RELEASE: &str = "the store could not be read: ";
 const WITH_LEVELS: &str = "# logmesh: patterns with levels\n";
 /// The message of a scan that has panicked.
 pub(super) const PANICKED: &str = "a scan failed with an internal error; see the log of the node that ran it";
+
+/// Maximum size of the result of a short answer. A guess.
+const SHORT_BYTES_MAX: usize = 16 << 10;
+/// Maximum rows of a short answer to a survey. They have about the same size.
+const SHORT_ROWS_MAX: usize = 128;
 
 #[cfg(test)]
 mod tests;

@@ -193,6 +193,9 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
         let _permit = if lasts { Some(answers.acquire().await.ok()?) } else { None };
         let answer =
             if lasts && !local.may_scan_for(request.from).await { Answer::Unvouched } else { local.answer(ask).await };
+        if answer.is_short() {
+            return Some(encode_answer(version, answer));
+        }
         tokio::task::spawn_blocking(move || encode_answer(version, answer)).await.ok()
     };
     let going_on = async {
