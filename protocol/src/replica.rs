@@ -89,6 +89,7 @@ mod on_stop;
 mod on_storage;
 mod on_upkeep;
 mod parts;
+mod peer_map;
 mod persistence;
 mod policies;
 mod push;

@@ -209,7 +209,7 @@ impl State {
     }
 
     fn list(&mut self, mut filed: Filed) -> Result<Listed, ReadError> {
-        let mut directories = Vec::new();
+        let mut directories = Vec::with_capacity(filed.header.tenants.len());
         for tenant in &mut filed.header.tenants {
             let mut streams = Vec::with_capacity(tenant.streams.len());
             for labels in std::mem::take(&mut tenant.streams) {
@@ -219,6 +219,9 @@ impl State {
         }
         (filed.stored_header, filed.header.sizes) = (Bytes::new(), Vec::new());
         filed.header.sections.insert(Tag::Notes, Vec::new());
+        // Decoding leaves space for at least four of each, and small extents have one.
+        filed.header.tenants.shrink_to_fit();
+        filed.header.blocks.shrink_to_fit();
         let (index, filters, value_counts) = Default::default();
         let block_directories = filed.header.blocks.iter().map(|_| OnceLock::new()).collect();
         Ok(Listed {

@@ -10,9 +10,8 @@
 //! Evidence is valid only until the peer restarts, because the peer may have lost its disk in the meantime. It also ends when
 //! the member table shows such a loss.
 
-use std::collections::BTreeMap;
-
 use super::members::Members;
+use super::peer_map::PeerMap;
 use super::segments::Segment;
 use crate::id::{Boot, NodeId};
 use crate::merkle::Digest;
@@ -21,10 +20,7 @@ use crate::time::Instant;
 
 /// Which batches of one segment each peer is known to have.
 #[derive(Debug, Default)]
-pub(super) struct Evidence(
-    /// Boxed, because the map allocates eleven values at once, and a quiet host has thousands of segments.
-    BTreeMap<NodeId, Box<Record>>,
-);
+pub(super) struct Evidence(PeerMap<Record>);
 
 /// Which batches of one segment one peer is known to have.
 #[derive(Debug, Default)]
@@ -88,15 +84,15 @@ impl Segment {
     }
 
     fn record(&self, members: &Members, peer: NodeId) -> Option<&Record> {
-        self.evidence.0.get(&peer).map(Box::as_ref).filter(|record| record.boot == members.boot(peer))
+        self.evidence.0.get(&peer).filter(|record| record.boot == members.boot(peer))
     }
 
     /// Returns the evidence that a peer has given since its last start. Discards older evidence.
     fn record_mut(&mut self, members: &Members, peer: NodeId) -> &mut Record {
         let boot = members.boot(peer);
-        let record = self.evidence.0.entry(peer).or_default();
+        let record = self.evidence.0.or_default(peer);
         if record.boot != boot {
-            **record = Record { boot, asked: record.asked, ..Record::default() };
+            *record = Record { boot, asked: record.asked, ..Record::default() };
         }
         record
     }
@@ -155,7 +151,7 @@ impl Segment {
     }
 
     pub(super) fn note_asked(&mut self, peer: NodeId, now: Instant) {
-        self.evidence.0.entry(peer).or_default().asked = Some(now);
+        self.evidence.0.or_default(peer).asked = Some(now);
     }
 }
 

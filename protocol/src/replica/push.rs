@@ -14,6 +14,7 @@ use super::context::{Context, Timer};
 use super::expiry::is_past_elsewhere;
 use super::journal::Journal;
 use super::members::Members;
+use super::peer_map::PeerMap;
 use super::scope::Facts;
 use super::segments::Segment;
 use crate::id::NodeId;
@@ -46,7 +47,7 @@ struct Outgoing {
     /// again each time.
     steady: Option<(u64, u64)>,
     /// At most one transfer for each member.
-    transfers: BTreeMap<NodeId, Transfer>,
+    transfers: PeerMap<Transfer>,
 }
 
 impl Push {
@@ -84,8 +85,8 @@ impl Push {
     pub(super) fn forget(&mut self, segment: &SegmentId) {
         self.changed.remove(segment);
         let Some(outgoing) = self.outgoing.remove(segment) else { return };
-        for (peer, transfer) in outgoing.transfers {
-            if let Some(lane) = self.lanes.get_mut(&peer) {
+        for (peer, transfer) in outgoing.transfers.iter() {
+            if let Some(lane) = self.lanes.get_mut(peer) {
                 lane.forget(segment, transfer.bytes());
             }
         }
@@ -189,7 +190,7 @@ impl Push {
 
     /// Returns how many transfers are in progress, and how many bytes are on their way to the busiest peer.
     pub(super) fn sizes(&self) -> (usize, u64) {
-        let transfers = || self.outgoing.values().flat_map(|outgoing| &outgoing.transfers);
+        let transfers = || self.outgoing.values().flat_map(|outgoing| outgoing.transfers.iter());
         for (node, lane) in &self.lanes {
             let bytes: u64 = transfers().filter(|(peer, _)| *peer == node).map(|(_, transfer)| transfer.bytes()).sum();
             assert_eq!(lane.bytes(), bytes, "bytes on their way to {node:?}");

@@ -31,7 +31,7 @@ impl Push {
             outgoing.steady = is_steady.then_some(epochs);
         }
         for (node, _) in &outgoing.duties {
-            outgoing.transfers.entry(*node).or_default();
+            outgoing.transfers.or_default(*node);
             self.lanes.entry(*node).or_default().owe(segment);
             self.ready.insert(*node);
         }

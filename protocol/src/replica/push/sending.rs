@@ -210,7 +210,7 @@ impl Push {
     ) {
         let Some(outgoing) = self.outgoing.get_mut(&segment) else { return };
         let Some(own) = scope.segments.find_mut(&segment) else { return };
-        let transfer = outgoing.transfers.entry(from).or_default();
+        let transfer = outgoing.transfers.or_default(from);
         // If the peer was asked, its answer replaces what was known, because the peer may have lost its disk.
         own.note_held(scope.members, from, held, transfer.asked.take().is_some());
         let freed = transfer.land(&own.held_by(scope.members, from));
@@ -280,7 +280,7 @@ impl Push {
         let mut is_waiting = false;
         let mut asking = BTreeSet::new();
         for (segment, outgoing) in &mut self.outgoing {
-            for (peer, transfer) in &mut outgoing.transfers {
+            for (peer, transfer) in outgoing.transfers.iter_mut() {
                 if transfer.flights.iter().chain(&transfer.sending).any(is_late) {
                     let lane = self.lanes.entry(*peer).or_default();
                     lane.free(transfer.give_up());

@@ -146,6 +146,8 @@ impl Segment {
                 young.seqs.insert(seq);
             }
             Some(_) | None => {
+                // Most segments of a quiet host never have a second entry.
+                self.young.reserve_exact(1);
                 self.young.push_back(Young { first: now, last: now, seqs: SeqSet::from_range(seq..seq + 1) })
             }
         }
