@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::harness::binary;
+use crate::harness::{Mesh, binary};
 
 #[test]
 fn the_allocator_has_its_settings() {
@@ -22,4 +22,17 @@ fn the_allocator_has_its_settings() {
     let bins = bins.as_array().expect("jemalloc lists its size classes");
     let shards = |size: u64| bins.iter().find(|bin| bin["size"] == size).and_then(|bin| bin["nshards"].as_u64());
     assert_eq!([8, 4096, 5120].map(shards), [Some(4), Some(4), Some(1)]);
+}
+
+#[test]
+fn the_threads_of_a_node_share_one_arena_of_glibc() {
+    let mesh = Mesh::start(1, &[]);
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", mesh.nodes[0].pid())).expect("the node runs");
+    // Each further arena reserves 64 MiB of addresses.
+    let is_arena = |line: &&str| {
+        let address = |at| line.split(['-', ' ']).nth(at).and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        let [start, end] = [0, 1].map(|at| address(at).expect("a line begins with two addresses"));
+        line.contains(" ---p ") && end - start > 32 << 20
+    };
+    assert_eq!(maps.lines().filter(is_arena).count(), 0, "{maps}");
 }

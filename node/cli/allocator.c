@@ -41,3 +41,13 @@ void *_Znam(size_t size) __attribute__((alias("_Znwm")));
 void _ZdaPv(void *pointer) __attribute__((alias("_ZdlPv")));
 void _ZdaPvm(void *pointer, size_t size) __attribute__((alias("_ZdlPvm")));
 #endif
+
+// zstd still calls malloc. By default, glibc gives each thread an arena, up to eight for each core, and each arena keeps the memory
+// of its last contexts, even after its thread has ended.
+#ifdef __GLIBC__
+#include <malloc.h>
+
+__attribute__((constructor)) static void share_one_arena(void) {
+    mallopt(M_ARENA_MAX, 1);
+}
+#endif

@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, value_parser};
 use logmesh::Ended;
@@ -40,6 +41,7 @@ impl Run {
             tracing::warn!("{warning}");
         }
         let runtime = tokio::runtime::Builder::new_multi_thread()
+            .thread_keep_alive(THREAD_IDLE_MAX)
             .enable_all()
             .build()
             .map_err(|source| Failure::File { what: "cannot start the threads of the node".to_owned(), source })?;
@@ -138,6 +140,9 @@ fn start_log(config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Time after which an idle thread for blocking work ends, and frees its stack and caches. These threads take turns, so with
+/// Tokio's default of ten seconds, the periodic jobs alone keep a dozen alive after a burst.
+const THREAD_IDLE_MAX: Duration = Duration::from_secs(2);
 /// The id of the flag `--config`.
 const FILE: &str = "config";
 const LIBRARIES: &str = "chitchat=error,libp2p_swarm=warn,libp2p_tcp=warn,yamux=error";
