@@ -233,7 +233,7 @@ E2E := cargo test --release --workspace --test e2e
 
 .PHONY: bench-fleet
 bench-fleet: setup-tests
-	$(E2E) fleet:: -- --ignored --nocapture
+	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY)) cargo test --workspace --test e2e,$(E2E)) fleet:: -- --ignored --nocapture
 
 # Ten nodes with a month of few logs, against the same logs within one hour.
 .PHONY: bench-quiet

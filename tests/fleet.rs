@@ -22,7 +22,7 @@ fn the_cost_of_a_node_does_not_grow_with_the_mesh() {
     let sizes = [10, size_from_env("LOGMESH_BENCH_NODES", 100) as usize];
     let [small, large] = sizes.map(measure);
     println!("| nodes | {} | {} |\n|---|--:|--:|", sizes[0], sizes[1]);
-    for ((name, small), (_, large)) in small.iter().zip(&large) {
+    for ((name, small), (_, large)) in small.rows().into_iter().zip(large.rows()) {
         println!("| {name} | {small:.2} | {large:.2} |");
     }
     let meshes = sizes[1].div_ceil(sizes[0]);
@@ -32,6 +32,48 @@ fn the_cost_of_a_node_does_not_grow_with_the_mesh() {
         sizes[0],
         shared * 1e3
     );
+    // A coordinator sends no requests to itself, so a linear cost grows with the number of the other nodes.
+    let others = sizes.map(|size| (size - 1) as f64 / size as f64);
+    let targets = [
+        ("CPU of an idle node", large.idle_cpu / IDLE_CPU_MAX.min(2.0 * small.idle_cpu)),
+        ("traffic of an idle node", large.idle_bytes / IDLE_BYTES_MAX.min(2.0 * small.idle_bytes)),
+        ("time until all show a killed node", large.killed.div_duration_f64(KILLED_MAX)),
+        ("CPU of a count, against as many nodes in small meshes", large.query_cpu / (shared * others[1] / others[0])),
+    ];
+    for (name, share) in targets {
+        println!("{name}: {share:.2} of its limit");
+    }
+    assert!(targets.iter().all(|(_, share)| *share <= 1.0), "a target is missed");
+}
+
+/// The figures of a mesh. Costs are those of its mean node.
+struct Figures {
+    joining: Duration,
+    settling: Duration,
+    /// The share of a core.
+    idle_cpu: f64,
+    /// The bytes sent in a second.
+    idle_bytes: f64,
+    memory_bytes: u64,
+    /// The CPU seconds for one count.
+    query_cpu: f64,
+    killed: Duration,
+    frozen: Duration,
+}
+
+impl Figures {
+    fn rows(&self) -> [(&'static str, f64); 8] {
+        [
+            ("seconds until all have joined", self.joining.as_secs_f64()),
+            ("seconds until repair has compared them", self.settling.as_secs_f64()),
+            ("CPU of an idle node, % of a core", self.idle_cpu * 100.0),
+            ("traffic that an idle node sends, kB/s", self.idle_bytes / 1e3),
+            ("memory of a node, MB", self.memory_bytes as f64 / 1e6),
+            ("CPU of a count for each node, ms", self.query_cpu * 1e3),
+            ("seconds until all show a killed node", self.killed.as_secs_f64()),
+            ("seconds until all show a frozen node", self.frozen.as_secs_f64()),
+        ]
+    }
 }
 
 /// Returns the CPU time of a count for each node, if several meshes share the host and are asked at once. Any work takes
@@ -43,28 +85,17 @@ fn query_cpu_of_neighbours(meshes: usize, size: usize) -> f64 {
     query_cpu_seconds(&nodes, size, idle_cost(&nodes).0) / size as f64
 }
 
-/// Returns the figures of a mesh with their names.
-fn measure(size: usize) -> Vec<(&'static str, f64)> {
+fn measure(size: usize) -> Figures {
     let directory = tempfile::tempdir().unwrap();
     let (began, mut nodes) = (Instant::now(), start(directory.path(), size));
     let joining = began.elapsed();
     fill(&nodes);
     let settling = began.elapsed();
     let (idle_cpu, idle_bytes) = idle_cost(&nodes);
-    let memory = nodes.iter().map(|node| node.memory("VmRSS")).sum::<u64>() / size as u64;
-    let query_cpu = query_cpu_seconds(&nodes, size, idle_cpu);
+    let memory_bytes = nodes.iter().map(|node| node.memory("VmRSS")).sum::<u64>() / size as u64;
+    let query_cpu = query_cpu_seconds(&nodes, size, idle_cpu) / size as f64;
     let [killed, frozen] = fail_two(&mut nodes);
-    vec![
-        ("seconds until all have joined", joining.as_secs_f64()),
-        ("seconds until repair has compared them", settling.as_secs_f64()),
-        ("CPU of an idle node, % of a core", idle_cpu * 100.0),
-        ("traffic that an idle node sends, kB/s", idle_bytes / 1e3),
-        ("memory of a node, MB", memory as f64 / 1e6),
-        ("CPU of a count on all nodes, ms", query_cpu * 1e3),
-        ("the same for each node, ms", query_cpu * 1e3 / size as f64),
-        ("seconds until all show a killed node", killed.as_secs_f64()),
-        ("seconds until all show a frozen node", frozen.as_secs_f64()),
-    ]
+    Figures { joining, settling, idle_cpu, idle_bytes, memory_bytes, query_cpu, killed, frozen }
 }
 
 /// Starts nodes with the first as their seed, and waits until each sees all.
@@ -168,6 +199,10 @@ fn loopback_bytes() -> u64 {
     counters.split_whitespace().next().unwrap().parse().unwrap()
 }
 
+/// The share of a core, and the bytes in a second, that an idle node of the large mesh may take.
+const IDLE_CPU_MAX: f64 = 0.005;
+const IDLE_BYTES_MAX: f64 = 20e3;
+const KILLED_MAX: Duration = Duration::from_secs(15);
 /// Records that each node accepts.
 const RECORDS: usize = 100;
 const QUERIES: u32 = 100;
