@@ -18,7 +18,8 @@ pub struct Settings {
     pub frame_bytes_max: usize,
     /// Maximum bytes of a request. This node never sends a longer one, and closes a stream if the peer announces one.
     pub request_bytes_max: usize,
-    /// Maximum concurrent requests of one peer. Further requests fail with `RequestError::Busy`.
+    /// Maximum concurrent requests of one peer, including the streams that it keeps for further ones. Beyond it, requests fail
+    /// with `RequestError::Busy`.
     pub requests_per_peer_max: usize,
     /// Maximum concurrent requests of all peers. Further requests fail with `RequestError::Busy`.
     pub requests_max: usize,

@@ -64,7 +64,7 @@ impl Network {
 
 /// Maximum concurrent requests from peers: queries, and live tails, which receive new records from this node.
 const REQUESTS_MAX: usize = 256 + FOLLOWERS_MAX;
-/// Maximum requests of a single peer in progress.
+/// Maximum requests of a single peer in progress, including the streams that it keeps for further ones.
 const REQUESTS_PER_PEER_MAX: usize = 64 + TAILS_OF_ONE_MAX;
 /// Maximum live tails of one peer. Exceeds the default of `query.tails_max`, because a peer may have raised it.
 const TAILS_OF_ONE_MAX: usize = 128;
