@@ -8,6 +8,7 @@ use logmesh_protocol::config::Mechanisms;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::Reason;
 use logmesh_protocol::replica::{MemberState, Replica};
+use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_protocol::version::Versions;
 
 use crate::network::nanos;
@@ -277,9 +278,20 @@ fn unfinished_work(plan: &Plan, world: &World) -> Option<String> {
         let status = host.replica.as_ref().map(|replica| replica.clock_status(host.now(world.nanos)));
         status.is_none_or(|status| status.ahead_nanos.is_none())
     };
-    let leaving = table.members().find(|row| row.state == MemberState::Leaving && is_sure(&row.node));
+    let can_leave = |node: &NodeId| is_sure(node) && !awaits_deleted_batch(world, node);
+    let leaving = table.members().find(|row| row.state == MemberState::Leaving && can_leave(&row.node));
     let leaving = leaving.filter(|_| joined >= usize::from(plan.spec.config.copies) && !may_stay)?;
     Some(format!("{:?} has not left", leaving.node))
+}
+
+/// Tells whether a node waits for a damaged batch that no host has, because the other copies were deleted before their class
+/// was extended. The oracle counts such a batch as expired, not as lost.
+fn awaits_deleted_batch(world: &World, node: &NodeId) -> bool {
+    let Some(replica) = &world.hosts[node].replica else { return false };
+    let damaged = replica.survey(&TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }, &[]).damaged;
+    damaged.into_iter().filter(|(segment, _)| world.oracle.is_expired(segment)).any(|(segment, seqs)| {
+        !world.hosts.values().fold(seqs, |seqs, host| seqs.difference(&host.disk.held(segment))).is_empty()
+    })
 }
 
 /// Describes a segment that a node should have dropped, because it is not a holder. Returns `None` if there is none.

@@ -241,4 +241,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_652_517, "a member never reconciled its deletions with a node that had left, and did not scan for it"),
     (5_200_000_802_010, "simulator: it overlooked a head that was announced between two checks"),
     (5_200_000_810_737, "simulator: it expected two nodes without disks to know what one fetched after they parted"),
+    (5_200_000_856_946, "simulator: it expected a node to leave whose damaged batch had been evicted everywhere else"),
 ];
