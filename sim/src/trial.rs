@@ -203,7 +203,7 @@ fn heal(plan: &Plan, world: &mut World) {
 /// Checks that the mesh becomes idle after convergence: surplus copies are dropped, leaving nodes leave, tails are
 /// sealed, erased records are gone, and traffic stops.
 fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
-    let begin = world.nanos;
+    let (begin, mut was_idle) = (world.nanos, false);
     loop {
         let (before, offloaded) = (world.network.traffic, world.offloaded_count);
         world.run_for(QUIET_PERIOD);
@@ -227,6 +227,10 @@ fn check_idle(plan: &Plan, world: &mut World) -> Result<(), String> {
         }
         let per_node = (after.message_bytes - before.message_bytes) / QUIET_PERIOD.as_secs() / world.hosts.len() as u64;
         if per_node > IDLE_BYTES_PER_SECOND && !plan.damages_disks {
+            // The period in which the work ends still has its messages.
+            if !std::mem::replace(&mut was_idle, true) {
+                continue;
+            }
             return Err(format!("an idle mesh is quiet: each node sends {per_node} bytes per second"));
         }
         world.check_always();

@@ -242,4 +242,6 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_802_010, "simulator: it overlooked a head that was announced between two checks"),
     (5_200_000_810_737, "simulator: it expected two nodes without disks to know what one fetched after they parted"),
     (5_200_000_856_946, "simulator: it expected a node to leave whose damaged batch had been evicted everywhere else"),
+    (5_200_000_863_105, "simulator: it counted the messages of the last work as idle traffic"),
+    (5_200_000_873_197, "simulator: it counted the messages of the last handover as idle traffic"),
 ];
