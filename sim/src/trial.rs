@@ -282,7 +282,7 @@ fn unfinished_work(plan: &Plan, world: &World) -> Option<String> {
         let status = host.replica.as_ref().map(|replica| replica.clock_status(host.now(world.nanos)));
         status.is_none_or(|status| status.ahead_nanos.is_none())
     };
-    let can_leave = |node: &NodeId| is_sure(node) && !awaits_deleted_batch(world, node);
+    let can_leave = |node: &NodeId| is_sure(node) && !awaits_deleted_batch(world, node) && !awaits_proof(world, node);
     let leaving = table.members().find(|row| row.state == MemberState::Leaving && can_leave(&row.node));
     let leaving = leaving.filter(|_| joined >= usize::from(plan.spec.config.copies) && !may_stay)?;
     Some(format!("{:?} has not left", leaving.node))
@@ -295,6 +295,17 @@ fn awaits_deleted_batch(world: &World, node: &NodeId) -> bool {
     let damaged = replica.survey(&TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }, &[]).damaged;
     damaged.into_iter().filter(|(segment, _)| world.oracle.is_expired(segment)).any(|(segment, seqs)| {
         !world.hosts.values().fold(seqs, |seqs, host| seqs.difference(&host.disk.held(segment))).is_empty()
+    })
+}
+
+/// Tells whether a new node has an expired segment that a holder lacks, and may not abandon it before its clock is proven.
+fn awaits_proof(world: &World, node: &NodeId) -> bool {
+    let Some(replica) = &world.hosts[node].replica else { return false };
+    replica.segments().iter().any(|status| {
+        let lacks = |holder| !world.hosts[holder].disk.held(status.segment).is_superset(&status.held);
+        replica.awaits_proof(&status.segment)
+            && world.oracle.is_expired(&status.segment)
+            && status.holders.iter().any(lacks)
     })
 }
 

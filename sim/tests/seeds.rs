@@ -244,4 +244,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_856_946, "simulator: it expected a node to leave whose damaged batch had been evicted everywhere else"),
     (5_200_000_863_105, "simulator: it counted the messages of the last work as idle traffic"),
     (5_200_000_873_197, "simulator: it counted the messages of the last handover as idle traffic"),
+    (5_200_000_875_349, "simulator: it expected a new node with an unproven clock to abandon an expired segment"),
 ];
