@@ -28,6 +28,7 @@ const LINES: &[&str] = &[
     r#"msg="retry with password=«hunter2»" n=2"#,
     r#"user=bob password=«ab"cd» n=2"#,
     "env DB_PASSWORD=«hünter2» PGPASSWORD=«x» HOME=/root",
+    "DB_PASSWORD=«two words»",
     "user=bob passwd=«a» passphrase=«b» password_confirmation=«c» password2=«d»",
     "config: password = «hunter2»",
     "{User:bob Password:«hunter2» Port:5432}",
