@@ -58,3 +58,4 @@ mod tokens;
 mod upgrade;
 mod views;
 mod words;
+mod wrong_secret;

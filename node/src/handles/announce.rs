@@ -64,6 +64,8 @@ pub(crate) struct Seen {
     pub(crate) facts: BTreeMap<NodeId, Arc<BTreeMap<String, String>>>,
     /// The names of the nodes, including those that gossip no longer lists because they are away.
     pub(crate) names: BTreeMap<NodeId, String>,
+    /// The node that last ran at each address. Kept for as long as its name.
+    pub(crate) last_at: BTreeMap<SocketAddr, NodeId>,
     /// The mesh-wide settings with which those of the nodes were compared.
     pub(crate) settings: MeshSettings,
 }
@@ -105,12 +107,24 @@ impl fmt::Display for PeerRefusal {
 }
 
 impl Seen {
-    /// Adds the names that were known before. If these are more than [`NAMES_MAX`], forgets those that gossip no longer
-    /// lists.
+    /// Adds the names and addresses that were known before. If these are more than [`NAMES_MAX`], forgets those that
+    /// gossip no longer lists.
     pub(crate) fn remembering(mut self, before: &Seen) -> Self {
         if before.names.len() <= NAMES_MAX {
             for (node, name) in &before.names {
                 self.names.entry(*node).or_insert_with(|| name.clone());
+            }
+        }
+        self.last_at.clone_from(&before.last_at);
+        self.last_at.retain(|address, node| match self.addresses.get(node) {
+            Some(present) => present == address,
+            None => self.names.contains_key(node),
+        });
+        for (node, address) in &self.addresses {
+            let last = self.last_at.entry(*address).or_insert(*node);
+            // Gossip lists a replaced node beside its successor for a while.
+            if last != node && self.view.peers.get(node).is_some_and(|peer| peer.live) {
+                *last = *node;
             }
         }
         self
@@ -401,6 +415,28 @@ mod tests {
         assert!(!seen.view.peers[&node].live && seen.addresses.is_empty());
         let said = seen.refused[&node].to_string();
         assert!(said.contains("8-9") && said.contains(&Versions::PRESENT.to_string()), "{said}");
+    }
+
+    #[test]
+    fn an_address_belongs_to_the_node_that_last_ran_there() {
+        let facts = BTreeMap::from([(SETTINGS.to_owned(), digest()), (NAME.to_owned(), "a".to_owned())]);
+        let id = |number| NodeId::from_bytes([number; 32]);
+        let mut seen = Seen::default();
+        let mut see = |peers: &[(u8, u16, bool)]| {
+            let peers = peers.iter().map(|&(number, port, live)| Gossiped {
+                node: id(number),
+                address: SocketAddr::from(([127, 0, 0, 1], port)),
+                live,
+                ..gossiped(facts.clone()).peers.remove(0)
+            });
+            seen = read(&Snapshot { peers: peers.collect() }, &ours()).remembering(&seen);
+            Vec::from_iter(seen.last_at.iter().map(|(address, node)| (address.port(), *node)))
+        };
+        assert_eq!(see(&[(2, 10, true)]), [(10, id(2))]);
+        assert_eq!(see(&[(1, 10, true), (2, 10, false)]), [(10, id(1))], "the node was replaced");
+        assert_eq!(see(&[(1, 10, false), (2, 10, false)]), [(10, id(1))], "its successor has stopped");
+        assert_eq!(see(&[]), [(10, id(1))], "gossip has forgotten both");
+        assert_eq!(see(&[(1, 11, true)]), [(11, id(1))], "the node has moved");
     }
 
     #[test]

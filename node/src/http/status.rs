@@ -154,9 +154,11 @@ fn refused(app: &App) -> Vec<RefusedPeer> {
     seen.refused.iter().map(row).collect()
 }
 
-/// Returns the addresses that recently sent gossip that this node cannot decrypt.
+/// Returns the addresses that recently sent gossip that this node cannot decrypt, and those of members that peers report.
 fn undecryptable_sources(app: &App) -> Vec<String> {
-    app.gossip.undecryptable_sources().iter().map(ToString::to_string).collect()
+    let own = app.gossip.undecryptable_sources();
+    let reported = Vec::from_iter(app.queries.coordinator.locked_out.lock().addresses().filter(|at| !own.contains(at)));
+    own.iter().chain(&reported).map(ToString::to_string).collect()
 }
 
 /// Returns the segments that this node holds or knows of.

@@ -14,6 +14,7 @@ use logmesh_protocol::query::{BriefSurvey, Completeness, Peers, Query, ScanOrder
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::debug;
@@ -29,7 +30,7 @@ use super::wire::{
     Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_fault_of_node,
 };
 use crate::api::explain::{Explanation, NodeScan};
-use crate::handles::{Mesh, Seen, SharedSettings};
+use crate::handles::{LockedOut, Mesh, Seen, SharedSettings};
 
 /// Runs queries over the whole mesh.
 pub(crate) struct Coordinator {
@@ -43,6 +44,8 @@ pub(crate) struct Coordinator {
     pub(crate) seen: watch::Receiver<Arc<Seen>>,
     /// The mesh-wide settings, which include the number of copies.
     pub(crate) settings: Arc<SharedSettings>,
+    /// The nodes that run with a wrong secret. The job `facts` updates them.
+    pub(crate) locked_out: Mutex<LockedOut>,
     /// Maximum time to wait for a node to say which batches it has. After that, the query continues without the node.
     pub(crate) survey_timeout: Duration,
     /// Time after which a scanning node that sends neither results nor progress counts as silent. The total time of a
@@ -121,11 +124,17 @@ impl Coordinator {
                         Box::pin(self.add_archive(rest, &mut results)).await?;
                         results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     }
+                    self.note_locked_out(&mut results.completeness);
                     let explanation = for_client(results.explanation, scope, &work);
                     return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
                 }
             };
         }
+    }
+
+    /// Adds the nodes that may accept records although the member table excuses them.
+    pub(super) fn note_locked_out(&self, completeness: &mut Completeness) {
+        self.locked_out.lock().note_in(completeness, &self.seen.borrow());
     }
 
     /// Returns what the state machine and gossip know of the other nodes.

@@ -1,12 +1,12 @@
 //! Connects the opened parts of a node to its state machine, and builds the state that handlers and jobs share.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::replica::Replica;
 use logmesh_store::Store;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -40,8 +40,8 @@ pub(super) struct Components {
     pub(super) network: Network,
     pub(super) replica: Replica,
     pub(super) settings: MeshSettings,
-    /// The names of other nodes that the last run knew.
-    pub(super) names: BTreeMap<NodeId, String>,
+    /// What the last run has saved about other nodes.
+    pub(super) seen: Seen,
     /// The admin token and the provider. `None` if clients need no tokens.
     pub(super) auth: Option<(Token, Option<Oidc>)>,
     pub(super) certificates: Expiries,
@@ -58,12 +58,12 @@ pub(super) struct Assembled {
 }
 
 pub(super) fn assemble(components: Components) -> Assembled {
-    let Components { node, clock, config, jobs, store, network, replica, settings, names, auth, .. } = components;
+    let Components { node, clock, config, jobs, store, network, replica, settings, seen, auth, .. } = components;
     let metrics = metrics_of(&store, &jobs);
     let Machine { mesh, stopped, state, deleted, feed, policies } =
         Machine::start(&jobs, replica, clock, Outside { store: &store, network: &network, metrics: &metrics });
     let Network { net, incoming, gossip, .. } = network;
-    let (seen_sender, seen) = watch::channel(Arc::new(Seen { names, ..Seen::default() }));
+    let (seen_sender, seen) = watch::channel(Arc::new(seen));
     let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
     let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
     let archive = Archive::new(&config.archive, &policies).map(Arc::new);
@@ -79,6 +79,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         admission,
         seen: seen.clone(),
         settings: settings.clone(),
+        locked_out: Mutex::default(),
         survey_timeout: SURVEY_TIMEOUT,
         silent_after: config.query.silent_after,
     };

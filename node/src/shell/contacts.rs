@@ -16,6 +16,7 @@ use crate::jobs::Outcome;
 pub(super) struct Contacts {
     pub(super) addresses: Vec<SocketAddr>,
     pub(super) names: BTreeMap<NodeId, String>,
+    pub(super) last_at: BTreeMap<SocketAddr, NodeId>,
 }
 
 impl Contacts {
@@ -25,9 +26,11 @@ impl Contacts {
             Ok(String::from_utf8(store.setting(key)?.unwrap_or_default()).unwrap_or_default())
         };
         let names: BTreeMap<String, String> = serde_json::from_str(&text(NAMES_KEY)?).unwrap_or_default();
+        let last_at: BTreeMap<SocketAddr, String> = serde_json::from_str(&text(LAST_AT_KEY)?).unwrap_or_default();
         Ok(Self {
             addresses: text(ADDRESSES_KEY)?.lines().filter_map(|line| line.parse().ok()).collect(),
             names: names.into_iter().filter_map(|(node, name)| Some((node.parse().ok()?, name))).collect(),
+            last_at: last_at.into_iter().filter_map(|(address, node)| Some((address, node.parse().ok()?))).collect(),
         })
     }
 }
@@ -35,7 +38,7 @@ impl Contacts {
 /// Saves the addresses and names of known nodes whenever they change.
 pub(super) async fn keep(app: &App) -> Outcome {
     let mut seen = app.seen.clone();
-    let (mut addresses, mut names) = (Vec::new(), BTreeMap::new());
+    let (mut addresses, mut names, mut last_at) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     loop {
         let now = seen.borrow_and_update().clone();
         // Otherwise, the addresses of short-lived hosts would take most calls from those of nodes that are cut off.
@@ -54,6 +57,12 @@ pub(super) async fn keep(app: &App) -> Outcome {
             put(&app.store, NAMES_KEY, serde_json::json!(by_id).to_string()).await?;
             names.clone_from(&now.names);
         }
+        if now.last_at != last_at {
+            let ids =
+                BTreeMap::from_iter(now.last_at.iter().map(|(address, node)| (address.to_string(), node.to_string())));
+            put(&app.store, LAST_AT_KEY, serde_json::json!(ids).to_string()).await?;
+            last_at.clone_from(&now.last_at);
+        }
         seen.changed().await?;
     }
 }
@@ -70,3 +79,5 @@ async fn put(store: &Store, key: &'static str, text: String) -> Outcome {
 const ADDRESSES_KEY: &str = "contacts";
 /// The key of the names in the store. Older releases ignore it.
 const NAMES_KEY: &str = "names";
+/// The key of the node that last ran at each address. Older releases ignore it.
+const LAST_AT_KEY: &str = "last_at";

@@ -1,4 +1,4 @@
-//! Gossips the [facts](crate::handles::facts) that protect operators from mistakes.
+//! Gossips the [facts](crate::handles::facts) that protect operators from mistakes, and the nodes that are [`LockedOut`].
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::app::App;
-use crate::handles::Join;
 use crate::handles::facts::{ABSENT, DROPS_NEARLY_ALL, FAILING_RECEIVERS, TENANTS, encode_absent, encode_tenants};
+use crate::handles::{Join, LOCKED_OUT, LockedOut};
 use crate::jobs::Outcome;
 
 /// Runs as long as the node. Gossip sends a fact only when it has changed.
@@ -19,6 +19,7 @@ pub(super) async fn announce(app: &App) -> Outcome {
         set(app, TENANTS, Some(encode_tenants(&app.limiter.active_tenants())));
         set(app, FAILING_RECEIVERS, app.alerts.notifier.fact());
         set(app, ABSENT, absent(app).await);
+        exchange_locked_out(app).await;
         sleep(PAUSE).await;
     }
 }
@@ -35,6 +36,20 @@ async fn absent(app: &App) -> Option<String> {
         encode_absent(away.map(|row| (row.node, seen.names.get(&row.node).cloned().unwrap_or_default())))
     };
     app.mesh.ask(list).await?
+}
+
+/// Reports the nodes that call this one with a wrong secret, and tells queries of these and of those that peers report.
+async fn exchange_locked_out(app: &App) {
+    let (own, seen) = (app.node, app.seen.borrow().clone());
+    let mut nodes = LockedOut::at(&app.gossip.undecryptable_sources(), &seen);
+    set(app, LOCKED_OUT, nodes.fact());
+    nodes.add_reported(&seen);
+    if !nodes.is_empty() {
+        let counted = move |replica: &Replica, _| nodes.without_forgotten(own, replica.members_table());
+        let Some(counted) = app.mesh.ask(counted).await else { return };
+        nodes = counted;
+    }
+    *app.queries.coordinator.locked_out.lock() = nodes;
 }
 
 fn set(app: &App, key: &str, value: Option<String>) {

@@ -21,7 +21,7 @@ use crate::app::SharedApp;
 use crate::auth::Oidc;
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::handles::shared_settings;
+use crate::handles::{Seen, shared_settings};
 use crate::jobs::Jobs;
 use crate::listen::{self, Sockets};
 use crate::tls::Expiries;
@@ -104,7 +104,8 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     settings.apply(&mut machine);
     let expects_others = recovered.state.is_empty() || !config.own.seeds.is_empty() || !contacts.names.is_empty();
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
-    let (names, auth) = (contacts.names, admin.map(|admin| (admin, oidc)));
+    let seen = Seen { names: contacts.names, last_at: contacts.last_at, ..Seen::default() };
+    let auth = admin.map(|admin| (admin, oidc));
     let components = Components {
         node,
         clock,
@@ -114,7 +115,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
         network,
         replica,
         settings,
-        names,
+        seen,
         auth,
         certificates,
         expects_others,

@@ -26,7 +26,10 @@ impl Coordinator {
                 Step::Survey { nodes, .. } => sources = self.list_all(&mut query, nodes).await,
                 Step::Scan(orders) => orders.into_keys().for_each(|node| query.on_scan(node, [])),
                 Step::Restart => unreachable!("no scan has failed"),
-                Step::Done(completeness) => return Ok((sources, completeness)),
+                Step::Done(mut completeness) => {
+                    self.note_locked_out(&mut completeness);
+                    return Ok((sources, completeness));
+                }
             }
             step = query.next_step();
         }

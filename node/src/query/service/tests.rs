@@ -178,6 +178,7 @@ impl Node {
             admission: Admission::new(1, 16 << 20),
             seen: seen.subscribe(),
             settings: Arc::new(settings),
+            locked_out: parking_lot::Mutex::default(),
             survey_timeout: TIMEOUT,
             silent_after: TIMEOUT,
         };

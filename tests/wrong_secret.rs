@@ -1,0 +1,81 @@
+//! A member that returns with a wrong secret accepts records, so the others must not call their answers complete.
+
+#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
+
+use crate::harness::{
+    LONG_TIMEOUT, Mesh, Protocol, Received, SHORT_TIMEOUT, Tail, eventually, find_all, one_at_a_time, records,
+    run_logmesh, write_secret,
+};
+
+#[test]
+fn answers_name_a_stopped_member_that_returns_with_a_wrong_secret_also_after_it_has_departed() {
+    let _turn = one_at_a_time();
+    let settings = [("LOGMESH_COPIES", "2"), ("LOGMESH_STANDIN_AFTER", "2s"), ("LOGMESH_DEPART_AFTER", "10s")];
+    let mut mesh = Mesh::start(3, &settings);
+    let (id, right) = (mesh.nodes[2].short_id(), mesh.nodes[2].plan.secret_file.clone());
+    mesh.nodes[2].terminate();
+    start_with_wrong_secret(&mut mesh, 2);
+    mesh.nodes[2].wait_unready("mesh secret");
+    Protocol::LokiJson.push_well(&mesh.client(2), "kept", &records(3));
+    wait_named(&mesh, 0, &id);
+
+    mesh.wait_member(1, "c", "departed");
+    wait_named(&mesh, 1, &id);
+    let (mut tail, mut received) = (Tail::open(&mesh.client(1), &[("query", KEPT)], &[]).unwrap(), Received::default());
+    tail.read_until(&mut received, SHORT_TIMEOUT, "the warning", |received| received.frame["complete"] == false);
+
+    mesh.nodes[2].terminate();
+    mesh.nodes[2].plan.secret_file = right;
+    mesh.nodes[2].restart();
+    assert_eq!(wait_complete(&mesh, 0), 3);
+}
+
+#[test]
+fn restarted_and_new_nodes_name_a_member_with_a_wrong_secret_until_it_is_forgotten() {
+    let _turn = one_at_a_time();
+    let mut mesh = Mesh::start(2, &[]);
+    let (id, short) = (mesh.nodes[1].id(), mesh.nodes[1].short_id());
+    mesh.nodes[1].terminate();
+    // Afterwards, only the store of the first node knows the address of the second, which never calls the third.
+    mesh.nodes[0].terminate();
+    mesh.nodes[0].start();
+    let new = mesh.plan("new").start();
+    mesh.nodes.push(new);
+    [0, 2].into_iter().for_each(|at| mesh.nodes[at].wait_ready());
+    wait_complete(&mesh, 2);
+    let (mut tail, mut received) = (Tail::open(&mesh.client(2), &[("query", KEPT)], &[]).unwrap(), Received::default());
+
+    start_with_wrong_secret(&mut mesh, 1);
+    for at in [0, 2] {
+        wait_named(&mesh, at, &short);
+        let (status, shown, _) = run_logmesh(&["status", "--check", "--node", &mesh.client(at).url("")]);
+        assert!(!status.success() && shown.matches("cannot be decrypted").count() == 1, "{shown}");
+    }
+    tail.read_until(&mut received, SHORT_TIMEOUT, "the warning", |received| received.frame["complete"] == false);
+
+    let reply = mesh.client(0).post(&format!("/logmesh/v1/forget?node={id}"), &[], b"").unwrap();
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    wait_complete(&mesh, 0);
+    wait_complete(&mesh, 2);
+}
+
+fn start_with_wrong_secret(mesh: &mut Mesh, at: usize) {
+    mesh.nodes[at].plan.secret_file = Some(write_secret(mesh.directory(), "wrong-secret"));
+    mesh.nodes[at].start();
+}
+
+fn wait_named(mesh: &Mesh, at: usize, id: &str) {
+    let expected = format!("does not talk to node {id}");
+    eventually(SHORT_TIMEOUT, "an answer names the node", || {
+        let found = find_all(&mesh.client(at), KEPT);
+        (!found.complete && found.warnings.iter().any(|warning| warning.contains(&expected))).then_some(())
+    });
+}
+
+/// Returns the number of lines in the first complete answer.
+fn wait_complete(mesh: &Mesh, at: usize) -> usize {
+    let complete = || Some(find_all(&mesh.client(at), KEPT)).filter(|found| found.complete);
+    eventually(LONG_TIMEOUT, "a complete answer", complete).lines.len()
+}
+
+const KEPT: &str = r#"{app="kept"}"#;
