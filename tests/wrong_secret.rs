@@ -1,7 +1,5 @@
 //! A member that returns with a wrong secret accepts records, so the others must not call their answers complete.
 
-#![expect(clippy::unwrap_used, reason = "this file contains only tests")]
-
 use crate::harness::{
     LONG_TIMEOUT, Mesh, Protocol, Received, SHORT_TIMEOUT, Tail, eventually, find_all, one_at_a_time, records,
     run_logmesh, write_secret,
@@ -52,6 +50,14 @@ fn restarted_and_new_nodes_name_a_member_with_a_wrong_secret_until_it_is_forgott
         assert!(!status.success() && shown.matches("cannot be decrypted").count() == 1, "{shown}");
     }
     tail.read_until(&mut received, SHORT_TIMEOUT, "the warning", |received| received.frame["complete"] == false);
+
+    mesh.nodes[2].terminate();
+    mesh.nodes[2].restart();
+    eventually(SHORT_TIMEOUT, "the restarted node names it", || {
+        let found = find_all(&mesh.client(2), KEPT);
+        assert!(!found.complete, "an answer just after a restart claims to be complete");
+        found.warnings.iter().any(|warning| warning.contains("does not talk")).then_some(())
+    });
 
     let reply = mesh.client(0).post(&format!("/logmesh/v1/forget?node={id}"), &[], b"").unwrap();
     assert_eq!(reply.status, 200, "{}", reply.text());

@@ -79,8 +79,8 @@ fn own_problems(mesh: &Mesh) -> Vec<String> {
     }
     problems.extend(mesh.undecryptable_sources.iter().map(|source| {
         format!(
-            "gossip from {} cannot be decrypted, because its mesh secret differs from this node's. If `logmesh invite` or \
-             `logmesh join` has saved a new secret on this host, restart this node",
+            "gossip from {} cannot be decrypted, because its mesh secret differs from this node's. Give both the same \
+             secret. If `logmesh invite` or `logmesh join` has saved a new secret on this host, restart this node",
             printable(source)
         )
     }));

@@ -53,9 +53,9 @@ impl LockedOut {
         self.0.values().copied()
     }
 
-    /// Names the nodes in an answer, unless it names them already, or they have just returned.
-    pub(crate) fn note_in(&self, completeness: &mut Completeness, seen: &Seen) {
-        for node in self.0.keys().copied().filter(|node| !is_up(seen, node)) {
+    /// Names the nodes in an answer, unless it names them already.
+    pub(crate) fn note_in(&self, completeness: &mut Completeness) {
+        for node in self.0.keys().copied() {
             if completeness.missing.iter().all(|missing| missing.node != node) {
                 let reason = Reason::Refused;
                 completeness.note(MissingFrom { node, reason, included_until: None, at_least_batches: 0 });

@@ -30,6 +30,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     let classes = app.mesh.ask(|replica, _| replica.classes()).await?;
     let BalanceStatus { has_released, moving_bytes, is_stuck, .. } =
         app.mesh.ask(|replica, _| replica.balance_status()).await?;
+    let locked_out = app.queries.coordinator.locked_out().await.ok()?;
     let exceeded = classes.iter().filter(|class| handles::retention::is_far_exceeded(class));
     let state = match *app.state.borrow() {
         handles::NodeState::Running => NodeState::Running,
@@ -54,7 +55,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         ready: unready_reason.is_none(),
         unready_reason,
         no_peer_answers: join.cause().map(str::to_owned),
-        undecryptable_sources: undecryptable_sources(app),
+        undecryptable_sources: undecryptable_sources(app, &locked_out),
         copies: app.settings.current().copies.into(),
         mesh_settings: settings::values(app),
         state,
@@ -155,9 +156,9 @@ fn refused(app: &App) -> Vec<RefusedPeer> {
 }
 
 /// Returns the addresses that recently sent gossip that this node cannot decrypt, and those of members that peers report.
-fn undecryptable_sources(app: &App) -> Vec<String> {
+fn undecryptable_sources(app: &App, locked_out: &handles::LockedOut) -> Vec<String> {
     let own = app.gossip.undecryptable_sources();
-    let reported = Vec::from_iter(app.queries.coordinator.locked_out.lock().addresses().filter(|at| !own.contains(at)));
+    let reported = Vec::from_iter(locked_out.addresses().filter(|at| !own.contains(at)));
     own.iter().chain(&reported).map(ToString::to_string).collect()
 }
 

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use logmesh_gossip::Gossip;
 use logmesh_net::{Net, RequestError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{BriefSurvey, Completeness, Peers, Query, ScanOrder, Step};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::debug;
@@ -37,6 +37,7 @@ pub(crate) struct Coordinator {
     pub(crate) node: NodeId,
     pub(crate) mesh: Mesh,
     pub(crate) net: Arc<Net>,
+    pub(crate) gossip: Arc<Gossip>,
     pub(crate) local: Local,
     /// Limits the queries that this node coordinates.
     pub(crate) admission: Admission,
@@ -44,8 +45,6 @@ pub(crate) struct Coordinator {
     pub(crate) seen: watch::Receiver<Arc<Seen>>,
     /// The mesh-wide settings, which include the number of copies.
     pub(crate) settings: Arc<SharedSettings>,
-    /// The nodes that run with a wrong secret. The job `facts` updates them.
-    pub(crate) locked_out: Mutex<LockedOut>,
     /// Maximum time to wait for a node to say which batches it has. After that, the query continues without the node.
     pub(crate) survey_timeout: Duration,
     /// Time after which a scanning node that sends neither results nor progress counts as silent. The total time of a
@@ -92,6 +91,7 @@ impl Coordinator {
         time_max: Duration,
     ) -> Result<ScanResults, QueryError> {
         let deadline = tokio::time::Instant::now() + time_max;
+        let locked_out = self.locked_out().await?;
         let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
         if scope.is_gathered {
             query.gather();
@@ -124,7 +124,7 @@ impl Coordinator {
                         Box::pin(self.add_archive(rest, &mut results)).await?;
                         results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     }
-                    self.note_locked_out(&mut results.completeness);
+                    locked_out.note_in(&mut results.completeness);
                     let explanation = for_client(results.explanation, scope, &work);
                     return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
                 }
@@ -132,9 +132,16 @@ impl Coordinator {
         }
     }
 
-    /// Adds the nodes that may accept records although the member table excuses them.
-    pub(super) fn note_locked_out(&self, completeness: &mut Completeness) {
-        self.locked_out.lock().note_in(completeness, &self.seen.borrow());
+    /// Returns the nodes that may accept records although the member table excuses them.
+    pub(crate) async fn locked_out(&self) -> Result<LockedOut, QueryError> {
+        let (own, seen) = (self.node, self.seen.borrow().clone());
+        let mut nodes = LockedOut::at(&self.gossip.undecryptable_sources(), &seen);
+        nodes.add_reported(&seen);
+        if nodes.is_empty() {
+            return Ok(nodes);
+        }
+        let counted = self.mesh.ask(move |replica, _| nodes.without_forgotten(own, replica.members_table()));
+        counted.await.ok_or(QueryError::Stopping)
     }
 
     /// Returns what the state machine and gossip know of the other nodes.

@@ -184,7 +184,7 @@ impl Coordinator {
             others.filter(|row| is_missed(row.node)).map(|row| (row.node, reason(&row))).collect()
         });
         away.await.unwrap_or_default().into_iter().for_each(|(node, reason)| note(node, reason));
-        self.note_locked_out(&mut completeness);
+        self.locked_out().await.unwrap_or_default().note_in(&mut completeness);
         completeness
     }
 }

@@ -6,7 +6,6 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::replica::Replica;
 use logmesh_store::Store;
-use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -68,18 +67,17 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
     let archive = Archive::new(&config.archive, &policies).map(Arc::new);
     let admission = Admission::new(config.query.concurrency as usize, config.query.memory_max);
-    let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone())
-        .with_archive(archive.clone())
-        .within(admission.budget());
+    let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
+    let local = local.with_archive(archive.clone()).within(admission.budget());
     let coordinator = Coordinator {
         node,
         mesh: mesh.clone(),
         net: net.clone(),
+        gossip: gossip.clone(),
         local: local.clone(),
         admission,
         seen: seen.clone(),
         settings: settings.clone(),
-        locked_out: Mutex::default(),
         survey_timeout: SURVEY_TIMEOUT,
         silent_after: config.query.silent_after,
     };

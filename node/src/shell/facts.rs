@@ -19,7 +19,8 @@ pub(super) async fn announce(app: &App) -> Outcome {
         set(app, TENANTS, Some(encode_tenants(&app.limiter.active_tenants())));
         set(app, FAILING_RECEIVERS, app.alerts.notifier.fact());
         set(app, ABSENT, absent(app).await);
-        exchange_locked_out(app).await;
+        let locked_out = LockedOut::at(&app.gossip.undecryptable_sources(), &app.seen.borrow());
+        set(app, LOCKED_OUT, locked_out.fact());
         sleep(PAUSE).await;
     }
 }
@@ -36,20 +37,6 @@ async fn absent(app: &App) -> Option<String> {
         encode_absent(away.map(|row| (row.node, seen.names.get(&row.node).cloned().unwrap_or_default())))
     };
     app.mesh.ask(list).await?
-}
-
-/// Reports the nodes that call this one with a wrong secret, and tells queries of these and of those that peers report.
-async fn exchange_locked_out(app: &App) {
-    let (own, seen) = (app.node, app.seen.borrow().clone());
-    let mut nodes = LockedOut::at(&app.gossip.undecryptable_sources(), &seen);
-    set(app, LOCKED_OUT, nodes.fact());
-    nodes.add_reported(&seen);
-    if !nodes.is_empty() {
-        let counted = move |replica: &Replica, _| nodes.without_forgotten(own, replica.members_table());
-        let Some(counted) = app.mesh.ask(counted).await else { return };
-        nodes = counted;
-    }
-    *app.queries.coordinator.locked_out.lock() = nodes;
 }
 
 fn set(app: &App, key: &str, value: Option<String>) {

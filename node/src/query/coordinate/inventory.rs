@@ -19,6 +19,7 @@ type Sources = BTreeMap<SegmentId, Vec<(NodeId, SeqSet)>>;
 impl Coordinator {
     /// Returns the live nodes that have batches of each segment, and whether acknowledged batches may be missing.
     pub(crate) async fn inventory(&self) -> Result<(Sources, Completeness), QueryError> {
+        let locked_out = self.locked_out().await?;
         let (mut query, mut step) = Query::new(ALWAYS, self.settings.current().copies, self.peers().await?);
         let mut sources = Sources::new();
         loop {
@@ -27,7 +28,7 @@ impl Coordinator {
                 Step::Scan(orders) => orders.into_keys().for_each(|node| query.on_scan(node, [])),
                 Step::Restart => unreachable!("no scan has failed"),
                 Step::Done(mut completeness) => {
-                    self.note_locked_out(&mut completeness);
+                    locked_out.note_in(&mut completeness);
                     return Ok((sources, completeness));
                 }
             }

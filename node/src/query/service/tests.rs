@@ -164,8 +164,9 @@ impl Node {
         let bind = SocketAddr::from(([127, 0, 0, 1], 0));
         let (net, incoming) = Net::start(identity, logmesh_net::Settings::new(bind)).await.unwrap();
         let gossip = logmesh_gossip::Settings::new(node, boot, Secret::development());
-        let gossip = Gossip::start(logmesh_gossip::Settings { bind, advertise: bind, ..gossip }).await.unwrap();
-        let settings = SharedSettings::new(MeshSettings::default(), (store.clone(), Arc::new(gossip), mesh.clone()));
+        let gossip =
+            Arc::new(Gossip::start(logmesh_gossip::Settings { bind, advertise: bind, ..gossip }).await.unwrap());
+        let settings = SharedSettings::new(MeshSettings::default(), (store.clone(), gossip.clone(), mesh.clone()));
         let (seen, join) = (watch::Sender::default(), watch::Sender::new(Join::Joined(None)));
         let (limiter, deleted) = (Arc::new(Limiter::with_rows(rows)), Deleted { masks: Arc::default() });
         let coordinator = Coordinator {
@@ -178,7 +179,7 @@ impl Node {
             admission: Admission::new(1, 16 << 20),
             seen: seen.subscribe(),
             settings: Arc::new(settings),
-            locked_out: parking_lot::Mutex::default(),
+            gossip,
             survey_timeout: TIMEOUT,
             silent_after: TIMEOUT,
         };
