@@ -15,6 +15,7 @@ use crate::placement::Place;
 use crate::time::Timestamp;
 
 pub mod departure;
+mod lost_starts;
 mod release;
 mod reserve;
 mod stopped;

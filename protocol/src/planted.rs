@@ -158,11 +158,13 @@ pub enum Bug {
     UncheckedUploaded,
     /// Calls the archive clean before all nodes have confirmed an erasure.
     ErasurePassFinal,
+    /// Discards the row of a lost disk, although it shows that its node vouches for a lost start.
+    LostStartVouched,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 76] = [
+    pub const ALL: [Bug; 77] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -239,6 +241,7 @@ impl Bug {
         Bug::ArchiveExpiredByOneClock,
         Bug::UncheckedUploaded,
         Bug::ErasurePassFinal,
+        Bug::LostStartVouched,
     ];
 }
 

@@ -13,7 +13,7 @@ use logmesh_sim::swarm::{
 };
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 75] = [
+const FROM: [(Bug, u64); 76] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -89,6 +89,7 @@ const FROM: [(Bug, u64); 75] = [
     (Bug::ArchiveExpiredByOneClock, ARCHIVE_SEEDS_FROM + 7),
     (Bug::UncheckedUploaded, ARCHIVE_SEEDS_FROM + 17),
     (Bug::ErasurePassFinal, ARCHIVE_SEEDS_FROM + 4),
+    (Bug::LostStartVouched, 5_200_000_936_902),
 ];
 
 #[test]

@@ -245,4 +245,5 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_863_105, "simulator: it counted the messages of the last work as idle traffic"),
     (5_200_000_873_197, "simulator: it counted the messages of the last handover as idle traffic"),
     (5_200_000_875_349, "simulator: it expected a new node with an unproven clock to abandon an expired segment"),
+    (5_200_000_936_902, "a node whose clock was behind vouched for a start on its lost disk"),
 ];

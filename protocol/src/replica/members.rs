@@ -138,7 +138,8 @@ impl Members {
     /// Merges rows from other nodes into the member table.
     pub(super) fn merge(&mut self, context: &mut Context, rows: Vec<MemberRow>) -> TableChange {
         let before: Vec<NodeId> = self.table.members().map(|row| row.node).collect();
-        if self.table.merge(rows).is_empty() {
+        let objections = self.table.objections(&rows);
+        if self.table.merge(rows.into_iter().chain(objections)).is_empty() {
             return TableChange::None;
         }
         for node in before {

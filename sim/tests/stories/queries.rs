@@ -237,3 +237,37 @@ fn heads_are_incomplete_for_a_node_that_lacks_the_register_of_the_archive() {
         assert!(replica(&world, 2).heads_of(node(0)).at.is_some());
     }
 }
+
+#[test]
+fn a_node_does_not_vouch_for_a_lost_start_that_only_the_other_side_of_a_partition_knew() {
+    // With the first skew, the new start seems to lie between the two lost ones. With the second, it precedes both.
+    for seconds_behind in [10, 86_400] {
+        let mut world = mesh(4);
+        world.partition(&[0], &[1, 2, 3]);
+        world.run_for(secs(15));
+        restart(&mut world, 2);
+        world.run_for(secs(2));
+        write(&mut world, &[2], 5);
+        let lost = world.host(2).boot;
+
+        world.inject(&Fault::WipeDisk { node: 2 });
+        world.inject(&Fault::Skew { node: 2, nanos: -seconds_behind * 1_000_000_000 });
+        world.network.heal();
+        world.partition(&[0, 2], &[1, 3]);
+        world.start(2);
+        world.run_for(secs(5));
+        world.inject(&Fault::Skew { node: 2, nanos: 0 });
+        restart(&mut world, 2);
+        world.run_for(secs(2));
+        assert!(replica(&world, 2).row().vouches_for(lost), "its side cannot know better");
+
+        world.network.heal();
+        for _ in 0..200 {
+            world.run_for(Duration::from_millis(50));
+            world.query(1);
+        }
+        assert!(!replica(&world, 2).row().vouches_for(lost), "{seconds_behind} s behind");
+        assert!(world.query(1));
+        assert_promises_kept(world);
+    }
+}
