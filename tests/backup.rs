@@ -22,11 +22,11 @@ use logmesh_protocol::batch::Notes;
 use logmesh_store::object::{Name, Object};
 use serde_json::{Value, json};
 
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, SHORT_TIMEOUT, binary, eventually, now_nanos, one_at_a_time};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos};
 
 #[test]
 fn five_nodes_under_load_come_back_as_three_despite_kills() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (directory, now) = (tempfile::tempdir().unwrap(), now_nanos());
     let [place, again] = ["backups", "again"].map(|name| directory.path().join(name));
     let mut old = Mesh::start(5, &[("LOGMESH_STORE_SEAL_BYTES", "64KiB")]);

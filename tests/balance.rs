@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Node, Protocol, count, eventually, find_all, one_at_a_time, records, run_logmesh,
+    Client, LONG_TIMEOUT, Mesh, Node, Protocol, Weight, count, eventually, find_all, records, run_logmesh,
     size_from_env,
 };
 
 #[test]
 fn a_gateway_and_a_full_node_give_up_copies_and_each_record_counts_once() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(4, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s"), ("LOGMESH_COPIES", "2")]);
     let mut pushed = records(124);
     pushed.iter_mut().for_each(|record| record.line.push_str(&" padding".repeat(10_000)));
@@ -53,7 +53,7 @@ fn a_gateway_and_a_full_node_give_up_copies_and_each_record_counts_once() {
 #[test]
 #[ignore = "a benchmark: make bench-entry"]
 fn one_of_six_nodes_receives_all_logs() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let settings = [("LOGMESH_STORE_SEAL_AFTER_QUIET", "5s"), ("LOGMESH_REPLICATION_REPAIR_INTERVAL", "10s")];
     let mut mesh = Mesh::start(6, &settings);
     let (url, size) = (mesh.client(0).url(""), format!("{}MB", size_from_env("LOGMESH_TEST_MEGABYTES", 300)));

@@ -13,13 +13,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Protocol, Record, SHORT_TIMEOUT, count, eventually, find_all, is_root, one_at_a_time,
-    records, size_from_env, skip,
+    Client, LONG_TIMEOUT, Mesh, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all, is_root, records,
+    size_from_env, skip,
 };
 
 #[test]
 fn a_request_of_1_gib_gets_a_413() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     for chunked in [false, true] {
         let answer = send_gibibyte(mesh.nodes[0].plan.http, chunked);
@@ -33,7 +33,7 @@ fn a_request_of_1_gib_gets_a_413() {
 
 #[test]
 fn a_decompression_bomb_gets_a_413() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     let piece = vec![b' '; 1 << 20];
@@ -54,7 +54,7 @@ fn a_decompression_bomb_gets_a_413() {
 
 #[test]
 fn memory_does_not_grow_with_the_data_stored() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let wanted = size_from_env("LOGMESH_INTAKE_MIB", 128) << 20;
     let mut taken = 0;
@@ -77,7 +77,7 @@ fn memory_does_not_grow_with_the_data_stored() {
 
 #[test]
 fn concurrent_large_pushes_wait_or_get_a_429() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let line = "a line that compresses well, because only the number after it changes ".repeat(2);
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -113,7 +113,7 @@ fn concurrent_large_pushes_wait_or_get_a_429() {
 
 #[test]
 fn a_full_disk_refuses_pushes_serves_reads_and_recovers() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = match SmallDisk::mount(directory.path()) {
         Ok(disk) => disk,

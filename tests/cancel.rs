@@ -6,7 +6,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Client, Mesh, Protocol, Record, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time, records};
+use crate::harness::{Client, Mesh, Protocol, Record, SHORT_TIMEOUT, Weight, eventually, now_nanos, records};
 
 /// Returns a query that is slow on the records of [`fill`], because it parses each line many times.
 fn slow_query() -> String {
@@ -62,7 +62,7 @@ fn fill_short(mesh: &Mesh) {
 
 #[test]
 fn hostile_queries_time_out_without_blocking_others() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_TIMEOUT", "1s"), ("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     fill_short(&mesh);
     eventually(SHORT_TIMEOUT, "all records are in sealed blocks", || {
@@ -109,7 +109,7 @@ fn hostile_expressions() -> Vec<String> {
 
 #[test]
 fn a_regular_expression_on_a_long_line_times_out() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_TIMEOUT", "1s")]);
     // A random line of the maximum length.
     let mut noise = 1u32;
@@ -132,7 +132,7 @@ fn a_regular_expression_on_a_long_line_times_out() {
 
 #[test]
 fn a_query_waits_for_slow_scans_on_other_nodes() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     // The scan takes several times as long as `LOGMESH_QUERY_SILENT_AFTER`.
     let mesh = Mesh::start(2, &[("LOGMESH_QUERY_TIMEOUT", "10m"), ("LOGMESH_QUERY_SILENT_AFTER", "1s")]);
     fill(&mesh);
@@ -150,7 +150,7 @@ fn a_query_waits_for_slow_scans_on_other_nodes() {
 
 #[test]
 fn scans_on_all_nodes_end_when_the_client_disconnects() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(2, &[("LOGMESH_QUERY_TIMEOUT", "10m")]);
     fill(&mesh);
     let query = form_urlencoded::Serializer::new(String::new()).append_pair("query", &slow_query()).finish();
@@ -175,7 +175,7 @@ fn scans_on_all_nodes_end_when_the_client_disconnects() {
 
 #[test]
 fn a_query_that_takes_too_long_gets_a_504() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_TIMEOUT", "700ms")]);
     fill(&mesh);
     let reply = mesh.client(0).get_with("/loki/api/v1/query", &[("query", &slow_query())]).unwrap();

@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use self::clients::Clients;
 use self::fleet::Fleet;
-use crate::harness::{Namespaces, one_at_a_time, raise_file_limit, size_from_env, skip};
+use crate::harness::{Namespaces, Weight, raise_file_limit, size_from_env, skip};
 
 #[test]
 #[ignore = "takes 20 minutes; `make soak-fleet` runs it"]
 fn a_fleet_keeps_its_promises_while_its_hosts_are_replaced() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (nodes, minutes) = (size_from_env("LOGMESH_FLEET_NODES", 50), size_from_env("LOGMESH_FLEET_MINUTES", 20));
     assert!(nodes >= 10 && (2..=120).contains(&minutes), "the soak needs at least 10 nodes, and 2 to 120 minutes");
     let time = Duration::from_secs(60 * minutes);

@@ -11,13 +11,13 @@ mod writers;
 use std::thread;
 use std::time::Duration;
 
-use crate::harness::{FaultyDisk, LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time, run_logmesh};
+use crate::harness::{FaultyDisk, LONG_TIMEOUT, Node, Weight, count, eventually, find_all, run_logmesh};
 use host::{Host, sources, wait_count};
 use writers::Writer;
 
 #[test]
 fn kills_neither_lose_nor_repeat_a_line() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let Some(host) = Host::with_tools(&["journalctl", "logrotate", "conmon", "syslog-ng"]) else { return };
     let writers = vec![
         writers::journal(&host),
@@ -34,14 +34,14 @@ fn kills_neither_lose_nor_repeat_a_line() {
 #[test]
 #[ignore = "starts a Docker engine; run it with make soak"]
 fn kills_neither_lose_nor_repeat_a_line_of_a_real_docker() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let Some(host) = Host::with_tools(&["dockerd", "docker", "busybox"]) else { return };
     check_exactly_once(&host, vec![writers::docker(&host)]);
 }
 
 #[test]
 fn a_late_line_is_collected_while_the_clock_is_in_doubt() {
-    let (_turn, host) = (one_at_a_time(), Host::new());
+    let (_turn, host) = (Weight::Alone.turn(), Host::new());
     host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));
     host.append("logmesh.toml", &run_logmesh(&["import", &host.path("promtail.yaml")]).1);
     host.append("shop/a.log", "");
@@ -62,7 +62,7 @@ fn a_late_line_is_collected_while_the_clock_is_in_doubt() {
 
 #[test]
 fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
-    let (_turn, host) = (one_at_a_time(), Host::new());
+    let (_turn, host) = (Weight::Alone.turn(), Host::new());
     host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));
     let (status, settings, notes) = run_logmesh(&["import", &host.path("promtail.yaml")]);
     assert!(status.success(), "{notes}");
@@ -89,7 +89,7 @@ fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
 
 #[test]
 fn the_status_quotes_collected_records_only_to_their_readers() {
-    let (_turn, host) = (one_at_a_time(), Host::new());
+    let (_turn, host) = (Weight::Alone.turn(), Host::new());
     let job = format!("[[collect.jobs]]\nname = 'shop'\npaths = ['{}']\n", host.path("shop/*.log"));
     host.append(
         "logmesh.toml",

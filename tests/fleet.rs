@@ -10,14 +10,14 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::harness::{
-    LONG_TIMEOUT, Node, NodePlan, Protocol, count, eventually, one_at_a_time, raise_file_limit, records, size_from_env,
+    LONG_TIMEOUT, Node, NodePlan, Protocol, Weight, count, eventually, raise_file_limit, records, size_from_env,
     write_secret,
 };
 
 #[test]
 #[ignore = "a benchmark of three minutes, for a quiet machine; run it with make bench-fleet"]
 fn the_cost_of_a_node_does_not_grow_with_the_mesh() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     raise_file_limit();
     let sizes = [10, size_from_env("LOGMESH_BENCH_NODES", 100) as usize];
     let [small, large] = sizes.map(measure);

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::harness::{is_root, one_at_a_time, skip};
+use crate::harness::{Weight, is_root, skip};
 use crate::references::assert_current;
 use sample::{Sample, Times};
 
 #[test]
 fn every_format_is_read_as_the_manual_says() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let samples = Sample::all();
     assert!(samples.len() >= 70 && samples.iter().filter(|sample| sample.capture.is_some()).count() >= 15);
     check(&samples, DAY_AFTER_SAMPLES.parse().unwrap(), Sample::times);
@@ -28,7 +28,7 @@ fn every_format_is_read_as_the_manual_says() {
 #[test]
 #[ignore = "installs and runs the programs that write these formats; make soak runs it"]
 fn fresh_output_of_real_programs_has_the_time_of_the_clock() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     if !is_root() {
         return skip("this test needs root");
     }

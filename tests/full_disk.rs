@@ -4,11 +4,11 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, eventually, now_nanos, one_at_a_time, run_logmesh};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos, run_logmesh};
 
 #[test]
 fn a_confirmed_retention_deletes_at_once_while_pushes_are_refused() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     for hours_ago in [100, 50, 0] {

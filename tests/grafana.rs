@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Mesh, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time, run_logmesh};
+use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 
 #[test]
 fn explore_and_drilldown_read_a_mesh_that_is_set_up_for_kubernetes() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (mesh, grafana) = cluster::start();
     let now = now_nanos() / MILLISECOND * MILLISECOND;
     push_examples(&mesh, now);
@@ -35,7 +35,7 @@ fn explore_and_drilldown_read_a_mesh_that_is_set_up_for_kubernetes() {
 
 #[test]
 fn other_clients_keep_their_points() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let now = now_nanos() / SECOND;
     let points = |start: u64, end: u64, more: &[(&str, &str)], headers: &[(&str, &str)]| -> Vec<u64> {
@@ -63,7 +63,7 @@ fn other_clients_keep_their_points() {
 
 #[test]
 fn the_default_limit_of_ranges_covers_the_retention() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let (client, node) = (mesh.client(0), mesh.client(0).url(""));
     let status = |tenant: &str, agent: &str, since: &str| {

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Mesh, Protocol, Record, now_nanos, one_at_a_time, size_from_env};
+use crate::harness::{Client, Mesh, Protocol, Record, Weight, now_nanos, size_from_env};
 
 #[test]
 fn three_nodes_group_more_values_than_fit_into_memory() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(3, &[("LOGMESH_QUERY_MEMORY_MAX", "8MiB")]);
     let start = now_nanos() - 60 * SECOND;
     let record = |at: u64, user: u64| Record {
@@ -60,7 +60,7 @@ fn three_nodes_group_more_values_than_fit_into_memory() {
 #[test]
 #[ignore = "pushes five million lines; `make soak` runs it"]
 fn five_million_groups_stay_within_the_memory_limit() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (values, memory_max) =
         (size_from_env("LOGMESH_TEST_GROUPS", 5_000_000), size_from_env("LOGMESH_TEST_GROUPS_MIB", 512));
     let mut mesh =

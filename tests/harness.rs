@@ -25,6 +25,8 @@ pub(crate) mod s3;
 mod tail;
 #[path = "harness/tls.rs"]
 mod tls;
+#[path = "harness/turns.rs"]
+mod turns;
 #[path = "harness/webhook.rs"]
 pub(crate) mod webhook;
 
@@ -39,8 +41,8 @@ pub(crate) use query::{Found, count, find_all, wait_event};
 pub(crate) use s3::S3;
 pub(crate) use tail::{Received, Tail};
 pub(crate) use tls::{Certificate, Stream};
+pub(crate) use turns::Weight;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -55,12 +57,6 @@ pub(crate) fn eventually<T>(deadline: Duration, what: &str, mut ask: impl FnMut(
         assert!(begun.elapsed() < deadline, "not within {deadline:?}: {what}");
         std::thread::sleep(POLL_INTERVAL);
     }
-}
-
-/// Makes tests run one at a time, because each starts several nodes.
-pub(crate) fn one_at_a_time() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the number in the environment variable `name`, or `default`. With a larger number, a test runs longer than

@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Protocol, count, eventually, find_all, one_at_a_time, records, size_from_env,
+    Client, LONG_TIMEOUT, Mesh, Protocol, Weight, count, eventually, find_all, records, size_from_env,
 };
 
 #[test]
 fn acknowledged_records_survive_kills_in_turn() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let kills = size_from_env("LOGMESH_KILLS", 6);
     let wanted = size_from_env("LOGMESH_RECORDS", 40_000).max(kills * PUSH_RECORDS * CLIENTS as u64);
     let mut mesh = Mesh::start(3, &[("LOGMESH_STORE_SEAL_BYTES", "512KiB")]);

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use crate::harness::{Client, Mesh, Reply, one_at_a_time};
+use crate::harness::{Client, Mesh, Reply, Weight};
 
 const RANGE: &str = "/loki/api/v1/query_range";
 const INSTANT: &str = "/loki/api/v1/query";
@@ -124,7 +124,7 @@ fn encode(path: &str, params: &str) -> String {
 
 #[test]
 fn malformed_requests_get_a_helpful_message() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let mut failures = String::new();
@@ -182,7 +182,7 @@ fn check_methods_and_bodies(client: &Client, check: &mut dyn FnMut(String, Reply
 
 #[test]
 fn a_node_answers_whatever_a_parameter_contains() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let (long, nested) = ("9".repeat(10_000), "(".repeat(10_000));

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Client, Mesh, Node, Protocol, SHORT_TIMEOUT, count, one_at_a_time, records};
+use crate::harness::{Client, Mesh, Node, Protocol, SHORT_TIMEOUT, Weight, count, records};
 use crate::harness::{run_logmesh, size_from_env};
 
 #[test]
 fn only_searches_and_seals_have_a_low_priority() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let settings = [("LOGMESH_NICE", "3"), ("LOGMESH_CORES", "1"), ("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")];
     let mesh = Mesh::start(1, &settings);
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
@@ -34,7 +34,7 @@ fn only_searches_and_seals_have_a_low_priority() {
 #[test]
 #[ignore = "overloads a node for a minute; `make soak` runs it"]
 fn heavy_queries_and_a_burst_stay_within_the_memory_of_the_readme() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (megabytes, seconds) =
         (size_from_env("LOGMESH_TEST_LOAD_MB", 600), size_from_env("LOGMESH_TEST_LOAD_SECONDS", 45));
     let cap = Cap::create(MEMORY_BYTES_MAX);

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Namespaces, Protocol, Record, SHORT_TIMEOUT, eventually, find_all, one_at_a_time,
-    records, size_from_env, skip,
+    Client, LONG_TIMEOUT, Mesh, Namespaces, Protocol, Record, SHORT_TIMEOUT, Weight, eventually, find_all, records,
+    size_from_env, skip,
 };
 
 #[test]
 fn both_sides_of_a_partition_work_and_converge_afterwards() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let namespaces = match Namespaces::make(5) {
         Ok(namespaces) => namespaces,
         Err(why) => return skip(&why),

@@ -6,12 +6,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, one_at_a_time, run_logmesh, size_from_env};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, run_logmesh, size_from_env};
 
 #[test]
 #[ignore = "a benchmark; `make bench-quiet` runs it"]
 fn a_month_of_few_logs_costs_little_more_than_an_hour() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (hour, month) = (measure("1h"), measure("29d"));
     assert_eq!(hour.lines, month.lines);
     let rows = [

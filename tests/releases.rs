@@ -22,18 +22,18 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use self::session::Session;
-use crate::harness::{LONG_TIMEOUT, SHORT_TIMEOUT, binary, eventually, one_at_a_time};
+use crate::harness::{LONG_TIMEOUT, SHORT_TIMEOUT, Weight, binary, eventually};
 use crate::upgrade::release_binary;
 
 #[test]
 fn the_data_of_every_release_gives_the_same_answers() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     releases().iter().for_each(|release| check_answers(release));
 }
 
 #[test]
 fn the_interface_of_every_release_still_exists() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     releases().iter().for_each(|release| check_interface(release));
 }
 
@@ -41,7 +41,7 @@ fn the_interface_of_every_release_still_exists() {
 #[test]
 #[ignore = "builds a release; run by `make record-release` and `make soak`"]
 fn record_a_release() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let temporary = tempfile::tempdir().unwrap();
     let (binary, release) = match std::env::var("LOGMESH_TEST_RELEASE") {
         Ok(commit) => (release_binary(&commit), directory().join(commit)),

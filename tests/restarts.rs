@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
-use crate::harness::{Client, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, now_nanos, one_at_a_time};
+use crate::harness::{Client, NodePlan, Protocol, Record, Reply, SHORT_TIMEOUT, Weight, now_nanos};
 
 #[test]
 fn a_restarted_node_answers_completely_once_it_is_ready() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let directory = tempfile::tempdir().unwrap();
     // A node without seeds does not look for others, which would delay its first answer.
     let mut node = NodePlan::new(directory.path(), "a").start();

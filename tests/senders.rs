@@ -9,7 +9,7 @@ mod replays;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use crate::harness::{LONG_TIMEOUT, Node, count, eventually, find_all, one_at_a_time};
+use crate::harness::{LONG_TIMEOUT, Node, Weight, count, eventually, find_all};
 use programs::{Delivery, SENDERS, Sender, Site};
 
 #[test]
@@ -24,7 +24,7 @@ fn real_senders_lose_no_acknowledged_line_in_20_kills() {
 }
 
 fn measure(lines: u64, kills: u32) {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (site, mut nodes) = Site::start();
     let mut senders: Vec<Sender> = (0..SENDERS.len()).map(|row| site.start_sender(row)).collect();
     wait_delivered(&nodes, &mut senders, "start");

@@ -12,13 +12,13 @@ use std::process::Command;
 use std::time::Instant;
 
 use crate::harness::{
-    Client, Mesh, Node, NodePlan, Protocol, Received, SHORT_TIMEOUT, Tail, count, eventually, one_at_a_time, records,
+    Client, Mesh, Node, NodePlan, Protocol, Received, SHORT_TIMEOUT, Tail, Weight, count, eventually, records,
     run_logmesh,
 };
 
 #[test]
 fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_release() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let directory = tempfile::tempdir().unwrap();
     let mut plan = NodePlan::new(directory.path(), "a");
     let local = Client::new(plan.http);
@@ -50,7 +50,7 @@ fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_releas
 
 #[test]
 fn a_token_cannot_leave_its_tenant() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, TOKENS);
     let [shop, bank] =
         ["shop", "bank"].map(|name| create(&mesh.nodes[0], &format!("--right push,read --tenant {name}")));
@@ -75,7 +75,7 @@ fn a_token_cannot_leave_its_tenant() {
 
 #[test]
 fn a_tail_follows_the_selector_of_its_token_and_ends_with_the_token() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(2, TOKENS);
     let token = create(&mesh.nodes[0], "--right read --selector {team=`cart`}");
     let push = |at: usize, when: &str| {
@@ -99,7 +99,7 @@ fn a_tail_follows_the_selector_of_its_token_and_ends_with_the_token() {
 
 #[test]
 fn a_revocation_reaches_a_node_that_was_away() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(2, TOKENS);
     let token = create(&mesh.nodes[0], "--right push --name vector");
     let is_listed = |node: &Node| command(node, "token list").contains("vector");
@@ -122,7 +122,7 @@ fn a_revocation_reaches_a_node_that_was_away() {
 
 #[test]
 fn the_audit_trail_says_who_did_what_and_survives_a_stop() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(1, TOKENS);
     let token = create(&mesh.nodes[0], "--right read,delete --all-tenants --name anna");
     let (admin, anna, audit) =
@@ -158,7 +158,7 @@ fn the_audit_trail_says_who_did_what_and_survives_a_stop() {
 
 #[test]
 fn a_token_that_cannot_read_deletes_without_a_preview() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, TOKENS);
     let (token, node) = (create(&mesh.nodes[0], "--right delete"), mesh.client(0).url(""));
     mesh.client(0).post("/logmesh/v1/lines?a=b", &[], b"line").unwrap();
@@ -170,7 +170,7 @@ fn a_token_that_cannot_read_deletes_without_a_preview() {
 
 #[test]
 fn bad_tokens_are_limited_per_address() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, TOKENS);
     let statuses: Vec<u16> = (0..30).map(|_| mesh.client(0).with_token("guess").get(WHOAMI).unwrap().status).collect();
     assert_eq!(statuses, [vec![401; 20], vec![429; 10]].concat());
@@ -182,7 +182,7 @@ fn bad_tokens_are_limited_per_address() {
 
 #[test]
 fn browsers_cannot_be_used_by_other_sites() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, TOKENS);
     let status = |headers: &[_]| mesh.client(0).post("/logmesh/v1/tokens?right=admin", headers, b"").unwrap().status;
     assert_eq!(status(&[]), 200);

@@ -12,14 +12,14 @@ use logmesh_store::{ScanRequest, Settings, Store};
 
 use crate::damage::wait_sealed;
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, count, eventually, find_all, free_address, now_nanos,
-    one_at_a_time, records, wait_event,
+    Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, Record, Weight, count, eventually, find_all, free_address,
+    now_nanos, records, wait_event,
 };
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (mesh, records) = upgrade(&release_binary("d5ca4a2"));
     check_shared_features(&mesh, records);
 }
@@ -27,7 +27,7 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_release() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (mesh, records) = upgrade(&release_binary("d39dcb6"));
     check_new_features(&mesh, records);
 }
@@ -35,28 +35,28 @@ fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_relea
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn a_new_node_writes_the_format_that_old_members_read() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     check_new_node(release_binary("d5ca4a2"), "logmesh store 5\n");
 }
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn a_new_node_writes_the_format_that_members_of_the_first_release_read() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     check_new_node(release_binary("d39dcb6"), "logmesh store 2\n");
 }
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn an_old_node_gets_all_records_of_a_mesh_with_the_current_format() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     check_old_node(release_binary("d5ca4a2"));
 }
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn a_node_of_the_first_release_gets_all_records_of_a_mesh_with_the_current_format() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     check_old_node(release_binary("d39dcb6"));
 }
 
@@ -92,7 +92,7 @@ fn check_old_node(release: PathBuf) {
 /// No route shows these times yet, so the test opens the stores.
 #[test]
 fn all_copies_in_a_new_mesh_know_when_their_records_were_accepted() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(2, SEAL_SOON);
     let is_settled = |node: &Node| !node.plan.data.join("store/FORMAT.least").exists();
     eventually(LONG_TIMEOUT, "the stores keep their format", || mesh.nodes.iter().all(is_settled).then_some(()));
@@ -115,7 +115,7 @@ fn all_copies_in_a_new_mesh_know_when_their_records_were_accepted() {
 
 #[test]
 fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(directory.path(), "a") }.start();
     node.wait_unready("looking for the other nodes");

@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Mesh, SHORT_TIMEOUT, count, eventually, now_nanos, one_at_a_time, run_logmesh};
+use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, count, eventually, now_nanos, run_logmesh};
 use crate::tokens::create;
 use cases::{LINES, SEARCHES};
 
 #[test]
 fn typed_searches_find_their_lines() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut wrong = Vec::new();
     for (mesh, state) in [(filled(&[]), "unsealed"), (sealed(filled(&[SEAL_SOON])), "sealed")] {
         for (at, (typed, expected)) in SEARCHES.iter().enumerate() {
@@ -33,7 +33,7 @@ fn typed_searches_find_their_lines() {
 
 #[test]
 fn an_empty_answer_is_explained() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = filled(&[]);
     let cases = [
         ("timeout refusd", r#"no line has "refusd""#, json!([["timeout", 2 * COPIES]])),
@@ -61,7 +61,7 @@ fn an_empty_answer_is_explained() {
 /// Sealed lines are read from columns, and the others by the plain parsers.
 #[test]
 fn fields_of_mixed_formats_count_alike_in_columns_and_in_lines() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let meshes = [filled(&[]), filled(&[SEAL_SOON])];
     for kind in ["access", "application", "logfmt", "java", "systems"] {
         let (_, lines, _) = run_logmesh(&["generate", "--kind", kind, "--size", "60kB"]);
@@ -89,7 +89,7 @@ fn fields_of_mixed_formats_count_alike_in_columns_and_in_lines() {
 
 #[test]
 fn typed_text_does_not_escape_the_selector_of_a_token() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let admin = mesh.client(0);
     push(&admin, "cart", &[json!(["open n=1"])]);

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::receivers::succeed;
 use crate::harness::webhook::Webhook;
 use crate::harness::{
-    LONG_TIMEOUT, Mesh, Prometheus, Protocol, SHORT_TIMEOUT, count, eventually, one_at_a_time, promtool, records,
+    LONG_TIMEOUT, Mesh, Prometheus, Protocol, SHORT_TIMEOUT, Weight, count, eventually, promtool, records,
 };
 
 #[test]
@@ -28,7 +28,7 @@ fn the_rules_for_prometheus_fire_in_their_cases() {
 
 #[test]
 fn the_rules_and_the_dashboard_use_what_a_node_serves() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("app.log");
     fs::write(&log, "collected\n").unwrap();

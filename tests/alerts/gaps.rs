@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use super::routes::{history, load, nanos, push};
 use crate::harness::webhook::Webhook;
-use crate::harness::{Mesh, SHORT_TIMEOUT, eventually, one_at_a_time, run_logmesh};
+use crate::harness::{Mesh, SHORT_TIMEOUT, Weight, eventually, run_logmesh};
 
 #[test]
 fn a_gap_delays_resolving_and_absence_and_is_then_named() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(3, &[("LOGMESH_ALERTS_GAP_MAX", "3s"), ("LOGMESH_ALERTS_WAIT_MAX", "0s")]);
     let (client, webhook, node) = (mesh.client(0), Webhook::start(), mesh.nodes[0].plan.http.to_string());
     let (receiver, redaction) =

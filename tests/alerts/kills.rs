@@ -11,13 +11,12 @@ use super::receivers::succeed;
 use super::routes::{load, nanos, push};
 use crate::harness::webhook::Webhook;
 use crate::harness::{
-    Alertmanager, Client, LONG_TIMEOUT, Mesh, Prometheus, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time,
-    size_from_env,
+    Alertmanager, Client, LONG_TIMEOUT, Mesh, Prometheus, SHORT_TIMEOUT, Weight, eventually, now_nanos, size_from_env,
 };
 
 #[test]
 fn alerts_and_samples_survive_while_nodes_are_killed_in_turn() {
-    let (_turn, webhook) = (one_at_a_time(), Webhook::start());
+    let (_turn, webhook) = (Weight::Alone.turn(), Webhook::start());
     let (Some(alertmanager), Some(prometheus)) = (Alertmanager::forwarding_to(&webhook.url()), Prometheus::start())
     else {
         return;
@@ -63,7 +62,7 @@ fn alerts_and_samples_survive_while_nodes_are_killed_in_turn() {
 
 #[test]
 fn pending_alerts_survive_stops_and_a_restart_of_all_nodes() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(2, &[]);
     let pending_since = start_groups(&mesh);
     let check = |mesh: &Mesh| {

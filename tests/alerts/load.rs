@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::harness::{Client, Mesh, Node, now_nanos, one_at_a_time, run_logmesh};
+use crate::harness::{Client, Mesh, Node, Weight, now_nanos, run_logmesh};
 
 #[test]
 #[ignore = "a benchmark: make bench-rules"]
 fn a_thousand_rules_take_a_fifth_of_a_core() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = &Mesh::start(3, &[("LOGMESH_NICE", "10"), ("LOGMESH_REPLICATION_REPAIR_INTERVAL", "60s")]);
     let (_, text, _) = run_logmesh(&["generate", "--kind", "logfmt", "--size", "50MB"]);
     let lines = &Vec::from_iter(text.lines().map(|line| (line.len(), Value::from(line).to_string())));

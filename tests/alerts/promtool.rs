@@ -7,13 +7,13 @@ use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
 use super::routes::{history, load, nanos};
-use crate::harness::{Client, Mesh, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time, promtool, size_from_env};
+use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, promtool, size_from_env};
 
 /// The node's history becomes the expectation of promtool: all states at each second, and the text of all templates.
 #[test]
 fn states_and_templates_are_those_of_prometheus() {
     let Some(mut promtool) = promtool() else { return };
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let (client, seed) = (mesh.client(0), size_from_env("SEED", now_nanos()));
     let counts = random_counts(seed);

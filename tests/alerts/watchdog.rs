@@ -15,11 +15,11 @@ use super::receivers::succeed;
 use super::routes::{load, push};
 use crate::bounds::SmallDisk;
 use crate::harness::webhook::Webhook;
-use crate::harness::{LONG_TIMEOUT, Mesh, NodePlan, Protocol, eventually, one_at_a_time, records, skip};
+use crate::harness::{LONG_TIMEOUT, Mesh, NodePlan, Protocol, Weight, eventually, records, skip};
 
 #[test]
 fn a_lost_node_is_reported_once_and_a_short_lived_one_never() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (mut mesh, hook) = (Mesh::start(3, &[QUICK]), Webhook::start());
     Protocol::LokiJson.push_well(&mesh.client(2), "web", &records(10));
     assert!(!succeed(&mesh.nodes[0], "alerts").contains("LogmeshNodeAway"), "nothing runs without a receiver");
@@ -46,7 +46,7 @@ fn a_lost_node_is_reported_once_and_a_short_lived_one_never() {
 
 #[test]
 fn a_failing_rule_is_reported_until_it_is_corrected() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (mesh, hook) = (Mesh::start(1, &[QUICK, ("LOGMESH_COPIES", "1")]), Webhook::start());
     let client = mesh.client(0);
     succeed(&mesh.nodes[0], &format!("alerts receiver add hook --webhook {}", hook.url()));
@@ -66,7 +66,7 @@ fn a_failing_rule_is_reported_until_it_is_corrected() {
 
 #[test]
 fn what_only_one_node_knows_is_reported_until_it_is_over() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = match SmallDisk::mount(directory.path()) {
         Ok(disk) => disk,

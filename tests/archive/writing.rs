@@ -14,11 +14,11 @@ use logmesh_store::object::{Name, Object};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, eventually, now_nanos, one_at_a_time, run_logmesh};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_nanos, run_logmesh};
 
 #[test]
 fn the_mesh_uploads_one_copy_and_a_node_with_another_location_drops_nothing() {
-    let (_turn, directory) = (one_at_a_time(), TempDir::new().unwrap());
+    let (_turn, directory) = (Weight::Alone.turn(), TempDir::new().unwrap());
     let (shared, own) = (directory.path().join("shared"), directory.path().join("own"));
     let mut mesh = start(3, &shared);
     let clients = [0, 1, 2].map(|at| mesh.client(at));

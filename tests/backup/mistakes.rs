@@ -1,11 +1,11 @@
 //! Restores of a part, of old records, and after wrong commands.
 
 use super::{HOUR, ask, count, delete, push_hour, run};
-use crate::harness::{LONG_TIMEOUT, Mesh, eventually, now_nanos, one_at_a_time};
+use crate::harness::{LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
 fn a_restore_selects_tenants_and_hours_and_loses_no_old_hour_silently() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (old, mut new, now) = (Mesh::start(1, &[]), Mesh::start(1, &[("LOGMESH_RETENTION", "2d")]), now_nanos());
     let place = old.directory().join("backups");
     [2, 5, 100].into_iter().for_each(|hour| push_hour(&old.client(0), now, hour, 10));

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::{Ran, count, logmesh, objects, run, start};
-use crate::harness::{Mesh, Node, eventually, one_at_a_time};
+use crate::harness::{Mesh, Node, Weight, eventually};
 
 #[test]
 #[ignore = "a benchmark"]
 fn backup_and_restore_against_a_copy() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let gigabytes: f64 = std::env::var("LOGMESH_TEST_GB").map_or(1.0, |text| text.parse().unwrap());
     let mut old = Mesh::start(1, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     let directory = tempfile::tempdir().unwrap();

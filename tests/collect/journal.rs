@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use super::host::{Host, Process, wait_count};
 use super::writers::journald;
-use crate::harness::{LONG_TIMEOUT, Node, NodePlan, binary, eventually, find_all, one_at_a_time, run_logmesh};
+use crate::harness::{LONG_TIMEOUT, Node, NodePlan, Weight, binary, eventually, find_all, run_logmesh};
 
 #[test]
 fn entries_that_are_vacuumed_during_a_downtime_are_a_gap() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let Some((host, journald)) = start_journald() else { return };
     write(&host, &journald, "read", 3);
     let mut node = host.plan().start();
@@ -33,7 +33,7 @@ fn entries_that_are_vacuumed_during_a_downtime_are_a_gap() {
 
 #[test]
 fn a_journal_that_may_not_be_read_fails_the_status() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let Some((host, journald)) = start_journald() else { return };
     write(&host, &journald, "hidden", 1);
     drop(journald);
@@ -55,7 +55,7 @@ fn a_journal_that_may_not_be_read_fails_the_status() {
 
 #[test]
 fn imported_rules_and_stages_apply_to_the_journal() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let Some((host, journald)) = start_journald() else { return };
     let config = r#"
 scrape_configs:

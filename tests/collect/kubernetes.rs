@@ -3,12 +3,12 @@
 use serde_json::json;
 
 use super::host::{Host, wait_count};
-use crate::harness::{Certificate, Client, LONG_TIMEOUT, eventually, free_address, one_at_a_time};
+use crate::harness::{Certificate, Client, LONG_TIMEOUT, Weight, eventually, free_address};
 
 #[test]
 #[ignore = "needs kube-apiserver and etcd, for example from conda-forge; run it with make soak"]
 fn one_watch_provides_the_labels_of_all_pods() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let Some(host) = Host::with_tools(&["kube-apiserver", "etcd"]) else { return };
     let (store, peers, address) = (free_address(), free_address(), free_address());
     let tls = Certificate::generate(host.path("tls").as_ref());

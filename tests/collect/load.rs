@@ -7,13 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::host::{Host, sources, wait_count};
-use crate::harness::{LONG_TIMEOUT, count, eventually, find_all, one_at_a_time, size_from_env};
+use crate::harness::{LONG_TIMEOUT, Weight, count, eventually, find_all, size_from_env};
 
 /// Even files are rotated by renaming, and odd ones by copying and truncating, while another thread writes to them. A line
 /// that is written between a copy and its truncation is in no file afterwards. All others must arrive.
 #[test]
 fn rotating_every_second_loses_only_lines_that_a_truncation_destroys() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let Some(host) = Host::with_tools(&["mount"]) else { return };
     let seconds = size_from_env("LOGMESH_TEST_ROTATION_SECONDS", 5);
     let _disk = SmallDisk::mount(&host);
@@ -63,7 +63,7 @@ fn rotating_every_second_loses_only_lines_that_a_truncation_destroys() {
 #[test]
 #[ignore = "measures for a minute; run it with make soak"]
 fn idle_files_cost_little() {
-    let (_turn, host) = (one_at_a_time(), Host::new());
+    let (_turn, host) = (Weight::Alone.turn(), Host::new());
     (0..1000).for_each(|file| host.append(&format!("var/log/app-{}/{file}.log", file % 20), "started\n"));
     let line = format!("{} stdout F started\n", jiff::Timestamp::now());
     (0..200).for_each(|pod| host.append(&format!("var/log/pods/shop_web-{pod}_1/web/0.log"), &line));

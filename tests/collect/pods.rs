@@ -11,11 +11,11 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
 use super::host::{Host, sources, wait_count};
-use crate::harness::{Certificate, LONG_TIMEOUT, count, eventually, one_at_a_time, run_logmesh};
+use crate::harness::{Certificate, LONG_TIMEOUT, Weight, count, eventually, run_logmesh};
 
 #[test]
 fn the_lines_of_an_unknown_pod_are_redacted_kept_and_counted() {
-    let (_turn, host) = (one_at_a_time(), Host::new());
+    let (_turn, host) = (Weight::Alone.turn(), Host::new());
     let (port, pods) = mock_api_server(&host);
     let plan = host.plan().set("KUBERNETES_SERVICE_HOST", "127.0.0.1").set("KUBERNETES_SERVICE_PORT", &port);
     let mut node = plan.set("LOGMESH_COLLECT_KUBERNETES_ACCOUNT", &host.path("")).start();

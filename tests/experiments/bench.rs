@@ -5,12 +5,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{JSON, SEALS_SOON, ask, start, wait_sealed};
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, eventually, installed, one_at_a_time, run_logmesh, size_from_env};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, eventually, installed, run_logmesh, size_from_env};
 
 #[test]
 #[ignore = "measures; make bench-experiment runs it"]
 fn speed_and_memory() {
-    let (_turn, units, began) = (one_at_a_time(), size_from_env("LOGMESH_BENCH_UNITS", FULL_UNITS), Instant::now());
+    let (_turn, units, began) =
+        (Weight::Alone.turn(), size_from_env("LOGMESH_BENCH_UNITS", FULL_UNITS), Instant::now());
     let (mut mesh, python) = (Mesh::start(1, &[SEALS_SOON]), installed::pip("export-duckdb", &["duckdb==2.0.1"]));
     let client = Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(600));
     std::thread::scope(|threads| {

@@ -5,12 +5,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::{Export, HOUR, SEALS_SOON, evaluate, hour, wait_sealed};
-use crate::harness::{Mesh, Node, binary, one_at_a_time, run_logmesh};
+use crate::harness::{Mesh, Node, Weight, binary, run_logmesh};
 
 #[test]
 #[ignore = "measures; make bench-export runs it"]
 fn speed_and_memory() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let setting = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.to_owned());
     let size = format!("{:.0}", setting("LOGMESH_BENCH_GB", "1").parse::<f64>().unwrap() * 1e9);
     println!(

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use super::{Export, HOUR, SEALS_SOON, delete, evaluate, hour, push_values, repository, wait_sealed};
-use crate::harness::{Client, Mesh, installed, one_at_a_time};
+use crate::harness::{Client, Mesh, Weight, installed};
 
 #[test]
 fn duckdb_agrees_with_logql() {
@@ -43,7 +43,7 @@ impl Engine {
 }
 
 fn check(engines: &[Engine]) {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(2, &[("LOGMESH_COPIES", "1"), SEALS_SOON]);
     let client = mesh.client(0);
     push_requests(&client, 0..3_500);

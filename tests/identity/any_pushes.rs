@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::senders::{Protocol, Record, Sockets};
 use super::{SECOND, get, list, seal, start, wait_sealed};
-use crate::harness::{Client, Mesh, count, now_nanos, one_at_a_time, size_from_env};
+use crate::harness::{Client, Mesh, Weight, count, now_nanos, size_from_env};
 
 /// One request.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ type Shown = (String, u64, String, Vec<Option<String>>);
 /// `make soak` sets `LOGMESH_TEST_IDENTITY_CASES`.
 #[test]
 fn each_record_of_any_pushes_is_returned_and_counted() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let sockets = Sockets::new();
     let mut mesh = start(|plan| plan.arguments.extend(sockets.arguments()));
     let (strategy, mut runner) = (pushes((now_nanos() / SECOND - 60) * 1000), TestRunner::default());

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{SECOND, data, push};
-use crate::harness::{Client, Mesh, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time, run_logmesh};
+use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 
 const PATH: &str = "/logmesh/v1/compare";
 const QUERY: &str = r#"{app="scorer"}"#;
@@ -25,7 +25,7 @@ fn push_third(client: &Client, tenant: &str, third: u64, now: u64) {
 
 #[test]
 fn comparisons_cover_the_whole_mesh_however_lines_are_spread() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     // With four nodes, a node that has all lines is scanned twice.
     let (mut mesh, now) = (Mesh::start(4, &[]), now_nanos());
     for at in 0..3 {

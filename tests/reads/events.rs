@@ -2,11 +2,11 @@
 
 use std::net::UdpSocket;
 
-use crate::harness::{Mesh, one_at_a_time, wait_event};
+use crate::harness::{Mesh, Weight, wait_event};
 
 #[test]
 fn the_mesh_records_what_happens_to_its_members() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(3, &[]);
     let client = mesh.client(0);
     assert!(mesh.nodes[0].log().contains(&format!("open {}", client.url("/"))));

@@ -7,11 +7,11 @@ use std::process::{Child, Command, Stdio};
 use serde_json::{Value, json};
 
 use super::{SECOND, push, shop};
-use crate::harness::{Client, SHORT_TIMEOUT, binary, one_at_a_time, run_logmesh};
+use crate::harness::{Client, SHORT_TIMEOUT, Weight, binary, run_logmesh};
 
 #[test]
 fn a_search_sends_each_line_once_and_in_order() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (mut mesh, now) = shop();
     // One line each second, so that lines lie exactly on the borders of slices and of the range.
     let lines: Vec<String> = (0..=641).map(|age| age.to_string()).collect();

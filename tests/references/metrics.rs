@@ -8,11 +8,11 @@ use std::path::Path;
 use regex::Regex;
 
 use super::assert_current;
-use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, eventually, free_address, one_at_a_time};
+use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, Weight, eventually, free_address};
 
 #[test]
 fn the_reference_of_metrics_is_current() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, &[]);
     let always = scrape(&mesh.client(0));
     let node = start_busy_node(&mesh);

@@ -3,11 +3,11 @@
 use std::io::{Read, Write};
 
 use super::refusals::{connect, start};
-use crate::harness::{LONG_TIMEOUT, count, eventually, find_all, one_at_a_time};
+use crate::harness::{LONG_TIMEOUT, Weight, count, eventually, find_all};
 
 #[test]
 fn pieces_are_joined_and_none_is_lost_by_silence_a_kill_or_a_stop() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let (_directory, mut node, address) = start(&["forward+tcp"], |plan| plan);
     let mut acknowledgement = [0; 8];
     let mut connection = connect(address);

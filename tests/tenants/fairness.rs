@@ -9,19 +9,19 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::{command, read};
-use crate::harness::{Client, Mesh, Node, now_nanos, one_at_a_time};
+use crate::harness::{Client, Mesh, Node, Weight, now_nanos};
 
 #[test]
 #[ignore = "needs a quiet machine for 20 seconds; run it with make soak"]
 fn a_quiet_tenant_keeps_its_pushes() {
-    let (_alone, mesh, body) = (one_at_a_time(), Mesh::start(1, &[]), body(0));
+    let (_alone, mesh, body) = (Weight::Alone.turn(), Mesh::start(1, &[]), body(0));
     compare(&mesh.nodes[0], ("records_per_second", RECORDS), &|client, tenant| push(client, tenant, &body));
 }
 
 #[test]
 #[ignore = "needs a quiet machine for 20 seconds; run it with make soak"]
 fn a_quiet_tenant_keeps_its_queries() {
-    let (_alone, mesh) = (one_at_a_time(), Mesh::start(1, &[]));
+    let (_alone, mesh) = (Weight::Alone.turn(), Mesh::start(1, &[]));
     for body in (0..20).map(body) {
         assert!(["quiet", "loud"].iter().all(|tenant| push(&mesh.client(0), tenant, &body)));
     }
@@ -33,7 +33,7 @@ fn a_quiet_tenant_keeps_its_queries() {
 #[test]
 #[ignore = "needs a quiet machine for 15 seconds; run it with make soak"]
 fn limits_and_rules_refuse_nothing_at_full_speed() {
-    let (_alone, body) = (one_at_a_time(), body(0));
+    let (_alone, body) = (Weight::Alone.turn(), body(0));
     let limits = ["bytes_per_second 1TiB", "stream_bytes_per_second 1TiB"].map(|limit| format!("limits set {limit}"));
     let rules = ["card", "email", "bearer"].map(|name| format!("rules add {name} --redact --preset {name}"));
     for (name, commands) in [("no limits and rules", &[][..]), ("rates", &limits), ("three presets", &rules)] {

@@ -8,12 +8,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use self::process::Process;
-use crate::harness::{Mesh, one_at_a_time, run_logmesh, size_from_env};
+use crate::harness::{Mesh, Weight, run_logmesh, size_from_env};
 
 #[test]
 #[ignore = "a benchmark: make soak"]
 fn tls_and_tokens_take_at_most_15_percent_more_cpu() {
-    let _turn = one_at_a_time();
+    let _turn = Weight::Alone.turn();
     let meshes = [Mesh::start(1, &[]), Mesh::start_secure(|_| ())];
     let (ca, token) = (&meshes[1].certificate().cert, meshes[1].token("push,read"));
     let scale = size_from_env("LOGMESH_TEST_SCALE", 40);

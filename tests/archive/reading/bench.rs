@@ -6,13 +6,13 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::sample::{ALL, COLD, HOUR, Sample, archive_traffic, id};
-use crate::harness::{Client, LONG_TIMEOUT, eventually, one_at_a_time, size_from_env};
+use crate::harness::{Client, LONG_TIMEOUT, Weight, eventually, size_from_env};
 
 /// `LOGMESH_BENCH_BYTES` is the size of the lines.
 #[test]
 #[ignore = "a benchmark; run it with make bench-archive-reading"]
 fn an_id_reads_a_small_part_of_the_archive() {
-    let (_turn, directory) = (one_at_a_time(), TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
+    let (_turn, directory) = (Weight::Alone.turn(), TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
     let location = directory.path().join("archive");
     let mut sample = Sample::empty(3, &[("LOGMESH_ARCHIVE_LOCATION", location.to_str().unwrap())]);
     let pushes =

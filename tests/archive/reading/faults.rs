@@ -7,11 +7,11 @@ use logmesh_store::object::{Builder, Name, Object};
 
 use super::sample::{ALL, COLD, HOT, HOUR, Sample};
 use crate::harness::s3::{Fault, S3};
-use crate::harness::{Reply, SHORT_TIMEOUT, eventually, now_nanos, one_at_a_time};
+use crate::harness::{Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos};
 
 #[test]
 fn faults_of_the_bucket_and_of_objects_are_named_or_overcome() {
-    let (_turn, s3) = (one_at_a_time(), S3::start());
+    let (_turn, s3) = (Weight::Alone.turn(), S3::start());
     let location = s3.location("logs");
     let own = [("LOGMESH_ARCHIVE_LOCATION", location.as_str()), ("LOGMESH_QUERY_CONCURRENCY", "1")];
     let settings = [&own[..], &s3.variables()[..]].concat();

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use super::{HOUR_NANOS, push, run};
 use crate::harness::s3::Request;
-use crate::harness::{LONG_TIMEOUT, Mesh, S3, eventually, now_nanos, one_at_a_time, size_from_env};
+use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, eventually, now_nanos, size_from_env};
 
 /// The records are days old, so that the run includes all requests of their life: uploads, and reading back before each drop.
 #[test]
 #[ignore = "a benchmark: make bench-archive"]
 fn a_gigabyte_takes_at_most_fifty_requests() {
-    let (_turn, s3, megabytes) = (one_at_a_time(), S3::start(), size_from_env("ARCHIVE_MB", 1_000));
+    let (_turn, s3, megabytes) = (Weight::Alone.turn(), S3::start(), size_from_env("ARCHIVE_MB", 1_000));
     let location = s3.location("bench");
     let own = [("LOGMESH_ARCHIVE_LOCATION", location.as_str()), ("LOGMESH_STORE_SEAL_AFTER_QUIET", "5s")];
     let mesh = Mesh::start(3, &[&own[..], &s3.variables()].concat());

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::{OFFLOADED, archived, count, has_password, push, run, start, start_with, wait_offloaded, wait_status};
 use crate::harness::s3::Fault;
 use crate::harness::webhook::Webhook;
-use crate::harness::{LONG_TIMEOUT, Mesh, S3, binary, eventually, one_at_a_time, wait_event};
+use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, binary, eventually, wait_event};
 
 #[test]
 fn a_full_bucket_stops_nothing_and_loses_nothing() {
@@ -24,7 +24,7 @@ fn a_bucket_that_fails_in_all_ways_loses_nothing() {
 /// The bucket has these faults, each with a word of its error. Then it hangs, answers some requests with 503, and is slow.
 fn check_faults(faults: &[(Fault, &str)]) {
     let lines = 10 * faults.len() as u64;
-    let (_turn, s3, hook) = (one_at_a_time(), S3::start(), Webhook::start());
+    let (_turn, s3, hook) = (Weight::Alone.turn(), S3::start(), Webhook::start());
     let location = s3.location("logs");
     let own = [("LOGMESH_ARCHIVE_LOCATION", location.as_str()), ("LOGMESH_ALERTS_WATCH_AFTER", "1s")];
     let mut mesh = start_with(2, &[&own[..], &s3.variables()].concat());
