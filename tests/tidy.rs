@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 #[test]
 fn protocol_has_only_the_listed_dependencies() {
-    let manifest = read("protocol/Cargo.toml");
+    let of = |path: &str| dependencies(&read(&format!("{path}/Cargo.toml")), "dependencies");
     assert_eq!(
-        dependencies(&manifest, "dependencies"),
+        &of("protocol") | &of("protocol/base"),
         set(PROTOCOL_DEPENDENCIES),
         "protocol must stay free of I/O; change this list only for a good reason"
     );
@@ -28,8 +28,7 @@ fn crates_depend_only_on_protocol() {
             let ours = dependencies(&manifest, section).into_iter().filter(|name| name.starts_with("logmesh-"));
             // A crate may depend on itself, to enable a feature in its tests.
             let itself = format!("logmesh-{}", path.trim_start_matches("node/"));
-            let may_use =
-                |name: &str| name == "logmesh-protocol" || name == itself || CRATE_USES.contains(&(path, name));
+            let may_use = |name: &str| name == "logmesh-base" || name == itself || CRATE_USES.contains(&(path, name));
             let others: Vec<String> = ours.filter(|name| !may_use(name)).collect();
             assert!(others.is_empty(), "{path} depends on {others:?}");
         }
@@ -41,7 +40,8 @@ fn all_workspace_crates_are_checked() {
     let members = read("Cargo.toml");
     let members = members.lines().find(|line| line.starts_with("members")).expect("the workspace names its members");
     let named: BTreeSet<String> = members.split('"').skip(1).step_by(2).map(str::to_owned).collect();
-    let known: BTreeSet<String> = CRATES.iter().chain(&["protocol", "node"]).map(|&path| path.to_owned()).collect();
+    let known: BTreeSet<String> =
+        CRATES.iter().chain(&["protocol", "protocol/base", "node"]).map(|&path| path.to_owned()).collect();
     assert_eq!(named, known);
 }
 
@@ -97,7 +97,7 @@ fn background_jobs_are_supervised() {
 
 #[test]
 fn protocol_does_no_io() {
-    let files = sources(&root().join("protocol/src"));
+    let files = ["protocol/src", "protocol/base/src"].map(|path| sources(&root().join(path))).concat();
     assert!(files.len() > 10, "only {} files were found", files.len());
     for file in files {
         let text = read_path(&file);
@@ -233,6 +233,7 @@ const PROTOCOL_DEPENDENCIES: &[&str] = &[
     "bytes",
     "data-encoding",
     "jiff",
+    "logmesh-base",
     "rand",
     "rand_chacha",
     "serde",
@@ -258,7 +259,8 @@ const CRATES: &[&str] = &[
 ];
 
 /// The exceptions: the store uses its format, and collection finds timestamps and encodes records as pushes do.
-const CRATE_USES: &[(&str, &str)] = &[("node/store", "logmesh-blocks"), ("node/collect", "logmesh-ingest")];
+const CRATE_USES: &[(&str, &str)] =
+    &[("node/store", "logmesh-blocks"), ("node/collect", "logmesh-ingest"), ("sim", "logmesh-protocol")];
 
 /// The modules of `node`, each with the modules that it may import. These must be further up in the list.
 const NODE_IMPORTS: &[(&str, &[&str])] = &[

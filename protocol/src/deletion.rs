@@ -11,51 +11,17 @@
 //! back.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::codec::{self, DecodeError};
 use crate::id::NodeId;
+pub use crate::id::{DeletionId, NoDeletionId};
 use crate::segment::Window;
 use crate::time::{TimeRange, Timestamp};
-
-/// Identifies a deletion: the first 16 bytes of the BLAKE3 hash of everything in it that cannot change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct DeletionId(pub(crate) [u8; 16]);
-
-impl DeletionId {
-    /// Returns the bytes.
-    pub fn as_bytes(&self) -> &[u8; 16] {
-        &self.0
-    }
-}
-
-impl fmt::Display for DeletionId {
-    /// Prints 32 hexadecimal digits.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl FromStr for DeletionId {
-    type Err = NoDeletionId;
-
-    fn from_str(text: &str) -> Result<Self, NoDeletionId> {
-        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| NoDeletionId)?;
-        bytes.try_into().map(Self).map_err(|_| NoDeletionId)
-    }
-}
-
-/// Text that is not a [`DeletionId`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("a deletion id has 32 hexadecimal digits")]
-pub struct NoDeletionId;
 
 /// One deletion. It covers the records of a tenant that match its query and have a timestamp from `start` to `end`,
 /// no matter when they were or will be accepted.
@@ -81,7 +47,7 @@ impl Deletion {
     /// Returns the id, which does not change when the deletion is cancelled.
     pub fn id(&self) -> DeletionId {
         let lasting = Self { is_cancelled: false, ..self.clone() };
-        DeletionId(codec::digest(&codec::encode(VERSION, &lasting)))
+        DeletionId::from_bytes(codec::digest(&codec::encode(VERSION, &lasting)))
     }
 
     /// Returns the erasure of the records that this deletion covers. Every node derives the same row.
@@ -240,7 +206,8 @@ impl DeletionTable {
 
     /// Returns the digest of all erasures; zeros if there are none.
     pub fn digest_of_erasures(&self) -> [u8; 16] {
-        let ids: Vec<u8> = self.rows.iter().filter(|(_, row)| row.is_erasure()).flat_map(|(id, _)| id.0).collect();
+        let ids: Vec<u8> =
+            self.rows.iter().filter(|(_, row)| row.is_erasure()).flat_map(|(id, _)| *id.as_bytes()).collect();
         if ids.is_empty() { [0; 16] } else { codec::digest(&ids) }
     }
 
@@ -276,6 +243,7 @@ pub const REQUESTS_MAX: usize = 2_048;
 /// Maximum rows in a table. Larger than [`REQUESTS_MAX`] because of erasures, and because the nodes on each side of a
 /// partition accept requests. Further rows are ignored until others expire.
 pub const ROWS_MAX: usize = 3 * REQUESTS_MAX;
+const _: () = assert!(ROWS_MAX <= crate::batch::ERASURES_MAX, "the notes of a batch can name every erasure");
 
 /// The start of a secret query. No release reads it as LogQL.
 pub const SECRET: &str = "secret:";

@@ -248,6 +248,7 @@ impl Bug {
 /// Plants `bug` in all state machines that the current thread runs from now on. `None` removes the planted bug.
 pub fn plant(bug: Option<Bug>) {
     PLANTED.set(bug);
+    logmesh_base::OFF_BY_ONE.set(bug == Some(Bug::OffByOne));
 }
 
 /// Returns whether this bug is planted.

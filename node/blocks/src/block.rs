@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
-use logmesh_protocol::varint::take_u64;
+use logmesh_base::varint::take_u64;
 
 use crate::bytes::WIDE;
 use crate::directory::Directory;

@@ -7,8 +7,8 @@ mod walk;
 
 use std::hash::{BuildHasher, RandomState};
 
-use logmesh_protocol::captures::{CAPTURE_END, Capturing, Status};
-use logmesh_protocol::rows::{Detached, Excerpts, ValueNeed};
+use logmesh_base::captures::{CAPTURE_END, Capturing, Status};
+use logmesh_base::rows::{Detached, Excerpts, ValueNeed};
 
 use crate::block::Block;
 use crate::codes::Codes;

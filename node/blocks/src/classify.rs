@@ -1,6 +1,6 @@
 //! Finds the classes of a column of text with an automaton, and prints only one value of each.
 
-use logmesh_protocol::rows::Automaton;
+use logmesh_base::rows::Automaton;
 
 use crate::automaton::final_states;
 use crate::codes::Coded;

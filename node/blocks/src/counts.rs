@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_protocol::rows::{KeptValue, Shorten, Template};
-use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes, take_u64};
+use logmesh_base::rows::{KeptValue, Shorten, Template};
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use crate::block::Block;
 use crate::codes::Coded;

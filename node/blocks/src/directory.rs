@@ -2,8 +2,8 @@
 //!
 //! Nothing in it is trusted: lengths are compared with the input and the limits before memory is allocated.
 
-use logmesh_protocol::rows::Syntax;
-use logmesh_protocol::varint::{take_bytes, take_i64, take_u64};
+use logmesh_base::rows::Syntax;
+use logmesh_base::varint::{take_bytes, take_i64, take_u64};
 
 use crate::column::{Column, Format, Kind, Numbers, Shape, Shapes, Strings, bytes_of};
 use crate::encode::Version;

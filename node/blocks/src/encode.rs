@@ -1,6 +1,6 @@
 //! Encodes rows as a block.
 
-use logmesh_protocol::varint::{put_bytes, put_u64};
+use logmesh_base::varint::{put_bytes, put_u64};
 use twox_hash::XxHash3_64;
 
 use crate::bytes::{Span, Values, WIDE};

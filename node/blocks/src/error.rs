@@ -1,6 +1,6 @@
 //! Errors of this crate.
 
-use logmesh_protocol::varint::VarintError;
+use logmesh_base::varint::VarintError;
 use thiserror::Error;
 
 /// Why a block could not be encoded or read.

@@ -1,8 +1,8 @@
 //! Shortens lines to the values that a query needs, without rebuilding the lines. Only the columns of these values are
 //! read. Many rows have equal values, so there are far fewer distinct excerpts than rows.
 
-use logmesh_protocol::captures::Capturing;
-use logmesh_protocol::rows::{
+use logmesh_base::captures::Capturing;
+use logmesh_base::rows::{
     Detached, Excerpts, KeptValue, Keys, LineNeed, Shorten, Syntax, Template, TextShape, ValueNeed,
 };
 

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, RandomState};
 
 use hashbrown::HashTable;
-use logmesh_protocol::varint::{put_bytes, put_u64};
+use logmesh_base::varint::{put_bytes, put_u64};
 
 use crate::bytes::{Span, Values, equal, hash};
 use crate::column::Kind;

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use logmesh_protocol::captures::Hole;
+use logmesh_base::captures::Hole;
 
 use crate::bytes::{groups, is_token};
 use crate::column::{Column, Format, Kind, Numbers, Shape, Shapes, Strings};

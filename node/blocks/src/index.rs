@@ -15,7 +15,7 @@ mod terms;
 use std::borrow::Cow;
 use std::ops::Range;
 
-use logmesh_protocol::varint::{put_u64, take_u64};
+use logmesh_base::varint::{put_u64, take_u64};
 use twox_hash::XxHash3_64;
 
 use crate::error::BlockError;

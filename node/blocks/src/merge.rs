@@ -1,6 +1,6 @@
 //! Reduces values that are in several columns, each of which has other rows, or behind indexes.
 
-use logmesh_protocol::rows::{Keys, ValueNeed};
+use logmesh_base::rows::{Keys, ValueNeed};
 
 use crate::codes::Coded;
 use crate::column::{Column, Kind, Numbers, Shapes};

@@ -1,6 +1,6 @@
 //! Reads the metadata of a block, which is a list of distinct values or a table.
 
-use logmesh_protocol::rows::{Detached, Excerpts, Need, Shorten, Syntax};
+use logmesh_base::rows::{Detached, Excerpts, Need, Shorten, Syntax};
 
 use crate::block::Block;
 use crate::codes::Coded;

@@ -1,6 +1,6 @@
 //! Removes the fields that a query does not need from the skeleton of JSON or logfmt lines.
 
-use logmesh_protocol::rows::{KeptValue, Need, Shorten, Syntax, Template, ValueNeed};
+use logmesh_base::rows::{KeptValue, Need, Shorten, Syntax, Template, ValueNeed};
 
 /// Returns the form of the excerpts of lines with this skeleton, or `None` if the lines are needed whole. The caller
 /// must look for hidden fields.

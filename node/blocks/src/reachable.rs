@@ -3,8 +3,8 @@
 use std::hash::{BuildHasher, RandomState};
 
 use hashbrown::HashTable;
-use logmesh_protocol::captures::Hole;
-use logmesh_protocol::rows::Automaton;
+use logmesh_base::captures::Hole;
+use logmesh_base::rows::Automaton;
 
 use crate::bytes::hash;
 

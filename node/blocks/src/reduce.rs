@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use logmesh_protocol::rows::{Keys, Value, ValueNeed, ValueUse};
+use logmesh_base::rows::{Keys, Value, ValueNeed, ValueUse};
 
 use crate::codes::Coded;
 use crate::column::{Column, Format, Numbers};

@@ -26,8 +26,8 @@ pub(crate) mod walk;
 
 use std::cell::OnceCell;
 
-use logmesh_protocol::rows::Syntax;
-use logmesh_protocol::varint::{take_bytes, take_u64};
+use logmesh_base::rows::Syntax;
+use logmesh_base::varint::{take_bytes, take_u64};
 
 use crate::bytes::{Span, append};
 use crate::column::{Column, Kind, Shape};

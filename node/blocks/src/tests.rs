@@ -1,6 +1,6 @@
 //! Property tests of whole blocks: lines of all kinds come back byte for byte, and damage is detected.
 
-use logmesh_protocol::varint::take_u64;
+use logmesh_base::varint::take_u64;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use proptest::sample::select;

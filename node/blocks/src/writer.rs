@@ -1,6 +1,6 @@
 //! Writes columns: their descriptions to the directory, and their values to frames.
 
-use logmesh_protocol::varint::{put_bytes, put_i64, put_u64};
+use logmesh_base::varint::{put_bytes, put_i64, put_u64};
 
 use crate::bytes::{Span, Values, equal, groups, hash};
 use crate::column::bytes_of;

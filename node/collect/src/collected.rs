@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_base::codec;
+use logmesh_base::time::Timestamp;
 use logmesh_ingest::records::Records;
 use logmesh_ingest::{Accepted, BodyError, Limits};
-use logmesh_protocol::codec;
-use logmesh_protocol::time::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::warn;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use crate::access::Access;
 use crate::collected::Collected;

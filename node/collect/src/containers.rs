@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::{BufReader, Read};
 use std::path::Path;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 

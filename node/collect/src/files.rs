@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use tracing::warn;
 
 use self::listing::{Directories, Kind, describe};

@@ -6,9 +6,9 @@ use std::time::Duration;
 use glob::Pattern;
 use jiff::SignedDuration;
 use jiff::tz::TimeZone;
+use logmesh_base::time::Timestamp;
 use logmesh_ingest::text::{Encoding, parse_encoding};
 use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
-use logmesh_protocol::time::Timestamp;
 use regex::RegexSet;
 
 use crate::collected::Labels;

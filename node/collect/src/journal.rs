@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 

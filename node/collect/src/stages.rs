@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 pub use self::settings::{

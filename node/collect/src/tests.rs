@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::write::GzEncoder;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use tempfile::TempDir;
 
 use crate::collected::Record;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// The times given so far. This is part of a position, so that a restart does not give a time twice.

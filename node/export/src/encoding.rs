@@ -4,7 +4,7 @@
 //! the many short values of a row, and it cannot take finished pages. All widths are whole bytes, because zstd finds repetitions
 //! only in those.
 
-use logmesh_protocol::varint::{put_i64, put_u64, take_i64, take_u64};
+use logmesh_base::varint::{put_i64, put_u64, take_i64, take_u64};
 use zstd::bulk::Compressor;
 use zstd::zstd_safe::CParameter;
 

@@ -17,7 +17,7 @@ mod text;
 mod uncached;
 mod writer;
 
-use logmesh_protocol::varint::VarintError;
+use logmesh_base::varint::VarintError;
 use thiserror::Error;
 
 pub use detect::Detector;

@@ -4,8 +4,8 @@
 //! its [`ItemKind`]. A row has its [`Head`], its line, and its cells. A cell begins with a tag: 0 for an attribute, or else 1 plus
 //! [`CELL_KINDS`] times the index of its column, plus the kind of its value.
 
-use logmesh_protocol::record::DETECTED_LEVEL;
-use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_u64};
+use logmesh_base::record::DETECTED_LEVEL;
+use logmesh_base::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_u64};
 
 use crate::ExportError;
 use crate::schema::Value;

@@ -11,7 +11,7 @@ use std::hash::BuildHasher;
 use std::path::{Path, PathBuf};
 
 use foldhash::quality::FixedState;
-use logmesh_protocol::varint::{put_bytes, take_bytes};
+use logmesh_base::varint::{put_bytes, take_bytes};
 
 use self::runs::Runs;
 use self::stripes::{Merge, Stripes};

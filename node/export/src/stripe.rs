@@ -8,7 +8,7 @@ mod builder;
 mod rows;
 mod values;
 
-use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_u64};
+use logmesh_base::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_u64};
 
 pub(crate) use self::builder::StripeBuilder;
 use crate::ExportError;

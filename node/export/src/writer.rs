@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::varint::put_bytes;
+use logmesh_base::varint::put_bytes;
 
 use crate::page::{Cell, Head, ItemKind, Items};
 use crate::schema::{Schema, Units};

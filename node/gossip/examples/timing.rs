@@ -4,8 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Instant;
 
+use logmesh_base::id::{Boot, NodeId};
 use logmesh_gossip::{Gossip, Secret, Settings, Snapshot};
-use logmesh_protocol::id::{Boot, NodeId};
 
 async fn until(gossip: &Gossip, holds: impl Fn(&Snapshot) -> bool) -> Result<(), Box<dyn std::error::Error>> {
     gossip.watch().wait_for(|snapshot| holds(snapshot)).await?;

@@ -12,7 +12,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use logmesh_protocol::varint::{put_u64, take_u64};
+use logmesh_base::varint::{put_u64, take_u64};
 
 use crate::message::{self, Entry, HEAD_BYTES, Key, Kind, VERSION_AT};
 
@@ -145,7 +145,7 @@ mod tests {
     use std::ops::Range;
 
     use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
-    use logmesh_protocol::id::NodeId;
+    use logmesh_base::id::NodeId;
     use proptest::prelude::{any, proptest};
 
     use super::*;

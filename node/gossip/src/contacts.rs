@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::seq::IteratorRandom;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::net::UdpSocket;

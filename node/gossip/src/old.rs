@@ -85,7 +85,7 @@ mod tests {
     use async_trait::async_trait;
     use chitchat::transport::{Socket, Transport};
     use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatMessage, Deserializable, spawn_chitchat};
-    use logmesh_protocol::id::{Boot, NodeId};
+    use logmesh_base::id::{Boot, NodeId};
     use rand::random;
     use tokio::net::UdpSocket;
 

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatId, Serializable};
-use logmesh_protocol::id::NodeId;
-use logmesh_protocol::pace::Pace;
+use logmesh_base::id::NodeId;
+use logmesh_base::pace::Pace;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use logmesh_protocol::id::{Boot, NodeId};
+use logmesh_base::id::{Boot, NodeId};
 
 use crate::secret::Secret;
 

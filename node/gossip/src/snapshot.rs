@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatId, NodeState};
-use logmesh_protocol::id::{Boot, NodeId};
+use logmesh_base::id::{Boot, NodeId};
 use tokio::time::Instant;
 
 use crate::rounds::Run;

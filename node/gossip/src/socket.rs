@@ -234,7 +234,7 @@ mod tests {
     use crate::message::CLUSTER;
     use crate::session::{Freshness, Session};
     use crate::settings::Settings;
-    use logmesh_protocol::id::{Boot, NodeId};
+    use logmesh_base::id::{Boot, NodeId};
 
     const DEADLINE: Duration = Duration::from_secs(60);
 

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use logmesh_base::id::{Boot, NodeId};
+use logmesh_base::pace::Pace;
 use logmesh_gossip::{Gossip, Port, Secret, Settings, Snapshot};
-use logmesh_protocol::id::{Boot, NodeId};
-use logmesh_protocol::pace::Pace;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

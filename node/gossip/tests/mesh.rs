@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use logmesh_base::id::{Boot, NodeId};
+use logmesh_base::time::Timestamp;
 use logmesh_gossip::{Duplicate, Gossip, Peer, Secret, Settings, Snapshot, StartError};
-use logmesh_protocol::id::{Boot, NodeId};
-use logmesh_protocol::time::Timestamp;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 

@@ -8,8 +8,8 @@ use std::fmt::Write;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
+use logmesh_base::time::Timestamp;
 use logmesh_ingest::{Accepted, Limits, lines, loki_push, otlp};
-use logmesh_protocol::time::Timestamp;
 use prost::Message;
 
 fn main() {

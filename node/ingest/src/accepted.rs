@@ -6,8 +6,8 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_protocol::segment::Window;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::segment::Window;
+use logmesh_base::time::Timestamp;
 
 use crate::adapted::Adapted;
 use crate::timestamps::Doubt;

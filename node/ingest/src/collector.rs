@@ -9,9 +9,9 @@ use std::fmt;
 use std::mem::{Discriminant, discriminant};
 
 use bytes::Bytes;
-use logmesh_protocol::record::{ChunkWriter, Labels};
-use logmesh_protocol::segment::Window;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::{ChunkWriter, Labels};
+use logmesh_base::segment::Window;
+use logmesh_base::time::Timestamp;
 use thiserror::Error;
 
 use self::adapt::Moved;

@@ -5,7 +5,7 @@ mod document;
 #[cfg(test)]
 mod tests;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use crate::accepted::{Accepted, Doubts, Rejected};
 use crate::body::BodyError;

@@ -1,6 +1,6 @@
 //! Checks the labels of a stream and adds the label `service_name`.
 
-use logmesh_protocol::record::Labels;
+use logmesh_base::record::Labels;
 use thiserror::Error;
 
 use crate::limits::Limits;

@@ -20,8 +20,8 @@ mod tests;
 
 use std::sync::OnceLock;
 
-pub(crate) use logmesh_protocol::record::DETECTED_LEVEL;
-use logmesh_protocol::record::put_metadata;
+pub(crate) use logmesh_base::record::DETECTED_LEVEL;
+use logmesh_base::record::put_metadata;
 
 use self::header::Header;
 use self::names::Key;

@@ -1,7 +1,7 @@
 //! Decoders for the ingest protocols: pure functions from a request's body to chunks (encoded records), grouped by
 //! window.
 //!
-//! A decoder writes the records directly into [`ChunkWriter`](logmesh_protocol::record::ChunkWriter)s and borrows from
+//! A decoder writes the records directly into [`ChunkWriter`](logmesh_base::record::ChunkWriter)s and borrows from
 //! the body where it can. A record beyond a limit is adapted if possible, or else rejected with a reason. Only a body
 //! that cannot be decoded at all is a [`BodyError`]. [`Limits`] bounds the memory that any body can make a decoder allocate.
 //!

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_protocol::batch::BATCH_BYTES_MAX;
+use logmesh_base::batch::BATCH_BYTES_MAX;
 use thiserror::Error;
 
 use crate::body::BodyError;

@@ -8,7 +8,7 @@
 use std::ops::RangeInclusive;
 
 use jiff::tz::TimeZone;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use crate::accepted::{Accepted, Doubts};
 use crate::body::BodyError;

@@ -7,7 +7,7 @@ mod protobuf;
 pub use json::decode_json;
 pub use protobuf::decode_protobuf;
 
-use logmesh_protocol::varint::take_u64;
+use logmesh_base::varint::take_u64;
 
 use crate::collector::RecordError;
 

@@ -3,7 +3,7 @@
 mod names;
 mod shrink;
 
-use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
+use logmesh_base::record::{Labels, metadata_pairs, put_metadata};
 
 pub(crate) use self::names::{Field, make_distinct, sanitised};
 use crate::collector::RecordError;

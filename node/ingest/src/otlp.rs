@@ -11,7 +11,7 @@ mod model;
 mod protobuf;
 mod value;
 
-use logmesh_protocol::varint::{put_bytes, put_u64};
+use logmesh_base::varint::{put_bytes, put_u64};
 
 pub use json::decode_json;
 pub use protobuf::decode_protobuf;

@@ -1,6 +1,6 @@
 //! Builds [`Accepted`] from single records, for sources that name the labels of each record separately.
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use crate::accepted::Accepted;
 use crate::body::BodyError;

@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr};
 
-use logmesh_protocol::record::{Chunk, Labels};
-use logmesh_protocol::segment::Window;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::{Chunk, Labels};
+use logmesh_base::segment::Window;
+use logmesh_base::time::Timestamp;
 
 use crate::level::DETECTED_LEVEL;
 use crate::{Accepted, Limits};

@@ -143,7 +143,7 @@ impl Parser<'_> {
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::record::Labels;
+    use logmesh_base::record::Labels;
     use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 
     use super::*;

@@ -21,7 +21,7 @@ mod zones;
 use std::str::FromStr;
 
 use jiff::tz::TimeZone;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use memchr::memchr;
 
 pub use self::doubt::Doubt;

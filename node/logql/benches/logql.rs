@@ -5,10 +5,10 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_base::record::{Labels, put_metadata};
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_logql::{Direction, Merge, Miner, QueryParams, Stats, Template, TemplateRow, parse, plan};
-use logmesh_protocol::record::{Labels, put_metadata};
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::{TimeRange, Timestamp};
 
 /// A query, the type of its lines, and the required throughput in MB/s, if any.
 struct Case {

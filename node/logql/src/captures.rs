@@ -7,8 +7,8 @@ mod program;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use logmesh_protocol::captures::{ABSENT, CAPTURE_END, CaptureReader, Capturing, Hole, Part, Progress, Status};
-use logmesh_protocol::rows::{Literal, ValueNeed};
+use logmesh_base::captures::{ABSENT, CAPTURE_END, CaptureReader, Capturing, Hole, Part, Progress, Status};
+use logmesh_base::rows::{Literal, ValueNeed};
 use parking_lot::Mutex;
 
 use crate::access;

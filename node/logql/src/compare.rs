@@ -27,7 +27,7 @@ mod unmatched;
 
 use std::collections::BTreeSet;
 
-use logmesh_protocol::time::TimeRange;
+use logmesh_base::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
 pub use cells::is_missing;

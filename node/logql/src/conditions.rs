@@ -6,7 +6,7 @@ mod hints;
 mod origins;
 mod texts;
 
-use logmesh_protocol::condition::Condition;
+use logmesh_base::condition::Condition;
 
 use crate::ast::{CompareOp, LabelFilter, LineFilter, LineOp, LinePattern, MatchOp, Matcher, Quantity, Stage};
 use crate::ip::{IpRange, IpSearch};

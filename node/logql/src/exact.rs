@@ -494,14 +494,14 @@ mod tests {
         #[test]
         fn sums_survive_a_round_trip(numbers in vec(number(), 0..6)) {
             let mut sum = sum(&numbers);
-            let sent = logmesh_protocol::codec::encode(1, &sum);
+            let sent = logmesh_base::codec::encode(1, &sum);
             sum.carry();
-            prop_assert_eq!(logmesh_protocol::codec::decode(1, &sent), Ok(sum));
+            prop_assert_eq!(logmesh_base::codec::decode(1, &sent), Ok(sum));
         }
 
         #[test]
         fn decoding_random_bytes_never_panics(bytes: Vec<u8>) {
-            if let Ok(mut sum) = logmesh_protocol::codec::decode::<ExactSum>(1, &[&[1], &*bytes].concat()) {
+            if let Ok(mut sum) = logmesh_base::codec::decode::<ExactSum>(1, &[&[1], &*bytes].concat()) {
                 sum.merge(&sum.clone());
                 sum.value();
             }

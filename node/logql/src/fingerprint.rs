@@ -1,8 +1,8 @@
 //! Identifies the metadata that a sender gave an entry. Two entries are equal if their streams, timestamps, lines and
 //! fingerprints are.
 
-use logmesh_protocol::record::{DETECTED_LEVEL, Labels};
-use logmesh_protocol::varint::take_bytes;
+use logmesh_base::record::{DETECTED_LEVEL, Labels};
+use logmesh_base::varint::take_bytes;
 use twox_hash::XxHash3_64;
 
 use crate::pipeline::bare_name;
@@ -51,7 +51,7 @@ const DETECTED_LEVELS: [&str; 8] = ["info", "unknown", "debug", "warn", "error",
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::record::put_metadata;
+    use logmesh_base::record::put_metadata;
 
     use super::*;
 

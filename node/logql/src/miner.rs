@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use runner::PatternRunner;

@@ -2,8 +2,8 @@
 
 mod log_encoding;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::error::EvalError;

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use logmesh_protocol::rows::Automaton;
+use logmesh_base::rows::Automaton;
 use memchr::memmem::Finder;
 use regex_automata::nfa::thompson::NFA;
 use regex_syntax::hir::{Capture, Dot, Hir, Look, Repetition};

@@ -16,9 +16,9 @@ mod value_automaton;
 
 use std::ops::Range;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::Rows;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::Rows;
+use logmesh_base::time::Timestamp;
 
 use crate::ast::{FormatValue, LabelFilter, LabelPick, Stage};
 use crate::error::PlanError;

@@ -11,8 +11,8 @@ mod scan;
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::ast::{Expr, LogExpr, Stage};

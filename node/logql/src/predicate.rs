@@ -1,8 +1,8 @@
 //! Selects the rows that a log expression matches, for callers that need the rows and not a query result.
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::TimeRange;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::TimeRange;
 
 use crate::ast::{LogExpr, Stage};
 use crate::error::PlanError;
@@ -72,8 +72,8 @@ impl Predicate {
 mod tests {
     use std::sync::Arc;
 
-    use logmesh_protocol::record::put_metadata;
-    use logmesh_protocol::time::Timestamp;
+    use logmesh_base::record::put_metadata;
+    use logmesh_base::time::Timestamp;
 
     use super::*;
     use crate::ast::Expr;

@@ -10,7 +10,7 @@ mod literals;
 
 use std::sync::{Arc, OnceLock};
 
-use logmesh_protocol::rows::Automaton;
+use logmesh_base::rows::Automaton;
 use regex::bytes::{Regex as BytesRegex, RegexBuilder as BytesRegexBuilder};
 use regex::{Captures, Regex, RegexBuilder};
 use regex_automata::nfa::thompson::NFA;
@@ -190,7 +190,7 @@ fn invalid(pattern: &str, error: &str) -> PlanError {
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::rows::Literal;
+    use logmesh_base::rows::Literal;
     use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 
     use super::*;

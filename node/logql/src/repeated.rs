@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_protocol::record::{DETECTED_LEVEL, Labels, put_metadata};
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::{DETECTED_LEVEL, Labels, put_metadata};
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
 
 use crate::ast::{Expr, LogExpr, Stage};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::time::Timestamp;
 
 use crate::series_labels::SeriesLabels;
 

@@ -10,8 +10,8 @@ mod vector;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::Rows;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::Rows;
 
 use crate::budget::Budget;
 use crate::error::EvalError;

@@ -16,8 +16,8 @@ mod top;
 
 use std::ops::{ControlFlow, Range};
 
-use logmesh_protocol::rows::Rows;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::rows::Rows;
+use logmesh_base::time::{TimeRange, Timestamp};
 
 use crate::error::{EvalError, PlanError};
 use crate::interrupt::Interrupt;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use logmesh_protocol::record::Labels;
+use logmesh_base::record::Labels;
 
 use crate::ast::{MatchOp, Matcher, Selector};
 use crate::error::PlanError;

@@ -292,7 +292,7 @@ mod tests {
 
     /// Prints a summary without irrelevant differences: the order of values and the sign of NaN.
     fn shown(summary: Option<Summary>) -> String {
-        let bytes = |summary: &Summary| logmesh_protocol::codec::encode(1, summary);
+        let bytes = |summary: &Summary| logmesh_base::codec::encode(1, summary);
         match summary {
             Some(Summary::Distribution(mut distribution)) => {
                 distribution.settle();

@@ -28,7 +28,7 @@ mod value;
 
 use std::fmt;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use thiserror::Error;
 
 pub use alert::{AlertData, AlertTemplate, TemplateQueries, TemplateSample};

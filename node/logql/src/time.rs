@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use crate::error::TimeError;
 

@@ -4,6 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_base::codec::{decode, encode};
+use logmesh_base::record::{Labels, put_metadata};
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 use logmesh_logql::{
     BinaryOp, BinaryOperation, CompareOp, Conversion, Direction, Encoding, Entry, Expr, Extraction, FormatValue,
     Grouping, LabelFilter, LabelFormat, LabelPick, LabelReplace, LineFilter, LineOp, LinePattern, LogExpr, MatchGroup,
@@ -11,14 +15,9 @@ use logmesh_logql::{
     RangeAggregation, RangeOp, Selector, SeriesLabels, SeriesPart, Stage, Unwrap, VectorAggregation, VectorOp, parse,
     parse_selector, parse_timestamp, plan, pretty,
 };
-use logmesh_protocol::codec::{decode, encode};
-use logmesh_protocol::record::{Labels, put_metadata};
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
 use proptest::collection::vec;
-use proptest::option;
 use proptest::prelude::{BoxedStrategy, Just, Strategy, any, prop_assert, prop_assert_eq, proptest};
-use proptest::{prop_oneof, sample};
+use proptest::{option, prop_oneof, sample};
 
 fn name() -> impl Strategy<Value = String> {
     prop_oneof![

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 use logmesh_logql::{
     Budget, CELLS_MAX, ENTRIES_BYTES_MAX, EvalError, INNER_SERIES_MAX, Merge, NESTING_MAX, PANES_MAX, POINTS_MAX, Pane,
     Partial, Pass, QueryParams, Runner, SeriesLabels, SeriesPart, Summary, TERMS_MAX, VALUES_MAX, parse, plan,
 };
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
 
 fn labels(number: u64) -> Labels {
     Labels::new([("s".to_owned(), number.to_string())])

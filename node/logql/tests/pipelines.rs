@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use logmesh_base::record::{Labels, put_metadata};
+use logmesh_base::rows::{LineTest, Literal, Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 use logmesh_logql::{Direction, Encoding, Interrupt, Merge, Part, QueryParams, QueryResult, Runner, parse, plan};
-use logmesh_protocol::record::{Labels, put_metadata};
-use logmesh_protocol::rows::{LineTest, Literal, Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, prop_assert_eq, proptest};
 use proptest::{prop_oneof, sample};

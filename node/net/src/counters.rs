@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 
 /// Counters since the start. They never decrease, but the counters of a departed member are removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use libp2p::identity::{Keypair, ed25519};
-use logmesh_protocol::id::{BatchId, NodeId};
+use logmesh_base::id::{BatchId, NodeId};
 use thiserror::Error;
 
 use crate::peer_id::node_of;

@@ -11,7 +11,7 @@ use libp2p::Swarm;
 use libp2p::core::multiaddr::Protocol;
 use libp2p::swarm::SwarmEvent;
 use libp2p_stream::Control;
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::runtime::Handle;

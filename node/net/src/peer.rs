@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::AsyncWriteExt;
 use libp2p::{PeerId, Stream, StreamProtocol};
 use libp2p_stream::Control;
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tracing::debug;

@@ -1,7 +1,7 @@
 //! Converts between node ids and libp2p peer ids. Both contain the same Ed25519 public key.
 
 use libp2p::PeerId;
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 
 /// Returns the libp2p peer id of `node`.
 pub(crate) fn peer_of(node: NodeId) -> PeerId {

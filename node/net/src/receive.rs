@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::{AsyncWriteExt, StreamExt};
 use libp2p::Stream;
 use libp2p_stream::IncomingStreams;
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;

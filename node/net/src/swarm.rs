@@ -11,7 +11,7 @@ use libp2p::core::multiaddr::{Multiaddr, Protocol};
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{ConnectionId, DialError, ListenError, NetworkBehaviour, SwarmEvent};
 use libp2p::{PeerId, Swarm, SwarmBuilder, noise, tcp, yamux};
-use logmesh_protocol::id::NodeId;
+use logmesh_base::id::NodeId;
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, error};
 

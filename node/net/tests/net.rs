@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use logmesh_base::id::NodeId;
 use logmesh_net::{Frame, Identity, Incoming, Net, RequestError, SendError, Settings, StartError};
-use logmesh_protocol::id::NodeId;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;

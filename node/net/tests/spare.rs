@@ -9,8 +9,8 @@ use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use libp2p::swarm::SwarmEvent;
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol, SwarmBuilder, noise, tcp, yamux};
 use libp2p_stream::Control;
+use logmesh_base::id::NodeId;
 use logmesh_net::{Identity, Incoming, Net, Settings, node_of};
-use logmesh_protocol::id::NodeId;
 use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]

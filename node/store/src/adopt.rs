@@ -5,10 +5,10 @@
 //! and the extent is rejected if one differs from the ledger.
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{Notes, id_of};
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::batch::{Notes, id_of};
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::ExtentId;
+use logmesh_base::seq_set::SeqSet;
 use thiserror::Error;
 
 use crate::batch::check;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{BATCH_BYTES_MAX, Batch, BatchError, BatchFrame, Notes, encode_with, id_of};
-use logmesh_protocol::id::BatchId;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::record::{ChunkError, Labels};
-use logmesh_protocol::segment::SegmentId;
+use logmesh_base::batch::{BATCH_BYTES_MAX, Batch, BatchError, BatchFrame, Notes, encode_with, id_of};
+use logmesh_base::id::BatchId;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::record::{ChunkError, Labels};
+use logmesh_base::segment::SegmentId;
 use lz4::block::{CompressionMode, compress_bound, compress_to_buffer, decompress_to_buffer};
 use parking_lot::Mutex;
 use thiserror::Error;

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::segment::ExtentId;
+use logmesh_base::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 

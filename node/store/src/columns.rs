@@ -4,8 +4,8 @@
 //! Columns are compressed with zstd. A column that claims to be longer than the reader allows is rejected before any
 //! memory is allocated.
 
+use logmesh_base::varint::{VarintError, put_bytes, put_u64, take_bytes, take_u64};
 use logmesh_blocks::BlockError;
-use logmesh_protocol::varint::{VarintError, put_bytes, put_u64, take_bytes, take_u64};
 use thiserror::Error;
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::CParameter;

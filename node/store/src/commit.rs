@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::BatchFrame;
-use logmesh_protocol::id::BatchId;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::batch::BatchFrame;
+use logmesh_base::id::BatchId;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::SegmentId;
+use logmesh_base::time::Timestamp;
 use parking_lot::{Condvar, Mutex};
 use thiserror::Error;
 
@@ -38,7 +38,7 @@ pub struct Append {
     pub seq: u32,
     /// The tenant of all records.
     pub tenant: String,
-    /// The chunks, each from a [`ChunkWriter`](logmesh_protocol::record::ChunkWriter).
+    /// The chunks, each from a [`ChunkWriter`](logmesh_base::record::ChunkWriter).
     pub chunks: Vec<Bytes>,
     /// When the node accepted the records. Formats before 6 do not store this time.
     pub accepted: Option<Timestamp>,

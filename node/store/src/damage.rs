@@ -4,7 +4,7 @@
 mod files;
 mod search;
 
-use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use rocksdb::WriteBatch;
 
 pub use self::search::{Form, search};

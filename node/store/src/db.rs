@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use logmesh_protocol::segment::{Class, SegmentId};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::{Class, SegmentId};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::{
     Cache, ColumnFamily, DB, DBPinnableSlice, Direction, ErrorKind, IngestExternalFileOptions, IteratorMode, Options,

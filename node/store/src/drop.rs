@@ -1,6 +1,6 @@
 //! Removal of whole segments. Batches that are stored between the request and the removal are kept.
 
-use logmesh_protocol::segment::SegmentId;
+use logmesh_base::segment::SegmentId;
 use rocksdb::WriteBatch;
 
 use crate::db::{Db, WriteError};

@@ -6,12 +6,12 @@
 pub(crate) mod marks;
 pub(crate) mod purge;
 
-use logmesh_protocol::batch::{self, Covers};
-use logmesh_protocol::deletion::DeletionId;
-use logmesh_protocol::record::RecordRef;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::batch::{self, Covers};
+use logmesh_base::format::DiskFormat;
+use logmesh_base::id::DeletionId;
+use logmesh_base::record::RecordRef;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;

@@ -3,11 +3,11 @@
 use std::cell::{Cell, RefCell};
 
 use bytes::{BufMut, Bytes};
-use logmesh_protocol::batch::{Batch, id_of};
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::batch::{Batch, id_of};
+use logmesh_base::format::DiskFormat;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 
 use crate::block::BlockRows;
 use crate::columns::{ColumnError, Decoder, Encoder};
@@ -15,17 +15,14 @@ use crate::db::{ReadError, View};
 use crate::header::{BlockEntry, Header, Outline, Part, TenantStreams};
 use crate::index::IndexSize;
 use crate::keys::{Family, Home, LedgerKey, Place, extent_key, segment_bounds};
-use crate::notes;
-use crate::old;
 use crate::pieces::{StoredPart, pieces};
 use crate::row_order::RowOrder;
-use crate::searchable;
 use crate::sections::{Sections, Tag};
 use crate::settings::Compression;
 use crate::sort_rows::{Row, SortedRows, TenantRows};
 use crate::spans::spans_of;
-use crate::twins;
 use crate::value_counts::ValueCounts;
+use crate::{notes, old, searchable, twins};
 
 /// An extent that the store holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

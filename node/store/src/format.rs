@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
 use parking_lot::Mutex;
 
 use crate::db::DATABASE;

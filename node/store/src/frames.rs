@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{BatchFrame, id_of};
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::batch::{BatchFrame, id_of};
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 
 use crate::batch::{pack, unpack, unpack_unknown};
 use crate::db::{ReadError, View};

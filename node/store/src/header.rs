@@ -7,9 +7,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_str};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_str};
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
 use crate::index::IndexSize;

@@ -9,8 +9,8 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use logmesh_base::varint::put_u64;
 use logmesh_blocks::{EncodedIndex, ID_SET, Index, Indexed, SETS, Storage};
-use logmesh_protocol::varint::put_u64;
 
 use crate::catalog::{Kept, Listed};
 use crate::columns::take_u32;

@@ -1,7 +1,7 @@
 //! Column families and keys. Data keys begin with the segment id, which begins with the time window, so data is sorted
 //! by time.
 
-use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::segment::{ExtentId, SegmentId, Window};
 
 /// The column families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,7 +202,7 @@ pub(crate) const PACK_KEY_BYTES: usize = 4 + 4 + 8;
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::id::{Boot, JournalId, NodeId};
+    use logmesh_base::id::{Boot, JournalId, NodeId};
     use proptest::prelude::{prop_assert, prop_assert_eq, proptest};
 
     use super::*;

@@ -7,9 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use foldhash::fast::RandomState;
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::TimeRange;
+use logmesh_base::segment::SegmentId;
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::TimeRange;
 use parking_lot::Mutex;
 
 use crate::catalog::{Found, Listed, Times, UNUSED_MAX};

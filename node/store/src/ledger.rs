@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::id::BatchId;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_base::id::BatchId;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
 
 use crate::db::{KeyValue, ReadError, View};
 use crate::keys::{Family, LedgerKey, batch_key, extent_key, segment_bounds};

@@ -1,7 +1,7 @@
 //! Keeps the notes of batches ([`Notes`]) in the header of their extent, and removes them for releases that cannot read
 //! them.
 
-use logmesh_protocol::batch::{Batch, BatchFrame, Notes};
+use logmesh_base::batch::{Batch, BatchFrame, Notes};
 
 use crate::batch::{pack, unpack_unknown};
 use crate::columns::ColumnError;

@@ -9,7 +9,7 @@ mod gather;
 mod name;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::Covers;
+use logmesh_base::batch::Covers;
 use thiserror::Error;
 
 use crate::columns::ColumnError;

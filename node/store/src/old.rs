@@ -8,7 +8,7 @@ pub(crate) mod block;
 mod columns;
 pub(crate) mod scan;
 
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
 
 use crate::extent::BlockFormat;
 use crate::header::{Header, Layout, PART_BYTES_MAX};

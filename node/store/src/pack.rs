@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use logmesh_protocol::segment::{Class, ExtentId, SegmentId, Window};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::{Class, ExtentId, SegmentId, Window};
 use rocksdb::WriteBatch;
 
 use crate::db::{Db, ReadError, View, WriteError};

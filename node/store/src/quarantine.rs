@@ -5,9 +5,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;

@@ -69,8 +69,8 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::id::{Boot, JournalId, NodeId};
-    use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
+    use logmesh_base::id::{Boot, JournalId, NodeId};
+    use logmesh_base::segment::{ExtentId, SegmentId, Window};
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Rebuilds missing ledger entries after a salvage, from the headers of the extents and from the tail.
 
-use logmesh_protocol::batch::id_of;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_base::batch::id_of;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
 use rocksdb::WriteBatch;
 
 use crate::batch::{Packed, check, unpack_unknown};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::segment::SegmentId;
+use logmesh_base::seq_set::SeqSet;
 
 use crate::db::{DATABASE, Db, ReadError};
 use crate::keys::Family;

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{Batch, BatchFrame, id_of};
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::batch::{Batch, BatchFrame, id_of};
+use logmesh_base::format::DiskFormat;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 use thiserror::Error;
 

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{BATCH_BYTES_MAX, encode_written};
-use logmesh_protocol::record::ChunkWriter;
-use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::varint::{put_i64, put_u64, take_i64};
+use logmesh_base::batch::{BATCH_BYTES_MAX, encode_written};
+use logmesh_base::record::ChunkWriter;
+use logmesh_base::time::Timestamp;
+use logmesh_base::varint::{put_i64, put_u64, take_i64};
 
 use crate::block::BlockRows;
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};

@@ -30,12 +30,12 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-use logmesh_protocol::condition::Condition;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
-use logmesh_protocol::segment::{SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::condition::Condition;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Counting, LineTest, LineText, Rows};
+use logmesh_base::segment::{SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
 
 use crate::db::{ReadError, View};

@@ -4,22 +4,21 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::batch::id_of;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::batch::id_of;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 use thiserror::Error;
 
 use crate::batch::check_streams;
 use crate::columns::ColumnError;
-use crate::cores;
 use crate::db::{Db, ReadError, View, WriteError};
 use crate::extent::{BlockFormat, EXTENT_RAW_BYTES_MAX, Extent, Sealed, place_of};
 use crate::keys::{Family, Home, Place, batch_key, extent_key};
 use crate::ledger::{Held, encode_entries};
-use crate::notes;
 use crate::stats::Counters;
+use crate::{cores, notes};
 
 /// The priority at which an extent is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

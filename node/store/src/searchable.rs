@@ -4,9 +4,9 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::rows::{Detached, Excerpts, Shorten};
 use logmesh_blocks::{Block, BlockError, Encoded, Encoder, RowSet, Rows, Storage, Version};
-use logmesh_protocol::rows::{Detached, Excerpts, Shorten};
-use logmesh_protocol::version::DiskFormat;
 
 use crate::block::BlockRows;
 use crate::columns::ColumnError;

@@ -3,7 +3,7 @@
 //!
 //! Format: the number of sections, and for each its tag, its length and its bytes. The tags ascend.
 
-use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 
 use crate::columns::{ColumnError, take_count, take_u32};
 

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use logmesh_protocol::batch::Batch;
-use logmesh_protocol::record::ChunkError;
-use logmesh_protocol::varint::take_bytes;
+use logmesh_base::batch::Batch;
+use logmesh_base::record::ChunkError;
+use logmesh_base::varint::take_bytes;
 
 /// The records of several batches, by tenant.
 pub(crate) struct SortedRows<'a> {

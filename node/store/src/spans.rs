@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 
-use logmesh_protocol::varint::{put_i64, take_i64};
+use logmesh_base::varint::{put_i64, take_i64};
 use twox_hash::XxHash3_64;
 
 use crate::columns::ColumnError;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::BatchFrame;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::rows::Rows;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::batch::BatchFrame;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::rows::Rows;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
@@ -30,7 +30,6 @@ use crate::frames::Frames;
 use crate::keys::Family;
 use crate::notes::without_notes;
 use crate::open::{LOSS, OpenError, open, remove_mark};
-use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{
     AcceptedSink, Page, Portion, ScanOutcome, ScanRequest, Scanned, Unread, portions, scan, scan_accepted,
@@ -39,8 +38,8 @@ use crate::seal::{Priority, SealError, seal};
 use crate::settings::Settings;
 use crate::stats::{FsyncObserver, Stats};
 use crate::verify::Verified;
-use crate::vital;
 use crate::writer::{self, SETTING_VERSION};
+use crate::{quarantine, vital};
 
 /// An open store. Clones share it; dropping the last clone writes all queued commits and closes the store.
 #[derive(Clone)]

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use logmesh_protocol::batch::Batch;
-use logmesh_protocol::varint::take_bytes;
+use logmesh_base::batch::Batch;
+use logmesh_base::varint::take_bytes;
 
 use crate::catalog::Times;
 use crate::label_index::LabelIndex;

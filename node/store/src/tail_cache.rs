@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use foldhash::fast::RandomState;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::SegmentId;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::SegmentId;
 use parking_lot::Mutex;
 
 use crate::db::{ReadError, View};

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
-use logmesh_protocol::record::DETECTED_LEVEL;
-use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
+use logmesh_base::record::DETECTED_LEVEL;
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 
 use crate::columns::{ColumnError, take_count, take_u32};
 use crate::header::BlockEntry;

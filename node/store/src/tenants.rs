@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_protocol::batch::Batch;
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::time::TimeRange;
+use logmesh_base::batch::Batch;
+use logmesh_base::segment::SegmentId;
+use logmesh_base::time::TimeRange;
 
 use crate::db::{ReadError, View};
 use crate::store::Store;

@@ -3,7 +3,7 @@
 //! The store does not know when a query takes two entries for equal. It relies on one rule: entries differ if their
 //! metadata differs in more than the order of its pairs and in what a node may have detected.
 
-use logmesh_protocol::record::{DETECTED_LEVEL, metadata_pairs};
+use logmesh_base::record::{DETECTED_LEVEL, metadata_pairs};
 
 use crate::sort_rows::Row;
 
@@ -45,7 +45,7 @@ fn sent_pairs(metadata: &[u8]) -> Vec<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::record::put_metadata;
+    use logmesh_base::record::put_metadata;
 
     use super::*;
 

@@ -4,8 +4,8 @@
 //! checksum of the rest, the version, and one compressed column with the counts of each block.
 
 use bytes::Bytes;
+use logmesh_base::varint::{put_bytes, take_bytes};
 use logmesh_blocks::Storage;
-use logmesh_protocol::varint::{put_bytes, take_bytes};
 use twox_hash::XxHash3_64;
 
 use crate::catalog::{Kept, Listed};

@@ -1,8 +1,8 @@
 //! Verification: reads and hashes all batches of a segment.
 
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 
 use crate::db::{ReadError, View};
 use crate::ledger::Held;

@@ -6,9 +6,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::SegmentId;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;

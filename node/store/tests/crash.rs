@@ -12,12 +12,12 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_protocol::id::{BatchId, Boot, JournalId, NodeId};
-use logmesh_protocol::record::{ChunkWriter, Labels};
-use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::id::{BatchId, Boot, JournalId, NodeId};
+use logmesh_base::record::{ChunkWriter, Labels};
+use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_store::damage::{Target, flip};
 use logmesh_store::{Append, Commit, Frames, ScanRequest, Settings, Store, Verified};
 
@@ -98,7 +98,7 @@ impl State {
         let segment = segment(part);
         let ledger = store.ledger(&segment).unwrap();
         for (seq, entry) in &ledger {
-            let canonical = logmesh_protocol::batch::encode(&segment, *seq, "default", &[chunk(*seq)]);
+            let canonical = logmesh_base::batch::encode(&segment, *seq, "default", &[chunk(*seq)]);
             assert_eq!(entry.id, BatchId::of(&canonical), "segment {part}, batch {seq}");
         }
         let held: SeqSet = ledger.iter().map(|(seq, _)| *seq).collect();

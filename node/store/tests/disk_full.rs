@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc;
 
-use logmesh_protocol::id::{Boot, JournalId, NodeId};
-use logmesh_protocol::record::{ChunkWriter, Labels};
-use logmesh_protocol::segment::{SegmentId, Window};
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::id::{Boot, JournalId, NodeId};
+use logmesh_base::record::{ChunkWriter, Labels};
+use logmesh_base::segment::{SegmentId, Window};
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_store::{Append, Commit, CommitError, ScanRequest, Settings, Store};
 
 #[test]

@@ -5,7 +5,7 @@ use std::cell::OnceCell;
 use std::ops::Range;
 use std::rc::Rc;
 
-use logmesh_protocol::captures::{Hole, Part};
+use logmesh_base::captures::{Hole, Part};
 
 use crate::column::{Column, Format, Shape};
 use crate::error::BlockError;

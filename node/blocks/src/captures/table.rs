@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use hashbrown::HashTable;
-use logmesh_protocol::captures::ABSENT;
-use logmesh_protocol::rows::ValueNeed;
+use logmesh_base::captures::ABSENT;
+use logmesh_base::rows::ValueNeed;
 
 use super::outline::{HoleValues, Outline, Piece, VALUE_END, cut};
 use super::walk::{Group, Member};

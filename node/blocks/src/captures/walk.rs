@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use hashbrown::HashTable;
-use logmesh_protocol::captures::{CaptureReader, Hole, Part, Progress, Status};
+use logmesh_base::captures::{CaptureReader, Hole, Part, Progress, Status};
 
 use super::outline::{HoleValues, Outline, position};
 use crate::bytes::hash;

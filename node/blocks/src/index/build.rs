@@ -3,16 +3,18 @@
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
-use logmesh_protocol::condition::{DECODINGS_MAX, FieldSource};
-use logmesh_protocol::varint::take_bytes;
+use logmesh_base::condition::{DECODINGS_MAX, FieldSource};
+use logmesh_base::varint::take_bytes;
 use memchr::{memchr, memchr2_iter};
 use twox_hash::XxHash3_64;
 
 use super::escapes::{decode, escaped_strings};
 use super::fields::{FieldRanges, FieldValues};
 use super::set::Set;
-use super::terms::{FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted};
-use super::terms::{address_hash, gram_key, hash, id_key, key, kind_of_value};
+use super::terms::{
+    FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted, address_hash, gram_key, hash, id_key, key,
+    kind_of_value,
+};
 use super::{Kind, SETS, Summary, VERSION};
 use crate::bytes::Values;
 use crate::rows::Rows;

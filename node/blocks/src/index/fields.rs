@@ -4,8 +4,8 @@
 //! agree. Fields with the same hash share an entry.
 
 use hashbrown::HashTable;
-use logmesh_protocol::condition::{Field, FieldSource};
-use logmesh_protocol::varint::put_u64;
+use logmesh_base::condition::{Field, FieldSource};
+use logmesh_base::varint::put_u64;
 
 use super::escapes::decode;
 use super::{take_array, take_u32};

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use logmesh_protocol::condition::{Condition, Field, FieldSource};
+use logmesh_base::condition::{Condition, Field, FieldSource};
 use memchr::memmem;
 
 use super::fields::id_of;
-use super::terms::{FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms};
-use super::terms::{address_hash, gram_key, hash, id_key, key, kind_of_value};
+use super::terms::{
+    FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, address_hash, gram_key, hash, id_key, key, kind_of_value,
+};
 use super::{Index, Indexed, Kind};
 
 /// A condition, compiled for indexes.

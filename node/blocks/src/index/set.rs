@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::varint::put_u64;
+use logmesh_base::varint::put_u64;
 use twox_hash::XxHash3_64;
 
 use super::take_u32;

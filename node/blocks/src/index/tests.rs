@@ -1,7 +1,7 @@
 //! Tests that an index finds everything that its blocks have, and excludes most other blocks.
 
-use logmesh_protocol::condition::{Condition, Field, FieldSource};
-use logmesh_protocol::record::put_metadata;
+use logmesh_base::condition::{Condition, Field, FieldSource};
+use logmesh_base::record::put_metadata;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, proptest};
 use proptest::sample::{Index as Choice, select};

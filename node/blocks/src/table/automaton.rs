@@ -3,7 +3,7 @@
 //! The state before a field depends on the fields before it. For most automata, however, a field either decides that the
 //! line matches, or leaves no trace after the next joint. Only the rows in which a field does something else are printed.
 
-use logmesh_protocol::rows::Automaton;
+use logmesh_base::rows::Automaton;
 
 use super::print::Others;
 use super::{Field, Table};

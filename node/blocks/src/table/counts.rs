@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_protocol::rows::{KeptValue, Need, Shorten, Syntax, Template};
-use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes, take_u64};
+use logmesh_base::rows::{KeptValue, Need, Shorten, Syntax, Template};
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use super::{Field, Form, SYNTAXES, Table, walk};
 use crate::codes::Coded;

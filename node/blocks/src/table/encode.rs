@@ -1,7 +1,7 @@
 //! Encodes the rows of a [`Tree`] as a table.
 
-use logmesh_protocol::rows::Syntax;
-use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
+use logmesh_base::rows::Syntax;
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 
 use super::index::add_field;
 use super::order::{Successions, put_order};

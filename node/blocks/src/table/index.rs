@@ -1,7 +1,7 @@
 //! Adds the columns of a table of lines to the index. This is cheaper than adding the lines, because keys and values repeat.
 
-use logmesh_protocol::condition::FieldSource;
-use logmesh_protocol::rows::Syntax;
+use logmesh_base::condition::FieldSource;
+use logmesh_base::rows::Syntax;
 
 use super::{Form, walk};
 use crate::bytes::Values;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use hashbrown::HashTable;
-use logmesh_protocol::varint::{put_u64, take_u64};
+use logmesh_base::varint::{put_u64, take_u64};
 
 use crate::bytes::hash;
 use crate::error::BlockError;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_protocol::varint::{put_u64, take_bytes, take_u64};
+use logmesh_base::varint::{put_u64, take_bytes, take_u64};
 
 use super::order::apply_order;
 use super::{Cells, Field, Form, Table};

@@ -1,6 +1,6 @@
 //! Reads the members whose paths are too rare to have fields.
 
-use logmesh_protocol::varint::take_bytes;
+use logmesh_base::varint::take_bytes;
 
 use super::{Field, Form, Table, walk};
 use crate::error::BlockError;

@@ -3,7 +3,7 @@
 //! The columns decide whether the needle lies within one member. If it can also span a joint, they only yield candidates,
 //! because they do not tell which members are neighbours. The candidates are printed, without the fields that play no part.
 
-use logmesh_protocol::rows::{Syntax, is_searched};
+use logmesh_base::rows::{Syntax, is_searched};
 
 use super::print::Others;
 use super::{Field, Form, Table, walk};

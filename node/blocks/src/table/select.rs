@@ -1,6 +1,6 @@
 //! Selects the lines and the metadata of a block that are stored in tables.
 
-use logmesh_protocol::rows::Syntax;
+use logmesh_base::rows::Syntax;
 
 use super::encode::put_table;
 use super::tree::Tree;

@@ -1,8 +1,8 @@
 //! Shortens the rows of a table to the values that a query needs. Reads only the columns of these values and their
 //! presence, unless the order of a row's fields matters.
 
-use logmesh_protocol::rows::{Detached, Excerpts, LineNeed, Need, Shorten, Syntax, ValueNeed};
-use logmesh_protocol::varint::put_bytes;
+use logmesh_base::rows::{Detached, Excerpts, LineNeed, Need, Shorten, Syntax, ValueNeed};
+use logmesh_base::varint::put_bytes;
 
 use super::print::Others;
 use super::search::Union;

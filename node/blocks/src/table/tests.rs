@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::record::put_metadata;
-use logmesh_protocol::rows::{Detached, LineNeed, Need, Shorten, Syntax, Value, ValueNeed, ValueReader, ValueUse};
+use logmesh_base::record::put_metadata;
+use logmesh_base::rows::{Detached, LineNeed, Need, Shorten, Syntax, Value, ValueNeed, ValueReader, ValueUse};
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::{Form, walk};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
 
 use hashbrown::HashTable;
-use logmesh_protocol::rows::Syntax;
+use logmesh_base::rows::Syntax;
 
 use super::Form;
 use super::walk::{Member, key};

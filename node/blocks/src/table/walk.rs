@@ -1,8 +1,8 @@
 //! Finds the members of JSON objects, logfmt lines and metadata. Accepts only text that the parsers of queries read in the
 //! same way.
 
-use logmesh_protocol::rows::Syntax;
-use logmesh_protocol::varint::take_bytes;
+use logmesh_base::rows::Syntax;
+use logmesh_base::varint::take_bytes;
 
 use super::Form;
 use crate::bytes::within;

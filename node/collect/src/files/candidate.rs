@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use super::Known;
 use super::content::Content;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use logmesh_base::time::Timestamp;
 use logmesh_ingest::Repeats;
 use logmesh_ingest::timestamps::{Doubt, TimestampFormat, TimestampReader};
-use logmesh_protocol::time::Timestamp;
 
 use crate::status::SourceStatus;
 use crate::times::{Times, between, width};

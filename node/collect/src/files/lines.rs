@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use logmesh_base::time::Timestamp;
 use logmesh_ingest::text::{Line, Splitter};
-use logmesh_protocol::time::Timestamp;
 
 use crate::containers;
 use crate::job::Job;

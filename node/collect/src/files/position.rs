@@ -5,8 +5,8 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 
-use logmesh_protocol::codec;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::codec;
+use logmesh_base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::content::Content;

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_base::time::Timestamp;
 use logmesh_ingest::text::describe_misencoded;
-use logmesh_protocol::time::Timestamp;
 
 use super::content::Content;
 use super::dating::{Bounds, Dating};

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use tracing::warn;
 
 use super::candidate::{COPY_WAIT, Candidate};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use super::{START, World};
 use crate::times::between;

@@ -1,6 +1,6 @@
 //! Collects rows in columns, and encodes them as a stripe.
 
-use logmesh_protocol::varint::{put_bytes, put_u64};
+use logmesh_base::varint::{put_bytes, put_u64};
 
 use super::Summary;
 use super::values::{Leaves, Map, Optional, Texts};

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::time::Timestamp;
 
 use super::{RecordCollector, RecordError, Stream, StreamAt};
 use crate::body::{BodyError, shortened};

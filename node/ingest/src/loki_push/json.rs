@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use super::timestamp_of;
 use crate::accepted::Accepted;

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use crate::accepted::Accepted;
 use crate::body::{BodyError, FIRST_FIELD_TAG, decompress_snappy_block};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert_eq, proptest};
 use prost::Message;
@@ -63,7 +63,7 @@ fn as_json(streams: &Streams) -> Vec<u8> {
 fn wanted(streams: &Streams) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     for (labels, entries) in streams {
-        let labels = logmesh_protocol::record::Labels::new(labels.clone()).to_string();
+        let labels = logmesh_base::record::Labels::new(labels.clone()).to_string();
         for (nanos, metadata, line) in entries {
             rows.push((labels.clone(), *nanos, metadata.clone(), line.clone()));
         }

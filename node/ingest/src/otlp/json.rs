@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::str::FromStr;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use super::mapping::{Mapping, Origin};
 use super::model::{Attributes, Bounds, LogRecord, Scope};

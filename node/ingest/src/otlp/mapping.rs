@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::time::Timestamp;
 
 use super::model::{Attributes, LogRecord, Scope};
 use super::value::Value;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use super::mapping::{Mapping, Origin};
 use super::model::{Attributes, Bounds, LogRecord, Scope};

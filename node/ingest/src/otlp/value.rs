@@ -119,7 +119,7 @@ pub(super) const ID_BYTES_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::record::metadata_pairs;
+    use logmesh_base::record::metadata_pairs;
 
     use super::*;
     use crate::Limits;

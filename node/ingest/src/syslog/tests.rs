@@ -9,7 +9,7 @@ use crate::sample::{Row, SENDER, plain_limits, rows};
 use crate::{Limits, Order};
 
 fn receive(limits: &Limits, format: &str, message: &str) -> (Row, Option<Doubt>) {
-    let now = logmesh_protocol::time::Timestamp::from_nanos(ARRIVED);
+    let now = logmesh_base::time::Timestamp::from_nanos(ARRIVED);
     let clocks = Clocks { zone: TimeZone::get("Europe/Berlin").unwrap(), format: format.parse().ok() };
     let arrival = Arrival { limits, now, order: &Order::default() };
     let accepted = decode(arrival, [(SENDER, message.as_bytes())], &clocks).unwrap();

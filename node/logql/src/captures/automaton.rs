@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use logmesh_protocol::captures::ABSENT;
+use logmesh_base::captures::ABSENT;
 
 use super::program::{Context, FRESH, Program, Source, Threads};
 

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use foldhash::fast::RandomState;
-use logmesh_protocol::captures::{Hole, Part, Progress};
+use logmesh_base::captures::{Hole, Part, Progress};
 
 use super::automaton::{Automaton, GAVE_UP};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logmesh_protocol::record::metadata_pairs;
+use logmesh_base::record::metadata_pairs;
 
 use super::numbers::parse;
 use super::{FieldSource, Finding, Measure, Samples, Unit};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use serde_json::value::RawValue;
 use twox_hash::XxHash3_64;
 

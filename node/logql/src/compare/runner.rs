@@ -1,8 +1,8 @@
 //! Takes the samples of a comparison, on a node that stores the lines. Extracts all fields only from sampled lines.
 
-use logmesh_protocol::record::{Labels, put_metadata};
-use logmesh_protocol::rows::{self, Rows, StreamRows};
-use logmesh_protocol::time::TimeRange;
+use logmesh_base::record::{Labels, put_metadata};
+use logmesh_base::rows::{self, Rows, StreamRows};
+use logmesh_base::time::TimeRange;
 use twox_hash::XxHash3_64;
 
 use super::sample::{Line, Samples};

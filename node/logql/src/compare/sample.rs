@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{FieldSource, SetSize};

@@ -5,9 +5,9 @@ mod names;
 
 use std::sync::Arc;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 use proptest::prelude::*;
 use twox_hash::XxHash3_64;
 

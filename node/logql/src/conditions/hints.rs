@@ -93,7 +93,7 @@ const HINTS_MAX: usize = 8;
 mod tests {
     use std::time::Duration;
 
-    use logmesh_protocol::time::Timestamp;
+    use logmesh_base::time::Timestamp;
 
     use crate::{QueryParams, parse, plan};
 

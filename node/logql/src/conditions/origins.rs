@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::ops::RangeInclusive;
 
-use logmesh_protocol::condition::{Condition, DECODINGS_MAX, Field, FieldSource};
+use logmesh_base::condition::{Condition, DECODINGS_MAX, Field, FieldSource};
 
 use crate::access;
 use crate::ast::{Extraction, FormatValue, LabelFormat, Stage};

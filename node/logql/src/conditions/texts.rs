@@ -1,6 +1,6 @@
 //! Derives conditions from regular expressions.
 
-use logmesh_protocol::condition::Condition;
+use logmesh_base::condition::Condition;
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 use super::origins::Demand;

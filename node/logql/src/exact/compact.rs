@@ -1,6 +1,6 @@
 //! An exact sum that usually needs no allocation, for queries with many groups.
 
-use logmesh_protocol::varint::{put_i64, put_u64, take_i64, take_u64};
+use logmesh_base::varint::{put_i64, put_u64, take_i64, take_u64};
 use serde::{Deserialize, Serialize};
 
 use super::{ExactSum, parts, power_of_two};

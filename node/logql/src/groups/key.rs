@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use logmesh_protocol::varint::{put_bytes, take_bytes};
+use logmesh_base::varint::{put_bytes, take_bytes};
 
 use crate::ast::Grouping;
 use crate::series_labels::SeriesLabels;

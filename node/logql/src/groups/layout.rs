@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes};
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 
 use super::key;
 use crate::ast::Grouping;

@@ -6,8 +6,8 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use logmesh_protocol::codec;
-use logmesh_protocol::varint::{put_bytes, put_u64, take_bytes, take_u64};
+use logmesh_base::codec;
+use logmesh_base::varint::{put_bytes, put_u64, take_bytes, take_u64};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Batch, Cell, Group, Groups, Kept, KeyList, Lines, Shards, Span, Table, key};

@@ -211,7 +211,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use logmesh_protocol::time::Timestamp;
+    use logmesh_base::time::Timestamp;
     use proptest::collection::vec;
     use proptest::prelude::{prop_assert_eq, proptest};
     use proptest::sample::select;

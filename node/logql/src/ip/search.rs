@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::OnceLock;
 
-use logmesh_protocol::rows::{Automaton, Literal};
+use logmesh_base::rows::{Automaton, Literal};
 use regex_automata::nfa::thompson::NFA;
 use regex_automata::util::syntax;
 

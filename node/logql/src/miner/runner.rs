@@ -1,8 +1,8 @@
 //! Finds the patterns in the lines of a log query, on a node that stores these lines.
 
-use logmesh_protocol::record::{DETECTED_LEVEL, metadata_pairs};
-use logmesh_protocol::rows::Rows;
-use logmesh_protocol::time::TimeRange;
+use logmesh_base::record::{DETECTED_LEVEL, metadata_pairs};
+use logmesh_base::rows::Rows;
+use logmesh_base::time::TimeRange;
 
 use super::{Miner, UNKNOWN_LEVEL};
 use crate::ast::LogExpr;

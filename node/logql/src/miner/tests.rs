@@ -161,13 +161,13 @@ fn the_size_of_patterns_is_bounded_and_they_can_be_split() {
         }
     }
     let found = miner.finish();
-    let bytes = logmesh_protocol::codec::encode(1, &found).len();
+    let bytes = logmesh_base::codec::encode(1, &found).len();
     assert!(bytes < 8 << 20, "{bytes} bytes");
     let (count, whole) = (found.len(), merged(vec![found.clone()]));
     let parts = found.split(bytes / 10);
     assert!((8..40).contains(&parts.len()), "{}", parts.len());
     assert_eq!(parts.iter().map(PatternPart::len).sum::<usize>(), count);
-    assert!(parts.iter().all(|part| logmesh_protocol::codec::encode(1, part).len() <= bytes / 5));
+    assert!(parts.iter().all(|part| logmesh_base::codec::encode(1, part).len() <= bytes / 5));
     assert_eq!(merged(parts), whole);
     assert_eq!(PatternPart::default().split(1), [PatternPart::default()]);
 }

@@ -3,7 +3,7 @@
 //! The encoding of an entry has no place for [`Entry::stored_metadata`]. These fingerprints follow the streams as a further
 //! set of labels, to which no entry refers. A release that does not know them ignores such a stream.
 
-use logmesh_protocol::record::Labels;
+use logmesh_base::record::Labels;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -41,8 +41,8 @@ const FINGERPRINTS: &str = "__fingerprints__";
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::codec::{decode, encode};
-    use logmesh_protocol::time::Timestamp;
+    use logmesh_base::codec::{decode, encode};
+    use logmesh_base::time::Timestamp;
 
     use super::super::Partial;
     use super::*;

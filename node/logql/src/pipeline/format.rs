@@ -1,6 +1,6 @@
 //! The stages `line_format` and `label_format`.
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use super::labels::{Kind, RowLabels};
 use crate::ast::{FormatValue, LabelFormat};

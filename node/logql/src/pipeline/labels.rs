@@ -8,9 +8,9 @@ mod changes;
 use std::borrow::Cow;
 use std::fmt;
 
-use logmesh_protocol::record::{Labels, metadata_pairs};
-use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::varint::take_bytes;
+use logmesh_base::record::{Labels, metadata_pairs};
+use logmesh_base::time::Timestamp;
+use logmesh_base::varint::take_bytes;
 
 use changes::Changes;
 

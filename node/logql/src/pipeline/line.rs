@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use logmesh_protocol::rows::{self, LineCheck, Literal, Rows};
+use logmesh_base::rows::{self, LineCheck, Literal, Rows};
 use memchr::memmem::Finder;
 
 use super::labels::Pairs;

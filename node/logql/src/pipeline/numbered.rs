@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use logmesh_protocol::record::Labels;
+use logmesh_base::record::Labels;
 use memchr::memmem::Finder;
 
 use super::json::{JsonScanner, push_sanitized};
@@ -289,8 +289,8 @@ const NAME_BYTES_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use logmesh_protocol::record::put_metadata;
-    use logmesh_protocol::time::Timestamp;
+    use logmesh_base::record::put_metadata;
+    use logmesh_base::time::Timestamp;
     use proptest::collection::vec;
     use proptest::prelude::{Strategy, prop_oneof, proptest};
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use logmesh_protocol::rows::{Automaton, Syntax, Value, ValueReader};
+use logmesh_base::rows::{Automaton, Syntax, Value, ValueReader};
 
 use super::filter::Filter;
 use super::json::{push_sanitized, unescape};

@@ -1,14 +1,13 @@
 //! The stages that run line by line, after the leading line filters.
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
-use super::escape_sequences;
 use super::filter::Filter;
 use super::format::{Formats, LineFormat};
 use super::json::{JsonError, JsonScanner, NonFinite, Place, push_sanitized, push_value, sanitized_len};
 use super::labels::{ERROR, ERROR_DETAILS, Extract, FieldSink, RowLabels, TooManyFields, Wanted};
 use super::line::LineTest;
-use super::logfmt;
+use super::{escape_sequences, logfmt};
 use crate::ast::{Extraction, LabelPick, Stage};
 use crate::captures::{Matcher, is_captures, read_captures};
 use crate::error::PlanError;

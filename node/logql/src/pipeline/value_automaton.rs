@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use logmesh_protocol::rows::Automaton;
+use logmesh_base::rows::Automaton;
 use regex_automata::dfa::dense::DFA;
 use regex_automata::dfa::{Automaton as _, StartKind};
 use regex_automata::util::primitives::StateID;

@@ -9,8 +9,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use logmesh_protocol::captures::Capturing;
-use logmesh_protocol::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse};
+use logmesh_base::captures::Capturing;
+use logmesh_base::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse};
 
 use super::Leaf;
 use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};

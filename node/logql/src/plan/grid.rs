@@ -1,6 +1,6 @@
 //! The steps of a metric query: the times at which it is evaluated.
 
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::time::{TimeRange, Timestamp};
 
 use super::{POINTS_MAX, QueryParams};
 use crate::duration::Nanoseconds;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::condition::Condition;
-use logmesh_protocol::rows::{self, Shorten};
+use logmesh_base::condition::Condition;
+use logmesh_base::rows::{self, Shorten};
 
 use super::excerpt::NeededFields;
 use super::{Part, Work};

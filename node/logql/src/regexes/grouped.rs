@@ -1,6 +1,6 @@
 //! Regular expressions whose named groups become labels.
 
-use logmesh_protocol::rows::Literal;
+use logmesh_base::rows::Literal;
 use memchr::memmem::Finder;
 use regex_automata::MatchKind;
 use regex_automata::util::prefilter::Prefilter;

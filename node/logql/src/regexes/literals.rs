@@ -1,6 +1,6 @@
 //! Finds texts that every match of a regular expression contains, so that a search can skip most lines.
 
-use logmesh_protocol::rows::Literal;
+use logmesh_base::rows::Literal;
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 /// Texts of which every match contains at least one.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use logmesh_protocol::codec::{decode, encode};
-use logmesh_protocol::rows::StreamRows;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::codec::{decode, encode};
+use logmesh_base::rows::StreamRows;
+use logmesh_base::time::Timestamp;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert_eq, proptest};
 use proptest::{prop_oneof, sample};

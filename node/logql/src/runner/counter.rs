@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, Picking, Shorten};
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Counting, Picking, Shorten};
+use logmesh_base::time::Timestamp;
 
 use super::leaf_runners;
 use super::metric::LeafRunner;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::record::{Labels, is_utf8};
-use logmesh_protocol::rows::Rows;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::{Labels, is_utf8};
+use logmesh_base::rows::Rows;
+use logmesh_base::time::Timestamp;
 use twox_hash::{XxHash3_64, XxHash3_128};
 
 use crate::ast::{Conversion, Stage};

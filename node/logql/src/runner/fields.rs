@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Keys, Rows};
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Keys, Rows};
+use logmesh_base::time::{TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::metric::rows_of;

@@ -6,8 +6,8 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::rows::{Detached, Keys};
-use logmesh_protocol::varint::put_bytes;
+use logmesh_base::rows::{Detached, Keys};
+use logmesh_base::varint::put_bytes;
 
 use super::series::SeriesTable;
 use crate::error::EvalError;

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::{TimeRange, Timestamp};
 
 use super::picker::filter_stages;
 use super::top::{Found, Top};

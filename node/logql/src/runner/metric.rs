@@ -7,9 +7,9 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 
 use super::keyed::{Keyed, Target};
 use super::outcomes::Outcomes;

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use foldhash::fast::RandomState;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::Rows;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::Rows;
 
 use crate::pipeline::Pipeline;
 

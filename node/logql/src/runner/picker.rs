@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use logmesh_protocol::rows::{Needs, Picking, Rows, Shorten};
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::rows::{Needs, Picking, Rows, Shorten};
+use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 use super::outcomes::Outcomes;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::time::Timestamp;
 
 use crate::error::EvalError;
 use crate::fingerprint::Fingerprint;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 use super::patterns::Patterns;

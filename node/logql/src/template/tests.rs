@@ -3,7 +3,7 @@
 mod cases;
 mod laws;
 
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use super::{Names, Template, TemplateRow};
 use cases::{FAILING, REFUSED, RENDERED};

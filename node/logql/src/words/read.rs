@@ -200,5 +200,5 @@ const OPERATORS: [(&str, Option<CompareOp>); 11] = [
 const KEYS_MAX: usize = 16;
 /// The names with which a label filter cannot begin.
 const RESERVED: [&str; 4] = ["json", "logfmt", "unpack", "decolorize"];
-const LEVEL: &str = logmesh_protocol::record::DETECTED_LEVEL;
+const LEVEL: &str = logmesh_base::record::DETECTED_LEVEL;
 const LEVELS: [&str; 8] = ["trace", "debug", "info", "warn", "error", "critical", "fatal", "unknown"];

@@ -1,6 +1,6 @@
 //! Builds the query for a search. Labels go into the selector and texts into line filters, which run before the parser.
 
-use logmesh_protocol::record::DETECTED_LEVEL;
+use logmesh_base::record::DETECTED_LEVEL;
 
 use super::{Clause, Test, Value};
 use crate::ast::{

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use logmesh_base::codec::{decode, encode};
+use logmesh_base::record::{Labels, put_metadata};
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 use logmesh_logql::{
     Budget, Direction, Encoding, EvalError, Merge, Part, Partial, Pass, Plan, QueryParams, QueryResult, parse,
     parse_duration, parse_timestamp, plan,
 };
-use logmesh_protocol::codec::{decode, encode};
-use logmesh_protocol::record::{Labels, put_metadata};
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
 use serde_json::Value;
 
 /// A query, its parameters (see [`read_ask`]), and the result in short form (see [`short`]).

@@ -1,7 +1,7 @@
 //! Invalid queries and their error messages.
 
+use logmesh_base::record::Labels;
 use logmesh_logql::{NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, TERMS_MAX, parse, parse_selector};
-use logmesh_protocol::record::Labels;
 
 use crate::check::check;
 

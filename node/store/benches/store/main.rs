@@ -10,13 +10,13 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use logmesh_protocol::id::{Boot, JournalId, NodeId};
-use logmesh_protocol::record::{ChunkWriter, Labels};
-use logmesh_protocol::rows::{LinePattern, LineTest, LineText, Literal};
-use logmesh_protocol::segment::{SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::id::{Boot, JournalId, NodeId};
+use logmesh_base::record::{ChunkWriter, Labels};
+use logmesh_base::rows::{LinePattern, LineTest, LineText, Literal};
+use logmesh_base::segment::{SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_store::{Append, Commit, Compression, ScanRequest, Settings, Store};
 
 use crate::logs::Dice;

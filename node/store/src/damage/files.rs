@@ -1,6 +1,6 @@
 //! Reads all entries of RocksDB's files without RocksDB, which hides those that are overwritten or deleted.
 
-use logmesh_protocol::varint::{take_bytes, take_u64};
+use logmesh_base::varint::{take_bytes, take_u64};
 
 /// A key and a value.
 pub(super) type Entry = (Vec<u8>, Vec<u8>);

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use logmesh_protocol::deletion::DeletionId;
-use logmesh_protocol::segment::{SegmentId, Window};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::id::DeletionId;
+use logmesh_base::segment::{SegmentId, Window};
 use rocksdb::WriteBatch;
 
 use crate::db::{Db, ReadError, WriteError};

@@ -9,8 +9,8 @@ use std::io::{self, ErrorKind};
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use logmesh_protocol::segment::{SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::segment::{SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, WriteBatch};
 use thiserror::Error;
 

@@ -1,7 +1,7 @@
 //! Builds an object from extents: in memory, or piece by piece for a writer.
 
 use bytes::Bytes;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::time::Timestamp;
 
 use crate::extent::split;
 use crate::ledger::{encode_entries, encoded_bytes};

@@ -1,11 +1,11 @@
 //! An extent outside a store, with its ledger entries.
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{self, Covers, id_of};
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::batch::{self, Covers, id_of};
+use logmesh_base::format::DiskFormat;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::time::Timestamp;
 
 use crate::batch::Packed;
 use crate::columns::Decoder;

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_protocol::varint::{put_i64, put_u64, take_i64, take_u64};
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::time::{TimeRange, Timestamp};
+use logmesh_base::varint::{put_i64, put_u64, take_i64, take_u64};
 use serde::{Deserialize, Serialize};
 
 use crate::columns::{ColumnError, take_u32};

@@ -1,8 +1,8 @@
 //! Takes batches of the store as extents for an object. The store stays unchanged.
 
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 
 use crate::cores;
 use crate::db::{ReadError, View};

@@ -3,9 +3,9 @@
 use std::fmt;
 
 use jiff::civil::{Date, date};
-use logmesh_protocol::id::NodeId;
-use logmesh_protocol::segment::{Class, Window};
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::id::NodeId;
+use logmesh_base::segment::{Class, Window};
+use logmesh_base::time::Timestamp;
 
 /// The name of an object.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -8,8 +8,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use logmesh_protocol::varint::take_u64;
-use logmesh_protocol::varint::{put_bytes, put_i64, put_u64, take_bytes};
+use logmesh_base::varint::{put_bytes, put_i64, put_u64, take_bytes, take_u64};
 
 use crate::block::BlockRows;
 use crate::columns::{Column, ColumnError, Encoder, take_u32};

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{LineText, Rows};
-use logmesh_protocol::time::TimeRange;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{LineText, Rows};
+use logmesh_base::time::TimeRange;
 
 use crate::block::BlockRows;
 use crate::db::ReadError;

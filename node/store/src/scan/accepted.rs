@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use logmesh_protocol::batch::Notes;
-use logmesh_protocol::rows::Rows;
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::batch::Notes;
+use logmesh_base::rows::Rows;
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::Timestamp;
 use twox_hash::XxHash3_64;
 
 use crate::catalog::Listed;

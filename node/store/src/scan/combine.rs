@@ -4,10 +4,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use logmesh_base::record::metadata_pairs;
+use logmesh_base::rows::{Counting, LineText, Need, Rows, Shorten, StreamRows, Syntax};
+use logmesh_base::time::Timestamp;
 use logmesh_blocks::{Block, BlockError, RowSet};
-use logmesh_protocol::record::metadata_pairs;
-use logmesh_protocol::rows::{Counting, LineText, Need, Rows, Shorten, StreamRows, Syntax};
-use logmesh_protocol::time::Timestamp;
 
 use crate::scan::search::Search;
 use crate::scan::select::within;

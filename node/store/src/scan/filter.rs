@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
+use logmesh_base::rows::{Automaton, LineCheck, LinePattern, LineTest, Literal, is_searched};
+use logmesh_base::varint::take_bytes;
 use logmesh_blocks::{Block, BlockError, Filter, Needle, RowSet};
-use logmesh_protocol::rows::{Automaton, LineCheck, LinePattern, LineTest, Literal, is_searched};
-use logmesh_protocol::varint::take_bytes;
 use memchr::memmem::Finder;
 
 /// The compiled line tests of a scan. A line passes if it passes all of them.

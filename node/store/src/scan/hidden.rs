@@ -6,10 +6,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{LineText, Rows};
+use logmesh_base::time::{TimeRange, Timestamp};
 use logmesh_blocks::RowSet;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{LineText, Rows};
-use logmesh_protocol::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
 
 use crate::catalog::Listed;

@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::segment::SegmentId;
+use logmesh_base::time::{TimeRange, Timestamp};
 
 use crate::catalog::{ByStream, Listed, Times, address};
 use crate::contents::Contents;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::segment::SegmentId;
+use logmesh_base::seq_set::SeqSet;
 
 use crate::scan::ScanDetails;
 use crate::scan::skip::Verdict;

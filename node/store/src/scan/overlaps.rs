@@ -7,8 +7,8 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
+use logmesh_base::segment::Window;
 use logmesh_blocks::{Block, BlockError, RowSet};
-use logmesh_protocol::segment::Window;
 use parking_lot::Mutex;
 
 use crate::catalog::{Listed, address};

@@ -1,8 +1,8 @@
 //! Finds the rows of a block that can be in the result of a query, so that only these are read further.
 
+use logmesh_base::rows::{LineText, Needs, Picking, Rows};
+use logmesh_base::time::Timestamp;
 use logmesh_blocks::{Block, BlockError, Needle, RowSet};
-use logmesh_protocol::rows::{LineText, Needs, Picking, Rows};
-use logmesh_protocol::time::Timestamp;
 
 use crate::scan::search::Search;
 

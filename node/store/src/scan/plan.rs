@@ -5,11 +5,11 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::segment::{ExtentId, SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::record::Labels;
+use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 
 use crate::catalog::{ByStream, Listed, address};
 use crate::contents::Contents;

@@ -4,13 +4,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::Batch;
-use logmesh_protocol::ledger::LedgerEntry;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Excerpts, LineText, Rows};
-use logmesh_protocol::segment::{ExtentId, SegmentId};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::batch::Batch;
+use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Excerpts, LineText, Rows};
+use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 use crate::block::BlockRows;

@@ -6,9 +6,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use logmesh_base::record::Labels;
+use logmesh_base::rows::Rows;
 use logmesh_blocks::RowSet;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::Rows;
 use twox_hash::XxHash3_64;
 
 use crate::catalog::{ByStream, address};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{LineText, Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 use logmesh_blocks::{Block, BlockError, RowSet};
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{LineText, Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
 
 use crate::db::ReadError;
 use crate::header::BlockEntry;

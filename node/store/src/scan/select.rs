@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Rows, StreamRows};
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Rows, StreamRows};
+use logmesh_base::time::{TimeRange, Timestamp};
 
 use crate::block::BlockRows;
 

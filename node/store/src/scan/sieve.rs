@@ -1,8 +1,8 @@
 //! Drops unsealed rows that cannot meet the condition of a scan. They have no index, and searching a line for a value is
 //! much faster than parsing it.
 
-use logmesh_protocol::condition::Condition;
-use logmesh_protocol::record::Labels;
+use logmesh_base::condition::Condition;
+use logmesh_base::record::Labels;
 use memchr::memchr;
 use memchr::memmem::Finder;
 

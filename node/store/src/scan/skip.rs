@@ -1,8 +1,8 @@
 //! Decides from the index or the filters of an extent which of its blocks a scan need not read.
 
+use logmesh_base::condition::Condition;
+use logmesh_base::rows::{LinePattern, LineTest};
 use logmesh_blocks::{Filter, Probe};
-use logmesh_protocol::condition::Condition;
-use logmesh_protocol::rows::{LinePattern, LineTest};
 
 use crate::catalog::{Kept, Listed};
 use crate::db::View;

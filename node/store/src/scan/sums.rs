@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Counting, Excerpts, LineText, Rows, StreamRows};
+use logmesh_base::time::Timestamp;
 use logmesh_blocks::{CountReader, StreamCount};
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, Excerpts, LineText, Rows, StreamRows};
-use logmesh_protocol::time::Timestamp;
 
 use crate::catalog::{Listed, address};
 use crate::scan::outcome::Findings;

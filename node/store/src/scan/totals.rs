@@ -1,7 +1,7 @@
 //! Counts the entries of a block from the header of its extent, without reading the block.
 
-use logmesh_protocol::rows::{Counting, LineText, Rows};
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::rows::{Counting, LineText, Rows};
+use logmesh_base::time::Timestamp;
 
 use crate::scan::search::Search;
 use crate::tally::Tally;

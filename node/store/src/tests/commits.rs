@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use logmesh_protocol::batch::BatchFrame;
-use logmesh_protocol::id::BatchId;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::batch::BatchFrame;
+use logmesh_base::id::BatchId;
+use logmesh_base::seq_set::SeqSet;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::world::{ALWAYS, BatchRows, World, segment};

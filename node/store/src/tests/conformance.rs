@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::segment::ExtentId;
+use logmesh_base::seq_set::SeqSet;
 
 use super::world::{BatchRows, World, segment};
 use crate::damage::{Target, flip};

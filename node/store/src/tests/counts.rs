@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Counting, LineText, Rows};
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Counting, LineText, Rows};
+use logmesh_base::segment::ExtentId;
+use logmesh_base::time::{TimeRange, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 

@@ -1,7 +1,7 @@
 //! Flipped bits are detected, hidden, quarantined and repaired.
 
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::segment::ExtentId;
+use logmesh_base::seq_set::SeqSet;
 
 use super::world::{ALWAYS, BatchRows, World, segment};
 use crate::damage::{Target, flip};

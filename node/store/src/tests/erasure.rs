@@ -1,10 +1,9 @@
 //! Tests that the store holds, verifies, seals and exchanges batches from which records were erased.
 
-use logmesh_protocol::batch::{BatchFrame, Notes};
-use logmesh_protocol::deletion::DeletionId;
-use logmesh_protocol::id::BatchId;
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::batch::{BatchFrame, Notes};
+use logmesh_base::id::{BatchId, DeletionId};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::Timestamp;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::formats::format;

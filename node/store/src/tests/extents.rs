@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::Batch;
-use logmesh_protocol::id::BatchId;
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::batch::Batch;
+use logmesh_base::id::BatchId;
+use logmesh_base::segment::ExtentId;
+use logmesh_base::seq_set::SeqSet;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
 use proptest::sample::select;

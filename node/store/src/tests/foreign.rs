@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use logmesh_protocol::condition::Condition;
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::condition::Condition;
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::formats::new_store;

@@ -1,7 +1,7 @@
 //! Tests which format a store writes, and what its format file says.
 
-use logmesh_protocol::segment::Class;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::Class;
 use tempfile::TempDir;
 
 use super::world::{BatchRows, World, segment};

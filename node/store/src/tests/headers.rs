@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs};
-use logmesh_protocol::rows::{Counting, LineText};
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::time::Timestamp;
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::record::{DETECTED_LEVEL, Labels, metadata_pairs};
+use logmesh_base::rows::{Counting, LineText};
+use logmesh_base::segment::ExtentId;
+use logmesh_base::time::Timestamp;
 
 use super::one_field::OneField;
 use super::world::{ALWAYS, BatchRows, World, at, segment};

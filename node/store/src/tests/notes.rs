@@ -2,9 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use logmesh_protocol::segment::ExtentId;
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::segment::ExtentId;
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 
 use super::formats::{format, new_store};
 use super::world::{ALWAYS, BatchRows, World, at, segment};

@@ -1,10 +1,9 @@
 //! Tests the format and the names of objects.
 
 use bytes::Bytes;
-use logmesh_protocol::deletion::DeletionId;
-use logmesh_protocol::id::NodeId;
-use logmesh_protocol::segment::{Class, ExtentId, SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::id::{DeletionId, NodeId};
+use logmesh_base::segment::{Class, ExtentId, SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
 use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::world::{BatchRows, World, batches, segment};

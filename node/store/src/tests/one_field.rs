@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use logmesh_protocol::rows::{LineNeed, Need, Shorten, Syntax, Value, ValueNeed, ValueReader, ValueUse};
+use logmesh_base::rows::{LineNeed, Need, Shorten, Syntax, Value, ValueNeed, ValueReader, ValueUse};
 
 pub(super) struct OneField {
     key: &'static str,

@@ -6,8 +6,8 @@ use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
 use crate::keys::{Family, Pack};
 use crate::{ScanRequest, Settings, Verified};
-use logmesh_protocol::segment::{Class, ExtentId, SegmentId};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::{Class, ExtentId, SegmentId};
 use std::time::Duration;
 
 /// Returns a store with three segments of four extents each, every extent in a file of its own.

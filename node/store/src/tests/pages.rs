@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::seq_set::SeqSet;
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
 
@@ -63,7 +63,7 @@ fn a_damaged_block_affects_only_its_batches() {
 
 /// Stores a batch whose accepted time is its number.
 fn append(world: &World, seq: u32, batch: &BatchRows) {
-    let accepted = Some(logmesh_protocol::time::Timestamp::from_nanos(seq.into()));
+    let accepted = Some(logmesh_base::time::Timestamp::from_nanos(seq.into()));
     world.commit(Commit::Append(vec![Append { accepted, ..batch.append(&segment(0), seq) }])).unwrap();
 }
 

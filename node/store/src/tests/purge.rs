@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_protocol::deletion::DeletionId;
-use logmesh_protocol::record::{ChunkWriter, Labels, RecordRef};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::id::DeletionId;
+use logmesh_base::record::{ChunkWriter, Labels, RecordRef};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::Timestamp;
 
 use super::world::{ALWAYS, World, at, segment};
 use crate::damage::{Form, Target, flip, search};

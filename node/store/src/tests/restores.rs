@@ -1,7 +1,7 @@
 //! Tests how a store takes the extents of an object.
 
 use bytes::Bytes;
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::seq_set::SeqSet;
 
 use super::world::{BatchRows, World, segment};
 use crate::object::Builder;

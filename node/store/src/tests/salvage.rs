@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use logmesh_protocol::seq_set::SeqSet;
+use logmesh_base::seq_set::SeqSet;
 
 use super::world::{ALWAYS, BatchRows, World, segment};
 use crate::keys::Family;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::{Automaton, Counting, LineCheck, LinePattern, LineTest, LineText, Literal};
-use logmesh_protocol::segment::SegmentId;
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_base::record::Labels;
+use logmesh_base::rows::{Automaton, Counting, LineCheck, LinePattern, LineTest, LineText, Literal};
+use logmesh_base::segment::SegmentId;
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
 

@@ -3,13 +3,13 @@
 use std::sync::mpsc;
 
 use bytes::Bytes;
-use logmesh_protocol::batch::{BatchFrame, encode};
-use logmesh_protocol::id::{BatchId, Boot, JournalId, NodeId};
-use logmesh_protocol::record::{ChunkWriter, Labels, put_metadata};
-use logmesh_protocol::segment::{SegmentId, Window};
-use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_protocol::version::DiskFormat;
+use logmesh_base::batch::{BatchFrame, encode};
+use logmesh_base::format::DiskFormat;
+use logmesh_base::id::{BatchId, Boot, JournalId, NodeId};
+use logmesh_base::record::{ChunkWriter, Labels, put_metadata};
+use logmesh_base::segment::{SegmentId, Window};
+use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::{TimeRange, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, prop_oneof};
 use tempfile::TempDir;

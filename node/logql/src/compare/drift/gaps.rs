@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_protocol::record::metadata_pairs;
+use logmesh_base::record::metadata_pairs;
 
 use super::DriftOptions;
 use crate::compare::cells::Cells;

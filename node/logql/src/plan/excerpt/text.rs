@@ -1,7 +1,7 @@
 //! Shortens lines of plain text for the parsers of fields. JSON parsers only report an error, and `logfmt` finds the pairs
 //! among the words.
 
-use logmesh_protocol::rows::{KeptValue, Template, TextShape, ValueNeed};
+use logmesh_base::rows::{KeptValue, Template, TextShape, ValueNeed};
 
 use super::NeededFields;
 use crate::ast::Stage;

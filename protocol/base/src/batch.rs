@@ -14,7 +14,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 pub use self::erase::{Covers, erase};
-pub use self::notes::{Erased, Notes, id_of};
+pub use self::notes::{ERASURES_MAX, Erased, Notes, id_of};
 use crate::id::BatchId;
 use crate::record::{Chunk, ChunkError, ChunkWriter};
 use crate::segment::SegmentId;
@@ -155,8 +155,7 @@ mod tests {
     use proptest::prelude::{prop_assert_eq, proptest};
 
     use super::*;
-    use crate::deletion::DeletionId;
-    use crate::id::{Boot, JournalId, NodeId};
+    use crate::id::{Boot, DeletionId, JournalId, NodeId};
     use crate::record::{ChunkWriter, Labels};
     use crate::segment::Window;
     use crate::time::Timestamp;
@@ -191,7 +190,9 @@ mod tests {
 
     /// Erases the lines that contain `letter`.
     fn without(stored: &[u8], letter: u8) -> Vec<u8> {
-        let erased = erase(stored, &|_, _, record| record.line.contains(&letter).then_some(DeletionId([letter; 16])));
+        let erased = erase(stored, &|_, _, record| {
+            record.line.contains(&letter).then_some(DeletionId::from_bytes([letter; 16]))
+        });
         erased.unwrap().unwrap_or_else(|| stored.to_vec())
     }
 

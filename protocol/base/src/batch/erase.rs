@@ -3,9 +3,8 @@
 //! The remaining records form canonical bytes again, without the streams and chunks that have become empty. These bytes
 //! depend only on which records remain, not on the order of the erasures.
 
-use super::{Batch, BatchError, Erased, Notes, encode_written, id_of};
-use crate::deletion::{self, DeletionId};
-use crate::id::BatchId;
+use super::{Batch, BatchError, ERASURES_MAX, Erased, Notes, encode_written, id_of};
+use crate::id::{BatchId, DeletionId};
 use crate::record::{ChunkWriter, RecordRef};
 
 /// Returns an erasure that covers a record, given its tenant and the canonical labels of its stream.
@@ -24,7 +23,7 @@ pub fn erase(stored: &[u8], covers: &Covers<'_>) -> Result<Option<Vec<u8>>, Batc
             let labels = chunk.streams[record.stream as usize];
             if let Some(erasure) = covers(batch.tenant, labels, &record) {
                 // At the limit, records are still removed, but their erasures are not listed.
-                by.extend((by.len() < deletion::ROWS_MAX).then_some(erasure));
+                by.extend((by.len() < ERASURES_MAX).then_some(erasure));
                 is_changed = true;
                 continue;
             }

@@ -139,7 +139,8 @@ impl SeqSet {
                 left.push((from, *to));
             }
         }
-        if planted!(OffByOne)
+        #[cfg(feature = "planted")]
+        if crate::OFF_BY_ONE.get()
             && let Some(last) = left.last_mut().filter(|(from, to)| to - from > 8)
         {
             last.1 -= 1;

@@ -46,7 +46,7 @@ impl Window {
     }
 }
 
-/// The number of a [retention class](crate::retention).
+/// The number of a retention class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Class(pub u8);
 

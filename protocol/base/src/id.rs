@@ -204,6 +204,43 @@ pub struct ParseIdError {
     text: String,
 }
 
+/// Identifies a deletion: the first 16 bytes of the BLAKE3 hash of everything in it that cannot change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct DeletionId([u8; 16]);
+
+impl DeletionId {
+    /// Returns the id with these bytes.
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+
+    /// Returns the bytes.
+    pub fn as_bytes(&self) -> &[u8; 16] {
+        &self.0
+    }
+}
+
+impl fmt::Display for DeletionId {
+    /// Prints 32 hexadecimal digits.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl FromStr for DeletionId {
+    type Err = NoDeletionId;
+
+    fn from_str(text: &str) -> Result<Self, NoDeletionId> {
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| NoDeletionId)?;
+        bytes.try_into().map(Self).map_err(|_| NoDeletionId)
+    }
+}
+
+/// Text that is not a [`DeletionId`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("a deletion id has 32 hexadecimal digits")]
+pub struct NoDeletionId;
+
 /// The bytes before the key in a `PeerId`: identity multihash of 36 bytes, protobuf field 1 (key type Ed25519), and the
 /// header of field 2 (the key, 32 bytes).
 const PEER_ID_PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];

@@ -6,8 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::BatchError;
-use crate::deletion::{self, DeletionId};
-use crate::id::BatchId;
+use crate::id::{BatchId, DeletionId};
 use crate::time::Timestamp;
 use crate::varint::{VarintError, put_i64, put_u64, take_i64, take_u64};
 
@@ -27,7 +26,7 @@ pub struct Erased {
     pub id: BatchId,
     /// The hash of the canonical bytes with the remaining records.
     pub remaining: BatchId,
-    /// The erasures that have removed records. At most [`deletion::ROWS_MAX`].
+    /// The erasures that have removed records. At most [`ERASURES_MAX`].
     pub by: BTreeSet<DeletionId>,
 }
 
@@ -67,7 +66,7 @@ impl Notes {
             out.extend_from_slice(erased.id.as_bytes());
             out.extend_from_slice(erased.remaining.as_bytes());
             put_u64(out, erased.by.len() as u64);
-            erased.by.iter().for_each(|erasure| out.extend_from_slice(&erasure.0));
+            erased.by.iter().for_each(|erasure| out.extend_from_slice(erasure.as_bytes()));
         }
     }
 
@@ -84,10 +83,10 @@ impl Notes {
         if flags & IS_ERASED != 0 {
             let (id, remaining) = (BatchId::from_bytes(take_array(input)?), BatchId::from_bytes(take_array(input)?));
             let count = take_u64(input)?;
-            if count > deletion::ROWS_MAX as u64 {
+            if count > ERASURES_MAX as u64 {
                 return Err(BatchError::Notes);
             }
-            let by = (0..count).map(|_| take_array(input).map(DeletionId)).collect::<Result<_, _>>()?;
+            let by = (0..count).map(|_| take_array(input).map(DeletionId::from_bytes)).collect::<Result<_, _>>()?;
             notes.erased = Some(Box::new(Erased { id, remaining, by }));
         }
         Ok(notes)
@@ -111,3 +110,6 @@ const VERSION: u8 = 2;
 const HAS_TIME: u8 = 1;
 const IS_ERASED: u8 = 2;
 const CHECKSUM_BYTES: usize = 8;
+
+/// Maximum erasures that the notes of a batch name. Notes with more are malformed.
+pub const ERASURES_MAX: usize = 6_144;

@@ -30,7 +30,7 @@ pub fn append<T: Serialize>(out: &mut Vec<u8>, value: &T) {
 }
 
 /// Returns the first 16 bytes of the BLAKE3 hash of an encoded value.
-pub(crate) fn digest(bytes: &[u8]) -> [u8; 16] {
+pub fn digest(bytes: &[u8]) -> [u8; 16] {
     *blake3::hash(bytes).as_bytes().first_chunk().expect("a hash has more than 16 bytes")
 }
 
