@@ -18,8 +18,15 @@ class Target:
     aim: float | None = None
     # The amount by which Logmesh may exceed the minimum.
     slack: float = 0
-    # Whether a ratio below 1 counts as its inverse.
+    # Whether the inverse of the ratio must keep the bounds, too.
     is_mutual: bool = False
+
+    def __str__(self) -> str:
+        bounds = [bound for bound in (self.least, self.aim) if bound is not None]
+        texts = [f"{1 / bound:.3g} to {bound:.3g}" if self.is_mutual else f"at most {bound:.3g}" for bound in bounds]
+        if self.slack:
+            texts[0] += f", or {self.slack:g} {self.unit} more"
+        return "; aim: ".join(texts)
 
 
 QUERY = Target("queries: none slower than the better peer, beyond 2 ms", "ms", 1, 0.5, slack=2)
@@ -57,17 +64,19 @@ class Row:
     @property
     def ratio(self) -> float:
         ratio = self.values[LOGMESH] / self.base
-        if not 0 < ratio < math.inf:
-            return math.inf
-        return max(ratio, 1 / ratio) if self.target.is_mutual else ratio
+        return ratio if 0 < ratio < math.inf else math.inf
+
+    @property
+    def judged_ratio(self) -> float:
+        return max(self.ratio, 1 / self.ratio) if self.target.is_mutual else self.ratio
 
     @property
     def holds(self) -> bool:
-        return self.ratio <= self.target.least + self.target.slack / self.base
+        return self.judged_ratio <= self.target.least + self.target.slack / self.base
 
     @property
     def meets_aim(self) -> bool:
-        return self.target.aim is not None and self.ratio <= self.target.aim
+        return self.target.aim is not None and self.judged_ratio <= self.target.aim
 
 
 class Report:
@@ -78,8 +87,9 @@ class Report:
         self.rows: list[Row] = []
         self.problems: list[str] = []
         heads = [f"{name} {version}".strip() for name, version in versions.items()]
-        print(table_line("logs", "row", *heads, "ratio", "verdict"))
-        print(f"|---|---|{'--:|' * (len(heads) + 1)}---|", flush=True)
+        print("The ratio is Logmesh's value divided by the better peer's, or by the value in brackets.\n")
+        print(table_line("logs", "row", *heads, "ratio", "target", "verdict"))
+        print(f"|---|---|{'--:|' * (len(heads) + 1)}---|---|", flush=True)
 
     def add(self, row: Row) -> None:
         self.rows.append(row)
@@ -94,16 +104,16 @@ class Report:
         if row.reference is not None:
             cells[0] += f" (against {amount(row.reference, row.target.unit)})"
         verdict = "aim" if row.meets_aim else "holds" if row.holds else "**misses**"
-        return table_line(row.kind, row.name, *cells, f"{row.ratio:.2f}", verdict)
+        return table_line(row.kind, row.name, *cells, f"{row.ratio:.2f}", str(row.target), verdict)
 
     def finish(self) -> None:
         """Prints the rows that were held out, the verdict for each target, and the errors."""
         held_out = [row for row in self.rows if row.held_out]
         if held_out:
-            print(table_line("**held out**", "**chosen after the tuning**", *[""] * (len(self.systems) + 2)))
+            print(table_line("**held out**", "**chosen after the tuning**", *[""] * (len(self.systems) + 3)))
             print("\n".join(map(self.line, held_out)))
-        print("\n" + table_line("target", "ratio at most; aim", "rows", "hold", "meet the aim", "worst", "verdict"))
-        print("|---|--:|--:|--:|--:|--:|---|")
+        print("\n" + table_line("target", "ratio", "rows", "hold", "meet the aim", "worst", "verdict"))
+        print("|---|---|--:|--:|--:|--:|---|")
         for prefix, is_held_out in [("", False), ("held out: ", True)]:
             for target in TARGETS:
                 rows = [row for row in self.rows if row.target == target and row.held_out == is_held_out]
@@ -113,17 +123,16 @@ class Report:
 
 
 def summary(target: Target, rows: list[Row]) -> list[str]:
-    bounds = "; ".join(f"{bound:.3g}" for bound in (target.least, target.aim) if bound is not None)
     if not rows:
-        return [bounds, "0", "", "", "", "not run"]
+        return [str(target), "0", "", "", "", "not run"]
     holding, aimed = sum(row.holds for row in rows), sum(row.meets_aim for row in rows)
     kinds = len({row.kind for row in rows})
     return [
-        bounds,
+        str(target),
         f"{len(rows)} in {kinds} kind{'s' * (kinds > 1)}",
         str(holding),
         str(aimed) if target.aim else "",
-        f"{max(row.ratio for row in rows):.2f}",
+        f"{max(rows, key=lambda row: row.judged_ratio).ratio:.2f}",
         "aim" if aimed == len(rows) else "holds" if holding == len(rows) else "**misses**",
     ]
 

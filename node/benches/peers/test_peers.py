@@ -48,6 +48,17 @@ class Verdicts(unittest.TestCase):
         for ours, holds in [(4, False), (6, True), (19, True), (21, False)]:
             self.assertEqual(Row("", "", report.SPELLING, {LOGMESH: ours}, False, 10).holds, holds, ours)
 
+    def test_a_row_shows_its_target_and_divides_by_the_reference(self) -> None:
+        with contextlib.redirect_stdout(io.StringIO()):
+            table = Report({LOGMESH: "1"})
+        for target, ours, ending in [
+            (report.QUERY, 11.5, "| 1.15 | at most 1, or 2 ms more; aim: at most 0.5 | holds |"),
+            (report.STORE_JSON, 4.5, "| 0.45 | at most 0.4; aim: at most 0.333 | **misses** |"),
+            (report.SPELLING, 4, "| 0.40 | 0.5 to 2; aim: 0.909 to 1.1 | **misses** |"),
+            (report.TENFOLD, 90, "| 9.00 | at most 11 | holds |"),
+        ]:
+            self.assertIn(ending, table.line(Row("", "", target, {LOGMESH: ours}, False, 10)))
+
     def test_held_out_rows_come_last_and_have_their_own_verdict(self) -> None:
         with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(io.StringIO()):
             table = Report({LOGMESH: "1", "peer": "2"})
