@@ -21,15 +21,15 @@ fn protocol_has_only_the_listed_dependencies() {
 }
 
 #[test]
-fn crates_depend_only_on_protocol() {
-    for path in CRATES {
+fn crates_depend_only_on_listed_crates() {
+    assert_ordered(CRATES);
+    for (path, allowed) in CRATES {
         let manifest = read(&format!("{path}/Cargo.toml"));
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
-            let ours = dependencies(&manifest, section).into_iter().filter(|name| name.starts_with("logmesh-"));
             // A crate may depend on itself, to enable a feature in its tests.
-            let itself = format!("logmesh-{}", path.trim_start_matches("node/"));
-            let may_use = |name: &str| name == "logmesh-base" || name == itself || CRATE_USES.contains(&(path, name));
-            let others: Vec<String> = ours.filter(|name| !may_use(name)).collect();
+            let may_use = |name: &str| name == last_name(path) || allowed.contains(&name);
+            let mut others = dependencies(&manifest, section);
+            others.retain(|name| name.strip_prefix("logmesh-").is_some_and(|name| !may_use(name)));
             assert!(others.is_empty(), "{path} depends on {others:?}");
         }
     }
@@ -37,56 +37,57 @@ fn crates_depend_only_on_protocol() {
 
 #[test]
 fn all_workspace_crates_are_checked() {
-    let members = read("Cargo.toml");
-    let members = members.lines().find(|line| line.starts_with("members")).expect("the workspace names its members");
-    let named: BTreeSet<String> = members.split('"').skip(1).step_by(2).map(str::to_owned).collect();
-    let known: BTreeSet<String> =
-        CRATES.iter().chain(&["protocol", "protocol/base", "node"]).map(|&path| path.to_owned()).collect();
-    assert_eq!(named, known);
+    let manifest = read("Cargo.toml");
+    let (_, members) = manifest.split_once("\nmembers = [").expect("the workspace names its members");
+    let members = members.split(']').next().unwrap_or_default();
+    let named: BTreeSet<&str> = members.split('"').skip(1).step_by(2).collect();
+    assert_eq!(named, CRATES.iter().map(|(path, _)| *path).chain(["node"]).collect());
 }
 
 #[test]
 fn node_modules_import_only_listed_modules() {
-    let mut checked = 0;
-    for (at, (module, allowed)) in NODE_IMPORTS.iter().enumerate() {
-        let is_earlier = |name: &&str| NODE_IMPORTS[..at].iter().any(|(earlier, _)| earlier == name);
-        assert!(
-            allowed.iter().all(is_earlier),
-            "{module} may use only modules above it in the list, so there is no cycle"
-        );
-        for file in module_files("node/src", module) {
-            let name = in_node(&file);
-            for used in imports::used_modules(&read_path(&file), name.iter().count()) {
-                let fine = used == *module || allowed.contains(&&*used) || (used == "http" && name == STARTS_HTTP);
-                assert!(fine, "{} uses crate::{used}; {module} may use {allowed:?} only", file.display());
+    for (directory, modules) in MODULES {
+        assert_ordered(modules);
+        for (module, allowed) in *modules {
+            for file in module_files(directory, module) {
+                let name = within(directory, &file);
+                for used in imports::used_modules(&read_path(&file), name.iter().count()) {
+                    let fine = used == *module || allowed.contains(&&*used) || (used == "http" && name == STARTS_HTTP);
+                    assert!(fine, "{} uses crate::{used}; {module} may use {allowed:?} only", file.display());
+                }
             }
-            checked += 1;
         }
     }
-    assert!(checked >= NODE_IMPORTS.len(), "only {checked} files were found");
 }
 
 #[test]
 fn all_modules_of_the_node_are_checked() {
-    let files = sources(&root().join("node/src"));
-    let first_name = |file: &PathBuf| Some(in_node(file).iter().next()?.to_str()?.trim_end_matches(".rs").to_owned());
-    let mut found: BTreeSet<String> = files.iter().filter_map(first_name).collect();
-    for name in ["lib", "main"] {
-        if found.remove(name) {
-            let text = read(&format!("node/src/{name}.rs"));
-            let declared =
-                text.lines().filter(|line| !line.starts_with("//")).filter_map(|line| line.split_once("mod "));
-            found.extend(declared.map(|(_, rest)| rest.trim_end_matches([';', '{', ' ']).to_owned()));
-        }
+    for (directory, modules) in MODULES {
+        let first_name =
+            |file: &PathBuf| Some(within(directory, file).iter().next()?.to_str()?.trim_end_matches(".rs").to_owned());
+        let mut found: BTreeSet<String> = sources(&root().join(directory)).iter().filter_map(first_name).collect();
+        found.remove("lib");
+        let text = read(&format!("{directory}/lib.rs"));
+        let declared = text.lines().filter(|line| !line.starts_with("//")).filter_map(|line| line.split_once("mod "));
+        found.extend(declared.map(|(_, rest)| rest.trim_end_matches([';', '{', ' ']).to_owned()));
+        let known = modules.iter().map(|(name, _)| (*name).to_owned()).collect();
+        assert_eq!(found, known, "each module of {directory} needs a row in MODULES");
     }
-    let known = NODE_IMPORTS.iter().map(|(name, _)| (*name).to_owned()).collect();
-    assert_eq!(found, known, "each module needs a row in NODE_IMPORTS");
+}
+
+#[test]
+fn only_the_server_knows_http() {
+    for (path, _) in CRATES {
+        let used = dependencies(&read(&format!("{path}/Cargo.toml")), "dependencies");
+        assert!(used.is_disjoint(&set(&["axum", "hyper"])), "{path} must work without a request");
+    }
 }
 
 #[test]
 fn background_jobs_are_supervised() {
-    for file in sources(&root().join("node/src")) {
-        let (text, name) = (read_path(&file), in_node(&file));
+    let directories = ["node/src", "node/api/src", "node/runtime/src", "node/query/src", "node/alerts/src"];
+    for file in directories.iter().flat_map(|directory| sources(&root().join(directory))) {
+        let (text, name) = (read_path(&file), within("node", &file));
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let spawns =
             ["tokio::spawn", "task::spawn", "thread::spawn", "thread::Builder"].iter().any(|spawn| uses(code, spawn));
@@ -175,9 +176,21 @@ fn uses(text: &str, path: &str) -> bool {
     })
 }
 
-/// Returns the path of a file within `node/src`.
-fn in_node(file: &Path) -> &Path {
-    file.strip_prefix(root().join("node/src")).expect("the file belongs to the node")
+/// Asserts that each part uses only parts above it in the list, so that there is no cycle.
+fn assert_ordered(parts: Uses) {
+    for (at, (part, allowed)) in parts.iter().enumerate() {
+        let is_earlier = |name: &&str| parts[..at].iter().any(|(earlier, _)| last_name(earlier) == *name);
+        assert!(allowed.iter().all(is_earlier), "{part} may use only what is above it in the list");
+    }
+}
+
+fn last_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// Returns the path of a file within a directory of the repository.
+fn within<'a>(directory: &str, file: &'a Path) -> &'a Path {
+    file.strip_prefix(root().join(directory)).expect("the file was found there")
 }
 
 /// Returns `MODULE.rs` and all files in `MODULE/`.
@@ -242,76 +255,93 @@ const PROTOCOL_DEPENDENCIES: &[&str] = &[
     "thiserror",
 ];
 
-/// Crates that may depend on `protocol`, but not on any other Logmesh crate. The crate `node` connects them.
-const CRATES: &[&str] = &[
-    "node/store",
-    "node/blocks",
-    "node/logql",
-    "node/ingest",
-    "node/gossip",
-    "node/net",
-    "node/generate",
-    "node/collect",
-    "node/bucket",
-    "node/export",
-    "node/experiment",
-    "sim",
+/// Crates or modules, each with those that it may use. These must be further up in the list.
+type Uses = &'static [(&'static str, &'static [&'static str])];
+
+/// All crates except the server, which connects them. Few depend on `protocol`, so that a change there rebuilds little.
+const CRATES: Uses = &[
+    ("protocol/base", &[]),
+    ("protocol", &["base"]),
+    ("sim", &["protocol"]),
+    ("node/bucket", &[]),
+    ("node/experiment", &[]),
+    ("node/generate", &[]),
+    ("node/blocks", &["base"]),
+    ("node/store", &["base", "blocks"]),
+    ("node/ingest", &["base"]),
+    ("node/collect", &["base", "ingest"]),
+    ("node/logql", &["base"]),
+    ("node/export", &["base"]),
+    ("node/gossip", &["base"]),
+    ("node/net", &["base"]),
+    ("node/api", &["base", "collect", "logql"]),
+    ("node/runtime", &["bucket", "collect", "gossip", "ingest", "logql", "protocol", "store"]),
+    (
+        "node/query",
+        &[
+            "api",
+            "bucket",
+            "experiment",
+            "export",
+            "generate",
+            "gossip",
+            "logql",
+            "net",
+            "protocol",
+            "runtime",
+            "store",
+        ],
+    ),
+    ("node/alerts", &["api", "logql", "protocol", "query", "runtime", "store"]),
 ];
 
-/// The exceptions: the store uses its format, and collection finds timestamps and encodes records as pushes do.
-const CRATE_USES: &[(&str, &str)] =
-    &[("node/store", "logmesh-blocks"), ("node/collect", "logmesh-ingest"), ("sim", "logmesh-protocol")];
+/// The crates whose modules have an order.
+const MODULES: &[(&str, Uses)] = &[("node/runtime/src", RUNTIME_MODULES), ("node/src", SERVER_MODULES)];
 
-/// The modules of `node`, each with the modules that it may import. These must be further up in the list.
-const NODE_IMPORTS: &[(&str, &[&str])] = &[
-    ("api", &[]),
+const RUNTIME_MODULES: Uses = &[
+    ("budget", &[]),
     ("clock", &[]),
-    ("snapshot", &[]),
+    ("facts", &[]),
+    ("jobs", &[]),
     ("stages", &[]),
     ("config", &["stages"]),
-    ("jobs", &[]),
     ("tls", &["config", "jobs"]),
     ("metrics", &["jobs"]),
-    ("handles", &["api", "clock", "config"]),
-    ("archive", &["clock", "config", "handles", "metrics", "snapshot"]),
-    ("limits", &["config", "handles", "metrics"]),
+    ("announce", &["config"]),
+    ("mesh", &["budget"]),
+    ("policies", &["mesh"]),
+    ("recorder", &["budget", "clock", "mesh", "policies"]),
+    ("shared_settings", &["announce", "config", "mesh"]),
+    ("limits", &["budget", "config", "metrics", "policies"]),
+];
+
+const SERVER_MODULES: Uses = &[
+    ("auth", &[]),
     ("rules", &[]),
-    ("query", &["api", "archive", "handles", "limits", "metrics"]),
-    ("intake", &["api", "clock", "config", "handles", "limits", "metrics", "rules"]),
-    ("listen", &["config", "handles", "intake", "jobs", "metrics", "tls"]),
-    ("auth", &["clock", "config", "handles", "jobs", "tls"]),
-    ("alerts", &["api", "clock", "config", "handles", "jobs", "limits", "metrics", "query", "rules", "tls"]),
-    (
-        "app",
-        &[
-            "alerts", "api", "archive", "auth", "clock", "config", "handles", "intake", "jobs", "limits", "metrics",
-            "query", "tls",
-        ],
-    ),
-    ("changes", &["api", "app", "clock", "config", "handles", "limits", "query", "rules"]),
-    ("transfer", &["api", "app", "archive", "auth", "changes", "clock", "config", "handles", "query", "snapshot"]),
-    (
-        "http",
-        &[
-            "snapshot", "transfer", "alerts", "api", "app", "auth", "changes", "clock", "config", "handles", "intake",
-            "jobs", "limits", "metrics", "query", "rules", "tls",
-        ],
-    ),
-    (
-        "shell",
-        &[
-            "alerts", "api", "app", "archive", "auth", "clock", "config", "handles", "intake", "jobs", "limits",
-            "listen", "metrics", "query", "snapshot", "stages", "tls", "transfer",
-        ],
-    ),
+    ("snapshot", &[]),
+    ("views", &[]),
+    ("archive", &["snapshot"]),
+    ("intake", &["rules"]),
+    ("listen", &["intake"]),
+    ("app", &["auth", "intake"]),
+    ("changes", &["app", "rules"]),
+    ("transfer", &["app", "auth", "changes", "snapshot"]),
+    ("http", &["app", "auth", "changes", "intake", "rules", "snapshot", "transfer", "views"]),
+    ("shell", &["app", "archive", "auth", "intake", "listen", "snapshot", "transfer"]),
 ];
 
 /// The only file that may import `http`. Everything else, and so every background job, works without it.
 const STARTS_HTTP: &str = "shell/server.rs";
 
-/// The files and directories that may start tasks: the supervisor, and those whose tasks serve one request or output.
-const SPAWNS_TASKS: &[&str] =
-    &["jobs.rs", "alerts/notifier/sending.rs", "http", "query", "shell/perform.rs", "shell/tasks.rs"];
+/// The files and directories of `node` that may start tasks: the supervisor, and those whose tasks serve one request or output.
+const SPAWNS_TASKS: &[&str] = &[
+    "runtime/src/jobs.rs",
+    "alerts/src/notifier/sending.rs",
+    "query",
+    "src/http",
+    "src/shell/perform.rs",
+    "src/shell/tasks.rs",
+];
 
 /// Names that the code of `protocol` must not contain. Clippy also rejects clocks, randomness and hash maps there.
 const FORBIDDEN_IN_PROTOCOL: &[&str] =

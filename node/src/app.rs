@@ -2,27 +2,32 @@
 
 mod archive;
 mod members;
+pub(crate) mod transfers;
 mod vitals;
 
 use std::sync::Arc;
 
+use logmesh_alerts::Alerts;
+use logmesh_alerts::watchdog::Trends;
+use logmesh_api::status::Usage;
 use logmesh_protocol::id::NodeId;
+use logmesh_query::archive::Archive;
+use logmesh_query::{Deleted, Feed, QueryService};
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::limits::Limiter;
+use logmesh_runtime::mesh::{Join, Mesh, NodeState};
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::Policies;
+use logmesh_runtime::shared_settings::SharedSettings;
+use logmesh_runtime::tls::Expiries;
 use logmesh_store::Store;
 use tokio::sync::{Semaphore, watch};
 
-use crate::alerts::Alerts;
-use crate::alerts::watchdog::Trends;
-use crate::archive::Archive;
+use crate::app::transfers::Transfers;
 use crate::auth::Auth;
-use crate::config::Config;
-use crate::handles::transfers::Transfers;
-use crate::handles::{Join, Mesh, NodeState, Policies, Seen, SharedSettings, Usage};
 use crate::intake::Intake;
-use crate::jobs::Jobs;
-use crate::limits::Limiter;
-use crate::metrics::Metrics;
-use crate::query::{Deleted, Feed, QueryService};
-use crate::tls::Expiries;
 
 /// The state of a running node.
 pub(crate) struct App {

@@ -9,6 +9,7 @@ mod token;
 use std::net::IpAddr;
 use std::time::Instant;
 
+use logmesh_runtime::recorder::Recorder;
 use parking_lot::Mutex;
 use thiserror::Error;
 
@@ -18,7 +19,6 @@ pub(crate) use self::oidc::{Exchange, Oidc, OidcError};
 pub(crate) use self::token::{StoredToken, TOKEN_ROWS, Token};
 
 use self::failures::Failures;
-use crate::handles::recorder::Recorder;
 
 /// The state of a node that requires tokens.
 pub(crate) struct Auth {

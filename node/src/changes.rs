@@ -8,7 +8,11 @@ mod subject;
 mod survey;
 mod undo;
 
+use logmesh_api::changes::{self as api, Effect, PastChange};
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::facts;
+use logmesh_runtime::policies::PolicyError;
 use tokio::sync::MutexGuard;
 use tracing::{error, info};
 
@@ -18,11 +22,7 @@ use self::history::{History, Record};
 pub(crate) use self::subject::{Subject, show_terms};
 pub(crate) use self::survey::Depth;
 use self::undo::Undo;
-use crate::api::changes::{self as api, Effect, PastChange};
 use crate::app::App;
-use crate::clock::Clock;
-use crate::handles::facts;
-use crate::handles::policies::PolicyError;
 
 /// The right to make changes on this node. Each change sees the result of the one before. A future that uses it must not
 /// be cancelled, because a change could then lack its record.

@@ -16,6 +16,7 @@ mod latency;
 mod lenient;
 mod limits;
 mod login;
+mod lookup;
 mod missing;
 mod page;
 mod params;

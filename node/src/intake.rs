@@ -9,20 +9,23 @@ mod rewrite;
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_api::rules::Drops;
 use logmesh_ingest::{Accepted, BodyError, Limits, Order, Rejected, Untimely};
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::budget::{Budget, Share};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::limits::{Limiter, Tenant};
+use logmesh_runtime::mesh::{Groups, Join, Mesh, NodeState, Push, Refusal};
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::Policies;
+use logmesh_runtime::policies::retention::Classifier;
+use logmesh_runtime::shared_settings::SharedSettings;
 use logmesh_store::{Commit, CommitError, SettingChanges, Store};
 use tokio::sync::{oneshot, watch};
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub(crate) use self::error::IntakeError;
-use crate::api::rules::Drops;
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::handles::retention::Classifier;
-use crate::handles::{Budget, Groups, Join, Mesh, NodeState, Policies, Push, Refusal, Share, SharedSettings};
-use crate::limits::{Limiter, Tenant};
-use crate::metrics::Metrics;
 use crate::rules::Rule;
 
 /// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and

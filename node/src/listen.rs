@@ -11,6 +11,12 @@ use std::io;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::config::listen::{Endpoint, Listen, Transport};
+use logmesh_runtime::jobs::{Jobs, Outcome};
+use logmesh_runtime::mesh::NodeState;
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::tls::{Acceptor, Expiries, TlsError};
 use thiserror::Error;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
@@ -19,13 +25,7 @@ use tracing::info;
 use self::forward::Session;
 use self::sink::{Loss, Message, Sink};
 pub(crate) use self::stop::Stop;
-use crate::config::Config;
-use crate::config::listen::{Endpoint, Listen, Transport};
-use crate::handles::NodeState;
 use crate::intake::Intake;
-use crate::jobs::{Jobs, Outcome};
-use crate::metrics::Metrics;
-use crate::tls::{Acceptor, Expiries, TlsError};
 
 /// The sockets of all endpoints, which are bound but not yet read.
 pub(crate) struct Sockets {

@@ -38,19 +38,19 @@ mod tests;
 mod usage;
 mod watchdog;
 
-pub use error::RunError;
-
 use std::time::Duration;
 
 use logmesh_protocol::replica::Input;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::mesh::NodeState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+pub use self::error::RunError;
 pub use self::exposure::TOKEN_FILE;
+pub use self::replace::lost::{ReplaceError, find_lost};
 use self::start::Running;
-use crate::config::Config;
-use crate::handles::NodeState;
 
 /// How a node ended without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

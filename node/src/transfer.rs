@@ -7,21 +7,21 @@ mod plan;
 mod state;
 mod store;
 
+use logmesh_api::transfer::{ALWAYS, Batches, Inventory};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_query::QueryError;
+use logmesh_runtime::mesh::Join;
+use logmesh_runtime::policies::PolicyError;
 use thiserror::Error;
 
 pub(crate) use self::fetch::extents;
 pub(crate) use self::peers::{answer, is_request};
 pub(crate) use self::state::{Operator, restore_state, snapshot};
 pub(crate) use self::store::store_object;
-use crate::api::transfer::{ALWAYS, Batches, Inventory};
 use crate::app::App;
 use crate::changes::ChangeError;
-use crate::handles::Join;
-use crate::handles::policies::PolicyError;
-use crate::query::QueryError;
 
 /// Returns the batches on all live nodes.
 pub(crate) async fn inventory(app: &App) -> Result<Inventory, QueryError> {

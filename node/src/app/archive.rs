@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use logmesh_api::archive::Archive;
+use logmesh_api::wording::{human_bytes, human_duration};
+
 use super::App;
-use crate::api::archive::Archive;
-use crate::api::wording::{human_bytes, human_duration};
 
 impl App {
     /// Returns `None` if the mesh has no archive, or the state machine has stopped.

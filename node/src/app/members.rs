@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use logmesh_api::rules::Drops;
+use logmesh_api::status::{Disk, DiskState, Member, MemberState, Usage};
 use logmesh_protocol::placement;
 use logmesh_protocol::replica::{self, MemberStatus};
+use logmesh_runtime::facts;
 
 use super::App;
-use crate::api::rules::Drops;
-use crate::api::status::{Disk, DiskState, Member, MemberState, Usage};
-use crate::handles::facts;
 
 impl App {
     /// Returns the members, this node first, or `None` if the state machine has stopped.

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use logmesh_alerts::watchdog::{DiskSample, Token};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::{Now, TimeRange, Timestamp};
+use logmesh_runtime::clock::Clock;
 
 use super::App;
-use crate::alerts::watchdog::{DiskSample, Token};
 use crate::auth::{Grant, StoredToken, TOKEN_ROWS};
-use crate::clock::Clock;
 
 /// The facts that only this node knows.
 pub(crate) struct Vitals {

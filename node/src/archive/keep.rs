@@ -6,15 +6,15 @@ use std::sync::Arc;
 use logmesh_protocol::archive::{Batches, Keep, Outcome, Registered};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_query::archive::Archive;
+use logmesh_query::archive::catalog::{Catalog, Fault};
+use logmesh_runtime::mesh::Mesh;
 use logmesh_store::Store;
 use logmesh_store::object::{Builder, ExtentCopy, Footer, Name, Object, ObjectError};
 use tokio::task::spawn_blocking;
 use tracing::info;
 
-use super::Archive;
-use super::catalog::{Catalog, Fault};
 use super::objects::{Found, Objects, StepError, add_batches, is_covered};
-use crate::handles::Mesh;
 
 /// Uploads the batches of this node.
 pub(crate) struct Keeper {

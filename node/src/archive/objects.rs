@@ -2,13 +2,12 @@
 
 use logmesh_bucket::{Bucket, BucketError};
 use logmesh_protocol::archive::Batches;
+use logmesh_query::archive::ArchiveError;
+use logmesh_runtime::metrics::Metrics;
 use logmesh_store::object::{Footer, Name, Object, ObjectError};
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
 use tracing::warn;
-
-use super::ArchiveError;
-use crate::metrics::Metrics;
 
 /// The checked bucket of one step.
 #[derive(Clone, Copy)]

@@ -10,14 +10,14 @@ use logmesh_bucket::Bucket;
 use logmesh_protocol::archive::{Batches, Expected, Hour, Outcome};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_query::archive::catalog::{self, Catalog, Described, Fault, ListedObject, Traffic};
+use logmesh_runtime::clock::Clock;
 use logmesh_store::object::{Footer, Name, Object, ObjectError, PREFIX, class_prefix, day_prefix, parse_day};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::info;
 
-use super::catalog::{self, Catalog, Described, Fault, ListedObject, Traffic};
 use super::objects::{Found, Objects, StepError, add_batches};
-use crate::clock::Clock;
 use crate::snapshot::{self, Snapshot, Stamp};
 
 /// One step of an erasure.

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
 use serde::{Deserialize, Serialize};
 
 use super::Denied;
-use crate::handles::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
 
 /// The rights of a client. Unknown fields are refused, because a later release may use them to restrict a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

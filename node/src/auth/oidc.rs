@@ -9,6 +9,9 @@ mod roles;
 
 use std::sync::Arc;
 
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::OidcSettings;
+use logmesh_runtime::jobs::Jobs;
 use serde_json::{Value, json};
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -21,9 +24,6 @@ pub(crate) use self::provider::Exchange;
 use self::provider::{Provider, ProviderError, Tokens};
 use self::roles::Roles;
 use super::{Denied, Grant, Rule};
-use crate::clock::Clock;
-use crate::config::OidcSettings;
-use crate::jobs::Jobs;
 
 /// Verifies the tokens of one provider.
 pub(crate) struct Oidc {

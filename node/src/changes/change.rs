@@ -6,14 +6,15 @@ use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_protocol::replica::{ClassError, ClassStatus, Replica, confirmation_key};
 use logmesh_protocol::retention::{DEFAULT_NAME, Definitions, used_key};
 use logmesh_protocol::segment::Class;
+use logmesh_query::baselines;
+use logmesh_runtime::announce::knows_mesh_settings;
+use logmesh_runtime::config::read_mesh_setting;
+use logmesh_runtime::limits::Values;
+use logmesh_runtime::policies::PolicyError;
 use thiserror::Error;
 
 use super::subject::{Subject, parse_terms};
 use crate::app::App;
-use crate::config::read_mesh_setting;
-use crate::handles::policies::PolicyError;
-use crate::handles::{baselines, knows_mesh_settings};
-use crate::limits::Values;
 use crate::rules::PREFIX;
 
 /// A new value of a subject.

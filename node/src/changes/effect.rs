@@ -4,10 +4,11 @@ mod limit;
 mod retention;
 mod rule;
 
+use logmesh_api::changes::Effect;
+
 use super::change::{Change, ChangeError};
 use super::subject::Subject;
 use super::survey::{Depth, Survey};
-use crate::api::changes::Effect;
 use crate::app::App;
 
 /// The possible harm of a change. The default is none.

@@ -3,15 +3,15 @@
 //! The table never forgets a removed key, so keys are reused. Each node writes to keys of its own, so that concurrent
 //! changes do not overwrite each other's records.
 
+use logmesh_api::changes::{Difference, PastChange};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::policies::PolicyTable;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::subject::Subject;
-use crate::api::changes::{Difference, PastChange};
-use crate::clock::rfc3339;
-use crate::handles::PolicyTable;
 
 /// The records in a table of policies.
 pub(super) struct History<'a> {

@@ -2,17 +2,17 @@
 
 use std::fmt;
 
+use logmesh_api::changes::Difference;
 use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_protocol::segment::Class;
+use logmesh_query::baselines::{Baselines, label};
+use logmesh_runtime::config::{parse_duration, parse_size, show_duration, show_mesh_setting, show_size};
+use logmesh_runtime::limits::{self, Limit};
+use logmesh_runtime::policies::retention::assignment_key;
 use serde::{Deserialize, Serialize};
 
-use crate::api::changes::Difference;
 use crate::app::App;
-use crate::config::{parse_duration, parse_size, show_duration, show_mesh_setting, show_size};
-use crate::handles::baselines::{Baselines, label};
-use crate::handles::retention::assignment_key;
-use crate::limits::{self, Limit};
 use crate::rules::{self, Action, Definition};
 
 /// A thing that has one value in the whole mesh.

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_api::changes::{Impact, TenantImpact};
 use logmesh_logql::{LogExpr, MatchOp, Matcher, QueryParams, Selector, Stream, StreamMatcher};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_query::{Grouping, QueryError, Scope, VolumeCell, VolumeQuery};
+use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::config::show_duration;
+use logmesh_runtime::facts;
+use logmesh_runtime::recorder::RESERVED_TENANTS;
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::changes::{Impact, TenantImpact};
 use crate::app::App;
-use crate::clock::{Clock, rfc3339};
-use crate::config::show_duration;
-use crate::handles::facts;
-use crate::handles::recorder::RESERVED_TENANTS;
-use crate::query::{Grouping, QueryError, Scope, VolumeCell, VolumeQuery};
 
 /// A question about stored records.
 pub(super) struct Survey {

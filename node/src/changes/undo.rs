@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use logmesh_protocol::mesh_settings::MeshSetting;
+use logmesh_query::baselines::{Baselines, label};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::parse_duration;
+use logmesh_runtime::mesh::Join;
+use logmesh_runtime::policies::retention::keeps_less;
 use tokio::time::{Instant, sleep};
 
 use super::change::{Change, ChangeError, class_named};
 use super::history::{History, Record};
 use super::subject::{Subject, parse_terms};
 use crate::app::App;
-use crate::clock::Clock;
-use crate::config::parse_duration;
-use crate::handles::Join;
-use crate::handles::baselines::{Baselines, label};
-use crate::handles::retention::keeps_less;
 use crate::rules::{Action, Definition};
 
 /// The last change, and the one that takes it back.

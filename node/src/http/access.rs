@@ -36,10 +36,10 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
+use logmesh_runtime::config::Own;
 
 use super::page;
 use super::refusal::Refused;
-use crate::config::Own;
 
 /// The names that the node answers to.
 #[derive(Debug)]

@@ -7,9 +7,15 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use logmesh_alerts::watchdog;
+use logmesh_api::members::{Forgotten, Leaving};
+use logmesh_api::status::{self as shown, Member, MemberState, Segment, Status};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::announce::PeerRefusal;
+use logmesh_runtime::mesh::NodeState;
+use logmesh_runtime::metrics::set_counter;
 use logmesh_store::DiskState;
 
 use super::caller::Caller;
@@ -17,12 +23,8 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use super::status::{self, Overview};
-use crate::alerts::watchdog;
-use crate::api::members::{Forgotten, Leaving};
-use crate::api::status::{self as shown, Member, MemberState, Segment, Status};
 use crate::app::{App, SharedApp};
-use crate::handles::{Members, NodeState, NotFound, PeerRefusal};
-use crate::metrics::set_counter;
+use crate::http::lookup::{Members, NotFound};
 
 /// `/ready`
 pub(super) async fn ready(State(app): State<SharedApp>) -> Result<&'static str, Refused> {

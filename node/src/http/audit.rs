@@ -7,14 +7,14 @@ use std::time::Instant;
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
+use logmesh_api::deletions;
+use logmesh_runtime::recorder::{Level, OwnRecord};
 
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
-use crate::api::deletions;
 use crate::auth::{Auth, Right, Rule};
-use crate::handles::recorder::{Level, OwnRecord};
 
 /// A request in progress. It is recorded when this is dropped, so a client cannot avoid its record by disconnecting.
 pub(super) struct Entry<'a> {

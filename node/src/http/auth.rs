@@ -12,6 +12,8 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use data_encoding::BASE64;
+use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::mesh::Join;
 use tracing::warn;
 
 use super::caller::Caller;
@@ -20,8 +22,6 @@ use super::refusal::Refused;
 use super::{audit, body};
 use crate::app::{App, SharedApp};
 use crate::auth::{Auth, Denied, FAILURES_MAX, Grant, PERIOD, Rule, StoredToken, TOKEN_ROWS, Token};
-use crate::clock::{Clock, rfc3339};
-use crate::handles::Join;
 
 impl Auth {
     async fn authenticate(&self, app: &App, request: &Parts, address: IpAddr, rule: Rule) -> Result<Grant, Refused> {

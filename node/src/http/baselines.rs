@@ -3,9 +3,14 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_api::baselines::{Baseline, FILE_BYTES_MAX, Saved};
 use logmesh_logql::compare::{Choice, LineSet, Outline, Profile};
 use logmesh_logql::{self as logql, Expr, label_of};
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::baselines::{self, BaselineError, Baselines, Header, Version, is_visible, label};
+use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::limits::Limit;
+use logmesh_runtime::policies::slots::Rank;
 
 use super::body;
 use super::caller::Caller;
@@ -14,14 +19,9 @@ use super::params::Params;
 use super::read::HOUR;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::baselines::{Baseline, FILE_BYTES_MAX, Saved};
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
 use crate::changes::{Author, Change, Subject, Turn};
-use crate::clock::{Clock, rfc3339};
-use crate::handles::baselines::{self, BaselineError, Baselines, Header, Version, is_visible, label};
-use crate::handles::views::Rank;
-use crate::limits::Limit;
 
 /// `GET /logmesh/v1/baselines`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<Baseline>>, Refused> {

@@ -9,10 +9,10 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, StatusCode};
 use futures::StreamExt;
+use logmesh_runtime::budget::{Exhausted, Share};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::refusal::Refused;
-use crate::handles::{Exhausted, Share};
 use crate::intake::IntakeError;
 
 /// Reads a body of at most `bytes_max`. Grows `share` to twice the received bytes, for the body and its decoded
@@ -153,10 +153,10 @@ const DISCARD_BYTES_MAX: usize = 2 << 30;
 
 #[cfg(test)]
 mod tests {
+    use logmesh_runtime::budget::Budget;
     use tokio::time::sleep;
 
     use super::*;
-    use crate::handles::Budget;
 
     async fn read(headers: &HeaderMap, body: Body, bytes_max: usize, budget: &Budget) -> Result<Bytes, Refused> {
         super::read(headers, body, bytes_max, &mut budget.share()).await

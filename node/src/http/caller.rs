@@ -8,14 +8,14 @@ use axum::body::Bytes;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use logmesh_query::Scope;
+use logmesh_runtime::config::check_tenant;
+use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
 
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
 use crate::auth::{Grant, Tenants};
-use crate::config::check_tenant;
-use crate::handles::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
-use crate::query::Scope;
 
 /// A client that has the right to use a route. On a node that requires no tokens, every client is an admin.
 #[derive(Clone)]

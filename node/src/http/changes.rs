@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use axum::extract::{ConnectInfo, FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use logmesh_api::changes::{EXAMINE_HEADER, Effect, History, PREVIEW_PATH, PastChange, USER_HEADER};
 
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use super::{limits, retention, rules, settings};
-use crate::api::changes::{EXAMINE_HEADER, Effect, History, PREVIEW_PATH, PastChange, USER_HEADER};
 use crate::app::{App, SharedApp};
 use crate::changes::{self, Author, Change, ChangeError, Depth, Turn};
 

@@ -27,6 +27,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use logmesh_runtime::tls::{Acceptor, Handshake};
 use prometheus_client::metrics::counter::Counter;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpListener;
@@ -43,7 +44,6 @@ use super::body::discard_stream;
 use super::held::hold;
 use super::lenient::Lenient;
 use super::refusal::Refused;
-use crate::tls::{Acceptor, Handshake};
 
 /// The port of the HTTP API.
 pub(crate) struct Listener {

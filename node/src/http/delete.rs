@@ -12,10 +12,13 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
 use logmesh_logql::{LogExpr, parse_timestamp};
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::{conceal, read_query};
+use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::body::read_form;
@@ -23,10 +26,7 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
 use crate::app::{App, SharedApp};
-use crate::clock::Clock;
-use crate::query::{conceal, read_query};
 
 type Request = axum::http::Request<Body>;
 

@@ -6,18 +6,17 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_api::limits::{LimitValue, Limits, Override};
+use logmesh_runtime::config::{check_tenant, parse_duration, show_duration};
+use logmesh_runtime::limits::{Exceeded, Limit, Values, rows};
+use logmesh_runtime::recorder::RESERVED_TENANTS;
 
 use super::changes::{Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::limits::{LimitValue, Limits, Override};
 use crate::app::{App, SharedApp};
 use crate::changes::{Author, Change, Subject};
-use crate::config::check_tenant;
-use crate::config::{parse_duration, show_duration};
-use crate::handles::recorder::RESERVED_TENANTS;
-use crate::limits::{Exceeded, Limit, Values, rows};
 
 /// `GET /logmesh/v1/limits?tenant=…`
 pub(super) async fn list(State(app): State<SharedApp>, uri: Uri) -> Result<SortedJson<Limits>, Refused> {

@@ -1,9 +1,8 @@
 //! Writes why an answer is incomplete: as sentences for people, and as fields for programs.
 
 use logmesh_protocol::query::{Completeness, MissingFrom, Reason};
+use logmesh_runtime::clock::rfc3339;
 use serde_json::{Map, Value, json};
-
-use crate::clock::rfc3339;
 
 /// Returns the fields `warnings` and `missing`, unless they are empty.
 pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {

@@ -15,9 +15,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use logmesh_query::time_of_address;
 
 use super::refusal::Refused;
-use crate::query::time_of_address;
 
 /// `/`, `/alerts`, `/experiments` and `/mesh`
 pub(super) async fn index(headers: HeaderMap) -> Response {

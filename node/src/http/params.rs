@@ -6,9 +6,9 @@ use axum::body::Bytes;
 use axum::http::Uri;
 use logmesh_logql::{parse_duration, parse_timestamp};
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_runtime::clock::rfc3339;
 
 use super::refusal::Refused;
-use crate::clock::rfc3339;
 
 /// All parameters in order, those of the URL first.
 #[derive(Clone, Debug, Default)]

@@ -11,6 +11,7 @@ use axum::extract::{Request, State};
 use axum::http::header::{AsHeaderName, CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use logmesh_api::push::{RECORDS, RecordCounts};
 use logmesh_ingest::{
     Accepted, Arrival, BodyError, Form, Limits, Order, SNAPPY_FRAMES_MAGIC, cloudevents, decompress, gelf, lines,
     loki_push, otlp,
@@ -21,7 +22,6 @@ use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use crate::api::push::{RECORDS, RecordCounts};
 use crate::app::{App, SharedApp};
 use crate::intake::{Admitted, Delivery, IntakeError, run_blocking};
 

@@ -3,18 +3,18 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_alerts::receivers::{self, PREFIX, Receiver, ReceiverError, check_name};
+use logmesh_api::alerts::receivers::{Delivery, ListedReceiver, NewReceiver, Trial};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
+use logmesh_runtime::clock::Clock;
 
 use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::alerts::receivers::{self, PREFIX, Receiver, ReceiverError, check_name};
-use crate::api::alerts::receivers::{Delivery, ListedReceiver, NewReceiver, Trial};
 use crate::app::{App, SharedApp};
-use crate::clock::Clock;
 
 /// `GET /logmesh/v1/alerts/receivers`
 pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Vec<ListedReceiver>> {

@@ -6,9 +6,8 @@ use std::time::Duration;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-
-use crate::handles::policies::PolicyError;
-use crate::query::QueryError;
+use logmesh_query::QueryError;
+use logmesh_runtime::policies::PolicyError;
 
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_api::retention::{Assignment, Excess, Pending, Retention, RetentionClass};
 use logmesh_logql::parse_selector;
 use logmesh_protocol::replica::ClassStatus;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
+use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
+use logmesh_runtime::policies::PolicyError;
+use logmesh_runtime::recorder::RESERVED_TENANTS;
 
 use super::changes::{Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::retention::{Assignment, Excess, Pending, Retention, RetentionClass};
 use crate::app::{App, SharedApp};
 use crate::changes::{Author, Change, Subject, class_status, show_terms};
-use crate::clock::rfc3339;
-use crate::config::{check_tenant, parse_duration, parse_size, show_duration, show_size};
-use crate::handles::policies::PolicyError;
-use crate::handles::recorder::RESERVED_TENANTS;
 
 type Listed = Result<SortedJson<Retention>, Refused>;
 

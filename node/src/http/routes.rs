@@ -7,6 +7,7 @@ use axum::handler::Handler;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
+use logmesh_api::transfer::{EXTENTS_PATH, INVENTORY_PATH, OBJECT_PATH, SNAPSHOT_PATH, STATE_PATH};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
@@ -15,7 +16,6 @@ use super::{
     admin, auth, baselines, changes, delete, latency, limits, login, page, push, read, receivers, retention, ruler,
     rules, settings, silences, tail, tokens, transfer, views,
 };
-use crate::api::transfer::{EXTENTS_PATH, INVENTORY_PATH, OBJECT_PATH, SNAPSHOT_PATH, STATE_PATH};
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
 

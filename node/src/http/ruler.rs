@@ -13,23 +13,23 @@ use axum::http::header::{CONTENT_TYPE, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
+use logmesh_alerts::groups::{GroupError, StoredGroup, keys_of};
+use logmesh_alerts::rule::{Group, check_name};
+use logmesh_alerts::ruler::Loaded;
+use logmesh_api::alerts::groups::{GROUPS_PATH, GroupSpec, to_yaml};
+use logmesh_api::alerts::states::RULES_PATH;
 use logmesh_logql::{self as logql, QueryParams};
 use logmesh_protocol::replica::Replica;
+use logmesh_query::{Scope, result_len};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::policies::slots::Rank;
 use serde_json::json;
 
 use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
-use crate::alerts::groups::{GroupError, StoredGroup, keys_of};
-use crate::alerts::rule::{Group, check_name};
-use crate::alerts::ruler::Loaded;
-use crate::api::alerts::groups::{GROUPS_PATH, GroupSpec, to_yaml};
-use crate::api::alerts::states::RULES_PATH;
 use crate::app::{App, SharedApp};
-use crate::clock::Clock;
-use crate::handles::views::Rank;
-use crate::query::{Scope, result_len};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 

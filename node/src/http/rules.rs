@@ -3,6 +3,7 @@
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_api::rules::ListedRule;
 use serde_json::Value;
 
 use super::changes::{Kind, apply};
@@ -10,7 +11,6 @@ use super::limits;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::rules::ListedRule;
 use crate::app::{App, SharedApp};
 use crate::changes::{Author, Change, Subject};
 use crate::intake::run_blocking;

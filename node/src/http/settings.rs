@@ -2,16 +2,16 @@
 
 use axum::extract::State;
 use axum::http::Uri;
+use logmesh_api::settings::{Setting, Settings};
 use logmesh_protocol::mesh_settings::MeshSetting;
+use logmesh_runtime::config::{read_mesh_setting, show_mesh_setting};
 
 use super::changes::{Kind, apply};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::settings::{Setting, Settings};
 use crate::app::{App, SharedApp};
 use crate::changes::{Author, Change, Subject};
-use crate::config::{read_mesh_setting, show_mesh_setting};
 
 /// `GET /logmesh/v1/settings`
 pub(super) async fn list(State(app): State<SharedApp>) -> SortedJson<Settings> {

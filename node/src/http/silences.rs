@@ -3,20 +3,20 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_alerts::silences::{self, SilenceError};
+use logmesh_api::alerts::silences::{NewSilence, Silence};
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::policies::slots::Rank;
 
 use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::alerts::silences::{self, SilenceError};
-use crate::api::alerts::silences::{NewSilence, Silence};
 use crate::app::{App, SharedApp};
 use crate::auth::Right;
-use crate::clock::Clock;
-use crate::handles::views::Rank;
 
 /// `GET /logmesh/v1/alerts/silences`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<Silence>>, Refused> {

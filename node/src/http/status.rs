@@ -1,25 +1,29 @@
 //! Collects the state of a node and its mesh, for `logmesh status`.
 
+use logmesh_alerts::silences;
+use logmesh_api::archive::Archive;
+use logmesh_api::status::{
+    Balance, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair, Segment,
+    SegmentTotals, ShorterRetention, Status, Store,
+};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{BalanceStatus, ClockStatus, RepairStatus, Replica, RetentionStatus, SegmentStatus};
 use logmesh_protocol::version::Versions;
 use logmesh_protocol::{archive, placement};
+use logmesh_query::locked_out::LockedOut;
+use logmesh_runtime::announce::PeerRefusal;
+use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::config::listen::setting_against;
+use logmesh_runtime::jobs::Phase;
+use logmesh_runtime::mesh;
+use logmesh_runtime::policies::retention::is_far_exceeded;
 use logmesh_store::Stats;
 
 use super::{receivers, retention, settings};
-use crate::alerts::silences;
-use crate::api::archive::Archive;
-use crate::api::status::{
-    Balance, DoubtfulTimes, Expiry, Job, JobFailure, JobState, Member, NodeState, RefusedPeer, Repair, Segment,
-    SegmentTotals, ShorterRetention, Status, Store,
-};
 use crate::app::App;
 use crate::auth::{Grant, Right};
 use crate::changes::HISTORY_PREFIX;
-use crate::clock::rfc3339;
-use crate::config::listen::setting_against;
-use crate::handles::{self, PeerRefusal};
-use crate::jobs::Phase;
+use crate::views;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
 pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
@@ -31,16 +35,16 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     let BalanceStatus { has_released, moving_bytes, is_stuck, .. } =
         app.mesh.ask(|replica, _| replica.balance_status()).await?;
     let locked_out = app.queries.coordinator.locked_out().await.ok()?;
-    let exceeded = classes.iter().filter(|class| handles::retention::is_far_exceeded(class));
+    let exceeded = classes.iter().filter(|class| is_far_exceeded(class));
     let state = match *app.state.borrow() {
-        handles::NodeState::Running => NodeState::Running,
-        handles::NodeState::Leaving => NodeState::Leaving,
-        handles::NodeState::Left => NodeState::Left,
-        handles::NodeState::Stopping => NodeState::Stopping,
+        mesh::NodeState::Running => NodeState::Running,
+        mesh::NodeState::Leaving => NodeState::Leaving,
+        mesh::NodeState::Left => NodeState::Left,
+        mesh::NodeState::Stopping => NodeState::Stopping,
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
     let is_counted = |key: &str| {
-        ![HISTORY_PREFIX, handles::views::PREFIX, silences::PREFIX, placement::SHED_PREFIX, archive::PREFIX]
+        ![HISTORY_PREFIX, views::PREFIX, silences::PREFIX, placement::SHED_PREFIX, archive::PREFIX]
             .iter()
             .any(|prefix| key.starts_with(prefix))
     };
@@ -156,7 +160,7 @@ fn refused(app: &App) -> Vec<RefusedPeer> {
 }
 
 /// Returns the addresses that recently sent gossip that this node cannot decrypt, and those of members that peers report.
-fn undecryptable_sources(app: &App, locked_out: &handles::LockedOut) -> Vec<String> {
+fn undecryptable_sources(app: &App, locked_out: &LockedOut) -> Vec<String> {
     let own = app.gossip.undecryptable_sources();
     let reported = Vec::from_iter(locked_out.addresses().filter(|at| !own.contains(at)));
     own.iter().chain(&reported).map(ToString::to_string).collect()

@@ -22,6 +22,10 @@ use logmesh_logql::{self as logql, Direction, Encoding, Expr, Merge, MergedEntry
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::{Follow, MeshTail, TailEvent};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::limits::{Limit, Slot};
+use logmesh_runtime::mesh::NodeState;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::debug;
@@ -31,10 +35,6 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::clock::Clock;
-use crate::handles::NodeState;
-use crate::limits::{Limit, Slot};
-use crate::query::{Follow, MeshTail, TailEvent};
 
 /// `/loki/api/v1/tail`
 pub(super) async fn tail(

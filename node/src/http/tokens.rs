@@ -6,20 +6,19 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_api::tokens::{self, Identity, NewToken};
 use logmesh_logql::{Selector, StreamMatcher, parse_selector};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::config::{check_tenant, show_duration};
 
 use super::caller::{Caller, TENANTS_MAX};
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::tokens::{self, Identity, NewToken};
 use crate::app::SharedApp;
 use crate::auth::{Grant, Right, StoredToken, TOKEN_ROWS, Tenants, Token};
-use crate::clock::{Clock, rfc3339};
-use crate::config::check_tenant;
-use crate::config::show_duration;
 
 /// `GET /logmesh/v1/whoami`
 pub(super) async fn whoami(State(app): State<SharedApp>, caller: Caller) -> SortedJson<Identity> {

@@ -3,17 +3,18 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_api::views::View;
 use logmesh_protocol::replica::Replica;
+use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::policies::slots::{Rank, id_of};
 
 use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
-use crate::api::views::View;
 use crate::app::SharedApp;
-use crate::clock::{Clock, rfc3339};
-use crate::handles::views::{Rank, ViewError, Views, id_of};
+use crate::views::{ViewError, Views};
 
 /// `GET /logmesh/v1/views`
 pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<SortedJson<Vec<View>>, Refused> {

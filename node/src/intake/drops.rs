@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use logmesh_api::rules::Drops;
 use tokio::time::Instant;
-
-use crate::api::rules::Drops;
 
 /// The counts of the present period and of the one before. A tenant has counts only while it has a rule that drops.
 pub(super) struct RecentDrops {

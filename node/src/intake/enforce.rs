@@ -3,8 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use logmesh_api::rules::Drops;
 use logmesh_ingest::{Accepted, Limits, Rejected};
 use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
+use logmesh_runtime::limits::{Limit, Moved, Tenant};
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::PolicyTable;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::error;
@@ -12,10 +16,6 @@ use tracing::error;
 use super::IntakeError;
 use super::drops::RecentDrops;
 use super::rewrite::{Edit, arrivals, rewrite};
-use crate::api::rules::Drops;
-use crate::handles::PolicyTable;
-use crate::limits::{Limit, Moved, Tenant};
-use crate::metrics::Metrics;
 use crate::rules::{Action, Content, Definition, Filter, PREFIX, Rule, StreamRules};
 
 /// The compiled rules of all tenants.

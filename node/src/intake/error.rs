@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use logmesh_ingest::BodyError;
+use logmesh_runtime::budget::Exhausted;
+use logmesh_runtime::config::{show_duration, show_size};
+use logmesh_runtime::limits::Exceeded;
+use logmesh_runtime::mesh::Refusal;
 use logmesh_store::{Disk, DiskState};
 use thiserror::Error;
-
-use crate::config::{show_duration, show_size};
-use crate::handles::{Exhausted, Refusal};
-use crate::limits::Exceeded;
 
 /// Why a delivery was not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

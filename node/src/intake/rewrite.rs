@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use logmesh_ingest::{Accepted, BodyError, Limits};
 use logmesh_protocol::record::{Chunk, ChunkWriter, Labels};
+use logmesh_runtime::limits::Arrival;
 
-use crate::limits::Arrival;
 use crate::rules::Content;
 
 /// A change of records.

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_ingest::{Accepted, Arrival, BodyError, gelf, syslog};
+use logmesh_runtime::config::listen::{Endpoint, Listen, Protocol};
+use logmesh_runtime::metrics::Metrics;
 use parking_lot::Mutex;
 use tracing::warn;
 
 use super::{Session, Stop};
-use crate::config::listen::{Endpoint, Listen, Protocol};
 use crate::intake::{Delivery, Intake, IntakeError};
-use crate::metrics::Metrics;
 
 /// The destination of an endpoint's messages.
 pub(super) struct Sink {

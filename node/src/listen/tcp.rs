@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use logmesh_ingest::framing::{FrameError, Framer, Framing};
+use logmesh_runtime::config::listen::Protocol;
+use logmesh_runtime::tls::{Acceptor, Handshake};
 use socket2::{SockRef, TcpKeepalive};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -15,8 +17,6 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Loss, Message, Session, Sink};
-use crate::config::listen::Protocol;
-use crate::tls::{Acceptor, Handshake};
 
 /// Accepts connections until the node stops.
 pub(super) async fn serve(listener: &Arc<Listener>, socket: &TcpListener) {

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_ingest::gelf::Datagrams;
+use logmesh_runtime::config::listen::Protocol;
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::{sleep, timeout};
 
 use super::{Loss, Message, Session, Sink};
-use crate::config::listen::Protocol;
 
 /// Binds a socket with a receive buffer for bursts.
 pub(super) async fn bind(address: SocketAddr) -> io::Result<UdpSocket> {

@@ -4,22 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use logmesh_alerts::duties::Surroundings;
+use logmesh_alerts::history::History;
+use logmesh_alerts::ruler::{Parts, without_erased};
+use logmesh_alerts::{Alerts, Duties, Notifier, Ruler};
 use logmesh_protocol::envelope::Envelope;
+use logmesh_query::{Deleted, QueryService};
+use logmesh_runtime::config::{AlertSettings, Config};
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::mesh::{Mesh, NodeState};
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::Policies;
+use logmesh_runtime::recorder::{ALERTS_TENANT, RecordWriter, Recorder};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::sender::Sender;
-use crate::alerts::duties::Surroundings;
-use crate::alerts::history::History;
-use crate::alerts::ruler::{Parts, without_erased};
-use crate::alerts::{Alerts, Duties, Notifier, Ruler};
 use crate::app::SharedApp;
-use crate::config::{AlertSettings, Config};
-use crate::handles::recorder::{ALERTS_TENANT, RecordWriter, Recorder};
-use crate::handles::{Mesh, NodeState, Policies};
-use crate::jobs::Jobs;
-use crate::metrics::Metrics;
-use crate::query::{Deleted, QueryService};
 
 /// Returns the parts. They do nothing until [`start`].
 pub(super) fn assemble(

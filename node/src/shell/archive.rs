@@ -11,6 +11,8 @@ use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::Window;
+use logmesh_query::archive::{Archive, ArchiveError};
+use logmesh_runtime::jobs;
 use logmesh_store::object::{ExtentCopy, Object, Summary};
 use tracing::warn;
 
@@ -18,8 +20,6 @@ use crate::app::{App, SharedApp};
 use crate::archive::keep::{Erase, Keeper};
 use crate::archive::objects::{Objects, StepError};
 use crate::archive::upkeep::{self, Clean, Erasure};
-use crate::archive::{Archive, ArchiveError};
-use crate::jobs;
 use crate::snapshot::Snapshot;
 
 /// Starts the job, if the node has an archive.

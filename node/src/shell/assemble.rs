@@ -2,9 +2,21 @@
 
 use std::sync::Arc;
 
+use logmesh_alerts::watchdog::Trends;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::replica::Replica;
+use logmesh_query::archive::Archive;
+use logmesh_query::{Admission, Coordinator, Local, QueryService};
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::limits::Limiter;
+use logmesh_runtime::mesh::Join;
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::shared_settings::SharedSettings;
+use logmesh_runtime::tls::Expiries;
 use logmesh_store::Store;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -14,20 +26,10 @@ use super::background::Inputs;
 use super::join::JoinWatcher;
 use super::machine::{Machine, Outside};
 use super::network::Network;
-use crate::alerts::watchdog::Trends;
+use crate::app::transfers::Transfers;
 use crate::app::{App, SharedApp};
-use crate::archive::Archive;
 use crate::auth::{Auth, Oidc, Token};
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::handles::transfers::Transfers;
-use crate::handles::{Join, Seen, SharedSettings};
 use crate::intake::Intake;
-use crate::jobs::Jobs;
-use crate::limits::Limiter;
-use crate::metrics::Metrics;
-use crate::query::{Admission, Coordinator, Local, QueryService};
-use crate::tls::Expiries;
 
 /// The opened parts of a node.
 pub(super) struct Components {

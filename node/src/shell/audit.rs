@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures::FutureExt;
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::mesh::{Mesh, NodeState};
+use logmesh_runtime::policies::Policies;
+use logmesh_runtime::recorder::{AUDIT_TENANT, RecordWriter, Recorder};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-
-use crate::handles::recorder::{AUDIT_TENANT, RecordWriter, Recorder};
-use crate::handles::{Mesh, NodeState, Policies};
-use crate::jobs::Jobs;
 
 /// The job that stores the audit trail.
 pub(super) struct AuditTrail {

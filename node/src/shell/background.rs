@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use logmesh_net::Incoming;
+use logmesh_query::Local;
+use logmesh_runtime::announce::Seen;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::join::JoinWatcher;
 use super::{alerts, archive, baselines, collect, contacts, events, facts, retention, tasks, usage, watchdog};
 use crate::app::SharedApp;
-use crate::handles::Seen;
-use crate::query::Local;
 
 /// What only one job may own, or only jobs need.
 pub(super) struct Inputs {

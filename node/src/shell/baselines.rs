@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use logmesh_protocol::replica::{Durability, Replica};
+use logmesh_query::Masks;
+use logmesh_query::baselines::{Baselines, Version, edit};
+use logmesh_runtime::jobs::Failure;
+use logmesh_runtime::mesh::Mesh;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::app::App;
-use crate::handles::Mesh;
-use crate::handles::baselines::{Baselines, Version, edit};
-use crate::jobs::Failure;
-use crate::query::Masks;
 
 /// Conceals each baseline that an erasure reaches, also one that a restore or a returning node brings back.
 pub(super) async fn conceal_erased(app: &App) -> Result<(), Failure> {

@@ -8,17 +8,17 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use logmesh_collect::{Collected, Collector, Host, POLL_INTERVAL, POSITION_PREFIX};
 use logmesh_ingest::Rejected;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::mesh::NodeState;
+use logmesh_runtime::stages;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 use crate::app::App;
-use crate::clock::Clock;
-use crate::handles::NodeState;
 use crate::intake::{Delivery, IntakeError, Stored};
-use crate::jobs::{Failure, Outcome};
-use crate::stages;
 
 struct Driver {
     app: Arc<App>,

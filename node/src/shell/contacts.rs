@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use logmesh_protocol::id::NodeId;
+use logmesh_runtime::jobs::Outcome;
 use logmesh_store::{ReadError, Store};
 use tracing::debug;
 
 use crate::app::App;
-use crate::jobs::Outcome;
 
 /// The saved addresses and names.
 #[derive(Debug, Default)]

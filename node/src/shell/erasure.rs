@@ -1,19 +1,19 @@
 //! Performs the state machine's orders to erase records. The functions block, and only one runs at a time.
 
+use logmesh_alerts::duties::clean_saved;
+use logmesh_alerts::ruler::without_erased;
 use logmesh_protocol::deletion::{DeletionId, ErasureRows};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_query::Masks;
+use logmesh_runtime::mesh::Mesh;
 use logmesh_store::{Erased, Erasure, PurgeError, Reach, Store};
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 use super::baselines::wait_until_concealed;
-use crate::alerts::duties::clean_saved;
-use crate::alerts::ruler::without_erased;
-use crate::handles::Mesh;
-use crate::query::Masks;
 
 /// The parts of the node that an erasure needs.
 pub(super) struct Erasing<'a> {

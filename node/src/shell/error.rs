@@ -4,15 +4,15 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use logmesh_net::IdentityError;
+use logmesh_runtime::tls::TlsError;
 use logmesh_store::OpenError;
 use thiserror::Error;
 
 use super::descriptors::DESCRIPTORS_MIN;
 use super::exposure::ADVICE;
 use crate::auth::OidcError;
-use crate::handles::replacement::ReplaceError;
 use crate::listen::ListenError;
-use crate::tls::TlsError;
+use crate::shell::replace::lost::ReplaceError;
 
 /// Why a node did not start.
 #[derive(Debug, Error)]

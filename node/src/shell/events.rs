@@ -7,9 +7,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use logmesh_api::status::Usage;
 use logmesh_protocol::archive;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{self, MemberState, MemberStatus, RepairStatus};
+use logmesh_runtime::announce::{PeerRefusal, Seen};
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::mesh::Join;
+use logmesh_runtime::recorder::{EVENTS_TENANT, Level, OwnRecord, RecordWriter, Recorder};
 use logmesh_store::DiskState;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -17,9 +22,6 @@ use tokio_util::sync::CancellationToken;
 use self::members::MemberEvents;
 use self::totals::{Total, Totals};
 use crate::app::SharedApp;
-use crate::handles::recorder::{EVENTS_TENANT, Level, OwnRecord, RecordWriter, Recorder};
-use crate::handles::{Join, PeerRefusal, Seen, Usage};
-use crate::jobs::{Failure, Outcome};
 
 /// Starts the job that finds events, and the job that stores them.
 pub(super) fn start(app: &SharedApp) {

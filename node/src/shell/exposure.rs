@@ -5,11 +5,11 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use logmesh_runtime::config::{AuthMode, Own};
 use tracing::{info, warn};
 
 use super::open::KEY_FILE;
 use crate::auth::Token;
-use crate::config::{AuthMode, Own};
 
 /// The protection of the HTTP API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

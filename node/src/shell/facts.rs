@@ -1,15 +1,16 @@
-//! Gossips the [facts](crate::handles::facts) that protect operators from mistakes, and the nodes that are [`LockedOut`].
+//! Gossips the [facts](logmesh_runtime::facts) that protect operators from mistakes, and the nodes that are [`LockedOut`].
 
 use std::time::Duration;
 
 use logmesh_protocol::replica::Replica;
+use logmesh_query::locked_out::{LOCKED_OUT, LockedOut};
+use logmesh_runtime::facts::{ABSENT, DROPS_NEARLY_ALL, FAILING_RECEIVERS, TENANTS, encode_absent, encode_tenants};
+use logmesh_runtime::jobs::Outcome;
+use logmesh_runtime::mesh::Join;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::app::App;
-use crate::handles::facts::{ABSENT, DROPS_NEARLY_ALL, FAILING_RECEIVERS, TENANTS, encode_absent, encode_tenants};
-use crate::handles::{Join, LOCKED_OUT, LockedOut};
-use crate::jobs::Outcome;
 
 /// Runs as long as the node. Gossip sends a fact only when it has changed.
 pub(super) async fn announce(app: &App) -> Outcome {

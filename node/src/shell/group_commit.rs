@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use logmesh_protocol::replica::{Append, Ticket};
 use logmesh_protocol::segment::{Class, Window};
+use logmesh_runtime::budget::Share;
+use logmesh_runtime::mesh::{Push, Refusal};
 use logmesh_store::SettingChanges;
 use tokio::sync::oneshot;
-
-use crate::handles::{Push, Refusal, Share};
 
 /// The records of a future batch.
 #[derive(Clone, Debug)]
@@ -212,8 +212,9 @@ impl Waiting {
 
 #[cfg(test)]
 mod tests {
+    use logmesh_runtime::budget::Budget;
+
     use super::*;
-    use crate::handles::Budget;
 
     fn push(gather: &mut GroupCommit, tenant: &str, chunks: &[usize]) -> oneshot::Receiver<Result<u8, Refusal>> {
         push_with(gather, tenant, chunks, Budget::new(1 << 20).share())

@@ -7,18 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use logmesh_api::members::NamedMember;
 use logmesh_gossip::{Gossip, Seed};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Input;
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::mesh::{Join, Mesh};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::probe::{PROBE_TIMEOUT, Probe, probe};
-use crate::api::members::NamedMember;
-use crate::handles::replacement::find_lost;
-use crate::handles::{Join, Mesh, Seen};
-use crate::jobs::{Failure, Outcome};
+use crate::shell::replace::lost::find_lost;
 
 /// The job that keeps a [`Join`] up to date.
 pub(super) struct JoinWatcher {

@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use logmesh_protocol::replica::{MemberState, Replica};
+use logmesh_query::{Deleted, Feed, Masks};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::mesh::{Mesh, NodeState};
+use logmesh_runtime::metrics::Metrics;
+use logmesh_runtime::policies::Policies;
 use logmesh_store::Store;
 use tokio::sync::{oneshot, watch};
 
@@ -12,11 +18,6 @@ use super::network::Network;
 use super::perform::{Performer, Told};
 use super::replication::Replication;
 use super::sender::Sender;
-use crate::clock::Clock;
-use crate::handles::{Mesh, NodeState, Policies};
-use crate::jobs::Jobs;
-use crate::metrics::Metrics;
-use crate::query::{Deleted, Feed, Masks};
 
 /// The handle to the running state machine, and what it publishes.
 pub(super) struct Machine {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::message::{self, Message};
 use logmesh_protocol::replica::{Event, Input, Output, Replica, StoreFailure, Ticket};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::mesh::{Command, Ledgers, NodeState, Refusal};
+use logmesh_runtime::metrics::Metrics;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant as TokioInstant, sleep_until};
 
 use super::group_commit::GroupCommit;
 use super::perform::Performer;
 use super::replication::Replication;
-use crate::clock::Clock;
-use crate::handles::{Command, Ledgers, NodeState, Refusal};
-use crate::metrics::Metrics;
 
 /// The mesh task.
 pub(crate) struct MeshTask {

@@ -7,11 +7,11 @@ use logmesh_gossip::{Gossip, Secret, Settings as GossipSettings};
 use logmesh_net::{Identity, Incoming, Net, Settings as NetSettings};
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::version::Versions;
+use logmesh_query::FOLLOWERS_MAX;
+use logmesh_runtime::announce;
+use logmesh_runtime::config::Config;
 
 use super::RunError;
-use crate::config::Config;
-use crate::handles::announce;
-use crate::query::FOLLOWERS_MAX;
 
 /// The open mesh port.
 pub(super) struct Network {

@@ -7,13 +7,13 @@ use std::path::Path;
 use logmesh_net::Identity;
 use logmesh_protocol::replica::{Recovered, RecoveredSegment};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_runtime::shared_settings::SETTINGS_KEY;
 use logmesh_store::{Settings as StoreSettings, Store};
 use tracing::info;
 
 use super::RunError;
 use super::contacts::Contacts;
 use super::remembered::{self, STATE_KEY, VITAL_PREFIXES};
-use crate::handles::shared_settings::SETTINGS_KEY;
 
 /// The store, the identity, and what the last run saved: its state, its contacts and changed mesh-wide settings.
 pub(super) type Opened = (Store, Identity, Recovered, Contacts, Vec<u8>);

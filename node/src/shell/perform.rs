@@ -14,6 +14,11 @@ use logmesh_protocol::replica::{Input, Output, Persistent, Purpose, StoreFailure
 use logmesh_protocol::segment::{ExtentId, SegmentId};
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::version::DiskFormat;
+use logmesh_query::{Deleted, Feed, Masks};
+use logmesh_runtime::announce::Announcer;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::mesh::Mesh;
+use logmesh_runtime::policies::Policies;
 use logmesh_store::{Append, Commit, CommitError, Committed, Done, SettingChanges, Store, Stored, Verified};
 use tokio::sync::{Semaphore, watch};
 use tracing::warn;
@@ -24,10 +29,6 @@ use super::group_commit::Payload;
 use super::recent::Recent;
 use super::remembered::key_of;
 use super::sender::Sender;
-use crate::clock::Clock;
-use crate::handles::announce::Announcer;
-use crate::handles::{Mesh, Policies};
-use crate::query::{Deleted, Feed, Masks};
 
 /// Executes the state machine's outputs.
 pub(crate) struct Performer {

@@ -8,12 +8,12 @@ use std::path::Path;
 use bytes::Bytes;
 use logmesh_protocol::policy::{PolicyTable, SHARDS};
 use logmesh_protocol::replica::{Persistent, Recovered};
+use logmesh_runtime::shared_settings::SETTINGS_KEY;
 use logmesh_store::{ReadError, Store};
 use tracing::{error, warn};
 
 use super::RunError;
 use super::contacts::Contacts;
-use crate::handles::shared_settings::SETTINGS_KEY;
 
 /// The persisted state with which the state machine starts.
 pub(super) struct Remembered {

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use logmesh_protocol::replica::{ClassStatus, Input};
 use logmesh_protocol::segment::SegmentId;
+use logmesh_runtime::config::{show_duration, show_size};
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::policies::retention::is_far_exceeded;
 use logmesh_store::Store;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::app::SharedApp;
-use crate::config::{show_duration, show_size};
-use crate::handles::retention::is_far_exceeded;
-use crate::jobs::{Failure, Outcome};
 
 /// Runs as long as the node. Measures even without classes, because operators choose a budget by the size.
 pub(super) async fn watch(app: &SharedApp) -> Outcome {

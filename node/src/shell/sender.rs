@@ -5,8 +5,7 @@ use std::sync::Arc;
 use logmesh_net::{Frame, Net};
 use logmesh_protocol::envelope::Envelope;
 use logmesh_protocol::id::NodeId;
-
-use crate::metrics::{FrameKind, Metrics};
+use logmesh_runtime::metrics::{FrameKind, Metrics};
 
 /// Sends envelopes. Cheap to clone.
 #[derive(Clone)]

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::FutureExt;
+use logmesh_runtime::config::Own;
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::tls::{Acceptor, Expiries, TlsError};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -11,10 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::RunError;
 use crate::app::SharedApp;
-use crate::config::Own;
 use crate::http::{self, Listener, Server};
-use crate::jobs::Jobs;
-use crate::tls::{Acceptor, Expiries, TlsError};
 
 /// The port of the HTTP API, which is bound but not yet served.
 pub(super) struct Port {

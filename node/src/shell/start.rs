@@ -2,29 +2,28 @@
 
 use logmesh_protocol::id::Boot;
 use logmesh_protocol::replica::Replica;
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::jobs::Jobs;
+use logmesh_runtime::shared_settings;
+use logmesh_runtime::tls::Expiries;
 use logmesh_store::{Settings as StoreSettings, cores};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::RunError;
 use super::assemble::{Assembled, Components, assemble};
 use super::audit::AuditTrail;
-use super::background;
 use super::descriptors::{self, Descriptors};
 use super::exposure::Exposure;
 use super::network::Network;
 use super::open::open;
-use super::replace;
 use super::server::{self, Port, Serving};
+use super::{RunError, background, replace};
 use crate::app::SharedApp;
 use crate::auth::Oidc;
-use crate::clock::Clock;
-use crate::config::Config;
-use crate::handles::{Seen, shared_settings};
-use crate::jobs::Jobs;
 use crate::listen::{self, Sockets};
-use crate::tls::Expiries;
 
 /// A running node.
 pub(super) struct Running {

@@ -12,6 +12,11 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::message;
 use logmesh_protocol::replica::{Input, Peer};
+use logmesh_query::{Answer, Ask, Local, decode_ask, encode_answer, progress};
+use logmesh_runtime::announce::{self, PeerRefusal, Seen};
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::mesh::Join;
+use logmesh_runtime::shared_settings::merge_all;
 use logmesh_store::{Disk, DiskFormat, DiskState, Store};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
@@ -19,10 +24,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
 use crate::app::{App, SharedApp};
-use crate::handles::shared_settings::merge_all;
-use crate::handles::{Join, PeerRefusal, Seen, announce};
-use crate::jobs::{Failure, Outcome};
-use crate::query::{Answer, Ask, Local, decode_ask, encode_answer, progress};
 use crate::transfer;
 
 /// Lets the store write the newest format that all members can read. If the store has older data, waits [`DOWNGRADE_TIME`]

@@ -5,11 +5,11 @@ mod node;
 use std::io::Write;
 use std::net::{TcpStream, UdpSocket};
 
+use logmesh_runtime::recorder::{AUDIT_TENANT, EVENTS_TENANT};
 use serde_json::{Value, json};
 
 use self::node::{Node, eventually, free_address};
 use super::*;
-use crate::handles::recorder::{AUDIT_TENANT, EVENTS_TENANT};
 
 #[test]
 fn a_job_that_panics_is_reported_and_works_again() {

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use logmesh_api::status::Usage;
 use logmesh_protocol::replica::Input;
+use logmesh_runtime::jobs::{Failure, Outcome};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::app::{App, SharedApp};
-use crate::handles::Usage;
-use crate::jobs::{Failure, Outcome};
 
 /// Runs as long as the node.
 pub(super) async fn announce(app: &SharedApp) -> Outcome {

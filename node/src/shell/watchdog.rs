@@ -1,24 +1,24 @@
-//! Runs the [alerts about the mesh](crate::alerts::watchdog) while a receiver takes them.
+//! Runs the [alerts about the mesh](logmesh_alerts::watchdog) while a receiver takes them.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
+use logmesh_alerts::alert::Observation;
+use logmesh_alerts::rule::Group;
+use logmesh_alerts::watchdog::{self, CHECKS, Facts, Trouble, Troubles};
+use logmesh_api::problems::{self, NEARLY_FULL};
+use logmesh_api::wording::{human_count, human_duration};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::QueryError;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::jobs::{Failure, Outcome, Phase};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::alerts::alert::Observation;
-use crate::alerts::rule::Group;
-use crate::alerts::watchdog::{self, CHECKS, Facts, Trouble, Troubles};
-use crate::api::problems::{self, NEARLY_FULL};
-use crate::api::wording::{human_count, human_duration};
 use crate::app::{App, SharedApp};
-use crate::clock::Clock;
-use crate::jobs::{Failure, Outcome, Phase};
-use crate::query::QueryError;
 
 /// Runs as long as the node. Without a receiver, it only waits for a change of the policies.
 pub(super) async fn run(app: &SharedApp) -> Outcome {

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
+use logmesh_api::transfer::{Head, OBJECT_BYTES, Wanted, framed};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::SegmentId;
@@ -12,7 +13,6 @@ use logmesh_store::object::{EXTENTS_MAX, ExtentCopy};
 use tokio::task::spawn_blocking;
 
 use super::{STOPPING, peers, problem};
-use crate::api::transfer::{Head, OBJECT_BYTES, Wanted, framed};
 use crate::app::{App, SharedApp};
 
 /// Returns the body of the answer to a list of [`Wanted`]. It holds only a few extents in memory.

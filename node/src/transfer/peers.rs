@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use logmesh_api::transfer::ObjectReport;
 use logmesh_net::{IncomingRequest, Response};
 use logmesh_protocol::codec;
 use logmesh_protocol::id::NodeId;
@@ -21,7 +22,6 @@ use tracing::debug;
 use super::STOPPING;
 use super::fetch::read_here;
 use super::store::store_here;
-use crate::api::transfer::ObjectReport;
 use crate::app::App;
 
 /// A request. The first piece of its answer is a `Result`, with a sentence as the error.

@@ -9,16 +9,16 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use logmesh_api::transfer::{StateReport, StateRequest};
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::mesh_settings::MeshSetting;
 use logmesh_protocol::policy::{PolicyRow, PolicyTable};
 use logmesh_protocol::retention::Terms;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::rfc3339;
 
-use crate::api::transfer::{StateReport, StateRequest};
 use crate::auth::TOKEN_ROWS;
-use crate::clock::rfc3339;
 use crate::snapshot::Snapshot;
 
 /// The changes of a restore, in the order in which they are made.

@@ -6,23 +6,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use logmesh_api::transfer::{StateReport, StateRequest};
 use logmesh_protocol::archive::ID_KEY;
 use logmesh_protocol::deletion::ROWS_MAX;
 use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::policy::{PolicyLimit, PolicyRow};
 use logmesh_protocol::replica::{Durability, Input, Replica};
 use logmesh_protocol::segment::Class;
+use logmesh_runtime::announce::MESH_SETTINGS;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::show_mesh_setting;
+use logmesh_runtime::policies::PolicyError;
 use tokio::time::{Instant, sleep};
 
 use super::plan::{Facts, Plan};
 use super::{TransferError, inventory, peers, problem};
-use crate::api::transfer::{StateReport, StateRequest};
 use crate::app::App;
 use crate::changes::{Author, Change, ChangeError, Subject, Turn, show_terms};
-use crate::clock::Clock;
-use crate::config::show_mesh_setting;
-use crate::handles::announce::MESH_SETTINGS;
-use crate::handles::policies::PolicyError;
 use crate::snapshot::Snapshot;
 
 /// The client that restores a snapshot.

@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use logmesh_api::transfer::{Batches, ObjectReport};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{Input, StoredBatch};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_runtime::mesh::Mesh;
+use logmesh_runtime::policies::PolicyError;
 use logmesh_store::object::Footer;
 use logmesh_store::{Packaged, RestoreError, Restored, Stored};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use super::{STOPPING, peers, problem};
-use crate::api::transfer::{Batches, ObjectReport};
 use crate::app::App;
-use crate::handles::Mesh;
-use crate::handles::policies::PolicyError;
 
 /// Stores the batches of `tenants`, or of all if there are none. `permit` stands for the memory of the object.
 pub(crate) async fn store_object(

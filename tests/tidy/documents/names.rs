@@ -36,14 +36,14 @@ impl Names {
             words.extend(all.filter(|word| word.contains('_')).map(str::to_owned));
         }
         let mut settings = toml_keys(&read("deploy/logmesh.toml").replace("\n#", "\n"));
-        settings.extend(captures(r#": "(\w+\.\w+)", "#, &read("node/src/limits/limit.rs")));
+        settings.extend(captures(r#": "(\w+\.\w+)", "#, &read("node/runtime/src/limits/limit.rs")));
         let mut test_binaries = captures(r#"\[\[test\]\]\nname = "(\w+)""#, &read("node/Cargo.toml"));
         test_binaries.extend(captures(r"(?m)/tests/(\w+)\.rs$", &files.join("\n")));
         let simulator = files.iter().filter(|path| *path == "sim/src/main.rs" || path.starts_with("sim/src/cli"));
         let simulator: String = simulator.map(|path| read(path)).collect();
         let simulator_fields = captures(r"#\[arg\(.*long.*\n +(?:pub\S* )?(\w+):", &simulator);
         let mut metrics = captures(r"(?m)^\| `(logmesh_\w+)`", &metrics_page);
-        let alerts = files.iter().filter(|path| path.starts_with("node/src/alerts/") && !path.ends_with("tests.rs"));
+        let alerts = files.iter().filter(|path| path.starts_with("node/alerts/src/") && !path.ends_with("tests.rs"));
         metrics.extend(alerts.flat_map(|path| captures(r#""(logmesh_\w+)""#, &read(path))));
         Self {
             commands: commands(&commands_page),

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::config::OidcSettings;
 use serde_json::Value;
-
-use crate::config::OidcSettings;
 
 /// The claims of a token that is meant for this node.
 pub(super) struct Claims(Value);

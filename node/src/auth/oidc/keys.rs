@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use logmesh_runtime::jobs::{Jobs, Outcome};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,7 +14,6 @@ use tracing::{info, warn};
 use super::jwt::Key;
 use super::provider::{Provider, Published};
 use super::{Denied, unavailable};
-use crate::jobs::{Jobs, Outcome};
 
 /// The cache of the provider's keys and endpoints.
 pub(super) struct Keys {

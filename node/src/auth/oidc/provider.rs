@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use data_encoding::BASE64;
+use logmesh_runtime::config::OidcSettings;
+use logmesh_runtime::tls::Connector;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -14,8 +16,6 @@ use ureq::{Agent, Body, Proxy};
 
 use super::OidcError;
 use super::jwt::Key;
-use crate::config::OidcSettings;
-use crate::tls::Connector;
 
 /// A client of the provider.
 pub(super) struct Provider {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use logmesh_runtime::config::check_tenant;
+
 use crate::auth::{Right, Rule, Tenants};
-use crate::config::check_tenant;
 
 /// The entries of `oidc.grants`.
 pub(super) struct Roles(Vec<Role>);

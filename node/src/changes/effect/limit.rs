@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use logmesh_logql::StreamEntry;
 use logmesh_protocol::record::{DETECTED_LEVEL, Labels};
+use logmesh_query::VolumeCell;
+use logmesh_runtime::limits::{Limit, rows};
 
 use super::super::change::Change;
 use super::super::survey::{Criterion, STEP, StreamVolume, Survey, whole_streams};
 use super::Harm;
 use crate::app::App;
-use crate::limits::{Limit, rows};
-use crate::query::VolumeCell;
 
 /// Returns the harm of a change of `limit` for one tenant, or for all that have no value of their own.
 pub(super) fn harm(app: &App, change: &Change, limit: Limit, tenant: Option<&str>) -> Harm {

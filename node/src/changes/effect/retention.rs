@@ -9,16 +9,16 @@ use logmesh_protocol::replica::Replica;
 use logmesh_protocol::retention::{DEFAULT_NAME, Terms};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::config::{show_duration, show_size};
+use logmesh_runtime::policies::PolicyError;
+use logmesh_runtime::policies::retention::{deleting_budget, keeps_less};
 
 use super::super::change::{Change, ChangeError, class_named, class_status, read_setting};
 use super::super::subject::parse_terms;
 use super::super::survey::{Depth, Survey, whole_streams};
 use super::Harm;
 use crate::app::App;
-use crate::clock::{Clock, rfc3339};
-use crate::config::{show_duration, show_size};
-use crate::handles::policies::PolicyError;
-use crate::handles::retention::{deleting_budget, keeps_less};
 
 /// Returns the harm of new terms for a class. A new class has no records.
 pub(super) async fn harm_of_class(

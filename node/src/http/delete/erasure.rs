@@ -6,18 +6,18 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use logmesh_api::deletions::{
+    EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
+};
 use logmesh_logql::{Encoding, Expr, QueryParams, QueryResult, parse, write_streams};
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{ErasureError, Remains, Replica, RequestStage, RequestStatus};
+use logmesh_runtime::clock::rfc3339;
 
 use super::{Request, find, read, read_deletion, show, stopping};
-use crate::api::deletions::{
-    EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
-};
 use crate::app::{App, SharedApp};
 use crate::auth::Right;
-use crate::clock::rfc3339;
 use crate::http::caller::Caller;
 use crate::http::refusal::Refused;
 

@@ -6,6 +6,8 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use logmesh_logql as logql;
+use logmesh_runtime::config::Config;
+use logmesh_runtime::limits::Limit;
 use serde_json::{Value, json};
 
 use super::super::caller::Caller;
@@ -15,8 +17,6 @@ use super::client::Client;
 use super::ranges::{range_max, retention};
 use super::request::{HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
-use crate::config::Config;
-use crate::limits::Limit;
 
 /// `/loki/api/v1/format_query`
 pub(in super::super) async fn format_query(

@@ -2,18 +2,18 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use logmesh_api::wording::describe;
 use logmesh_logql::compare::{Drift, DriftOptions, Finding, LineSet, Report, THRESHOLD};
 use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
+use logmesh_query::Against;
 use serde_json::{Value, json};
 
 use super::super::baselines::read_choice;
 use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
-use crate::api::wording::describe;
 use crate::app::{App, SharedApp};
-use crate::query::Against;
 
 /// `/logmesh/v1/compare`
 pub(in super::super) async fn compare(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {

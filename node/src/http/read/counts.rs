@@ -9,13 +9,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use logmesh_logql as logql;
 use logmesh_protocol::time::TimeRange;
+use logmesh_query::{Count, Histogram, Slice, Tally, Totals};
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::slices::{line, respond};
 use crate::app::SharedApp;
-use crate::query::{Count, Histogram, Slice, Tally, Totals};
 
 /// `/logmesh/v1/counts/{kind}`
 pub(in super::super) async fn counts(

@@ -9,13 +9,13 @@ use logmesh_experiment::{Design, Measure, OUTCOMES_MAX, Outcome, Tolerance};
 use logmesh_logql::words::{all_streams, is_meant_as_logql};
 use logmesh_logql::{self as logql, Expr, FieldScan, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
+use logmesh_query::{Experiment, WordSearch};
 use serde_json::json;
 
 use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, bad_request};
 use crate::app::{App, SharedApp};
-use crate::query::{Experiment, WordSearch};
 
 /// `/logmesh/v1/experiment`
 pub(in super::super) async fn experiment(

@@ -8,16 +8,16 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use logmesh_api::export::{Batches, Export, Hours};
 use logmesh_export::{FIELDS_MAX, Kind};
 use logmesh_protocol::segment::Window;
+use logmesh_query::{PageQuery, Values};
 
 use super::super::held::hold;
 use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
-use crate::api::export::{Batches, Export, Hours};
 use crate::app::SharedApp;
-use crate::query::{PageQuery, Values};
 
 /// `/logmesh/v1/export`
 pub(in super::super) async fn export(

@@ -4,13 +4,13 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use logmesh_logql::QueryParams;
 use logmesh_protocol::query::Completeness;
+use logmesh_query::{Field, FieldTable};
+use logmesh_runtime::limits::Limit;
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest};
 use crate::app::{App, SharedApp};
-use crate::limits::Limit;
-use crate::query::{Field, FieldTable};
 
 /// `/loki/api/v1/detected_fields`
 pub(in super::super) async fn detected_fields(

@@ -7,12 +7,12 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::Labels;
+use logmesh_query::StreamSet;
 use serde_json::json;
 
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, SIX_HOURS};
 use crate::app::{App, SharedApp};
-use crate::query::StreamSet;
 
 /// `/loki/api/v1/labels`
 pub(in super::super) async fn labels(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {

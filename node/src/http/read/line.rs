@@ -6,13 +6,13 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use logmesh_protocol::query::Completeness;
+use logmesh_query::{Around, Line};
+use logmesh_runtime::limits::Limit;
 use serde_json::{Value, json};
 
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
-use crate::limits::Limit;
-use crate::query::{Around, Line};
 
 /// `/logmesh/v1/addresses`
 pub(in super::super) async fn addresses(

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_logql::{self as logql, Expr, Pattern};
+use logmesh_query::PatternsQuery;
 use regex::Regex;
 use serde_json::{Value, json};
 
@@ -12,7 +13,6 @@ use super::super::refusal::Refused;
 use super::client::Client;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
-use crate::query::PatternsQuery;
 
 /// `/loki/api/v1/patterns`
 pub(in super::super) async fn patterns(

@@ -5,16 +5,16 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
+use logmesh_alerts::preview::Replay;
+use logmesh_alerts::rule::Group;
 use logmesh_protocol::time::TimeRange;
+use logmesh_runtime::clock::Clock;
 use serde_json::json;
 
 use super::super::body::read_form;
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, bad_request};
-use crate::alerts::preview::Replay;
-use crate::alerts::rule::Group;
 use crate::app::SharedApp;
-use crate::clock::Clock;
 
 /// `POST /logmesh/v1/alerts/test`
 pub(in super::super) async fn preview(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {

@@ -5,6 +5,9 @@ use std::time::Instant;
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_logql::{self as logql, Direction, Encoding, Expr, QueryParams, QueryResult};
+use logmesh_query::{Evaluated, Largest, result_len};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::limits::Limit;
 
 use super::super::held::hold;
 use super::super::refusal::Refused;
@@ -12,9 +15,6 @@ use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use super::stats::QueryStats;
 use super::steps::points_of;
 use crate::app::{App, SharedApp};
-use crate::clock::Clock;
-use crate::limits::Limit;
-use crate::query::{Evaluated, Largest, result_len};
 
 /// `/loki/api/v1/query_range`
 pub(in super::super) async fn query_range(

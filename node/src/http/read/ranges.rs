@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use logmesh_runtime::config::QueryLimits;
+use logmesh_runtime::limits::{Limit, Readers};
+
 use super::client::Client;
 use crate::app::App;
-use crate::config::QueryLimits;
-use crate::limits::{Limit, Readers};
 
 /// Returns the longest range that `client` may request from `tenants`, whose limits are `readers`.
 pub(super) fn range_max(app: &App, client: Client, tenants: &[String], readers: &Readers) -> Duration {

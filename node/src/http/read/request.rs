@@ -9,20 +9,19 @@ use axum::response::{IntoResponse, Response};
 use logmesh_logql::{Encoding, Expr, LogExpr};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::TimeRange;
+use logmesh_query::{Scope, require_complete};
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::limits::{Limit, Readers};
 use serde_json::{Map, Value};
 
-use super::super::audit;
 use super::super::body::read_form;
 use super::super::caller::Caller;
-use super::super::missing;
 use super::super::params::Params;
 use super::super::refusal::Refused;
+use super::super::{audit, missing};
 use super::client::{Client, wants_categories};
 use super::ranges::range_max;
 use crate::app::App;
-use crate::clock::Clock;
-use crate::limits::{Limit, Readers};
-use crate::query::{Scope, require_complete};
 
 pub(super) type HttpRequest = axum::http::Request<Body>;
 

@@ -5,6 +5,7 @@ use std::time::Instant;
 use axum::extract::State;
 use axum::response::Response;
 use logmesh_logql::{Expr, QueryParams};
+use logmesh_query::{Evaluation, Slice};
 
 use super::super::held::held_bytes;
 use super::super::refusal::Refused;
@@ -13,7 +14,6 @@ use super::request::{HOUR, HttpRequest, ReadRequest};
 use super::slices::{line, respond};
 use super::stats::QueryStats;
 use crate::app::SharedApp;
-use crate::query::{Evaluation, Slice};
 
 /// `/logmesh/v1/search`
 pub(in super::super) async fn search(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {

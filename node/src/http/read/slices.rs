@@ -7,13 +7,13 @@ use std::convert::Infallible;
 use axum::body::{Body, Bytes};
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
+use logmesh_api::slices::SliceState;
+use logmesh_query::{Progress, Slice, Sliced, Slices};
 use serde_json::json;
 
 use super::super::missing;
 use super::super::refusal::Refused;
 use super::request::ReadRequest;
-use crate::api::slices::SliceState;
-use crate::query::{Progress, Slice, Sliced, Slices};
 
 /// Answers with the line that `print` returns for each slice. An error in the first slice gets an HTTP status. A later
 /// error is the last line.

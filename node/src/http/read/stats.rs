@@ -3,10 +3,9 @@
 
 use std::time::Instant;
 
+use logmesh_api::explain::{Explanation, QueryStages};
+use logmesh_query::Cost;
 use serde_json::{Value, json};
-
-use crate::api::explain::{Explanation, QueryStages};
-use crate::query::Cost;
 
 /// The statistics of a query.
 pub(super) struct QueryStats {

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use logmesh_logql::POINTS_MAX;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_runtime::clock::Clock;
 
 use super::super::refusal::Refused;
 use super::client::Client;
 use super::request::ReadRequest;
-use crate::clock::Clock;
 
 /// How the points of a query relate to its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

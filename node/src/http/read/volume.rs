@@ -7,13 +7,13 @@ use axum::response::Response;
 use logmesh_logql as logql;
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_query::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
+use logmesh_runtime::limits::Limit;
 use serde_json::{Map, Value, json};
 
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest, bad_request};
 use crate::app::SharedApp;
-use crate::limits::Limit;
-use crate::query::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
 
 /// `/loki/api/v1/index/stats`
 pub(in super::super) async fn index_stats(

@@ -2,15 +2,15 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use logmesh_api::words::Translation;
 use logmesh_logql::words::{all_streams, is_meant_as_logql};
 use logmesh_protocol::query::Completeness;
+use logmesh_query::WordSearch;
 use serde_json::json;
 
 use super::super::refusal::Refused;
 use super::request::{HOUR, HttpRequest, ReadRequest};
-use crate::api::words::Translation;
 use crate::app::{App, SharedApp};
-use crate::query::WordSearch;
 
 /// `/logmesh/v1/words`
 pub(in super::super) async fn words(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {

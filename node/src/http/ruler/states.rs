@@ -6,6 +6,10 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::Uri;
+use logmesh_alerts::history::{self, Wanted};
+use logmesh_api::alerts::states::{GroupStatus, Groups};
+use logmesh_query::Scope;
+use logmesh_runtime::clock::Clock;
 use serde_json::{Value, json};
 
 use super::super::caller::Caller;
@@ -13,12 +17,8 @@ use super::super::missing;
 use super::super::params::Params;
 use super::super::refusal::Refused;
 use super::with_real_tenant;
-use crate::alerts::history::{self, Wanted};
-use crate::api::alerts::states::{GroupStatus, Groups};
 use crate::app::{App, SharedApp};
 use crate::auth::Right;
-use crate::clock::Clock;
-use crate::query::Scope;
 
 /// `GET /prometheus/api/v1/rules`
 pub(super) async fn rules(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Value>, Refused> {

@@ -9,11 +9,11 @@ use logmesh_logql::{Encoding, MergedEntry, Stream, StreamEntry, write_streams};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::Dropped;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::super::missing;
-use crate::query::Dropped;
 
 /// A log entry with the labels of its stream.
 #[derive(Clone, Debug, PartialEq, Eq)]

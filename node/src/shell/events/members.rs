@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{MemberState, MemberStatus};
-
-use crate::handles::recorder::{Level, OwnRecord};
+use logmesh_runtime::recorder::{Level, OwnRecord};
 
 /// The last known phase of each member.
 #[derive(Default)]

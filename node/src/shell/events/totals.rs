@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::handles::recorder::{Level, OwnRecord};
+use logmesh_runtime::recorder::{Level, OwnRecord};
 
 /// The value of each counter at its last event, and the earliest time of its next event.
 #[derive(Default)]

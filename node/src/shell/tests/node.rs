@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use logmesh_runtime::config::{Loaded, Typed};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -13,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::super::{Ended, RunError, TOKEN_FILE, start, supervise};
 use crate::app::SharedApp;
-use crate::config::{Loaded, Typed};
 
 /// A running node that needs tokens. The store must close before its directory is removed, so the order matters.
 pub(super) struct Node {

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use logmesh_api::transfer::Keeping;
+use logmesh_api::wording::human_bytes;
 use logmesh_protocol::archive;
 use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::policy::PolicyRow;
 use logmesh_protocol::retention::{DEFAULT_NAME, Definition, Definitions, Terms};
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::config::{MeshWide, show_mesh_setting, show_size};
 
 use super::{Inputs, Plan};
-use crate::api::transfer::Keeping;
-use crate::api::wording::human_bytes;
 use crate::changes::show_terms;
-use crate::config::{MeshWide, show_mesh_setting, show_size};
 
 /// A class of the mesh or of the backup.
 struct Planned<'a> {

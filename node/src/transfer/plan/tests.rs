@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use logmesh_api::transfer::{ALWAYS, Volume};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::retention::Definitions;
 use logmesh_protocol::segment::Class;
 use logmesh_protocol::time::TimeRange;
+use logmesh_runtime::config::MeshWide;
 
 use super::*;
-use crate::api::transfer::{ALWAYS, Volume};
-use crate::config::MeshWide;
 
 #[test]
 fn a_setting_is_restored_only_if_it_fits_and_deletes_nothing() {

@@ -1,0 +1,105 @@
+//! The values that pass between the evaluation of rules and the receivers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use logmesh_protocol::query::Completeness;
+use logmesh_protocol::time::Timestamp;
+use logmesh_query::Quoted;
+use serde::{Deserialize, Serialize};
+
+/// Labels or annotations.
+pub(crate) type Pairs = BTreeMap<String, String>;
+
+/// Identifies a group of rules.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct GroupKey {
+    /// Empty for the alerts about the mesh itself.
+    pub(crate) tenant: String,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+/// The result of a rule's condition at one time.
+#[derive(Clone, Debug)]
+pub struct Observation {
+    /// The series that meet the condition.
+    pub series: Vec<Observed>,
+    /// Whether the answer may lack records.
+    pub completeness: Completeness,
+    /// Whether missing records could be the cause of these series, as with `absent_over_time` or `< 30`.
+    pub reports_absence: bool,
+}
+
+/// A series that meets a condition.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Observed {
+    pub(crate) labels: Pairs,
+    pub(crate) value: f64,
+    /// Annotations that the condition adds to those of the rule. They are never expanded as templates.
+    pub(crate) annotations: Pairs,
+}
+
+/// An alert. Its labels identify it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Alert {
+    /// Includes `alertname`.
+    pub(crate) labels: Pairs,
+    pub(crate) annotations: Pairs,
+    #[serde(with = "value_as_text")]
+    pub(crate) value: f64,
+    /// When the condition was first met.
+    pub(crate) active_at: Timestamp,
+    /// When the alert began to fire. `None` while it is pending.
+    pub(crate) fired_at: Option<Timestamp>,
+    pub(crate) resolved_at: Option<Timestamp>,
+    /// The records from which the labels and annotations may have text. `None` if they have only that of the rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quoted: Option<Quoted>,
+    /// A few lines that matched. They never reach a disk, so that deletions need not find them.
+    #[serde(skip)]
+    pub(crate) lines: Vec<String>,
+    /// The address of these lines on the page.
+    #[serde(skip)]
+    pub(crate) link: Option<String>,
+}
+
+/// The alerts of one rule after an evaluation.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Notice {
+    pub(crate) group: GroupKey,
+    /// The selector of the token that saved the rule.
+    pub(crate) selector: Option<String>,
+    /// The name of the rule. Several rules of a group can have the same name.
+    pub(crate) rule: String,
+    /// The number of earlier rules of the group with this name.
+    pub(crate) namesake: usize,
+    /// The time between two evaluations.
+    pub(crate) interval: Duration,
+    /// The time of the evaluation.
+    pub(crate) at: Timestamp,
+    /// All firing alerts, and those that were resolved in the last 15 minutes.
+    pub(crate) alerts: Vec<Alert>,
+}
+
+/// The results of the recording rules of a group at one time.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Samples {
+    pub(crate) group: GroupKey,
+    pub(crate) at: Timestamp,
+    /// The labels include `__name__`.
+    pub(crate) series: Vec<(Pairs, f64)>,
+}
+
+/// Stores a value as text, because JSON has no numbers for NaN and infinity.
+mod value_as_text {
+    use serde::{Deserialize, Deserializer, Serializer, de};
+
+    pub(super) fn serialize<S: Serializer>(value: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&format_args!("{value:e}"))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+    }
+}

@@ -1,0 +1,68 @@
+//! Reads the annotations that select a condition and set its options.
+
+use std::time::Duration;
+
+use logmesh_runtime::config::{parse_duration, show_duration};
+
+use crate::alert::Pairs;
+
+/// The annotations of a rule. Notes which ones a condition has asked for, so that a misspelt one is an error.
+pub(super) struct Options<'a> {
+    annotations: &'a Pairs,
+    asked: Vec<&'static str>,
+}
+
+impl<'a> Options<'a> {
+    /// Returns the name of the condition and its options, or `None` for an ordinary rule.
+    pub(super) fn read(annotations: &'a Pairs) -> Result<Option<(&'a str, Self)>, String> {
+        if let Some(name) = annotations.get(CONDITION) {
+            return Ok(Some((name, Self { annotations, asked: Vec::new() })));
+        }
+        match ALL.iter().find(|option| annotations.contains_key(**option)) {
+            Some(option) => Err(format!("{option} needs the annotation {CONDITION}")),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the value of an option.
+    pub(super) fn text(&mut self, option: &'static str) -> Option<&'a str> {
+        self.asked.push(option);
+        self.annotations.get(option).map(String::as_str)
+    }
+
+    /// Returns the value of an option that is a duration.
+    pub(super) fn duration(&mut self, option: &'static str) -> Result<Option<Duration>, String> {
+        let duration =
+            self.text(option).map(parse_duration).transpose().map_err(|error| format!("{option}: {error}"))?;
+        if duration > Some(DURATION_MAX) {
+            return Err(format!("{option} must be at most {}", show_duration(DURATION_MAX)));
+        }
+        Ok(duration)
+    }
+
+    /// Fails if there is an option that the condition has not asked for.
+    pub(super) fn finish(self, condition: &str) -> Result<(), String> {
+        let is_known = |name: &str| !name.starts_with("logmesh_") || name == CONDITION || self.asked.contains(&name);
+        match self.annotations.keys().find(|name| !is_known(name)) {
+            Some(name) => {
+                Err(format!("the condition {condition} has no option {name}; it has {}", self.asked.join(", ")))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+const CONDITION: &str = "logmesh_condition";
+pub(super) const BASELINE: &str = "logmesh_baseline";
+pub(super) const FIELDS: &str = "logmesh_fields";
+pub(super) const FORGET_AFTER: &str = "logmesh_forget_after";
+pub(super) const IGNORE: &str = "logmesh_ignore";
+pub(super) const LEARN_FOR: &str = "logmesh_learn_for";
+pub(super) const MAX_AGE: &str = "logmesh_max_age";
+pub(super) const OFFSET: &str = "logmesh_offset";
+pub(super) const SAVED: &str = "logmesh_saved";
+pub(super) const THRESHOLD: &str = "logmesh_threshold";
+pub(super) const TRAINED: &str = "logmesh_trained";
+const ALL: &[&str] = &[BASELINE, FIELDS, FORGET_AFTER, IGNORE, LEARN_FOR, MAX_AGE, OFFSET, SAVED, THRESHOLD, TRAINED];
+/// Maximum value of an option that is a duration.
+const DURATION_MAX: Duration = Duration::from_hours(90 * 24);

@@ -1,0 +1,170 @@
+//! Groups of rules, as rows of the policies. Releases without a ruler pass these rows on unchanged.
+//!
+//! Like views, groups use a fixed set of keys, so that they cannot take the space of tokens. A row has the version `1`, the
+//! id of the group, the id of its owner and the group as JSON, separated by spaces. So a change parses no other group.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use logmesh_api::alerts::groups::GroupSpec;
+use logmesh_protocol::policy::PolicyRow;
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::policies::slots::{Rank, id_of};
+use logmesh_runtime::policies::{PolicyError, PolicyTable};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use thiserror::Error;
+
+use super::alert::GroupKey;
+
+/// A group and its place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredGroup {
+    /// The tenant whose records the rules read.
+    pub tenant: String,
+    /// The namespace, as in Loki's API for rules.
+    pub namespace: String,
+    /// The selector of the token that has saved the group. Its rules read only these streams.
+    pub selector: Option<String>,
+    /// The rules as they were written.
+    pub spec: GroupSpec,
+}
+
+/// The row of a group.
+pub(super) struct Row<'a> {
+    key: &'a str,
+    pub(super) id: &'a str,
+    /// Identifies the tenant and the selector.
+    owner: &'a str,
+    pub(super) json: &'a str,
+}
+
+impl StoredGroup {
+    pub(crate) fn key(&self) -> GroupKey {
+        GroupKey { tenant: self.tenant.clone(), namespace: self.namespace.clone(), name: self.spec.name.clone() }
+    }
+
+    /// Returns the id, which depends only on the tenant and the names.
+    pub fn id(&self) -> String {
+        blake3::hash(json!([self.tenant, self.namespace, self.spec.name]).to_string().as_bytes()).to_hex()[..ID_DIGITS]
+            .to_owned()
+    }
+
+    /// Returns whether a reader may see the group. Rules and alerts can quote lines, so a token with a selector sees
+    /// only the groups that were saved with the same selector.
+    pub fn is_visible(&self, tenants: &[String], selector: Option<&str>) -> bool {
+        tenants.contains(&self.tenant) && (selector.is_none() || self.selector.as_deref() == selector)
+    }
+
+    /// Returns the row that adds the group, or that replaces the one with the same id.
+    pub fn put(&self, table: &PolicyTable, rank: Rank, now: Timestamp) -> Result<PolicyRow, GroupError> {
+        let (id, owner) = (self.id(), id_of(&self.tenant, self.selector.as_deref(), ""));
+        let json = serde_json::to_string(self).expect("plain fields can be written as JSON");
+        let (known, others): (Vec<_>, Vec<_>) = all_rows(table).partition(|row| row.id == id);
+        let bytes =
+            |rows: &mut dyn Iterator<Item = &Row<'_>>| json.len() + rows.map(|row| row.json.len()).sum::<usize>();
+        let own = || others.iter().filter(|row| row.owner == owner);
+        let replaced = known.iter().max_by_key(|row| table.row(row.key).map(|row| row.version));
+        // After a partition, a limit can be exceeded. A group can then still be made smaller.
+        if replaced.is_none_or(|row| row.json.len() < json.len()) {
+            if (replaced.is_none() && own().count() >= TENANT_GROUPS_MAX) || bytes(&mut own()) > TENANT_BYTES_MAX {
+                return Err(GroupError::TenantFull);
+            }
+            if bytes(&mut others.iter()) > MESH_BYTES_MAX {
+                return Err(GroupError::MeshFull);
+            }
+        }
+        let key = replaced.map(|row| row.key.to_owned()).or_else(|| rank.free_key(table, PREFIX, SLOTS, &id));
+        let row = table.put(&key.ok_or(GroupError::MeshFull)?, format!("1 {id} {owner} {json}"), None, now);
+        Ok(row.map_err(PolicyError::from)?)
+    }
+}
+
+/// Returns the keys of the rows of a group, the oldest first. After a partition, there can be several.
+pub fn keys_of<'a>(table: &'a PolicyTable, id: &str) -> Vec<&'a str> {
+    let mut keys: Vec<_> = all_rows(table).filter(|row| row.id == id).map(|row| row.key).collect();
+    keys.sort_by_key(|key| table.row(key).map(|row| row.version));
+    keys
+}
+
+/// Returns the newest row of each group.
+pub(super) fn rows(table: &PolicyTable) -> Vec<Row<'_>> {
+    let (mut rows, mut seen): (Vec<_>, _) = (all_rows(table).collect(), BTreeSet::new());
+    rows.sort_by_cached_key(|row| Reverse((table.row(row.key).map(|row| row.version), row.key)));
+    rows.retain(|row| seen.insert(row.id));
+    rows
+}
+
+fn all_rows(table: &PolicyTable) -> impl Iterator<Item = Row<'_>> {
+    table.with_prefix(PREFIX).filter_map(|(key, text)| {
+        let mut fields = text.strip_prefix("1 ")?.splitn(3, ' ');
+        Some(Row { key, id: fields.next()?, owner: fields.next()?, json: fields.next()? })
+    })
+}
+
+/// Why a group is not saved.
+#[derive(Debug, PartialEq, Eq, Error)]
+pub enum GroupError {
+    /// The tenant has its maximum of groups or bytes.
+    #[error("a tenant can have at most {TENANT_GROUPS_MAX} groups of rules with {TENANT_BYTES_MAX} bytes; remove some")]
+    TenantFull,
+    /// The mesh has its maximum of groups or bytes.
+    #[error("the mesh can have at most {SLOTS} groups of rules with {MESH_BYTES_MAX} bytes; remove some")]
+    MeshFull,
+    /// The row was not written.
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+}
+
+const PREFIX: &str = "rule-group/";
+/// Maximum groups of all tenants, and the number of their keys: an eighth of the rows that the policies can have.
+const SLOTS: usize = if cfg!(test) { 12 } else { 4096 };
+/// Maximum size of all groups as JSON: a quarter of the bytes that the policies can have.
+const MESH_BYTES_MAX: usize = if cfg!(test) { 6 << 10 } else { 16 << 20 };
+/// Maximum groups of a tenant, for each selector.
+const TENANT_GROUPS_MAX: usize = SLOTS / 2;
+/// Maximum size of the groups of a tenant, for each selector.
+const TENANT_BYTES_MAX: usize = MESH_BYTES_MAX / 2;
+const ID_DIGITS: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn save(
+        table: &mut PolicyTable,
+        position: usize,
+        (tenant, name): (&str, usize),
+        bytes: usize,
+    ) -> Result<(), GroupError> {
+        let spec = GroupSpec { name: name.to_string(), interval: Some("x".repeat(bytes)), ..GroupSpec::default() };
+        let group = StoredGroup { tenant: tenant.to_owned(), namespace: String::new(), selector: None, spec };
+        let row = group.put(table, Rank { position, members: 2 }, Timestamp::from_nanos(position as i64))?;
+        table.merge([row]);
+        Ok(())
+    }
+
+    #[test]
+    fn both_sides_of_a_partition_keep_their_groups_and_the_newer_of_a_name_wins() {
+        let mut sides = [(); 2].map(|()| PolicyTable::default());
+        for (side, table) in sides.iter_mut().enumerate() {
+            [0, 1 + side, 3 + side].into_iter().for_each(|name| save(table, side, ("t", name), side).unwrap());
+        }
+        let [mut one, other] = sides;
+        one.merge(other.rows().cloned());
+        let shared = rows(&one).into_iter().find(|row| row.json.contains(r#""name":"0""#)).unwrap();
+        assert_eq!((rows(&one).len(), keys_of(&one, shared.id).len()), (5, 2));
+        assert!(shared.json.contains(r#""interval":"x""#));
+    }
+
+    #[test]
+    fn each_limit_refuses_only_growth() {
+        for (bytes, fitting) in [(0, SLOTS), (1400, 4)] {
+            let table = &mut PolicyTable::default();
+            let fill = |tenant| (0..).find_map(|name| save(table, 0, (tenant, name), bytes).err());
+            let refusals = ["a", "b", "c"].map(fill);
+            assert_eq!(refusals, [GroupError::TenantFull, GroupError::TenantFull, GroupError::MeshFull].map(Some));
+            assert_eq!((table.rows().count(), save(table, 0, ("a", 0), bytes)), (fitting, Ok(())));
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Sends a trial to receivers, past their queues, matchers and silences.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use logmesh_api::alerts::receivers::Trial;
+use logmesh_runtime::clock::{Clock, rfc3339};
+
+use super::Notifier;
+use super::samples::Batch;
+use super::sending::{self, Content};
+use crate::alert::{Alert, GroupKey, Notice, Pairs};
+use crate::message::text::{cut, one_line};
+use crate::message::{Message, outgoing};
+use crate::receivers::client::Verdict;
+use crate::receivers::{Format, RESEND_PAUSE, Receiver};
+
+impl Notifier {
+    /// Sends a trial to the receiver `name`, or to all, from the node `node`. Returns the result for each.
+    pub async fn trial(&self, name: Option<&str>, node: &str) -> Vec<Trial> {
+        let _turn = self.trial_turn.lock().await;
+        let mut receivers: Vec<_> = self.lock().outboxes.values().map(|outbox| outbox.receiver.clone()).collect();
+        receivers.retain(|receiver| name.is_none_or(|name| name == receiver.name));
+        join_all(receivers.into_iter().map(|receiver| self.try_receiver(receiver, node))).await
+    }
+
+    async fn try_receiver(&self, receiver: Arc<Receiver>, node: &str) -> Trial {
+        let content = content(&receiver, node, &self.external_url);
+        let outcome = sending::send(receiver.clone(), content, self.external_url.clone()).await;
+        self.finish_trial(&receiver, &outcome);
+        let answer = Some(outcome.answer.trim()).filter(|answer| !answer.is_empty());
+        Trial {
+            name: receiver.name.clone(),
+            kind: receiver.listed().kind,
+            delivered: outcome.verdict == Verdict::Delivered,
+            answer: answer.map(|answer| cut(&one_line(answer), ANSWER_BYTES_MAX)),
+            result: outcome.reason,
+        }
+    }
+}
+
+fn content(receiver: &Receiver, node: &str, external_url: &str) -> Content {
+    let (at, tenant) = (Clock::timestamp(), receiver.tenants.first().cloned().unwrap_or_default());
+    if receiver.format == Format::RemoteWrite {
+        let labels = outgoing::labels(pairs([("__name__", "logmesh_trial"), ("node", node)]), &tenant);
+        return Content::Samples(Batch { at, series: Arc::new([(labels, 1.0)].into()), before: Arc::default() });
+    }
+    let summary = format!("This is a trial of the receiver {}. Nothing is wrong.", receiver.name);
+    let alert = Alert {
+        // The time makes each trial a new alert for Alertmanager.
+        labels: pairs([("alertname", RULE), ("node", node), ("time", &rfc3339(at))]),
+        annotations: pairs([("summary", &summary)]),
+        value: 1.0,
+        active_at: at,
+        fired_at: Some(at),
+        resolved_at: None,
+        quoted: None,
+        lines: vec!["Real alerts show a few of their lines here.".to_owned()],
+        link: Some(format!("{}/alerts", external_url.trim_end_matches('/'))),
+    };
+    let (group, rule) =
+        (GroupKey { tenant, namespace: "logmesh".to_owned(), name: "trial".to_owned() }, RULE.to_owned());
+    let notice = Notice { group, selector: None, rule, namesake: 0, interval: RESEND_PAUSE, at, alerts: vec![alert] };
+    Content::Alerts(Message { notice: Arc::new(outgoing::prepare(notice)), shown: vec![0] })
+}
+
+fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> Pairs {
+    pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
+
+const RULE: &str = "LogmeshTrial";
+/// Maximum size of the answer that a trial shows.
+const ANSWER_BYTES_MAX: usize = 300;

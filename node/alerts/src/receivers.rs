@@ -1,0 +1,227 @@
+//! Receivers, as rows of the policies. A row contains secrets, so no text of this module quotes an address or a header.
+
+mod address;
+pub(crate) mod client;
+mod secrets;
+
+use std::time::Duration;
+
+use logmesh_api::alerts::receivers::{Kind, ListedReceiver, NewReceiver};
+use logmesh_protocol::policy::PolicyRow;
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::config::{check_tenant, parse_duration, show_duration};
+use logmesh_runtime::policies::{PolicyError, PolicyTable};
+use logmesh_runtime::recorder::RESERVED_TENANTS;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use self::address::Address;
+use self::client::{Client, Outcome, Request};
+use self::secrets::Secrets;
+use super::alert::Pairs;
+use super::matchers::Matchers;
+
+/// A valid receiver.
+pub struct Receiver {
+    pub(crate) name: String,
+    pub(crate) format: Format,
+    /// The time after which alerts that still fire are sent again.
+    pub(crate) repeat: Duration,
+    /// The time from which the receiver gets alerts. With the name, it identifies the record of its deliveries.
+    pub(crate) added: Timestamp,
+    pub(crate) tenants: Vec<String>,
+    kind: Kind,
+    matchers: Option<Matchers>,
+    origin: String,
+    client: Client,
+    secrets: Secrets,
+}
+
+/// The kinds that this release can send to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Alertmanager,
+    Webhook,
+    Slack,
+    Ntfy,
+    RemoteWrite,
+}
+
+/// The value of a row.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    definition: NewReceiver,
+    added: Timestamp,
+}
+
+impl Receiver {
+    /// Checks a definition. The error names the field.
+    pub fn new(definition: &NewReceiver, added: Timestamp) -> Result<Self, String> {
+        let NewReceiver { name, kind, url, exact_url, headers, ca, tenants, matchers, repeat } = definition;
+        check_name(name)?;
+        let format = Format::of(kind)?;
+        for tenant in tenants.iter().filter(|tenant| !RESERVED_TENANTS.contains(&tenant.as_str())) {
+            check_tenant(tenant).map_err(|why| format!("tenants: {why}"))?;
+        }
+        let address = Address::parse(url, (!exact_url).then_some(format)).map_err(|why| format!("url: {why}"))?;
+        let client = Client::new(&address, headers, ca.as_deref())?;
+        let matchers = matchers.as_deref().map(Matchers::parse).transpose();
+        let values = client.header_values().chain([address.private.as_str()]);
+        Ok(Self {
+            name: name.clone(),
+            format,
+            repeat: read_repeat(format, repeat.as_deref()).map_err(|why| format!("repeat: {why}"))?,
+            added,
+            tenants: tenants.clone(),
+            kind: kind.clone(),
+            matchers: matchers.map_err(|why| format!("matchers: {why}"))?,
+            secrets: Secrets::of(values.chain(format.hides_origin().then_some(address.origin.as_str()))),
+            origin: address.origin,
+            client,
+        })
+    }
+
+    /// Reads the value of a row. Returns `None` for a receiver that only a later release understands.
+    pub(crate) fn read(text: &str) -> Option<Self> {
+        let Stored { definition, added } = serde_json::from_str(text).ok()?;
+        Self::new(&definition, added).ok()
+    }
+
+    /// Returns a short name for the record of this receiver's deliveries.
+    pub(crate) fn id(&self) -> u32 {
+        short_hash(&(&self.name, self.added))
+    }
+
+    /// Returns whether the receiver gets alerts or samples of `tenant`, which is empty for the mesh itself.
+    pub(crate) fn takes_tenant(&self, tenant: &str) -> bool {
+        self.tenants.is_empty() || self.tenants.iter().any(|own| own == tenant)
+    }
+
+    /// Returns whether the receiver gets an alert or a series with these labels.
+    pub(crate) fn takes_labels(&self, labels: &Pairs) -> bool {
+        self.matchers.as_ref().is_none_or(|matchers| matchers.matches(labels))
+    }
+
+    /// Sends a request, and blocks until the answer or the timeout. The outcome contains no secret.
+    pub(crate) fn post(&self, request: &Request) -> Outcome {
+        let mut outcome = self.client.post(request);
+        outcome.answer = self.secrets.hide(&outcome.answer);
+        outcome
+    }
+
+    /// Returns the receiver without its secrets, and without failures.
+    pub fn listed(&self) -> ListedReceiver {
+        ListedReceiver {
+            name: self.name.clone(),
+            kind: self.kind.clone(),
+            origin: (!self.format.hides_origin()).then(|| self.origin.clone()),
+            tenants: self.tenants.clone(),
+            matchers: self.matchers.as_ref().map(Matchers::to_string),
+            repeat: self.format.is_direct().then(|| show_duration(self.repeat)),
+            failures: Vec::new(),
+        }
+    }
+}
+
+impl Format {
+    fn of(kind: &Kind) -> Result<Self, String> {
+        match kind {
+            Kind::Alertmanager => Ok(Self::Alertmanager),
+            Kind::Webhook => Ok(Self::Webhook),
+            Kind::Slack => Ok(Self::Slack),
+            Kind::Ntfy => Ok(Self::Ntfy),
+            Kind::RemoteWrite => Ok(Self::RemoteWrite),
+            Kind::Other(_) => Err(format!("kind: it must be one of {}", Kind::WORDS.join(", "))),
+        }
+    }
+
+    /// Returns whether Logmesh groups, repeats and silences the alerts itself.
+    pub(crate) fn is_direct(self) -> bool {
+        matches!(self, Self::Webhook | Self::Slack | Self::Ntfy)
+    }
+
+    fn hides_origin(self) -> bool {
+        matches!(self, Self::Slack | Self::Ntfy)
+    }
+}
+
+/// Returns the row that adds a receiver, or `None` if the table already has it.
+pub fn put(
+    table: &PolicyTable,
+    definition: NewReceiver,
+    may_replace: bool,
+    now: Timestamp,
+) -> Result<Option<PolicyRow>, ReceiverError> {
+    let key = format!("{PREFIX}{}", definition.name);
+    let added = match table.get(&key).map(|text| serde_json::from_str::<Stored>(text).ok()) {
+        None if table.with_prefix(PREFIX).count() >= RECEIVERS_MAX => return Err(ReceiverError::Full),
+        Some(Some(known)) if known.definition == definition => return Ok(None),
+        Some(_) if !may_replace => return Err(ReceiverError::Exists(definition.name)),
+        // The new address gets the samples that the old one has missed.
+        Some(Some(known)) if known.definition.kind == definition.kind && definition.kind == Kind::RemoteWrite => {
+            known.added
+        }
+        None | Some(_) => now,
+    };
+    let text = serde_json::to_string(&Stored { definition, added }).expect("plain fields can be written as JSON");
+    if text.len() > RECEIVER_BYTES_MAX {
+        return Err(ReceiverError::TooLarge(text.len()));
+    }
+    Ok(Some(table.put(&key, text, None, now).map_err(PolicyError::from)?))
+}
+
+/// Refuses a name that is not a short word. The error does not quote it, because it may be an address by mistake.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_good = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed);
+    is_good.then_some(()).ok_or_else(|| format!("name: it must have 1 to {NAME_BYTES_MAX} letters, digits or -_."))
+}
+
+/// Returns a hash that is equal on all nodes.
+pub(crate) fn short_hash(value: &impl Serialize) -> u32 {
+    let text = serde_json::to_vec(value).expect("plain fields can be written as JSON");
+    let [first, second, third, fourth, ..] = *blake3::hash(&text).as_bytes();
+    u32::from_le_bytes([first, second, third, fourth])
+}
+
+fn read_repeat(format: Format, text: Option<&str>) -> Result<Duration, String> {
+    match (format.is_direct(), text) {
+        (true, None) => Ok(REPEAT_DEFAULT),
+        (true, Some(text)) => match parse_duration(text)? {
+            repeat if repeat < REPEAT_MIN => Err(format!("it must be at least {}", show_duration(REPEAT_MIN))),
+            repeat => Ok(repeat),
+        },
+        (false, None) => Ok(RESEND_PAUSE),
+        (false, Some(_)) => Err("only webhooks, Slack and ntfy have it".to_owned()),
+    }
+}
+
+/// Why a receiver is not added.
+#[derive(Debug, PartialEq, Eq, Error)]
+pub enum ReceiverError {
+    /// This name is taken.
+    #[error("another receiver is named {0}; use --replace (replace=true over HTTP), or another name")]
+    Exists(String),
+    /// The receiver has this many bytes.
+    #[error("the receiver takes {0} bytes, and can have at most {RECEIVER_BYTES_MAX}; give it fewer certificates")]
+    TooLarge(usize),
+    /// The mesh has its maximum of receivers.
+    #[error("the mesh has its maximum of {RECEIVERS_MAX} receivers; remove one")]
+    Full,
+    /// The row was not written.
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+}
+
+/// The beginning of the keys of receivers.
+pub const PREFIX: &str = "receiver/";
+/// The time after which Prometheus sends an alert to Alertmanager again.
+pub(crate) const RESEND_PAUSE: Duration = Duration::from_secs(60);
+/// Maximum receivers of a mesh. Each can have a few threads while it hangs.
+const RECEIVERS_MAX: usize = 50;
+/// Maximum size of a receiver as JSON.
+const RECEIVER_BYTES_MAX: usize = 32 << 10;
+const NAME_BYTES_MAX: usize = 64;
+/// The default of Alertmanager.
+const REPEAT_DEFAULT: Duration = Duration::from_secs(4 * 3600);
+const REPEAT_MIN: Duration = Duration::from_secs(1);

@@ -1,0 +1,221 @@
+//! Sends one request to a receiver, within limits of time and size. It follows no redirect.
+
+use std::io::{self, Read};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use data_encoding::BASE64;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::tls::Connector;
+use rustls::CertificateError;
+use ureq::http::header::{AUTHORIZATION, RETRY_AFTER};
+use ureq::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
+use ureq::{Agent, Body, Proxy};
+
+use super::address::Address;
+
+/// A blocking client of one receiver.
+pub(super) struct Client {
+    uri: Uri,
+    headers: HeaderMap,
+    /// `None` for the certificates of the system.
+    tls: Option<Connector>,
+    is_secure: bool,
+    is_loopback: bool,
+    /// Made for the first request, because most nodes never send.
+    agent: OnceLock<Agent>,
+}
+
+/// The content of a `POST`.
+pub(crate) struct Request {
+    pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) body: Vec<u8>,
+}
+
+/// The result of a request.
+#[derive(Clone, Debug)]
+pub(crate) struct Outcome {
+    pub(crate) verdict: Verdict,
+    /// The status, or why there is none. It quotes neither the request nor the answer.
+    pub(crate) reason: String,
+    /// The beginning of the body of an answer that is no success.
+    pub(crate) answer: String,
+}
+
+/// Decides whether a request is sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Delivered,
+    /// The receiver would give this status again.
+    Refused(u16),
+    /// Another attempt may succeed, but not before this time has passed.
+    Failed(Duration),
+}
+
+impl Client {
+    /// Checks the headers, which are like `Name: value`, and the certificates. The error quotes none of them.
+    pub(super) fn new(address: &Address, lines: &[String], ca: Option<&str>) -> Result<Self, String> {
+        if lines.len() > HEADERS_MAX {
+            return Err(format!("headers: there can be at most {HEADERS_MAX}"));
+        }
+        let basic = address.credentials.as_ref().map(|pair| format!("authorization: Basic {}", BASE64.encode(pair)));
+        let mut headers = HeaderMap::new();
+        for line in lines.iter().chain(&basic) {
+            let (name, value) =
+                read_header(line).ok_or("headers: write each like `Name: value`, in one line of ASCII")?;
+            if OWN_HEADERS.contains(&name.as_str()) {
+                return Err(format!("headers: Logmesh sets {name} itself"));
+            }
+            if headers.append(&name, value) && name == AUTHORIZATION {
+                return Err("headers: give only one of a password, a bearer token and Authorization".to_owned());
+            }
+        }
+        if ca.is_some() && !address.is_secure() {
+            return Err("ca: certificates need an address with https://".to_owned());
+        }
+        let tls = ca.map(|pem| Connector::trusting(pem).ok_or("ca: it has no valid certificate as PEM")).transpose()?;
+        let (is_secure, is_loopback) = (address.is_secure(), address.is_loopback());
+        Ok(Self { uri: address.uri.clone(), headers, tls, is_secure, is_loopback, agent: OnceLock::new() })
+    }
+
+    /// Returns the values of the receiver's own headers.
+    pub(super) fn header_values(&self) -> impl Iterator<Item = &str> {
+        self.headers.values().filter_map(|value| value.to_str().ok())
+    }
+
+    /// Sends the request. The receiver's own headers win over those of the request.
+    pub(super) fn post(&self, request: &Request) -> Outcome {
+        let mut post = self.agent.get_or_init(|| self.new_agent()).post(&self.uri);
+        for (name, value) in request.headers.iter().filter(|(name, _)| !self.headers.contains_key(*name)) {
+            post = post.header(*name, value);
+        }
+        for (name, value) in &self.headers {
+            post = post.header(name, value);
+        }
+        post.send(&request.body[..]).map_or_else(|error| Outcome::failed(explain(&error)), read)
+    }
+
+    fn new_agent(&self) -> Agent {
+        let system = || Connector::new(None, None).ok();
+        let tls = if self.is_secure { self.tls.clone().or_else(system) } else { None };
+        let config = Agent::config_builder()
+            .tls_config(tls.as_ref().map(Connector::for_requests).unwrap_or_default())
+            // A proxy is meant for the internet, and would see the secrets of plain HTTP.
+            .proxy(Proxy::try_from_env().filter(|_| self.is_secure && !self.is_loopback))
+            .user_agent(concat!("Logmesh/", env!("CARGO_PKG_VERSION")))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .max_response_header_size(ANSWER_HEAD_BYTES_MAX)
+            .timeout_global(Some(REQUEST_TIME_MAX));
+        config.build().into()
+    }
+}
+
+impl Outcome {
+    /// Returns the outcome of a request without an answer.
+    pub(crate) fn failed(reason: String) -> Self {
+        Self { verdict: Verdict::Failed(Duration::ZERO), reason, answer: String::new() }
+    }
+}
+
+fn read_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
+    let (name, value) = line.split_once(':').filter(|_| line.is_ascii())?;
+    let mut value = HeaderValue::try_from(value.trim()).ok()?;
+    value.set_sensitive(true);
+    Some((name.trim().parse().ok()?, value))
+}
+
+fn read(response: Response<Body>) -> Outcome {
+    let status = response.status();
+    let pause = response.headers().get(RETRY_AFTER).and_then(|value| read_retry_after(value.to_str().ok()?));
+    let verdict = match status {
+        _ if status.is_success() => Verdict::Delivered,
+        StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Verdict::Failed(pause.unwrap_or_default()),
+        _ if status.is_server_error() => Verdict::Failed(pause.unwrap_or_default()),
+        _ => Verdict::Refused(status.as_u16()),
+    };
+    // The status decides, even if the body breaks off. A body that was read to its end keeps the connection open.
+    let mut body = Vec::new();
+    _ = response.into_body().into_reader().take(ANSWER_BYTES_MAX).read_to_end(&mut body);
+    let answer = if status.is_success() { String::new() } else { String::from_utf8_lossy(&body).into_owned() };
+    let words = status.canonical_reason().map(|words| format!(" {words}")).unwrap_or_default();
+    let note = if status.is_redirection() { ", and redirects are not followed" } else { "" };
+    Outcome { verdict, reason: format!("it answered {}{words}{note}", status.as_u16()), answer }
+}
+
+/// Reads seconds or a date (RFC 9110, section 10.2.3).
+fn read_retry_after(text: &str) -> Option<Duration> {
+    let until = || {
+        let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+        u64::try_from(date.as_second() - Clock::timestamp().as_nanos() / 1_000_000_000).ok()
+    };
+    text.trim().parse().ok().or_else(until).map(|seconds| Duration::from_secs(seconds).min(RETRY_AFTER_MAX))
+}
+
+/// Returns the cause in our own words, because those of the libraries can contain the address.
+fn explain(error: &ureq::Error) -> String {
+    match error {
+        ureq::Error::Timeout(_) => format!("it did not answer within {}s", REQUEST_TIME_MAX.as_secs()),
+        ureq::Error::HostNotFound => UNKNOWN_HOST.to_owned(),
+        ureq::Error::Rustls(error) => explain_tls(error).to_owned(),
+        ureq::Error::Io(error) => explain_io(error),
+        ureq::Error::ConnectProxyFailed(_) => "the proxy refused the connection".to_owned(),
+        ureq::Error::Protocol(_) => "its answer is not HTTP; it may need https://".to_owned(),
+        ureq::Error::LargeResponseHeader(..) => format!("its headers exceed {ANSWER_HEAD_BYTES_MAX} bytes"),
+        _ => "the connection failed".to_owned(),
+    }
+}
+
+fn explain_io(error: &io::Error) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(error) => explain_tls(error).to_owned(),
+        None if error.to_string().contains("lookup address") => UNKNOWN_HOST.to_owned(),
+        None => format!("the connection failed: {}", error.kind()),
+    }
+}
+
+fn explain_tls(error: &rustls::Error) -> &'static str {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "its certificate is unknown; name its authority with --receiver-ca"
+        }
+        rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. }) => {
+            "its certificate is for another host"
+        }
+        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => "its certificate has expired",
+        rustls::Error::InvalidCertificate(_) => "its certificate is invalid",
+        rustls::Error::InvalidMessage(_) => "it does not use TLS; it may need http://",
+        _ => "the TLS handshake failed",
+    }
+}
+
+/// Maximum time from the start of a request to the end of its answer.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+/// Maximum pause that a receiver can ask for.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
+/// Maximum bytes that are read of the body of an answer.
+const ANSWER_BYTES_MAX: u64 = 8 << 10;
+const ANSWER_HEAD_BYTES_MAX: usize = 32 << 10;
+/// Maximum headers that an admin can add.
+const HEADERS_MAX: usize = 20;
+const OWN_HEADERS: [&str; 6] =
+    ["connection", "content-encoding", "content-length", "content-type", "expect", "transfer-encoding"];
+const UNKNOWN_HOST: &str = "the name of its host is unknown";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date_and_a_limit() {
+        for (text, seconds) in [
+            ("7", Some(7)),
+            ("99999999999", Some(300)),
+            ("Fri, 01 Jan 2100 00:00:00 GMT", Some(300)),
+            ("Sat, 01 Jan 2000 00:00:00 GMT", None),
+            ("soon", None),
+        ] {
+            assert_eq!(read_retry_after(text), seconds.map(Duration::from_secs), "{text}");
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Checks a group as it was written, and parses its durations, queries and templates.
+
+use std::time::Duration;
+
+use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
+use logmesh_logql::{self as logql, AlertTemplate, Expr, ParseError, QueryParams};
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::config::parse_duration;
+
+use super::yaml::offset_of;
+use super::{Group, Rule};
+use crate::alert::Pairs;
+use crate::condition::Condition;
+
+/// A mistake in a group.
+#[derive(Debug)]
+pub(crate) struct Flaw {
+    /// The index of the rule, or `None` for a field of the group.
+    pub(super) rule: Option<usize>,
+    /// The field, followed by the name of a label or annotation. Empty for the whole rule.
+    pub(super) path: Vec<String>,
+    /// The byte of the value at which the mistake is.
+    pub(super) at: usize,
+    pub(crate) message: String,
+}
+
+type Checked<T> = Result<T, Flaw>;
+
+impl Group {
+    /// Returns the interval of a group that has passed the checks, without compiling it again.
+    pub(crate) fn interval_of(spec: &GroupSpec) -> Duration {
+        interval(spec).unwrap_or(INTERVAL)
+    }
+
+    /// Returns the group, or the first mistake in its own fields and in each rule.
+    pub(crate) fn compile(spec: GroupSpec) -> Result<Self, Vec<Flaw>> {
+        let (mut rules, mut flaws) = (Vec::new(), Vec::new());
+        let checked = check_group(&spec);
+        // A wrong label of the group would be reported again for each rule.
+        let labels = if checked.is_ok() { spec.labels.clone() } else { Pairs::new() };
+        let times = checked.map_err(|flaw| flaws.push(flaw)).unwrap_or_default();
+        for (at, rule) in spec.rules.iter().enumerate().take(RULES_MAX) {
+            match compile_rule(rule, &labels) {
+                Ok(rule) => rules.push(rule),
+                Err(flaw) => flaws.push(Flaw { rule: Some(at), ..flaw }),
+            }
+        }
+        let ((interval, query_offset), limit) = (times, spec.limit.unwrap_or(0) as usize);
+        if flaws.is_empty() { Ok(Self { spec, interval, query_offset, limit, rules }) } else { Err(flaws) }
+    }
+}
+
+/// Refuses a name of a namespace, group or alert that lists and messages could not show.
+pub fn check_name(name: &str) -> Result<(), String> {
+    if name.trim().is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+        return Err(format!("a name must be one line of 1 to {NAME_BYTES_MAX} bytes"));
+    }
+    // Clients and proxies remove these from the path of a URL.
+    if matches!(name, "." | "..") { Err(format!("{name:?} cannot be a name")) } else { Ok(()) }
+}
+
+/// Returns the interval and the offset.
+fn check_group(spec: &GroupSpec) -> Checked<(Duration, Option<Duration>)> {
+    check_name(&spec.name).map_err(|why| flaw(&["name"], why))?;
+    let bytes = serde_json::to_string(spec).expect("plain fields can be written as JSON").len();
+    if bytes > GROUP_BYTES_MAX {
+        return Err(flaw(&["name"], format!("the group takes {bytes} bytes, more than {GROUP_BYTES_MAX}; split it")));
+    }
+    check_names("labels", &spec.labels)?;
+    if spec.rules.iter().any(|rule| rule.alert.is_some()) {
+        templates("labels", &spec.labels)?;
+    }
+    Ok((interval(spec)?, duration("query_offset", spec.query_offset.as_deref())?))
+}
+
+fn interval(spec: &GroupSpec) -> Checked<Duration> {
+    let interval = duration("interval", spec.interval.as_deref())?.filter(|interval| !interval.is_zero());
+    let interval = interval.unwrap_or(INTERVAL);
+    if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval) {
+        return Err(flaw(&["interval"], "the interval must be from 1s to 31d"));
+    }
+    Ok(interval)
+}
+
+fn compile_rule(spec: &RuleSpec, group_labels: &Pairs) -> Checked<Rule> {
+    let is_alert = check_kind(spec)?;
+    let hold = duration("for", spec.hold.as_deref())?.unwrap_or_default();
+    let keep_firing_for = duration("keep_firing_for", spec.keep_firing_for.as_deref())?.unwrap_or_default();
+    let unused = [("for", !hold.is_zero()), ("keep_firing_for", !keep_firing_for.is_zero())];
+    let mut unused = unused.into_iter().chain([("annotations", !spec.annotations.is_empty())]);
+    if let Some((field, _)) = unused.find(|(_, is_set)| *is_set && !is_alert) {
+        return Err(flaw(&[field], "a recording rule cannot have this field"));
+    }
+    if spec.expr.trim().is_empty() {
+        return Err(flaw(&[], "a rule needs the field expr"));
+    }
+    let expr = logql::parse(&spec.expr).map_err(|error| in_query(&spec.expr, error))?;
+    let condition = Condition::of(&expr, &spec.annotations).map_err(|why| flaw(&["annotations"], why))?;
+    check_query(&expr)?;
+    check_names("labels", &spec.labels)?;
+    check_names("annotations", &spec.annotations)?;
+    let labels: Pairs = group_labels.clone().into_iter().chain(spec.labels.clone()).collect();
+    let label_templates = if is_alert { templates("labels", &labels)? } else { Vec::new() };
+    let (name, annotations) = (spec.name().to_owned(), templates("annotations", &spec.annotations)?);
+    Ok(Rule { name, is_alert, expr, condition, hold, keep_firing_for, labels, label_templates, annotations })
+}
+
+/// Checks the name, and returns whether the rule is an alerting rule.
+fn check_kind(spec: &RuleSpec) -> Checked<bool> {
+    match (&spec.alert, &spec.record) {
+        (Some(name), None) => check_name(name).map(|()| true).map_err(|why| flaw(&["alert"], why)),
+        (None, Some(name)) if is_identifier(&name.replace(':', "_")) => Ok(false),
+        (None, Some(_)) => {
+            Err(flaw(&["record"], "the name of a metric has letters, digits, _ and :, and does not begin with a digit"))
+        }
+        (None, None) => Err(flaw(&[], "a rule needs the field alert or record")),
+        (Some(_), Some(_)) => Err(flaw(&["record"], "a rule cannot have both alert and record")),
+    }
+}
+
+fn check_query(expr: &Expr) -> Checked<()> {
+    if let Expr::Log(_) = expr {
+        let why = "a rule needs a query for numbers, not for lines; write sum(count_over_time(QUERY [5m])) > 0";
+        return Err(flaw(&["expr"], why));
+    }
+    let params = QueryParams::instant(Timestamp::from_nanos(i64::MAX / 2));
+    logql::plan(expr, &params).map(drop).map_err(|error| flaw(&["expr"], error.to_string()))
+}
+
+fn in_query(text: &str, ParseError { line, column, message }: ParseError) -> Flaw {
+    Flaw { at: offset_of(text, line, column), ..flaw(&["expr"], message) }
+}
+
+fn check_names(field: &str, pairs: &Pairs) -> Checked<()> {
+    if pairs.len() > PAIRS_MAX {
+        return Err(flaw(&[field], format!("at most {PAIRS_MAX} are allowed")));
+    }
+    let Some(name) = pairs.keys().find(|name| !is_identifier(name) || *name == "__name__") else { return Ok(()) };
+    Err(flaw(&[field, name], "a name has letters, digits and _, does not begin with a digit, and is not __name__"))
+}
+
+fn is_identifier(name: &str) -> bool {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    name.starts_with(|c: char| !c.is_ascii_digit()) && name.bytes().all(is_valid) && name.len() <= NAME_BYTES_MAX
+}
+
+fn templates(field: &'static str, pairs: &Pairs) -> Checked<Vec<(String, AlertTemplate)>> {
+    let parse = |(name, text): (&String, &String)| match AlertTemplate::parse(field, text) {
+        Ok(template) => Ok((name.clone(), template)),
+        Err(error) => Err(Flaw { at: error.at, ..flaw(&[field, name], error.message) }),
+    };
+    pairs.iter().map(parse).collect()
+}
+
+/// Parses a duration. Accepts only Prometheus' form, because Grafana and lokitool get the text back and must read it.
+fn duration(field: &str, text: Option<&str>) -> Checked<Option<Duration>> {
+    let Some(text) = text else { return Ok(None) };
+    let mut units = ["y", "w", "d", "h", "m", "s", "ms"].into_iter();
+    let mut written = text.split(|c: char| c.is_ascii_digit()).filter(|unit| !unit.is_empty());
+    let is_in_order = written.all(|unit| units.any(|known| known == unit));
+    let parsed = if text == "0" { Some(Duration::ZERO) } else { parse_duration(text).ok().filter(|_| is_in_order) };
+    let why = || format!("{text:?} is not a duration; write it like 30s, 5m, 1h30m or 2d");
+    parsed.map(Some).ok_or_else(|| flaw(&[field], why()))
+}
+
+fn flaw(path: &[&str], message: impl Into<String>) -> Flaw {
+    Flaw { rule: None, path: path.iter().map(|&part| part.to_owned()).collect(), at: 0, message: message.into() }
+}
+
+/// The default interval, as in Prometheus and Loki.
+const INTERVAL: Duration = Duration::from_mins(1);
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_hours(31 * 24);
+/// Maximum size of a group as JSON. With its namespace, tenant and selector, it must fit into one policy.
+const GROUP_BYTES_MAX: usize = 60 << 10;
+/// More rules than a group of that size can have. The further rules of a larger group are not checked.
+const RULES_MAX: usize = GROUP_BYTES_MAX / 16;
+const NAME_BYTES_MAX: usize = 250;
+/// Maximum labels of a rule or group, and maximum annotations of a rule.
+const PAIRS_MAX: usize = 64;

@@ -1,0 +1,309 @@
+//! Reads rule files and single groups, and reports each mistake with its position.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
+use logmesh_runtime::config::nearest;
+use thiserror::Error;
+
+use super::compile::Flaw;
+use super::yaml::{self, Node, Value};
+use super::{Group, check_name};
+use crate::alert::Pairs;
+
+/// A valid group of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Namespaced {
+    /// The namespace, if the file names one.
+    pub namespace: Option<String>,
+    /// The group.
+    pub group: GroupSpec,
+}
+
+/// A mistake in a rule file.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("line {line}, column {column}: {message}")]
+pub struct RuleError {
+    /// The line, from 1.
+    pub line: usize,
+    /// The column in characters, from 1.
+    pub column: usize,
+    /// The mistake, after the names of its rule and field.
+    pub message: String,
+}
+
+/// The mistakes of a file, at least one.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub struct RuleErrors(pub Vec<RuleError>);
+
+type Read<T> = Result<T, RuleError>;
+
+/// Reads and checks a file. Each of its documents is a rule file of Prometheus, perhaps with lokitool's `namespace`; a
+/// Kubernetes resource with such a `spec`, or a ConfigMap with such files; one group or a list of them; or groups by
+/// namespace, as the API lists them. Other Kubernetes resources are skipped.
+pub fn read_rule_file(bytes: &[u8]) -> Result<Vec<Namespaced>, RuleErrors> {
+    read_with(bytes, |source, documents| {
+        let (mut groups, mut errors) = (Vec::new(), Vec::new());
+        let embedded = documents.iter().flat_map(embedded_files).map(|(name, file)| read_embedded(source, name, file));
+        for read in [read_documents(source, documents)].into_iter().chain(embedded) {
+            match read {
+                Ok(more) => groups.extend(more),
+                Err(RuleErrors(more)) => errors.extend(more),
+            }
+            if errors.len() >= ERRORS_MAX {
+                break;
+            }
+        }
+        if errors.is_empty() { Ok(groups) } else { Err(RuleErrors(errors)) }
+    })
+}
+
+/// Returns the names and texts of the rule files in a ConfigMap, as Loki's Helm chart takes them.
+fn embedded_files(document: &Node) -> impl Iterator<Item = &(Node, Node)> {
+    let data = document.field("data").filter(|_| document.field("kind").and_then(Node::text) == Some("ConfigMap"));
+    let files = data.and_then(|data| entries(data, "").ok()).unwrap_or_default();
+    files.iter().filter(|(_, file)| file.text().is_some_and(|text| text.contains("groups") && text.contains("rules")))
+}
+
+/// Reads a file of a ConfigMap. Its name is the default namespace, and mistakes get their position in `source`.
+fn read_embedded(source: &str, name: &Node, file: &Node) -> Result<Vec<Namespaced>, RuleErrors> {
+    let (name, text) = (read_namespace(name)?, file.text().unwrap_or_default());
+    let stem = name.strip_suffix(".yaml").or(name.strip_suffix(".yml")).unwrap_or(&name);
+    let outside =
+        |RuleError { line, column, message }| file.error_within(source, yaml::offset_of(text, line, column), message);
+    let mut groups = read_with(text.as_bytes(), read_documents)
+        .map_err(|RuleErrors(errors)| RuleErrors(errors.into_iter().map(outside).collect()))?;
+    for group in &mut groups {
+        group.namespace.get_or_insert_with(|| stem.to_owned());
+    }
+    Ok(groups)
+}
+
+/// Passes the text and its documents to `read`, and adds the hidden causes of mistakes.
+fn read_with<T>(bytes: &[u8], read: fn(&str, &[Node]) -> Result<T, RuleErrors>) -> Result<T, RuleErrors> {
+    let mut source = yaml::decode(bytes)?;
+    let mut result = yaml::load(&mut source).map_err(RuleErrors::from).and_then(|documents| read(&source, &documents));
+    if let Err(RuleErrors(errors)) = &mut result {
+        errors.iter_mut().for_each(|error| yaml::explain(&source, error));
+    }
+    result
+}
+
+fn read_documents(source: &str, documents: &[Node]) -> Result<Vec<Namespaced>, RuleErrors> {
+    let (mut groups, mut errors, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for document in documents {
+        for (namespace, node) in groups_of(document)? {
+            match read_group(source, &node) {
+                Ok(Group { spec, .. }) if !names.insert((namespace.clone(), spec.name.clone())) => {
+                    errors.push(node.error(format!("the group {:?} appears twice", spec.name)));
+                }
+                Ok(group) => groups.push(Namespaced { namespace, group: group.spec }),
+                Err(RuleErrors(more)) => errors.extend(more),
+            }
+            if errors.len() >= ERRORS_MAX {
+                return Err(RuleErrors(errors));
+            }
+        }
+    }
+    if errors.is_empty() { Ok(groups) } else { Err(RuleErrors(errors)) }
+}
+
+impl Group {
+    /// Reads and checks one group in YAML or JSON.
+    pub fn parse(bytes: &[u8]) -> Result<Self, RuleErrors> {
+        read_with(bytes, |source, documents| match documents {
+            [group] if group.entry("groups").is_none() => read_group(source, group),
+            _ => {
+                let why = "send one group with name and rules; `logmesh alerts load` takes whole files";
+                Err(RuleError { line: 1, column: 1, message: why.to_owned() }.into())
+            }
+        })
+    }
+}
+
+/// Returns the groups of a document, each with its namespace.
+fn groups_of(document: &Node) -> Read<Vec<(Option<String>, Node)>> {
+    let within = |namespace: Option<&Node>, list: &Node| -> Read<Vec<_>> {
+        let namespace = namespace.map(read_namespace).transpose()?;
+        Ok(items(list, "groups")?.iter().map(|group| (namespace.clone(), group.clone())).collect())
+    };
+    if let Value::List(_) = *document.value {
+        return within(None, document);
+    }
+    let fields = entries(document, "a rule file")?;
+    let is_list_of_groups = |list: &Node| items(list, "").is_ok_and(|groups| groups.iter().all(has_rules));
+    if let Some((_, groups)) = document.entry("groups") {
+        // Other keys can hold the anchors of shared parts.
+        let mut keys = fields.iter().filter(|(_, value)| !value.has_anchor).map(|(key, _)| key);
+        keys.try_for_each(|key| check_key(key, &["groups", "namespace"]))?;
+        within(document.field("namespace"), groups)
+    } else if let Some(groups) = document.field("spec").and_then(|spec| spec.field("groups")) {
+        within(document.field("metadata").and_then(|metadata| metadata.field("name")), groups)
+    } else if document.entry("apiVersion").and(document.entry("kind")).is_some() {
+        Ok(Vec::new())
+    } else if has_rules(document) && document.entry("name").is_some() {
+        Ok(vec![(None, document.clone())])
+    } else if fields.iter().all(|(key, list)| is_list_of_groups(list) && !is_misspelt_groups(key)) {
+        Ok(fields.iter().map(|(namespace, list)| within(Some(namespace), list)).collect::<Read<Vec<_>>>()?.concat())
+    } else {
+        Err(document.error("a rule file needs the field groups"))
+    }
+}
+
+fn has_rules(group: &Node) -> bool {
+    group.entry("rules").is_some()
+}
+
+fn is_misspelt_groups(key: &Node) -> bool {
+    key.text().is_some_and(|name| ["group", "groups"].contains(&&*name.to_lowercase()))
+}
+
+fn read_namespace(node: &Node) -> Read<String> {
+    let name = text(node, "namespace")?;
+    check_name(&name).map(|()| name).map_err(|why| node.error(format!("namespace: {why}")))
+}
+
+fn read_group(source: &str, node: &Node) -> Result<Group, RuleErrors> {
+    let mut spec = read_own_fields(node)?;
+    let all = node.field("rules").map_or(Ok(&[][..]), |rules| items(rules, "rules"))?;
+    let (mut nodes, mut errors) = (Vec::new(), Vec::new());
+    for rule in all {
+        match read_rule(rule) {
+            Ok(read) => {
+                spec.rules.push(read);
+                nodes.push(rule);
+            }
+            Err(error) => errors.push(named(rule, error)),
+        }
+    }
+    match Group::compile(spec) {
+        Ok(group) if errors.is_empty() => return Ok(group),
+        Ok(_) => {}
+        Err(flaws) => errors.extend(flaws.into_iter().take(ERRORS_MAX).map(|flaw| match flaw.rule {
+            Some(at) => named(nodes[at], locate(source, nodes[at], flaw)),
+            None => locate(source, node, flaw),
+        })),
+    }
+    errors.sort_by_key(|error| (error.line, error.column));
+    errors.truncate(ERRORS_MAX);
+    Err(RuleErrors(errors))
+}
+
+fn read_own_fields(node: &Node) -> Read<GroupSpec> {
+    let known = ["name", "interval", "query_offset", "evaluation_delay", "limit", "labels", "rules"];
+    entries(node, "a group")?.iter().try_for_each(|(key, _)| check_key(key, &known))?;
+    let number =
+        |limit: &Node| text(limit, "limit")?.parse().map_err(|_| limit.error("limit: expected a whole number"));
+    Ok(GroupSpec {
+        name: optional(node, "name")?.ok_or_else(|| node.error("a group needs the field name"))?,
+        interval: optional(node, "interval")?,
+        // Mimir has an older name for the offset.
+        query_offset: optional(node, "query_offset")?.or(optional(node, "evaluation_delay")?),
+        limit: node.field("limit").map(number).transpose()?,
+        labels: pairs(node, "labels")?,
+        rules: Vec::new(),
+    })
+}
+
+fn read_rule(node: &Node) -> Read<RuleSpec> {
+    let known = ["alert", "record", "expr", "for", "keep_firing_for", "labels", "annotations"];
+    entries(node, "a rule")?.iter().try_for_each(|(key, _)| check_key(key, &known))?;
+    Ok(RuleSpec {
+        alert: optional(node, "alert")?,
+        record: optional(node, "record")?,
+        expr: optional(node, "expr")?.unwrap_or_default(),
+        hold: optional(node, "for")?,
+        keep_firing_for: optional(node, "keep_firing_for")?,
+        labels: pairs(node, "labels")?,
+        annotations: pairs(node, "annotations")?,
+    })
+}
+
+/// Finds the value of a flaw below the node of its rule or group.
+fn locate(source: &str, owner: &Node, Flaw { path, at, message, .. }: Flaw) -> RuleError {
+    let (mut key, mut value) = (owner, owner);
+    for name in &path {
+        let Some(entry) = value.entry(name) else { break };
+        (key, value) = (&entry.0, &entry.1);
+    }
+    let message = if path.is_empty() { message } else { format!("{}: {message}", path.join(".")) };
+    if value.text().is_some() { value.error_within(source, at, message) } else { key.error(message) }
+}
+
+/// Begins the message with the name of the rule.
+fn named(rule: &Node, error: RuleError) -> RuleError {
+    let Some(name) = rule.field("alert").or(rule.field("record")).and_then(Node::text) else { return error };
+    RuleError { message: format!("rule {:?}: {}", shortened(name), error.message), ..error }
+}
+
+fn check_key(key: &Node, known: &[&str]) -> Read<()> {
+    let name = key.text().unwrap_or_default();
+    if known.contains(&name) {
+        return Ok(());
+    }
+    let advice = match nearest(shortened(name), known.iter().copied()) {
+        Some(near) => format!("did you mean {near}?"),
+        None => format!("use {}", known.join(", ")),
+    };
+    Err(key.error(format!("unknown field {:?}; {advice}", shortened(name))))
+}
+
+fn shortened(name: &str) -> &str {
+    &name[..name.floor_char_boundary(SHOWN_BYTES_MAX)]
+}
+
+/// Returns a field that is neither missing nor empty.
+fn optional(node: &Node, field: &str) -> Read<Option<String>> {
+    Ok(node.field(field).map(|value| text(value, field)).transpose()?.filter(|text| !text.is_empty()))
+}
+
+fn pairs(node: &Node, field: &str) -> Read<Pairs> {
+    let pair = |(key, value): &(Node, Node)| Ok((text(key, field)?, text(value, field)?));
+    node.field(field).map_or(Ok(&[][..]), |map| entries(map, field))?.iter().map(pair).collect()
+}
+
+fn text(node: &Node, field: &str) -> Read<String> {
+    match &*node.value {
+        Value::Null => Ok(String::new()),
+        Value::Text(text) => Ok(text.clone()),
+        Value::List(_) | Value::Map(_) => {
+            Err(node.error(format!("{field}: expected text; put quotes around a value that begins with {{ or [")))
+        }
+    }
+}
+
+fn items<'n>(node: &'n Node, field: &str) -> Read<&'n [Node]> {
+    match &*node.value {
+        Value::Null => Ok(&[]),
+        Value::List(items) => Ok(items),
+        Value::Text(_) | Value::Map(_) => {
+            Err(node.error(format!("{field}: expected a list, whose items begin with -")))
+        }
+    }
+}
+
+fn entries<'n>(node: &'n Node, what: &str) -> Read<&'n [(Node, Node)]> {
+    let Value::Map(entries) = &*node.value else {
+        return Err(node.error(format!("{what} must have the form `name: value`")));
+    };
+    Ok(entries)
+}
+
+impl From<RuleError> for RuleErrors {
+    fn from(error: RuleError) -> Self {
+        Self(vec![error])
+    }
+}
+
+impl fmt::Display for RuleErrors {
+    /// Prints one line for each mistake.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+    }
+}
+
+/// Number of mistakes after which the rest of a file is not read.
+const ERRORS_MAX: usize = 50;
+/// Maximum length of a name in a message.
+const SHOWN_BYTES_MAX: usize = 100;

@@ -1,0 +1,303 @@
+//! Evaluates the groups of rules that are this node's duty.
+//!
+//! The [`catalog`] follows the policies. Each group is a duty, whose opaque state is a [`GroupState`]. An [`Evaluation`]
+//! leads from one state to the next.
+
+mod alerting;
+mod catalog;
+mod evaluation;
+mod lines;
+mod memory;
+mod ports;
+mod recording;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use logmesh_api::alerts::states::GroupStatus;
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::config::AlertSettings;
+use logmesh_runtime::jobs::Outcome;
+use logmesh_runtime::policies::PolicyTable;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore, watch};
+
+pub(crate) use self::catalog::BuiltIn;
+use self::catalog::Catalog;
+pub use self::catalog::Loaded;
+use self::evaluation::Evaluation;
+pub use self::memory::without_erased;
+use self::memory::{GroupState, RuleMemory};
+pub(crate) use self::ports::{Queries, Receivers};
+use super::alert::{Alert, Notice};
+use super::duties::{Duties, Evaluate, Turn};
+use super::history::History;
+use super::rule::Group;
+
+/// Evaluates the groups that are this node's duty.
+pub struct Ruler {
+    parts: Parts,
+    catalog: Mutex<Arc<Catalog>>,
+    /// The last result for each group that this node has evaluated. It also has what is not handed over, such as lines.
+    remembered: Mutex<BTreeMap<String, Remembered>>,
+    /// Limits the queries of all rules, so that they leave room for those of people.
+    permits: Semaphore,
+    built_in_changed: Notify,
+}
+
+/// The surroundings of a ruler.
+pub struct Parts {
+    /// `external_url` is set, and has no final slash.
+    pub settings: AlertSettings,
+    /// Answers the queries of rules.
+    pub queries: Arc<dyn Queries>,
+    /// Maximum queries of rules at a time.
+    pub queries_max: usize,
+    /// Takes alerts and samples.
+    pub receivers: Arc<dyn Receivers>,
+    /// Records the changes of alerts.
+    pub history: History,
+    /// Has the groups of rules.
+    pub policies: watch::Receiver<Arc<PolicyTable>>,
+    /// Has the names of the nodes.
+    pub seen: watch::Receiver<Arc<Seen>>,
+}
+
+struct Remembered {
+    group: Arc<Loaded>,
+    state: GroupState,
+    /// The hash of the encoded state.
+    hash: blake3::Hash,
+    /// The version of the tenant's deletions when the turn began.
+    deletions: Option<u64>,
+}
+
+impl Ruler {
+    /// Returns a ruler, which evaluates nothing until [`Ruler::run`].
+    pub fn new(parts: Parts) -> Self {
+        let permits = Semaphore::new(parts.queries_max);
+        Self {
+            parts,
+            catalog: Mutex::default(),
+            remembered: Mutex::default(),
+            permits,
+            built_in_changed: Notify::new(),
+        }
+    }
+
+    /// Keeps one duty for each group, as long as the node runs. Sleeps while the policies do not change.
+    pub async fn run(self: &Arc<Self>, duties: &Duties) -> Outcome {
+        let (ruler, mut policies) = (self.clone(), self.parts.policies.clone());
+        let evaluate: Evaluate = Arc::new(move |turn| ruler.clone().take_turn(turn).boxed());
+        let (mut listed, mut catalog) = (BTreeMap::new(), self.catalog());
+        loop {
+            let before = std::mem::replace(&mut catalog, self.catalog());
+            self.adopt_removed_groups(duties, &before, &catalog).await;
+            for (source, groups) in catalog.by_source() {
+                let wanted: Vec<_> = groups.map(|group| (group.id.clone(), group.interval())).collect();
+                if listed.insert(source, wanted.clone()).as_ref() != Some(&wanted) {
+                    duties.set(source, wanted, evaluate.clone());
+                }
+            }
+            self.end_removed_groups(&catalog, Clock::timestamp());
+            tokio::select! {
+                changed = policies.changed() => if changed.is_err() { return Ok(()) },
+                () = self.built_in_changed.notified() => {}
+            }
+        }
+    }
+
+    /// Sets or removes the group about the mesh itself, whose rules get their observations from a function.
+    pub fn set_built_in(&self, built_in: Option<(Group, BuiltIn)>) {
+        let mut catalog = self.catalog.lock();
+        *catalog = Arc::new(catalog.with_built_in(built_in));
+        self.built_in_changed.notify_one();
+    }
+
+    /// Returns the groups that a reader may see, in the order of their namespaces and names. The empty tenant stands
+    /// for the mesh.
+    pub fn groups(&self, tenants: &[String], selector: Option<&str>) -> Vec<Arc<Loaded>> {
+        let mut groups: Vec<_> =
+            self.catalog().all().filter(|group| group.stored.is_visible(tenants, selector)).cloned().collect();
+        groups.sort_by_cached_key(|group| (group.stored.tenant.is_empty(), group.stored.key()));
+        groups
+    }
+
+    /// Returns the numbers of alerting and recording rules of each tenant.
+    pub fn rule_counts(&self) -> BTreeMap<String, (usize, usize)> {
+        let mut counts = BTreeMap::<String, (usize, usize)>::new();
+        for stored in self.catalog().all().map(|group| &group.stored).filter(|stored| !stored.tenant.is_empty()) {
+            let (alerting, recording) = counts.entry(stored.tenant.clone()).or_default();
+            let alerts = stored.spec.rules.iter().filter(|rule| rule.alert.is_some()).count();
+            (*alerting, *recording) = (*alerting + alerts, *recording + stored.spec.rules.len() - alerts);
+        }
+        counts
+    }
+
+    /// Describes the rules whose last evaluation on this node has failed. Leaves out the errors, which can quote lines.
+    pub fn failing(&self) -> Vec<String> {
+        let (catalog, now, mut failing) = (self.catalog(), Clock::timestamp(), Vec::new());
+        for (id, Remembered { group, state, .. }) in self.remembered.lock().iter() {
+            // Another node may evaluate the group by now.
+            let is_current = catalog.get(id).is_some_and(|present| Arc::ptr_eq(&present, group))
+                && state.at.is_some_and(|at| is_recent(at, group.interval(), now));
+            let rules = state.rules.iter().filter(|rule| is_current && rule.error.is_some());
+            failing
+                .extend(rules.map(|rule| format!("the rule {:?} of the tenant {:?}", rule.name, group.stored.tenant)));
+        }
+        failing
+    }
+
+    /// Returns the states of groups, wherever they are evaluated.
+    pub async fn statuses(&self, duties: &Duties, groups: Vec<Arc<Loaded>>) -> Vec<GroupStatus> {
+        let of_source = |source| {
+            let keys = groups.iter().filter(|group| group.source() == source).map(|group| group.id.clone());
+            duties.states(source, keys.collect())
+        };
+        let found = futures::future::join_all(catalog::SOURCES.map(of_source)).await;
+        let states: BTreeMap<_, _> = found.into_iter().flatten().collect();
+        let status = move |group: Arc<Loaded>| {
+            let state = states.get(&group.id).map(|(_, bytes)| GroupState::decode(bytes));
+            status::of_group(&group, state.unwrap_or_default())
+        };
+        blocking(move || groups.into_iter().map(status).collect()).await
+    }
+
+    /// Evaluates a group, and returns its next state.
+    async fn take_turn(self: Arc<Self>, turn: Turn) -> Vec<u8> {
+        let Some(group) = self.catalog().get(&turn.key) else { return turn.state };
+        let (key, receivers) = (group.stored.key(), &self.parts.receivers);
+        let mut state = self.recall(&group, &turn);
+        for rule in state.align(&group.stored.spec) {
+            self.end_rule(&group, rule, turn.at);
+        }
+        let deletions = self.parts.history.deleted.borrow().masks.version(&group.stored.tenant);
+        let has_new_deletions = self.remembered.lock().get(&turn.key).is_none_or(|own| own.deletions != deletions);
+        match group.compiled().await {
+            Ok(compiled) => {
+                if has_new_deletions {
+                    compiled.rules.iter().filter_map(|rule| rule.condition.as_ref()).for_each(|it| it.forget());
+                    state.rules.iter_mut().for_each(|rule| rule.alerts.forget_lines());
+                }
+                Evaluation::new(&self, &group, &compiled, turn.at).run(&mut state).await;
+            }
+            Err(error) => state.fail(turn.at, &error),
+        }
+        (state.sent, state.node) = (receivers.sent(&key).await, Some(self.parts.history.node.clone()));
+        let (state, bytes) = if state.has_alerts() { blocking(|| encoded(state)).await } else { encoded(state) };
+        let remembered = Remembered { group, state, hash: blake3::hash(&bytes), deletions };
+        self.remembered.lock().insert(turn.key.clone(), remembered);
+        if self.catalog().get(&turn.key).is_none() {
+            self.end_removed_groups(&self.catalog(), turn.at);
+        }
+        bytes
+    }
+
+    /// Returns the state with which a turn begins, and tells the receivers what was already sent.
+    fn recall(&self, group: &Loaded, turn: &Turn) -> GroupState {
+        let (hash, key) = (blake3::hash(&turn.state), group.stored.key());
+        let own = self.remembered.lock().get(&turn.key).filter(|own| own.hash == hash).map(|own| own.state.clone());
+        let mut state = own.unwrap_or_else(|| GroupState::decode(&turn.state));
+        self.parts.receivers.restore(&key, std::mem::take(&mut state.sent));
+        for mut rival in turn.rivals.iter().map(|bytes| GroupState::decode(bytes)) {
+            self.parts.receivers.restore(&key, std::mem::take(&mut rival.sent));
+            let is_recent = rival.at.is_some_and(|at| is_recent(at, group.interval(), turn.at));
+            state.absorb(rival, is_recent);
+        }
+        state.clamp(turn.at);
+        state
+    }
+
+    /// Remembers the states of removed groups that no live node has in its memory, because their node has restarted or
+    /// left since their last turn. Their alerts would otherwise never be resolved.
+    async fn adopt_removed_groups(&self, duties: &Duties, before: &Catalog, catalog: &Catalog) {
+        let is_unknown = |id: &String| catalog.get(id).is_none() && !self.remembered.lock().contains_key(id);
+        for source in catalog::SOURCES {
+            let ids = before.all().filter(|group| group.source() == source).map(|group| group.id.clone());
+            let removed: Vec<String> = ids.filter(is_unknown).collect();
+            if removed.is_empty() {
+                continue;
+            }
+            for (id, (node, bytes)) in duties.states(source, removed).await {
+                let is_live_peer = self.parts.seen.borrow().view.peers.get(&node).is_some_and(|peer| peer.live);
+                let Some(group) = before.get(&id).filter(|_| !is_live_peer) else { continue };
+                let mut state = GroupState::decode(&bytes);
+                self.parts.receivers.restore(&group.stored.key(), std::mem::take(&mut state.sent));
+                self.remembered
+                    .lock()
+                    .insert(id, Remembered { group, state, hash: blake3::hash(&bytes), deletions: None });
+            }
+        }
+    }
+
+    /// Resolves the alerts of the groups that are gone, if this node has evaluated them last.
+    fn end_removed_groups(&self, catalog: &Catalog, now: Timestamp) {
+        let removed: Vec<_> = self.remembered.lock().extract_if(.., |id, _| catalog.get(id).is_none()).collect();
+        for (_, Remembered { group, state, .. }) in removed {
+            if state.at.is_some_and(|at| is_recent(at, group.interval(), now)) {
+                state.rules.into_iter().for_each(|rule| self.end_rule(&group, rule, now));
+            }
+        }
+    }
+
+    fn end_rule(&self, group: &Loaded, mut rule: RuleMemory, at: Timestamp) {
+        if rule.is_alert {
+            self.parts.history.record(&group.stored, &rule.name, at, rule.alerts.end(at));
+            self.notify(group, &rule, at, rule.alerts.to_send());
+        } else if self.catalog().get(&group.id).is_none() || !group.records() {
+            self.parts.receivers.end_series(&group.stored.key());
+        }
+    }
+
+    fn notify(&self, group: &Loaded, rule: &RuleMemory, at: Timestamp, alerts: Vec<Alert>) {
+        self.parts.receivers.notify(Notice {
+            group: group.stored.key(),
+            selector: group.stored.selector.clone(),
+            rule: rule.name.clone(),
+            namesake: rule.namesake,
+            interval: group.interval(),
+            at,
+            alerts,
+        });
+    }
+
+    /// Returns the groups of the present policies.
+    fn catalog(&self) -> Arc<Catalog> {
+        let mut catalog = self.catalog.lock();
+        let table = self.parts.policies.borrow().clone();
+        if !catalog.is_of(&table) {
+            *catalog = Arc::new(catalog.with_table(table));
+        }
+        catalog.clone()
+    }
+}
+
+fn encoded(state: GroupState) -> (GroupState, Vec<u8>) {
+    let bytes = state.encode();
+    (state, bytes)
+}
+
+/// Returns whether an evaluation at `at` is one of the last ones before `now`.
+fn is_recent(at: Timestamp, interval: Duration, now: Timestamp) -> bool {
+    now <= at.saturating_add(2 * interval + TAKEOVER_MAX)
+}
+
+/// Runs work that can take long on another thread. Its panic becomes that of the caller.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+/// The time within which another node takes a group over. A guess.
+const TAKEOVER_MAX: Duration = Duration::from_secs(30);

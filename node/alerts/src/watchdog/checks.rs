@@ -1,0 +1,248 @@
+//! The rules of the built-in group, and what each finds in the facts about the mesh.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use logmesh_api::problems::{self, called, short};
+use logmesh_api::status::{Member, MemberState};
+use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::config::show_duration;
+use serde_json::json;
+
+use super::{Trouble, Troubles, interval};
+use crate::alert::{Observed, Pairs};
+
+/// A rule about the mesh. `deploy/examples/prometheus-rules.yaml` has one with the same name.
+pub struct Check {
+    name: &'static str,
+    severity: &'static str,
+    /// The rule's `for`, in fifths of `alerts.watch_after`.
+    fifths: u32,
+    /// Returns the problems that the rule reports.
+    pub find: fn(&Facts) -> Vec<Observed>,
+}
+
+/// The mesh as the evaluating node sees it.
+pub struct Facts {
+    /// The time of the evaluation.
+    pub at: Timestamp,
+    /// The setting `alerts.watch_after`.
+    pub watch_after: Duration,
+    /// The setting `mesh.copies`.
+    pub copies: u64,
+    /// The members, as `logmesh status` lists them.
+    pub members: Vec<Member>,
+    /// By the id of the node. Those of a node that is away are its last ones, so its alerts go on.
+    pub troubles: BTreeMap<String, Troubles>,
+    /// The tokens that expire.
+    pub tokens: Vec<Token>,
+}
+
+/// A token that expires, and that no other token of its name outlives.
+pub struct Token {
+    /// The id, which is not secret.
+    pub id: String,
+    /// The name that an operator gave it.
+    pub name: String,
+    /// The end of its validity.
+    pub expires: Timestamp,
+}
+
+/// All rules, in the order of the group.
+pub const CHECKS: &[Check] = &[
+    Check { name: "LogmeshNodeAway", severity: "critical", fifths: 5, find: away },
+    Check { name: "LogmeshCopiesMissing", severity: "critical", fifths: 5, find: copies },
+    Check { name: "LogmeshDiskRefusesRecords", severity: "critical", fifths: 1, find: unwritable },
+    Check {
+        name: "LogmeshDiskFilling",
+        severity: "warning",
+        fifths: 1,
+        find: |facts| own(facts, Trouble::DiskFilling),
+    },
+    Check {
+        name: "LogmeshCollectionFailing",
+        severity: "warning",
+        fifths: 5,
+        find: |facts| own(facts, Trouble::Collection),
+    },
+    Check { name: "LogmeshArchiveFailing", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Archive) },
+    Check { name: "LogmeshJobFailed", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Job) },
+    Check { name: "LogmeshRuleFailing", severity: "warning", fifths: 5, find: |facts| own(facts, Trouble::Rule) },
+    Check { name: "LogmeshTokenExpiring", severity: "warning", fifths: 0, find: tokens },
+    Check {
+        name: "LogmeshCertificateExpiring",
+        severity: "warning",
+        fifths: 0,
+        find: |facts| own(facts, Trouble::Certificate),
+    },
+];
+
+/// Returns the group in the form of a rule file. `keep_firing_for` covers the time that a restarted node needs to find
+/// its troubles again.
+pub fn rules(watch_after: Duration) -> String {
+    let fifths = |fifths: u32| show_duration(watch_after * fifths / 5);
+    let rules = CHECKS.iter().map(|check| {
+        json!({
+            "alert": check.name,
+            "expr": "vector(1)",
+            "for": fifths(check.fifths),
+            "keep_firing_for": fifths(1),
+            "labels": { "severity": check.severity },
+        })
+    });
+    json!({ "name": "mesh", "interval": show_duration(interval(watch_after)), "rules": rules.collect::<Vec<_>>() })
+        .to_string()
+}
+
+/// Returns whether the mesh misses a member. It does not miss a short-lived host that has handed over its records.
+pub fn is_away(member: &Member) -> bool {
+    let is_gone = matches!(member.state, MemberState::Away | MemberState::Refused);
+    !member.own && (member.given_up || (is_gone && !(member.weight == 0 && member.clean)))
+}
+
+/// Returns the number of members that hold copies for others, without those that have been away for `away_for`.
+pub fn holders(members: &[Member], away_for: Duration) -> u64 {
+    let is_lost =
+        |member: &Member| is_away(member) && member.since_seconds.is_none_or(|since| since >= away_for.as_secs_f64());
+    members
+        .iter()
+        .filter(|member| member.state != MemberState::Departed && member.weight > 0 && !is_lost(member))
+        .count() as u64
+}
+
+fn away(facts: &Facts) -> Vec<Observed> {
+    let sentence = |member: &Member| match member.state {
+        _ if member.given_up => problems::given_up(member),
+        MemberState::Refused => format!("{} is refused; `logmesh status` shows the reason", called(member)),
+        MemberState::Away
+        | MemberState::Live
+        | MemberState::Leaving
+        | MemberState::Departed
+        | MemberState::Other(_) => problems::away(member),
+    };
+    facts.members.iter().filter(|member| is_away(member)).map(|member| about(member, sentence(member))).collect()
+}
+
+/// Finds at most one alert, because one lost node makes copies miss on all others.
+fn copies(facts: &Facts) -> Vec<Observed> {
+    let (copies, holders) = (facts.copies, holders(&facts.members, facts.watch_after * 2));
+    let too_few = || {
+        (holders < copies && copies > 1).then(|| {
+            format!("each record should have {copies} copies, but only {holders} of the nodes that hold copies are up")
+        })
+    };
+    let stuck = || {
+        let live = remaining(facts).filter(|member| member.state == MemberState::Live);
+        let mut stuck =
+            live.filter_map(|member| Some((member, facts.troubles.get(&member.node)?.text(Trouble::Copies)?)));
+        let (member, text) = stuck.next()?;
+        Some(format!("{}: {text} (nodes that report missing copies: {})", called(member), 1 + stuck.count()))
+    };
+    let sentence = problems::too_few_nodes(&facts.members, copies).or_else(too_few).or_else(stuck);
+    sentence.map(|sentence| observed(Pairs::new(), sentence)).into_iter().collect()
+}
+
+fn unwritable(facts: &Facts) -> Vec<Observed> {
+    let reported = |member: &Member| Some(facts.troubles.get(&member.node)?.text(Trouble::Disk)?.to_owned());
+    remaining(facts)
+        .filter_map(|member| Some(about(member, problems::disk(member).or_else(|| reported(member))?)))
+        .collect()
+}
+
+fn own(facts: &Facts, trouble: Trouble) -> Vec<Observed> {
+    let troubled =
+        remaining(facts).filter_map(|member| Some((member, facts.troubles.get(&member.node)?.text(trouble)?)));
+    troubled.map(|(member, text)| about(member, format!("{}: {text}", called(member)))).collect()
+}
+
+fn tokens(facts: &Facts) -> Vec<Observed> {
+    let soon = facts.at.saturating_add(TOKEN_NOTICE);
+    let expiring = facts.tokens.iter().filter(|token| token.expires < soon).take(TOKENS_MAX);
+    let series = expiring.map(|Token { id, name, expires }| {
+        let verb = if *expires > facts.at { "expires" } else { "expired" };
+        let labels = [("token".to_owned(), name.clone()), ("token_id".to_owned(), id.clone())];
+        let advice = format!("create another one with the same name, or run `logmesh token revoke {id}`");
+        observed(labels.into(), format!("the token {name:?} {verb} at {}; {advice}", problems::to_the_second(*expires)))
+    });
+    series.collect()
+}
+
+fn remaining(facts: &Facts) -> impl Iterator<Item = &Member> {
+    facts.members.iter().filter(|member| member.state != MemberState::Departed)
+}
+
+fn about(member: &Member, sentence: String) -> Observed {
+    let labels = [("node", member.name.as_str()), ("node_id", short(&member.node))].into_iter();
+    let labels = labels.filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.to_owned(), value.to_owned()));
+    observed(labels.collect(), sentence)
+}
+
+fn observed(labels: Pairs, sentence: String) -> Observed {
+    Observed { labels, value: 1.0, annotations: [("summary".to_owned(), sentence)].into() }
+}
+
+/// How long before its expiry a token is reported.
+const TOKEN_NOTICE: Duration = Duration::from_hours(7 * 24);
+/// Maximum alerts about tokens. Those that expire later are left out.
+const TOKENS_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use logmesh_api::status::DiskState;
+
+    use super::*;
+
+    /// Returns the alerts about a healthy mesh of three nodes after a change of the third.
+    fn alerts(change: fn(&mut Member, &mut Troubles)) -> String {
+        let member = |name: &str| Member {
+            node: format!("id-of-node-{name}"),
+            name: name.to_owned(),
+            state: MemberState::Live,
+            weight: 1,
+            disk: DiskState::Writable,
+            since_seconds: Some(60.0),
+            ..Member::default()
+        };
+        let (mut third, mut troubles) = (member("c"), Troubles::default());
+        change(&mut third, &mut troubles);
+        let facts = Facts {
+            at: Timestamp::default(),
+            watch_after: Duration::from_mins(5),
+            copies: if third.weight == 0 { 2 } else { 3 },
+            troubles: [(third.node.clone(), Troubles::decode(&troubles.encode().unwrap_or_default()))].into(),
+            members: vec![member("a"), member("b"), third],
+            tokens: Vec::new(),
+        };
+        let found = CHECKS.iter().filter(|check| !(check.find)(&facts).is_empty());
+        found.map(|check| check.name.trim_start_matches("Logmesh")).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn only_a_member_that_the_mesh_misses_is_reported() {
+        assert_eq!(alerts(|_, _| ()), "");
+        assert_eq!(
+            alerts(|c, _| c.state = MemberState::Away),
+            "NodeAway",
+            "a restart does not add up to missing copies"
+        );
+        assert_eq!(
+            alerts(|c, _| (c.state, c.since_seconds) = (MemberState::Away, Some(600.0))),
+            "NodeAway CopiesMissing"
+        );
+        assert_eq!(alerts(|c, _| (c.state, c.weight, c.clean) = (MemberState::Away, 0, true)), "");
+        assert_eq!(alerts(|c, _| (c.state, c.weight) = (MemberState::Departed, 0)), "");
+        assert_eq!(alerts(|c, _| (c.state, c.weight, c.given_up) = (MemberState::Departed, 0, true)), "NodeAway");
+    }
+
+    #[test]
+    fn the_troubles_of_a_node_last_while_it_is_away_and_end_when_it_departs() {
+        fn fail(member: &mut Member, troubles: &mut Troubles, state: MemberState) {
+            (member.state, member.weight) = (state, 0);
+            troubles.set(Trouble::Job, ["the job tidy is down".to_owned()]);
+        }
+        assert_eq!(alerts(|c, troubles| fail(c, troubles, MemberState::Live)), "JobFailed");
+        assert_eq!(alerts(|c, troubles| fail(c, troubles, MemberState::Away)), "NodeAway JobFailed");
+        assert_eq!(alerts(|c, troubles| fail(c, troubles, MemberState::Departed)), "");
+        assert_eq!(alerts(|_, troubles| troubles.set(Trouble::Copies, ["1 segment".to_owned()])), "CopiesMissing");
+    }
+}

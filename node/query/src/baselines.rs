@@ -1,0 +1,249 @@
+//! Saved baselines, as rows of the policies. Releases without baselines pass these rows on unchanged.
+//!
+//! Like views, baselines use a fixed set of keys. Each version is one row: its [`Header`] as JSON, a line break, and its
+//! profile as JSON, compressed with zstd and in Base64. A version that is replaced or removed stays for a while as *retired*,
+//! because the history of changes has no space for it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use data_encoding::BASE64;
+use logmesh_api::baselines::Baseline;
+use logmesh_logql::compare::Profile;
+use logmesh_protocol::replica::Replica;
+use logmesh_protocol::time::Now;
+use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::policies::{Policies, PolicyError, PolicyTable};
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// A version of a baseline.
+#[derive(Clone, Debug)]
+pub struct Version {
+    /// Everything but the profile.
+    pub header: Header,
+    packed: String,
+}
+
+/// Everything about a version but its profile.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Header {
+    /// What the API shows of it.
+    pub about: Baseline,
+    /// Whether it is out of use. An undo can bring it back.
+    pub is_retired: bool,
+    /// Whether an erasure has replaced the texts of the profile by hashes.
+    pub is_concealed: bool,
+    /// The ids of deletions whose lines were already hidden when it was saved.
+    pub without: Vec<String>,
+}
+
+/// The versions in a table of policies with their keys, the one that was written last first.
+pub struct Baselines<'a>(pub Vec<(&'a str, Header)>);
+
+impl<'a> Baselines<'a> {
+    /// Reads the headers of all versions.
+    pub fn of(table: &'a PolicyTable) -> Self {
+        let read = |(key, text): (&'a str, &str)| Some((key, serde_json::from_str(text.split_once('\n')?.0).ok()?));
+        let mut rows: Vec<_> = table.with_prefix(PREFIX).filter_map(read).collect();
+        rows.sort_by_key(|(key, _)| Reverse(table.row(key).map(|row| row.version)));
+        Self(rows)
+    }
+
+    /// Returns the present version of each baseline. After a partition, the one that was written last wins.
+    pub fn present(&self) -> impl Iterator<Item = (&'a str, &Baseline)> {
+        let mut seen = BTreeSet::new();
+        let used = self.0.iter().filter(|(_, header)| !header.is_retired).map(|(key, header)| (*key, &header.about));
+        used.filter(move |(_, about)| seen.insert((&about.tenant, &about.name)))
+    }
+
+    /// Returns the present version of one baseline.
+    pub fn find(&self, tenant: &str, name: &str) -> Option<(&'a str, &Baseline)> {
+        self.present().find(|(_, about)| about.tenant == tenant && about.name == name)
+    }
+
+    /// Returns all versions of one baseline.
+    pub fn versions(&self, tenant: &str, name: &str) -> Vec<(&'a str, &Header)> {
+        let own = self.0.iter().filter(|(_, header)| header.about.tenant == tenant && header.about.name == name);
+        own.map(|(key, header)| (*key, header)).collect()
+    }
+
+    /// Returns the keys of the retired versions that must go before `about` is added.
+    fn make_room(&self, about: &Baseline) -> Result<Vec<&'a str>, BaselineError> {
+        if self.find(&about.tenant, &about.name).is_none() {
+            if self.present().filter(|(_, other)| other.tenant == about.tenant).count() >= TENANT_BASELINES_MAX {
+                return Err(BaselineError::TenantFull);
+            }
+            if self.present().count() >= BASELINES_MAX {
+                return Err(BaselineError::MeshFull);
+            }
+        }
+        let retired = self.0.iter().filter(|(_, header)| header.is_retired);
+        let own = retired.clone().filter(|(_, header)| header.about.tenant == about.tenant);
+        let surplus = own.skip(TENANT_RETIRED_MAX - 1).chain(retired.skip(SLOTS - BASELINES_MAX - 1));
+        Ok(surplus.map(|(key, _)| *key).collect())
+    }
+}
+
+impl Version {
+    /// Returns a version with a compressed profile.
+    pub fn new(header: Header, profile: &Profile) -> Self {
+        let json = serde_json::to_vec(profile).expect("plain fields can be written as JSON");
+        let packed = zstd::bulk::compress(&json, COMPRESSION_LEVEL).expect("the level is valid");
+        Self { header, packed: BASE64.encode(&packed) }
+    }
+
+    /// Returns the version at `key`, unless its row is missing or malformed.
+    pub fn read(table: &PolicyTable, key: &str) -> Option<Self> {
+        let (header, packed) = table.get(key)?.split_once('\n')?;
+        Some(Self { header: serde_json::from_str(header).ok()?, packed: packed.to_owned() })
+    }
+
+    /// Returns `None` if only a later release can read the profile.
+    pub(crate) fn profile(&self) -> Option<Profile> {
+        let packed = BASE64.decode(self.packed.as_bytes()).ok()?;
+        serde_json::from_slice(&zstd::bulk::decompress(&packed, PROFILE_BYTES_MAX).ok()?).ok()
+    }
+
+    /// Returns the version with hashes in place of its texts.
+    pub fn concealed(self) -> Self {
+        let header = Header { is_concealed: true, ..self.header.clone() };
+        let Some(mut profile) = self.profile() else { return Self { header, packed: String::new() } };
+        profile.conceal();
+        let concealed = Self::new(header.clone(), &profile);
+        // Hashes can be longer than texts. The erasure matters more than the baseline.
+        if concealed.text().len() <= ROW_BYTES_MAX { concealed } else { Self { header, packed: String::new() } }
+    }
+
+    fn text(&self) -> String {
+        format!("{}\n{}", serde_json::json!(self.header), self.packed)
+    }
+}
+
+/// Stores a retired version on all nodes. [`choose`] then makes it the present one.
+pub async fn add(
+    policies: &Policies,
+    version: Version,
+    rank: impl FnOnce(&Replica) -> Rank + Send + 'static,
+) -> Result<(), BaselineError> {
+    let (text, table) = (version.text(), policies.table());
+    if text.len() > BASELINE_BYTES_MAX || version.profile().is_none() {
+        return Err(BaselineError::TooLarge(text.len()));
+    }
+    for key in Baselines::of(&table).make_room(&version.header.about)? {
+        policies.remove(key).await?;
+    }
+    let row = move |replica: &Replica, now| {
+        let table = replica.policies();
+        let key =
+            rank(replica).free_key(table, PREFIX, SLOTS, &version.header.about.id).ok_or(BaselineError::MeshFull)?;
+        Ok(Some(table.put(&key, text, None, replica.clock_status(now).certain).map_err(PolicyError::from)?))
+    };
+    policies.change(row).await
+}
+
+/// Makes the version with this [`label`] the present one, and retires all others of the name.
+pub async fn choose(policies: &Policies, tenant: &str, name: &str, wanted: Option<&str>) -> Result<(), PolicyError> {
+    let table = policies.table();
+    let baselines = Baselines::of(&table);
+    let is_wanted = |header: &Header| Some(label(&header.about).as_str()) == wanted;
+    let mut versions = baselines.versions(tenant, name);
+    // The new version comes first, so that rules always find one.
+    versions.sort_by_key(|(_, header)| !is_wanted(header));
+    for (key, header) in versions.into_iter().filter(|(_, header)| header.is_retired == is_wanted(header)) {
+        let is_retired = !header.is_retired;
+        let retire = move |old: Version| Version { header: Header { is_retired, ..old.header }, ..old };
+        edit(policies, key, header, retire).await?;
+    }
+    Ok(())
+}
+
+/// Replaces the version that has `key`, unless another one has taken its place.
+pub async fn edit(
+    policies: &Policies,
+    key: &str,
+    header: &Header,
+    change: impl FnOnce(Version) -> Version + Send + 'static,
+) -> Result<(), PolicyError> {
+    let (key, id) = (key.to_owned(), header.about.id.clone());
+    let row = move |replica: &Replica, now: Now| {
+        let table = replica.policies();
+        let Some(old) = Version::read(table, &key).filter(|old| old.header.about.id == id) else { return Ok(None) };
+        Ok(Some(table.put(&key, change(old).text(), None, replica.clock_status(now).certain)?))
+    };
+    policies.change(row).await
+}
+
+/// Returns the text that stands for a version in the history of changes. Its form must not change.
+pub fn label(about: &Baseline) -> String {
+    format!("{} lines, saved {} as {}", about.lines, about.saved, about.id)
+}
+
+/// Returns whether a token with `selector` may use a baseline. It has values of lines, so the selectors must be equal.
+pub fn is_visible(about: &Baseline, selector: Option<&str>) -> bool {
+    selector.is_none() || about.selector.as_deref() == selector
+}
+
+/// Why a baseline is not saved.
+#[derive(Debug, PartialEq, Eq, Error)]
+pub enum BaselineError {
+    /// The baseline has this many bytes.
+    #[error(
+        "the baseline takes {0} bytes, and can have at most {BASELINE_BYTES_MAX}; choose fewer fields (--fields, --ignore) or \
+         groups (--each), or divide the fields among several baselines"
+    )]
+    TooLarge(usize),
+    /// The tenant has its maximum of baselines.
+    #[error("this tenant has its maximum of {TENANT_BASELINES_MAX} baselines; remove one")]
+    TenantFull,
+    /// The mesh has its maximum of baselines.
+    #[error("the mesh has its maximum of {BASELINES_MAX} baselines; remove one")]
+    MeshFull,
+    /// The row was not written.
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+}
+
+/// The beginning of the keys of baselines.
+pub(crate) const PREFIX: &str = "baseline/";
+/// The number of keys. Together, their rows take at most a quarter of the bytes that the policies can have.
+const SLOTS: usize = 256;
+/// Maximum baselines of all tenants. The other keys are for retired versions.
+const BASELINES_MAX: usize = 200;
+/// Maximum baselines of a tenant.
+const TENANT_BASELINES_MAX: usize = 50;
+/// Maximum retired versions of a tenant that a new version leaves. The oldest go first.
+const TENANT_RETIRED_MAX: usize = 10;
+/// Maximum size of a new row.
+const BASELINE_BYTES_MAX: usize = 60 << 10;
+/// Maximum size of a row after an erasure, with space for changes of its header.
+const ROW_BYTES_MAX: usize = 63 << 10;
+/// Maximum size of a profile as JSON.
+const PROFILE_BYTES_MAX: usize = 4 << 20;
+const COMPRESSION_LEVEL: i32 = 9;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn header(tenant: usize, name: usize, is_retired: bool) -> Header {
+        let about = Baseline { tenant: tenant.to_string(), name: name.to_string(), ..Baseline::default() };
+        Header { about, is_retired, ..Header::default() }
+    }
+
+    #[test]
+    fn limits_refuse_only_new_names_and_old_versions_make_room() {
+        let room =
+            |rows: &Baselines<'_>, tenant, name| rows.make_room(&header(tenant, name, false).about).map(|it| it.len());
+        let mut rows =
+            Baselines((0..BASELINES_MAX).map(|at| ("", header(at / TENANT_BASELINES_MAX, at, false))).collect());
+        assert_eq!(room(&rows, 0, 999), Err(BaselineError::TenantFull));
+        assert_eq!(room(&rows, 9, 0), Err(BaselineError::MeshFull));
+        assert_eq!(room(&rows, 0, 0), Ok(0));
+        rows.0.extend((0..TENANT_RETIRED_MAX).map(|_| ("", header(0, 0, true))));
+        assert_eq!([room(&rows, 0, 0), room(&rows, 1, TENANT_BASELINES_MAX)], [Ok(1), Ok(0)]);
+        rows.0.resize(SLOTS, ("", header(2, 0, true)));
+        assert_eq!(room(&rows, 1, TENANT_BASELINES_MAX), Ok(1));
+    }
+}

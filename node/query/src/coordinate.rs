@@ -1,0 +1,360 @@
+//! Runs a query over the whole mesh: sends the requests that the protocol's [`Query`] decides on, and collects the
+//! results.
+
+mod inventory;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use logmesh_api::explain::{Explanation, NodeScan};
+use logmesh_gossip::Gossip;
+use logmesh_net::{Net, RequestError};
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::query::{BriefSurvey, Completeness, Peers, Query, ScanOrder, Step};
+use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::time::TimeRange;
+use logmesh_runtime::announce::Seen;
+use logmesh_runtime::mesh::Mesh;
+use logmesh_runtime::shared_settings::SharedSettings;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::admit::{Admission, Admitted, NoMemory};
+use super::archived::Rest;
+use super::error::QueryError;
+use super::explain::{decode_report, for_client};
+use super::local::Local;
+use super::repeated::Sharing;
+use super::tenants::Scope;
+use super::wire::{
+    Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_fault_of_node,
+};
+use crate::locked_out::LockedOut;
+
+/// Runs queries over the whole mesh.
+pub struct Coordinator {
+    /// This node.
+    pub node: NodeId,
+    /// The handle to the state machine.
+    pub mesh: Mesh,
+    /// Sends requests to peers.
+    pub net: Arc<Net>,
+    /// Has the facts about peers.
+    pub gossip: Arc<Gossip>,
+    /// Scans the data of this node.
+    pub local: Local,
+    /// Limits the queries that this node coordinates.
+    pub admission: Admission,
+    /// The state of the other nodes according to gossip.
+    pub seen: watch::Receiver<Arc<Seen>>,
+    /// The mesh-wide settings, which include the number of copies.
+    pub settings: Arc<SharedSettings>,
+    /// Maximum time to wait for a node to say which batches it has. After that, the query continues without the node.
+    pub survey_timeout: Duration,
+    /// Time after which a scanning node that sends neither results nor progress counts as silent. The total time of a
+    /// scan is limited only by the timeout of the query.
+    pub silent_after: Duration,
+}
+
+/// The results of all scans of a query.
+#[derive(Default)]
+pub(super) struct ScanResults {
+    /// The partial results of the nodes, not merged yet.
+    pub(super) outcomes: Vec<Outcome>,
+    /// Whether data may be missing, and why.
+    pub(super) completeness: Completeness,
+    /// Bytes of lines and columns that were read.
+    pub(super) bytes: u64,
+    /// Rows that were read.
+    pub(super) rows: u64,
+    /// Rows that passed all filters.
+    pub(super) rows_kept: u64,
+    /// Sealed blocks that were decompressed.
+    pub(super) blocks: u64,
+    /// Number of nodes that took part.
+    pub(super) nodes: u64,
+    /// How the query was answered, as far as its scope may know.
+    pub(super) explanation: Explanation,
+    /// Whether several nodes may have read the same stream.
+    pub(super) sharing: Sharing,
+    /// Whether further passes must set [`Scope::is_gathered`].
+    pub(super) is_gathered: bool,
+    /// The nodes that can scan the archive. `None` if no node knows of one.
+    pub(super) readers: Option<Vec<NodeId>>,
+    /// The memory reserved for the results. `None` if the query needed no scan.
+    pub(super) admitted: Option<Admitted>,
+}
+
+impl Coordinator {
+    /// Runs `work` for `scope` on all nodes that have its data, and on the archive. Ends reading the archive after `time_max`.
+    pub(super) async fn run(
+        &self,
+        scope: &Scope,
+        work: Work,
+        admitted: Admitted,
+        time_max: Duration,
+    ) -> Result<ScanResults, QueryError> {
+        let deadline = tokio::time::Instant::now() + time_max;
+        let locked_out = self.locked_out().await?;
+        let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
+        if scope.is_gathered {
+            query.gather();
+        }
+        let mut results = ScanResults::default();
+        loop {
+            let began = Instant::now();
+            step = match step {
+                Step::Survey { nodes, except } => {
+                    self.survey(&mut query, (work.range(), nodes, except)).await;
+                    results.explanation.seconds.survey += began.elapsed().as_secs_f64();
+                    query.next_step()
+                }
+                Step::Scan(orders) => {
+                    let scans = self.scan_all((scope, &work), orders, &admitted).await;
+                    results.explanation.seconds.scan += began.elapsed().as_secs_f64();
+                    results.add_all(&mut query, scans)?;
+                    query.next_step()
+                }
+                Step::Restart => {
+                    results = ScanResults::default();
+                    admitted.release();
+                    query.restart(self.peers().await?)
+                }
+                Step::Done(completeness) => {
+                    results.completeness = completeness;
+                    if let Some(readers) = results.readers.take() {
+                        let (work, admitted, remainder) = (&work, &admitted, query.take_remainder());
+                        let rest = Rest { scope, work, admitted, remainder, readers, deadline };
+                        Box::pin(self.add_archive(rest, &mut results)).await?;
+                        results.explanation.seconds.scan += began.elapsed().as_secs_f64();
+                    }
+                    locked_out.note_in(&mut results.completeness);
+                    let explanation = for_client(results.explanation, scope, &work);
+                    return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
+                }
+            };
+        }
+    }
+
+    /// Returns the nodes that may accept records although the member table excuses them.
+    pub async fn locked_out(&self) -> Result<LockedOut, QueryError> {
+        let (own, seen) = (self.node, self.seen.borrow().clone());
+        let mut nodes = LockedOut::at(&self.gossip.undecryptable_sources(), &seen);
+        nodes.add_reported(&seen);
+        if nodes.is_empty() {
+            return Ok(nodes);
+        }
+        let counted = self.mesh.ask(move |replica, _| nodes.without_forgotten(own, replica.members_table()));
+        counted.await.ok_or(QueryError::Stopping)
+    }
+
+    /// Returns what the state machine and gossip know of the other nodes.
+    async fn peers(&self) -> Result<Peers, QueryError> {
+        let peers = self.mesh.ask(Peers::of).await;
+        let mut peers = peers.ok_or(QueryError::Stopping)?;
+        let seen = self.seen.borrow();
+        seen.refused.keys().for_each(|node| peers.add_refused(*node));
+        seen.view.peers.iter().for_each(|(node, peer)| peers.add_unlisted(*node, peer.live));
+        Ok(peers)
+    }
+
+    async fn survey(&self, query: &mut Query, (range, nodes, except): (TimeRange, Vec<NodeId>, Vec<NodeId>)) {
+        let (brief, except) = (&BriefSurvey::new(query.table(), range, &except), &except);
+        let surveys = nodes.into_iter().map(|node| async move {
+            if node == self.node || self.seen.borrow().version_with(node) >= Some(6) {
+                let answers = self.ask(node, Ask::Brief(brief.clone()), self.survey_timeout, None).await;
+                if !matches!(answers.as_deref(), Ok([Answer::OtherMembers])) {
+                    return (node, answers);
+                }
+            }
+            (node, self.ask(node, Ask::Survey { range, except: except.clone() }, self.survey_timeout, None).await)
+        });
+        for (node, answers) in join_all(surveys).await {
+            match answers.map(|mut answers| answers.pop()) {
+                Ok(Some(Answer::Survey { members, answer })) => query.on_survey(node, members, answer),
+                Ok(Some(Answer::Scanned(_) | Answer::Failed(_) | Answer::Unvouched | Answer::Report(_)) | None)
+                | Ok(Some(Answer::OtherMembers | Answer::Archive(_)))
+                | Err(Failure::Unvouched) => {}
+                Err(Failure::Silent(reason) | Failure::Work(reason) | Failure::Busy(reason)) => {
+                    debug!(%node, reason, "node did not answer a survey");
+                }
+            }
+        }
+    }
+
+    async fn scan_all(
+        &self,
+        (scope, work): (&Scope, &Work),
+        orders: BTreeMap<NodeId, ScanOrder>,
+        admitted: &Admitted,
+    ) -> Vec<(NodeId, Result<Parts, Failure>)> {
+        let scans = orders.into_iter().map(|(node, ScanOrder { own, assigned })| {
+            let scan = Box::new(Scan { tenants: scope.tenants.clone(), work: work.clone(), own, assigned });
+            let scan = match &scope.selector {
+                None => Ask::Scan(scan),
+                Some(selector) => Ask::ScanWithin(scan, selector.clone()),
+            };
+            async move { (node, self.scan(node, scan, admitted).await) }
+        });
+        join_all(scans).await
+    }
+
+    /// Runs a scan on one node, which may split a large result into parts.
+    pub(super) async fn scan(&self, node: NodeId, scan: Ask, admitted: &Admitted) -> Result<Parts, Failure> {
+        let (mut parts, mut report, mut note, began) = (Vec::new(), None, None, Instant::now());
+        for answer in self.ask(node, scan, self.silent_after, Some(admitted)).await? {
+            match answer {
+                Answer::Scanned(mut scanned) => {
+                    report = report.or(scanned.report.take());
+                    note = note.or(scanned.note.take());
+                    parts.push(*scanned);
+                }
+                Answer::Report(text) => report = decode_report(&text),
+                Answer::Archive(sent) => note = Some(sent),
+                Answer::Failed(message) => return Err(Failure::Work(message)),
+                Answer::Unvouched => return Err(Failure::Unvouched),
+                Answer::Survey { .. } | Answer::OtherMembers => {
+                    return Err(Failure::Silent("answered a scan with a survey".to_owned()));
+                }
+            }
+        }
+        let (report, streams) = report.map_or((None, None), |report| (Some(report.scan), report.streams));
+        let scan = NodeScan { node: node.to_string(), seconds: began.elapsed().as_secs_f64(), report };
+        if parts.is_empty() {
+            Err(Failure::Silent("empty answer".to_owned()))
+        } else {
+            Ok(Parts { parts, scan, streams, note })
+        }
+    }
+
+    /// Sends a request to a node, which can be this one, and returns all its answers. Fails if the node sends nothing
+    /// for `silent_after`. Reserves memory for the answers if `admitted` is given.
+    async fn ask(
+        &self,
+        node: NodeId,
+        ask: Ask,
+        silent_after: Duration,
+        admitted: Option<&Admitted>,
+    ) -> Result<Vec<Answer>, Failure> {
+        if node == self.node {
+            let Some(admitted) = admitted else { return Ok(vec![self.local.answer(ask).await]) };
+            return Ok(vec![self.local.answer_reserved(ask, admitted).await?]);
+        }
+        let silent = |_| Failure::Silent(format!("sent nothing for {silent_after:?}"));
+        let version = self.seen.borrow().version_with(node);
+        let version = version.ok_or_else(|| Failure::Silent("no common message version".to_owned()))?;
+        let request = timeout(silent_after, self.net.request(node, encode_ask(version, &ask)));
+        let mut response = request.await.map_err(silent)??;
+        let (mut decoder, mut answers) = (AnswerDecoder::default(), Vec::new());
+        while let Some(frame) = timeout(silent_after, response.next()).await.map_err(silent)?? {
+            if let Some(admitted) = admitted {
+                // A decoded frame takes about twice its encoded size.
+                admitted.reserve(2 * frame.len()).await?;
+            }
+            answers.extend(decoder.add(&frame)?);
+        }
+        if decoder.is_at_end() { Ok(answers) } else { Err(Failure::Silent("incomplete answer".to_owned())) }
+    }
+}
+
+/// The result of a node.
+pub(super) struct Parts {
+    pub(super) parts: Vec<Scanned>,
+    pub(super) note: Option<ArchiveNote>,
+    scan: NodeScan,
+    streams: Option<Vec<u64>>,
+}
+
+/// Why a node returned no result.
+pub(super) enum Failure {
+    /// The node did not answer. Other nodes may have the same data.
+    Silent(String),
+    /// The query failed, for example because of a limit. Other nodes are not asked instead.
+    Work(String),
+    /// Other queries use the memory that the result needs.
+    Busy(String),
+    /// The node may no longer have all segments that it wrote (see [`Answer::Unvouched`]).
+    Unvouched,
+}
+
+impl Failure {
+    /// Returns the error of the query, unless another node can take the place of `node`.
+    pub(super) fn into_error(self, node: NodeId) -> Option<QueryError> {
+        match self {
+            Self::Work(message) if is_fault_of_node(&message) => Some(QueryError::NodeFailed(message)),
+            Self::Work(message) => Some(QueryError::Invalid(message)),
+            Self::Busy(message) => Some(QueryError::Busy(message)),
+            Self::Unvouched => None,
+            Self::Silent(reason) => {
+                debug!(%node, reason, "node did not answer a scan");
+                None
+            }
+        }
+    }
+}
+
+impl From<NoMemory> for Failure {
+    fn from(error: NoMemory) -> Self {
+        match error {
+            NoMemory::Busy => Self::Busy(error.to_string()),
+            NoMemory::TooLarge => Self::Work(error.to_string()),
+        }
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        Self::Silent(error.to_string())
+    }
+}
+
+impl From<AnswerError> for Failure {
+    fn from(error: AnswerError) -> Self {
+        match error {
+            AnswerError::TooLarge => Self::Work(error.to_string()),
+            AnswerError::Unknown | AnswerError::Malformed(_) => Self::Silent(error.to_string()),
+        }
+    }
+}
+
+impl ScanResults {
+    /// Adds the results of all scans, and reports to `query` which nodes failed.
+    fn add_all(&mut self, query: &mut Query, scans: Vec<(NodeId, Result<Parts, Failure>)>) -> Result<(), QueryError> {
+        for (node, scanned) in scans {
+            match scanned {
+                Ok(mut parts) => {
+                    let note = parts.note.take();
+                    self.nodes += 1;
+                    query.on_scan(node, self.add(parts));
+                    if let Some(ArchiveNote::Read { coverage, is_reader }) = note {
+                        query.on_read(node, coverage);
+                        self.readers.get_or_insert_default().extend(is_reader.then_some(node));
+                    }
+                }
+                Err(Failure::Unvouched) => query.on_unvouched(node),
+                Err(failure) => failure.into_error(node).map_or(Ok(()), Err)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the result of one scan. Returns the batches that the node could not read.
+    pub(super) fn add(&mut self, Parts { parts, scan, streams, note: _ }: Parts) -> Vec<(SegmentId, SeqSet)> {
+        self.explanation.add_node(scan);
+        self.sharing.add_scan(streams);
+        let mut unreadable = Vec::new();
+        for scanned in parts {
+            self.bytes += scanned.bytes;
+            self.rows += scanned.rows;
+            self.rows_kept += scanned.rows_kept;
+            self.blocks += scanned.blocks;
+            self.outcomes.push(scanned.outcome);
+            unreadable.extend(scanned.damaged);
+        }
+        unreadable
+    }
+}

@@ -1,0 +1,177 @@
+//! Exports. The client lists the batches of each hour, and then asks for their rows in pages. Nodes keep nothing between
+//! pages. They return an entry as often as they have it, and the client sorts the rows and removes equal ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use logmesh_api::export::{Batches, Deletions, Hour, Hours, PageHead, Portion, range_of_hour};
+use logmesh_export::Kind;
+use logmesh_logql::{Expr, LogExpr, Part, QueryParams, plan};
+use logmesh_protocol::segment::{SegmentId, Window};
+use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::time::TimeRange;
+use serde::{Deserialize, Serialize};
+
+use super::error::QueryError;
+use super::service::{Evaluated, QueryService};
+use super::tenants::Scope;
+use super::wire::{Outcome, Work};
+
+/// A scan for an export.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ExportQuery {
+    /// The log query and its range.
+    pub(super) part: Part,
+    /// The one tenant of the scope that the scan reads.
+    pub(super) tenant: String,
+    /// `None` lists the hours.
+    pub(super) page: Option<PageQuery>,
+}
+
+/// A request for rows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PageQuery {
+    /// The batches to read.
+    pub batches: BTreeMap<SegmentId, SeqSet>,
+    /// How far earlier pages have read them (see [`logmesh_store::Unread`]).
+    pub marks: BTreeMap<u64, u32>,
+    /// The seed of the hashes by which the client recognises equal entries.
+    pub seed: u64,
+    /// The fields that the rows have.
+    pub values: Values,
+}
+
+/// The fields that rows have.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Values {
+    /// These fields have columns, after the standard ones. `stripes` says whether the client takes rows in stripes.
+    #[expect(missing_docs, reason = "the variant explains its fields")]
+    Columns { fields: Vec<(String, Kind)>, stripes: bool },
+    /// All fields are attributes, and lines are left out. Returns the first rows of each stream, and then one in this many.
+    Sample(u32),
+}
+
+/// The result of an [`ExportQuery`] on one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Exported {
+    /// The batches and their estimated size. A page lists the requested ones that the node has.
+    pub(super) portions: Vec<(SegmentId, SeqSet, u64)>,
+    /// The ids of the deletions that overlap with each hour.
+    pub(super) deletions: BTreeMap<Window, BTreeSet<String>>,
+    /// The first hour that a list leaves out.
+    pub(super) next: Option<Window>,
+    /// The batches and the marks that are left for the next page.
+    pub(super) unread: (BTreeMap<SegmentId, SeqSet>, BTreeMap<u64, u32>),
+    pub(super) rows: Bytes,
+}
+
+impl QueryService {
+    /// Lists the batches of the hours that `range` touches, or of the first ones.
+    pub async fn export_hours(
+        &self,
+        (scope, tenant): (&Scope, &str),
+        log: LogExpr,
+        range: TimeRange,
+    ) -> Result<Hours, QueryError> {
+        let [first, last] = [range.start, range.end.saturating_sub(Duration::from_nanos(1))].map(Window::of);
+        let range = TimeRange { start: range_of_hour(first.0).start, end: last.max(first).end() };
+        let (answers, completeness) = self.export((scope, tenant), log, range, None).await?.into_parts();
+        let (next, mut hours) = (answers.iter().filter_map(|answer| answer.next).min(), BTreeMap::<_, Hour>::new());
+        for Exported { portions, deletions, .. } in answers {
+            for (window, ids) in deletions {
+                let deletions = Deletions { ids, is_unsettled: false };
+                let hour = hours.entry(window).or_insert_with(|| Hour {
+                    hour: window.0,
+                    deletions: deletions.clone(),
+                    portions: Vec::new(),
+                });
+                hour.deletions = std::mem::take(&mut hour.deletions).merged(deletions);
+            }
+            for (segment, seqs, bytes) in portions {
+                let portion = Portion { batches: Batches([(segment, seqs)].into()), bytes };
+                hours.entry(segment.window).and_modify(|hour| hour.portions.push(portion));
+            }
+        }
+        hours.retain(|window, hour| !hour.portions.is_empty() && next.is_none_or(|next| *window < next));
+        let (complete, warnings) = (completeness.complete, completeness.warnings());
+        Ok(Hours { hours: hours.into_values().collect(), next: next.map(|next| next.0), complete, warnings })
+    }
+
+    /// Returns a page of rows. `range` must lie within one hour.
+    pub async fn export_page(
+        &self,
+        (scope, tenant): (&Scope, &str),
+        log: LogExpr,
+        range: TimeRange,
+        page: PageQuery,
+    ) -> Result<Evaluated<(PageHead, Vec<Bytes>)>, QueryError> {
+        let Evaluated { result: answers, completeness, admitted } =
+            self.export((scope, tenant), log, range, Some(page)).await?;
+        let mut head =
+            PageHead { complete: completeness.complete, warnings: completeness.warnings(), ..PageHead::default() };
+        let (mut rows, mut marks, mut applied) = (Vec::new(), BTreeMap::new(), Vec::new());
+        for answer in answers.into_iter().filter(|answer| !answer.portions.is_empty()) {
+            head.found.add(&Batches(answer.portions.into_iter().map(|(segment, seqs, _)| (segment, seqs)).collect()));
+            head.batches.add(&Batches(answer.unread.0));
+            marks.extend(answer.unread.1);
+            applied.extend(answer.deletions.into_values().map(|ids| Deletions { ids, is_unsettled: false }));
+            rows.push(answer.rows);
+        }
+        head.deletions = applied.into_iter().reduce(Deletions::merged).unwrap_or_default();
+        head.marks = marks.iter().map(|(mark, rows)| format!("{mark:x}:{rows:x},")).collect();
+        Ok(Evaluated { result: (head, rows), completeness, admitted })
+    }
+
+    /// Fails unless `log` can be exported.
+    pub fn check_export(&self, log: LogExpr, range: TimeRange) -> Result<Part, QueryError> {
+        let seen = self.coordinator.seen.borrow();
+        let mut live = seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| *node);
+        if let Some(node) = live.find(|node| seen.version_with(*node).is_some_and(|version| version < 6)) {
+            let node = node.short();
+            return Err(QueryError::invalid(format!(
+                "node {node} runs a release that cannot export; upgrade it first"
+            )));
+        }
+        drop(seen);
+        let params = QueryParams { limit: u32::MAX, ..QueryParams::range(range.start, range.end, Window::LENGTH) };
+        let plan = plan(&Expr::Log(log), &params).map_err(QueryError::invalid)?;
+        let part = plan.part().expect("a log query reads records");
+        part.runner().map_err(QueryError::invalid)?;
+        Ok(part.clone())
+    }
+
+    async fn export(
+        &self,
+        (scope, tenant): (&Scope, &str),
+        log: LogExpr,
+        range: TimeRange,
+        page: Option<PageQuery>,
+    ) -> Result<Evaluated<Vec<Exported>>, QueryError> {
+        if !scope.tenants.iter().any(|other| other == tenant) {
+            return Err(QueryError::invalid("parameter tenant: must be one of the tenants of the request"));
+        }
+        let query = ExportQuery { part: self.check_export(log, range)?, tenant: tenant.to_owned(), page };
+        let exported = |outcome| if let Outcome::Export(exported) = outcome { Some(exported) } else { None };
+        self.scan_and_merge(scope, Work::Export(Box::new(query)), move |all| {
+            Ok(all.into_iter().filter_map(exported).collect())
+        })
+        .await
+    }
+}
+
+impl PageQuery {
+    /// Parses [`PageHead::marks`].
+    pub fn parse_marks(text: &str) -> Option<BTreeMap<u64, u32>> {
+        let parse = |(mark, rows)| Some((u64::from_str_radix(mark, 16).ok()?, u32::from_str_radix(rows, 16).ok()?));
+        text.split_terminator(',').map(|pair| pair.split_once(':').and_then(parse)).collect()
+    }
+}
+
+impl Exported {
+    /// Returns the approximate size in memory.
+    pub(super) fn size_bytes(&self) -> usize {
+        let ids = self.deletions.values().flatten().map(|id| size_of_val(id) + id.len());
+        self.rows.len() + size_of_val(&self.portions[..]) + ids.sum::<usize>()
+    }
+}

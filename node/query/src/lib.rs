@@ -1,0 +1,60 @@
+//! Queries over the whole mesh: the node that receives a query coordinates it, and all nodes scan their own data.
+//! Callers use [`QueryService`]. This crate must not know HTTP.
+
+pub mod archive;
+pub mod baselines;
+pub mod locked_out;
+
+mod admit;
+mod archived;
+mod completeness;
+mod coordinate;
+mod counts;
+mod drift;
+mod error;
+mod evaluate;
+mod experiment;
+mod explain;
+mod export;
+mod fields;
+mod largest;
+mod line;
+mod local;
+mod mask;
+mod overview;
+mod passes;
+mod repeated;
+mod run;
+mod service;
+mod slices;
+mod tail;
+mod tenants;
+mod turns;
+mod volume;
+mod wire;
+mod words;
+mod workers;
+
+pub use admit::Admission;
+pub use completeness::{combine, require_complete};
+pub use coordinate::Coordinator;
+pub use counts::{Count, Histogram, Tally, Totals};
+pub use drift::Against;
+pub use error::QueryError;
+pub use evaluate::{Evaluation, result_len};
+pub use experiment::Experiment;
+pub use export::{PageQuery, Values};
+pub use fields::{Field, FieldTable};
+pub use largest::Largest;
+pub use line::{Around, Line, time_of_address};
+pub use local::Local;
+pub use mask::{Deleted, Masks, Quoted, conceal, read_query};
+pub use overview::StreamSet;
+pub use service::{Cost, Evaluated, QueryService};
+pub use slices::{Progress, Slice, Sliced, Slices};
+pub use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent};
+pub use tenants::Scope;
+pub use volume::{Grouping, VolumeCell, VolumeQuery, VolumeSeries};
+pub use wire::{Answer, Ask, PatternsQuery, decode_ask, encode_answer, progress};
+pub use words::WordSearch;
+pub use workers::wait_for_searches;

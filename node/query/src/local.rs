@@ -1,0 +1,305 @@
+//! Answers the requests of coordinators: says which batches this node has, and scans them.
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use logmesh_api::explain::ArchiveTraffic;
+use logmesh_logql::{Budget, Interrupt};
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::query::{LocalScan, ScanOrder, Selection};
+use logmesh_protocol::replica::Input;
+use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::seq_set::SeqSet;
+use logmesh_runtime::limits::Limiter;
+use logmesh_runtime::mesh::Mesh;
+use logmesh_store::{Foreign, Store};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tracing::warn;
+
+use super::admit::{Admitted, NoMemory};
+use super::archived::{Outage, RangeReader};
+use super::mask::Deleted;
+use super::run::run;
+use super::tail::Feed;
+use super::tenants::Scope;
+use super::turns::Turns;
+use super::wire::{Answer, ArchiveNote, ArchiveScan, Ask, PANICKED, Scan, Scanned, Work};
+use super::workers;
+use crate::archive::Archive;
+
+/// Answers the requests of all coordinators, including the one on this node.
+#[derive(Clone)]
+pub struct Local {
+    mesh: Mesh,
+    store: Store,
+    /// The limits for scans of the store.
+    stored: Arc<Lane>,
+    /// Scans of the archive have their own limits, so that a slow bucket delays no other scan.
+    archived: Arc<Lane>,
+    pub(super) archive: Option<Arc<Archive>>,
+    pub(super) outage: Arc<Outage>,
+    counts: Arc<Counts>,
+    /// The memory of a scan for its groups.
+    budget: Budget,
+    /// The limits of tenants.
+    pub(super) limiter: Arc<Limiter>,
+    /// The batches that this node accepts, for tails.
+    pub(super) feed: Arc<Feed>,
+    /// The current deletions.
+    pub(super) deleted: watch::Receiver<Deleted>,
+}
+
+/// Limits how many scans run at once.
+struct Lane {
+    scans: Arc<Semaphore>,
+    turns: Turns,
+}
+
+/// A scan for the threads that search.
+struct Job {
+    store: Store,
+    scope: Scope,
+    work: Work,
+    selection: BTreeMap<SegmentId, Selection>,
+    cancelled: Interrupt,
+    permit: OwnedSemaphorePermit,
+}
+
+impl Lane {
+    fn new(scans_max: usize, long_scans_max: usize) -> Arc<Self> {
+        Arc::new(Self { scans: Arc::new(Semaphore::new(scans_max)), turns: Turns::new(long_scans_max) })
+    }
+}
+
+/// Numbers of running and of cancelled scans.
+#[derive(Default)]
+struct Counts {
+    running: AtomicU64,
+    cancelled: AtomicU64,
+}
+
+/// Cancels a computation when dropped, for example because the client has disconnected.
+pub(super) struct CancelOnDrop(Interrupt);
+
+impl CancelOnDrop {
+    /// Returns a guard that raises `interrupt`.
+    pub(super) fn new(interrupt: Interrupt) -> Self {
+        Self(interrupt)
+    }
+}
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.raise();
+    }
+}
+
+impl Local {
+    /// Creates the service. It runs at most [`SCANS_MAX`] scans at once; further scans wait.
+    pub fn new(
+        mesh: Mesh,
+        store: Store,
+        limiter: Arc<Limiter>,
+        feed: Arc<Feed>,
+        deleted: watch::Receiver<Deleted>,
+    ) -> Self {
+        let (stored, archived) =
+            (Lane::new(SCANS_MAX, LONG_SCANS_MAX), Lane::new(ARCHIVE_SCANS_MAX, LONG_ARCHIVE_SCANS_MAX));
+        let (outage, (archive, counts, budget)) = (Arc::new(Outage::new()), Default::default());
+        Self { mesh, store, stored, archived, archive, outage, counts, budget, limiter, feed, deleted }
+    }
+
+    /// Lets queries read the archive.
+    pub fn with_archive(self, archive: Option<Arc<Archive>>) -> Self {
+        Self { archive, ..self }
+    }
+
+    /// Sets the memory that each scan may use for groups.
+    pub fn within(self, budget: Budget) -> Self {
+        Self { budget, ..self }
+    }
+
+    /// Returns the number of running scans, including cancelled ones that have not stopped yet.
+    pub fn running(&self) -> u64 {
+        self.counts.running.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of scans that were cancelled since the node started.
+    pub fn cancelled(&self) -> u64 {
+        self.counts.cancelled.load(Ordering::Relaxed)
+    }
+
+    /// Answers a request. Dropping the future cancels the scan.
+    pub async fn answer(&self, ask: Ask) -> Answer {
+        if !ask.is_scan() {
+            return self.attempt(ask, Interrupt::default()).await;
+        }
+        self.lane(&ask).turns.run(|postponed| self.attempt(ask.clone(), postponed)).await
+    }
+
+    /// Returns whether this node is ready to scan for another coordinator. Waits a little if it has just started.
+    pub async fn may_scan_for(&self, coordinator: NodeId) -> bool {
+        for _ in 0..STARTING_CHECKS_MAX {
+            match self.mesh.ask(move |replica, _| replica.may_scan_for(coordinator)).await {
+                Some(false) => tokio::time::sleep(STARTING_PAUSE).await,
+                is_ready => return is_ready.is_some(),
+            }
+        }
+        false
+    }
+
+    /// Answers the request for a scan of this node's own query, and reserves memory for the result.
+    pub(super) async fn answer_reserved(&self, ask: Ask, admitted: &Admitted) -> Result<Answer, NoMemory> {
+        let attempt = |postponed| {
+            let (ask, loan) = (ask.clone(), admitted.loan());
+            let local = self.clone().within(self.budget.clone().sharing(loan.clone()));
+            async move { (local.attempt(ask, postponed).await, loan) }
+        };
+        let (answer, loan) = self.lane(&ask).turns.run(attempt).await;
+        if let Answer::Scanned(scanned) = &answer {
+            admitted.reserve_after(&loan, scanned.outcome.size_bytes()).await?;
+        }
+        Ok(answer)
+    }
+
+    fn lane(&self, ask: &Ask) -> &Lane {
+        if matches!(ask, Ask::ScanArchive(_)) { &self.archived } else { &self.stored }
+    }
+
+    /// Answers a request at once. A scan does not count as cancelled if `postponed` is raised.
+    async fn attempt(&self, ask: Ask, postponed: Interrupt) -> Answer {
+        if matches!(ask, Ask::Survey { .. } | Ask::Brief(_)) {
+            self.mesh.ledgers.wait().await;
+        }
+        match ask {
+            Ask::Survey { range, except } => {
+                let survey = self.mesh.ask(move |replica, _| Answer::Survey {
+                    members: replica.members_table().rows().cloned().collect(),
+                    answer: replica.survey(&range, &except),
+                });
+                survey.await.unwrap_or_else(|| Answer::Failed("the node is stopping".to_owned()))
+            }
+            Ask::Brief(survey) => match self.mesh.ask(move |replica, _| survey.answer(replica)).await.flatten() {
+                Some(answer) => Answer::Survey { members: Vec::new(), answer },
+                None => Answer::OtherMembers,
+            },
+            Ask::Scan(scan) => self.scan(*scan, None, postponed).await,
+            Ask::ScanWithin(scan, selector) => self.scan(*scan, Some(selector), postponed).await,
+            Ask::ScanArchive(scan) => self.scan_archive(*scan, postponed).await,
+            Ask::Follow(_) => Answer::Failed("a tail request cannot have a single answer".to_owned()),
+        }
+    }
+
+    async fn scan(&self, scan: Scan, selector: Option<String>, postponed: Interrupt) -> Answer {
+        let Ok(permit) = self.stored.scans.clone().acquire_owned().await else {
+            return Answer::Unvouched;
+        };
+        let Scan { tenants, work, own, assigned } = scan;
+        let (range, order) = (work.range(), ScanOrder { own, assigned });
+        let has_archive = self.archive.is_some();
+        let start = self.mesh.ask(move |replica, _| {
+            let mut scan = LocalScan::start(replica, range, order)?;
+            if has_archive || replica.has_archive() {
+                scan.make_exact(replica);
+            }
+            Some((scan, has_archive && replica.may_scan_archive()))
+        });
+        let Some((scan, is_reader)) = start.await.flatten() else { return Answer::Unvouched };
+        let (store, scope, cancelled) = (self.store.clone(), Scope::new(tenants, selector), Interrupt::default());
+        match self.run(Job { store, scope, work, selection: scan.selection(), cancelled, permit }, postponed).await {
+            Ok(scanned) => {
+                let note = scan.coverage().map(|coverage| ArchiveNote::Read { coverage, is_reader });
+                self.finish(scan, Scanned { note, ..scanned }).await
+            }
+            Err(message) => Answer::Failed(message),
+        }
+    }
+
+    /// Scans extents of the archive. The answer lists those as damaged that cannot be read for any reason.
+    async fn scan_archive(&self, scan: ArchiveScan, postponed: Interrupt) -> Answer {
+        let bucket = self.archive.as_ref().and_then(|archive| archive.bucket().ok());
+        let (Some(bucket), Ok(permit)) = (bucket, self.archived.scans.clone().acquire_owned().await) else {
+            return Answer::Unvouched;
+        };
+        if self.mesh.ask(|replica, _| replica.may_scan_archive()).await != Some(true) {
+            return Answer::Unvouched;
+        }
+        let (ArchiveScan { tenants, selector, work, objects, extents }, cancelled) = (scan, Interrupt::default());
+        let reader = RangeReader::new(&bucket, objects, cancelled.clone());
+        let foreign = Foreign::new(Box::new(reader.clone()), extents);
+        let selection = foreign.segments().map(|segment| (segment, Selection::All)).collect();
+        let (store, scope) = (self.store.scanning(foreign), Scope::new(tenants, selector));
+        let mut scanned = match self.run(Job { store, scope, work, selection, cancelled, permit }, postponed).await {
+            Ok(scanned) => Scanned { note: Some(ArchiveNote::Faults(reader.faults())), ..scanned },
+            Err(message) => return Answer::Failed(message),
+        };
+        scanned.damaged.append(&mut scanned.unreadable);
+        let (requests, bytes) = reader.traffic().totals();
+        scanned.report.get_or_insert_default().scan.archive = ArchiveTraffic { requests, bytes };
+        Answer::Scanned(Box::new(scanned))
+    }
+
+    /// Runs a scan on a thread with a low priority. Dropping the future cancels it.
+    async fn run(&self, job: Job, postponed: Interrupt) -> Result<Scanned, String> {
+        let Job { store, scope, work, selection, cancelled, permit } = job;
+        let mut work =
+            if let Work::Pass(part, pass) = work { Work::Part(part.for_pass(pass, self.budget.clone())) } else { work };
+        if let Work::Experiment(scan) = &mut work {
+            scan.budget = self.budget.clone();
+        }
+        let cancel = CancelOnDrop::new(cancelled.clone());
+        let counts = self.counts.clone();
+        let masks = self.deleted.borrow().masks.clone();
+        let readers = self.limiter.readers(&scope.tenants);
+        counts.running.fetch_add(1, Ordering::Relaxed);
+        let run = workers::spawn(move || {
+            let run = || run(&store, (&scope, work), selection, (&masks, &cancelled), &readers);
+            let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
+            counts.running.fetch_sub(1, Ordering::Relaxed);
+            counts.cancelled.fetch_add(u64::from(cancelled.is_raised() && !postponed.is_raised()), Ordering::Relaxed);
+            // Release the permit only now, because a cancelled scan occupies its thread until it stops.
+            drop(permit);
+            answer.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
+        let answer = run.await;
+        drop(cancel);
+        answer.unwrap_or_else(|error| {
+            warn!(%error, "scan panicked");
+            Err(PANICKED.to_owned())
+        })
+    }
+
+    /// Reports damaged batches to the state machine. Returns the answer, which also lists the batches that are missing
+    /// from the result.
+    async fn finish(&self, scan: LocalScan, mut scanned: Scanned) -> Answer {
+        self.report_damaged(&scanned.damaged).await;
+        let mut unread = std::mem::take(&mut scanned.damaged);
+        unread.append(&mut scanned.unreadable);
+        let missing = self.mesh.ask(move |replica, _| scan.finish(replica, unread)).await;
+        let Some(missing) = missing.flatten() else { return Answer::Unvouched };
+        scanned.damaged = missing.into_iter().collect();
+        Answer::Scanned(Box::new(scanned))
+    }
+
+    async fn report_damaged(&self, damaged: &[(SegmentId, SeqSet)]) {
+        for (segment, seqs) in damaged {
+            let input = Input::Verified { segment: *segment, damaged: seqs.clone(), whole: false };
+            self.mesh.tell(input).await;
+        }
+    }
+}
+
+/// Maximum concurrent scans of this node's data. Further ones wait. A guess: several for each core.
+const SCANS_MAX: usize = 16;
+/// Maximum long scans among them. Each can take about 80 MB in addition to `query.memory_max`.
+const LONG_SCANS_MAX: usize = 4;
+/// Like [`SCANS_MAX`], for scans of the archive. They share their threads.
+const ARCHIVE_SCANS_MAX: usize = 8;
+/// Like [`LONG_SCANS_MAX`], for scans of the archive.
+const LONG_ARCHIVE_SCANS_MAX: usize = 2;
+/// How often a node that has just started checks whether it may scan for a coordinator, and the time between two checks.
+const STARTING_CHECKS_MAX: u32 = 20;
+const STARTING_PAUSE: Duration = Duration::from_millis(50);

@@ -1,0 +1,229 @@
+//! Hides deleted records. Queries of stored records and of new ones (`logmesh tail`) first remove the rows that a
+//! deletion covers, and then evaluate the remaining rows.
+
+mod eraser;
+mod quoted;
+mod rule;
+mod secret;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use logmesh_logql::Interrupt;
+use logmesh_protocol::deletion::{DeletionId, DeletionTable};
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::rows::{LineText, Rows};
+use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_runtime::recorder::ALERTS_TENANT;
+use logmesh_store::{Hiding, Needed, ReadError, ScanOutcome, ScanRequest, Store};
+use parking_lot::Mutex;
+use tracing::warn;
+
+use self::eraser::Eraser;
+pub use self::quoted::Quoted;
+pub use self::rule::read_query;
+use self::rule::{Filters, Rule};
+pub use self::secret::conceal;
+
+/// The deletions that this node applies. Replaced when the table of deletions changes.
+#[derive(Clone, Debug, Default)]
+pub struct Deleted {
+    /// The parsed deletions.
+    pub masks: Arc<Masks>,
+}
+
+/// The parsed deletions of all tenants.
+#[derive(Debug, Default)]
+pub struct Masks {
+    tenants: BTreeMap<String, Arc<Vec<Arc<Rule>>>>,
+    /// The tenant of each erasure, the rule for its records, and the rule for their quotes.
+    erasures: BTreeMap<DeletionId, (String, Arc<Rule>, Arc<Rule>)>,
+    /// All deletions in the table, and whether each was cancelled.
+    known: BTreeMap<DeletionId, bool>,
+}
+
+impl Masks {
+    /// Parses the deletions in `table`. Skips deletions that this version cannot parse, and logs a warning. They come
+    /// from nodes with a newer version.
+    pub fn new(table: &DeletionTable) -> Self {
+        let (mut tenants, mut erasures, mut seen) =
+            (BTreeMap::<String, Vec<_>>::new(), BTreeMap::new(), BTreeSet::new());
+        // A request and its erasure cover the same records.
+        for deletion in table.rows().filter(|deletion| deletion.applies() && seen.insert(deletion.erasure().id())) {
+            let warn =
+                |error: &String| warn!(id = %deletion.id(), error, "cannot parse a deletion; this node ignores it");
+            let Ok(rule) = Rule::of(deletion).inspect_err(warn).map(Arc::new) else { continue };
+            let quotes = Arc::new(Rule::of_quotes(deletion, rule.clone()));
+            tenants.entry(deletion.tenant.clone()).or_default().push(rule.clone());
+            tenants.entry(ALERTS_TENANT.to_owned()).or_default().push(quotes.clone());
+            if table.row(rule.id).is_some() {
+                erasures.insert(rule.id, (deletion.tenant.clone(), rule, quotes));
+            }
+        }
+        let known = table.entries().map(|(id, deletion)| (id, deletion.is_cancelled)).collect();
+        let tenants = tenants.into_iter().map(|(tenant, rules)| (tenant, Arc::new(rules))).collect();
+        Self { tenants, erasures, known }
+    }
+
+    /// Identifies the deletions of `tenant` that overlap with `time`.
+    pub(crate) fn ids(&self, tenant: &str, time: TimeRange) -> impl Iterator<Item = DeletionId> {
+        let rules = self.tenants.get(tenant).into_iter().flat_map(|rules| rules.iter());
+        rules.filter(move |rule| rule.time.start < time.end && time.start < rule.time.end).map(|rule| rule.id)
+    }
+
+    /// Tells whether the table contains this deletion with this value of `is_cancelled`.
+    pub fn contains(&self, id: DeletionId, is_cancelled: bool) -> bool {
+        self.known.get(&id) == Some(&is_cancelled)
+    }
+
+    /// Returns the deletions of `tenant` that overlap with `time`, or `None` if there are none.
+    pub(crate) fn mask(&self, tenant: &str, time: TimeRange) -> Option<Mask> {
+        let all = self.tenants.get(tenant)?;
+        all.iter().any(|rule| rule.time.start < time.end && time.start < rule.time.end).then(|| Mask::new(all.clone()))
+    }
+
+    /// Returns a hash of the deletions of a tenant.
+    pub fn version(&self, tenant: &str) -> Option<u64> {
+        Mask::new(self.tenants.get(tenant)?.clone()).version(Timestamp::MIN, Timestamp::MAX)
+    }
+
+    /// Returns the records of these erasures. Fails if one is unknown, or only a later release can read it.
+    pub fn eraser(&self, erasures: &[DeletionId]) -> Result<Eraser, String> {
+        let mut tenants = BTreeMap::<String, Vec<_>>::new();
+        for id in erasures {
+            let (tenant, rule, quotes) =
+                self.erasures.get(id).ok_or_else(|| format!("cannot read the erasure {id}"))?;
+            tenants.entry(tenant.clone()).or_default().push(rule.clone());
+            tenants.entry(ALERTS_TENANT.to_owned()).or_default().push(quotes.clone());
+        }
+        Ok(Eraser(tenants.into_iter().map(|(tenant, rules)| (tenant, Mask::new(Arc::new(rules)))).collect()))
+    }
+
+    /// Returns whether there is any erasure.
+    pub fn has_erasures(&self) -> bool {
+        !self.erasures.is_empty()
+    }
+
+    /// Returns the deletions that may cover some of these records, and whether the erasure of each is ordered.
+    pub(super) fn covering(&self, quoted: &Quoted) -> Vec<(DeletionId, bool)> {
+        let rules = self.tenants.get(&quoted.tenant).into_iter().flat_map(|rules| rules.iter());
+        let then = rules.filter(|rule| rule.time.overlaps(quoted.first, quoted.last));
+        let covering = then.filter(|rule| quoted.streams.iter().any(|labels| rule.may_match(labels)));
+        covering.map(|rule| (rule.id, self.erasures.contains_key(&rule.id))).collect()
+    }
+
+    /// Returns whether text from these records may be that of an erased one.
+    pub fn erases(&self, quoted: &Quoted) -> bool {
+        self.erasures.values().any(|(_, _, quotes)| quotes.covers_quote(quoted))
+    }
+}
+
+/// The deletions of one tenant. Threads can share it. It has those outside the range of its scan, too, because the store
+/// remembers the deleted rows of whole blocks.
+#[derive(Debug)]
+pub(crate) struct Mask {
+    rules: Arc<Vec<Arc<Rule>>>,
+    /// The filters of the rules that no thread uses at the moment.
+    idle: Mutex<Vec<Vec<Filters>>>,
+    interrupt: Interrupt,
+}
+
+impl Mask {
+    fn new(rules: Arc<Vec<Arc<Rule>>>) -> Self {
+        Self { rules, idle: Mutex::default(), interrupt: Interrupt::default() }
+    }
+
+    /// Lets `interrupt` cancel the filters.
+    pub(super) fn until(self, interrupt: &Interrupt) -> Self {
+        Self { interrupt: interrupt.clone(), ..self }
+    }
+
+    /// Returns whether records of this stream may be deleted in `range`.
+    pub(super) fn may_hide_within(&self, labels: &Labels, range: TimeRange) -> bool {
+        let overlaps = |rule: &&Arc<Rule>| rule.time.start < range.end && range.start < rule.time.end;
+        self.rules.iter().filter(overlaps).any(|rule| rule.matches(labels))
+    }
+
+    /// Removes deleted rows, and streams without any other rows. The caller decides about cancellation.
+    pub(crate) fn apply(&self, rows: &mut Rows) {
+        let deleted = self.deleted(rows);
+        if !deleted.is_empty() {
+            *rows = rows.without(&deleted);
+        }
+    }
+
+    fn deleted(&self, rows: &Rows) -> BTreeSet<usize> {
+        let mut deleted = BTreeSet::new();
+        self.each_deleted(rows, |_, row| _ = deleted.insert(row));
+        deleted
+    }
+
+    /// Passes each deleted row to `found`, once for each deletion that covers it.
+    fn each_deleted(&self, rows: &Rows, mut found: impl FnMut(DeletionId, usize)) {
+        let idle = self.idle.lock().pop();
+        let mut filters = idle.unwrap_or_else(|| self.rules.iter().map(|_| None).collect());
+        for stream in &rows.streams {
+            let times = &rows.timestamps[stream.rows.clone()];
+            let (Some(first), Some(last)) = (times.first(), times.last()) else { continue };
+            for (rule, filters) in self.rules.iter().zip(&mut filters) {
+                if rule.time.overlaps(*first, *last) && rule.matches(&stream.labels) {
+                    rule.covered(filters, rows, stream).into_iter().for_each(|row| found(rule.id, row));
+                }
+            }
+        }
+        self.idle.lock().push(filters);
+    }
+
+    fn covering(&self, first: Timestamp, last: Timestamp) -> impl Iterator<Item = &Arc<Rule>> {
+        self.rules.iter().filter(move |rule| rule.time.overlaps(first, last))
+    }
+}
+
+impl Hiding for Mask {
+    fn version(&self, first: Timestamp, last: Timestamp) -> Option<u64> {
+        self.covering(first, last).map(|rule| u128::from_le_bytes(*rule.id.as_bytes()) as u64).reduce(u64::wrapping_add)
+    }
+
+    fn may_hide(&self, labels: &Labels, first: Timestamp, last: Timestamp) -> Option<Needed> {
+        let rules = self.covering(first, last).filter(|rule| rule.matches(labels));
+        rules.map(|rule| if rule.needs_lines() { Needed::Lines } else { Needed::Times }).max()
+    }
+
+    fn hidden(&self, rows: &Rows) -> BTreeSet<usize> {
+        self.interrupt.within(|| self.deleted(rows))
+    }
+}
+
+/// Returns which of `streams` have a record in `range` that is not deleted. Stops reading when it has found one in each
+/// stream, or when the query is cancelled. Also returns the outcome of the scan, which names the batches that could not
+/// be read.
+pub(super) fn visible(
+    store: &Store,
+    (tenant, range): (&str, TimeRange),
+    segments: &[SegmentId],
+    mask: &Mask,
+    (streams, cancelled): (&BTreeSet<Labels>, &Interrupt),
+) -> Result<(BTreeSet<Labels>, ScanOutcome), ReadError> {
+    let mut found = BTreeSet::new();
+    let request = ScanRequest {
+        matches: &|labels| streams.contains(labels),
+        newest_first: true,
+        lines: LineText::Lengths,
+        hiding: Some(mask),
+        is_cancelled: &|| cancelled.is_raised(),
+        ..ScanRequest::new(tenant, range, segments)
+    };
+    let outcome = store.scan(&request, &mut |scanned| {
+        found.extend(scanned.rows.streams.iter().map(|stream| (*stream.labels).clone()));
+        if found.len() == streams.len() || cancelled.is_raised() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    })?;
+    Ok((found, outcome))
+}

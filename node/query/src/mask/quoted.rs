@@ -1,0 +1,22 @@
+//! Describes the records from which a node has copied text, so that their deletion finds the copy.
+
+use logmesh_protocol::time::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The records that a text, such as the labels of an alert, may come from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quoted {
+    /// The tenant of the records.
+    pub tenant: String,
+    /// The stream of each record has all labels of one of these lists.
+    pub streams: Vec<Vec<(String, String)>>,
+    /// The earliest time of a record.
+    pub first: Timestamp,
+    /// The latest time of a record.
+    pub last: Timestamp,
+}
+
+impl Quoted {
+    /// The name of the metadata that has this as JSON, in the history of alerts.
+    pub const NAME: &str = "quoted";
+}

@@ -1,0 +1,145 @@
+//! One deletion, compiled: which records it covers.
+
+use std::sync::Arc;
+
+use logmesh_logql::{Expr, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse};
+use logmesh_protocol::deletion::{Deletion, DeletionId};
+use logmesh_protocol::record::{Labels, metadata_pairs};
+use logmesh_protocol::rows::{Rows, StreamRows};
+use logmesh_protocol::time::TimeRange;
+
+use super::quoted::Quoted;
+use super::secret::Secret;
+
+/// Selects records of one tenant.
+#[derive(Debug)]
+pub(super) struct Rule {
+    /// The id of the deletion's erasure, whether or not that is ordered.
+    pub(super) id: DeletionId,
+    pub(super) time: TimeRange,
+    test: Test,
+}
+
+#[derive(Debug)]
+enum Test {
+    Plain(Arc<Compiled>),
+    Secret(Secret),
+    /// Selects the nodes' own records that quote those which a rule covers in a tenant.
+    Quotes(String, Arc<Rule>),
+}
+
+/// A log query that only selects lines.
+#[derive(Debug)]
+pub struct Compiled {
+    pub log: LogExpr,
+    matcher: StreamMatcher,
+}
+
+/// The filters of a rule for one thread. `None` until a stream matches the rule, because most scans have no such stream.
+pub(super) type Filters = Option<(Arc<Compiled>, Predicate)>;
+
+impl Rule {
+    /// Fails for a query that only a later release can read.
+    pub(super) fn of(deletion: &Deletion) -> Result<Self, String> {
+        let test = match deletion.is_secret() {
+            true => Test::Secret(Secret::read(&deletion.query)?),
+            false => Test::Plain(Arc::new(read_query(&deletion.query)?)),
+        };
+        Ok(Self { id: deletion.erasure().id(), time: deletion.range(), test })
+    }
+
+    /// Returns the rule for the quotes of the records that `rule` covers.
+    pub(super) fn of_quotes(deletion: &Deletion, rule: Arc<Self>) -> Self {
+        Self { id: rule.id, time: deletion.reach(), test: Test::Quotes(deletion.tenant.clone(), rule) }
+    }
+
+    /// Returns whether the rule may cover records of this stream.
+    pub(super) fn matches(&self, labels: &Labels) -> bool {
+        match &self.test {
+            Test::Plain(compiled) => compiled.matcher.matches(labels),
+            Test::Secret(secret) => secret.for_values(labels.iter().map(|(_, value)| value)).matcher.matches(labels),
+            Test::Quotes(..) => true,
+        }
+    }
+
+    /// Returns whether the rule depends on more than the stream and the time of a record.
+    pub(super) fn needs_lines(&self) -> bool {
+        match &self.test {
+            Test::Plain(compiled) => !compiled.log.stages.is_empty(),
+            Test::Secret(secret) => secret.has_stages(),
+            Test::Quotes(..) => true,
+        }
+    }
+
+    /// Returns texts of which each covered line has one, if there are such.
+    pub(super) fn literals(&self) -> Option<Vec<&str>> {
+        let Test::Plain(compiled) = &self.test else { return None };
+        let Stage::LineFilter(filter) = compiled.log.stages.first()? else { return None };
+        let texts = filter.alternatives.iter().map(|pattern| match pattern {
+            LinePattern::Text(text) if filter.op == LineOp::Contains && !text.is_empty() => Some(text.as_str()),
+            LinePattern::Text(_) | LinePattern::Ip(_) => None,
+        });
+        texts.collect()
+    }
+
+    /// Returns the covered rows of a stream that [matches](Rule::matches).
+    pub(super) fn covered(&self, filters: &mut Filters, rows: &Rows, stream: &StreamRows) -> Vec<usize> {
+        let compiled = match &self.test {
+            Test::Plain(compiled) => compiled.clone(),
+            Test::Secret(secret) => secret.for_rows(rows, stream),
+            Test::Quotes(..) => return stream.rows.clone().filter(|row| self.is_quote(rows, *row)).collect(),
+        };
+        filters.take_if(|(known, _)| !Arc::ptr_eq(known, &compiled));
+        let (_, predicate) = filters.get_or_insert_with(|| {
+            let predicate = Predicate::new(&compiled.log).expect("it was compiled before");
+            (compiled, predicate)
+        });
+        predicate.passing(rows, stream, self.time)
+    }
+
+    fn is_quote(&self, rows: &Rows, row: usize) -> bool {
+        let quoted = || {
+            let (_, json) =
+                metadata_pairs(rows.metadata_of(row)).into_iter().find(|(name, _)| *name == Quoted::NAME)?;
+            serde_json::from_str(json).ok()
+        };
+        let at = rows.timestamps[row];
+        self.time.overlaps(at, at) && quoted().is_some_and(|quoted| self.covers_quote(&quoted))
+    }
+
+    /// Returns whether this is a rule for quotes, and text from `quoted` may come from the deleted records.
+    pub(super) fn covers_quote(&self, quoted: &Quoted) -> bool {
+        let Test::Quotes(tenant, rule) = &self.test else { return false };
+        let is_then = rule.time.overlaps(quoted.first, quoted.last) && quoted.last < self.time.end;
+        is_then && *tenant == quoted.tenant && quoted.streams.iter().any(|labels| rule.may_match(labels))
+    }
+
+    /// Returns whether a stream with these labels, and any others, may match.
+    pub(super) fn may_match(&self, labels: &[(String, String)]) -> bool {
+        let value_of = |name: &str| labels.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+        let compiled = match &self.test {
+            Test::Plain(compiled) => compiled.clone(),
+            Test::Secret(secret) => secret.for_values(labels.iter().map(|(_, value)| value.as_str())),
+            Test::Quotes(..) => return true,
+        };
+        compiled.matcher.decide(value_of) != Some(false)
+    }
+}
+
+impl Compiled {
+    pub(super) fn new(log: LogExpr) -> Result<Self, String> {
+        Predicate::new(&log).map_err(|error| error.to_string())?;
+        let matcher = StreamMatcher::new(&log.selector).map_err(|error| error.to_string())?;
+        Ok(Self { log, matcher })
+    }
+}
+
+/// Parses the query of a deletion. It must be a log query that only selects lines and does not change them.
+pub fn read_query(text: &str) -> Result<Compiled, String> {
+    match parse(text).map_err(|error| error.to_string())? {
+        Expr::Log(log) => Compiled::new(log),
+        Expr::Metric(_) => {
+            Err("a metric query does not select lines; use a stream selector, optionally with filters".to_owned())
+        }
+    }
+}

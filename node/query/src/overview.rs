@@ -1,0 +1,160 @@
+//! Queries that describe logs without returning them: streams, labels, volumes, patterns, fields and comparisons.
+
+use std::collections::BTreeSet;
+
+use logmesh_logql::compare::{Choice, Comparison, LineSet, Report, SampleLimit, Samples};
+use logmesh_logql::{self as logql, Expr, LevelPart, LogExpr, Pattern, QueryParams, Stage};
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::time::TimeRange;
+
+use super::coordinate::ScanResults;
+use super::error::QueryError;
+use super::evaluate::streams_of;
+use super::fields::FieldTable;
+use super::service::{Evaluated, QueryService};
+use super::tenants::Scope;
+use super::volume::{VolumeMerge, VolumeQuery, VolumeSeries};
+use super::wire::{Listing, Outcome, PatternsQuery, Work};
+
+/// The streams that have records in a time range and match a selector.
+pub struct StreamSet {
+    /// The times of their records.
+    pub range: TimeRange,
+    /// Stream selectors in LogQL. If there are none, all streams match.
+    pub selectors: Vec<String>,
+}
+
+impl QueryService {
+    /// Returns the labels of each stream.
+    pub async fn streams(&self, scope: &Scope, set: StreamSet) -> Result<Evaluated<BTreeSet<Labels>>, QueryError> {
+        let ScanResults { outcomes, completeness, admitted, .. } = self.list(scope, set, Listing::Streams).await?;
+        let mut streams = BTreeSet::new();
+        for outcome in outcomes {
+            if let Outcome::Streams(found) = outcome {
+                streams.extend(found);
+            }
+        }
+        Ok(Evaluated { result: streams, completeness, admitted })
+    }
+
+    /// Returns the values that the streams have for the label `name`, or without a name, the names of their labels.
+    pub async fn labels(
+        &self,
+        scope: &Scope,
+        set: StreamSet,
+        name: Option<String>,
+    ) -> Result<Evaluated<BTreeSet<String>>, QueryError> {
+        let list = name.map_or(Listing::Names, Listing::Values);
+        let ScanResults { outcomes, completeness, admitted, .. } = self.list(scope, set, list).await?;
+        let mut texts = BTreeSet::new();
+        for outcome in outcomes {
+            if let Outcome::Texts(found) = outcome {
+                texts.extend(found);
+            }
+        }
+        Ok(Evaluated { result: texts, completeness, admitted })
+    }
+
+    /// Returns the amount of data in streams.
+    pub async fn volume(&self, scope: &Scope, query: VolumeQuery) -> Result<Evaluated<Vec<VolumeSeries>>, QueryError> {
+        let work = Work::Volume(query.clone());
+        let merge = move |outcomes: Vec<Outcome>| {
+            let mut merge = VolumeMerge::new(&query);
+            for outcome in outcomes {
+                if let Outcome::Volume(series) = outcome {
+                    merge.add_series(series).map_err(QueryError::Invalid)?;
+                }
+            }
+            Ok(merge.finish())
+        };
+        self.scan_and_merge(scope, work, merge).await
+    }
+
+    /// Returns the common patterns of lines, the most frequent first.
+    pub async fn patterns(&self, scope: &Scope, query: PatternsQuery) -> Result<Evaluated<Vec<Pattern>>, QueryError> {
+        let parts_of = |outcome| match outcome {
+            Outcome::LevelPatterns(parts) => parts,
+            Outcome::Patterns(part) => vec![LevelPart::unknown(part)],
+            Outcome::Partial(_)
+            | Outcome::Streams(_)
+            | Outcome::Texts(_)
+            | Outcome::Volume(_)
+            | Outcome::Slots(_)
+            | Outcome::Spans(_)
+            | Outcome::Export(_)
+            | Outcome::Experiment(_)
+            | Outcome::Samples(_) => Vec::new(),
+        };
+        let merge =
+            move |outcomes: Vec<Outcome>| Ok(logql::merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
+        self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await
+    }
+
+    /// Returns the fields of the lines that a log query returns.
+    pub async fn fields(
+        &self,
+        scope: &Scope,
+        log: LogExpr,
+        params: &QueryParams,
+    ) -> Result<Evaluated<FieldTable>, QueryError> {
+        let parsers = parsers(&log.stages);
+        let table = move |result, _| FieldTable::of(&streams_of(result), &parsers);
+        let Evaluated { result, completeness, admitted } =
+            self.evaluate_with(scope, &Expr::Log(log), params, table).await?;
+        Ok(Evaluated { result: result.map_err(QueryError::Invalid)?, completeness, admitted })
+    }
+
+    /// Returns the chosen fields in which a selection differs from a baseline by at least `threshold`.
+    pub async fn compare(
+        &self,
+        scope: &Scope,
+        selection_and_baseline: [LineSet; 2],
+        threshold: f64,
+        choice: Choice,
+    ) -> Result<Evaluated<Report>, QueryError> {
+        let Evaluated { result: samples, completeness, admitted } = self.sample(scope, selection_and_baseline).await?;
+        let result = self.run_blocking(move || Report::new(&samples, threshold, &choice)).await?;
+        Ok(Evaluated { result, completeness, admitted })
+    }
+
+    /// Returns the samples of a selection and a baseline.
+    pub(super) async fn sample(&self, scope: &Scope, sets: [LineSet; 2]) -> Result<Evaluated<Samples>, QueryError> {
+        let work = |limit| Work::Compare(Comparison { sets: sets.clone(), limit });
+        let samples_of = |outcome| if let Outcome::Samples(samples) = outcome { Some(samples) } else { None };
+        let mut results = self.scan_counted(scope, work(SampleLimit::first(self.live_nodes()))).await?;
+        let mut scans = 1;
+        let samples = loop {
+            let outcomes = std::mem::take(&mut results.outcomes);
+            let samples =
+                self.run_blocking(move || Samples::merge(outcomes.into_iter().filter_map(samples_of))).await?;
+            let Some(limit) = samples.next_limit().filter(|_| scans < COMPARE_SCANS_MAX) else { break samples };
+            // The results hold a permit to run a query, which the next scan may need.
+            drop((results, samples));
+            results = self.scan(scope, work(limit)).await?;
+            scans += 1;
+        };
+        Ok(Evaluated { result: samples, completeness: results.completeness, admitted: results.admitted })
+    }
+
+    async fn list(&self, scope: &Scope, set: StreamSet, list: Listing) -> Result<ScanResults, QueryError> {
+        let StreamSet { range, selectors } = set;
+        for selector in &selectors {
+            logql::parse_selector(selector).map_err(QueryError::invalid)?;
+        }
+        self.scan_counted(scope, Work::Streams { range, selectors, list }).await
+    }
+}
+
+/// Returns the parsers among `json` and `logfmt` that a query uses, or both if it uses no parser at all.
+fn parsers(stages: &[Stage]) -> Vec<&'static str> {
+    let json = stages.iter().any(|stage| matches!(stage, Stage::Json(_)));
+    let logfmt = stages.iter().any(|stage| matches!(stage, Stage::Logfmt { .. }));
+    let others = stages
+        .iter()
+        .any(|stage| matches!(stage, Stage::Pattern(_) | Stage::Regexp(_) | Stage::Unpack | Stage::Fields));
+    let named = [("json", json), ("logfmt", logfmt)].into_iter();
+    named.filter(|(_, is_named)| *is_named || !(json || logfmt || others)).map(|(name, _)| name).collect()
+}
+
+/// Maximum scans for one comparison. After these, it uses the samples as they are, even if they could be larger.
+const COMPARE_SCANS_MAX: usize = 4;

@@ -1,0 +1,524 @@
+//! Runs a scan: reads the selected batches from the store and evaluates the query on them.
+
+mod experiment;
+mod export;
+mod slots;
+mod spans;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::OnceLock;
+
+use logmesh_logql::compare::{Comparison, SampleRunner};
+use logmesh_logql::{
+    EvalError, Expr, Fingerprint, Interrupt, Part, PartScan, PatternRunner, Runner, StreamMatcher, parse,
+    parse_selector,
+};
+use logmesh_protocol::condition::Condition;
+use logmesh_protocol::query::Selection;
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::rows::{Counting, LineTest, LineText, Rows};
+use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_runtime::limits::{Limit, Readers};
+use logmesh_store::{Hiding, ScanDetails, ScanOutcome, ScanRequest, Store, StreamRequest};
+use parking_lot::Mutex;
+
+use super::explain::{Report, report_of};
+use super::mask::{Masks, visible};
+use super::repeated::ReadStreams;
+use super::tenants::{Scope, Tagger};
+use super::volume::{VolumeMerge, VolumeQuery};
+use super::wire::{Listing, Outcome, PatternsQuery, Scanned, Work, unreadable};
+
+/// Runs `work` for `scope` over the selected batches, without the records that `masks` hide. Fails soon after
+/// `cancelled` is raised, or when it has scanned more than `readers` may.
+pub(super) fn run(
+    store: &Store,
+    (Scope { tenants, selector, .. }, work): (&Scope, Work),
+    selection: BTreeMap<SegmentId, Selection>,
+    (masks, cancelled): (&Masks, &Interrupt),
+    readers: &Readers,
+) -> Result<Scanned, String> {
+    let ids: Vec<SegmentId> = selection.keys().copied().collect();
+    let only = selection.into_iter().filter_map(|(segment, selected)| match selected {
+        Selection::All => None,
+        Selection::Only(seqs) => Some((segment, seqs)),
+    });
+    let selector = selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
+    let run = Run {
+        store,
+        tenants,
+        selector,
+        ids: &ids,
+        only: &only.collect(),
+        masks,
+        cancelled,
+        readers,
+        details: Mutex::default(),
+        read_streams: matches!(&work, Work::Part(part) if part.is_metric()).then(ReadStreams::default),
+    };
+    let scanned = cancelled.within(|| run.work(work))?;
+    let report =
+        Report { scan: report_of(run.details.into_inner()), streams: run.read_streams.and_then(ReadStreams::finish) };
+    Ok(Scanned { report: Some(report), ..scanned })
+}
+
+/// Adds rows to a runner. Returns `Break` if the remaining rows of the scan cannot change the result.
+///
+/// `rest` limits the timestamps of the remaining rows. If the scan returns the newest rows first, the remaining rows
+/// have at most this timestamp. Otherwise, they have at least this timestamp.
+fn add_rows(runner: &mut Runner, rows: &Rows, rest: Timestamp, newest_first: bool) -> Result<ControlFlow<()>, String> {
+    let flow = runner.add_rows(rows).map_err(|error| error.to_string())?;
+    let enough = runner.bound().is_some_and(|bound| match newest_first {
+        true => rest <= bound,
+        false => rest >= bound,
+    });
+    Ok(if enough { ControlFlow::Break(()) } else { flow })
+}
+
+/// The parameters of a scan, and the means to cancel it.
+struct Run<'a> {
+    store: &'a Store,
+    tenants: &'a [String],
+    /// The selector of the [`Scope`].
+    selector: Option<StreamMatcher>,
+    /// The segments to read.
+    ids: &'a [SegmentId],
+    /// For partly selected segments, the batches to read.
+    only: &'a BTreeMap<SegmentId, SeqSet>,
+    masks: &'a Masks,
+    cancelled: &'a Interrupt,
+    readers: &'a Readers,
+    /// The details of all scans of the store so far.
+    details: Mutex<ScanDetails>,
+    /// Only for metric queries.
+    read_streams: Option<ReadStreams>,
+}
+
+/// Which rows to read.
+struct RowRequest<'a> {
+    range: TimeRange,
+    matches: &'a (dyn Fn(&Labels) -> bool + Sync),
+    required: &'a [(&'a str, &'a str)],
+    tests: &'a [LineTest<'a>],
+    condition: Option<&'a Condition>,
+    newest_first: bool,
+    lines: LineText<'a>,
+    counting: Option<&'a dyn Counting>,
+}
+
+/// Requests each entry as a row of its own, but only once if a client has sent it several times.
+struct EachEntry {
+    reads_metadata: bool,
+}
+
+impl Counting for EachEntry {
+    fn alike_until(&self, _time: Timestamp) -> Option<Timestamp> {
+        None
+    }
+
+    fn is_settled(&self, _labels: &Labels) -> bool {
+        !self.reads_metadata
+    }
+
+    fn reads_metadata(&self, _metadata: &[u8]) -> bool {
+        self.reads_metadata
+    }
+
+    fn needs_lengths(&self) -> bool {
+        true
+    }
+}
+
+/// Receives rows, and a limit for the timestamps of the remaining rows (`rest` in [`add_rows`]).
+type Sink<'a> = dyn FnMut(&Rows, Timestamp) -> Result<ControlFlow<()>, String> + 'a;
+
+/// Receives rows on several threads at the same time.
+type SharedSink<'a> = dyn Fn(&Rows) -> Result<ControlFlow<()>, String> + Sync + 'a;
+
+/// Where a scan sends its rows.
+enum Receiver<'a, 's> {
+    Ordered(&'a mut Sink<'s>),
+    Unordered(&'a SharedSink<'s>),
+}
+
+/// The cost of a scan, and the batches that it could not read.
+#[derive(Default)]
+struct ReadStats {
+    damaged: Vec<(SegmentId, SeqSet)>,
+    unreadable: Vec<(SegmentId, SeqSet)>,
+    bytes: u64,
+    rows: u64,
+    rows_kept: u64,
+    blocks: u64,
+}
+
+impl ReadStats {
+    fn with(self, outcome: Outcome) -> Scanned {
+        let Self { damaged, unreadable, bytes, rows, rows_kept, blocks } = self;
+        Scanned { outcome, damaged, unreadable, bytes, rows, rows_kept, blocks, report: None, note: None }
+    }
+
+    fn add(&mut self, other: Self) {
+        self.damaged.extend(other.damaged);
+        self.unreadable.extend(other.unreadable);
+        self.bytes += other.bytes;
+        self.rows += other.rows;
+        self.rows_kept += other.rows_kept;
+        self.blocks += other.blocks;
+    }
+
+    /// Adds the batches that the store could not read.
+    fn add_missing(&mut self, outcome: ScanOutcome) {
+        self.damaged.extend(outcome.damaged);
+        self.unreadable.extend(outcome.unreadable);
+    }
+}
+
+impl Run<'_> {
+    fn work(&self, work: Work) -> Result<Scanned, String> {
+        match work {
+            Work::Part(part) => self.part(&part),
+            Work::Streams { range, selectors, list } => self.streams(range, &selectors, &list),
+            Work::Volume(query) => self.volume(&query),
+            Work::Patterns(query) => self.patterns(&query),
+            Work::Compare(comparison) => self.compare(&comparison),
+            Work::Pass(..) => unreachable!("a pass runs as a part with the memory of this node"),
+            Work::Slots(query) => self.slots(&query),
+            Work::Spans(range, selector) => self.spans(range, &selector),
+            Work::Export(query) => self.export(&query),
+            Work::Experiment(scan) => self.experiment(&scan),
+        }
+    }
+
+    /// Evaluates a part of a plan.
+    fn part(&self, part: &Part) -> Result<Scanned, String> {
+        let scans = part.scans().map_err(|error| error.to_string())?;
+        let (mut runner, mut read) = self.evaluate(part, &scans[0])?;
+        for scan in &scans[1..] {
+            let (other, more) = self.evaluate(part, scan)?;
+            runner.merge(other).map_err(|error| error.to_string())?;
+            // All scans cover the same records, which count only once towards the limits.
+            let covered = (read.bytes.max(more.bytes), read.rows.max(more.rows));
+            read.add(more);
+            (read.bytes, read.rows) = covered;
+        }
+        read.rows_kept = runner.stats().rows_kept;
+        let partial = runner.finish().map_err(|error| error.to_string())?;
+        Ok(read.with(Outcome::Partial(partial)))
+    }
+
+    /// Runs a scan with as little text as possible, and again with the lines if the runner needs them.
+    fn evaluate(&self, part: &Part, scan: &PartScan<'_>) -> Result<(Runner, ReadStats), String> {
+        let picker = scan.picker(self.cancelled);
+        let lines = match (scan.needs_lines(), scan.shorten()) {
+            (false, _) => LineText::Lengths,
+            (true, Some(shorten)) => LineText::Excerpts(shorten),
+            (true, None) => picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker)),
+        };
+        let done = Some(self.read(part, scan, lines)?).filter(|(runner, _)| !runner.needs_text());
+        done.map_or_else(|| self.read(part, scan, LineText::Lines), Ok)
+    }
+
+    fn read(&self, part: &Part, scan: &PartScan<'_>, lines: LineText<'_>) -> Result<(Runner, ReadStats), String> {
+        let counter = scan.counter(self.cancelled).map_err(|error| error.to_string())?;
+        let matches = |labels: &Labels| {
+            let matches = part.matches(labels);
+            self.read_streams.iter().filter(|_| matches).for_each(|streams| streams.add(labels));
+            matches
+        };
+        let wanted = RowRequest {
+            range: part.range(),
+            matches: &matches,
+            required: &part.required(),
+            condition: Some(scan.condition()),
+            tests: &scan.line_tests(self.cancelled),
+            newest_first: part.newest_first(),
+            lines,
+            counting: counter.as_ref().map(|counter| counter as &dyn Counting),
+        };
+        if counter.is_some() { self.count(scan, &wanted) } else { self.pick(scan, &wanted) }
+    }
+
+    /// Runs a log query.
+    fn pick(&self, scan: &PartScan<'_>, wanted: &RowRequest<'_>) -> Result<(Runner, ReadStats), String> {
+        let mut runner = self.runner(scan)?;
+        let read = self.rows(wanted, &mut |rows, rest| add_rows(&mut runner, rows, rest, wanted.newest_first))?;
+        Ok((runner, read))
+    }
+
+    /// Runs a metric query on all threads of the scan.
+    fn count(&self, scan: &PartScan<'_>, wanted: &RowRequest<'_>) -> Result<(Runner, ReadStats), String> {
+        let runners: [Mutex<Option<Runner>>; RUNNERS_MAX] = Default::default();
+        let add = |rows: &Rows| {
+            let idle = runners.iter().find_map(Mutex::try_lock);
+            let runner = &mut *idle.unwrap_or_else(|| runners[rand::random_range(0..RUNNERS_MAX)].lock());
+            let runner = match runner {
+                Some(runner) => runner,
+                None => runner.insert(self.runner(scan)?),
+            };
+            self.cancelled.within(|| runner.add_rows(rows)).map_err(|error| error.to_string())
+        };
+        let read = self.scan(wanted, Receiver::Unordered(&add))?;
+        let mut runners = runners.into_iter().filter_map(Mutex::into_inner);
+        let mut merged = runners.next().map_or_else(|| self.runner(scan), Ok)?;
+        runners.try_for_each(|runner| merged.merge(runner)).map_err(|error| error.to_string())?;
+        Ok((merged, read))
+    }
+
+    fn runner(&self, scan: &PartScan<'_>) -> Result<Runner, String> {
+        Ok(scan.runner().map_err(|error| error.to_string())?.until(self.cancelled))
+    }
+
+    /// Passes the requested rows to `sink`, tenant by tenant.
+    fn rows(&self, wanted: &RowRequest<'_>, sink: &mut Sink<'_>) -> Result<ReadStats, String> {
+        self.scan(wanted, Receiver::Ordered(sink))
+    }
+
+    fn scan(&self, wanted: &RowRequest<'_>, mut receiver: Receiver<'_, '_>) -> Result<ReadStats, String> {
+        let mut read = ReadStats::default();
+        for tenant in self.tenants {
+            let scanned = self.scan_tenant(tenant, wanted, &mut receiver)?;
+            if self.cancelled.is_raised() {
+                return Err(interrupted());
+            }
+            read.bytes += scanned.bytes_scanned;
+            self.readers.check_scanned(read.bytes).map_err(|exceeded| exceeded.to_string())?;
+            read.rows += scanned.rows_scanned;
+            read.blocks += scanned.blocks_read;
+            read.add_missing(scanned);
+        }
+        Ok(read)
+    }
+
+    fn scan_tenant(
+        &self,
+        tenant: &str,
+        wanted: &RowRequest<'_>,
+        receiver: &mut Receiver<'_, '_>,
+    ) -> Result<ScanOutcome, String> {
+        self.with_request(tenant, wanted, |request, tagger| {
+            let failed = OnceLock::new();
+            let tagged = |mut rows: Rows| {
+                tagger.tag(&mut rows);
+                rows
+            };
+            let fail = |message| {
+                failed.get_or_init(|| message);
+                ControlFlow::Break(())
+            };
+            let scanned = match receiver {
+                Receiver::Ordered(sink) => self
+                    .store
+                    .scan(request, &mut |scanned| sink(&tagged(scanned.rows), scanned.rest).unwrap_or_else(fail)),
+                Receiver::Unordered(sink) => {
+                    self.store.scan_unordered(request, &|rows| sink(&tagged(rows)).unwrap_or_else(fail))
+                }
+            };
+            failed.into_inner().map_or(scanned.map_err(unreadable), Err)
+        })
+    }
+
+    /// Calls `scan` with the request for the rows of a tenant that the query may read, and with the tagger for them.
+    fn with_request<T>(
+        &self,
+        tenant: &str,
+        wanted: &RowRequest<'_>,
+        scan: impl FnOnce(&ScanRequest<'_>, &Tagger<'_>) -> T,
+    ) -> T {
+        let tagger = Tagger::new(tenant, self.tenants);
+        let mask = self.masks.mask(tenant, wanted.range).map(|mask| mask.until(self.cancelled));
+        let bytes_max = self.readers.max(Limit::ScannedBytes);
+        let request = ScanRequest {
+            only: Some(self.only),
+            matches: &|labels| self.may_read(labels) && tagger.with(labels, wanted.matches),
+            required: &tagger.stored(wanted.required),
+            tests: wanted.tests,
+            condition: wanted.condition,
+            newest_first: wanted.newest_first,
+            lines: wanted.lines,
+            counting: wanted.counting,
+            hiding: mask.as_ref().map(|mask| mask as &dyn Hiding),
+            metadata_key: |metadata| Fingerprint::of(metadata).0,
+            is_cancelled: &|| self.cancelled.is_raised(),
+            bytes_max,
+            explain: &|details| self.details.lock().add(details),
+            // With filters, a refusal for too many bytes would show that a hidden stream contains a word.
+            uses_filters: self.selector.is_none() || bytes_max == u64::MAX,
+            ..ScanRequest::new(tenant, wanted.range, self.ids)
+        };
+        scan(&request, &tagger)
+    }
+
+    fn may_read(&self, labels: &Labels) -> bool {
+        self.selector.as_ref().is_none_or(|selector| selector.matches(labels))
+    }
+
+    fn volume(&self, query: &VolumeQuery) -> Result<Scanned, String> {
+        let selector = query.selector.as_deref().map(parse_selector).transpose().map_err(|error| error.to_string())?;
+        let mut merge = VolumeMerge::new(query);
+        let wanted = RowRequest {
+            range: query.range,
+            matches: &|labels| selector.as_ref().is_none_or(|selector| selector.matches(labels)),
+            required: &[],
+            condition: None,
+            tests: &[],
+            newest_first: false,
+            lines: LineText::Lengths,
+            counting: Some(&EachEntry { reads_metadata: false }),
+        };
+        let read = self.rows(&wanted, &mut |rows, _| merge.add_rows(rows).map(|()| ControlFlow::Continue(())))?;
+        Ok(read.with(Outcome::Volume(merge.finish())))
+    }
+
+    fn patterns(&self, query: &PatternsQuery) -> Result<Scanned, String> {
+        let Expr::Log(log) = parse(&query.query).map_err(|error| error.to_string())? else {
+            return Err("patterns need a log query, not a metric query".to_owned());
+        };
+        let selector = StreamMatcher::new(&log.selector).map_err(|error| error.to_string())?;
+        let runner = PatternRunner::new(&log, query.range, query.step).map_err(|error| error.to_string())?;
+        let mut runner = runner.until(self.cancelled);
+        let matches = |labels: &Labels| selector.matches(labels);
+        let wanted = RowRequest {
+            range: query.range,
+            matches: &matches,
+            required: &[],
+            condition: None,
+            tests: &[],
+            newest_first: false,
+            lines: LineText::Lines,
+            counting: Some(&EachEntry { reads_metadata: true }),
+        };
+        let mut read = self.rows(&wanted, &mut |rows, _| {
+            runner.add_rows(rows).map(|()| ControlFlow::Continue(())).map_err(|error| error.to_string())
+        })?;
+        read.rows_kept = runner.stats().rows_kept;
+        let miner = runner.into_miner();
+        Ok(read.with(match query.wants_levels() {
+            true => Outcome::LevelPatterns(miner.finish_by_level()),
+            false => Outcome::Patterns(miner.finish()),
+        }))
+    }
+
+    fn compare(&self, comparison: &Comparison) -> Result<Scanned, String> {
+        let (mut runner, scan) = SampleRunner::new(comparison, self.cancelled)?;
+        let mut all = ReadStats::default();
+        for range in comparison.ranges() {
+            let wanted = RowRequest {
+                range,
+                matches: &|labels| scan.matches(labels),
+                required: &[],
+                condition: None,
+                tests: &scan.line_tests(self.cancelled),
+                newest_first: false,
+                lines: LineText::Lines,
+                counting: None,
+            };
+            all.add(self.rows(&wanted, &mut |rows, _| {
+                runner.add_rows(rows, range).map(ControlFlow::Continue).map_err(|error| error.to_string())
+            })?);
+        }
+        let samples = runner.finish();
+        all.rows_kept = samples.lines();
+        Ok(all.with(Outcome::Samples(samples)))
+    }
+
+    fn streams(&self, range: TimeRange, selectors: &[String], list: &Listing) -> Result<Scanned, String> {
+        let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| parse_selector(text)).collect();
+        let selectors = parsed.map_err(|error| error.to_string())?;
+        let required = if let [selector] = &selectors[..] { selector.required() } else { Vec::new() };
+        let mut found = Listed::default();
+        let mut read = ReadStats::default();
+        for tenant in self.tenants {
+            let tagger = Tagger::new(tenant, self.tenants);
+            let mask = self.masks.mask(tenant, range).map(|mask| mask.until(self.cancelled));
+            let (required, mut maybe_deleted) = (&tagger.stored(&required), BTreeSet::new());
+            let mut sink = |labels: &Labels| {
+                tagger.with(labels, |tagged| {
+                    let is_wanted = selectors.is_empty() || selectors.iter().any(|selector| selector.matches(tagged));
+                    if is_wanted && self.may_read(labels) {
+                        match &mask {
+                            Some(mask) if mask.may_hide_within(labels, range) => {
+                                _ = maybe_deleted.insert(labels.clone())
+                            }
+                            Some(_) | None => found.add(tagged, list),
+                        }
+                    }
+                });
+            };
+            for ids in self.ids.chunks(SEGMENTS_AT_ONCE) {
+                if self.cancelled.is_raised() {
+                    return Err(interrupted());
+                }
+                read.add_missing(self.store.streams(StreamRequest { tenant, range, required }, ids, &mut sink));
+            }
+            // All records of these streams may be deleted, so search each stream for one that is not.
+            if let Some(mask) = mask.filter(|_| !maybe_deleted.is_empty()) {
+                let wanted = (&maybe_deleted, self.cancelled);
+                let visible = visible(self.store, (tenant, range), self.ids, &mask, wanted);
+                let (streams, outcome) = visible.map_err(unreadable)?;
+                read.add_missing(outcome);
+                for labels in streams {
+                    tagger.with(&labels, |tagged| found.add(tagged, list));
+                }
+            }
+        }
+        Ok(read.with(found.finish(list)?))
+    }
+}
+
+fn interrupted() -> String {
+    EvalError::Interrupted.to_string()
+}
+
+/// The distinct streams, label names or label values of a listing. Keeps at most one more than [`STREAMS_MAX`], which
+/// shows that there are too many.
+#[derive(Default)]
+struct Listed {
+    streams: BTreeSet<Labels>,
+    texts: BTreeSet<String>,
+}
+
+impl Listed {
+    fn add(&mut self, labels: &Labels, list: &Listing) {
+        match list {
+            Listing::Streams => {
+                if self.streams.len() <= STREAMS_MAX && !self.streams.contains(labels) {
+                    self.streams.insert(labels.clone());
+                }
+            }
+            Listing::Names => labels.iter().for_each(|(name, _)| self.add_text(name)),
+            Listing::Values(name) => labels.value(name).into_iter().for_each(|value| self.add_text(value)),
+        }
+    }
+
+    fn add_text(&mut self, text: &str) {
+        if self.texts.len() <= STREAMS_MAX && !self.texts.contains(text) {
+            self.texts.insert(text.to_owned());
+        }
+    }
+
+    fn finish(self, list: &Listing) -> Result<Outcome, String> {
+        if self.streams.len() > STREAMS_MAX || self.texts.len() > STREAMS_MAX {
+            let what = if *list == Listing::Streams { "streams match" } else { "names or values match" };
+            return Err(format!("more than {STREAMS_MAX} {what}; narrow the selector or the time range"));
+        }
+        Ok(match list {
+            Listing::Streams => Outcome::Streams(self.streams.into_iter().collect()),
+            Listing::Names | Listing::Values(_) => Outcome::Texts(self.texts.into_iter().collect()),
+        })
+    }
+}
+
+/// Maximum threads that evaluate a metric query at the same time. Each can use the memory limits of a query. Further
+/// threads only read.
+const RUNNERS_MAX: usize = 8;
+/// Number of segments to list between two checks for cancellation.
+const SEGMENTS_AT_ONCE: usize = 64;
+/// Maximum streams, names or values that a node lists. A query that finds more fails.
+const STREAMS_MAX: usize = 100_000;
+
+#[cfg(test)]
+mod tests;

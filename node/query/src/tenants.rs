@@ -1,0 +1,129 @@
+//! Queries over several tenants: each stream gets the name of its tenant as a label (Loki documentation, "Manage tenant
+//! isolation").
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::rows::Rows;
+use parking_lot::Mutex;
+
+use super::archived::LastFailure;
+
+/// The streams that a query may read.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    /// The tenants to read.
+    pub tenants: Vec<String>,
+    /// A stream selector from the client's token. Scans skip all other streams, whatever the query says.
+    pub selector: Option<String>,
+    /// The tenants for whose rate and concurrency the coordinator counts the query.
+    pub charged: Vec<String>,
+    /// Whether one node scans all segments of an origin if it can, so that it finds all equal entries among them.
+    pub(super) is_gathered: bool,
+    /// Clones share it, so that the scans of a query do not all wait for a bucket that has failed.
+    pub(super) archive_failure: LastFailure,
+}
+
+impl Scope {
+    /// Returns a scope whose queries count for the tenants that they read.
+    pub fn new(tenants: Vec<String>, selector: Option<String>) -> Self {
+        Self {
+            charged: tenants.clone(),
+            tenants,
+            selector,
+            is_gathered: false,
+            archive_failure: LastFailure::default(),
+        }
+    }
+
+    /// Returns whether answers may say how much was scanned. Streams share blocks, so these numbers could show whether
+    /// a hidden stream contains a word.
+    pub(crate) fn shows_cost(&self) -> bool {
+        self.selector.is_none()
+    }
+}
+
+/// The label with the tenant of a stream in queries over several tenants.
+pub(super) const TENANT_LABEL: &str = "__tenant_id__";
+
+/// Adds the tenant label to streams. Does nothing in queries over a single tenant.
+pub(super) struct Tagger<'a> {
+    tenant: Option<&'a str>,
+    known: Mutex<HashMap<Labels, Arc<Labels>>>,
+}
+
+impl<'a> Tagger<'a> {
+    /// Creates a tagger for the streams of `tenant` in a query over `tenants`.
+    pub(super) fn new(tenant: &'a str, tenants: &[String]) -> Self {
+        Self { tenant: Some(tenant).filter(|_| tenants.len() > 1), known: Mutex::default() }
+    }
+
+    /// Calls `function` with the tagged labels, and returns its result.
+    pub(super) fn with<T>(&self, labels: &Labels, function: impl FnOnce(&Labels) -> T) -> T {
+        match self.tenant {
+            None => function(labels),
+            Some(tenant) => function(&tagged(labels, tenant)),
+        }
+    }
+
+    /// Returns the labels of `required` that streams have before they are tagged.
+    pub(super) fn stored<'l>(&self, required: &[(&'l str, &'l str)]) -> Vec<(&'l str, &'l str)> {
+        required.iter().copied().filter(|(name, _)| self.tenant.is_none() || !name.ends_with(TENANT_LABEL)).collect()
+    }
+
+    /// Adds the tenant label to all streams of `rows`.
+    pub(super) fn tag(&self, rows: &mut Rows) {
+        let Some(tenant) = self.tenant else { return };
+        let known = &mut *self.known.lock();
+        if known.len() > KNOWN_MAX {
+            known.clear();
+        }
+        for stream in &mut rows.streams {
+            stream.labels = match known.get(&*stream.labels) {
+                Some(tagged) => tagged.clone(),
+                None => {
+                    let tagged = Arc::new(tagged(&stream.labels, tenant));
+                    known.insert((*stream.labels).clone(), tagged.clone());
+                    tagged
+                }
+            };
+        }
+    }
+}
+
+/// Returns `labels` with the tenant label. If the stream already has a label of that name, the existing label is
+/// renamed.
+fn tagged(labels: &Labels, tenant: &str) -> Labels {
+    let renamed = labels.iter().map(|(name, value)| {
+        let name = if name == TENANT_LABEL { format!("original_{name}") } else { name.to_owned() };
+        (name, value.to_owned())
+    });
+    Labels::new(renamed.chain([(TENANT_LABEL.to_owned(), tenant.to_owned())]))
+}
+
+/// Maximum streams whose tagged labels are cached. When the cache is full, it is cleared.
+const KNOWN_MAX: usize = 1 << 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(pairs: &[(&str, &str)]) -> Labels {
+        Labels::new(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())))
+    }
+
+    fn check(tenants: &[&str], pairs: &[(&str, &str)], want: &[(&str, &str)]) {
+        let tenants: Vec<String> = tenants.iter().map(|&tenant| tenant.to_owned()).collect();
+        let tagger = Tagger::new("a", &tenants);
+        assert_eq!(tagger.with(&labels(pairs), Labels::clone), labels(want));
+    }
+
+    #[test]
+    fn streams_have_a_tenant_label_in_queries_over_several_tenants() {
+        check(&["a"], &[("app", "x")], &[("app", "x")]);
+        check(&["a", "b"], &[("app", "x")], &[("app", "x"), ("__tenant_id__", "a")]);
+        let had = [("__tenant_id__", "mine")];
+        check(&["a", "b"], &had, &[("original___tenant_id__", "mine"), ("__tenant_id__", "a")]);
+    }
+}

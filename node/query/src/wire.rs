@@ -1,0 +1,359 @@
+//! The messages between the coordinator of a query and the other nodes.
+//!
+//! A request uses the newest message version that both nodes support, and its answer uses the same version.
+
+mod frames;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use logmesh_logql::compare::{Comparison, Samples};
+use logmesh_logql::{LevelPart, Part, Partial, Pass, PatternPart};
+use logmesh_protocol::codec::{self, DecodeError};
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::member::MemberRow;
+use logmesh_protocol::query::{BriefSurvey, Coverage, OwnScan, SurveyAnswer};
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::time::TimeRange;
+use logmesh_protocol::version::Versions;
+use logmesh_store::{Located, ReadError};
+use serde::{Deserialize, Serialize};
+
+use super::experiment::{Piece, UnitScan};
+use super::explain::Report;
+use super::export::{ExportQuery, Exported};
+use super::repeated::{Slot, SlotQuery, Span};
+use super::tail::Follow;
+use super::volume::{VolumeQuery, VolumeSeries};
+use crate::archive::catalog::Fault;
+pub use frames::encode_answer;
+pub use frames::progress;
+pub(crate) use frames::{AnswerDecoder, AnswerError};
+
+/// A request of a coordinator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Ask {
+    /// Asks which batches the node has.
+    Survey {
+        /// The time range of the records.
+        range: TimeRange,
+        /// Nodes that scan their own segments. The answer leaves these segments out.
+        except: Vec<NodeId>,
+    },
+    /// Evaluates a query over some of the node's batches.
+    Scan(Box<Scan>),
+    /// Starts a tail over the records that the node accepts from now on. Answered with a sequence of
+    /// [`TailUpdate`](super::tail::TailUpdate)s, which ends only when the request is cancelled or the node stops.
+    Follow(Box<Follow>),
+    /// Like [`Ask::Scan`], but only for the streams that match a selector. An older release cannot decode this and stays
+    /// silent, so it never returns other streams.
+    ScanWithin(Box<Scan>, String),
+    /// Like [`Ask::Survey`], but only for a node with the coordinator's member table. Needs message version 6.
+    Brief(BriefSurvey),
+    /// Evaluates a query over extents of the archive. Needs message version 6.
+    ScanArchive(Box<ArchiveScan>),
+}
+
+impl Ask {
+    /// Returns whether the request reads records, which can take long.
+    pub fn is_scan(&self) -> bool {
+        matches!(self, Self::Scan(_) | Self::ScanWithin(..) | Self::ScanArchive(_))
+    }
+}
+
+/// A request to scan extents of the archive.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ArchiveScan {
+    /// See [`Scan::tenants`].
+    pub(crate) tenants: Vec<String>,
+    /// The scan reads only the streams that match this selector.
+    pub(crate) selector: Option<String>,
+    /// What to compute.
+    pub(crate) work: Work,
+    /// The names of the objects, by their numbers in `extents`.
+    pub(crate) objects: Vec<String>,
+    /// The batches to read.
+    pub(crate) extents: Vec<Located>,
+}
+
+/// The part of a scan's result that only a mesh with an archive needs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ArchiveNote {
+    /// The node has scanned its own data.
+    Read {
+        /// What it has read, and what it has left to the archive.
+        coverage: Coverage,
+        /// Whether it can answer [`Ask::ScanArchive`].
+        is_reader: bool,
+    },
+    /// The node has scanned the archive, and requests for the objects with these numbers have failed.
+    Faults(BTreeMap<u32, Fault>),
+}
+
+/// A request to scan batches.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Scan {
+    /// The tenants. If there are several, each stream gets the name of its tenant as a label.
+    pub(crate) tenants: Vec<String>,
+    /// What to compute.
+    pub(crate) work: Work,
+    /// Segments that the node wrote itself.
+    pub(crate) own: Option<OwnScan>,
+    /// Batches of segments that other nodes wrote.
+    pub(crate) assigned: Vec<(SegmentId, SeqSet)>,
+}
+
+/// What a scan computes from its rows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Work {
+    /// Evaluates the distributed part of a query plan.
+    Part(Part),
+    /// Lists the streams that match at least one selector, or the names or values of their labels.
+    Streams {
+        /// The time range of the records.
+        range: TimeRange,
+        /// Stream selectors in LogQL. If there are none, all streams match.
+        selectors: Vec<String>,
+        /// What to list.
+        list: Listing,
+    },
+    /// Computes the volume of streams.
+    Volume(VolumeQuery),
+    /// Detects patterns in lines.
+    Patterns(PatternsQuery),
+    /// Samples two sets of lines. An older release cannot decode this and stays silent, so others scan their copies.
+    Compare(Comparison),
+    /// Like [`Work::Part`] for a metric query, but the node leaves out groups instead of failing if there are too many.
+    /// Nodes that do not support message version 6 get the part alone.
+    Pass(Part, Pass),
+    /// Looks for entries that other nodes have, too. Needs message version 6.
+    Slots(SlotQuery),
+    /// Tells when the node has entries of the streams that match a selector. Needs message version 6.
+    Spans(TimeRange, String),
+    /// Lists batches for an export, or returns a page of their rows. Needs message version 6.
+    Export(Box<ExportQuery>),
+    /// Reads the exposures and outcomes of an experiment. Needs message version 6.
+    Experiment(Box<UnitScan>),
+}
+
+/// A request for patterns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PatternsQuery {
+    /// The time range of the records.
+    pub range: TimeRange,
+    /// The time between two samples.
+    pub step: std::time::Duration,
+    /// The log query that selects the lines.
+    pub query: String,
+}
+
+impl PatternsQuery {
+    /// Asks for the level of each pattern. The request is a comment in the query. An older release ignores it, and answers
+    /// with [`Outcome::Patterns`].
+    pub(super) fn with_levels(self) -> Self {
+        Self { query: format!("{WITH_LEVELS}{}", self.query), ..self }
+    }
+
+    /// Tells whether the coordinator can decode [`Outcome::LevelPatterns`].
+    pub(super) fn wants_levels(&self) -> bool {
+        self.query.starts_with(WITH_LEVELS)
+    }
+}
+
+/// What [`Work::Streams`] lists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Listing {
+    /// Streams with all their labels.
+    Streams,
+    /// Label names.
+    Names,
+    /// Values of the label with this name.
+    Values(String),
+}
+
+impl Work {
+    /// Returns the time range of the records that the scan needs.
+    pub(crate) fn range(&self) -> TimeRange {
+        match self {
+            Self::Part(part) | Self::Pass(part, _) => part.range(),
+            Self::Streams { range, .. } | Self::Spans(range, _) => *range,
+            Self::Volume(query) => query.range,
+            Self::Patterns(query) => query.range,
+            Self::Compare(comparison) => comparison.range(),
+            Self::Slots(query) => query.part.range(),
+            Self::Export(query) => query.part.range(),
+            Self::Experiment(scan) => scan.range,
+        }
+    }
+}
+
+/// An answer to [`Ask::Survey`] or [`Ask::Scan`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Answer {
+    /// The answer to a survey.
+    Survey {
+        /// The member table of the node, which may contain members that the coordinator does not know yet. Empty in the
+        /// answer to [`Ask::Brief`].
+        members: Vec<MemberRow>,
+        /// The batches that the node has.
+        answer: SurveyAnswer,
+    },
+    /// The result of a scan.
+    Scanned(Box<Scanned>),
+    /// The query failed for a reason that applies to every node, such as a limit, or because of a fault of the node
+    /// (see [`is_fault_of_node`]).
+    Failed(String),
+    /// The node may no longer have all segments that it wrote. After it answered the survey, it lost its disk, left the
+    /// mesh, restarted or began to stop. The coordinator must start the query again. An old coordinator that cannot decode
+    /// this answer treats the node as silent.
+    Unvouched,
+    /// The node's report of a scan (see [`super::explain`]). It follows [`Answer::Scanned`] from message version 6 on.
+    Report(String),
+    /// The node cannot answer [`Ask::Brief`], because its member table differs.
+    OtherMembers,
+    /// It follows [`Answer::Scanned`] from message version 6 on, in a mesh with an archive.
+    Archive(ArchiveNote),
+}
+
+impl Answer {
+    /// Returns whether encoding the answer takes less time than passing it to another thread.
+    pub fn is_short(&self) -> bool {
+        match self {
+            Self::Survey { members, answer } => {
+                members.len() + answer.rows.len() + answer.damaged.len() <= SHORT_ROWS_MAX
+            }
+            Self::Scanned(scanned) => {
+                scanned.note.is_none() && scanned.damaged.is_empty() && scanned.outcome.size_bytes() <= SHORT_BYTES_MAX
+            }
+            Self::Failed(_) | Self::Unvouched | Self::Report(_) | Self::OtherMembers => true,
+            Self::Archive(_) => false,
+        }
+    }
+}
+
+/// The result of a scan, or a part of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Scanned {
+    /// What the scan has computed.
+    pub(crate) outcome: Outcome,
+    /// Batches that are missing from the result, because they are damaged, unreadable or gone.
+    pub(crate) damaged: Vec<(SegmentId, SeqSet)>,
+    /// Batches that could not be read but may be intact. Only the scanning node needs this distinction, so it adds them
+    /// to `damaged` before it answers.
+    #[serde(skip)]
+    pub(crate) unreadable: Vec<(SegmentId, SeqSet)>,
+    /// Bytes of lines and columns that were read.
+    pub(crate) bytes: u64,
+    /// Rows that were read.
+    pub(crate) rows: u64,
+    /// Rows that passed all filters.
+    pub(crate) rows_kept: u64,
+    /// Sealed blocks that were decompressed.
+    pub(crate) blocks: u64,
+    /// The node's report of the scan. It is sent as [`Answer::Report`].
+    #[serde(skip)]
+    pub(crate) report: Option<Report>,
+    /// It is sent as [`Answer::Archive`].
+    #[serde(skip)]
+    pub(crate) note: Option<ArchiveNote>,
+}
+
+/// What a scan has computed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    /// The result of [`Work::Part`] or [`Work::Pass`].
+    Partial(Partial),
+    /// The result of [`Work::Streams`] for [`Listing::Streams`].
+    Streams(Vec<Labels>),
+    /// The result of [`Work::Streams`] for label names or values.
+    Texts(Vec<String>),
+    /// The result of [`Work::Volume`].
+    Volume(Vec<VolumeSeries>),
+    /// The result of [`Work::Patterns`].
+    Patterns(PatternPart),
+    /// The result of [`Work::Compare`].
+    Samples(Samples),
+    /// The result of [`Work::Patterns`] if [`PatternsQuery::wants_levels`].
+    LevelPatterns(Vec<LevelPart>),
+    /// The counts or hashes of [`Work::Slots`].
+    Slots(Vec<Slot>),
+    /// The result of [`Work::Spans`].
+    Spans(Vec<Span>),
+    /// The result of [`Work::Export`].
+    Export(Exported),
+    /// The result of [`Work::Experiment`].
+    Experiment(Vec<Piece>),
+}
+
+impl Outcome {
+    /// Returns the approximate size in memory.
+    pub(super) fn size_bytes(&self) -> usize {
+        match self {
+            Self::Partial(partial) => partial.size_bytes(),
+            Self::Streams(list) => list.iter().map(labels_bytes).sum(),
+            Self::Texts(list) => list.iter().map(|text| text_bytes(text)).sum(),
+            Self::Volume(list) => list.iter().map(VolumeSeries::size_bytes).sum(),
+            Self::Patterns(part) => part.size_bytes(),
+            Self::Samples(samples) => samples.size_bytes(),
+            Self::LevelPatterns(list) => list.iter().map(LevelPart::size_bytes).sum(),
+            Self::Slots(list) => list.iter().map(Slot::size_bytes).sum(),
+            Self::Spans(list) => size_of_val(&list[..]),
+            Self::Export(exported) => exported.size_bytes(),
+            Self::Experiment(list) => list.iter().map(Piece::size_bytes).sum(),
+        }
+    }
+}
+
+fn text_bytes(text: &str) -> usize {
+    text.len() + 8
+}
+
+fn labels_bytes(labels: &Labels) -> usize {
+    labels.iter().map(|(name, value)| name.len() + value.len() + 16).sum()
+}
+
+/// Encodes a request in `version`, which must be in [`Versions::PRESENT`].
+pub(crate) fn encode_ask(version: u8, ask: &Ask) -> Bytes {
+    let mut ask = ask.clone();
+    if let Ask::Scan(scan) | Ask::ScanWithin(scan, _) = &mut ask
+        && let (Work::Pass(part, _), ..6) = (&scan.work, version)
+    {
+        scan.work = Work::Part(part.clone());
+    }
+    codec::encode(version, &ask).into()
+}
+
+/// Decodes a request of any version in [`Versions::PRESENT`]. Also returns the version, which the answer must use.
+pub fn decode_ask(bytes: &[u8]) -> Result<(u8, Ask), DecodeError> {
+    let version = Versions::PRESENT.version_of(bytes);
+    Ok((version, codec::decode_large(version, bytes)?))
+}
+
+/// Returns the message of [`Answer::Failed`] for a store that cannot be read.
+pub(super) fn unreadable(error: ReadError) -> String {
+    format!("{UNREADABLE}{error}")
+}
+
+/// Returns whether a scan failed with `message` because its node could not read its store or has a bug.
+pub(super) fn is_fault_of_node(message: &str) -> bool {
+    [UNREADABLE, UNREADABLE_OF_FIRST_RELEASE, PANICKED].iter().any(|start| message.starts_with(start))
+}
+
+/// The start of the message for a store that cannot be read. Coordinators recognise this text, so it must not change.
+const UNREADABLE: &str = "a node could not read its store: ";
+/// Like [`UNREADABLE`], from a node of release d39dcb6.
+const UNREADABLE_OF_FIRST_RELEASE: &str = "the store could not be read: ";
+/// The start of a query for patterns with their levels. Other nodes recognise this text, so it must not change.
+const WITH_LEVELS: &str = "# logmesh: patterns with levels\n";
+/// The message of a scan that has panicked.
+pub(super) const PANICKED: &str = "a scan failed with an internal error; see the log of the node that ran it";
+
+/// Maximum size of the result of a short answer. A guess.
+const SHORT_BYTES_MAX: usize = 16 << 10;
+/// Maximum rows of a short answer to a survey. They have about the same size.
+const SHORT_ROWS_MAX: usize = 128;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,172 @@
+//! Splits the answers of nodes into frames of a limited size, and joins them again.
+
+use bytes::Bytes;
+use logmesh_logql::LevelPart;
+use logmesh_protocol::codec::{self, DecodeError};
+use logmesh_protocol::version::Versions;
+use thiserror::Error;
+
+use super::{Answer, Outcome, Scanned, labels_bytes, text_bytes};
+use crate::experiment::Piece;
+use crate::explain::encode_report;
+use crate::repeated::Slot;
+use crate::volume::VolumeSeries;
+
+/// Encodes an answer as frames. Splits a large answer into several of about [`PART_BYTES`] each, so that neither node
+/// needs the memory to encode or decode all of it at once.
+pub fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
+    let mut answer = if version < 5 { downgraded(answer) } else { answer };
+    let mut frames = Vec::new();
+    let report = if let Answer::Scanned(scanned) = &answer { scanned.report.as_ref() } else { None };
+    let report = report.filter(|_| version >= 6).map(|report| Answer::Report(encode_report(report)));
+    let note = if let Answer::Scanned(scanned) = &mut answer { scanned.note.take() } else { None };
+    let note = note.filter(|_| version >= 6).map(Answer::Archive);
+    for part in split(answer).into_iter().chain(report).chain(note) {
+        let whole = codec::encode(version, &part);
+        let mut pieces = whole.chunks(PIECE_BYTES).peekable();
+        while let Some(piece) = pieces.next() {
+            let kind = if pieces.peek().is_some() { FrameKind::More } else { FrameKind::Last };
+            frames.push([&[kind as u8], piece].concat().into());
+        }
+    }
+    frames
+}
+
+/// Converts an answer for a node that does not support message version 5.
+fn downgraded(answer: Answer) -> Answer {
+    let Answer::Scanned(mut scanned) = answer else { return answer };
+    if let Outcome::Partial(partial) = scanned.outcome {
+        match partial.downgraded() {
+            Ok(partial) => scanned.outcome = Outcome::Partial(partial),
+            Err(error) => return Answer::Failed(error.to_string()),
+        }
+    }
+    Answer::Scanned(scanned)
+}
+
+/// Returns the frame that a scanning node sends to show that it is still working.
+pub fn progress() -> Bytes {
+    Bytes::from_static(&[FrameKind::Progress as u8])
+}
+
+/// The kind of a frame, which is its first byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FrameKind {
+    /// Part of an answer that continues in the next frame.
+    More = 0,
+    /// The end of an answer.
+    Last = 1,
+    /// The node is still working. The frame has no content.
+    Progress = 2,
+}
+
+/// Splits a large answer. Only the first part has the cost of the scan and the damaged batches.
+fn split(answer: Answer) -> Vec<Answer> {
+    let Answer::Scanned(scanned) = answer else { return vec![answer] };
+    let Scanned { outcome, damaged, unreadable: _, bytes, rows, rows_kept, blocks, report: _, note: _ } = *scanned;
+    let outcomes: Vec<Outcome> = match outcome {
+        Outcome::Partial(partial) => partial.split(PART_BYTES).into_iter().map(Outcome::Partial).collect(),
+        Outcome::Streams(list) => cut(list, labels_bytes).into_iter().map(Outcome::Streams).collect(),
+        Outcome::Texts(list) => cut(list, |text| text_bytes(text)).into_iter().map(Outcome::Texts).collect(),
+        Outcome::Volume(list) => cut(list, VolumeSeries::size_bytes).into_iter().map(Outcome::Volume).collect(),
+        Outcome::Patterns(part) => part.split(PART_BYTES).into_iter().map(Outcome::Patterns).collect(),
+        whole @ (Outcome::Samples(_) | Outcome::Export(_)) => vec![whole],
+        Outcome::Slots(list) => cut(list, Slot::size_bytes).into_iter().map(Outcome::Slots).collect(),
+        Outcome::Experiment(list) => cut(list, Piece::size_bytes).into_iter().map(Outcome::Experiment).collect(),
+        Outcome::Spans(list) => cut(list, size_of_val).into_iter().map(Outcome::Spans).collect(),
+        Outcome::LevelPatterns(list) => {
+            cut(list, LevelPart::size_bytes).into_iter().map(Outcome::LevelPatterns).collect()
+        }
+    };
+    let without_cost = |outcome| Scanned {
+        outcome,
+        damaged: Vec::new(),
+        unreadable: Vec::new(),
+        bytes: 0,
+        rows: 0,
+        rows_kept: 0,
+        blocks: 0,
+        report: None,
+        note: None,
+    };
+    let mut parts: Vec<Scanned> = outcomes.into_iter().map(without_cost).collect();
+    if let Some(first) = parts.first_mut() {
+        (first.damaged, first.bytes, first.rows) = (damaged, bytes, rows);
+        (first.rows_kept, first.blocks) = (rows_kept, blocks);
+    }
+    parts.into_iter().map(|scanned| Answer::Scanned(Box::new(scanned))).collect()
+}
+
+/// Splits a list into parts of about [`PART_BYTES`]. Returns one empty part for an empty list.
+fn cut<T>(list: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let (mut parts, mut bytes) = (vec![Vec::new()], 0);
+    for item in list {
+        let more = bytes_of(&item);
+        if bytes > 0 && bytes + more > PART_BYTES {
+            parts.push(Vec::new());
+            bytes = 0;
+        }
+        bytes += more;
+        parts.last_mut().expect("the list of parts is never empty").push(item);
+    }
+    parts
+}
+
+/// Decodes answers from frames. Buffers at most [`codec::LARGE_BYTES_MAX`].
+#[derive(Debug, Default)]
+pub(crate) struct AnswerDecoder {
+    answer: Vec<u8>,
+    received_bytes: usize,
+}
+
+impl AnswerDecoder {
+    /// Adds a frame. Returns an answer if this frame completes it.
+    pub(crate) fn add(&mut self, frame: &[u8]) -> Result<Option<Answer>, AnswerError> {
+        self.received_bytes += frame.len();
+        let (kind, piece) = frame.split_first().ok_or(AnswerError::Unknown)?;
+        if self.received_bytes > ANSWERS_BYTES_MAX || self.answer.len() + piece.len() > codec::LARGE_BYTES_MAX {
+            return Err(AnswerError::TooLarge);
+        }
+        self.answer.extend_from_slice(piece);
+        match *kind {
+            kind if kind == FrameKind::More as u8 => Ok(None),
+            kind if kind == FrameKind::Progress as u8 && piece.is_empty() => Ok(None),
+            kind if kind == FrameKind::Last as u8 => {
+                let answer = std::mem::take(&mut self.answer);
+                Ok(Some(codec::decode_large(Versions::PRESENT.version_of(&answer), &answer)?))
+            }
+            _ => Err(AnswerError::Unknown),
+        }
+    }
+
+    /// Returns whether all answers are complete.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.answer.is_empty()
+    }
+}
+
+/// Why frames cannot be decoded.
+#[derive(Debug, Error)]
+pub(crate) enum AnswerError {
+    /// The answers exceed a limit.
+    #[error(
+        "the result of a node is larger than {ANSWERS_BYTES_MAX} bytes; narrow the selector or the time range, or use a longer step"
+    )]
+    TooLarge,
+    /// The kind of the frame is unknown.
+    #[error("unknown kind of frame")]
+    Unknown,
+    /// The bytes are not a valid answer.
+    #[error("invalid answer: {0}")]
+    Malformed(#[from] DecodeError),
+}
+
+/// Approximate size of the parts of a large answer.
+const PART_BYTES: usize = 8 << 20;
+/// Maximum total size of a node's answers to one request. Larger results fail the query. The limits on results in
+/// memory are lower: `ENTRIES_BYTES_MAX`, `CELLS_MAX`, `PANES_MAX` and `VALUES_MAX` in `logmesh_logql`, and those of
+/// volumes and patterns.
+const ANSWERS_BYTES_MAX: usize = 256 << 20;
+/// Maximum size of a frame's content. Small enough not to delay other streams of the connection, and large enough to
+/// keep the overhead per frame low.
+pub(super) const PIECE_BYTES: usize = 256 << 10;

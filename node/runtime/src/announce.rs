@@ -1,0 +1,448 @@
+//! Converts the state machine's announcements to gossip facts and back. Each head is a separate fact, so that only
+//! changed heads are gossiped.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use logmesh_gossip::{Gossip, Snapshot};
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::member::MEMBERS_MAX;
+use logmesh_protocol::mesh_settings::{Difference, MeshSettings};
+use logmesh_protocol::replica::{Announcement, DiskState, Fill, Peer, View};
+use logmesh_protocol::segment::Window;
+use logmesh_protocol::time::Timestamp;
+use logmesh_protocol::version::Versions;
+use tracing::warn;
+
+use crate::config::{MeshWide, show_mesh_setting};
+
+/// Publishes the state machine's announcements by gossip.
+pub struct Announcer {
+    gossip: Arc<Gossip>,
+    told: BTreeMap<String, String>,
+}
+
+impl Announcer {
+    /// Returns an announcer that has published nothing yet.
+    pub fn new(gossip: Arc<Gossip>) -> Self {
+        Self { gossip, told: BTreeMap::new() }
+    }
+
+    /// Sets new and changed facts, and removes old ones. Sets the time of the announcement last: facts arrive in the
+    /// order in which they were set, so a peer that has received the time also has all facts that were set before it.
+    pub fn tell(&mut self, announcement: &Announcement) {
+        let facts = facts_of(announcement);
+        for key in self.told.keys().filter(|key| !facts.contains_key(*key)) {
+            self.gossip.remove_fact(key);
+        }
+        let (last, rest): (Vec<_>, Vec<_>) = facts.iter().partition(|(key, _)| *key == AT);
+        for (key, value) in rest.into_iter().chain(last) {
+            if self.told.get(key) == Some(value) {
+                continue;
+            }
+            if let Err(error) = self.gossip.set_fact(key, value.clone()) {
+                warn!(key, %error, "fact not gossiped");
+            }
+        }
+        self.told = facts;
+    }
+}
+
+/// What a gossip snapshot says about the other nodes.
+#[derive(Debug, Default)]
+pub struct Seen {
+    /// What the state machine needs to know about the other nodes.
+    pub view: View,
+    /// The addresses of the nodes that may connect.
+    pub addresses: BTreeMap<NodeId, SocketAddr>,
+    /// The nodes that this node refuses, with the reasons.
+    pub refused: BTreeMap<NodeId, PeerRefusal>,
+    /// The facts of each node, such as its release.
+    pub facts: BTreeMap<NodeId, Arc<BTreeMap<String, String>>>,
+    /// The names of the nodes, including those that gossip no longer lists because they are away.
+    pub names: BTreeMap<NodeId, String>,
+    /// The node that last ran at each address. Kept for as long as its name.
+    pub last_at: BTreeMap<SocketAddr, NodeId>,
+    /// The mesh-wide settings with which those of the nodes were compared.
+    pub settings: MeshSettings,
+}
+
+/// Why this node refuses a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PeerRefusal {
+    /// These mesh-wide settings differ. Empty if the peer's release does not announce their values.
+    Settings(Vec<Difference>),
+    /// The peer supports only these message versions, and this node supports none of them.
+    Versions(Versions),
+}
+
+impl fmt::Display for PeerRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Settings(differences) if differences.is_empty() => f.write_str(
+                "its mesh-wide settings ([mesh] in logmesh.toml) differ from ours; make them equal and restart it",
+            ),
+            Self::Settings(differences) => {
+                f.write_str("its mesh-wide settings differ from ours (")?;
+                for (at, Difference { setting, ours, theirs }) in differences.iter().enumerate() {
+                    let (ours, theirs) = (show_mesh_setting(*setting, *ours), show_mesh_setting(*setting, *theirs));
+                    let comma = if at == 0 { "" } else { "; " };
+                    write!(f, "{comma}its {} is {theirs}, and ours is {ours}", setting.name())?;
+                }
+                f.write_str("); run this with the right value on any node: ")?;
+                let settings = differences.iter().map(|difference| difference.setting);
+                let commands = settings.map(|setting| format!("`logmesh set {} VALUE`", setting.name()));
+                f.write_str(&commands.collect::<Vec<_>>().join(", "))
+            }
+            Self::Versions(theirs) => write!(
+                f,
+                "it speaks message versions {theirs}, and this node {}; upgrade the older of the two, one release at a time",
+                Versions::PRESENT
+            ),
+        }
+    }
+}
+
+impl Seen {
+    /// Adds the names and addresses that were known before. If these are more than [`NAMES_MAX`], forgets those that
+    /// gossip no longer lists.
+    pub fn remembering(mut self, before: &Seen) -> Self {
+        if before.names.len() <= NAMES_MAX {
+            for (node, name) in &before.names {
+                self.names.entry(*node).or_insert_with(|| name.clone());
+            }
+        }
+        self.last_at.clone_from(&before.last_at);
+        self.last_at.retain(|address, node| match self.addresses.get(node) {
+            Some(present) => present == address,
+            None => self.names.contains_key(node),
+        });
+        for (node, address) in &self.addresses {
+            let last = self.last_at.entry(*address).or_insert(*node);
+            // Gossip lists a replaced node beside its successor for a while.
+            if last != node && self.view.peers.get(node).is_some_and(|peer| peer.live) {
+                *last = *node;
+            }
+        }
+        self
+    }
+
+    /// Returns the message version to use with a peer; none if the peer is refused or unknown.
+    pub fn version_with(&self, peer: NodeId) -> Option<u8> {
+        Versions::PRESENT.common(self.view.peers.get(&peer)?.said.versions)
+    }
+}
+
+/// Interprets a snapshot. Refuses peers whose mesh-wide settings differ from `settings`, and peers without a common
+/// message version. Reuses what `before` says about peers whose facts have not changed.
+pub fn read(snapshot: &Snapshot, settings: &MeshSettings, before: &Seen) -> Seen {
+    let mut seen = Seen { settings: settings.clone(), ..Seen::default() };
+    let has_same_settings = before.settings == *settings;
+    for peer in &snapshot.peers {
+        // Ignore peers whose facts have not arrived yet.
+        let Some(theirs) = peer.facts.get(SETTINGS) else { continue };
+        seen.facts.insert(peer.node, peer.facts.clone());
+        seen.names.extend(peer.facts.get(NAME).map(|name| (peer.node, name.clone())));
+        let is_same =
+            has_same_settings && before.facts.get(&peer.node).is_some_and(|old| Arc::ptr_eq(old, &peer.facts));
+        let known = before.view.peers.get(&peer.node).filter(|_| is_same);
+        if known.is_none()
+            && let Some(refusal) = compare_settings(settings, theirs, peer.facts.get(MESH_SETTINGS))
+        {
+            seen.refused.insert(peer.node, refusal);
+            continue;
+        }
+        let said = known.map_or_else(|| Arc::new(announcement_of(&peer.facts)), |known| known.said.clone());
+        match Versions::PRESENT.common(said.versions) {
+            Some(_) => _ = seen.addresses.insert(peer.node, peer.address),
+            None => _ = seen.refused.insert(peer.node, PeerRefusal::Versions(said.versions)),
+        }
+        let heard = Peer { live: peer.live, boot: peer.boot, said }.heard_with(Versions::PRESENT);
+        seen.view.peers.insert(peer.node, heard);
+    }
+    seen
+}
+
+/// Returns a refusal if a peer's mesh-wide settings differ. Older releases send only the `digest` of their settings.
+/// `theirs` is then `None`, and the digests are compared.
+fn compare_settings(ours: &MeshSettings, digest: &str, theirs: Option<&String>) -> Option<PeerRefusal> {
+    let Some(theirs) = theirs else {
+        return (MeshWide::of(ours).digest() != digest).then(|| PeerRefusal::Settings(Vec::new()));
+    };
+    let differences = ours.differences(&theirs.parse().unwrap_or_default());
+    (!differences.is_empty()).then_some(PeerRefusal::Settings(differences))
+}
+
+/// Tells whether the node with these facts supports changes of mesh-wide settings at run time. Older releases do not.
+pub fn knows_mesh_settings(facts: &BTreeMap<String, String>) -> bool {
+    facts.contains_key(MESH_SETTINGS)
+}
+
+/// Returns the facts of an announcement. [`VERSIONS`] is not among them; it is set once, at the start.
+fn facts_of(announcement: &Announcement) -> BTreeMap<String, String> {
+    let hex = |digest: &[u8; 16]| HEXLOWER.encode(digest);
+    let mut facts = BTreeMap::from([(MEMBERS.to_owned(), hex(&announcement.members))]);
+    if let Some(at) = announcement.at {
+        facts.insert(AT.to_owned(), at.as_nanos().to_string());
+    }
+    for (name, digest) in
+        [(DELETIONS, announcement.deletions), (ERASED, announcement.erased), (POLICIES, announcement.policies)]
+    {
+        // An empty table has no digest to compare.
+        if digest != [0; 16] {
+            facts.insert(name.to_owned(), hex(&digest));
+        }
+    }
+    for ((window, part), count) in &announcement.heads {
+        facts.insert(format!("{HEAD}{}/{part}", window.0), count.to_string());
+    }
+    if announcement.fill != Fill::default() {
+        facts.insert(FILL.to_owned(), format!("{} {}", announcement.fill.disk, announcement.fill.budget));
+    }
+    let is_unable = announcement.disk != DiskState::Writable;
+    for (name, said) in [
+        (CLEAN, announcement.clean),
+        (FULL, is_unable),
+        (SETTLED, announcement.settled),
+        (DAMAGED, announcement.damaged),
+        (CLOCK_UNCONFIRMED, announcement.clock_unconfirmed),
+    ] {
+        if said {
+            facts.insert(name.to_owned(), "1".to_owned());
+        }
+    }
+    // Older releases ignore this fact. They treat the disk as full, because the fact `FULL` is also set.
+    if announcement.disk == DiskState::Failed {
+        facts.insert(DISK.to_owned(), DISK_FAILED.to_owned());
+    }
+    facts
+}
+
+/// Reads an announcement. Ignores unknown and malformed facts, which newer releases may send.
+fn announcement_of(facts: &BTreeMap<String, String>) -> Announcement {
+    let digest_of = |name: &str| facts.get(name).and_then(|hex| digest(hex)).unwrap_or_default();
+    let (members, deletions, policies) = (digest_of(MEMBERS), digest_of(DELETIONS), digest_of(POLICIES));
+    let said = |name: &str| facts.contains_key(name);
+    let at = facts.get(AT).and_then(|nanos| nanos.parse().ok()).map(Timestamp::from_nanos);
+    let heads = facts.iter().filter_map(|(key, count)| Some((head(key)?, count.parse().ok()?))).collect();
+    let disk = match (said(FULL), facts.get(DISK).map(String::as_str)) {
+        (false, _) => DiskState::Writable,
+        (true, Some(DISK_FAILED)) => DiskState::Failed,
+        (true, _) => DiskState::Full,
+    };
+    let versions = facts.get(VERSIONS).and_then(|text| text.parse().ok()).unwrap_or_default();
+    let (clean, settled, clock_unconfirmed) = (said(CLEAN), said(SETTLED), said(CLOCK_UNCONFIRMED));
+    let erased = digest_of(ERASED);
+    let mut percents =
+        facts.get(FILL).into_iter().flat_map(|text| text.split(' ')).map(|text| text.parse().unwrap_or(0));
+    let fill = Fill { disk: percents.next().unwrap_or(0), budget: percents.next().unwrap_or(0) };
+    Announcement {
+        members,
+        deletions,
+        erased,
+        policies,
+        at,
+        heads,
+        clean,
+        disk,
+        fill,
+        settled,
+        damaged: said(DAMAGED),
+        versions,
+        clock_unconfirmed,
+    }
+}
+
+fn head(key: &str) -> Option<(Window, u32)> {
+    let (window, part) = key.strip_prefix(HEAD)?.split_once('/')?;
+    Some((Window(window.parse().ok()?), part.parse().ok()?))
+}
+
+fn digest(hex: &str) -> Option<[u8; 16]> {
+    HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok()?.try_into().ok()
+}
+
+/// The gossip fact with the name of the node.
+pub const NAME: &str = "name";
+/// Maximum names to remember: those of a full mesh, and as many of earlier members.
+const NAMES_MAX: usize = 2 * MEMBERS_MAX;
+/// The gossip fact with the digest of the mesh-wide settings.
+pub(crate) const SETTINGS: &str = "settings";
+/// The gossip fact with the message versions that a node supports. Set before [`SETTINGS`], so that a peer that has
+/// received the settings also has the versions. Older releases do not set this fact; they support
+/// [`Versions::UNANNOUNCED`].
+pub const VERSIONS: &str = "message_versions";
+/// The gossip fact with the values and versions of the mesh-wide settings. Set before [`SETTINGS`], so that a peer that
+/// has received their digest also has the values.
+pub const MESH_SETTINGS: &str = "mesh_settings";
+const MEMBERS: &str = "members";
+const DELETIONS: &str = "deletions";
+const ERASED: &str = "erased";
+const POLICIES: &str = "policies";
+const AT: &str = "at";
+const CLEAN: &str = "clean";
+/// The gossip fact that a node sets while it cannot store batches, because its disk is full or has failed.
+const FULL: &str = "full";
+/// The gossip fact that a node sets if its disk has failed, but not if the disk is only full.
+const DISK: &str = "disk";
+const DISK_FAILED: &str = "failed";
+const FILL: &str = "fill";
+const SETTLED: &str = "settled";
+const DAMAGED: &str = "damaged";
+/// The gossip fact that a node sets while its peers should ignore its clock. Older releases never set it, so their
+/// clocks are never ignored.
+const CLOCK_UNCONFIRMED: &str = "clock_unconfirmed";
+const HEAD: &str = "head/";
+
+#[cfg(test)]
+mod tests {
+    use logmesh_gossip::Peer as Gossiped;
+    use logmesh_protocol::id::Boot;
+
+    use super::*;
+
+    fn ours() -> MeshSettings {
+        MeshWide::default().to_settings()
+    }
+
+    fn read(snapshot: &Snapshot, settings: &MeshSettings) -> Seen {
+        super::read(snapshot, settings, &Seen::default())
+    }
+
+    #[test]
+    fn a_peer_is_read_again_only_after_its_facts_or_the_settings_have_changed() {
+        let (node, facts) = (NodeId::from_bytes([1; 32]), BTreeMap::from([(SETTINGS.to_owned(), digest())]));
+        let snapshot = gossiped(facts.clone());
+        let first = read(&snapshot, &ours());
+        let is_reused = |snapshot| {
+            Arc::ptr_eq(&super::read(snapshot, &ours(), &first).view.peers[&node].said, &first.view.peers[&node].said)
+        };
+        assert!(is_reused(&snapshot) && !is_reused(&gossiped(facts)));
+        let other = MeshWide { copies: 2, ..MeshWide::default() }.to_settings();
+        assert!(super::read(&snapshot, &other, &first).refused.contains_key(&node));
+    }
+
+    fn digest() -> String {
+        MeshWide::default().digest()
+    }
+
+    #[test]
+    fn a_refusal_names_the_setting_and_both_values() {
+        let theirs = MeshWide { copies: 2, ..MeshWide::default() }.to_settings();
+        let mut facts = BTreeMap::from([
+            (SETTINGS.to_owned(), "another digest".to_owned()),
+            (MESH_SETTINGS.to_owned(), theirs.to_string()),
+        ]);
+        let said = read(&gossiped(facts.clone()), &ours()).refused.values().next().unwrap().to_string();
+        assert!(said.contains("its mesh.copies is 2, and ours is 3"), "{said}");
+        let mut changed = theirs;
+        changed.change(logmesh_protocol::mesh_settings::MeshSetting::Copies, 2);
+        facts.insert(MESH_SETTINGS.to_owned(), changed.to_string());
+        assert!(read(&gossiped(facts), &ours()).refused.is_empty(), "this node will take over the change");
+    }
+
+    fn announcement() -> Announcement {
+        let heads = BTreeMap::from([((Window(7), 0), 3), ((Window(8), 2), 9)]);
+        let at = Some(Timestamp::from_nanos(-1));
+        Announcement {
+            members: [5; 16],
+            deletions: [6; 16],
+            erased: [8; 16],
+            policies: [7; 16],
+            at,
+            heads,
+            clean: true,
+            disk: DiskState::Failed,
+            fill: Fill { disk: 85, budget: 50 },
+            settled: true,
+            damaged: true,
+            versions: Versions::PRESENT,
+            clock_unconfirmed: true,
+        }
+    }
+
+    fn gossiped(facts: BTreeMap<String, String>) -> Snapshot {
+        let address = "127.0.0.1:1".parse().unwrap();
+        let node = NodeId::from_bytes([1; 32]);
+        Snapshot {
+            peers: vec![Gossiped {
+                node,
+                boot: Boot::from_bytes([0; 16]),
+                address,
+                live: true,
+                facts: Arc::new(facts),
+            }],
+        }
+    }
+
+    #[test]
+    fn facts_say_what_was_announced() {
+        let mut facts = facts_of(&announcement());
+        facts.insert(SETTINGS.into(), digest());
+        facts.insert(VERSIONS.into(), Versions::PRESENT.to_string());
+        let seen = read(&gossiped(facts), &ours());
+        assert_eq!(*seen.view.peers[&NodeId::from_bytes([1; 32])].said, announcement());
+    }
+
+    #[test]
+    fn other_settings_are_refused_and_unknown_ones_wait() {
+        let mut facts = facts_of(&announcement());
+        assert!(read(&gossiped(facts.clone()), &ours()).view.peers.is_empty());
+        facts.insert(SETTINGS.into(), "y".into());
+        let seen = read(&gossiped(facts), &ours());
+        assert!(seen.view.peers.is_empty() && seen.addresses.is_empty());
+        assert_eq!(seen.refused.len(), 1);
+    }
+
+    #[test]
+    fn a_peer_without_a_common_message_version_is_refused_and_counts_as_away() {
+        let node = NodeId::from_bytes([1; 32]);
+        let seen = |versions: Option<&str>| {
+            let mut facts = BTreeMap::from([(SETTINGS.to_owned(), digest())]);
+            facts.extend(versions.map(|versions| (VERSIONS.to_owned(), versions.to_owned())));
+            read(&gossiped(facts), &ours())
+        };
+        for (versions, common) in [(None, 3), (Some("3-3"), 3), (Some("3-4"), 4), (Some("4-5"), 5), (Some("4-9"), 6)] {
+            let seen = seen(versions);
+            assert_eq!(seen.version_with(node), Some(common), "{versions:?}");
+            assert!(seen.view.peers[&node].live && seen.addresses.contains_key(&node) && seen.refused.is_empty());
+        }
+        let seen = seen(Some("8-9"));
+        assert_eq!(seen.version_with(node), None);
+        assert!(!seen.view.peers[&node].live && seen.addresses.is_empty());
+        let said = seen.refused[&node].to_string();
+        assert!(said.contains("8-9") && said.contains(&Versions::PRESENT.to_string()), "{said}");
+    }
+
+    #[test]
+    fn an_address_belongs_to_the_node_that_last_ran_there() {
+        let facts = BTreeMap::from([(SETTINGS.to_owned(), digest()), (NAME.to_owned(), "a".to_owned())]);
+        let id = |number| NodeId::from_bytes([number; 32]);
+        let mut seen = Seen::default();
+        let mut see = |peers: &[(u8, u16, bool)]| {
+            let peers = peers.iter().map(|&(number, port, live)| Gossiped {
+                node: id(number),
+                address: SocketAddr::from(([127, 0, 0, 1], port)),
+                live,
+                ..gossiped(facts.clone()).peers.remove(0)
+            });
+            seen = read(&Snapshot { peers: peers.collect() }, &ours()).remembering(&seen);
+            Vec::from_iter(seen.last_at.iter().map(|(address, node)| (address.port(), *node)))
+        };
+        assert_eq!(see(&[(2, 10, true)]), [(10, id(2))]);
+        assert_eq!(see(&[(1, 10, true), (2, 10, false)]), [(10, id(1))], "the node was replaced");
+        assert_eq!(see(&[(1, 10, false), (2, 10, false)]), [(10, id(1))], "its successor has stopped");
+        assert_eq!(see(&[]), [(10, id(1))], "gossip has forgotten both");
+        assert_eq!(see(&[(1, 11, true)]), [(11, id(1))], "the node has moved");
+    }
+
+    #[test]
+    fn strange_facts_are_left_out() {
+        let strange = ["head/", "head/x/1", "head/1", "head/1/2/3", "members", "at"];
+        let facts = strange.iter().map(|key| ((*key).to_owned(), "é".to_owned())).collect();
+        assert_eq!(announcement_of(&facts), Announcement::default());
+    }
+}

@@ -1,0 +1,109 @@
+//! TLS 1.2 and 1.3 for listeners and for clients, with certificates and keys from PEM files. There is no way to turn off
+//! the verification of certificates.
+
+mod acceptor;
+mod connector;
+mod expiry;
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::RootCertStore;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use thiserror::Error;
+
+pub use acceptor::{Acceptor, Handshake};
+pub use connector::Connector;
+pub use expiry::Expiries;
+
+/// Why a certificate or a key cannot be used.
+#[derive(Debug, Error)]
+pub enum TlsError {
+    /// A file cannot be read.
+    #[error("cannot read {path}: {source}")]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+    /// A file has no certificate, or a damaged one.
+    #[error("{path} has no valid certificate; it must be a PEM file with the line BEGIN CERTIFICATE")]
+    Certificate {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A file has no private key.
+    #[error("{path} has no private key; it must be a PEM file without a passphrase")]
+    Key {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The key belongs to another certificate, or one of them has an unsupported type.
+    #[error("the key in {key} cannot be used with the first certificate in {cert}: {source}")]
+    Pair {
+        /// The file with the certificate.
+        cert: PathBuf,
+        /// The file with the key.
+        key: PathBuf,
+        /// The cause.
+        source: rustls::Error,
+    },
+}
+
+/// The content of a PEM file.
+#[derive(PartialEq, Eq)]
+struct Pem {
+    path: PathBuf,
+    bytes: Vec<u8>,
+}
+
+impl Pem {
+    fn read(path: &Path) -> Result<Self, TlsError> {
+        let (path, mut bytes) = (path.to_owned(), Vec::new());
+        match File::open(&path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut bytes)) {
+            Ok(length) if length as u64 <= PEM_BYTES_MAX => Ok(Self { path, bytes }),
+            Ok(_) => Err(TlsError::Read { path, source: io::ErrorKind::FileTooLarge.into() }),
+            Err(source) => Err(TlsError::Read { path, source }),
+        }
+    }
+
+    /// Returns all certificates of the file, which are at least one.
+    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
+        all.ok().filter(|all| !all.is_empty()).ok_or_else(|| self.invalid())
+    }
+
+    /// Returns the certificates of the file together with the private key of the first one.
+    fn with_key(&self, key: &Self) -> Result<Arc<SingleCertAndKey>, TlsError> {
+        let chain = self.certificates()?;
+        let secret = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|_| TlsError::Key { path: key.path.clone() })?;
+        match CertifiedKey::from_der(chain, secret, &provider()) {
+            Ok(pair) => Ok(Arc::new(pair.into())),
+            Err(source) => Err(TlsError::Pair { cert: self.path.clone(), key: key.path.clone(), source }),
+        }
+    }
+
+    fn invalid(&self) -> TlsError {
+        TlsError::Certificate { path: self.path.clone() }
+    }
+}
+
+/// Returns a store that trusts these certificates. Skips unreadable ones, because bundles often have very old ones.
+fn trust(certificates: &[CertificateDer<'static>]) -> Arc<RootCertStore> {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(certificates.iter().cloned());
+    Arc::new(store)
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Maximum size of a PEM file. The bundle of all public authorities has about 200 KiB.
+const PEM_BYTES_MAX: u64 = 4 << 20;
