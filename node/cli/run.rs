@@ -128,7 +128,7 @@ fn restart() -> Failure {
 
 fn start_log(config: &Config) -> Result<(), Failure> {
     // By default, libraries log only problems. The user's filter comes last and can therefore override this.
-    let filter = EnvFilter::try_new(format!("{LIBRARIES},{}", config.own.log)).map_err(|error| {
+    let filter = EnvFilter::try_new(format!("{LIBRARIES},{}", with_moved_parts(&config.own.log))).map_err(|error| {
         let (origin, why) = (config.own.log.clone(), error.to_string());
         Failure::Config(ConfigError::Invalid { key: "node.log", origin, why })
     })?;
@@ -140,6 +140,21 @@ fn start_log(config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Adds to a filter of the log the present names of the parts that it calls by the names of older releases.
+fn with_moved_parts(filter: &str) -> String {
+    let moved = filter.split(',').filter_map(|directive| {
+        MOVED_PARTS.iter().find_map(|(old, new)| directive.strip_prefix(old).map(|rest| format!(",{new}{rest}")))
+    });
+    moved.fold(filter.to_owned(), |all, directive| all + &directive)
+}
+
+/// The first matching row applies.
+const MOVED_PARTS: &[(&str, &str)] = &[
+    ("logmesh::alerts", "logmesh_alerts"),
+    ("logmesh::query", "logmesh_query"),
+    ("logmesh::handles", "logmesh_runtime"),
+    ("logmesh::", "logmesh_runtime::"),
+];
 /// Time after which an idle thread for blocking work ends, and frees its stack and caches. These threads take turns, so with
 /// Tokio's default of ten seconds, the periodic jobs alone keep a dozen alive after a burst.
 const THREAD_IDLE_MAX: Duration = Duration::from_secs(2);
@@ -167,6 +182,18 @@ mod tests {
     struct Line {
         #[command(flatten)]
         run: Run,
+    }
+
+    #[test]
+    fn filters_of_the_log_can_have_the_names_of_older_releases() {
+        for (filter, added) in [
+            ("info,logmesh_gossip=debug", ""),
+            ("warn,logmesh::query::tail=debug,logmesh::alerts=off", ",logmesh_query::tail=debug,logmesh_alerts=off"),
+            ("logmesh::handles::announce=trace", ",logmesh_runtime::announce=trace"),
+            ("logmesh::tls", ",logmesh_runtime::tls"),
+        ] {
+            assert_eq!(with_moved_parts(filter), format!("{filter}{added}"));
+        }
     }
 
     #[test]
