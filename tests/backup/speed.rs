@@ -40,6 +40,7 @@ fn backup_and_restore_against_a_copy() {
 
     let megabytes = backup.result["bytes"].as_f64().unwrap() / 1e6;
     println!("{gigabytes} GB of lines are {megabytes:.0} MB in {} objects", backup.result["objects"]);
+    println!("target: at least 0.5 of the speed of a copy");
     println!(
         "| | seconds | MB/s | of a copy | CPU s of command, node | peak MB of command, node | seconds of steps, all threads |"
     );

@@ -13,6 +13,7 @@ fn speed_and_memory() {
     let _turn = Weight::Alone.turn();
     let setting = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.to_owned());
     let size = format!("{:.0}", setting("LOGMESH_BENCH_GB", "1").parse::<f64>().unwrap() * 1e9);
+    println!("target: at least 100 MB/s per core");
     println!(
         "| logs | fields | MB of lines | MB/s per core | CPU s: command | node | wall s | peak MB: command | node | MB of files |"
     );

@@ -25,6 +25,7 @@ fn an_id_reads_a_small_part_of_the_archive() {
     });
     sample.wait_dropped();
     println!("{} MB of lines in {HOURS} archived hours, three nodes; each query follows a restart", bytes / 1_000_000);
+    println!("targets: less than 300 MB of memory, and at most 3 % of the lines read for an id");
     println!(
         "| query | seconds | again | requests | MB read | of the lines | peak MB of a node |\n|---|--:|--:|--:|--:|--:|--:|"
     );

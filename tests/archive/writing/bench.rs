@@ -66,5 +66,6 @@ fn a_gigabyte_takes_at_most_fifty_requests() {
     println!("requests for each GB     {per_gigabyte:.1}");
     println!("uploads of a quiet hour  {quiet_uploads}");
     println!("peak memory of a node    {memory} MB");
+    println!("targets: 50 requests for each GB, one upload of a quiet hour, less than 300 MB");
     assert!(quiet_uploads == 1 && memory < 300 && (per_gigabyte <= 50.0 || megabytes < 1_000 * origins as u64));
 }
