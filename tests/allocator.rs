@@ -4,10 +4,11 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::harness::{Mesh, binary};
+use crate::harness::{Mesh, Weight, binary};
 
 #[test]
 fn the_allocator_has_its_settings() {
+    let _turn = Weight::Light.turn();
     let mut command = Command::new(binary());
     // jemalloc then prints its state as JSON when the program exits.
     command.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true,stats_print_opts:J");
@@ -26,6 +27,7 @@ fn the_allocator_has_its_settings() {
 
 #[test]
 fn the_threads_of_a_node_share_one_arena_of_glibc() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let maps = std::fs::read_to_string(format!("/proc/{}/maps", mesh.nodes[0].pid())).expect("the node runs");
     // Each further arena reserves 64 MiB of addresses.

@@ -26,7 +26,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, SHORT_TIMEOUT, Weight, bi
 
 #[test]
 fn five_nodes_under_load_come_back_as_three_despite_kills() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (directory, now) = (tempfile::tempdir().unwrap(), now_nanos());
     let [place, again] = ["backups", "again"].map(|name| directory.path().join(name));
     let mut old = Mesh::start(5, &[("LOGMESH_STORE_SEAL_BYTES", "64KiB")]);

@@ -13,7 +13,7 @@ use crate::harness::{
 
 #[test]
 fn a_web_page_of_another_site_cannot_delete_logs() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     Protocol::LokiJson.push_well(&client, "kept", &records(3));
@@ -38,7 +38,7 @@ fn a_web_page_of_another_site_cannot_delete_logs() {
 
 #[test]
 fn every_route_refuses_foreign_pages_and_foreign_hosts() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_ALLOWED_HOSTS", "logs.example.com")]);
     let address = mesh.nodes[0].plan.http;
     for path in
@@ -62,7 +62,7 @@ fn every_route_refuses_foreign_pages_and_foreign_hosts() {
 
 #[test]
 fn a_web_page_of_another_site_cannot_follow_logs() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let query = [("query", KEPT)];
@@ -102,7 +102,7 @@ fn idle_connections_block_neither_clients_nor_the_store() {
 
 #[test]
 fn a_node_recovers_when_descriptors_are_free_again() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let node = &mesh.nodes[0];
     let pid = node.pid().to_string();
@@ -124,7 +124,7 @@ fn a_node_recovers_when_descriptors_are_free_again() {
 
 #[test]
 fn a_node_exits_if_the_limit_of_open_files_is_too_low() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(0, &[]);
     let mut plan = mesh.plan("a");
     plan.open_files = Some(200);
@@ -135,7 +135,7 @@ fn a_node_exits_if_the_limit_of_open_files_is_too_low() {
 
 #[test]
 fn oversized_headers_are_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let mut stream = TcpStream::connect(mesh.nodes[0].plan.http).unwrap();
     stream.set_read_timeout(Some(SHORT_TIMEOUT)).unwrap();
@@ -150,7 +150,7 @@ fn oversized_headers_are_refused() {
 
 #[test]
 fn slow_uploads_do_not_block_others() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let address = mesh.nodes[0].plan.http;
     let slow: Vec<TcpStream> = (0..8)
@@ -195,7 +195,7 @@ fn excess_queries_wait_and_then_get_a_429() {
 
 #[test]
 fn results_beyond_the_memory_limit_are_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(2, &[("LOGMESH_QUERY_MEMORY_MAX", "8MiB"), ("LOGMESH_QUERY_CONCURRENCY", "1")]);
     let large: Vec<Record> =
         records(2_000).into_iter().map(|record| Record { line: record.line.repeat(100), ..record }).collect();
@@ -213,7 +213,7 @@ fn results_beyond_the_memory_limit_are_refused() {
 
 #[test]
 fn nodes_that_query_each_other_do_not_deadlock() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[("LOGMESH_QUERY_CONCURRENCY", "1")]);
     for at in 0..2 {
         Protocol::LokiJson.push_well(&mesh.client(at), "kept", &records(10));
@@ -228,7 +228,7 @@ fn nodes_that_query_each_other_do_not_deadlock() {
 
 #[test]
 fn a_client_that_does_not_read_does_not_block_queries() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_CONCURRENCY", "1")]);
     let large: Vec<Record> =
         records(4_000).into_iter().map(|record| Record { line: record.line.repeat(100), ..record }).collect();

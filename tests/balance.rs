@@ -13,7 +13,7 @@ use crate::harness::{
 
 #[test]
 fn a_gateway_and_a_full_node_give_up_copies_and_each_record_counts_once() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(4, &[("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s"), ("LOGMESH_COPIES", "2")]);
     let mut pushed = records(124);
     pushed.iter_mut().for_each(|record| record.line.push_str(&" padding".repeat(10_000)));

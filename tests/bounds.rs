@@ -19,7 +19,7 @@ use crate::harness::{
 
 #[test]
 fn a_request_of_1_gib_gets_a_413() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     for chunked in [false, true] {
         let answer = send_gibibyte(mesh.nodes[0].plan.http, chunked);
@@ -33,7 +33,7 @@ fn a_request_of_1_gib_gets_a_413() {
 
 #[test]
 fn a_decompression_bomb_gets_a_413() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     let piece = vec![b' '; 1 << 20];
@@ -113,7 +113,7 @@ fn concurrent_large_pushes_wait_or_get_a_429() {
 
 #[test]
 fn a_full_disk_refuses_pushes_serves_reads_and_recovers() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = match SmallDisk::mount(directory.path()) {
         Ok(disk) => disk,

@@ -9,10 +9,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use logmesh_bucket::{Access, Bucket, BucketError, Keys, Listed, Patience};
 
 use crate::harness::s3::{Fault, is_seaweedfs, wait};
-use crate::harness::{Certificate, S3};
+use crate::harness::{Certificate, S3, Weight};
 
 #[test]
 fn objects_are_written_read_listed_and_deleted() {
+    let _turn = Weight::Light.turn();
     let (s3, directory) = (S3::start(), tempfile::tempdir().unwrap());
     s3.put("mesh-2/a/other", b"next to the prefix");
     for prefix in ["mesh", "a b/ü+%20&=#;~'*<x>"] {
@@ -57,6 +58,7 @@ async fn check_objects(bucket: &Bucket) {
 
 #[test]
 fn listings_have_more_than_one_page_and_any_bounds() {
+    let _turn = Weight::Heavy.turn();
     let (s3, directory) = (S3::start(), tempfile::tempdir().unwrap());
     // moto needs 20 seconds for two pages.
     let count = if is_seaweedfs() { 1_030 } else { 120 };
@@ -91,6 +93,7 @@ fn listings_have_more_than_one_page_and_any_bounds() {
 
 #[test]
 fn a_file_is_uploaded_whole_or_in_parts() {
+    let _turn = Weight::Light.turn();
     let (s3, file) = (S3::start(), tempfile::NamedTempFile::new().unwrap());
     let bucket = open(&s3.location(""), &s3.access());
     // The large file takes too long for `make test`.
@@ -106,6 +109,7 @@ fn a_file_is_uploaded_whole_or_in_parts() {
 
 #[test]
 fn faults_are_told_apart_and_outlasted() {
+    let _turn = Weight::Alone.turn();
     let s3 = S3::start();
     let patient = open(&s3.location("mesh"), &s3.access());
     let hasty = |timeout| patient.with_patience(Patience { timeout, retry_for: Duration::ZERO });
@@ -130,6 +134,7 @@ fn faults_are_told_apart_and_outlasted() {
 
 #[test]
 fn a_missing_bucket_and_wrong_keys_are_named() {
+    let _turn = Weight::Light.turn();
     let s3 = S3::start();
     let missing = open("s3://no-such-bucket/mesh", &s3.access());
     for outcome in [wait(missing.check()), wait(missing.list("v1")).map(drop), wait(missing.get("a")).map(drop)] {
@@ -149,6 +154,7 @@ fn a_missing_bucket_and_wrong_keys_are_named() {
 
 #[test]
 fn a_server_with_its_own_authority_needs_its_certificate() {
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let certificate = Certificate::generate(directory.path());
     let s3 = S3::start_secure(&certificate);

@@ -12,7 +12,7 @@ use crate::upgrade::release_binary;
 
 #[test]
 fn a_dry_run_shows_the_effect_of_each_harmful_change_and_changes_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     let (node, client) = (&mesh.nodes[0], &mesh.client(0));
     for words in
@@ -78,7 +78,7 @@ fn a_dry_run_shows_the_effect_of_each_harmful_change_and_changes_nothing() {
 
 #[test]
 fn a_harmful_change_asks_only_in_a_terminal() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let node = &mesh.nodes[0];
     for (words, typed, asks, is_made) in [
@@ -117,7 +117,7 @@ fn a_harmful_change_asks_only_in_a_terminal() {
 
 #[test]
 fn any_node_undoes_the_changes_of_all_in_turn() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let mut states = Vec::new();
     for (at, (words, undo_says)) in [
@@ -169,7 +169,7 @@ fn any_node_undoes_the_changes_of_all_in_turn() {
 
 #[test]
 fn the_history_names_the_token_of_a_change_over_http_and_keeps_a_class_with_records() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let post =
         |client: &Client, path: &str| client.post(&format!("/logmesh/v1/{path}"), &[("logmesh-user", "eve")], b"");
@@ -190,7 +190,7 @@ fn the_history_names_the_token_of_a_change_over_http_and_keeps_a_class_with_reco
 }
 
 #[test]
-#[ignore = "builds a release; run by `make soak`"]
+#[ignore = "builds a release; run by `make soak-upgrade`"]
 fn release_d5ca4a2_works_next_to_the_history() {
     let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start_release(2, &release_binary("d5ca4a2"), &[]);

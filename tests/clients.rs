@@ -17,7 +17,7 @@ use crate::installed;
 
 #[test]
 fn commands_push_query_and_show_the_status() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let (first, second) = (mesh.client(0).url(""), mesh.client(1).url(""));
     let file = mesh.directory().join("some.log");
@@ -50,7 +50,7 @@ fn commands_push_query_and_show_the_status() {
 
 #[test]
 fn curl_can_push_and_query() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     if !runs("curl", &["--version"]) {
         return skip("curl is not installed");
     }
@@ -80,7 +80,7 @@ fn curl_can_push_and_query() {
 
 #[test]
 fn the_opentelemetry_sdk_for_python_can_push() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let url = mesh.client(0).url("/otlp/v1/logs");
     run(secure(installed::python(), &mesh, "push").arg(script("opentelemetry_sdk.py")).arg(url));
@@ -93,7 +93,7 @@ fn the_opentelemetry_sdk_for_python_can_push() {
 
 #[test]
 fn the_loki_handler_of_python_logging_can_push() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let url = mesh.client(0).url("/loki/api/v1/push");
     run(secure(installed::python(), &mesh, "push").arg(script("logging_handler.py")).arg(url));
@@ -106,7 +106,7 @@ fn the_loki_handler_of_python_logging_can_push() {
 
 #[test]
 fn pino_and_winston_can_push() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let directory = installed::node();
     let url = mesh.client(0).url("");
@@ -127,7 +127,7 @@ fn pino_and_winston_can_push() {
 
 #[test]
 fn syslog_ng_can_push() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let conf = mesh.directory().join("syslog-ng.conf");
     let text = fs::read_to_string(script("syslog-ng.conf")).unwrap();
@@ -156,7 +156,7 @@ fn syslog_ng_can_push() {
 
 #[test]
 fn a_python_websocket_client_can_tail() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let before = records(3);
     Protocol::Lines.push_well(&mesh.client(0), "followed", &before);

@@ -11,7 +11,7 @@ use crate::harness::{
 
 #[test]
 fn a_start_with_a_clock_a_month_ahead_deletes_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     let pushed = records(3);
     Protocol::LokiJson.push_well(&mesh.client(0), "kept", &pushed);
@@ -23,7 +23,7 @@ fn a_start_with_a_clock_a_month_ahead_deletes_nothing() {
 
 #[test]
 fn records_that_a_wrong_clock_would_reject_get_a_503() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     let good = records(1);
     Protocol::LokiJson.push_well(&mesh.client(0), "kept", &good);
@@ -54,7 +54,7 @@ fn records_that_a_wrong_clock_would_reject_get_a_503() {
 
 #[test]
 fn queries_are_audited_while_the_clock_is_in_doubt() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     restart_with_clock(&mut mesh.nodes[0], "+20m");
     let (client, path) = (mesh.client(0), "/loki/api/v1/query_range");

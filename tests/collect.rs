@@ -32,7 +32,7 @@ fn kills_neither_lose_nor_repeat_a_line() {
 }
 
 #[test]
-#[ignore = "starts a Docker engine; run it with make soak"]
+#[ignore = "starts a Docker engine; run it with make soak-collect"]
 fn kills_neither_lose_nor_repeat_a_line_of_a_real_docker() {
     let _turn = Weight::Alone.turn();
     let Some(host) = Host::with_tools(&["dockerd", "docker", "busybox"]) else { return };
@@ -41,7 +41,7 @@ fn kills_neither_lose_nor_repeat_a_line_of_a_real_docker() {
 
 #[test]
 fn a_late_line_is_collected_while_the_clock_is_in_doubt() {
-    let (_turn, host) = (Weight::Alone.turn(), Host::new());
+    let (_turn, host) = (Weight::Light.turn(), Host::new());
     host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));
     host.append("logmesh.toml", &run_logmesh(&["import", &host.path("promtail.yaml")]).1);
     host.append("shop/a.log", "");
@@ -62,7 +62,7 @@ fn a_late_line_is_collected_while_the_clock_is_in_doubt() {
 
 #[test]
 fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
-    let (_turn, host) = (Weight::Alone.turn(), Host::new());
+    let (_turn, host) = (Weight::Light.turn(), Host::new());
     host.append("promtail.yaml", &include_str!("collect/promtail.yaml").replace("ROOT/", &host.path("")));
     let (status, settings, notes) = run_logmesh(&["import", &host.path("promtail.yaml")]);
     assert!(status.success(), "{notes}");
@@ -89,7 +89,7 @@ fn an_imported_configuration_collects_and_the_status_tells_what_was_skipped() {
 
 #[test]
 fn the_status_quotes_collected_records_only_to_their_readers() {
-    let (_turn, host) = (Weight::Alone.turn(), Host::new());
+    let (_turn, host) = (Weight::Light.turn(), Host::new());
     let job = format!("[[collect.jobs]]\nname = 'shop'\npaths = ['{}']\n", host.path("shop/*.log"));
     host.append(
         "logmesh.toml",
@@ -117,6 +117,7 @@ fn the_status_quotes_collected_records_only_to_their_readers() {
 
 #[test]
 fn an_import_reads_merges_and_the_expressions_of_go_and_names_each_difference() {
+    let _turn = Weight::Light.turn();
     let host = Host::new();
     host.append("promtail.yaml", include_str!("collect/differences.yaml"));
     let (status, settings, notes) = run_logmesh(&["import", &host.path("promtail.yaml")]);

@@ -40,7 +40,7 @@ fn syslog_time(minutes_ago: i64) -> String {
 
 #[test]
 fn lines_keep_their_own_time_and_sending_them_again_adds_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let yesterday = format!("{} host sshd[1]: Connection closed\n", syslog_time(24 * 60));
     let file = user.write("old.log", format!("{yesterday}{yesterday}  at line 3\n").as_bytes());
@@ -67,7 +67,7 @@ fn lines_keep_their_own_time_and_sending_them_again_adds_nothing() {
 
 #[test]
 fn every_line_of_a_file_is_kept_once_although_it_is_sent_again_and_grows() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let (a, b) = (format!("{} host cron: é\n", syslog_time(9)), format!("{} host cron: b\n", syslog_time(8)));
     let utf16 = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
@@ -84,7 +84,7 @@ fn every_line_of_a_file_is_kept_once_although_it_is_sent_again_and_grows() {
 
 #[test]
 fn a_header_counts_the_stored_and_the_rejected_records() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let push = |times: &[i128]| {
         let values: Vec<_> = times.iter().map(|time| [time.to_string(), "a line".to_owned()]).collect();
@@ -105,7 +105,7 @@ fn a_header_counts_the_stored_and_the_rejected_records() {
 
 #[test]
 fn compressed_logs_are_sent_as_text_and_binary_files_are_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(b"{\"msg\":\"hello\"}\n").unwrap();
@@ -119,7 +119,7 @@ fn compressed_logs_are_sent_as_text_and_binary_files_are_refused() {
 
 #[test]
 fn a_query_that_finds_nothing_or_too_much_says_so() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let file = user.write("some.log", b"one\ntwo\nthree\n");
     assert_eq!(user.run(&["push", &file, "--label", "job=web"]).0, Some(0));
@@ -154,7 +154,7 @@ fn a_query_that_finds_nothing_or_too_much_says_so() {
 
 #[test]
 fn deletions_are_shown_first_and_can_be_undone() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let file = user.write("some.log", b"name=one\npassword=two\n");
     assert_eq!(user.run(&["push", &file, "--label", "job=web"]).0, Some(0));
@@ -176,7 +176,7 @@ fn deletions_are_shown_first_and_can_be_undone() {
 
 #[test]
 fn generated_logs_are_stored_completely_and_found_by_their_labels() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let user = User::new();
     for (kind, labels) in [
         ("access", r#"service_name="nginx""#),
@@ -199,7 +199,7 @@ fn generated_logs_are_stored_completely_and_found_by_their_labels() {
 
 #[test]
 fn generating_ends_with_a_table_after_ctrl_c_and_quietly_if_the_pipe_is_closed() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let url = user.mesh.client(0).url("");
     let start = |arguments: &[&str]| {
@@ -225,7 +225,7 @@ fn generating_ends_with_a_table_after_ctrl_c_and_quietly_if_the_pipe_is_closed()
 
 #[test]
 fn urls_can_be_unencoded_and_every_refusal_has_a_text() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let user = User::new();
     let ask = |request: &str| {
         let address = user.mesh.nodes[0].plan.http;
@@ -260,7 +260,7 @@ fn urls_can_be_unencoded_and_every_refusal_has_a_text() {
 
 #[test]
 fn status_lists_problems_if_and_only_if_the_check_fails() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_COPIES", "2")]);
     let url = mesh.client(0).url("");
     let check = || run_logmesh(&["status", "--check", "--node", &url]);

@@ -15,7 +15,7 @@ use crate::harness::{
 
 #[test]
 fn a_wiped_store_is_filled_again() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, SEAL_SOON);
     let all = push_to_all(&mesh);
     mesh.wait_converged(LONG_TIMEOUT);
@@ -34,7 +34,7 @@ fn a_wiped_store_is_filled_again() {
 
 #[test]
 fn a_new_host_restores_copies_after_a_loss() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, SEAL_SOON);
     let all = push_to_all(&mesh);
     mesh.wait_converged(LONG_TIMEOUT);
@@ -55,7 +55,7 @@ fn a_new_host_restores_copies_after_a_loss() {
 
 #[test]
 fn a_new_host_can_replace_a_lost_one() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, SEAL_SOON);
     let all = push_to_all(&mesh);
     mesh.wait_converged(LONG_TIMEOUT);
@@ -78,7 +78,7 @@ fn a_new_host_can_replace_a_lost_one() {
 
 #[test]
 fn flipped_bytes_in_sealed_blocks_are_repaired() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, SEAL_SOON);
     let format = mesh.nodes[2].plan.data.join("store/FORMAT");
     eventually(SHORT_TIMEOUT, "a new mesh uses the latest disk format", || {
@@ -113,7 +113,7 @@ fn flipped_bytes_in_sealed_blocks_are_repaired() {
 
 #[test]
 fn flipped_bytes_in_the_tail_are_repaired() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, &[]);
     let all = push_to_all(&mesh);
     mesh.wait_converged(LONG_TIMEOUT);
@@ -206,7 +206,7 @@ fn flip_all(directory: &Path) -> Vec<String> {
 
 #[test]
 fn a_single_node_keeps_its_settings_when_their_file_is_damaged() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     let (client, url) = (mesh.client(0), mesh.client(0).url(""));
     let push =

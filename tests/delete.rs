@@ -13,7 +13,7 @@ const QUERY: &str = "{app=\"secret\"}";
 
 #[test]
 fn a_deletion_applies_on_all_nodes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(3, &[]);
     let all = numbered(30);
     for (at, few) in all.chunks(10).enumerate() {
@@ -56,7 +56,7 @@ fn a_deletion_applies_on_all_nodes() {
 
 #[test]
 fn the_command_says_that_a_node_is_away() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let url = mesh.client(0).url("");
     let delete = |query, flag| run_logmesh(&["delete", query, flag, "--node", &url]).1;
@@ -72,7 +72,7 @@ fn the_command_says_that_a_node_is_away() {
 
 #[test]
 fn a_deletion_covers_records_that_arrive_later() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let mut tail = Tail::open(&mesh.client(0), &[("query", QUERY)], &[]).unwrap();
     assert_eq!(delete(&mesh.client(0), QUERY, &[]).status, 204);
@@ -92,7 +92,7 @@ fn a_deletion_covers_records_that_arrive_later() {
 
 #[test]
 fn a_deletion_survives_kills_and_reaches_absent_nodes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     push(&mesh.client(2), &records(20));
     mesh.nodes[2].kill9();
@@ -119,7 +119,7 @@ fn a_deletion_survives_kills_and_reaches_absent_nodes() {
 
 #[test]
 fn only_the_tenant_can_cancel_its_deletion() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     push(&mesh.client(0), &records(4));
     assert_eq!(delete(&mesh.client(0), QUERY, &[]).status, 204);
@@ -143,7 +143,7 @@ fn only_the_tenant_can_cancel_its_deletion() {
 
 #[test]
 fn invalid_delete_requests_get_a_helpful_message() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let ahead = (now_nanos() / 1_000_000_000 + 3_600).to_string();

@@ -4,7 +4,7 @@ use crate::harness::{LONG_TIMEOUT, Mesh, Node, Protocol, Weight, eventually, fin
 
 #[test]
 fn stopped_hosts_depart_and_a_killed_one_is_named_until_it_is_forgotten() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let settings = [("LOGMESH_COPIES", "2"), ("LOGMESH_STANDIN_AFTER", "2s"), ("LOGMESH_DEPART_AFTER", "10s")];
     let mut mesh = Mesh::start(5, &settings);
     let (client, pushed) = (mesh.client(0), records(20));
@@ -46,7 +46,7 @@ fn stopped_hosts_depart_and_a_killed_one_is_named_until_it_is_forgotten() {
 
 #[test]
 fn a_host_of_weight_0_leaves_at_sigterm_and_returns_unless_it_cannot_hand_over() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_COPIES", "2")]);
     let plan = mesh.plan("brief").set("LOGMESH_COPIES", "2").set("LOGMESH_WEIGHT", "0");
     mesh.nodes.push(plan.start());
@@ -90,7 +90,7 @@ fn a_host_of_weight_0_leaves_at_sigterm_and_returns_unless_it_cannot_hand_over()
 
 #[test]
 fn a_mistyped_replacement_does_not_join_although_its_seed_answers_late() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     mesh.nodes[0].kill9();
     let mut plan = mesh.plan("new");
@@ -104,7 +104,7 @@ fn a_mistyped_replacement_does_not_join_although_its_seed_answers_late() {
 
 #[test]
 fn a_limit_that_a_node_removed_while_it_was_alone_stays_in_the_mesh_that_it_joins() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let mut plan = mesh.plan("new");
     let seeds = std::mem::take(&mut plan.seeds);

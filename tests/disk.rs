@@ -14,7 +14,7 @@ use crate::harness::{
 
 #[test]
 fn reads_without_free_descriptors_delete_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let directory = tempfile::tempdir().unwrap();
     let mut node = sealed_node(&directory, |plan| plan);
     // After a restart, RocksDB opens most files only when it reads them, so the limit below makes reads fail.
@@ -29,7 +29,7 @@ fn reads_without_free_descriptors_delete_nothing() {
 
 #[test]
 fn the_stored_size_counts_each_record_once_and_survives_a_restart() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let directory = tempfile::tempdir().unwrap();
     let mut node = sealed_node(&directory, |plan| plan);
     let sealed = node.client().json("/logmesh/v1/status")["store"]["sealed_stored_bytes"].as_f64().unwrap();
@@ -45,7 +45,7 @@ fn the_stored_size_counts_each_record_once_and_survives_a_restart() {
 
 #[test]
 fn the_disk_of_a_node_that_is_away_is_unknown() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let disk = |mesh: &Mesh| mesh.client(0).json("/logmesh/v1/members")[1]["disk"].clone();
     assert_eq!(disk(&mesh), "writable");
@@ -57,7 +57,7 @@ fn the_disk_of_a_node_that_is_away_is_unknown() {
 
 #[test]
 fn failed_reads_delete_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = FaultyDisk::new(directory.path());
     let mut node = sealed_node(&directory, |plan| disk.beneath(plan));
@@ -70,7 +70,7 @@ fn failed_reads_delete_nothing() {
 
 #[test]
 fn other_holders_answer_for_a_node_that_cannot_read() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, SEAL_SOON);
     let disk = put_faulty_disk(&mut mesh, 2);
     push_dense(&mesh.client(2));
@@ -88,7 +88,7 @@ fn other_holders_answer_for_a_node_that_cannot_read() {
 
 #[test]
 fn a_node_with_failing_writes_reports_it_and_recovers() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let disk = put_faulty_disk(&mut mesh, 2);
     let mut all = Vec::new();
@@ -120,7 +120,7 @@ fn a_node_with_failing_writes_reports_it_and_recovers() {
 
 #[test]
 fn an_exceeded_quota_is_a_full_disk() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = FaultyDisk::new(directory.path());
     let mut node = disk.beneath(NodePlan::new(directory.path(), "a")).start();
@@ -143,6 +143,7 @@ fn an_exceeded_quota_is_a_full_disk() {
 
 #[test]
 fn the_reserve_can_be_a_share_of_the_disk() {
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let mut node = NodePlan::new(directory.path(), "a").set("LOGMESH_STORE_DISK_RESERVE", "99%").start();
     node.wait_ready();
@@ -156,7 +157,7 @@ fn the_reserve_can_be_a_share_of_the_disk() {
 
 #[test]
 fn a_slow_disk_delays_pushes_and_loses_none() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = FaultyDisk::new(directory.path());
     let mut node = disk.beneath(NodePlan::new(directory.path(), "a")).start();

@@ -74,7 +74,7 @@ fn save_training(mesh: &Mesh) {
 
 #[test]
 fn a_canary_gets_the_same_verdict_on_five_nodes_with_repeated_lines_and_none_without_a_node() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (mut mesh, now) = (Mesh::start(5, &[]), now_nanos());
     for (version, count) in [(1, 10_100), (2, 600), (3, 600), (5, 20)] {
         (0..5).for_each(|at| push(&mesh.client(at), "default", (version, now), (at as u64..count).step_by(5)));
@@ -111,7 +111,7 @@ fn a_canary_gets_the_same_verdict_on_five_nodes_with_repeated_lines_and_none_wit
 
 #[test]
 fn a_baseline_survives_undo_restart_and_restore_but_not_the_erasure_of_its_texts() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut mesh, now) = (Mesh::start(1, &[("LOGMESH_COPIES", "1")]), now_nanos());
     [1, 4].into_iter().for_each(|version| push(&mesh.client(0), "default", (version, now), 0..400));
     let save = |version, flags| format!("baseline save good {RANKER}|model_version=\"{version}\"{flags}");
@@ -148,7 +148,7 @@ fn a_baseline_survives_undo_restart_and_restore_but_not_the_erasure_of_its_texts
 
 #[test]
 fn notifications_name_the_feature_the_group_and_the_old_model() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, webhook, now) = (Mesh::start(1, &[]), Webhook::start(), now_nanos());
     save_training(&mesh);
     push(&mesh.client(0), "default", (3, now), 0..600);

@@ -20,7 +20,7 @@ use crate::harness::{
 
 #[test]
 fn a_secret_leaves_every_file_although_a_node_is_away_and_is_killed_while_it_erases() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens"), ("LOGMESH_STORE_SEAL_AFTER_QUIET", "1s")]);
     let client = mesh.client(0);
     (0..2 * HOURS).for_each(|at| push(&mesh.client(at as usize % 2), at / 2));
@@ -76,7 +76,7 @@ fn a_secret_leaves_every_file_although_a_node_is_away_and_is_killed_while_it_era
 
 #[test]
 fn only_an_admin_erases_early_and_late_records_are_erased_after_a_restart() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let (client, token, file) = (mesh.client(0), mesh.token("read,delete"), tempfile::NamedTempFile::new().unwrap());
     push(&client, 1);

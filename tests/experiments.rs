@@ -13,7 +13,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_
 
 #[test]
 fn the_result_is_the_same_on_one_node_and_on_five_and_for_lines_sent_twice() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (lines, expected) = shop();
     let alone = Mesh::start(1, &[SEALS_SOON]);
     push(&alone.client(0), &lines);
@@ -68,7 +68,7 @@ fn the_result_is_the_same_on_one_node_and_on_five_and_for_lines_sent_twice() {
 
 #[test]
 fn units_that_exceed_the_memory_take_several_passes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let line = |unit: u64| json!([(start() + unit).to_string(), format!("u={unit} v={} n={}", unit % 2, unit % 4)]);
     let outcomes = "&outcome={app=`shop`}&value=n".repeat(8);
     // A unit takes at least 152 bytes in a table, and 288 bytes as events.
@@ -87,7 +87,7 @@ fn units_that_exceed_the_memory_take_several_passes() {
 
 #[test]
 fn the_command_prints_verdicts_and_advice() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     push(&mesh.client(0), &shop().0);
     for (code, flags, expected) in [
@@ -134,7 +134,7 @@ fn the_command_prints_verdicts_and_advice() {
 
 #[test]
 fn lines_of_python_and_pandas_give_the_right_verdict() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (mesh, mut lines) = (Mesh::start(1, &[SEALS_SOON]), Vec::new());
     for unit in 0..2000_u64 {
         // The canary sells as much as the control. It has more errors, NaN in its lines, and ids that are floats.
@@ -186,7 +186,7 @@ fn lines_of_python_and_pandas_give_the_right_verdict() {
 
 #[test]
 fn evaluations_of_a_feature_flag_need_only_its_key() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, mut records) = (Mesh::start(1, &[SEALS_SOON]), Vec::new());
     let mut add = |time: u64, event: &str, pairs: &[(&str, &str)]| {
         let attributes =

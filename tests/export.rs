@@ -19,7 +19,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, S3, Weight, eventually, now_nan
 
 #[test]
 fn rows_have_the_labels_fields_and_line_of_the_pipeline() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (client, at) = (mesh.client(0), hour(2) + 1_234);
     let metadata = json!({"trace_id": "abc", "user": "ann", "detected_level": "warn"});
@@ -60,7 +60,7 @@ fn rows_have_the_labels_fields_and_line_of_the_pipeline() {
 
 #[test]
 fn mistakes_are_refused_before_anything_is_written() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     for (query, flags, code, expected) in [
         ("count_over_time({a=\"b\"}[1h])", &[][..], 2, "needs a log query"),
@@ -92,7 +92,7 @@ fn mistakes_are_refused_before_anything_is_written() {
 
 #[test]
 fn a_token_exports_only_its_tenants_and_streams() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let client = mesh.client(0);
     for (tenant, pod) in [("a", "p1"), ("a", "p2"), ("_b*", "p1"), ("c", "p1")] {
@@ -119,7 +119,7 @@ fn a_token_exports_only_its_tenants_and_streams() {
 
 #[test]
 fn a_bucket_gets_the_same_files_and_later_only_the_changed_ones() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, s3) = (Mesh::start(1, &[]), S3::start());
     push(&mesh.client(0), "web", &[(hour(3), "one"), (hour(2), "two"), (hour(2) + 1, "three")]);
     let run = |more: &[&str]| {

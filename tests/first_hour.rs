@@ -13,7 +13,7 @@ use crate::harness::{
 
 #[test]
 fn a_node_that_never_joined_says_so_and_why() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     assert!(find_all(&mesh.client(0), KEPT).complete, "a first node whose only seed is itself is alone on purpose");
     let first = mesh.nodes[0].plan.clone();
@@ -62,7 +62,7 @@ fn a_node_that_never_joined_says_so_and_why() {
 
 #[test]
 fn metric_queries_count_repeated_entries_once() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let pushed = records(50);
     // Push the same records twice to one node, and then parts of them to the other node.
@@ -106,7 +106,7 @@ fn a_node_that_has_left_refuses_records_and_joins_again_only_on_request() {
 
 #[test]
 fn metrics_carry_what_the_status_check_looks_at() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_COPIES", "2")]);
     let client = mesh.client(0);
     Protocol::LokiJson.push_well(&client, "kept", &records(10));
@@ -148,7 +148,7 @@ fn the_status_check_succeeds_while_records_arrive() {
 
 #[test]
 fn only_a_node_that_has_always_been_alone_does_not_wait_for_others() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     for nodes in [1, 2] {
         let mut mesh = Mesh::start(nodes, &[]);
         let node = &mut mesh.nodes[0];
@@ -167,7 +167,7 @@ fn only_a_node_that_has_always_been_alone_does_not_wait_for_others() {
 
 #[test]
 fn a_restarted_node_with_a_wrong_secret_is_not_ready() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     Protocol::LokiJson.push_well(&mesh.client(1), "kept", &records(1));
     let secret = write_secret(mesh.directory(), "other-secret");
@@ -186,7 +186,7 @@ fn a_restarted_node_with_a_wrong_secret_is_not_ready() {
 
 #[test]
 fn a_lone_node_cannot_leave() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (status, _, said) = run_logmesh(&["leave", "--node", &mesh.client(0).url("")]);
     assert!(!status.success() && said.contains("only stop this one"), "{said}");
@@ -213,7 +213,7 @@ fn all_nodes_can_stop_at_once_without_waiting_for_each_other() {
 
 #[test]
 fn mesh_wide_settings_change_while_the_mesh_runs() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let url = mesh.client(0).url("");
     // A node whose configuration differs is refused, and both sides name the setting and both values.
@@ -250,7 +250,7 @@ fn mesh_wide_settings_change_while_the_mesh_runs() {
 
 #[test]
 fn a_full_disk_is_reported_as_such() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = FaultyDisk::new(directory.path());
     let mut limited = disk.beneath(NodePlan::new(directory.path(), "limited")).start();

@@ -18,7 +18,7 @@ use sample::{Sample, Times};
 
 #[test]
 fn every_format_is_read_as_the_manual_says() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let samples = Sample::all();
     assert!(samples.len() >= 70 && samples.iter().filter(|sample| sample.capture.is_some()).count() >= 15);
     check(&samples, DAY_AFTER_SAMPLES.parse().unwrap(), Sample::times);
@@ -26,7 +26,7 @@ fn every_format_is_read_as_the_manual_says() {
 }
 
 #[test]
-#[ignore = "installs and runs the programs that write these formats; make soak runs it"]
+#[ignore = "installs and runs the programs that write these formats; make soak-formats runs it"]
 fn fresh_output_of_real_programs_has_the_time_of_the_clock() {
     let _turn = Weight::Alone.turn();
     if !is_root() {

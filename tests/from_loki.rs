@@ -14,7 +14,7 @@ use crate::harness::{Mesh, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos,
 
 #[test]
 fn all_entries_arrive_within_the_limits_of_loki() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, entries) = (Mesh::start(1, &[]), varied());
     let loki = Loki::start(entries.clone());
     let mut state = loki.state();
@@ -46,7 +46,7 @@ fn all_entries_arrive_within_the_limits_of_loki() {
 
 #[test]
 fn a_node_can_be_the_source() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (source, mesh, entries) = (Mesh::start(1, &[]), Mesh::start(1, &[]), varied());
     let stream = |entry: &Entry| json!({"stream": entry.labels, "values": [[entry.nanos.to_string(), entry.line, entry.metadata]]});
     let body = json!({"streams": entries.iter().map(stream).collect::<Vec<_>>()}).to_string();
@@ -65,7 +65,7 @@ fn a_node_can_be_the_source() {
 
 #[test]
 fn a_killed_import_continues_and_counts_reveal_late_entries() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, start) = (Mesh::start(1, &[]), now_nanos() as i64 - HOUR);
     let entries: Vec<Entry> =
         (0..200).map(|at| entry(start + at / 3, "app=web", &format!("line {at:03}"), "")).collect();
@@ -93,7 +93,7 @@ fn a_killed_import_continues_and_counts_reveal_late_entries() {
 
 #[test]
 fn tenants_and_credentials_reach_loki_and_stay_out_of_messages() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, loki) = (Mesh::start(1, &[]), Loki::start(Vec::new()));
     let of = |tenant: &str| (tenant.to_owned(), vec![entry(now_nanos() as i64 - HOUR, "app=web", tenant, "")]);
     loki.state().entries = [of("a"), of("b")].into();
@@ -129,7 +129,7 @@ fn tenants_and_credentials_reach_loki_and_stay_out_of_messages() {
 
 #[test]
 fn entries_that_the_mesh_would_lose_stop_the_import_with_a_remedy() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, now) = (Mesh::start(1, &[]), now_nanos() as i64);
     let entries =
         vec![entry(now - 40 * 24 * HOUR, "app=web", "old", ""), entry(now - HOUR, "app=web", &"x".repeat(300_000), "")];
@@ -164,7 +164,7 @@ fn entries_that_the_mesh_would_lose_stop_the_import_with_a_remedy() {
 
 #[test]
 fn entries_may_be_as_old_as_the_term_of_the_archive() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let archive = tempfile::tempdir().unwrap();
     let mesh = Mesh::start(1, &[("LOGMESH_ARCHIVE_LOCATION", archive.path().to_str().unwrap())]);
     admin(&mesh, "retention set default --archive 1y --yes");
@@ -177,7 +177,7 @@ fn entries_may_be_as_old_as_the_term_of_the_archive() {
 
 #[test]
 fn without_the_right_admin_a_dropped_entry_stops_the_import() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let rule = "/logmesh/v1/rules?name=quiet&action=drop&regex=noise";
     assert_eq!(mesh.client(0).post(rule, &[], b"").unwrap().status, 204);

@@ -8,7 +8,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_
 
 #[test]
 fn a_confirmed_retention_deletes_at_once_while_pushes_are_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     for hours_ago in [100, 50, 0] {

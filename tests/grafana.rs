@@ -15,7 +15,7 @@ use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually, now_nanos,
 
 #[test]
 fn explore_and_drilldown_read_a_mesh_that_is_set_up_for_kubernetes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (mesh, grafana) = cluster::start();
     let now = now_nanos() / MILLISECOND * MILLISECOND;
     push_examples(&mesh, now);
@@ -63,7 +63,7 @@ fn other_clients_keep_their_points() {
 
 #[test]
 fn the_default_limit_of_ranges_covers_the_retention() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (client, node) = (mesh.client(0), mesh.client(0).url(""));
     let status = |tenant: &str, agent: &str, since: &str| {

@@ -58,7 +58,7 @@ fn three_nodes_group_more_values_than_fit_into_memory() {
 }
 
 #[test]
-#[ignore = "pushes five million lines; `make soak` runs it"]
+#[ignore = "pushes five million lines; `make soak-groups` runs it"]
 fn five_million_groups_stay_within_the_memory_limit() {
     let _turn = Weight::Alone.turn();
     let (values, memory_max) =

@@ -15,7 +15,7 @@ use crate::harness::{Weight, count, eventually, now_nanos};
 
 #[test]
 fn entries_that_differ_only_in_metadata_are_in_every_answer() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut mesh, time) = (start(|_| ()), (now_nanos() - 60 * SECOND).to_string());
     let query = format!("{SHOP} | drop user");
     let (mut tail, mut received) =
@@ -43,7 +43,7 @@ fn entries_that_differ_only_in_metadata_are_in_every_answer() {
 
 #[test]
 fn a_repeated_query_notices_the_first_retry_at_another_node() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, time) = (start(|_| ()), (now_nanos() - 60 * SECOND).to_string());
     push(&mesh.client(0), &time, LINE, &["a", "b"]);
     assert_eq!([0; 3].map(|at| count(&mesh.client(at), SHOP)), [2; 3]);
@@ -53,7 +53,7 @@ fn a_repeated_query_notices_the_first_retry_at_another_node() {
 
 #[test]
 fn a_retry_at_another_node_counts_once_among_many_entries_of_the_same_stream() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (mesh, first) = (start(|_| ()), now_nanos() - 600 * SECOND);
     let send = |node: usize, numbers: &mut dyn Iterator<Item = u64>| {
         let values =
@@ -71,7 +71,7 @@ fn a_retry_at_another_node_counts_once_among_many_entries_of_the_same_stream() {
 
 #[test]
 fn entries_that_differ_only_in_the_level_of_the_sender_are_all_shown() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, time) = (start(|_| ()), (now_nanos() - 60 * SECOND).to_string());
     let levels = ["error", "info", "warn"];
     for node in 0..2 {

@@ -1,7 +1,7 @@
 //! Installs the clients that the tests need from PyPI, npm and Debian into the target directory. Versions from PyPI and
 //! npm are pinned, and later runs reuse the installation.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,18 +12,16 @@ pub(crate) fn python() -> PathBuf {
 
 /// Returns a Python interpreter with exactly these packages, in an installation of this name.
 pub(crate) fn pip(name: &str, packages: &[&str]) -> PathBuf {
-    let (directory, is_there) = place(name, packages);
-    let python = directory.join("bin/python");
-    if !is_there {
+    let directory = install(name, packages, |directory| {
         run(
-            Command::new("python3").args(["-m", "venv", "--clear"]).arg(&directory),
+            Command::new("python3").args(["-m", "venv", "--clear"]).arg(directory),
             "install python3-venv (deploy/setup.sh tests)",
         );
         let pip = ["-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"];
-        run(Command::new(&python).args(pip).args(packages), "is PyPI, or pip's configured mirror, reachable?");
-        remember(&directory, packages);
-    }
-    python
+        let mut python = Command::new(directory.join("bin/python"));
+        run(python.args(pip).args(packages), "is PyPI, or pip's configured mirror, reachable?");
+    });
+    directory.join("bin/python")
 }
 
 /// Returns a directory whose `node_modules` contain the packages in [`NODE`]. Scripts must be in this directory to use
@@ -39,41 +37,36 @@ pub(crate) fn browser() -> PathBuf {
 
 /// Returns a directory with the files of the packages in [`RSYSLOG`]. Installing them would remove syslog-ng.
 pub(crate) fn rsyslog() -> PathBuf {
-    let (directory, is_there) = place("clients-rsyslog", RSYSLOG);
-    if !is_there {
-        fs::create_dir_all(&directory).expect("the directory of the tests can be written");
+    install("clients-rsyslog", RSYSLOG, |directory| {
         let script = r#"apt-get download "$@" || { apt-get update; apt-get download "$@"; }
             for package in *.deb; do dpkg --extract "$package" .; done"#;
         let mut shell = Command::new("sh");
-        run(shell.args(["-ec", script, "sh"]).args(RSYSLOG).current_dir(&directory), "run apt-get update as root");
-        remember(&directory, RSYSLOG);
-    }
-    directory
+        run(shell.args(["-ec", script, "sh"]).args(RSYSLOG).current_dir(directory), "run apt-get update as root");
+    })
 }
 
 fn npm(name: &str, packages: &[&str]) -> PathBuf {
-    let (directory, is_there) = place(name, packages);
-    if !is_there {
-        fs::create_dir_all(&directory).expect("the directory of the tests can be written");
+    install(name, packages, |directory| {
         let npm = ["install", "--silent", "--no-audit", "--no-fund", "--no-package-lock", "--prefix"];
         run(
-            Command::new("npm").args(npm).arg(&directory).args(packages),
+            Command::new("npm").args(npm).arg(directory).args(packages),
             "install nodejs and npm (deploy/setup.sh tests); is the npm registry, or npm's configured mirror, reachable?",
         );
-        remember(&directory, packages);
+    })
+}
+
+/// Returns the directory of an installation. Calls `fill` unless it already contains exactly these packages.
+fn install(name: &str, packages: &[&str], fill: impl FnOnce(&Path)) -> PathBuf {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    fs::create_dir_all(&directory).expect("the directory of the tests can be written");
+    // Several tests can need the same packages at the same time.
+    let lock = File::open(&directory).expect("the directory exists");
+    lock.lock().expect("the directory can be locked");
+    if !fs::read_to_string(directory.join(MARK)).is_ok_and(|text| text == packages.join("\n")) {
+        fill(&directory);
+        fs::write(directory.join(MARK), packages.join("\n")).expect("the directory of the tests can be written");
     }
     directory
-}
-
-/// Returns the directory for an installation, and whether it already contains exactly these packages.
-fn place(name: &str, packages: &[&str]) -> (PathBuf, bool) {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let is_there = fs::read_to_string(directory.join(MARK)).is_ok_and(|text| text == packages.join("\n"));
-    (directory, is_there)
-}
-
-fn remember(directory: &Path, packages: &[&str]) {
-    fs::write(directory.join(MARK), packages.join("\n")).expect("the directory of the tests can be written");
 }
 
 fn run(command: &mut Command, hint: &str) {

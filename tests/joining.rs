@@ -17,7 +17,7 @@ use crate::harness::{
 
 #[test]
 fn hosts_with_logs_of_their_own_become_one_mesh() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut a, mut b) = (Host::start("a", "[mesh]\ncopies = 2\nretention = \"9d\""), Host::start("b", "# a comment"));
     for host in [&a, &b] {
         Protocol::Lines.push_well(&host.node.client(), "before", &records(10));
@@ -56,7 +56,7 @@ fn hosts_with_logs_of_their_own_become_one_mesh() {
 
 #[test]
 fn wrong_expired_and_replayed_tokens_get_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (a, b) = (Host::start("a", ""), Host::start("b", ""));
     let expired = a.invite("1ms");
     let (address, expired_token) = (expired.address.clone(), expired.token.clone());
@@ -83,7 +83,7 @@ fn wrong_expired_and_replayed_tokens_get_nothing() {
 
 #[test]
 fn a_new_host_does_not_change_the_mesh_by_accident() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (a, b) = (Host::start("a", ""), Host::start("b", ""));
     let check = |host: &Host, reason| {
         let invitation = a.invite("10m");
@@ -110,7 +110,7 @@ fn a_new_host_does_not_change_the_mesh_by_accident() {
 
 #[test]
 fn a_host_without_a_node_or_a_configuration_can_join() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let a = Host::start("a", "");
     let (invitation, config) = (a.invite("10m"), a.file("new/logmesh.toml").display().to_string());
     let (status, _, said) = run_logmesh(&["join", &invitation.address, &invitation.token, "--config", &config]);
@@ -123,7 +123,7 @@ fn a_host_without_a_node_or_a_configuration_can_join() {
 
 #[test]
 fn a_new_host_requires_tokens_if_the_inviting_node_does() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut a, mut b) = (Host::start("a", "[http]\nauth = \"tokens\""), Host::start("b", ""));
     let invitation = a.invite("10m");
     let said = b.join(&invitation.address, &invitation.token, &[]).expect("b joins");
@@ -137,7 +137,7 @@ fn a_new_host_requires_tokens_if_the_inviting_node_does() {
 
 #[test]
 fn a_new_host_learns_which_of_its_logs_break_the_rules_of_the_mesh() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut a, mut b) = (Host::start("a", ""), Host::start("b", ""));
     let join = |flags: &[&str]| {
         let invitation = a.invite("10m");
@@ -169,7 +169,7 @@ fn a_new_host_learns_which_of_its_logs_break_the_rules_of_the_mesh() {
 
 #[test]
 fn an_invitation_that_is_killed_has_saved_the_secret_that_it_sent() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut a, mut b) = (Host::start("a", ""), Host::start("b", ""));
     a.run(&["rules", "add", "all", "--drop", "--regex", "."]).expect("the rule is added");
     Protocol::Lines.push_well(&b.node.client(), "before", &records(1));
@@ -193,7 +193,7 @@ fn an_invitation_that_is_killed_has_saved_the_secret_that_it_sent() {
 
 #[test]
 fn join_refuses_to_replace_an_unknown_or_running_node() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let a = Host::start("web-1", "");
     for (lost, reason) in [("web1", "the nearest name is web-1"), ("web-1", "web-1 is running")] {
         let (b, invitation) = (Host::start("b", &format!("replace = {lost:?}")), a.invite("10m"));
@@ -204,7 +204,7 @@ fn join_refuses_to_replace_an_unknown_or_running_node() {
 
 #[test]
 fn a_node_that_should_replace_an_unknown_or_running_one_does_not_join() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     let mut lost = mesh.plan("web-2").start();
     lost.wait_ready();

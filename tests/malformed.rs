@@ -124,7 +124,7 @@ fn encode(path: &str, params: &str) -> String {
 
 #[test]
 fn malformed_requests_get_a_helpful_message() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let mut failures = String::new();
@@ -182,7 +182,7 @@ fn check_methods_and_bodies(client: &Client, check: &mut dyn FnMut(String, Reply
 
 #[test]
 fn a_node_answers_whatever_a_parameter_contains() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     let (long, nested) = ("9".repeat(10_000), "(".repeat(10_000));

@@ -32,7 +32,7 @@ fn only_searches_and_seals_have_a_low_priority() {
 }
 
 #[test]
-#[ignore = "overloads a node for a minute; `make soak` runs it"]
+#[ignore = "overloads a node for a minute; `make soak-neighbours` runs it"]
 fn heavy_queries_and_a_burst_stay_within_the_memory_of_the_readme() {
     let _turn = Weight::Alone.turn();
     let (megabytes, seconds) =

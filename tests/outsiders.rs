@@ -15,7 +15,7 @@ use crate::harness::{
 
 #[test]
 fn a_node_with_another_secret_cannot_join() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let kept = records(10);
     Protocol::LokiJson.push_well(&mesh.client(0), "kept", &kept);
@@ -45,7 +45,7 @@ fn a_node_with_another_secret_cannot_join() {
 
 #[test]
 fn a_node_with_different_mesh_settings_is_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let outsider = mesh.plan("different").set("LOGMESH_COPIES", "2").start();
     for node in [&mesh.nodes[0], &mesh.nodes[1], &outsider] {
@@ -61,7 +61,7 @@ fn a_node_with_different_mesh_settings_is_refused() {
 
 #[test]
 fn a_node_with_a_copied_directory_exits_and_can_become_a_new_node() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let kept = records(10);
     Protocol::LokiJson.push_well(&mesh.client(1), "kept", &kept);
@@ -93,7 +93,7 @@ fn a_node_with_a_copied_directory_exits_and_can_become_a_new_node() {
 
 #[test]
 fn garbage_on_every_port_changes_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(2, &[]);
     let kept = records(10);
     Protocol::LokiJson.push_well(&mesh.client(0), "kept", &kept);
@@ -120,7 +120,7 @@ fn garbage_on_every_port_changes_nothing() {
 
 #[test]
 fn malformed_pushes_get_a_helpful_message() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let mut noise = Noise(42);
     for protocol in Protocol::ALL.into_iter().filter(|protocol| *protocol != Protocol::Lines) {
@@ -142,7 +142,7 @@ fn malformed_pushes_get_a_helpful_message() {
 
 #[test]
 fn a_node_that_cannot_start_says_why() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let taken_tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let taken_udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

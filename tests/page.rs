@@ -6,31 +6,32 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 
 use crate::harness::{Mesh, NodePlan, Weight, binary, free_address, skip};
 use crate::installed;
 
 #[test]
 fn a_cause_is_found_with_the_mouse() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("search", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn the_incident_of_the_demo_is_found_in_five_clicks() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("incident", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn words_traces_and_json_need_no_logql() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("everyday", &mut Mesh::start(3, &[("LOGMESH_HTTP_TRACE_URL", "https://viewer.example/trace/{id}")]));
 }
 
 #[test]
 fn everything_works_with_the_keyboard() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("keyboard", &mut Mesh::start(3, &[]));
 }
 
@@ -49,31 +50,31 @@ fn the_page_is_fast_with_ten_million_lines() {
 
 #[test]
 fn top_lists_tables_and_charts_need_only_clicks() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("charts", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn a_saved_view_opens_for_others_on_every_node() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("views", &mut Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens")]));
 }
 
 #[test]
 fn a_search_becomes_an_alert_that_reaches_a_webhook() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("alerts", &mut Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens")]));
 }
 
 #[test]
 fn an_experiment_is_judged_and_drift_is_shown() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("models", &mut Mesh::start(2, &[]));
 }
 
 #[test]
 fn the_view_of_the_mesh_is_true_and_readable_with_a_hundred_nodes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("mesh", &mut Mesh::start(3, &[]));
 }
 
@@ -85,25 +86,25 @@ fn hostile_lines_are_only_text() {
 
 #[test]
 fn a_node_that_is_away_is_named_until_it_returns() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("away", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn the_commands_of_an_empty_mesh_work_when_pasted() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("first", &mut Mesh::start(1, &[]));
 }
 
 #[test]
 fn people_sign_in_with_a_token_or_a_provider() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     run_script("login", &mut Mesh::start_secure(add_provider));
 }
 
 #[test]
 fn only_valid_tokens_of_the_provider_are_accepted() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut mesh = Mesh::start_secure(|plan| {
         add_provider(plan);
         let secret = plan.data.with_extension("secret");
@@ -132,7 +133,9 @@ fn run_script(name: &str, mesh: &mut Mesh) {
     let _ = fs::remove_dir_all(&shots);
     fs::create_dir_all(&shots).expect("the target directory can be written");
     let mut command = Command::new("node");
-    command.arg(copy_scripts().join(format!("{name}.mjs")));
+    // They are copied only once, because other tests are reading them.
+    static SCRIPTS: LazyLock<PathBuf> = LazyLock::new(copy_scripts);
+    command.arg(SCRIPTS.join(format!("{name}.mjs")));
     command.args((0..mesh.nodes.len()).map(|at| mesh.client(at).url("")));
     command.env("CHROMIUM", chromium).env("SHOTS", &shots).env("LOGMESH", binary());
     command.env("REPOSITORY", Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));

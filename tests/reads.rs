@@ -80,7 +80,7 @@ fn data(mesh: &Mesh, path: &str, params: &[(&str, &str)]) -> Value {
 
 #[test]
 fn labels_values_and_series_cover_the_whole_mesh() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, now) = shop();
     for path in ["/loki/api/v1/labels", "/loki/api/v1/label"] {
         assert_eq!(data(&mesh, path, &[]), json!(["app", "env", "service_name"]));
@@ -102,7 +102,7 @@ fn labels_values_and_series_cover_the_whole_mesh() {
 
 #[test]
 fn volumes_and_stats_count_each_record_once() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, now) = shop();
     let (start, end) = ((now - 100 * SECOND).to_string(), now.to_string());
     let with = |more: &[(&'static str, &'static str)]| {
@@ -140,7 +140,7 @@ fn volumes_and_stats_count_each_record_once() {
 
 #[test]
 fn fields_and_labels_are_detected() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let now = now_nanos();
     push(
@@ -178,7 +178,7 @@ fn fields_and_labels_are_detected() {
 
 #[test]
 fn patterns_cover_all_nodes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let now = now_nanos() / SECOND * SECOND;
     for (at, user) in [(0, "alice"), (1, "bob")] {
@@ -209,7 +209,7 @@ fn without_levels(mut fields: Value) -> Value {
 
 #[test]
 fn one_query_can_read_several_tenants() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let now = now_nanos();
     push(&mesh.client(0), "a", &[(&[("app", "x")], &[(10, "from a")])], now);
@@ -265,7 +265,7 @@ fn one_query_can_read_several_tenants() {
 
 #[test]
 fn a_node_reports_its_version_and_limits() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_ENTRIES_MAX", "77")]);
     let client = mesh.client(0);
     let build = client.json("/loki/api/v1/status/buildinfo");
@@ -290,7 +290,7 @@ fn ask_format(client: &Client, query: &str) -> Value {
 
 #[test]
 fn answers_contain_statistics() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, now) = shop();
     let (start, end) = ((now - 100 * SECOND).to_string(), now.to_string());
     let params = [("query", r#"{app="shop"} |= "1234""#), ("start", start.as_str()), ("end", end.as_str())];

@@ -8,18 +8,19 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_
 
 #[test]
 fn a_budget_deletes_only_the_oldest_hours_of_its_class() {
+    let _turn = Weight::Light.turn();
     check_budget(1);
 }
 
 #[test]
-#[ignore = "a new mesh deletes nothing in its first minute; run it with make soak"]
+#[ignore = "a new mesh deletes nothing in its first minute; run it with make soak-retention"]
 fn an_eviction_reaches_all_nodes_and_repair_does_not_undo_it() {
+    let _turn = Weight::Light.turn();
     check_budget(3);
 }
 
 /// With several nodes, the last one is away during the eviction.
 fn check_budget(nodes: usize) {
-    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(nodes, &[("LOGMESH_RETENTION", "1d"), ("LOGMESH_STORE_SEAL_BYTES", "256KiB")]);
     let (a, b, c) = (mesh.client(0), mesh.client(nodes / 2), mesh.client(nodes - 1));
     retention(&a, "set long --keep 30d").unwrap();
@@ -63,7 +64,7 @@ fn check_budget(nodes: usize) {
 
 #[test]
 fn changes_survive_a_kill_and_mistakes_delete_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[("LOGMESH_RETENTION", "1d")]);
     let client = mesh.client(0);
     assert_eq!(push(&client, 100).status, 400);

@@ -14,17 +14,18 @@ use programs::{Delivery, SENDERS, Sender, Site};
 
 #[test]
 fn real_senders_lose_no_acknowledged_line() {
+    let _turn = Weight::Alone.turn();
     measure(50, 2);
 }
 
 #[test]
-#[ignore = "takes two minutes; make soak runs it"]
+#[ignore = "takes two minutes; make soak-senders runs it"]
 fn real_senders_lose_no_acknowledged_line_in_20_kills() {
+    let _turn = Weight::Alone.turn();
     measure(1000, 20);
 }
 
 fn measure(lines: u64, kills: u32) {
-    let _turn = Weight::Alone.turn();
     let (site, mut nodes) = Site::start();
     let mut senders: Vec<Sender> = (0..SENDERS.len()).map(|row| site.start_sender(row)).collect();
     wait_delivered(&nodes, &mut senders, "start");

@@ -12,7 +12,7 @@ const QUERY: &str = "{app=\"followed\"}";
 
 #[test]
 fn a_tail_sends_recent_and_new_entries_once() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(3, &[]);
     let before = records(6);
     for (at, record) in before.iter().enumerate() {
@@ -56,7 +56,7 @@ fn entries_within_the_delay_are_sorted_by_time() {
 
 #[test]
 fn a_tail_runs_the_whole_query_pipeline() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let query = "{app=\"followed\"} |= \"keep\" | logfmt | level=\"warn\"";
     let flag = [("X-Loki-Response-Encoding-Flags", "categorize-labels")];
@@ -82,7 +82,7 @@ fn a_tail_runs_the_whole_query_pipeline() {
 
 #[test]
 fn a_tail_follows_a_node_that_returns() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let stored = records(3);
     push(&mesh, 2, &stored);
@@ -106,7 +106,7 @@ fn a_tail_follows_a_node_that_returns() {
 
 #[test]
 fn a_tail_names_missing_nodes_until_they_return() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let mut tail = Tail::open(&mesh.client(0), &[("query", QUERY)], &[]).unwrap();
     let mut received = Received::default();
@@ -140,7 +140,7 @@ fn a_tail_names_missing_nodes_until_they_return() {
 
 #[test]
 fn a_slow_tail_blocks_nobody_and_reports_dropped_entries() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(2, &[]);
     let mut tail = Tail::open(&mesh.client(0), &[("query", QUERY), ("limit", "0")], &[]).unwrap();
     let filling = "x".repeat(4_000);
@@ -167,7 +167,7 @@ fn a_slow_tail_blocks_nobody_and_reports_dropped_entries() {
 
 #[test]
 fn invalid_tails_get_a_helpful_message() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_TAILS_MAX", "1")]);
     let client = mesh.client(0);
     let refused = |params: &[(&str, &str)], status: u16, word: &str| {
@@ -192,7 +192,7 @@ fn invalid_tails_get_a_helpful_message() {
 
 #[test]
 fn closing_a_tail_frees_all_nodes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(3, &[]);
     let tails: Vec<Tail> =
         (0..5).map(|at| Tail::open(&mesh.client(at % 3), &[("query", QUERY)], &[]).unwrap()).collect();
@@ -207,7 +207,7 @@ fn closing_a_tail_frees_all_nodes() {
 
 #[test]
 fn the_tail_command_explains_failures() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let node = mesh.client(0).url("");
     let (status, _, log) = run_logmesh(&["tail", "{app=", "--node", &node]);

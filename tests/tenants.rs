@@ -8,13 +8,14 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::harness::{
-    Client, Mesh, Node, NodePlan, Protocol, Reply, Tail, count, eventually, find_all, free_address, now_nanos, records,
-    run_logmesh,
+    Client, Mesh, Node, NodePlan, Protocol, Reply, Tail, Weight, count, eventually, find_all, free_address, now_nanos,
+    records, run_logmesh,
 };
 use serde_json::{Value, json};
 
 #[test]
 fn each_limit_of_pushes_is_named_and_counted() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (node, client) = (&mesh.nodes[0], &mesh.client(0));
     let times = [now_nanos() - 2 * HOUR_NANOS, now_nanos() + HOUR_NANOS / 7];
@@ -47,6 +48,7 @@ fn each_limit_of_pushes_is_named_and_counted() {
 
 #[test]
 fn a_tenant_beyond_its_rate_gets_a_429_for_a_large_body_that_is_not_decoded() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["limits", "set", "bytes_per_second", "1"]);
     let client = &mesh.client(0);
@@ -57,6 +59,7 @@ fn a_tenant_beyond_its_rate_gets_a_429_for_a_large_body_that_is_not_decoded() {
 
 #[test]
 fn limits_are_refused_for_an_invalid_tenant() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let url = mesh.client(0).url("");
     let (status, _, errors) =
@@ -66,6 +69,7 @@ fn limits_are_refused_for_an_invalid_tenant() {
 
 #[test]
 fn bodies_that_store_nothing_count_for_the_rate() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["limits", "set", "bytes_per_second", "100"]);
     let padding = " ".repeat(100_000);
@@ -85,6 +89,7 @@ fn bodies_that_store_nothing_count_for_the_rate() {
 
 #[test]
 fn each_limit_of_queries_is_named_and_counted() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (node, client) = (&mesh.nodes[0], &mesh.client(0));
     let streams = json!([stream(json!({"app": "a"}), "one line"), stream(json!({"app": "b"}), "another line")]);
@@ -115,6 +120,7 @@ fn each_limit_of_queries_is_named_and_counted() {
 
 #[test]
 fn tails_that_are_already_open_count_for_a_new_limit() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let open = |tenant| Tail::open(&mesh.client(0), &[("query", r#"{app="a"}"#), ("tenant", tenant)], &[]);
     let first = open("a").unwrap();
@@ -127,6 +133,7 @@ fn tails_that_are_already_open_count_for_a_new_limit() {
 
 #[test]
 fn a_label_with_too_many_values_becomes_metadata() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = &mesh.client(0);
     command(&mesh.nodes[0], &["limits", "set", "label_values_max", "10"]);
@@ -142,6 +149,7 @@ fn a_label_with_too_many_values_becomes_metadata() {
 
 #[test]
 fn limits_and_rules_reach_other_nodes_and_survive_a_restart() {
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     command(&mesh.nodes[0], &["limits", "set", "line_bytes_max", "77", "--tenant", "shop"]);
     command(&mesh.nodes[0], &["rules", "add", "mail", "--redact", "--preset", "email"]);
@@ -161,6 +169,7 @@ fn limits_and_rules_reach_other_nodes_and_survive_a_restart() {
 
 #[test]
 fn a_new_node_applies_rules_to_its_first_push() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["rules", "add", "mail", "--redact", "--preset", "email"]);
     let mut new = mesh.plan("new").start();
@@ -173,6 +182,7 @@ fn a_new_node_applies_rules_to_its_first_push() {
 
 #[test]
 fn rules_drop_and_redact_lines_metadata_and_labels() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (node, client) = (&mesh.nodes[0], &mesh.client(0));
     command(node, &["rules", "add", "cards", "--redact", "--preset", "card", "--replacement", "CARD"]);
@@ -207,6 +217,7 @@ fn rules_drop_and_redact_lines_metadata_and_labels() {
 
 #[test]
 fn push_and_status_say_what_rules_drop() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[("LOGMESH_COPIES", "2")]);
     let (node, file) = (&mesh.nodes[0], mesh.directory().join("lines"));
     std::fs::write(&file, "GET /healthz\nGET /cart\nGET /pay\n").unwrap();
@@ -229,6 +240,7 @@ fn push_and_status_say_what_rules_drop() {
 
 #[test]
 fn rules_find_fields_by_name() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["rules", "add", "r", "--redact", "--regex", r"password=(?P<secret>\S+)"]);
     let values = json!([[now_nanos().to_string(), "a line", {"password": "hunter2"}]]);
@@ -239,6 +251,7 @@ fn rules_find_fields_by_name() {
 
 #[test]
 fn the_log_does_not_quote_rejected_records_that_rules_would_redact() {
+    let _turn = Weight::Light.turn();
     let (directory, address) = (tempfile::tempdir().unwrap(), free_address());
     let arguments = vec!["--listen".to_owned(), format!("syslog+tcp://{address}")];
     let mut node =
@@ -254,6 +267,7 @@ fn the_log_does_not_quote_rejected_records_that_rules_would_redact() {
 
 #[test]
 fn a_misspelt_parameter_changes_nothing() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     for path in ["limits?name=burst&value=1s", "rules?name=r&action=drop&regex=a", "retention?class=c&keep=1h"] {
         let reply = mesh.client(0).post(&format!("/logmesh/v1/{path}&tennant=web"), &[], b"").unwrap();
@@ -263,6 +277,7 @@ fn a_misspelt_parameter_changes_nothing() {
 
 #[test]
 fn invalid_changes_are_explained() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     command(&mesh.nodes[0], &["rules", "add", "r", "--drop", "--regex", "a"]);
     for (arguments, why) in [

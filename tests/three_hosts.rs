@@ -11,7 +11,7 @@ use crate::harness::{
 
 #[test]
 fn records_pushed_to_one_host_are_found_on_each() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(3, &[]);
     let mut pushed: Vec<(String, Vec<Record>)> = Vec::new();
     for (number, protocol) in Protocol::ALL.into_iter().enumerate() {
@@ -33,7 +33,7 @@ fn records_pushed_to_one_host_are_found_on_each() {
 
 #[test]
 fn timestamps_and_metadata_are_preserved() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(3, &[]);
     let at = records(1)[0].at;
     let body =
@@ -55,7 +55,7 @@ fn timestamps_and_metadata_are_preserved() {
 
 #[test]
 fn valid_records_are_stored_even_if_others_are_rejected() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let good = records(1).remove(0);
     let body = format!(
@@ -70,7 +70,7 @@ fn valid_records_are_stored_even_if_others_are_rejected() {
 
 #[test]
 fn a_killed_host_is_named_and_catches_up() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let before = records(500);
     Protocol::LokiProtobuf.push_well(&mesh.client(2), "kept", &before);
@@ -107,7 +107,7 @@ fn a_killed_host_is_named_and_catches_up() {
 
 #[test]
 fn a_push_waits_for_the_requested_copies() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let push =
         |client: &Client, parameters: &str| Protocol::LokiJson.push(client, "kept", &records(1), parameters).unwrap();
@@ -133,7 +133,7 @@ fn a_push_waits_for_the_requested_copies() {
 
 #[test]
 fn a_clean_stop_leaves_answers_complete() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let all = records(2_000);
     for some in all.chunks(100) {
@@ -154,7 +154,7 @@ fn a_clean_stop_leaves_answers_complete() {
 
 #[test]
 fn a_leaving_node_hands_over_its_data() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(4, &[("LOGMESH_COPIES", "2")]);
     let all = records(2_000);
     for (number, some) in all.chunks(100).enumerate() {

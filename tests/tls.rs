@@ -12,7 +12,7 @@ use crate::harness::{Certificate, Mesh, SHORT_TIMEOUT, Weight, binary, eventuall
 
 #[test]
 fn commands_use_tls_and_tokens() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let (node, ca) = (mesh.nodes[0].plan.http.to_string(), &mesh.certificate().cert);
     let token = mesh.nodes[0].plan.data.join("admin.token");
@@ -34,7 +34,7 @@ fn commands_use_tls_and_tokens() {
 
 #[test]
 fn commands_say_why_there_is_no_secure_connection() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, plain) = (Mesh::start_secure(|_| ()), Mesh::start(1, &[]));
 
     let mut plan = mesh.plan("misnamed").with_tls();
@@ -58,7 +58,7 @@ fn commands_say_why_there_is_no_secure_connection() {
 
 #[test]
 fn curl_uses_both_versions_of_tls_and_of_http() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, plain) = (Mesh::start_secure(|_| ()), Mesh::start(1, &[]));
     // The body and the answer are larger than the windows of HTTP/2.
     let file = mesh.directory().join("body");
@@ -85,7 +85,7 @@ fn curl_uses_both_versions_of_tls_and_of_http() {
 
 #[test]
 fn a_new_certificate_is_used_without_a_restart() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let (old, new) = (mesh.certificate(), Certificate::generate(&mesh.directory().join("new")));
     let works = |certificate| mesh.client(0).with_tls(certificate).get("/ready").is_ok();
@@ -99,7 +99,7 @@ fn a_new_certificate_is_used_without_a_restart() {
 
 #[test]
 fn only_known_client_certificates_are_accepted() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(0, &[]);
     let [known, unknown] = ["known", "unknown"].map(|name| Certificate::generate(&mesh.directory().join(name)));
     let mut node = mesh.plan("a").with_tls().set("LOGMESH_HTTP_TLS_CLIENT_CA", &known.cert).start();

@@ -18,7 +18,7 @@ use crate::harness::{
 
 #[test]
 fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_release() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let mut plan = NodePlan::new(directory.path(), "a");
     let local = Client::new(plan.http);
@@ -50,7 +50,7 @@ fn a_network_needs_tls_and_tokens_unless_the_directory_is_from_an_earlier_releas
 
 #[test]
 fn a_token_cannot_leave_its_tenant() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, TOKENS);
     let [shop, bank] =
         ["shop", "bank"].map(|name| create(&mesh.nodes[0], &format!("--right push,read --tenant {name}")));
@@ -75,7 +75,7 @@ fn a_token_cannot_leave_its_tenant() {
 
 #[test]
 fn a_tail_follows_the_selector_of_its_token_and_ends_with_the_token() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, TOKENS);
     let token = create(&mesh.nodes[0], "--right read --selector {team=`cart`}");
     let push = |at: usize, when: &str| {
@@ -99,7 +99,7 @@ fn a_tail_follows_the_selector_of_its_token_and_ends_with_the_token() {
 
 #[test]
 fn a_revocation_reaches_a_node_that_was_away() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, TOKENS);
     let token = create(&mesh.nodes[0], "--right push --name vector");
     let is_listed = |node: &Node| command(node, "token list").contains("vector");
@@ -122,7 +122,7 @@ fn a_revocation_reaches_a_node_that_was_away() {
 
 #[test]
 fn the_audit_trail_says_who_did_what_and_survives_a_stop() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, TOKENS);
     let token = create(&mesh.nodes[0], "--right read,delete --all-tenants --name anna");
     let (admin, anna, audit) =
@@ -158,7 +158,7 @@ fn the_audit_trail_says_who_did_what_and_survives_a_stop() {
 
 #[test]
 fn a_token_that_cannot_read_deletes_without_a_preview() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, TOKENS);
     let (token, node) = (create(&mesh.nodes[0], "--right delete"), mesh.client(0).url(""));
     mesh.client(0).post("/logmesh/v1/lines?a=b", &[], b"line").unwrap();
@@ -182,7 +182,7 @@ fn bad_tokens_are_limited_per_address() {
 
 #[test]
 fn browsers_cannot_be_used_by_other_sites() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, TOKENS);
     let status = |headers: &[_]| mesh.client(0).post("/logmesh/v1/tokens?right=admin", headers, b"").unwrap().status;
     assert_eq!(status(&[]), 200);
@@ -192,8 +192,9 @@ fn browsers_cannot_be_used_by_other_sites() {
 }
 
 #[test]
-#[ignore = "a measurement: make soak"]
+#[ignore = "a measurement: make soak-tokens"]
 fn the_time_of_a_check_does_not_show_how_much_is_right() {
+    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(1, TOKENS);
     let token = create(&mesh.nodes[0], "--right read");
     let request = |at: usize| {

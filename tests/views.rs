@@ -9,7 +9,7 @@ use crate::tokens::create;
 
 #[test]
 fn a_view_reaches_a_node_that_was_away_and_survives_restarts() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let old = save(&mesh.client(0), "old", "since=1h").json();
     let shows = |client: Client, expected: &[&str]| {
@@ -30,7 +30,7 @@ fn a_view_reaches_a_node_that_was_away_and_survives_restarts() {
 
 #[test]
 fn views_stay_within_the_tenant_and_the_selector_of_a_token() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let tokens = [
         "--right read,save --tenant shop --name anna",
@@ -58,7 +58,7 @@ fn views_stay_within_the_tenant_and_the_selector_of_a_token() {
 
 #[test]
 fn a_view_has_only_parameters_of_the_page_and_bounded_sizes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     for (sent, stored) in [

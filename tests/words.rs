@@ -15,7 +15,7 @@ use cases::{LINES, SEARCHES};
 
 #[test]
 fn typed_searches_find_their_lines() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mut wrong = Vec::new();
     for (mesh, state) in [(filled(&[]), "unsealed"), (sealed(filled(&[SEAL_SOON])), "sealed")] {
         for (at, (typed, expected)) in SEARCHES.iter().enumerate() {
@@ -33,7 +33,7 @@ fn typed_searches_find_their_lines() {
 
 #[test]
 fn an_empty_answer_is_explained() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = filled(&[]);
     let cases = [
         ("timeout refusd", r#"no line has "refusd""#, json!([["timeout", 2 * COPIES]])),
@@ -61,7 +61,7 @@ fn an_empty_answer_is_explained() {
 /// Sealed lines are read from columns, and the others by the plain parsers.
 #[test]
 fn fields_of_mixed_formats_count_alike_in_columns_and_in_lines() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let meshes = [filled(&[]), filled(&[SEAL_SOON])];
     for kind in ["access", "application", "logfmt", "java", "systems"] {
         let (_, lines, _) = run_logmesh(&["generate", "--kind", kind, "--size", "60kB"]);
@@ -89,7 +89,7 @@ fn fields_of_mixed_formats_count_alike_in_columns_and_in_lines() {
 
 #[test]
 fn typed_text_does_not_escape_the_selector_of_a_token() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let admin = mesh.client(0);
     push(&admin, "cart", &[json!(["open n=1"])]);

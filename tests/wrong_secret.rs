@@ -7,7 +7,7 @@ use crate::harness::{
 
 #[test]
 fn answers_name_a_stopped_member_that_returns_with_a_wrong_secret_also_after_it_has_departed() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let settings = [("LOGMESH_COPIES", "2"), ("LOGMESH_STANDIN_AFTER", "2s"), ("LOGMESH_DEPART_AFTER", "10s")];
     let mut mesh = Mesh::start(3, &settings);
     let (id, right) = (mesh.nodes[2].short_id(), mesh.nodes[2].plan.secret_file.clone());
@@ -30,7 +30,7 @@ fn answers_name_a_stopped_member_that_returns_with_a_wrong_secret_also_after_it_
 
 #[test]
 fn restarted_and_new_nodes_name_a_member_with_a_wrong_secret_until_it_is_forgotten() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let (id, short) = (mesh.nodes[1].id(), mesh.nodes[1].short_id());
     mesh.nodes[1].terminate();

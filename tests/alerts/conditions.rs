@@ -13,7 +13,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
 fn a_test_shows_when_a_rule_would_have_fired() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let past = Past::of(&mesh);
     let minutes = (100..102).chain(200..210).chain(212..215).chain(1430..=1440);
@@ -52,7 +52,7 @@ fn a_test_shows_when_a_rule_would_have_fired() {
 
 #[test]
 fn a_silent_host_fires_until_it_returns_or_is_forgotten() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let past = Past::of(&mesh);
     let beats = |minutes: Vec<i64>| minutes.into_iter().map(|minute| (minute, "beat".to_owned()));
@@ -68,7 +68,7 @@ fn a_silent_host_fires_until_it_returns_or_is_forgotten() {
 
 #[test]
 fn each_new_error_of_real_programs_is_one_alert() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     let past = Past::of(&mesh);
     let samples: toml::Value = toml::from_str(include_str!("../formats/samples/captured.toml")).unwrap();
@@ -115,7 +115,7 @@ fn each_new_error_of_real_programs_is_one_alert() {
 
 #[test]
 fn each_field_that_differs_is_one_alert_with_the_finding_in_words() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let past = Past::of(&mesh);
     let lines = (1300..=1440).flat_map(|minute| (0..20).map(move |at| (minute, at))).map(|(minute, at)| {
@@ -142,7 +142,7 @@ fn each_field_that_differs_is_one_alert_with_the_finding_in_words() {
 
 #[test]
 fn a_host_that_dies_with_its_node_is_reported_and_so_is_a_new_error() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let settings = [("LOGMESH_COPIES", "2"), ("LOGMESH_ALERTS_GAP_MAX", "3s"), ("LOGMESH_ALERTS_WAIT_MAX", "0s")];
     let (mut mesh, hook) = (Mesh::start(2, &settings), Webhook::start());
     let say = |client: &Client, host: &str, line: &str| {

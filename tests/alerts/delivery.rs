@@ -12,7 +12,7 @@ use crate::harness::{Alertmanager, Client, Mesh, Node, Prometheus, SHORT_TIMEOUT
 
 #[test]
 fn receivers_that_hang_or_fail_delay_no_other_and_every_node_names_them() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
     let expr = r#"sum by (app) (count_over_time({app="shop"}[5m]))"#;
@@ -54,7 +54,7 @@ fn receivers_that_hang_or_fail_delay_no_other_and_every_node_names_them() {
 
 #[test]
 fn equal_rules_of_two_tenants_stay_apart_in_alertmanager_and_prometheus() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (Some(manager), Some(prometheus)) = (Alertmanager::start(), Prometheus::start()) else { return };
     let (mesh, hook) = (Mesh::start(1, &[]), Webhook::start());
     let (node, client) = (&mesh.nodes[0], mesh.client(0));

@@ -16,6 +16,7 @@ use crate::harness::{
 
 #[test]
 fn the_rules_for_prometheus_fire_in_their_cases() {
+    let _turn = Weight::Light.turn();
     for arguments in [["check", "rules", RULES], ["test", "rules", CASES]] {
         let Some(mut promtool) = promtool() else { return };
         let output = promtool.args(arguments).output().unwrap();
@@ -28,7 +29,7 @@ fn the_rules_for_prometheus_fire_in_their_cases() {
 
 #[test]
 fn the_rules_and_the_dashboard_use_what_a_node_serves() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("app.log");
     fs::write(&log, "collected\n").unwrap();

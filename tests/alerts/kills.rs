@@ -16,7 +16,7 @@ use crate::harness::{
 
 #[test]
 fn alerts_and_samples_survive_while_nodes_are_killed_in_turn() {
-    let (_turn, webhook) = (Weight::Alone.turn(), Webhook::start());
+    let (_turn, webhook) = (Weight::Light.turn(), Webhook::start());
     let (Some(alertmanager), Some(prometheus)) = (Alertmanager::forwarding_to(&webhook.url()), Prometheus::start())
     else {
         return;
@@ -62,7 +62,7 @@ fn alerts_and_samples_survive_while_nodes_are_killed_in_turn() {
 
 #[test]
 fn pending_alerts_survive_stops_and_a_restart_of_all_nodes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);
     let pending_since = start_groups(&mesh);
     let check = |mesh: &Mesh| {

@@ -10,7 +10,7 @@ use crate::tokens::create;
 
 #[test]
 fn secrets_reach_their_receiver_and_nothing_else() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, hook) = (Mesh::start(2, &[TOKENS, ("LOGMESH_LOG", "trace")]), Webhook::start());
     let (node, url, file) = (&mesh.nodes[0], hook.url(), mesh.directory().join("url.txt"));
     let from_windows = format!("\u{feff}\"{url}/services/s3cret\" \r\n");
@@ -75,7 +75,7 @@ fn secrets_reach_their_receiver_and_nothing_else() {
 
 #[test]
 fn a_receiver_is_verified_and_its_redirects_are_not_followed() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (node, certificate) = (&mesh.nodes[0], Certificate::generate(&mesh.directory().join("receiver")));
     let (secure, elsewhere) = (Webhook::start_secure(&certificate), Webhook::start());
@@ -93,7 +93,7 @@ fn a_receiver_is_verified_and_its_redirects_are_not_followed() {
 
 #[test]
 fn silences_belong_to_their_tenant_and_need_the_right() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[TOKENS]);
     let node = &mesh.nodes[0];
     let client = |flags| mesh.client(0).with_token(&create(node, flags));

@@ -7,7 +7,7 @@ use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, now
 
 #[test]
 fn grafana_and_lokitool_get_the_answers_of_loki() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[]);
     let (client, other) = (mesh.client(0), mesh.client(1));
     assert_eq!(client.json("/prometheus/api/v1/rules"), json!({ "status": "success", "data": { "groups": [] } }));
@@ -83,7 +83,7 @@ fn assert_states(clients: &[Client]) {
 
 #[test]
 fn commands_check_load_list_and_remove_rules() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let (client, file) = (mesh.client(0), mesh.directory().join("shop.yaml"));
     let (node, path) = (mesh.nodes[0].plan.http.to_string(), file.to_str().unwrap());
@@ -138,7 +138,7 @@ fn commands_check_load_list_and_remove_rules() {
 
 #[test]
 fn a_group_that_is_removed_right_after_a_restart_resolves_its_alerts() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(1, &[]);
     let client = mesh.client(0);
     load(&client, "n", &json!({ "name": "g", "interval": "1d", "rules": [{ "alert": "A", "expr": "vector(1)" }] }));
@@ -154,7 +154,7 @@ fn a_group_that_is_removed_right_after_a_restart_resolves_its_alerts() {
 
 #[test]
 fn a_token_with_a_selector_has_its_own_rules_and_changes_are_audited() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]);
     let admin = mesh.client(0);
     let client = |form: &str| {

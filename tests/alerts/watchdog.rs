@@ -46,7 +46,7 @@ fn a_lost_node_is_reported_once_and_a_short_lived_one_never() {
 
 #[test]
 fn a_failing_rule_is_reported_until_it_is_corrected() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, hook) = (Mesh::start(1, &[QUICK, ("LOGMESH_COPIES", "1")]), Webhook::start());
     let client = mesh.client(0);
     succeed(&mesh.nodes[0], &format!("alerts receiver add hook --webhook {}", hook.url()));
@@ -66,7 +66,7 @@ fn a_failing_rule_is_reported_until_it_is_corrected() {
 
 #[test]
 fn what_only_one_node_knows_is_reported_until_it_is_over() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
     let disk = match SmallDisk::mount(directory.path()) {
         Ok(disk) => disk,

@@ -19,7 +19,7 @@ use crate::tokens::create;
 /// Two tenants get the same records. The nodes keep those of one, and drop those of the other.
 #[test]
 fn archived_hours_give_the_answers_of_hours_on_the_nodes() {
-    let (_turn, directory) = (Weight::Alone.turn(), TempDir::new().unwrap());
+    let (_turn, directory) = (Weight::Heavy.turn(), TempDir::new().unwrap());
     let location = directory.path().join("archive");
     let settings = [("LOGMESH_ARCHIVE_LOCATION", location.to_str().unwrap()), ("LOGMESH_HTTP_AUTH", "tokens")];
     let mut sample = Sample::start(3, &settings, &[HOT, COLD]);

@@ -18,7 +18,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, Weight, eventually, now_
 
 #[test]
 fn the_mesh_uploads_one_copy_and_a_node_with_another_location_drops_nothing() {
-    let (_turn, directory) = (Weight::Alone.turn(), TempDir::new().unwrap());
+    let (_turn, directory) = (Weight::Light.turn(), TempDir::new().unwrap());
     let (shared, own) = (directory.path().join("shared"), directory.path().join("own"));
     let mut mesh = start(3, &shared);
     let clients = [0, 1, 2].map(|at| mesh.client(at));
@@ -53,6 +53,7 @@ fn the_mesh_uploads_one_copy_and_a_node_with_another_location_drops_nothing() {
 
 #[test]
 fn a_shorter_term_waits_for_its_notice_and_then_deletes_objects() {
+    let _turn = Weight::Light.turn();
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
@@ -84,6 +85,7 @@ fn a_shorter_term_waits_for_its_notice_and_then_deletes_objects() {
 
 #[test]
 fn late_records_do_not_hide_a_lost_object() {
+    let _turn = Weight::Light.turn();
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
@@ -109,6 +111,7 @@ fn late_records_do_not_hide_a_lost_object() {
 
 #[test]
 fn erased_records_leave_the_archive_also_in_objects_that_return_and_a_new_mesh_continues_it() {
+    let _turn = Weight::Light.turn();
     let directory = TempDir::new().unwrap();
     let mut mesh = start(1, directory.path());
     let client = mesh.client(0);

@@ -3,11 +3,11 @@
 use std::fs;
 
 use super::{count, delete, files, objects, push_hour, run};
-use crate::harness::{LONG_TIMEOUT, Mesh, eventually, now_nanos};
+use crate::harness::{LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
-/// Mostly waits, so it takes no turn.
 #[test]
 fn archived_hours_come_back_in_place_or_onto_the_nodes() {
+    let _turn = Weight::Light.turn();
     let (directory, now) = (tempfile::tempdir().unwrap(), now_nanos());
     let [archive, place] = ["archive", "backups"].map(|name| directory.path().join(name));
     let settings = [

@@ -10,7 +10,7 @@ use crate::harness::{Mesh, Node, S3, Weight, free_address, now_nanos};
 
 #[test]
 fn broken_files_are_named_the_rest_is_restored_and_the_next_backup_repairs_them() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (old, new, now) = (Mesh::start(1, &[]), Mesh::start(1, &[]), now_nanos());
     let (node, place) = (&old.nodes[0], old.directory().join("backups"));
     let [backup, verify, restore] =
@@ -54,7 +54,7 @@ fn broken_files_are_named_the_rest_is_restored_and_the_next_backup_repairs_them(
 
 #[test]
 fn a_bucket_that_fails_loses_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (s3, old, new, now) = (S3::start(), Mesh::start(1, &[]), Mesh::start(1, &[]), now_nanos());
     let start = |node: &Node, words: &str| {
         let mut command = logmesh(node, &format!("{words} {}", s3.location("logs")));
@@ -100,7 +100,7 @@ fn a_bucket_that_fails_loses_nothing() {
 
 #[test]
 fn a_directory_is_private_keeps_other_files_and_is_pruned() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, now) = (Mesh::start(1, &[]), now_nanos());
     let (node, place) = (&mesh.nodes[0], mesh.directory().join("shared"));
     let command = |words: &str| run(node, &format!("{words} {}", place.display()));

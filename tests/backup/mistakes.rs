@@ -5,7 +5,7 @@ use crate::harness::{LONG_TIMEOUT, Mesh, Weight, eventually, now_nanos};
 
 #[test]
 fn a_restore_selects_tenants_and_hours_and_loses_no_old_hour_silently() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (old, mut new, now) = (Mesh::start(1, &[]), Mesh::start(1, &[("LOGMESH_RETENTION", "2d")]), now_nanos());
     let place = old.directory().join("backups");
     [2, 5, 100].into_iter().for_each(|hour| push_hour(&old.client(0), now, hour, 10));
@@ -34,9 +34,9 @@ fn a_restore_selects_tenants_and_hours_and_loses_no_old_hour_silently() {
     assert_eq!(counts(), [30, 30]);
 }
 
-/// Mostly waits, so it takes no turn.
 #[test]
 fn a_rewind_takes_back_wrong_commands_but_no_erasure_and_no_revocation() {
+    let _turn = Weight::Light.turn();
     let (mesh, now) = (Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens")]), now_nanos());
     let (node, client, place) = (&mesh.nodes[0], mesh.client(0), mesh.directory().join("backups"));
     let (backup, restore) = (format!("backup --to {}", place.display()), format!("restore --from {}", place.display()));

@@ -10,7 +10,7 @@ use super::{Ran, count, logmesh, objects, run, start};
 use crate::harness::{Mesh, Node, Weight, eventually};
 
 #[test]
-#[ignore = "a benchmark"]
+#[ignore = "a benchmark: make bench-backup"]
 fn backup_and_restore_against_a_copy() {
     let _turn = Weight::Alone.turn();
     let gigabytes: f64 = std::env::var("LOGMESH_TEST_GB").map_or(1.0, |text| text.parse().unwrap());

@@ -10,7 +10,7 @@ use crate::harness::{LONG_TIMEOUT, Node, NodePlan, Weight, binary, eventually, f
 
 #[test]
 fn entries_that_are_vacuumed_during_a_downtime_are_a_gap() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let Some((host, journald)) = start_journald() else { return };
     write(&host, &journald, "read", 3);
     let mut node = host.plan().start();
@@ -33,7 +33,7 @@ fn entries_that_are_vacuumed_during_a_downtime_are_a_gap() {
 
 #[test]
 fn a_journal_that_may_not_be_read_fails_the_status() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let Some((host, journald)) = start_journald() else { return };
     write(&host, &journald, "hidden", 1);
     drop(journald);
@@ -55,7 +55,7 @@ fn a_journal_that_may_not_be_read_fails_the_status() {
 
 #[test]
 fn imported_rules_and_stages_apply_to_the_journal() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let Some((host, journald)) = start_journald() else { return };
     let config = r#"
 scrape_configs:

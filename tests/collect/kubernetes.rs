@@ -6,7 +6,7 @@ use super::host::{Host, wait_count};
 use crate::harness::{Certificate, Client, LONG_TIMEOUT, Weight, eventually, free_address};
 
 #[test]
-#[ignore = "needs kube-apiserver and etcd, for example from conda-forge; run it with make soak"]
+#[ignore = "needs kube-apiserver and etcd, for example from conda-forge; run it with make soak-collect"]
 fn one_watch_provides_the_labels_of_all_pods() {
     let _turn = Weight::Alone.turn();
     let Some(host) = Host::with_tools(&["kube-apiserver", "etcd"]) else { return };

@@ -61,7 +61,7 @@ fn rotating_every_second_loses_only_lines_that_a_truncation_destroys() {
 }
 
 #[test]
-#[ignore = "measures for a minute; run it with make soak"]
+#[ignore = "measures for a minute; run it with make soak-collect"]
 fn idle_files_cost_little() {
     let (_turn, host) = (Weight::Alone.turn(), Host::new());
     (0..1000).for_each(|file| host.append(&format!("var/log/app-{}/{file}.log", file % 20), "started\n"));

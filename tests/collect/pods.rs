@@ -15,7 +15,7 @@ use crate::harness::{Certificate, LONG_TIMEOUT, Weight, count, eventually, run_l
 
 #[test]
 fn the_lines_of_an_unknown_pod_are_redacted_kept_and_counted() {
-    let (_turn, host) = (Weight::Alone.turn(), Host::new());
+    let (_turn, host) = (Weight::Light.turn(), Host::new());
     let (port, pods) = mock_api_server(&host);
     let plan = host.plan().set("KUBERNETES_SERVICE_HOST", "127.0.0.1").set("KUBERNETES_SERVICE_PORT", &port);
     let mut node = plan.set("LOGMESH_COLLECT_KUBERNETES_ACCOUNT", &host.path("")).start();

@@ -12,12 +12,14 @@ use crate::harness::{Client, Mesh, Weight, installed};
 
 #[test]
 fn duckdb_agrees_with_logql() {
+    let _turn = Weight::Heavy.turn();
     check(&[DUCKDB]);
 }
 
 #[test]
 #[ignore = "installs Spark and ClickHouse, and needs Java; make soak-export runs it"]
 fn spark_and_clickhouse_agree_with_logql() {
+    let _turn = Weight::Heavy.turn();
     check(&[DUCKDB, CLICKHOUSE, SPARK]);
 }
 
@@ -43,7 +45,6 @@ impl Engine {
 }
 
 fn check(engines: &[Engine]) {
-    let _turn = Weight::Alone.turn();
     let mesh = Mesh::start(2, &[("LOGMESH_COPIES", "1"), SEALS_SOON]);
     let client = mesh.client(0);
     push_requests(&client, 0..3_500);

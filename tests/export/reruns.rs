@@ -12,7 +12,7 @@ use crate::harness::{LONG_TIMEOUT, Mesh, Weight, binary, eventually, now_nanos, 
 
 #[test]
 fn only_hours_with_late_records_or_deletions_are_written_again() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[SEALS_SOON]);
     let (client, export) = (mesh.client(0), Export::new(&mesh, "out", QUERY));
     push(
@@ -60,7 +60,7 @@ fn only_hours_with_late_records_or_deletions_are_written_again() {
 
 #[test]
 fn an_entry_has_its_first_accepted_time_and_a_missing_node_is_reported() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[("LOGMESH_COPIES", "1"), SEALS_SOON]);
     // A new store notes accepted times once it knows that all members can read them.
     push(&mesh.client(0), "other", &[(hour(2), "first")]);
@@ -104,7 +104,7 @@ fn an_entry_has_its_first_accepted_time_and_a_missing_node_is_reported() {
 
 #[test]
 fn records_that_the_nodes_no_longer_have_stay() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, later) = (Mesh::start(1, &[]), Mesh::start(1, &[]));
     let export = Export::new(&mesh, "out", QUERY);
     push(&mesh.client(0), "web", &[(hour(3), "old"), (hour(2), "older")]);
@@ -124,7 +124,7 @@ fn records_that_the_nodes_no_longer_have_stay() {
 
 #[test]
 fn an_hour_that_moves_to_the_archive_stays_the_same() {
-    let (_turn, directory) = (Weight::Alone.turn(), tempfile::tempdir().unwrap());
+    let (_turn, directory) = (Weight::Light.turn(), tempfile::tempdir().unwrap());
     let location = directory.path().join("archive");
     let archive = [("LOGMESH_ARCHIVE_LOCATION", location.to_str().unwrap()), ("LOGMESH_ARCHIVE_UPLOAD_AFTER", "1s")];
     let mesh = Mesh::start(1, &[archive[0], archive[1], ("LOGMESH_RETENTION", "1d"), SEALS_SOON]);
@@ -147,7 +147,7 @@ fn an_hour_that_moves_to_the_archive_stays_the_same() {
 
 #[test]
 fn an_hour_beyond_the_memory_at_one_timestamp_is_whole_after_a_kill() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (mesh, count) = (Mesh::start(1, &[SEALS_SOON]), 3_000);
     let client = mesh.client(0);
     let values = Vec::from_iter((0..count).map(|number| json!([hour(2).to_string(), format!("n={number}")])));

@@ -20,7 +20,8 @@ pub(crate) enum Weight {
     Light,
     /// Keeps a core busy.
     Heavy,
-    /// Measures time or CPU time, or is a benchmark.
+    /// Measures time or CPU time, depends on a short period, or keeps all cores busy. Also a test that adds network
+    /// interfaces, because Chromium then aborts its requests.
     Alone,
 }
 

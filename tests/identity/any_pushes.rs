@@ -28,7 +28,7 @@ type Shown = (String, u64, String, Vec<Option<String>>);
 /// `make soak` sets `LOGMESH_TEST_IDENTITY_CASES`.
 #[test]
 fn each_record_of_any_pushes_is_returned_and_counted() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let sockets = Sockets::new();
     let mut mesh = start(|plan| plan.arguments.extend(sockets.arguments()));
     let (strategy, mut runner) = (pushes((now_nanos() / SECOND - 60) * 1000), TestRunner::default());

@@ -25,7 +25,7 @@ fn push_third(client: &Client, tenant: &str, third: u64, now: u64) {
 
 #[test]
 fn comparisons_cover_the_whole_mesh_however_lines_are_spread() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     // With four nodes, a node that has all lines is scanned twice.
     let (mut mesh, now) = (Mesh::start(4, &[]), now_nanos());
     for at in 0..3 {

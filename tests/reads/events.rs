@@ -6,7 +6,7 @@ use crate::harness::{Mesh, Weight, wait_event};
 
 #[test]
 fn the_mesh_records_what_happens_to_its_members() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(3, &[]);
     let client = mesh.client(0);
     assert!(mesh.nodes[0].log().contains(&format!("open {}", client.url("/"))));

@@ -8,7 +8,7 @@ use crate::tokens::create;
 
 #[test]
 fn a_query_says_what_each_node_has_skipped_and_read() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, &[SEAL_SOON]);
     fill(&[mesh.client(0), mesh.client(1)]);
     let client = mesh.client(0);
@@ -37,7 +37,7 @@ fn a_query_says_what_each_node_has_skipped_and_read() {
 
 #[test]
 fn an_explanation_tells_nothing_about_hidden_streams() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[SEAL_SOON, ("LOGMESH_HTTP_AUTH", "tokens")]);
     fill(&[mesh.client(0), mesh.client(0)]);
     let client = mesh.client(0).with_token(&create(&mesh.nodes[0], "--right read --selector {team=`team0`}"));

@@ -7,7 +7,7 @@ use crate::harness::{Mesh, Reply, SHORT_TIMEOUT, Weight, eventually};
 
 #[test]
 fn growing_counts_include_each_line_once() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut mesh, now) = shop();
     // One line each second, so that lines lie exactly on the borders of slices, of steps and of the range.
     let line =
@@ -60,7 +60,7 @@ fn last_frame(reply: &Reply) -> Value {
 
 #[test]
 fn queries_are_completed_and_corrected() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, now) = shop();
     push(&mesh.client(1), "default", &[(&[("app", "api")], &[(5, "journey=long")])], now);
     push(&mesh.client(1), "other", &[(&[("app", "secret")], &[(5, "job=1")])], now);
@@ -90,7 +90,7 @@ fn queries_are_completed_and_corrected() {
 
 #[test]
 fn an_address_finds_its_line_until_that_is_deleted() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mesh, now) = shop();
     let time = (now - 60 * SECOND).to_string();
     let hash = blake3::hash(b"app\0shop\0env\0prod\0service_name\0shop\x001234").to_hex();

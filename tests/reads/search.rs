@@ -11,7 +11,7 @@ use crate::harness::{Client, SHORT_TIMEOUT, Weight, binary, run_logmesh};
 
 #[test]
 fn a_search_sends_each_line_once_and_in_order() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (mut mesh, now) = shop();
     // One line each second, so that lines lie exactly on the borders of slices and of the range.
     let lines: Vec<String> = (0..=641).map(|age| age.to_string()).collect();
@@ -56,6 +56,7 @@ fn a_search_sends_each_line_once_and_in_order() {
 
 #[test]
 fn the_command_prints_lines_at_once_and_fails_if_the_search_does_not_finish() {
+    let _turn = Weight::Light.turn();
     for (end, message) in [("{\"error\":\"too slow\",\"status\":504}\n", "too slow (status 504"), ("", "no answer")] {
         let (mut command, mut socket) = query_fake_node();
         socket.write_all(part("early", false).as_bytes()).unwrap();
@@ -71,6 +72,7 @@ fn the_command_prints_lines_at_once_and_fails_if_the_search_does_not_finish() {
 
 #[test]
 fn the_command_reads_a_search_to_its_end_while_its_output_is_blocked() {
+    let _turn = Weight::Light.turn();
     let (command, mut socket) = query_fake_node();
     // Together, the parts exceed the buffers of the pipe and the socket.
     let line = "x".repeat(4 << 20);

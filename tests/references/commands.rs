@@ -3,9 +3,11 @@
 use std::process::Command;
 
 use super::assert_current;
+use crate::harness::Weight;
 
 #[test]
 fn the_reference_of_commands_is_current() {
+    let _turn = Weight::Light.turn();
     let mut commands = Vec::new();
     read_commands(&[], &mut commands);
     assert!(commands.len() > 20, "only {} commands were found", commands.len());

@@ -12,7 +12,7 @@ use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, Weight, eventually, free
 
 #[test]
 fn the_reference_of_metrics_is_current() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     let always = scrape(&mesh.client(0));
     let node = start_busy_node(&mesh);

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::call::Outcome;
+use crate::harness::Weight;
 
 /// Returns the part of an outcome that depends only on the stored data.
 pub(super) fn of(outcome: &Outcome) -> Value {
@@ -53,6 +54,7 @@ const MEASUREMENTS: [&str; 2] = ["stats", "used_bytes"];
 
 #[test]
 fn only_added_fields_make_no_difference() {
+    let _turn = Weight::Light.turn();
     let expected = json!({ "stream": { "a": "1" }, "values": [1, 2] });
     for (found, differs) in [
         (json!({ "stream": { "a": "1" }, "values": [1, 2], "new": 3 }), false),

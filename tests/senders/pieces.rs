@@ -7,7 +7,7 @@ use crate::harness::{LONG_TIMEOUT, Weight, count, eventually, find_all};
 
 #[test]
 fn pieces_are_joined_and_none_is_lost_by_silence_a_kill_or_a_stop() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, mut node, address) = start(&["forward+tcp"], |plan| plan);
     let mut acknowledgement = [0; 8];
     let mut connection = connect(address);

@@ -11,7 +11,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Node, NodePlan, Weight, count, eventu
 
 #[test]
 fn equal_lines_of_one_second_survive_a_stop_and_stay_apart() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, mut node, address) = start(&["syslog+tcp"], |plan| plan);
     let lines = format!("<13>1 {:.0} web shop - - - again\n", jiff::Timestamp::now()).repeat(100);
     let mut connections = [connect(address), connect(address)];
@@ -27,7 +27,7 @@ fn equal_lines_of_one_second_survive_a_stop_and_stay_apart() {
 
 #[test]
 fn the_status_names_the_setting_for_times_in_doubt() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["syslog+tcp"], |plan| plan.set("LOGMESH_LISTEN_SYSLOG_TIMEZONE", "UTC"));
     let time = jiff::Timestamp::now().strftime("%b %e %T");
     let lines = format!("<13>{time} CST sw-9 a: 1\n<13>{time} CST sw-9 a: 2\n<13>dic 25 10:00:00 sw-9 a: 3\n");
@@ -48,7 +48,7 @@ fn the_status_names_the_setting_for_times_in_doubt() {
 
 #[test]
 fn only_allowed_networks_can_write_and_only_to_the_tenant_of_the_endpoint() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["syslog+tcp", "syslog+udp"], |mut plan| {
         plan.arguments.iter_mut().for_each(|endpoint| endpoint.push_str("/routers"));
         plan.set("LOGMESH_LISTEN_ALLOWED_NETWORKS", "127.0.0.2/31")
@@ -67,7 +67,7 @@ fn only_allowed_networks_can_write_and_only_to_the_tenant_of_the_endpoint() {
 
 #[test]
 fn a_sender_without_a_certificate_is_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["syslog+tls"], |plan| {
         let plan = plan.with_tls();
         let authority = plan.tls.clone().unwrap().cert;
@@ -81,7 +81,7 @@ fn a_sender_without_a_certificate_is_refused() {
 
 #[test]
 fn connections_and_messages_are_limited() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["syslog+tcp"], |plan| {
         plan.set("LOGMESH_LISTEN_CONNECTIONS_MAX", "1").set("LOGMESH_LISTEN_MESSAGE_BYTES_MAX", "1MiB")
     });
@@ -102,7 +102,7 @@ fn connections_and_messages_are_limited() {
 
 #[test]
 fn with_a_full_disk_tcp_waits_without_acknowledgements_and_udp_counts_its_drops() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let (_directory, node, address) = start(&["forward+tcp", "syslog+udp"], with_full_disk);
     let mut connection = connect(address);
     connection.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
@@ -121,7 +121,7 @@ fn with_a_full_disk_tcp_waits_without_acknowledgements_and_udp_counts_its_drops(
 
 #[test]
 fn grpc_refusals_have_the_status_that_clients_expect() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, _) = start(&[], |plan| {
         with_full_disk(plan).set("LOGMESH_HTTP_AUTH", "tokens").set("LOGMESH_LIMITS_BODY_BYTES_MAX", "1MiB")
     });

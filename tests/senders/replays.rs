@@ -10,7 +10,7 @@ use crate::harness::{Client, Reply, Weight, count, find_all, now_nanos};
 
 #[test]
 fn fluent_bit_is_replayed_with_each_output() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, address) = start(&["forward+tcp"], |plan| plan);
     let (client, seconds) = (&node.client(), ((now_nanos() / 1_000_000_000) as u32).to_be_bytes());
     let event = |seconds: &[u8], rest: &[u8]| [b"\x92\x92\xd7\0", seconds, b"\0\0\0\0\xdf\0\0\0\0", rest].concat();
@@ -46,7 +46,7 @@ fn fluent_bit_is_replayed_with_each_output() {
 
 #[test]
 fn filebeat_and_other_clients_of_elasticsearch_are_replayed() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, _) = start(&[], |plan| plan);
     let client = &node.client();
     let setup =
@@ -82,7 +82,7 @@ fn filebeat_and_other_clients_of_elasticsearch_are_replayed() {
 
 #[test]
 fn each_protocol_stores_a_cut_line_and_says_so() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, _) = start(&[], |plan| plan.set("LOGMESH_LIMITS_LINE_BYTES_MAX", "4B"));
     let client = &node.client();
     for ((path, kind, body), status) in pushes().into_iter().zip([400, 400, 200, 200, 200, 202]) {
@@ -96,7 +96,7 @@ fn each_protocol_stores_a_cut_line_and_says_so() {
 
 #[test]
 fn each_protocol_reports_a_full_disk_so_that_its_senders_try_again() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let (_directory, node, _) = start(&[], with_full_disk);
     let client = &node.client();
     for ((path, kind, body), status) in pushes().into_iter().zip([507, 507, 503, 503, 503, 507]) {

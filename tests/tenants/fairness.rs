@@ -12,14 +12,14 @@ use super::{command, read};
 use crate::harness::{Client, Mesh, Node, Weight, now_nanos};
 
 #[test]
-#[ignore = "needs a quiet machine for 20 seconds; run it with make soak"]
+#[ignore = "needs a quiet machine for 20 seconds; run it with make soak-tenants"]
 fn a_quiet_tenant_keeps_its_pushes() {
     let (_alone, mesh, body) = (Weight::Alone.turn(), Mesh::start(1, &[]), body(0));
     compare(&mesh.nodes[0], ("records_per_second", RECORDS), &|client, tenant| push(client, tenant, &body));
 }
 
 #[test]
-#[ignore = "needs a quiet machine for 20 seconds; run it with make soak"]
+#[ignore = "needs a quiet machine for 20 seconds; run it with make soak-tenants"]
 fn a_quiet_tenant_keeps_its_queries() {
     let (_alone, mesh) = (Weight::Alone.turn(), Mesh::start(1, &[]));
     for body in (0..20).map(body) {
@@ -31,7 +31,7 @@ fn a_quiet_tenant_keeps_its_queries() {
 }
 
 #[test]
-#[ignore = "needs a quiet machine for 15 seconds; run it with make soak"]
+#[ignore = "needs a quiet machine for 15 seconds; run it with make soak-tenants"]
 fn limits_and_rules_refuse_nothing_at_full_speed() {
     let (_alone, body) = (Weight::Alone.turn(), body(0));
     let limits = ["bytes_per_second 1TiB", "stream_bytes_per_second 1TiB"].map(|limit| format!("limits set {limit}"));

@@ -11,7 +11,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, Protocol, Stream, Weight, count
 
 #[test]
 fn smuggled_requests_and_headers_gain_nothing() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     let token = mesh.token("push");
     let line = "POST /logmesh/v1/lines?app=a HTTP/1.1\r\nHost: localhost\r\n";
@@ -60,7 +60,7 @@ fn ten_thousand_idle_and_slow_connections_block_no_client() {
 
 #[test]
 fn stalled_requests_without_a_token_block_no_client() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|plan| *plan = plan.clone().set("LOGMESH_HTTP_CONNECTIONS_MAX", "16"));
     let stall = |headers| {
         let mut stream = http2(&mesh);
@@ -73,7 +73,7 @@ fn stalled_requests_without_a_token_block_no_client() {
 
 #[test]
 fn giant_cookies_are_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     for (bytes, expected) in [(30_000, "200"), (66_000, "431")] {
         let request = format!("GET /ready HTTP/1.1\r\nConnection: close\r\nCookie: a={}\r\n\r\n", "b".repeat(bytes));
@@ -88,7 +88,7 @@ fn giant_cookies_are_refused() {
 
 #[test]
 fn a_decompression_bomb_is_refused() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start_secure(|_| ());
     let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::fast());
     (0..256).for_each(|_| gzip.write_all(&[b' '; 1 << 20]).unwrap());
@@ -101,7 +101,7 @@ fn a_decompression_bomb_is_refused() {
 
 #[test]
 fn a_rapid_reset_ends_the_connection() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start_secure(|_| ());
     let request = |id| [frame(HEADERS, END_STREAM | END_HEADERS, id, GET_READY), frame(RST_STREAM, 0, id, &CANCEL)];
     let flood: Vec<u8> = (1..200_000).step_by(2).flat_map(request).flatten().collect();
@@ -111,7 +111,7 @@ fn a_rapid_reset_ends_the_connection() {
 
 #[test]
 fn tls_is_neither_downgraded_nor_renegotiated() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start_secure(|_| ());
     for (flags, input, expected) in [
         ("-tls1_2", "GET /ready HTTP/1.0\r\n\r\n", "200 OK"),
@@ -138,7 +138,7 @@ fn tls_is_neither_downgraded_nor_renegotiated() {
 }
 
 #[test]
-#[ignore = "waits 77 seconds for the limits: make soak"]
+#[ignore = "waits 77 seconds for the limits: make soak-tls"]
 fn slow_handshakes_headers_and_readers_are_disconnected() {
     let _turn = Weight::Alone.turn();
     let mesh = Mesh::start_secure(|_| ());

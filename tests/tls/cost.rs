@@ -11,7 +11,7 @@ use self::process::Process;
 use crate::harness::{Mesh, Weight, run_logmesh, size_from_env};
 
 #[test]
-#[ignore = "a benchmark: make soak"]
+#[ignore = "a benchmark: make soak-tls"]
 fn tls_and_tokens_take_at_most_15_percent_more_cpu() {
     let _turn = Weight::Alone.turn();
     let meshes = [Mesh::start(1, &[]), Mesh::start_secure(|_| ())];

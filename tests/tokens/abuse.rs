@@ -8,7 +8,7 @@ use crate::harness::{Client, LONG_TIMEOUT, Mesh, SHORT_TIMEOUT, Tail, Weight, ev
 
 #[test]
 fn reading_events_counts_for_the_tenants_of_the_token() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, TOKENS);
     let [web, shop] = ["web", "shop"].map(|tenant| reader(&mesh, &format!("--tenant {tenant}")));
     command(&mesh.nodes[0], "limits set tenant_tails_max 1 --tenant web");
@@ -23,7 +23,7 @@ fn reading_events_counts_for_the_tenants_of_the_token() {
 
 #[test]
 fn a_selector_does_not_lift_the_limit_of_scanned_bytes() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(2, TOKENS);
     let client = reader(&mesh, "--selector {a=`b`}");
     for at in 0..2 {
@@ -38,7 +38,7 @@ fn a_selector_does_not_lift_the_limit_of_scanned_bytes() {
 
 #[test]
 fn the_limit_of_scanned_bytes_reveals_no_hidden_word() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[TOKENS[0], ("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s")]);
     let (admin, client) = (mesh.client(0), reader(&mesh, "--selector {a=`b`}"));
     command(&mesh.nodes[0], "limits set scanned_bytes_max 10KiB");
@@ -56,7 +56,7 @@ fn the_limit_of_scanned_bytes_reveals_no_hidden_word() {
 
 #[test]
 fn bodies_that_do_not_arrive_block_no_client() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[TOKENS[0], ("LOGMESH_HTTP_CONNECTIONS_MAX", "16")]);
     let token = create(&mesh.nodes[0], "--right read");
     let stall = |_| {
@@ -75,7 +75,7 @@ fn bodies_that_do_not_arrive_block_no_client() {
 
 #[test]
 fn padding_hides_no_query_from_the_audit_trail() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, TOKENS);
     let (client, padding) = (reader(&mesh, "--name anna"), " ".repeat(100_000));
     for (path, form, status) in [

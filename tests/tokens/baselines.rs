@@ -5,7 +5,7 @@ use crate::harness::{Client, Mesh, SHORT_TIMEOUT, Weight, eventually};
 
 #[test]
 fn only_tokens_that_may_read_its_lines_see_a_baseline() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, TOKENS);
     let client =
         |flags: &str| mesh.client(0).with_token(&create(&mesh.nodes[0], &format!("--tenant shop --right {flags}")));

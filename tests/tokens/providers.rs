@@ -14,10 +14,11 @@ use parking_lot::Mutex;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 
-use crate::harness::{Mesh, Reply, free_address};
+use crate::harness::{Mesh, Reply, Weight, free_address};
 
 #[test]
 fn the_origin_is_sent_only_while_the_provider_asks_for_it() {
+    let _turn = Weight::Light.turn();
     let provider = Provider::start();
     for (wanted, requests) in [(Some(PAGE), 2), (Some(PAGE), 1), (None, 2), (None, 1)] {
         let tokens = json!({ "id_token": provider.token("a", "logmesh") });
@@ -29,6 +30,7 @@ fn the_origin_is_sent_only_while_the_provider_asks_for_it() {
 
 #[test]
 fn a_refresh_needs_no_id_token() {
+    let _turn = Weight::Light.turn();
     let provider = Provider::start();
     let accepted = provider.token("a", "logmesh");
     for (access_token, expected) in [
@@ -48,6 +50,7 @@ fn a_refresh_needs_no_id_token() {
 
 #[test]
 fn unusable_keys_do_not_replace_good_ones() {
+    let _turn = Weight::Light.turn();
     let provider = Provider::start();
     let status = |key: &str| {
         let client = provider.mesh.client(0).with_token(&provider.token(key, "logmesh"));

@@ -12,7 +12,7 @@ use crate::references::assert_current;
 
 #[test]
 fn every_route_answers_bad_tokens_as_documented() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, TOKENS);
     let (node, client) = (&mesh.nodes[0], mesh.client(0));
     let [expired, revoked, shop, restricted] = [
@@ -57,7 +57,7 @@ fn every_route_answers_bad_tokens_as_documented() {
 /// Compares the answers before and after hidden streams arrive on both nodes.
 #[test]
 fn hidden_streams_change_no_answer() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(2, TOKENS);
     let sample = Sample::push(&mesh);
     let clients = ["", " --selector {team=`cart`}"]

@@ -10,7 +10,7 @@ use crate::harness::{Mesh, Weight, binary, now_nanos, run_logmesh};
 
 #[test]
 fn commands_take_words_and_keep_logql() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = filled(&[]);
     let raw = |arguments: &[&str]| run(&mesh, &[&["query", "--limit", "1", "--output", "raw"], arguments].concat()).1;
     assert_eq!(raw(&["Failed PAYMENT", "--since", "1w"]), "payment failed\n");
@@ -56,7 +56,7 @@ fn commands_take_words_and_keep_logql() {
 
 #[test]
 fn pages_lose_and_double_nothing_at_equal_times() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_ENTRIES_MAX", "10")]);
     let (start, sizes) = (now_nanos() - 1_000_000_000, [3, 1, 25, 4, 4, 5, 1, 12]);
     let times = (0..).zip(sizes).flat_map(|(time, size)| std::iter::repeat_n(start + time, size));
@@ -78,7 +78,7 @@ fn pages_lose_and_double_nothing_at_equal_times() {
 
 #[test]
 fn the_values_of_a_field_are_counted_however_many_they_are() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Heavy.turn();
     let mesh = Mesh::start(1, &[]);
     let ids = (0..21_000).chain([7, 7, 20_500]).map(|id| json!([format!("id={id}")]));
     push(&mesh.client(0), "ids", &Vec::from_iter(ids.chain([json!(["none"])])));

@@ -11,7 +11,7 @@ use crate::harness::{Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos};
 
 #[test]
 fn faults_of_the_bucket_and_of_objects_are_named_or_overcome() {
-    let (_turn, s3) = (Weight::Alone.turn(), S3::start());
+    let (_turn, s3) = (Weight::Light.turn(), S3::start());
     let location = s3.location("logs");
     let own = [("LOGMESH_ARCHIVE_LOCATION", location.as_str()), ("LOGMESH_QUERY_CONCURRENCY", "1")];
     let settings = [&own[..], &s3.variables()[..]].concat();

@@ -12,19 +12,21 @@ use crate::harness::{LONG_TIMEOUT, Mesh, S3, Weight, binary, eventually, wait_ev
 
 #[test]
 fn a_full_bucket_stops_nothing_and_loses_nothing() {
+    let _turn = Weight::Light.turn();
     check_faults(&[(Fault::Full, "cannot write")]);
 }
 
 #[test]
-#[ignore = "the pauses between attempts grow; run it with make soak"]
+#[ignore = "the pauses between attempts grow; run it with make soak-archive"]
 fn a_bucket_that_fails_in_all_ways_loses_nothing() {
+    let _turn = Weight::Light.turn();
     check_faults(&[(Fault::Full, "cannot write"), (Fault::Busy, "later"), (Fault::Down, "connect")]);
 }
 
 /// The bucket has these faults, each with a word of its error. Then it hangs, answers some requests with 503, and is slow.
 fn check_faults(faults: &[(Fault, &str)]) {
     let lines = 10 * faults.len() as u64;
-    let (_turn, s3, hook) = (Weight::Alone.turn(), S3::start(), Webhook::start());
+    let (s3, hook) = (S3::start(), Webhook::start());
     let location = s3.location("logs");
     let own = [("LOGMESH_ARCHIVE_LOCATION", location.as_str()), ("LOGMESH_ALERTS_WATCH_AFTER", "1s")];
     let mut mesh = start_with(2, &[&own[..], &s3.variables()].concat());
@@ -65,6 +67,7 @@ fn check_faults(faults: &[(Fault, &str)]) {
 
 #[test]
 fn objects_that_were_damaged_cut_or_lost_are_replaced_before_the_node_drops_its_copy() {
+    let _turn = Weight::Light.turn();
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
@@ -90,6 +93,7 @@ fn objects_that_were_damaged_cut_or_lost_are_replaced_before_the_node_drops_its_
 
 #[test]
 fn an_old_object_that_returns_after_an_erasure_is_erased_before_the_node_drops_its_copy() {
+    let _turn = Weight::Light.turn();
     let directory = TempDir::new().unwrap();
     let mesh = start(1, directory.path());
     let client = mesh.client(0);
@@ -110,6 +114,7 @@ fn an_old_object_that_returns_after_an_erasure_is_erased_before_the_node_drops_i
 
 #[test]
 fn wrong_settings_are_refused_without_showing_keys() {
+    let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);
     assert!(run(&mesh.client(0), "retention set default --archive 1y").unwrap_err().contains("set archive.location"));
     for (variable, value) in [("LOCATION", "s3://id:hunter2@logs/a"), ("ENDPOINT", "https://id:hunter2@localhost")] {

@@ -1,9 +1,11 @@
 //! Globs match the files that they match with doublestar.
 
 use super::{collect, job};
+use crate::harness::Weight;
 
 #[test]
 fn globs_read_the_files_that_promtail_reads() {
+    let _turn = Weight::Light.turn();
     let (mut config, mut files) = ("scrape_configs:\n".to_owned(), Vec::new());
     for (at, (glob, read, others)) in CASES.iter().enumerate() {
         config += &job(&at.to_string(), &format!("{at}/{glob}"), "");
@@ -20,6 +22,7 @@ fn globs_read_the_files_that_promtail_reads() {
 
 #[test]
 fn exclusions_are_globs_too_and_a_narrower_job_gets_its_file() {
+    let _turn = Weight::Light.turn();
     let config = "
 scrape_configs:
   - static_configs:

@@ -1,9 +1,11 @@
 //! Stages change and drop records as Promtail's documentation describes.
 
 use super::{collect, job};
+use crate::harness::Weight;
 
 #[test]
 fn stages_do_what_they_do_in_promtail() {
+    let _turn = Weight::Light.turn();
     let (mut config, mut files) = ("scrape_configs:\n".to_owned(), Vec::new());
     for (at, (stages, lines, _)) in CASES.iter().enumerate() {
         config += &job(&format!("j{at}"), &format!("{at}.log"), &stages.replace("JOB", &format!("j{at}")));
@@ -18,6 +20,7 @@ fn stages_do_what_they_do_in_promtail() {
 
 #[test]
 fn rules_and_stages_apply_to_containers() {
+    let _turn = Weight::Light.turn();
     let config = r#"
 scrape_configs:
   - docker_sd_configs: [{ host: "unix:///var/run/docker.sock", refresh_interval: 5s }]

@@ -3,9 +3,11 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Outcome, collect, job};
+use crate::harness::Weight;
 
 #[test]
 fn layouts_are_read_as_go_reads_them() {
+    let _turn = Weight::Light.turn();
     let (mut config, mut files) = ("scrape_configs:\n".to_owned(), Vec::new());
     for (at, (settings, text, _)) in CASES.iter().enumerate() {
         config += &job(&at.to_string(), &format!("{at}.log"), &stages(settings));
@@ -21,6 +23,7 @@ fn layouts_are_read_as_go_reads_them() {
 
 #[test]
 fn a_time_without_a_year_is_not_in_the_future() {
+    let _turn = Weight::Light.turn();
     let times = [-300, -1].map(|days| Timestamp::now() + SignedDuration::from_hours(24 * days));
     let lines = times.map(|time| time.strftime("<%b %e %H:%M:%S%.3f>").to_string()).join("\n");
     let config = format!("scrape_configs:\n{}", job("a", "a.log", &stages("format: Jan _2 15:04:05")));
@@ -29,6 +32,7 @@ fn a_time_without_a_year_is_not_in_the_future() {
 
 #[test]
 fn a_line_without_a_time_follows_the_last_one_or_gets_the_time_of_reading() {
+    let _turn = Weight::Light.turn();
     let (mut config, began) = ("scrape_configs:\n".to_owned(), Timestamp::now().as_millisecond());
     for action in ["fudge", "skip"] {
         config += &job(action, action, &stages(&format!("format: Unix, action_on_failure: {action}")));

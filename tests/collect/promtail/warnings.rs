@@ -2,10 +2,11 @@
 
 use super::super::host::Host;
 use super::{collect, job};
-use crate::harness::run_logmesh;
+use crate::harness::{Weight, run_logmesh};
 
 #[test]
 fn a_stage_that_is_not_translated_is_named_and_harms_no_record() {
+    let _turn = Weight::Light.turn();
     let (mut config, mut files) = ("scrape_configs:\n".to_owned(), Vec::new());
     for (at, (stages, ..)) in STAGES.iter().enumerate() {
         config += &job(&format!("j{at}"), &format!("{at}.log"), stages);
@@ -22,6 +23,7 @@ fn a_stage_that_is_not_translated_is_named_and_harms_no_record() {
 
 #[test]
 fn all_other_differences_are_named() {
+    let _turn = Weight::Light.turn();
     let host = Host::new();
     host.append("promtail.yaml", CONFIG);
     let (status, settings, warnings) = run_logmesh(&["import", &host.path("promtail.yaml")]);
@@ -35,6 +37,7 @@ fn all_other_differences_are_named() {
 
 #[test]
 fn marks_encodings_and_line_ends_change_nothing() {
+    let _turn = Weight::Light.turn();
     let (host, clean) = (Host::new(), format!("scrape_configs:\n{}", job("grün", "a.log", "")));
     let import = |bytes: Vec<u8>| {
         std::fs::write(host.path("promtail.yaml"), bytes).expect("the directory is ours");
