@@ -23,8 +23,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/prepare
       - name: Run all checks
-        run: |
-          git config --global --add safe.directory "$PWD"
-          rustup component add clippy rustfmt
-          bash .ci/run
+        run: bash .ci/run

@@ -37,6 +37,14 @@ jobs:
       - name: Check that the tag is the version
         if: github.ref_type == 'tag'
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      # A tag can use only its own cache and that of main, which a manual run fills.
+      - uses: actions/cache@v5
+        with:
+          path: |
+            target/release
+            target/rocksdb
+          key: release-${{ matrix.architecture }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'node/store/build.rs') }}
+          restore-keys: release-${{ matrix.architecture }}-
       # The binary needs the C library of its build system or a newer one, so it is built on Debian 12.
       - name: Build the package and the archive
         run: docker run --rm --env JEMALLOC_SYS_WITH_LG_PAGE --volume "$PWD:/src" --workdir /src rust:1.95-bookworm make deb dist OUT=dist

@@ -1,0 +1,19 @@
+name: prepare
+description: Prepares the container for .ci/run, and restores the dependencies that an earlier run has compiled.
+
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: |
+        git config --global --add safe.directory "$PWD"
+        rustup component add clippy rustfmt
+        echo "COMPILER=$(rustc --version | cut -d ' ' -f 2)" >>"$GITHUB_ENV"
+    # The first run that succeeds with a key saves the cache. Old versions of dependencies go with each new compiler.
+    - uses: actions/cache@v5
+      with:
+        path: |
+          /usr/local/cargo/registry
+          /var/tmp/logmesh-target
+        key: debug-${{ env.COMPILER }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'node/store/build.rs') }}
+        restore-keys: debug-${{ env.COMPILER }}-
