@@ -5,6 +5,8 @@
 mod documents;
 #[path = "tidy/imports.rs"]
 mod imports;
+#[path = "tidy/suites.rs"]
+mod suites;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -136,7 +136,7 @@ fn a_healthy_mesh_of_100_nodes_refuses_and_loses_no_writes() {
 }
 
 #[test]
-#[ignore = "takes minutes: cargo test -p logmesh-sim --test scenarios -- --ignored"]
+#[ignore = "takes minutes: make soak-scenarios"]
 fn a_thousand_nodes_join() {
     let mut scenario = shortened(scenario("thousand-nodes"), Duration::from_secs(20));
     scenario.settle_max = Duration::from_secs(20);

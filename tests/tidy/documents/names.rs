@@ -50,7 +50,7 @@ impl Names {
             settings,
             metrics,
             routes: captures(r"(?m)^\| `(/[^`]*)`", &read("deploy/manual/routes.md")),
-            make_targets: captures(r"(?m)^([a-z][a-z -]*):", &read("Makefile"))
+            make_targets: captures(r"(?m)^([a-z][a-z0-9 -]*):", &crate::suites::makefiles())
                 .iter()
                 .flat_map(|targets| targets.split(' ').map(str::to_owned))
                 .collect(),

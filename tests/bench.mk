@@ -1,0 +1,64 @@
+# The benchmarks. The Makefile includes this file. For those of all crates, run `cargo bench --workspace --benches`.
+
+## Measure (GB=0.1: fewer logs; BINARY=FILE: most measure this binary instead of a release build)
+
+# The size of each kind of log in GB, and the number of nodes.
+GB := 1
+BYTES := $$(awk 'BEGIN { printf "%.0f", $(GB) * 1e9 }')
+NODES := 1
+# Selects the measurements. `peers` compares one node with other systems, and `peers flat otlp` does so for these kinds of
+# logs; see node/benches/peers/main.py, which also gets ARGS. For all other values, see node/benches/node.rs.
+BENCH := $(if $(filter 1,$(NODES)),peers,summary)
+IS_PEERS := $(filter peers,$(firstword $(BENCH)))
+# The binary of VictoriaLogs. Without it, ClickHouse is the only peer.
+VICTORIALOGS ?=
+
+PEERS := node/benches/peers
+PEERS_PYTHON := $(TARGET)/tmp/peers-python
+BENCH_NEEDS := $(if $(IS_PEERS),$(PEERS_PYTHON)/installed $(BUILD_PACKED),setup)
+
+$(PEERS_PYTHON)/installed: $(PEERS)/requirements.txt
+	@bash deploy/setup.sh bench
+	python3 -m venv --clear $(PEERS_PYTHON)
+	$(PEERS_PYTHON)/bin/pip install --quiet --no-compile --no-deps --disable-pip-version-check --requirement $<
+	cp $< $@
+
+bench: $(BENCH_NEEDS) ## compare speed and disk usage with ClickHouse (VICTORIALOGS=FILE: and with it)
+ifdef IS_PEERS
+	@$(PEERS_PYTHON)/bin/python -B $(PEERS)/main.py --logmesh "$(or $(BINARY),$(TARGET)/release/logmesh)" --gb $(GB) \
+		$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") --directory $(TARGET)/tmp $(ARGS) $(wordlist 2,99,$(BENCH))
+else
+	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) LOGMESH_BENCH_BYTES=$(BYTES) LOGMESH_BENCH_NODES=$(NODES) \
+		cargo bench --workspace --bench node -- '$(BENCH)'
+endif
+
+bench-archive: setup-tests ## requests and memory of the archive at 10 MB/s (ARCHIVE_MB=1000)
+	$(MEASURE) archive::writing::bench:: -- --ignored --nocapture
+
+bench-archive-reading: setup ## searches of three nodes in lines that only the archive has
+	LOGMESH_BENCH_BYTES=$(BYTES) $(MEASURE) archive::reading::bench:: -- --ignored --nocapture
+
+bench-backup: setup-tests ## a backup and a restore, against copying the same bytes
+	LOGMESH_TEST_GB=$(or $(GB),1) $(MEASURE) backup::speed:: -- --ignored --nocapture
+
+bench-entry: setup-tests ## disk and searches in a mesh of six nodes, one of which receives all logs
+	$(E2E) balance:: -- --ignored --nocapture
+
+bench-experiment: setup-tests ## an experiment, against DuckDB on the exported files (UNITS=5000000, of ten lines each)
+	LOGMESH_BENCH_UNITS=$(or $(UNITS),5000000) $(MEASURE) experiments::bench:: -- --ignored --nocapture
+
+KINDS ?= json
+bench-export: setup ## an export of one hour, for each of the KINDS of `logmesh generate`
+	LOGMESH_BENCH_GB=$(GB) LOGMESH_BENCH_KINDS='$(KINDS)' $(MEASURE) export::bench:: -- --ignored --nocapture
+
+bench-fleet: setup-tests ## idle cost, failure detection and queries with 10 and 100 nodes
+	$(MEASURE) fleet:: -- --ignored --nocapture
+
+bench-page: setup-tests ## the page with ten million lines
+	$(E2E) page:: -- --ignored --nocapture
+
+bench-quiet: setup ## ten nodes with a month of few logs, against the same logs within one hour
+	$(MEASURE) quiet:: -- --ignored --nocapture
+
+bench-rules: setup-tests ## a thousand alerting rules on three nodes that store 10 MB/s
+	$(E2E) alerts::load:: -- --ignored --nocapture
