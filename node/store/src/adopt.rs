@@ -13,11 +13,13 @@ use thiserror::Error;
 
 use crate::batch::check;
 use crate::commit::Stored;
-use crate::db::{Db, ReadError, WriteError};
-use crate::extent::{EXTENT_RAW_BYTES_MAX, Sealed, hash_of_ids};
-use crate::ledger::Held;
+use crate::db::Db;
+use crate::error::{ReadError, SealError, WriteError};
+use crate::extent::{Sealed, hash_of_ids};
+use crate::held::Held;
 use crate::notes;
-use crate::seal::{Change, SealError, entries_within};
+use crate::seal::{Change, entries_within};
+use crate::settings::EXTENT_RAW_BYTES_MAX;
 
 /// Stores the extent `id` from the `bytes` that a peer sent.
 pub(crate) fn adopt(db: &Db, id: &ExtentId, bytes: &Bytes) -> Result<Vec<Stored>, AdoptError> {

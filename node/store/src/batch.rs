@@ -8,11 +8,25 @@ use logmesh_base::id::BatchId;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::{ChunkError, Labels};
 use logmesh_base::segment::SegmentId;
+use logmesh_base::time::Timestamp;
 use lz4::block::{CompressionMode, compress_bound, compress_to_buffer, decompress_to_buffer};
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use crate::commit::Append;
+/// A new batch.
+#[derive(Clone, Debug)]
+pub struct Append {
+    /// The segment.
+    pub segment: SegmentId,
+    /// The sequence number within the segment. The caller must never use a number twice.
+    pub seq: u32,
+    /// The tenant of all records.
+    pub tenant: String,
+    /// The chunks, each from a [`ChunkWriter`](logmesh_base::record::ChunkWriter).
+    pub chunks: Vec<Bytes>,
+    /// When the node accepted the records. Formats before 6 do not store this time.
+    pub accepted: Option<Timestamp>,
+}
 
 /// A validated batch, hashed and compressed, ready to be written.
 #[derive(Clone, Debug)]

@@ -12,16 +12,18 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
+use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::Labels;
 use logmesh_base::segment::ExtentId;
+use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
+use logmesh_blocks::{Index, SETS};
 use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
-use crate::db::ReadError;
+use crate::error::ReadError;
 use crate::extent::{Filed, decoder, outline_of};
 use crate::header::BlockEntry;
-use crate::index::KeptIndex;
 use crate::label_index::{LabelIndex, hash_of};
 use crate::sections::Tag;
 
@@ -49,11 +51,31 @@ pub(crate) struct Listed {
     used: AtomicU32,
 }
 
+/// The parts of an index that are in memory.
+#[derive(Default)]
+pub(crate) struct KeptIndex {
+    pub(crate) head: OnceLock<Arc<Index>>,
+    pub(crate) sets: [OnceLock<Bytes>; SETS],
+}
+
 /// An extent that the catalog has looked at.
 pub(crate) struct Found {
     pub(crate) times: Times,
     /// The header, if it was cached or may have records in the requested time range.
     pub(crate) listed: Option<Arc<Listed>>,
+}
+
+/// The contents of a segment.
+#[derive(Default)]
+pub(crate) struct Contents {
+    /// The headers of the extents that may have records in the time range.
+    pub(crate) headers: Vec<Arc<Listed>>,
+    /// All unsealed batches.
+    pub(crate) tail: Vec<(u32, LedgerEntry)>,
+    /// All batches that the ledger lists.
+    pub(crate) held: SeqSet,
+    /// The batches of extents whose header is missing or damaged.
+    pub(crate) damaged: SeqSet,
 }
 
 /// The first and the last timestamp of some records.
@@ -317,6 +339,14 @@ impl Listed {
             + self.filters.get().map_or(0, Bytes::len)
             + self.value_counts.get().map_or(0, Bytes::len)
             + self.filed.header.blocks.iter().map(block_bytes).sum::<usize>()
+    }
+}
+
+impl KeptIndex {
+    /// Returns the approximate size in memory.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let sets = self.sets.iter().filter_map(OnceLock::get).map(Bytes::len);
+        self.head.get().map_or(0, |head| head.size_bytes()) + sets.sum::<usize>()
     }
 }
 

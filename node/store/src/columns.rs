@@ -10,7 +10,7 @@ use thiserror::Error;
 use zstd::bulk::{Compressor, Decompressor};
 use zstd::zstd_safe::CParameter;
 
-use crate::db::ReadError;
+use crate::error::ReadError;
 
 /// Compresses columns. Reuses zstd's working memory.
 pub(crate) struct Encoder {

@@ -10,12 +10,11 @@ use logmesh_base::batch::BatchFrame;
 use logmesh_base::id::BatchId;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::SegmentId;
-use logmesh_base::time::Timestamp;
 use parking_lot::{Condvar, Mutex};
 use thiserror::Error;
 
-use crate::batch::{InvalidBatch, Packed};
-use crate::db::{ReadError, WriteError};
+use crate::batch::{Append, InvalidBatch, Packed};
+use crate::error::{ReadError, WriteError};
 
 /// Batches to be made durable.
 #[derive(Clone, Debug)]
@@ -28,21 +27,6 @@ pub enum Commit {
 
 /// Small values by key, as [`Store::put_setting`](crate::Store::put_setting) takes them.
 pub type SettingChanges = Arc<[(String, Vec<u8>)]>;
-
-/// A new batch.
-#[derive(Clone, Debug)]
-pub struct Append {
-    /// The segment.
-    pub segment: SegmentId,
-    /// The sequence number within the segment. The caller must never use a number twice.
-    pub seq: u32,
-    /// The tenant of all records.
-    pub tenant: String,
-    /// The chunks, each from a [`ChunkWriter`](logmesh_base::record::ChunkWriter).
-    pub chunks: Vec<Bytes>,
-    /// When the node accepted the records. Formats before 6 do not store this time.
-    pub accepted: Option<Timestamp>,
-}
 
 /// The outcome of a commit. Everything in `stored` is durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

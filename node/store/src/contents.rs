@@ -1,29 +1,15 @@
 //! Finds the extents and the unsealed batches of a segment that a reader of a time range needs.
 
-use std::sync::Arc;
-
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::TimeRange;
 
-use crate::catalog::Listed;
-use crate::db::{ReadError, View};
+use crate::catalog::Contents;
+use crate::db::View;
+use crate::error::ReadError;
+use crate::held::Held;
 use crate::known_extents::Extents;
-use crate::ledger::Held;
-
-/// The contents of a segment.
-#[derive(Default)]
-pub(crate) struct Contents {
-    /// The headers of the extents that may have records in the time range.
-    pub(crate) headers: Vec<Arc<Listed>>,
-    /// All unsealed batches.
-    pub(crate) tail: Vec<(u32, LedgerEntry)>,
-    /// All batches that the ledger lists.
-    pub(crate) held: SeqSet,
-    /// The batches of extents whose header is missing or damaged.
-    pub(crate) damaged: SeqSet,
-}
 
 impl View<'_> {
     /// Returns the contents of a segment.
@@ -31,7 +17,8 @@ impl View<'_> {
         if let Some(foreign) = self.foreign() {
             return Ok(foreign.contents(self.catalog(), segment, range));
         }
-        let Some(Extents { headers, sealed, has_tail }) = self.known_extents(segment, range) else {
+        let Some(Extents { headers, sealed, has_tail }) = self.db.known_extents.find(self.version, segment, range)
+        else {
             return self.read_contents(segment, range);
         };
         let first_unsealed = sealed.ranges().next().filter(|seqs| seqs.start == 0).map_or(0, |seqs| seqs.end);
@@ -51,7 +38,8 @@ impl View<'_> {
         if self.foreign().is_some() {
             return None;
         }
-        let Extents { headers, sealed, .. } = self.known_extents(segment, range).filter(|known| !known.has_tail)?;
+        let Extents { headers, sealed, .. } =
+            self.db.known_extents.find(self.version, segment, range).filter(|known| !known.has_tail)?;
         Some(Contents { headers, held: sealed, ..Contents::default() })
     }
 
@@ -98,7 +86,7 @@ impl View<'_> {
             }
         }
         if contents.damaged.is_empty() {
-            self.note_extents(segment, &extents, (sealed, !contents.tail.is_empty()));
+            self.db.known_extents.remember(self.version, segment, &extents, (sealed, !contents.tail.is_empty()));
         }
         contents.headers = extents.into_iter().filter_map(|found| found.within(range)).collect();
         Ok(contents)

@@ -8,11 +8,11 @@ use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use rocksdb::WriteBatch;
 
 pub use self::search::{Form, search};
-use crate::db::{ReadError, WriteError};
+use crate::error::{ReadError, SealError, WriteError};
+use crate::extent::pieces;
+use crate::held::Held;
 use crate::keys::{Family, batch_key, extent_key};
-use crate::ledger::Held;
-use crate::pieces::pieces;
-use crate::seal::{Change, SealError};
+use crate::seal::Change;
 use crate::store::Store;
 
 /// Which data to damage.

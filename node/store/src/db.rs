@@ -1,40 +1,37 @@
 //! Access to RocksDB: column families, snapshots, and writes that are durable when they return.
+//!
+//! The last reader of a dropped extent deletes its file, so this module also tells which files are still in use.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::num::NonZeroU64;
-use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::ops::{Range, RangeInclusive};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use logmesh_base::format::DiskFormat;
-use logmesh_base::segment::{Class, SegmentId};
+use logmesh_base::segment::{Class, ExtentId, SegmentId, Window};
 use parking_lot::{Mutex, RwLock};
+use rocksdb::statistics::Ticker;
 use rocksdb::{
-    Cache, ColumnFamily, DB, DBPinnableSlice, Direction, ErrorKind, IngestExternalFileOptions, IteratorMode, Options,
-    ReadOptions, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
+    Cache, ColumnFamily, DB, DBPinnableSlice, Direction, IteratorMode, Options, ReadOptions, Snapshot, WriteBatch,
+    WriteOptions,
 };
-use rustix::fs::{Advice, fadvise};
-use thiserror::Error;
 
 use crate::catalog::Catalog;
-use crate::disk::{DiskGauge, is_over_quota};
-use crate::erase::marks::Marks;
-use crate::extent::BlockFormat;
+use crate::directory::{CURRENT, DAMAGED, DATABASE, mark};
+use crate::disk::DiskGauge;
+use crate::error::{ReadError, WriteError, is_damage};
+use crate::extent::{BlockFormat, place_of};
 use crate::foreign::Foreign;
 use crate::format::Format;
-use crate::keys::{Family, Home, Pack, Place};
+use crate::keys::{Contents, EXTENT_KEY_BYTES, Family, Home, LedgerKey, Pack, Place, extent_key, in_pack};
 use crate::known_extents::{Change, KnownExtents};
 use crate::old;
-use crate::pack::{Contents, NewestFiles};
+use crate::options::WRITE_BUFFERS;
 use crate::readers::Readers;
-use crate::reclaim::Waste;
-use crate::scan::hidden::KnownHidden;
-use crate::scan::overlaps::Overlaps;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
-use crate::stats::Counters;
+use crate::stats::{Counters, Stats};
 use crate::tail_cache::TailCache;
 
 /// The open database.
@@ -51,8 +48,6 @@ pub(crate) struct Db {
     pub(crate) foreign_catalog: Catalog,
     pub(crate) known_extents: KnownExtents,
     pub(crate) tail_cache: TailCache,
-    pub(crate) overlaps: Overlaps,
-    pub(crate) hidden: KnownHidden,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
     /// Locked by every change from its first read to its write, so that only one change runs at a time.
@@ -79,6 +74,35 @@ pub(crate) struct Db {
     pub(crate) marks: Mutex<Marks>,
 }
 
+/// The highest number of a file in each window and class, and when [`Db::pack`] first saw it.
+pub(crate) type NewestFiles = BTreeMap<(Window, Class), (u64, Instant)>;
+
+/// The files that may contain dropped extents.
+#[derive(Default)]
+pub(crate) struct Waste {
+    /// The packs by their numbers. A pack without an entry has not been measured since the start.
+    pub(crate) packs: BTreeMap<u64, PackState>,
+    /// Bytes of the extents that were dropped from [`Family::SmallBlocks`] since its last compaction here.
+    pub(crate) small_bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum PackState {
+    /// The pack has lost no extent since it was measured.
+    Measured,
+    /// The pack lost an extent at this time.
+    Changed(Instant),
+}
+
+/// The part of the [marks of erasures](crate::marks) that is in memory.
+#[derive(Default)]
+pub(crate) struct Marks {
+    /// The windows whose purge has begun or ended. Removals from them need another one. `None` until it is read.
+    pub(crate) purged: Option<Vec<RangeInclusive<Window>>>,
+    /// The segment that is being checked, unless its extents have changed since the check began.
+    pub(crate) checking: Option<SegmentId>,
+}
+
 impl Db {
     /// Returns the handle of `family`.
     pub(crate) fn family(&self, family: Family) -> &ColumnFamily {
@@ -90,19 +114,13 @@ impl Db {
         self.format.raise(format).map_err(|error| WriteError::Format(error.kind()))
     }
 
-    /// Prepares a write of batches to `segment`. The caller must hold [`Db::changing`].
-    pub(crate) fn prepare_write(&self, segment: &SegmentId) -> Result<(), WriteError> {
-        // Older releases would delete the segment after `mesh.retention`, so they must refuse to open the store.
-        if segment.class() != Class::DEFAULT {
-            self.raise_format(DiskFormat::Five)?;
-        }
-        self.finish_drop(segment)
-    }
-
     /// Returns the format of the blocks in new extents.
     pub(crate) fn block_format(&self) -> BlockFormat {
         match self.format.written() {
-            DiskFormat::Two => old::block_format(&self.settings),
+            DiskFormat::Two => BlockFormat::Columns {
+                block_bytes: self.settings.block_bytes.min(old::BLOCK_BYTES_MAX),
+                compression: self.settings.compression,
+            },
             format @ (DiskFormat::Five | DiskFormat::Six) => {
                 BlockFormat::Searchable { block_bytes: self.settings.block_bytes.min(BLOCK_BYTES_MAX), format }
             }
@@ -186,57 +204,6 @@ impl Db {
         self.write(batch)
     }
 
-    /// Writes the row order and the blocks of an extent durably to a file of their own.
-    pub(crate) fn ingest(&self, parts: &[(Vec<u8>, &[u8])]) -> Result<(), WriteError> {
-        self.write_file(&mut |file| {
-            parts.iter().try_for_each(|(key, value)| file.put(key, value)).map_err(|error| self.write_failed(error))
-        })
-    }
-
-    /// Adds a file with parts of extents to [`Family::Blocks`] durably, without the write-ahead log. `fill` writes the
-    /// entries in the order of their keys. Readers do not see them until an extent's header refers to them.
-    pub(crate) fn write_file(&self, fill: &mut Fill<'_>) -> Result<(), WriteError> {
-        let path = staging(&self.path).join(format!("{}.sst", self.next_generation()));
-        let result = self.ingest_from(&path, fill);
-        if result.is_err() {
-            // The failure may have left the database read-only. Make the next `check_background` test this with a
-            // write.
-            self.background_errors.store(u64::MAX, Ordering::Relaxed);
-            // Ignore errors: RocksDB may have moved the file already, and the next start removes leftover files.
-            let _ = std::fs::remove_file(&path);
-        }
-        result
-    }
-
-    fn ingest_from(&self, path: &Path, fill: &mut Fill<'_>) -> Result<(), WriteError> {
-        let failed = |error| self.write_failed(error);
-        let mut writer = SstFileWriter::create(&self.block_options);
-        writer.open(path).map_err(failed)?;
-        fill(&mut writer)?;
-        writer.finish().map_err(failed)?;
-        Counters::add(&self.counters.file_bytes, writer.file_size());
-        // Only the speed of later reads depends on this.
-        let _ = prefetch(path, writer.file_size());
-        let mut options = IngestExternalFileOptions::default();
-        // Older snapshots may see the file, because none of their headers refers to it. Hiding it would make RocksDB rewrite
-        // the file, and a file cannot be deleted while it is being rewritten.
-        options.set_snapshot_consistency(false);
-        options.set_move_files(true);
-        self.rocks.ingest_external_file_cf_opts(self.family(Family::Blocks), &options, vec![path]).map_err(failed)
-    }
-
-    /// Removes the row order and blocks of extents. For extents in files of RocksDB, adds the removal to `batch`. Returns
-    /// the other extents. The caller must pass these to [`Db::retire`] after writing `batch`.
-    pub(crate) fn remove_parts(&self, places: impl Iterator<Item = Place>, batch: &mut WriteBatch) -> Vec<Place> {
-        let (files, shared): (Vec<_>, Vec<_>) = places.partition(|place| place.home != Home::Shared);
-        for place in shared {
-            self.note_dropped_small(&place);
-            let (start, end) = place.bounds();
-            batch.delete_range_cf(self.family(place.family()), start, end);
-        }
-        files
-    }
-
     /// Deletes the files of `extents` as soon as no reader uses them. New readers must no longer be able to see the
     /// extents.
     pub(crate) fn retire(&self, extents: impl IntoIterator<Item = Place>) {
@@ -255,6 +222,21 @@ impl Db {
                 false => self.delete_file(&pack.bounds()),
             }
         }
+    }
+
+    /// Returns whether a file contains an extent that is in use. If this cannot be read, returns true.
+    pub(crate) fn is_used(&self, contents: &Contents) -> bool {
+        let view = self.view();
+        let is_used = match contents {
+            Contents::Extent(place) => view.is_at(place),
+            Contents::Pack(pack) => view.has_packed(*pack),
+        };
+        is_used.unwrap_or(true)
+    }
+
+    /// Records that `pack` has lost an extent, and still has others.
+    pub(crate) fn note_dropped_from(&self, pack: Pack) {
+        self.waste.lock().packs.insert(pack.number, PackState::Changed(Instant::now()));
     }
 
     /// Deletes the file of [`Family::Blocks`] with these keys.
@@ -299,6 +281,32 @@ impl Db {
         self.generation.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// Returns the current values.
+    pub(crate) fn stats(&self) -> Stats {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let ticker = |ticker| self.options.get_ticker_count(ticker);
+        let memtable =
+            |family| self.rocks.property_int_value_cf(self.family(family), "rocksdb.cur-size-all-mem-tables");
+        let counters = &self.counters;
+        Stats {
+            batches: read(&counters.batches),
+            raw_bytes: read(&counters.raw_bytes),
+            tail_bytes: read(&counters.tail_bytes),
+            commit_groups: read(&counters.commit_groups),
+            fsyncs: read(&counters.fsyncs),
+            extents: read(&counters.extents),
+            sealed_raw_bytes: read(&counters.sealed_raw_bytes),
+            sealed_stored_bytes: read(&counters.sealed_stored_bytes),
+            wal_bytes: ticker(Ticker::WalFileBytes),
+            table_bytes: ticker(Ticker::FlushWriteBytes)
+                + ticker(Ticker::CompactWriteBytes)
+                + read(&counters.file_bytes),
+            quarantined: read(&counters.quarantined),
+            queue_bytes: read(&counters.queue_bytes),
+            memtable_bytes: Family::ALL.iter().filter_map(|family| memtable(*family).ok().flatten()).sum(),
+        }
+    }
+
     /// Converts the error of a failed write.
     pub(crate) fn write_failed(&self, error: rocksdb::Error) -> WriteError {
         if error.as_ref().contains(NO_SPACE) || error.as_ref().contains(WRITES_STOPPED) {
@@ -309,22 +317,12 @@ impl Db {
     }
 }
 
-/// Asks the kernel to load a file of `len` bytes into the page cache, without waiting for it. RocksDB's writer evicts the
-/// file, although replication, packing and most searches read the newest files.
-fn prefetch(path: &Path, len: u64) -> std::io::Result<()> {
-    let file = File::open(path)?;
-    for offset in (0..len).step_by(PREFETCH_BYTES.get() as usize) {
-        fadvise(&file, offset, Some(PREFETCH_BYTES), Advice::WillNeed)?;
+/// Adds a setting to `batch`. An empty value removes the key.
+pub(crate) fn put_setting(db: &Db, batch: &mut WriteBatch, key: &str, value: &[u8]) {
+    match value {
+        [] => batch.delete_cf(db.family(Family::Settings), key),
+        _ => batch.put_cf(db.family(Family::Settings), key, [&[SETTING_VERSION], value].concat()),
     }
-    Ok(())
-}
-
-/// Writes the entries of a new file.
-pub(crate) type Fill<'a> = dyn FnMut(&mut SstFileWriter<'_>) -> Result<(), WriteError> + 'a;
-
-/// Returns the directory for new SST files that RocksDB has not ingested yet.
-pub(crate) fn staging(store: &Path) -> PathBuf {
-    store.join("staging")
 }
 
 /// The data that a reader sees.
@@ -416,6 +414,50 @@ impl<'a> View<'a> {
         let item = self.snapshot()?.iterator_cf_opt(self.db.family(family), options, mode).next();
         item.map(|item| item.map_err(|error| self.db.read_failed(family, error)))
     }
+
+    /// Returns whether the header of an extent refers to `place`. A damaged header may refer to it.
+    pub(crate) fn is_at(&self, place: &Place) -> Result<bool, ReadError> {
+        let header = self.value(Family::Extents, &extent_key(&place.id))?;
+        Ok(header.is_some_and(|value| place_of(place.id, &value).is_none_or(|used| used == *place)))
+    }
+
+    /// Returns the extents that are still in `pack`, and those that were dropped or replaced.
+    pub(crate) fn packed(&self, pack: Pack) -> Result<(Vec<Place>, Vec<Place>), ReadError> {
+        let (mut used, mut dropped) = (Vec::new(), Vec::new());
+        for place in self.packed_ids(pack)?.into_iter().map(|id| in_pack(id, pack)) {
+            if self.is_at(&place)? { &mut used } else { &mut dropped }.push(place);
+        }
+        Ok((used, dropped))
+    }
+
+    /// Returns whether an extent is still in `pack`.
+    fn has_packed(&self, pack: Pack) -> Result<bool, ReadError> {
+        // Extents are usually dropped in order, so begin with the last one.
+        for id in self.packed_ids(pack)?.into_iter().rev() {
+            if self.is_at(&in_pack(id, pack))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the extents that were in `pack` when it was written. If the list is damaged, returns all extents of the
+    /// window.
+    fn packed_ids(&self, pack: Pack) -> Result<Vec<ExtentId>, ReadError> {
+        let extent = |key: &[u8]| match LedgerKey::parse(key) {
+            Some(LedgerKey::Extent(id)) => Some(id),
+            Some(LedgerKey::Batch(..)) | None => None,
+        };
+        let list = self.value_if_sound(Family::Blocks, &pack.key())?;
+        if let Some(ids) = list.and_then(|list| list.chunks(EXTENT_KEY_BYTES).map(extent).collect()) {
+            return Ok(ids);
+        }
+        let (start, end) = (pack.window.0.to_be_bytes(), pack.window.0.saturating_add(1).to_be_bytes());
+        self.range(Family::Extents, &start, &end)
+            .map(|item| Ok(extent(&item?.0)))
+            .filter_map(Result::transpose)
+            .collect()
+    }
 }
 
 impl Drop for View<'_> {
@@ -438,92 +480,8 @@ fn value_options(family: Family) -> ReadOptions {
 /// A key and its value.
 pub(crate) type KeyValue = Result<(Box<[u8]>, Box<[u8]>), ReadError>;
 
-/// Why a read failed. Only after [`ReadError::Damaged`] and [`ReadError::LedgerDamaged`] may the store delete the data,
-/// because it is certainly lost. After any other error, it may be undamaged.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum ReadError {
-    /// The operating system did not return the bytes: an I/O error, or no free file descriptor.
-    #[error("read failed: {0}")]
-    Unreadable(#[source] rocksdb::Error),
-    /// The object with the bytes cannot be read.
-    #[error("the object cannot be read")]
-    Unreachable,
-    /// Decompression ran out of memory.
-    #[error("not enough memory to read")]
-    OutOfMemory,
-    /// The ledger of the segment is damaged, so the store does not know which batches it has.
-    #[error("the ledger is damaged")]
-    LedgerDamaged,
-    /// The store does not have the extent.
-    #[error("no such extent")]
-    Unknown,
-    /// The bytes cannot be decoded or do not match their checksum.
-    #[error("hash mismatch")]
-    Damaged,
-}
-
-/// Why a write failed.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum WriteError {
-    /// The disk has no free space.
-    #[error("the disk is full")]
-    DiskFull,
-    /// RocksDB returned an error.
-    #[error("write failed: {0}")]
-    Storage(#[source] rocksdb::Error),
-    /// This or an earlier write failed. The store accepts no more writes until it is reopened. Parts of the failed
-    /// write may be on disk.
-    #[error("write failed, and the store must be reopened: {0}")]
-    Failed(Arc<str>),
-    /// Existing data had to be read before the write, and this failed.
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    /// The format file could not be written.
-    #[error("cannot change the format of the store: {0}")]
-    Format(std::io::ErrorKind),
-    /// The value of a setting is larger than 16 MiB.
-    #[error("the value is larger than {SETTING_BYTES_MAX} bytes")]
-    TooLarge,
-}
-
-impl WriteError {
-    /// Returns the error for writes after `failure` has stopped the store.
-    pub(crate) fn of_failure(failure: Arc<str>) -> Self {
-        if is_over_quota(&failure) { Self::DiskFull } else { Self::Failed(failure) }
-    }
-}
-
-/// Maximum size of a value of [`Store::put_setting`](crate::Store::put_setting).
-pub(crate) const SETTING_BYTES_MAX: usize = 16 << 20;
-
-/// Returns whether `error` means that a database file is damaged or missing. Other errors may be temporary.
-pub(crate) fn is_damage(error: &rocksdb::Error) -> bool {
-    error.kind() == ErrorKind::Corruption || error.as_ref().contains(NO_FILE)
-}
-
-/// Creates the empty file `name` in the store at `path`, durably.
-pub(crate) fn mark(path: &Path, name: &str) -> std::io::Result<()> {
-    File::create(path.join(name))?.sync_all()?;
-    File::open(path)?.sync_all()
-}
-
-/// Name of the file that marks a database for repair at the next start.
-pub(crate) const DAMAGED: &str = "DAMAGED";
-
-/// The file of RocksDB that names the current MANIFEST.
-pub(crate) const CURRENT: &str = "CURRENT";
-
-/// The directory of RocksDB within the store.
-pub(crate) const DATABASE: &str = "rocksdb";
-
-/// The operating system's message for a missing file (`strerror(ENOENT)`), as RocksDB reports it.
-const NO_FILE: &str = "No such file";
-
-/// Maximum write buffers of a column family. RocksDB stops writes when all of them wait to be flushed.
-pub(crate) const WRITE_BUFFERS: i32 = 3;
-
-/// Linux loads at most the disk's `read_ahead_kb` for one request. This is its default.
-const PREFETCH_BYTES: NonZeroU64 = NonZeroU64::new(128 << 10).expect("not zero");
+/// The first byte of every setting.
+pub(crate) const SETTING_VERSION: u8 = 1;
 
 /// Pause between attempts to write while RocksDB has stopped writes.
 const STOPPED_PAUSE: Duration = Duration::from_millis(2);

@@ -3,7 +3,6 @@
 //!
 //! Afterwards, no read returns these records. Their bytes stay in files until the next [`purge`].
 
-pub(crate) mod marks;
 pub(crate) mod purge;
 
 use logmesh_base::batch::{self, Covers};
@@ -17,9 +16,10 @@ use rocksdb::WriteBatch;
 use crate::batch::Packed;
 use crate::cores;
 use crate::db::Db;
-use crate::ledger::Held;
-use crate::seal::{Priority, SealError, Source};
-use crate::writer::put_batch;
+use crate::error::SealError;
+use crate::held::Held;
+use crate::seal::{Priority, Source};
+use crate::tail::put_batch;
 
 /// The records to remove from a segment.
 pub struct Erasure<'a> {

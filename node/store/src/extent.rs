@@ -1,28 +1,27 @@
 //! Extents: a header, the row order and the blocks. Encodes and decodes extents for peers and for the database.
 
-use std::cell::{Cell, RefCell};
-
 use bytes::{BufMut, Bytes};
 use logmesh_base::batch::{Batch, id_of};
 use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
-use logmesh_base::segment::{ExtentId, SegmentId};
-use logmesh_base::seq_set::SeqSet;
+use logmesh_base::segment::ExtentId;
 
+use crate::batch::check_streams;
 use crate::block::BlockRows;
 use crate::columns::{ColumnError, Decoder, Encoder};
-use crate::db::{ReadError, View};
-use crate::header::{BlockEntry, Header, Outline, Part, TenantStreams};
-use crate::index::IndexSize;
-use crate::keys::{Family, Home, LedgerKey, Place, extent_key, segment_bounds};
-use crate::pieces::{StoredPart, pieces};
+use crate::error::{ReadError, SealError};
+use crate::header::{BlockEntry, Header, IndexSize, Outline, Part, TenantStreams};
+use crate::keys::{Home, Place};
+use crate::notes;
+use crate::old;
 use crate::row_order::RowOrder;
+use crate::searchable;
 use crate::sections::{Sections, Tag};
 use crate::settings::Compression;
 use crate::sort_rows::{Row, SortedRows, TenantRows};
 use crate::spans::spans_of;
+use crate::twins;
 use crate::value_counts::ValueCounts;
-use crate::{notes, old, searchable, twins};
 
 /// An extent that the store holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,10 +38,10 @@ pub struct Extent {
 #[derive(Clone)]
 pub(crate) struct Sealed {
     pub(crate) header: Header,
-    stored_header: Bytes,
-    row_order: Bytes,
-    blocks: Vec<Bytes>,
-    filters: Option<Bytes>,
+    pub(crate) stored_header: Bytes,
+    pub(crate) row_order: Bytes,
+    pub(crate) blocks: Vec<Bytes>,
+    pub(crate) filters: Option<Bytes>,
 }
 
 impl Sealed {
@@ -189,7 +188,7 @@ pub(crate) fn join<'a>(header: &[u8], parts: impl Iterator<Item = &'a [u8]> + Cl
 }
 
 /// Returns the bytes before the parts of an extent of this `length` in the format that peers exchange.
-fn begin(header: &[u8], length: usize) -> Vec<u8> {
+pub(crate) fn begin(header: &[u8], length: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(length);
     out.push(VERSION);
     out.put_u32_le(u32::try_from(header.len()).expect("headers are bounded"));
@@ -210,8 +209,8 @@ pub(crate) fn split(bytes: &Bytes) -> Result<(Bytes, Bytes), ColumnError> {
 /// A decompressed extent. Parts that could not be read are `None`.
 pub(crate) struct Opened {
     pub(crate) header: Header,
-    row_order: Option<RowOrder>,
-    blocks: Vec<Option<BlockRows>>,
+    pub(crate) row_order: Option<RowOrder>,
+    pub(crate) blocks: Vec<Option<BlockRows>>,
 }
 
 impl Opened {
@@ -241,7 +240,7 @@ pub(crate) struct Filed {
 }
 
 impl Filed {
-    /// Decodes a value of [`Family::Extents`].
+    /// Decodes a value of [`Family::Extents`](crate::keys::Family::Extents).
     pub(crate) fn decode(id: ExtentId, value: &[u8], decoder: &mut Decoder) -> Result<Self, ColumnError> {
         let place = place_of(id, value).ok_or(ColumnError::Version)?;
         let stored_header = Bytes::copy_from_slice(&value[HEADER_AT..]);
@@ -281,129 +280,6 @@ pub(crate) fn outline_of(value: &[u8]) -> Result<Outline, ColumnError> {
     Outline::read(value.get(HEADER_AT..).ok_or(ColumnError::Length)?)
 }
 
-/// An extent, and its header as stored in the database.
-pub(crate) type HeaderValue = (ExtentId, Box<[u8]>);
-
-impl View<'_> {
-    /// Returns the extents of `segment` in order, with their headers as stored in the database.
-    pub(crate) fn filed(&self, segment: &SegmentId) -> Result<Vec<HeaderValue>, ReadError> {
-        let (start, end) = segment_bounds(segment);
-        let mut filed = Vec::new();
-        for item in self.range(Family::Extents, &start, &end) {
-            let (key, value) = item?;
-            match LedgerKey::parse(&key) {
-                Some(LedgerKey::Extent(id)) => filed.push((id, value)),
-                _ => return Err(ReadError::LedgerDamaged),
-            }
-        }
-        Ok(filed)
-    }
-
-    /// Returns the header of the extent `id` as stored, or `None` if it is missing or damaged.
-    pub(crate) fn header_value(&self, id: &ExtentId) -> Result<Option<Vec<u8>>, ReadError> {
-        Ok(self.value_if_sound(Family::Extents, &extent_key(id))?.map(|value| value.to_vec()))
-    }
-
-    /// Reads the header of the extent `id`.
-    pub(crate) fn extent(&self, id: &ExtentId) -> Result<Filed, ReadError> {
-        if let Some(foreign) = self.foreign() {
-            return foreign.extent(id);
-        }
-        let value = self.value(Family::Extents, &extent_key(id))?.ok_or(ReadError::Unknown)?;
-        Filed::decode(*id, &value, &mut decoder()?).map_err(|_| ReadError::Damaged)
-    }
-
-    /// Returns the part of an extent with this index (see [`Header::parts`]), or `None` if it is missing or damaged.
-    pub(crate) fn part(&self, filed: &Filed, part: usize) -> Result<Option<Vec<u8>>, ReadError> {
-        let bytes = self.unverified_part(filed, part)?;
-        Ok(bytes.filter(|bytes| filed.header.part(part).verify(bytes).is_ok()))
-    }
-
-    /// Returns a part of an extent without verifying it, or `None` if the database lacks some of its bytes.
-    pub(crate) fn unverified_part(&self, filed: &Filed, part: usize) -> Result<Option<Vec<u8>>, ReadError> {
-        match StoredPart::new(self, filed, part).whole() {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(ReadError::Damaged) => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Reads a whole extent and verifies its parts.
-    pub(crate) fn sealed(&self, id: &ExtentId) -> Result<Sealed, ReadError> {
-        let filed = self.extent(id)?;
-        let part = |at| self.part(&filed, at)?.map(Bytes::from).ok_or(ReadError::Damaged);
-        let row_order = part(0)?;
-        let blocks = (1..=filed.header.blocks.len()).map(part).collect::<Result<_, _>>()?;
-        let filters = filed.header.filters.map(|_| part(1 + filed.header.blocks.len())).transpose()?;
-        Ok(Sealed { header: filed.header, stored_header: filed.stored_header, row_order, blocks, filters })
-    }
-
-    /// Returns a whole extent in the format that peers exchange, and verifies its parts. Reads its pieces in one pass, so the
-    /// disk reads ahead, and copies each once.
-    pub(crate) fn extent_bytes(&self, id: &ExtentId) -> Result<Bytes, ReadError> {
-        let Filed { place, header, stored_header } = self.extent(id)?;
-        let length = travel_bytes(stored_header.len(), &header) as usize;
-        let mut out = begin(&stored_header, length);
-        let (mut at, pieces) = (out.len(), header.parts().count() * header.layout().pieces_max);
-        self.read_values(place.family(), place.key(0)..place.key(pieces), &mut |piece| {
-            let fits = out.len() + piece.len() <= length;
-            fits.then(|| out.extend_from_slice(piece)).ok_or(ReadError::Damaged)
-        })?;
-        for part in header.parts() {
-            let bytes = out.get(at..at + part.stored_bytes as usize).ok_or(ReadError::Damaged)?;
-            part.verify(bytes).map_err(|_| ReadError::Damaged)?;
-            at += bytes.len();
-        }
-        Ok(out.into())
-    }
-
-    /// Passes the batches of an extent that `wanted` selects to `sink`, each verified against its ledger entry. Returns
-    /// the selected batches that are missing or damaged. An error means that the extent cannot be read now. It may be
-    /// undamaged.
-    pub(crate) fn batches(
-        &self,
-        (id, entries): (&ExtentId, &[LedgerEntry]),
-        wanted: &dyn Fn(u32) -> bool,
-        sink: &mut dyn FnMut(u32, Vec<u8>),
-    ) -> Result<SeqSet, ReadError> {
-        let opened = match self.extent(id) {
-            Ok(filed) => self.open(filed)?,
-            Err(ReadError::Damaged | ReadError::Unknown) => {
-                return Ok((id.from..id.to).filter(|seq| wanted(*seq)).collect());
-            }
-            Err(error) => return Err(error),
-        };
-        let (lost, next) = (RefCell::new(SeqSet::new()), Cell::new(id.from));
-        let select = |seq| {
-            next.set(seq + 1);
-            wanted(seq) && lost.borrow_mut().insert(seq)
-        };
-        let rebuilt = opened.rebuild(&select, &mut |seq, batch| {
-            let entry = &entries[(seq - id.from) as usize];
-            if let Some(canonical) = batch.filter(|canonical| id_of(canonical) == Some(entry.id)) {
-                lost.borrow_mut().remove(seq);
-                sink(seq, canonical);
-            }
-        });
-        if rebuilt.is_err() {
-            (next.get()..id.to).for_each(|seq| _ = select(seq));
-        }
-        Ok(lost.into_inner())
-    }
-
-    /// Decompresses the undamaged parts of an extent.
-    pub(crate) fn open(&self, filed: Filed) -> Result<Opened, ReadError> {
-        let decoder = &mut decoder()?;
-        let row_order = self.part(&filed, 0)?.and_then(|bytes| RowOrder::decode(&bytes, &filed.header, decoder).ok());
-        let mut blocks = Vec::with_capacity(filed.header.blocks.len());
-        for (at, entry) in (1..).zip(&filed.header.blocks) {
-            let bytes = self.part(&filed, at)?;
-            blocks.push(bytes.and_then(|bytes| decode_block(&bytes, entry, &filed.header).ok()));
-        }
-        Ok(Opened { header: filed.header, row_order, blocks })
-    }
-}
-
 /// The format of new blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockFormat {
@@ -427,6 +303,57 @@ impl BlockFormat {
             Self::Columns { block_bytes, .. } | Self::Searchable { block_bytes, .. } => block_bytes,
         }
     }
+}
+
+/// Encodes batches as the extent `id`, and checks that it reproduces each of them.
+pub(crate) fn encode_checked(
+    format: BlockFormat,
+    id: &ExtentId,
+    batches: Vec<Vec<u8>>,
+    entries: &[LedgerEntry],
+) -> Result<Sealed, SealError> {
+    let sealed = encode(format, id, &batches, entries)?;
+    // Free the memory of the batches, because the check decompresses all of them again.
+    drop(batches);
+    check(&sealed, entries).map(|()| sealed)
+}
+
+fn encode(
+    format: BlockFormat,
+    id: &ExtentId,
+    batches: &[Vec<u8>],
+    entries: &[LedgerEntry],
+) -> Result<Sealed, SealError> {
+    let mut decoded = Vec::with_capacity(batches.len());
+    for (canonical, seq) in batches.iter().zip(id.from..) {
+        decoded.push(check_streams(&id.segment, seq, canonical).map_err(|_| SealError::Unsealable(seq))?);
+    }
+    Sealed::encode(*id, &decoded, entries, format).map_err(SealError::encoding)
+}
+
+/// Checks that every batch can be rebuilt from the sealed bytes.
+fn check(sealed: &Sealed, entries: &[LedgerEntry]) -> Result<(), SealError> {
+    let copy = Sealed::from_bytes(&sealed.to_bytes()).and_then(Sealed::open).map_err(SealError::encoding)?;
+    let (from, mut wrong) = (copy.header.id.from, None);
+    let rebuilt = copy.rebuild(&|_| true, &mut |seq, batch| {
+        if batch.is_none_or(|canonical| id_of(&canonical) != Some(entries[(seq - from) as usize].id)) {
+            wrong.get_or_insert(seq);
+        }
+    });
+    rebuilt.map_err(SealError::encoding)?;
+    wrong.map_or(Ok(()), |seq| Err(SealError::Unsealable(seq)))
+}
+
+/// Returns the number of each piece of the part with the index `part`, and its bytes.
+pub(crate) fn pieces<'a>(
+    part: usize,
+    bytes: &'a [u8],
+    header: &Header,
+) -> impl Iterator<Item = (usize, &'a [u8])> + use<'a> {
+    let layout = header.layout();
+    // An empty part has one empty piece.
+    let empty = bytes.is_empty().then_some(&[][..]);
+    (part * layout.pieces_max..).zip(empty.into_iter().chain(bytes.chunks(layout.piece_bytes)))
 }
 
 /// Decodes all rows of a block of any format.
@@ -506,7 +433,8 @@ fn streams_of(rows: &TenantRows<'_>) -> TenantStreams {
     TenantStreams { tenant: rows.tenant.to_owned(), streams }
 }
 
-fn travel_bytes(header_bytes: usize, header: &Header) -> u64 {
+/// Returns the size of an extent in the format that peers exchange.
+pub(crate) fn travel_bytes(header_bytes: usize, header: &Header) -> u64 {
     header.parts().map(|part| u64::from(part.stored_bytes)).sum::<u64>() + header_bytes as u64 + 5
 }
 
@@ -522,7 +450,3 @@ const ROW_BYTES: usize = 16;
 /// An extent gets value counts if it has a row for this many bytes of a full block, so by default 1,024 rows. With fewer, they
 /// would take a twentieth of its space, and its columns are read almost as fast.
 const COUNTED_DIVISOR: usize = 4 << 10;
-
-/// Maximum size of the batches in one extent, in canonical form. Larger ranges are not sealed, and larger extents from
-/// peers are rejected.
-pub(crate) const EXTENT_RAW_BYTES_MAX: u64 = 64 << 20;

@@ -11,10 +11,9 @@ use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::Catalog;
-use crate::contents::Contents;
+use crate::catalog::{Catalog, Contents};
 use crate::cores;
-use crate::db::ReadError;
+use crate::error::ReadError;
 use crate::extent::{Filed, decoder};
 use crate::header::{Header, Outline};
 use crate::keys::{Home, Place};

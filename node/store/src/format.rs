@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use logmesh_base::format::DiskFormat;
 use parking_lot::Mutex;
 
-use crate::db::DATABASE;
+use crate::directory::{DATABASE, LOCK, remove_mark};
+use crate::error::OpenError;
 use crate::old;
-use crate::open::{LOCK, OpenError, remove_mark};
 
 /// The format in which a store writes. The file says so before the store contains anything of this format.
 pub(crate) struct Format {

@@ -2,17 +2,15 @@
 
 use std::cell::RefCell;
 
-use bytes::Bytes;
-use logmesh_base::batch::{BatchFrame, id_of};
+use logmesh_base::batch::BatchFrame;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 
-use crate::batch::{pack, unpack, unpack_unknown};
-use crate::db::{ReadError, View};
-use crate::keys::{Family, batch_key};
-use crate::ledger::Held;
-use crate::writer::TAIL_VERSION;
+use crate::batch::{pack, unpack};
+use crate::db::View;
+use crate::error::ReadError;
+use crate::held::Held;
 
 /// The result of reading batches for a peer. Lists batches by sequence number.
 #[derive(Clone, Debug, Default)]
@@ -103,34 +101,6 @@ impl View<'_> {
             Held::Extent(id, entries) => return self.batches((id, entries), wanted, sink),
         }
         Ok(SeqSet::new())
-    }
-
-    /// Returns the unverified body of a batch in the tail, or `None` if it is missing or damaged.
-    fn tail_body(&self, segment: &SegmentId, seq: u32) -> Result<Option<Bytes>, ReadError> {
-        let value = self.value_if_sound(Family::Tail, &batch_key(segment, seq))?;
-        Ok(value.and_then(|value| {
-            let (&TAIL_VERSION, body) = value.split_first()? else { return None };
-            Some(Bytes::copy_from_slice(body))
-        }))
-    }
-
-    /// Returns the canonical bytes of a batch in the tail, or `None` if they are missing or do not match the id.
-    pub(crate) fn tail_canonical(
-        &self,
-        segment: &SegmentId,
-        seq: u32,
-        entry: &LedgerEntry,
-    ) -> Result<Option<Vec<u8>>, ReadError> {
-        Ok(self.tail_unverified(segment, seq)?.filter(|canonical| id_of(canonical) == Some(entry.id)))
-    }
-
-    /// Returns the bytes of a batch in the tail without comparing them with its id, or `None` if they cannot be decoded.
-    pub(crate) fn tail_unverified(&self, segment: &SegmentId, seq: u32) -> Result<Option<Vec<u8>>, ReadError> {
-        let value = self.value_if_sound(Family::Tail, &batch_key(segment, seq))?;
-        Ok(value.and_then(|value| {
-            let (&TAIL_VERSION, body) = value.split_first()? else { return None };
-            unpack_unknown(body).ok()
-        }))
     }
 }
 

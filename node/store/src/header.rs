@@ -10,11 +10,11 @@ use bytes::Bytes;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_str};
+use logmesh_blocks::EncodedIndex;
 
 use crate::columns::{Column, ColumnError, Decoder, Encoder, take_count, take_u32};
-use crate::index::IndexSize;
-use crate::old;
-use crate::sections::Sections;
+use crate::layout::{Layout, PART_BYTES_MAX, WITHOUT_FILTERS, WITHOUT_SECTIONS, WITHOUT_SPANS, WITHOUT_TALLIES};
+use crate::sections::{Sections, Tag};
 use crate::spans::Span;
 use crate::tally::Tally;
 
@@ -29,7 +29,7 @@ pub(crate) struct Header {
     /// The time of the latest record.
     pub(crate) last: i64,
     pub(crate) row_order: Part,
-    /// The filters of all blocks, then their [`crate::value_counts`]. `None` if the blocks have an [`old`] format.
+    /// The filters of all blocks, then their [`crate::value_counts`]. `None` if the blocks have an [old](crate::old) format.
     pub(crate) filters: Option<Part>,
     /// The hash of the ids of all batches. The node that sealed the extent has rebuilt batches with these ids from it.
     /// `None` in headers before version 4.
@@ -80,42 +80,6 @@ pub(crate) struct BlockEntry {
     pub(crate) has_identical_repeats: bool,
     pub(crate) tally: Option<Tally>,
     pub(crate) sections: Sections,
-}
-
-/// What a version of the header contains, and how the parts of its extent are stored.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Layout {
-    pub(crate) version: u8,
-    /// Format 6 adds sections and [`BlockEntry::has_identical_repeats`].
-    pub(crate) format: DiskFormat,
-    pub(crate) has_filters: bool,
-    pub(crate) has_spans: bool,
-    /// Whether the header has [`Header::batch_ids`], and its blocks can have a [`BlockEntry::tally`].
-    pub(crate) has_tallies: bool,
-    /// The size of a piece, see [`crate::pieces`].
-    pub(crate) piece_bytes: usize,
-    /// Maximum pieces of a part. At least what the maximum size of a part needs.
-    pub(crate) pieces_max: usize,
-}
-
-impl Layout {
-    /// The layout of the current format. Its pieces are small enough to skip most of a block, and large enough that
-    /// their keys cost little.
-    pub(crate) const CURRENT: Self = Self {
-        version: 5,
-        format: DiskFormat::Six,
-        has_filters: true,
-        has_spans: true,
-        has_tallies: true,
-        piece_bytes: 24 << 10,
-        pieces_max: 1 << 12,
-    };
-
-    /// Returns the layout of a stored header.
-    fn of(stored: &[u8]) -> Result<Self, ColumnError> {
-        let mut known = old::HEADERS.into_iter().chain([Self::CURRENT]);
-        known.find(|layout| stored.first() == Some(&layout.version)).ok_or(ColumnError::Version)
-    }
 }
 
 impl Part {
@@ -314,7 +278,13 @@ impl Header {
 
     /// Returns the layout in which this header is stored.
     pub(crate) fn layout(&self) -> Layout {
-        old::layout_of(self).unwrap_or(Layout::CURRENT)
+        match (self.filters, self.batch_ids) {
+            _ if self.format == DiskFormat::PRESENT => Layout::CURRENT,
+            (Some(_), Some(_)) => WITHOUT_SECTIONS,
+            (Some(_), None) if self.blocks.iter().all(|block| block.spans.is_some()) => WITHOUT_TALLIES,
+            (Some(_), None) => WITHOUT_SPANS,
+            (None, _) => WITHOUT_FILTERS,
+        }
     }
 
     /// Whether the blocks have the format of `logmesh-blocks`.
@@ -377,6 +347,28 @@ impl Header {
     }
 }
 
+/// The size of an index.
+#[derive(Clone, Copy)]
+pub(crate) struct IndexSize {
+    pub(crate) head_bytes: usize,
+    pub(crate) bytes: usize,
+}
+
+impl IndexSize {
+    /// Returns the section of the header for an index.
+    pub(crate) fn encode(index: &EncodedIndex) -> Vec<u8> {
+        let mut out = Vec::new();
+        [index.head_bytes, index.bytes.len()].into_iter().for_each(|size| put_u64(&mut out, size as u64));
+        out
+    }
+
+    /// Returns the size of the index of an extent, or `None` if it has none.
+    pub(crate) fn of(header: &Header) -> Option<Self> {
+        let input = &mut header.sections.get(Tag::Index).filter(|_| header.is_searchable())?;
+        Some(Self { head_bytes: take_u32(input).ok()? as usize, bytes: take_u32(input).ok()? as usize })
+    }
+}
+
 /// The part of a header that can be read without decompression.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outline {
@@ -419,10 +411,6 @@ const OUTLINE_BYTES: usize = 1 + 32 + 8 + 8;
 /// Maximum decompressed size of a header. A header consists mostly of labels, which are copied from the batches. All
 /// batches of an extent together have at most 64 MiB (`EXTENT_RAW_BYTES_MAX`).
 const HEADER_RAW_BYTES_MAX: usize = 80 << 20;
-
-/// Maximum size of the row order and of each block. Both are always smaller, because the columns of a block and the
-/// number of rows in an extent are limited.
-pub(crate) const PART_BYTES_MAX: u32 = 64 << 20;
 
 /// Maximum rows in a block. A block has at most 12 MiB, and each row counts as at least 16 bytes (`ROW_BYTES` in
 /// `extent.rs`), so the actual number is always lower.

@@ -5,7 +5,9 @@ use std::sync::atomic::Ordering;
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
-use crate::db::{DATABASE, Db, WriteError};
+use crate::db::Db;
+use crate::directory::DATABASE;
+use crate::error::WriteError;
 use crate::keys::Family;
 
 impl Db {

@@ -1,4 +1,4 @@
-//! Stores the index of an extent (see [`logmesh_blocks::Index`]), and reads the pages that a scan asks for.
+//! Reads the pages of an extent's index (see [`logmesh_blocks::Index`]) that a scan asks for.
 //!
 //! The index begins the part with the filters, and a section of the header has its size. It is optional: if it is missing
 //! or damaged, a query reads the blocks.
@@ -6,55 +6,14 @@
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use logmesh_base::varint::put_u64;
-use logmesh_blocks::{EncodedIndex, ID_SET, Index, Indexed, SETS, Storage};
+use logmesh_blocks::{ID_SET, Index, Indexed, Storage};
 
 use crate::catalog::{Kept, Listed};
-use crate::columns::take_u32;
 use crate::db::View;
-use crate::header::Header;
+use crate::header::IndexSize;
 use crate::pieces::StoredPart;
-use crate::sections::Tag;
-
-/// The size of an index.
-#[derive(Clone, Copy)]
-pub(crate) struct IndexSize {
-    head_bytes: usize,
-    pub(crate) bytes: usize,
-}
-
-impl IndexSize {
-    /// Returns the section of the header for an index.
-    pub(crate) fn encode(index: &EncodedIndex) -> Vec<u8> {
-        let mut out = Vec::new();
-        [index.head_bytes, index.bytes.len()].into_iter().for_each(|size| put_u64(&mut out, size as u64));
-        out
-    }
-
-    /// Returns the size of the index of an extent, or `None` if it has none.
-    pub(crate) fn of(header: &Header) -> Option<Self> {
-        let input = &mut header.sections.get(Tag::Index).filter(|_| header.is_searchable())?;
-        Some(Self { head_bytes: take_u32(input).ok()? as usize, bytes: take_u32(input).ok()? as usize })
-    }
-}
-
-/// The parts of an index that are in memory.
-#[derive(Default)]
-pub(crate) struct KeptIndex {
-    head: OnceLock<Arc<Index>>,
-    sets: [OnceLock<Bytes>; SETS],
-}
-
-impl KeptIndex {
-    /// Returns the approximate size in memory.
-    pub(crate) fn size_bytes(&self) -> usize {
-        let sets = self.sets.iter().filter_map(OnceLock::get).map(Bytes::len);
-        self.head.get().map_or(0, |head| head.size_bytes()) + sets.sum::<usize>()
-    }
-}
 
 /// Reads the index of an extent, from memory if possible.
 pub(crate) struct IndexReader<'a> {

@@ -1,7 +1,7 @@
 //! Column families and keys. Data keys begin with the segment id, which begins with the time window, so data is sorted
 //! by time.
 
-use logmesh_base::segment::{ExtentId, SegmentId, Window};
+use logmesh_base::segment::{Class, ExtentId, SegmentId, Window};
 
 /// The column families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,6 +161,59 @@ impl Pack {
         let (window, number) = key.strip_prefix(&[0xff; 4])?.split_first_chunk::<4>()?;
         let window = Window(u32::from_be_bytes(*window));
         Some(Self { window, number: u64::from_be_bytes(number.try_into().ok()?) })
+    }
+}
+
+/// Returns the place of the extent `id` in `pack`.
+pub(crate) fn in_pack(id: ExtentId, pack: Pack) -> Place {
+    Place { id, generation: pack.number, home: Home::Pack }
+}
+
+/// The contents of a file of [`Family::Blocks`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contents {
+    Extent(Place),
+    Pack(Pack),
+}
+
+impl Contents {
+    /// Returns the contents of a file with this first key.
+    pub(crate) fn parse(first_key: &[u8]) -> Option<Self> {
+        Place::parse(first_key).map(Self::Extent).or_else(|| Pack::parse(first_key).map(Self::Pack))
+    }
+
+    /// Returns the bounds of all keys.
+    pub(crate) fn bounds(&self) -> (Vec<u8>, Vec<u8>) {
+        match self {
+            Self::Extent(place) => place.bounds(),
+            Self::Pack(pack) => pack.bounds(),
+        }
+    }
+
+    /// Returns the window of the extents.
+    pub(crate) fn window(&self) -> Window {
+        match self {
+            Self::Extent(place) => place.id.segment.window,
+            Self::Pack(pack) => pack.window,
+        }
+    }
+
+    /// Returns the retention class of a file with this last key.
+    pub(crate) fn class(&self, last_key: &[u8]) -> Class {
+        match self {
+            Self::Extent(place) => place.id.segment.class(),
+            Self::Pack(pack) => {
+                let segment = last_key.strip_prefix(&pack.key()).and_then(<[u8]>::first_chunk);
+                segment.map_or(Class::DEFAULT, |bytes| SegmentId::from_bytes(bytes).class())
+            }
+        }
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        match self {
+            Self::Extent(place) => place.generation,
+            Self::Pack(pack) => pack.number,
+        }
     }
 }
 

@@ -13,7 +13,6 @@ use logmesh_base::time::TimeRange;
 use parking_lot::Mutex;
 
 use crate::catalog::{Found, Listed, Times, UNUSED_MAX};
-use crate::db::View;
 
 /// The extents of the segments that scans have read. Every write to a segment must go through [`KnownExtents::change`].
 #[derive(Default)]
@@ -100,6 +99,41 @@ impl KnownExtents {
         written
     }
 
+    /// Returns the extents of a segment in a view of this `version`, if they are known and the catalog has the headers
+    /// for `range`.
+    pub(crate) fn find(&self, version: u64, segment: &SegmentId, range: &TimeRange) -> Option<Extents> {
+        let mut state = self.state.lock();
+        let known = state.known.get_mut(segment).filter(|known| known.since <= version)?;
+        let wanted = known.extents.iter().filter(|(times, _)| times.overlaps(range));
+        let headers: Vec<_> = wanted.map(|(_, header)| header.upgrade()).collect::<Option<_>>()?;
+        known.used = Instant::now();
+        headers.iter().for_each(|listed| listed.touch());
+        Some(Extents { headers, sealed: known.sealed.clone(), has_tail: known.has_tail })
+    }
+
+    /// Remembers all extents of a segment without damage, unless it was rewritten since `version`.
+    pub(crate) fn remember(
+        &self,
+        version: u64,
+        segment: &SegmentId,
+        found: &[Found],
+        (sealed, has_tail): (SeqSet, bool),
+    ) {
+        let extent = |found: &Found| (found.times, found.listed.as_ref().map_or_else(Weak::new, Arc::downgrade));
+        let extents = found.iter().map(extent).collect();
+        let state = &mut *self.state.lock();
+        let Versions { any, rewrite: since } = state.versions(segment);
+        if since <= version && !sealed.is_empty() && state.known.len() < SEGMENTS_MAX {
+            let has_tail = has_tail || any > version;
+            state.known.insert(*segment, Known { since, sealed, has_tail, extents, used: Instant::now() });
+        }
+    }
+
+    /// Returns whether no rewrite of a segment has begun since `version`.
+    pub(crate) fn is_current(&self, version: u64, segment: &SegmentId) -> bool {
+        self.state.lock().versions(segment).rewrite <= version
+    }
+
     /// Forgets the segments that scans have not needed for some minutes.
     pub(crate) fn tidy(&self) {
         let now = Instant::now();
@@ -115,36 +149,6 @@ impl State {
     fn note(&mut self, segment: SegmentId, change: Change, version: u64) {
         let rewrite = if change == Change::Rewrite { version } else { self.versions(&segment).rewrite };
         self.changed.insert(segment, Versions { any: version, rewrite });
-    }
-}
-
-impl View<'_> {
-    /// Returns the extents of a segment, if they are known and the catalog has the headers for `range`.
-    pub(crate) fn known_extents(&self, segment: &SegmentId, range: &TimeRange) -> Option<Extents> {
-        let mut state = self.db.known_extents.state.lock();
-        let known = state.known.get_mut(segment).filter(|known| known.since <= self.version)?;
-        let wanted = known.extents.iter().filter(|(times, _)| times.overlaps(range));
-        let headers: Vec<_> = wanted.map(|(_, header)| header.upgrade()).collect::<Option<_>>()?;
-        known.used = Instant::now();
-        headers.iter().for_each(|listed| listed.touch());
-        Some(Extents { headers, sealed: known.sealed.clone(), has_tail: known.has_tail })
-    }
-
-    /// Remembers all extents of a segment without damage, unless it was rewritten since the snapshot.
-    pub(crate) fn note_extents(&self, segment: &SegmentId, found: &[Found], (sealed, has_tail): (SeqSet, bool)) {
-        let extent = |found: &Found| (found.times, found.listed.as_ref().map_or_else(Weak::new, Arc::downgrade));
-        let extents = found.iter().map(extent).collect();
-        let state = &mut *self.db.known_extents.state.lock();
-        let Versions { any, rewrite: since } = state.versions(segment);
-        if since <= self.version && !sealed.is_empty() && state.known.len() < SEGMENTS_MAX {
-            let has_tail = has_tail || any > self.version;
-            state.known.insert(*segment, Known { since, sealed, has_tail, extents, used: Instant::now() });
-        }
-    }
-
-    /// Returns whether no rewrite of a segment has begun since the snapshot.
-    pub(crate) fn is_current(&self, segment: &SegmentId) -> bool {
-        self.db.known_extents.state.lock().versions(segment).rewrite <= self.version
     }
 }
 

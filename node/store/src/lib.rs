@@ -2,7 +2,7 @@
 //!
 //! Commits batches durably, seals them into compressed columnar blocks, returns any batch byte for byte, and scans
 //! rows. It checks all data against its hashes before returning it. It decides nothing that several nodes must agree
-//! on, and uses no network.
+//! on, and uses no network. `README.md` lists the layers of its modules.
 
 mod adopt;
 mod batch;
@@ -15,27 +15,37 @@ pub mod cores;
 #[cfg(any(test, feature = "damage"))]
 pub mod damage;
 mod db;
+mod directory;
 mod disk;
 mod drop;
 mod erase;
+mod error;
 mod extent;
+mod files;
 mod foreign;
 mod format;
 mod frames;
+mod gather;
 mod header;
+mod held;
 mod idle;
 mod index;
 mod keys;
 mod known_extents;
 mod label_index;
+mod layout;
 mod ledger;
+mod marks;
+mod merge;
 mod notes;
 pub mod object;
 mod old;
 mod open;
+mod options;
 mod pack;
 mod pieces;
 mod quarantine;
+mod read_extents;
 mod readers;
 mod rebuild_ledger;
 mod reclaim;
@@ -52,6 +62,7 @@ mod sort_rows;
 mod spans;
 mod stats;
 mod store;
+mod tail;
 mod tail_batch;
 mod tail_cache;
 mod tally;
@@ -65,25 +76,24 @@ mod vital;
 mod writer;
 
 pub use adopt::AdoptError;
-pub use batch::InvalidBatch;
-pub use commit::{Append, Commit, CommitError, Committed, Done, RefusalReason, Refused, SettingChanges, Stored};
-pub use db::{ReadError, WriteError};
+pub use batch::{Append, InvalidBatch};
+pub use commit::{Commit, CommitError, Committed, Done, RefusalReason, Refused, SettingChanges, Stored};
 pub use disk::{Disk, DiskState};
-pub use erase::marks::Reach;
 pub use erase::purge::PurgeError;
 pub use erase::{Erased, Erasure};
+pub use error::{OpenError, ReadError, SealError, WriteError};
 pub use extent::Extent;
 pub use foreign::{Foreign, Located, ObjectReader};
 pub use frames::Frames;
 pub use logmesh_base::format::DiskFormat;
 pub use logmesh_base::ledger::LedgerEntry;
-pub use open::OpenError;
+pub use marks::Reach;
 pub use recover::{Recovered, RecoveredSegment};
 pub use restore::{Packaged, RestoreError, Restored};
 pub use scan::{
     AcceptedSink, Hiding, Needed, Page, Portion, ScanDetails, ScanOutcome, ScanRequest, Scanned, StreamRequest, Unread,
 };
-pub use seal::{Priority, SealError};
+pub use seal::Priority;
 pub use settings::{Compression, FreeSpace, Settings};
 pub use stats::{FsyncObserver, Stats};
 pub use store::Store;

@@ -5,7 +5,6 @@
 mod builder;
 mod copy;
 mod footer;
-mod gather;
 mod name;
 
 use bytes::Bytes;
@@ -16,9 +15,8 @@ use crate::columns::ColumnError;
 use crate::extent::join;
 use crate::ledger::decode_entries;
 pub use crate::object::builder::{Builder, Encoder, Ending};
-pub use crate::object::copy::{ExtentCopy, Summary};
+pub use crate::object::copy::{ExtentCopy, Gathered, Summary};
 pub use crate::object::footer::{Entry, Footer};
-pub use crate::object::gather::Gathered;
 pub use crate::object::name::{Name, PREFIX, class_prefix, day_prefix, parse_day, window_prefix};
 
 /// A whole object in memory, which matches its name.

@@ -1,5 +1,5 @@
-//! Cuts the parts of an extent into pieces with a key each, so that a reader can fetch a few columns of a block without
-//! the rest.
+//! Reads the parts of an extent. They are cut into pieces with a key each, so that a reader can fetch a few columns of a
+//! block without the rest.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -11,23 +11,11 @@ use logmesh_blocks::{Storage, Unreadable};
 use rocksdb::DBPinnableSlice;
 
 use crate::catalog::Listed;
-use crate::db::{ReadError, View};
+use crate::db::View;
+use crate::error::ReadError;
 use crate::extent::Filed;
 use crate::foreign::ForeignPart;
-use crate::header::{Header, Layout};
-use crate::scan::ScanDetails;
-
-/// Returns the number of each piece of the part with the index `part`, and its bytes.
-pub(crate) fn pieces<'a>(
-    part: usize,
-    bytes: &'a [u8],
-    header: &Header,
-) -> impl Iterator<Item = (usize, &'a [u8])> + use<'a> {
-    let layout = header.layout();
-    // An empty part has one empty piece.
-    let empty = bytes.is_empty().then_some(&[][..]);
-    (part * layout.pieces_max..).zip(empty.into_iter().chain(bytes.chunks(layout.piece_bytes)))
-}
+use crate::layout::Layout;
 
 /// A part of an extent in the database or in an object. Reads each piece at most once.
 pub(crate) struct StoredPart<'a> {
@@ -78,16 +66,10 @@ impl<'a> StoredPart<'a> {
         Ok(self.read_pieces(0..self.len)?.into_owned())
     }
 
-    /// Returns how much of a block was read.
-    pub(crate) fn into_details(self) -> ScanDetails {
+    /// Returns the size of the part, how many of its bytes were read, and the fields whose columns were read.
+    pub(crate) fn into_usage(self) -> (usize, usize, BTreeSet<String>) {
         let of_pieces = || self.pieces.iter().filter_map(OnceCell::get).map(|piece| piece.len()).sum();
-        let block_bytes_read = self.foreign.as_ref().map_or_else(of_pieces, ForeignPart::bytes_read) as u64;
-        ScanDetails {
-            block_bytes: self.len as u64,
-            block_bytes_read,
-            columns: self.columns.take(),
-            ..ScanDetails::default()
-        }
+        (self.len, self.foreign.as_ref().map_or_else(of_pieces, ForeignPart::bytes_read), self.columns.take())
     }
 
     /// Returns why the last read failed.

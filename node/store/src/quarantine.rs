@@ -11,12 +11,13 @@ use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;
-use crate::db::{Db, ReadError, View, WriteError};
+use crate::db::{Db, View};
+use crate::error::{ReadError, WriteError};
 use crate::extent::place_of;
+use crate::held::Held;
 use crate::keys::{Family, Place, batch_key, extent_key};
-use crate::ledger::Held;
 use crate::stats::Counters;
-use crate::writer::put_batch;
+use crate::tail::put_batch;
 
 /// Removes the damaged batches among `seqs` and returns them. The caller must first lock `Db::changing` and then take
 /// `view`.

@@ -6,12 +6,14 @@ use logmesh_base::segment::{ExtentId, SegmentId};
 use rocksdb::WriteBatch;
 
 use crate::batch::{Packed, check, unpack_unknown};
-use crate::db::{Db, ReadError, View, WriteError};
+use crate::db::{Db, View};
+use crate::error::{ReadError, WriteError};
 use crate::extent::place_of;
+use crate::held::Held;
 use crate::keys::{Family, LedgerKey, Place};
-use crate::ledger::{Held, encode_entries};
+use crate::ledger::encode_entries;
 use crate::quarantine::remove_extent;
-use crate::writer::{TAIL_VERSION, put_batch};
+use crate::tail::{TAIL_VERSION, put_batch};
 
 /// Adds ledger entries for all data that the ledger does not list. Returns their number.
 pub(crate) fn rebuild_ledger(db: &Db) -> Result<usize, WriteError> {

@@ -1,43 +1,12 @@
 //! Frees the disk space of dropped extents that share a file with extents that are still in use.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
-use rocksdb::Range;
-
-use crate::db::{Db, WriteError};
-use crate::keys::{Family, Pack, Place};
-use crate::pack::Contents;
-
-/// The files that may contain dropped extents.
-#[derive(Default)]
-pub(crate) struct Waste {
-    /// The packs by their numbers. A pack without an entry has not been measured since the start.
-    packs: BTreeMap<u64, PackState>,
-    /// Bytes of the extents that were dropped from [`Family::SmallBlocks`] since its last compaction here.
-    small_bytes: u64,
-}
-
-#[derive(Clone, Copy)]
-enum PackState {
-    /// The pack has lost no extent since it was measured.
-    Measured,
-    /// The pack lost an extent at this time.
-    Changed(Instant),
-}
+use crate::db::{Db, PackState};
+use crate::error::WriteError;
+use crate::keys::{Contents, Family, Pack};
 
 impl Db {
-    /// Records that `pack` has lost an extent, and still has others.
-    pub(crate) fn note_dropped_from(&self, pack: Pack) {
-        self.waste.lock().packs.insert(pack.number, PackState::Changed(Instant::now()));
-    }
-
-    /// Records that the extent at `place` in [`Family::SmallBlocks`] is about to be removed.
-    pub(crate) fn note_dropped_small(&self, place: &Place) {
-        let bytes = self.bytes_on_disk(place);
-        self.waste.lock().small_bytes += bytes;
-    }
-
     /// Rewrites the files in which dropped extents take too much space. Waits for free space if a copy does not fit.
     pub(crate) fn reclaim(&self) -> Result<(), WriteError> {
         for (pack, bytes) in self.packs_to_measure()? {
@@ -96,12 +65,6 @@ impl Db {
             self.compact(Family::SmallBlocks);
             self.waste.lock().small_bytes -= dropped_bytes;
         }
-    }
-
-    /// Returns the size of an extent in the files, to within one of RocksDB's blocks. Reads only indexes.
-    fn bytes_on_disk(&self, place: &Place) -> u64 {
-        let (start, end) = (place.key(0), place.key(u32::MAX as usize));
-        self.rocks.get_approximate_sizes_cf(self.family(place.family()), &[Range::new(&start, &end)]).iter().sum()
     }
 }
 

@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use logmesh_base::segment::SegmentId;
 use logmesh_base::seq_set::SeqSet;
 
-use crate::db::{DATABASE, Db, ReadError};
-use crate::keys::Family;
-use crate::ledger::Held;
-use crate::pack::Contents;
+use crate::db::Db;
+use crate::directory::DATABASE;
+use crate::error::ReadError;
+use crate::held::Held;
+use crate::keys::{Contents, Family};
 
 /// The contents of a store when it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

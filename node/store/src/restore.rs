@@ -17,11 +17,13 @@ use thiserror::Error;
 
 use crate::batch::pack;
 use crate::commit::{Commit, CommitError, Stored};
-use crate::db::{Db, ReadError, WriteError};
+use crate::db::Db;
+use crate::error::{ReadError, WriteError};
 use crate::extent::{Sealed, hash_of_ids};
+use crate::held::Held;
 use crate::keys::{Family, Home, Pack, Place, extent_key};
 use crate::known_extents::Change;
-use crate::ledger::{Held, decode_entries, encode_entries};
+use crate::ledger::{decode_entries, encode_entries};
 use crate::object::Entry;
 use crate::store::Store;
 

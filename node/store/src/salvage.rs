@@ -10,9 +10,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rocksdb::{Cache, DB, DBRecoveryMode, Direction, IngestExternalFileOptions, IteratorMode, WriteBatch};
 
-use crate::db::{DATABASE, is_damage};
+use crate::directory::DATABASE;
+use crate::error::{OpenError, is_damage};
 use crate::keys::Family;
-use crate::open::{OpenError, database_options, families};
+use crate::options::{database_options, families};
 use crate::settings::Settings;
 
 /// The directory of a damaged store, and the options for its databases.

@@ -8,18 +8,19 @@ mod accepted;
 mod combine;
 mod details;
 mod distinct;
-pub(crate) mod filter;
-pub(crate) mod hidden;
+mod filter;
+mod hidden;
 mod in_order;
 mod list;
+mod old;
 mod outcome;
-pub(crate) mod overlaps;
+mod overlaps;
 mod pick;
 mod plan;
 mod read;
 mod repeats;
-pub(crate) mod search;
-pub(crate) mod select;
+mod search;
+mod select;
 mod sieve;
 mod skip;
 mod sums;
@@ -38,17 +39,21 @@ use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
 
-use crate::db::{ReadError, View};
-use crate::index::IndexSize;
+use crate::db::View;
+use crate::error::ReadError;
+use crate::header::IndexSize;
 pub use crate::scan::accepted::{AcceptedSink, Page, Portion, Unread};
 pub(crate) use crate::scan::accepted::{portions, scan_accepted};
 pub use crate::scan::details::ScanDetails;
 use crate::scan::filter::LineFilter;
+use crate::scan::hidden::KnownHidden;
 pub use crate::scan::hidden::{Hiding, Needed};
 use crate::scan::in_order::{ALONE, ALONE_FOR_FEW, Pace, in_order};
 pub use crate::scan::list::StreamRequest;
+pub(crate) use crate::scan::list::{spans, streams};
 use crate::scan::outcome::Findings;
 pub use crate::scan::outcome::ScanOutcome;
+use crate::scan::overlaps::Overlaps;
 use crate::scan::plan::{Planner, Source, Unit, bounds_of, ordered};
 use crate::scan::read::Reader;
 use crate::scan::repeats::{Read, Repeats};
@@ -140,6 +145,13 @@ pub struct Scanned {
     pub rest: Timestamp,
 }
 
+/// What scans remember about blocks, so that later scans need not read their lines again.
+#[derive(Default)]
+pub(crate) struct ScanCaches {
+    overlaps: Overlaps,
+    hidden: KnownHidden,
+}
+
 /// Receives rows on the thread that has read them.
 type Unordered<'a> = dyn Fn(Rows) -> ControlFlow<()> + Sync + 'a;
 
@@ -147,14 +159,15 @@ type Unordered<'a> = dyn Fn(Rows) -> ControlFlow<()> + Sync + 'a;
 /// with other rows.
 pub(crate) fn scan(
     view: &View<'_>,
+    caches: &ScanCaches,
     request: &ScanRequest<'_>,
     unordered: Option<&Unordered<'_>>,
     sink: &mut dyn FnMut(Scanned) -> ControlFlow<()>,
 ) -> Result<ScanOutcome, ReadError> {
     let began = Instant::now();
     let filter = LineFilter::new(request.tests);
-    let planner = Planner { view, request, filter: &filter, skipper: Skipper::new(request) };
-    let reader = Reader::new(view, request, &filter);
+    let planner = Planner { view, caches, request, filter: &filter, skipper: Skipper::new(request) };
+    let reader = Reader::new(&planner);
     let mut scan = Scan { request, planner: &planner, reader, unordered, sink, findings: Findings::default() };
     let segments = ordered(request.segments, &request.range, request.newest_first);
     let mut rest = &segments[..];
@@ -207,7 +220,7 @@ impl Scan<'_> {
         self.read(&units[..first_block], &rests(units.iter(), next, newest_first), &mut repeats)?;
         units.drain(..first_block);
         repeats.find_shared(&mut units);
-        self.planner.view.db.overlaps.narrow(self.planner.view, self.request, &repeats, &mut units);
+        self.planner.caches.overlaps.narrow(self.planner.view, self.request, &repeats, &mut units);
         if self.planner.filter.is_empty() {
             self.sum_up(&mut units)?;
         }

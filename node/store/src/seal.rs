@@ -9,16 +9,17 @@ use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
-use thiserror::Error;
 
-use crate::batch::check_streams;
-use crate::columns::ColumnError;
-use crate::db::{Db, ReadError, View, WriteError};
-use crate::extent::{BlockFormat, EXTENT_RAW_BYTES_MAX, Extent, Sealed, place_of};
+use crate::cores;
+use crate::db::{Db, View};
+use crate::error::{ReadError, SealError};
+use crate::extent::{Extent, Sealed, encode_checked, place_of};
+use crate::held::Held;
 use crate::keys::{Family, Home, Place, batch_key, extent_key};
-use crate::ledger::{Held, encode_entries};
+use crate::ledger::encode_entries;
+use crate::notes;
+use crate::settings::EXTENT_RAW_BYTES_MAX;
 use crate::stats::Counters;
-use crate::{cores, notes};
 
 /// The priority at which an extent is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,45 +41,6 @@ pub(crate) fn seal(db: &Db, segment: &SegmentId, range: Range<u32>, priority: Pr
         }
         other => other,
     })
-}
-
-/// Encodes batches as the extent `id`, and checks that it reproduces each of them.
-pub(crate) fn encode_checked(
-    format: BlockFormat,
-    id: &ExtentId,
-    batches: Vec<Vec<u8>>,
-    entries: &[LedgerEntry],
-) -> Result<Sealed, SealError> {
-    let sealed = encode(format, id, &batches, entries)?;
-    // Free the memory of the batches, because the check decompresses all of them again.
-    drop(batches);
-    check(&sealed, entries).map(|()| sealed)
-}
-
-fn encode(
-    format: BlockFormat,
-    id: &ExtentId,
-    batches: &[Vec<u8>],
-    entries: &[LedgerEntry],
-) -> Result<Sealed, SealError> {
-    let mut decoded = Vec::with_capacity(batches.len());
-    for (canonical, seq) in batches.iter().zip(id.from..) {
-        decoded.push(check_streams(&id.segment, seq, canonical).map_err(|_| SealError::Unsealable(seq))?);
-    }
-    Sealed::encode(*id, &decoded, entries, format).map_err(SealError::encoding)
-}
-
-/// Checks that every batch can be rebuilt from the sealed bytes.
-fn check(sealed: &Sealed, entries: &[LedgerEntry]) -> Result<(), SealError> {
-    let copy = Sealed::from_bytes(&sealed.to_bytes()).and_then(Sealed::open).map_err(SealError::encoding)?;
-    let (from, mut wrong) = (copy.header.id.from, None);
-    let rebuilt = copy.rebuild(&|_| true, &mut |seq, batch| {
-        if batch.is_none_or(|canonical| id_of(&canonical) != Some(entries[(seq - from) as usize].id)) {
-            wrong.get_or_insert(seq);
-        }
-    });
-    rebuilt.map_err(SealError::encoding)?;
-    wrong.map_or(Ok(()), |seq| Err(SealError::Unsealable(seq)))
 }
 
 /// The batches to seal.
@@ -273,53 +235,6 @@ impl Db {
             && let Err(error) = self.rocks.flush_cf(family)
         {
             tracing::warn!(%error, "could not flush the tail");
-        }
-    }
-}
-
-/// Why batches were not sealed. The store is unchanged.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum SealError {
-    /// The store lacks some batches of the range, or has an extent that is only partly within the range.
-    #[error("the range lacks batches or overlaps another extent")]
-    Incomplete,
-    /// The range exceeds the maximum size of an extent.
-    #[error("{0} canonical bytes, more than {EXTENT_RAW_BYTES_MAX}")]
-    TooLarge(u64),
-    /// These batches cannot be decoded or do not match their ids.
-    #[error("damaged batches")]
-    Damaged(SeqSet),
-    /// This batch is not in canonical form, so it could not be rebuilt byte for byte.
-    #[error("batch {0} is not in canonical form")]
-    Unsealable(u32),
-    /// Another change of the same range came first.
-    #[error("the range changed during the seal")]
-    Changed,
-    /// The disk has no free space.
-    #[error("the disk is full")]
-    DiskFull,
-    /// Encoding failed.
-    #[error("the extent could not be encoded: {0}")]
-    Encoding(String),
-    /// Reading from the database failed.
-    #[error("database read failed")]
-    Read(#[from] ReadError),
-    /// Writing to the database failed.
-    #[error("database write failed")]
-    Write(#[source] WriteError),
-}
-
-impl SealError {
-    fn encoding(error: ColumnError) -> Self {
-        Self::Encoding(error.to_string())
-    }
-}
-
-impl From<WriteError> for SealError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::DiskFull => Self::DiskFull,
-            other => Self::Write(other),
         }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn encode(rows: &[Row<'_>], entry: &mut BlockEntry, encoder: &mut Enc
         metadata_at: &metadata_at,
     };
     let encoded = encoder.encode(&rows)?;
-    entry.tally = Tally::of(&rows, entry);
+    entry.tally = Tally::of(&rows, entry.stream_ranges(), &entry.repeated, entry.first);
     entry.filter_bytes = number(encoded.filter.len())?;
     Ok(encoded)
 }

@@ -114,3 +114,10 @@ impl fmt::Debug for FreeSpace {
 
 /// Maximum of [`Settings::block_bytes`]. Larger values are reduced to it.
 pub(crate) const BLOCK_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum size of the batches in one extent, in canonical form. Larger ranges are not sealed, and larger extents from
+/// peers are rejected.
+pub(crate) const EXTENT_RAW_BYTES_MAX: u64 = 64 << 20;
+
+/// Maximum size of a value of [`Store::put_setting`](crate::Store::put_setting).
+pub(crate) const SETTING_BYTES_MAX: usize = 16 << 20;

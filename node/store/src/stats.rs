@@ -4,11 +4,6 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rocksdb::statistics::Ticker;
-
-use crate::db::Db;
-use crate::keys::Family;
-
 /// Counters since the store was opened, and current sizes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
@@ -65,33 +60,5 @@ impl Counters {
     /// Adds `more` to a counter.
     pub(crate) fn add(counter: &AtomicU64, more: u64) {
         counter.fetch_add(more, Ordering::Relaxed);
-    }
-}
-
-impl Db {
-    /// Returns the current values.
-    pub(crate) fn stats(&self) -> Stats {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let ticker = |ticker| self.options.get_ticker_count(ticker);
-        let memtable =
-            |family| self.rocks.property_int_value_cf(self.family(family), "rocksdb.cur-size-all-mem-tables");
-        let counters = &self.counters;
-        Stats {
-            batches: read(&counters.batches),
-            raw_bytes: read(&counters.raw_bytes),
-            tail_bytes: read(&counters.tail_bytes),
-            commit_groups: read(&counters.commit_groups),
-            fsyncs: read(&counters.fsyncs),
-            extents: read(&counters.extents),
-            sealed_raw_bytes: read(&counters.sealed_raw_bytes),
-            sealed_stored_bytes: read(&counters.sealed_stored_bytes),
-            wal_bytes: ticker(Ticker::WalFileBytes),
-            table_bytes: ticker(Ticker::FlushWriteBytes)
-                + ticker(Ticker::CompactWriteBytes)
-                + read(&counters.file_bytes),
-            quarantined: read(&counters.quarantined),
-            queue_bytes: read(&counters.queue_bytes),
-            memtable_bytes: Family::ALL.iter().filter_map(|family| memtable(*family).ok().flatten()).sum(),
-        }
     }
 }

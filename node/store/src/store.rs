@@ -11,35 +11,41 @@ use bytes::Bytes;
 use logmesh_base::batch::BatchFrame;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
+use logmesh_base::record::Labels;
 use logmesh_base::rows::Rows;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
+use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
 use crate::adopt::{AdoptError, adopt};
 use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored, bytes_of};
-use crate::db::{Db, ReadError, SETTING_BYTES_MAX, View, WriteError};
+use crate::db::{Db, SETTING_VERSION, View, put_setting};
+use crate::directory::{LOSS, remove_mark};
 use crate::disk::Disk;
-use crate::erase::marks::Reach;
 use crate::erase::purge::{PurgeError, purge};
 use crate::erase::{Erased, Erasure, erase};
+use crate::error::{OpenError, ReadError, SealError, WriteError};
 use crate::extent::{Extent, Filed, decoder};
 use crate::foreign::Foreign;
 use crate::frames::Frames;
 use crate::keys::Family;
+use crate::marks::Reach;
 use crate::notes::without_notes;
-use crate::open::{LOSS, OpenError, open, remove_mark};
+use crate::open::open;
+use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{
-    AcceptedSink, Page, Portion, ScanOutcome, ScanRequest, Scanned, Unread, portions, scan, scan_accepted,
+    AcceptedSink, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, StreamRequest, Unread, portions, scan,
+    scan_accepted, spans, streams,
 };
-use crate::seal::{Priority, SealError, seal};
-use crate::settings::Settings;
+use crate::seal::{Priority, seal};
+use crate::settings::{SETTING_BYTES_MAX, Settings};
 use crate::stats::{FsyncObserver, Stats};
 use crate::verify::Verified;
-use crate::writer::{self, SETTING_VERSION};
-use crate::{quarantine, vital};
+use crate::vital;
+use crate::writer;
 
 /// An open store. Clones share it; dropping the last clone writes all queued commits and closes the store.
 #[derive(Clone)]
@@ -52,6 +58,7 @@ pub struct Store {
 struct Inner {
     db: Arc<Db>,
     queue: Arc<Queue>,
+    scan_caches: ScanCaches,
     writer: Mutex<Option<JoinHandle<()>>>,
     /// Locks the directory against other processes.
     _lock: File,
@@ -80,7 +87,8 @@ impl Store {
             .name("store-writer".to_owned())
             .spawn(move || writer::run(&thread_db, &thread_queue))
             .map_err(|source| OpenError::Directory { path: path.to_owned(), source })?;
-        let inner = Inner { db, queue, writer: Mutex::new(Some(writer)), _lock: lock };
+        let inner =
+            Inner { db, queue, scan_caches: ScanCaches::default(), writer: Mutex::new(Some(writer)), _lock: lock };
         Ok((Self { inner: Arc::new(inner), foreign: None }, recovered))
     }
 
@@ -209,7 +217,7 @@ impl Store {
         request: &ScanRequest<'_>,
         sink: &mut dyn FnMut(Scanned) -> ControlFlow<()>,
     ) -> Result<ScanOutcome, ReadError> {
-        scan(&self.scan_view(), request, None, sink)
+        scan(&self.scan_view(), &self.inner.scan_caches, request, None, sink)
     }
 
     /// Like [`Store::scan`], but calls `sink` on several threads at the same time, and in no particular order.
@@ -218,18 +226,39 @@ impl Store {
         request: &ScanRequest<'_>,
         sink: &(dyn Fn(Rows) -> ControlFlow<()> + Sync),
     ) -> Result<ScanOutcome, ReadError> {
-        scan(&self.scan_view(), request, Some(sink), &mut |scanned| sink(scanned.rows))
+        scan(&self.scan_view(), &self.inner.scan_caches, request, Some(sink), &mut |scanned| sink(scanned.rows))
     }
 
     /// Lists all batches of the requested segments, with the size that their matching streams have.
     pub fn portions(&self, request: &ScanRequest<'_>) -> (Vec<Portion>, ScanOutcome) {
-        portions(&self.scan_view(), request)
+        portions(&self.scan_view(), &self.inner.scan_caches, request)
     }
 
     /// Like [`Store::scan`], but reads only a page of the `wanted` batches, on one thread, and passes each row together with
     /// the time at which it was accepted. Returns entries as often as they were sent.
     pub fn scan_accepted(&self, request: &ScanRequest<'_>, wanted: &Unread, sink: &mut AcceptedSink<'_>) -> Page {
-        scan_accepted(&self.scan_view(), request, wanted, sink)
+        scan_accepted(&self.scan_view(), &self.inner.scan_caches, request, wanted, sink)
+    }
+
+    /// Passes the requested streams of `segments` to `sink`, each once. In the outcome, only `damaged` and `unreadable` are
+    /// set.
+    pub fn streams(
+        &self,
+        request: StreamRequest<'_>,
+        segments: &[SegmentId],
+        sink: &mut dyn FnMut(&Labels),
+    ) -> ScanOutcome {
+        streams(&self.scan_view(), request, segments, sink)
+    }
+
+    /// Returns the requested streams of a segment, each with two times between which its records are, inclusively. Leaves
+    /// out batches that are damaged or unreadable, which a scan reports.
+    pub fn spans(
+        &self,
+        request: StreamRequest<'_>,
+        segment: &SegmentId,
+    ) -> Result<impl Iterator<Item = (Arc<Labels>, (Timestamp, Timestamp))> + use<>, ReadError> {
+        spans(&self.scan_view(), request, segment)
     }
 
     /// Stores a small value durably, such as the node's saved state. An empty value removes the key.
@@ -239,7 +268,7 @@ impl Store {
             return Err(WriteError::TooLarge);
         }
         let mut batch = WriteBatch::default();
-        writer::put_setting(db, &mut batch, key, value);
+        put_setting(db, &mut batch, key, value);
         if !vital::is_vital(db, key) {
             return db.write(batch);
         }

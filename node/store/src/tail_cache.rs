@@ -10,7 +10,6 @@ use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::SegmentId;
 use parking_lot::Mutex;
 
-use crate::db::{ReadError, View};
 use crate::tail_batch::TailBatch;
 
 /// Decoded batches of the tail.
@@ -25,6 +24,36 @@ struct Kept {
 }
 
 impl TailCache {
+    /// Returns the batch with this ledger entry, if it is in the cache.
+    pub(crate) fn find(&self, segment: &SegmentId, seq: u32, entry: &LedgerEntry) -> Option<Arc<TailBatch>> {
+        let mut segments = self.0.lock();
+        let kept = segments.get_mut(segment)?;
+        let (_, batch) = kept.batches.get(&seq).filter(|(known, _)| known == entry)?;
+        kept.used = Instant::now();
+        Some(batch.clone())
+    }
+
+    /// Keeps a batch if it fits, and if `is_current` confirms that no rewrite of its segment has begun since it was read.
+    pub(crate) fn keep(
+        &self,
+        segment: &SegmentId,
+        (seq, entry): (u32, &LedgerEntry),
+        batch: &Arc<TailBatch>,
+        is_current: impl FnOnce() -> bool,
+    ) {
+        let mut segments = self.0.lock();
+        let bytes = segments.values().map(|kept| kept.bytes).sum::<usize>() + batch.size_bytes();
+        let fits = bytes <= BYTES_MAX && (segments.len() < SEGMENTS_MAX || segments.contains_key(segment));
+        // A rewrite that begins after this check forgets the batch again, because it needs the lock for that.
+        if fits && is_current() {
+            let new = || Kept { batches: HashMap::default(), bytes: 0, used: Instant::now() };
+            let kept = segments.entry(*segment).or_insert_with(new);
+            let replaced = kept.batches.insert(seq, (*entry, batch.clone()));
+            kept.bytes += batch.size_bytes();
+            kept.bytes -= replaced.map_or(0, |(_, batch)| batch.size_bytes());
+        }
+    }
+
     /// Frees the batches of a segment. Must be called during each rewrite, before its write.
     pub(crate) fn forget(&self, segment: &SegmentId) {
         // Frees the memory after the lock.
@@ -34,39 +63,6 @@ impl TailCache {
     /// Frees the batches that queries have not read for a while.
     pub(crate) fn tidy(&self) {
         self.0.lock().retain(|_, kept| kept.used.elapsed() < UNUSED_MAX);
-    }
-}
-
-impl View<'_> {
-    /// Returns a batch of the tail, or `None` if it is missing or damaged.
-    pub(crate) fn tail_batch(
-        &self,
-        segment: &SegmentId,
-        seq: u32,
-        entry: &LedgerEntry,
-    ) -> Result<Option<Arc<TailBatch>>, ReadError> {
-        if let Some(kept) = self.db.tail_cache.0.lock().get_mut(segment)
-            && let Some((_, batch)) = kept.batches.get(&seq).filter(|(known, _)| known == entry)
-        {
-            kept.used = Instant::now();
-            return Ok(Some(batch.clone()));
-        }
-        let batch = self.tail_canonical(segment, seq, entry)?.and_then(TailBatch::decode).map(Arc::new);
-        Ok(batch.inspect(|batch| self.keep(segment, (seq, entry), batch)))
-    }
-
-    fn keep(&self, segment: &SegmentId, (seq, entry): (u32, &LedgerEntry), batch: &Arc<TailBatch>) {
-        let mut segments = self.db.tail_cache.0.lock();
-        let bytes = segments.values().map(|kept| kept.bytes).sum::<usize>() + batch.size_bytes();
-        let fits = bytes <= BYTES_MAX && (segments.len() < SEGMENTS_MAX || segments.contains_key(segment));
-        // A rewrite that begins after this check forgets the batch again, because it needs the lock for that.
-        if fits && self.is_current(segment) {
-            let new = || Kept { batches: HashMap::default(), bytes: 0, used: Instant::now() };
-            let kept = segments.entry(*segment).or_insert_with(new);
-            let replaced = kept.batches.insert(seq, (*entry, batch.clone()));
-            kept.bytes += batch.size_bytes();
-            kept.bytes -= replaced.map_or(0, |(_, batch)| batch.size_bytes());
-        }
     }
 }
 

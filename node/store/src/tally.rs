@@ -2,7 +2,7 @@
 //! histogram of levels reads no blocks.
 
 use std::collections::HashSet;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use foldhash::fast::RandomState;
@@ -10,9 +10,8 @@ use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_base::varint::{put_bytes, put_u64, take_bytes};
 
 use crate::columns::{ColumnError, take_count, take_u32};
-use crate::header::BlockEntry;
 
-/// The number of a block's entries for each stream, half minute and level. Leaves out [`BlockEntry::repeated`].
+/// The number of a block's entries for each stream, half minute and level. Leaves out repeated rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tally {
     /// The metadata of each level. It contains nothing but the level, and is empty for entries without one.
@@ -36,12 +35,18 @@ pub(crate) struct Cell {
 }
 
 impl Tally {
-    /// Counts the rows of a block. Returns `None` if the tally would be too large to save time.
-    pub(crate) fn of(rows: &logmesh_blocks::Rows<'_>, entry: &BlockEntry) -> Option<Self> {
+    /// Counts the rows of a block, except the `repeated` ones. `streams` has the rows of each stream, and `first` is the first
+    /// time of the block. Returns `None` if the tally would be too large to save time.
+    pub(crate) fn of(
+        rows: &logmesh_blocks::Rows<'_>,
+        streams: impl Iterator<Item = Range<usize>>,
+        repeated: &[u32],
+        first: i64,
+    ) -> Option<Self> {
         let mut tally = Self { levels: Vec::new(), other_names: Vec::new(), cells: Vec::new() };
         let level_of = tally.add_metadata(if rows.metadata.is_empty() { &[&[]] } else { rows.metadata })?;
-        let mut repeated = entry.repeated.iter().map(|row| *row as usize).peekable();
-        for (stream, mut rest) in entry.stream_ranges().enumerate() {
+        let mut repeated = repeated.iter().map(|row| *row as usize).peekable();
+        for (stream, mut rest) in streams.enumerate() {
             while !rest.is_empty() {
                 let slot = slot_of(rows.timestamps[rest.start]);
                 let len = rows.timestamps[rest.clone()].partition_point(|time| slot_of(*time) == slot);
@@ -49,7 +54,7 @@ impl Tally {
                 for row in rest.by_ref().take(len).filter(|row| repeated.next_if_eq(row).is_none()) {
                     counts[level_of[rows.metadata_at.get(row).map_or(0, |at| *at as usize)]] += 1;
                 }
-                let (stream, slot) = (stream.try_into().ok()?, (slot - slot_of(entry.first)).try_into().ok()?);
+                let (stream, slot) = (stream.try_into().ok()?, (slot - slot_of(first)).try_into().ok()?);
                 let cells = (0..).zip(counts).map(|(level, count)| Cell { stream, slot, level, count });
                 tally.cells.extend(cells.filter(|cell| cell.count > 0));
             }

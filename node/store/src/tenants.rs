@@ -6,7 +6,8 @@ use logmesh_base::batch::Batch;
 use logmesh_base::segment::SegmentId;
 use logmesh_base::time::TimeRange;
 
-use crate::db::{ReadError, View};
+use crate::db::View;
+use crate::error::ReadError;
 use crate::store::Store;
 
 impl Store {

@@ -5,17 +5,12 @@
 
 use bytes::Bytes;
 use logmesh_base::varint::{put_bytes, take_bytes};
-use logmesh_blocks::Storage;
 use twox_hash::XxHash3_64;
 
-use crate::catalog::{Kept, Listed};
 use crate::columns::{Column, ColumnError, Decoder, Encoder};
-use crate::db::View;
-use crate::extent::Filed;
-use crate::pieces::StoredPart;
 
 /// The value counts of all blocks of an extent.
-pub(crate) struct ValueCounts(Bytes);
+pub(crate) struct ValueCounts(pub(crate) Bytes);
 
 impl ValueCounts {
     /// Returns the stored form of the blocks' counts. It is empty if no block has any.
@@ -29,14 +24,14 @@ impl ValueCounts {
         Ok([&XxHash3_64::oneshot(&stored).to_le_bytes(), &stored[..]].concat())
     }
 
-    /// Returns the counts of an extent, or `None` if they are missing or damaged. A query then reads the blocks.
-    pub(crate) fn of(view: &View<'_>, listed: &Listed) -> Option<Self> {
-        if let Some(raw) = listed.value_counts.get() {
-            return Some(Self(raw.clone()));
+    /// Verifies and decompresses the stored form. Returns `None` if it is missing or damaged.
+    pub(crate) fn expand(bytes: &[u8]) -> Option<Vec<u8>> {
+        let (checksum, stored) = bytes.split_first_chunk()?;
+        if XxHash3_64::oneshot(stored) != u64::from_le_bytes(*checksum) {
+            return None;
         }
-        let raw = read(view, &listed.filed)?;
-        view.catalog().keep(Kept::Other, &listed.value_counts, &raw);
-        Some(Self(raw.into()))
+        let column = Column::take(&mut stored.strip_prefix(&[VERSION])?).ok()?;
+        Decoder::new().ok()?.expand(&column, RAW_BYTES_MAX).ok()
     }
 
     /// Returns the counts of the block with this index.
@@ -44,17 +39,6 @@ impl ValueCounts {
         let mut rest = &self.0[..];
         std::iter::from_fn(|| take_bytes(&mut rest).ok()).nth(at)
     }
-}
-
-fn read(view: &View<'_>, filed: &Filed) -> Option<Vec<u8>> {
-    let part = StoredPart::new(view, filed, filed.header.blocks.len() + 1);
-    let bytes = part.read(filed.header.filter_bytes()..filed.header.filters?.stored_bytes as usize).ok()?;
-    let (checksum, stored) = bytes.split_first_chunk()?;
-    if XxHash3_64::oneshot(stored) != u64::from_le_bytes(*checksum) {
-        return None;
-    }
-    let column = Column::take(&mut stored.strip_prefix(&[VERSION])?).ok()?;
-    Decoder::new().ok()?.expand(&column, RAW_BYTES_MAX).ok()
 }
 
 const VERSION: u8 = 1;

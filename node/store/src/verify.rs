@@ -4,8 +4,9 @@ use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 
-use crate::db::{ReadError, View};
-use crate::ledger::Held;
+use crate::db::View;
+use crate::error::ReadError;
+use crate::held::Held;
 
 /// The batches of a segment that failed verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

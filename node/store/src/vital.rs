@@ -10,10 +10,11 @@ use std::path::Path;
 
 use rocksdb::WriteBatch;
 
-use crate::db::{DATABASE, Db, ReadError, WriteError};
+use crate::db::{Db, SETTING_VERSION, put_setting};
+use crate::directory::DATABASE;
+use crate::error::{ReadError, WriteError};
 use crate::keys::Family;
 use crate::settings::Settings;
-use crate::writer::{SETTING_VERSION, put_setting};
 
 /// Returns whether the setting `key` has a copy.
 pub(crate) fn is_vital(db: &Db, key: &str) -> bool {

@@ -13,12 +13,13 @@ use rocksdb::WriteBatch;
 
 use crate::batch::Packed;
 use crate::commit::{CommitError, Committed, Job, Queue, RefusalReason, Refused, Stored};
-use crate::db::{Db, ReadError, View, WriteError};
-use crate::keys::{Family, batch_key};
+use crate::db::{Db, View, put_setting};
+use crate::error::{ReadError, WriteError};
+use crate::held::Held;
 use crate::known_extents::Change;
-use crate::ledger::{Held, encode_entries};
 use crate::quarantine;
 use crate::stats::Counters;
+use crate::tail::put_batch;
 
 /// Writes commits until the queue is closed and empty.
 pub(crate) fn run(db: &Arc<Db>, queue: &Arc<Queue>) {
@@ -190,26 +191,3 @@ impl View<'_> {
         }
     }
 }
-
-/// Adds a batch and its ledger entry to `batch`.
-pub(crate) fn put_batch(db: &Db, batch: &mut WriteBatch, packed: &Packed) {
-    let key = batch_key(&packed.segment, packed.seq);
-    let mut value = Vec::with_capacity(1 + packed.body.len());
-    value.push(TAIL_VERSION);
-    value.extend_from_slice(&packed.body);
-    batch.put_cf(db.family(Family::Tail), key, &value);
-    batch.put_cf(db.family(Family::Ledger), key, encode_entries(&[packed.entry]));
-}
-
-/// Adds a setting to `batch`. An empty value removes the key.
-pub(crate) fn put_setting(db: &Db, batch: &mut WriteBatch, key: &str, value: &[u8]) {
-    match value {
-        [] => batch.delete_cf(db.family(Family::Settings), key),
-        _ => batch.put_cf(db.family(Family::Settings), key, [&[SETTING_VERSION], value].concat()),
-    }
-}
-
-/// The first byte of every setting.
-pub(crate) const SETTING_VERSION: u8 = 1;
-/// The first byte of every value in the tail.
-pub(crate) const TAIL_VERSION: u8 = 1;

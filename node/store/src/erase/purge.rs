@@ -14,12 +14,13 @@ use logmesh_base::seq_set::SeqSet;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, WriteBatch};
 use thiserror::Error;
 
-use super::marks::{Reach, window_of};
-use crate::db::{DATABASE, Db, ReadError, WriteError};
-use crate::keys::{Family, PACK_KEY_BYTES, Pack};
-use crate::pack::Contents;
+use crate::db::Db;
+use crate::directory::DATABASE;
+use crate::error::{ReadError, SealError, WriteError};
+use crate::keys::{Contents, Family, PACK_KEY_BYTES, Pack};
+use crate::marks::{Reach, window_of};
 use crate::salvage;
-use crate::seal::{Priority, SealError, seal};
+use crate::seal::{Priority, seal};
 
 /// Removes the bytes of everything that was rewritten or dropped in the windows of these erasures, unless that is done.
 pub(crate) fn purge(db: &Db, erasures: &[Reach]) -> Result<(), PurgeError> {

@@ -5,16 +5,16 @@ use logmesh_base::batch::{self, Covers, id_of};
 use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
+use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::Timestamp;
 
 use crate::batch::Packed;
 use crate::columns::Decoder;
-use crate::extent::{BlockFormat, EXTENT_RAW_BYTES_MAX, Sealed, hash_of_ids, split};
+use crate::extent::{BlockFormat, Sealed, encode_checked, hash_of_ids, split};
 use crate::header::Header;
 use crate::notes;
 use crate::object::ObjectError;
-use crate::seal::encode_checked;
-use crate::settings::Settings;
+use crate::settings::{EXTENT_RAW_BYTES_MAX, Settings};
 
 /// An extent on its way between a store and an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +44,17 @@ pub struct Summary {
     pub last: Timestamp,
     /// When the first of its batches was accepted. `None` if this is not known of all.
     pub accepted: Option<Timestamp>,
+}
+
+/// The result of [`Store::extents_for_object`](crate::Store::extents_for_object).
+#[derive(Clone, Debug, Default)]
+pub struct Gathered {
+    /// Verified extents, which have only requested batches, each once.
+    pub extents: Vec<ExtentCopy>,
+    /// Batches whose bytes are missing or do not match their id, although the ledger lists them.
+    pub damaged: SeqSet,
+    /// Batches that did not fit into the limit.
+    pub rest: SeqSet,
 }
 
 impl ExtentCopy {
@@ -99,7 +110,7 @@ impl ExtentCopy {
     }
 
     /// Seals batches that match `ledger`.
-    pub(super) fn encode(
+    pub(crate) fn encode(
         format: BlockFormat,
         id: ExtentId,
         batches: Vec<Vec<u8>>,

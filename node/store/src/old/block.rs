@@ -79,7 +79,7 @@ pub(crate) fn decode(input: &[u8], row_count: usize) -> Result<BlockRows, Column
 
 /// A block whose columns are still compressed. A scan reads the timestamps first, and decompresses the lines only if it
 /// needs them.
-pub(super) struct Lazy<'a> {
+pub(crate) struct Lazy<'a> {
     granularity: u8,
     compression: Compression,
     row_count: usize,
@@ -88,7 +88,7 @@ pub(super) struct Lazy<'a> {
 
 impl<'a> Lazy<'a> {
     /// Splits a block into its columns without decompressing them.
-    pub(super) fn open(mut input: &'a [u8], row_count: usize) -> Result<Self, ColumnError> {
+    pub(crate) fn open(mut input: &'a [u8], row_count: usize) -> Result<Self, ColumnError> {
         let (granularity, compression) = take_kind(&mut input)?;
         let mut take = || Column::take(&mut input);
         let columns = [take()?, take()?, take()?, take()?, take()?];
@@ -99,7 +99,7 @@ impl<'a> Lazy<'a> {
     }
 
     /// Decompresses the timestamps.
-    pub(super) fn timestamps(&self, decoder: &mut BlockDecoder) -> Result<Vec<i64>, ColumnError> {
+    pub(crate) fn timestamps(&self, decoder: &mut BlockDecoder) -> Result<Vec<i64>, ColumnError> {
         let unit = 10i64.pow(u32::from(self.granularity));
         let mut input = self.numbers(0, decoder)?;
         let mut timestamps = Vec::with_capacity(self.row_count.min(input.len()));
@@ -113,7 +113,7 @@ impl<'a> Lazy<'a> {
     }
 
     /// Decompresses all columns except the timestamps, which the caller has already decompressed.
-    pub(super) fn with_timestamps(
+    pub(crate) fn with_timestamps(
         &self,
         timestamps: Vec<i64>,
         decoder: &mut BlockDecoder,
@@ -124,7 +124,7 @@ impl<'a> Lazy<'a> {
     }
 
     /// Like [`Lazy::with_timestamps`], but does not decompress the lines.
-    pub(super) fn without_lines(
+    pub(crate) fn without_lines(
         &self,
         timestamps: Vec<i64>,
         decoder: &mut BlockDecoder,

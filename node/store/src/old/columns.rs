@@ -23,7 +23,7 @@ pub(super) fn put_text(
 }
 
 /// Decompresses the columns of blocks. Reuses its buffers, because allocating new memory pages would slow down scans.
-pub(super) struct BlockDecoder {
+pub(crate) struct BlockDecoder {
     zstd: Decoder,
     numbers: Vec<u8>,
     /// The lines returned last. Their memory is reused for the next block if the caller has dropped them.
@@ -32,7 +32,7 @@ pub(super) struct BlockDecoder {
 
 impl BlockDecoder {
     /// Returns a decoder. Fails only if zstd cannot allocate memory.
-    pub(super) fn new() -> Result<Self, ColumnError> {
+    pub(crate) fn new() -> Result<Self, ColumnError> {
         Ok(Self { zstd: Decoder::new()?, numbers: Vec::new(), lines: Bytes::new() })
     }
 

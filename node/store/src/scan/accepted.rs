@@ -14,7 +14,8 @@ use twox_hash::XxHash3_64;
 use crate::catalog::Listed;
 use crate::columns::Decoder;
 use crate::cores::on_core;
-use crate::db::{ReadError, View};
+use crate::db::View;
+use crate::error::ReadError;
 use crate::notes;
 use crate::row_order::RowOrder;
 use crate::scan::filter::LineFilter;
@@ -22,7 +23,7 @@ use crate::scan::outcome::{Batches, Findings};
 use crate::scan::plan::{Planner, Source, Unit, ordered};
 use crate::scan::read::Reader;
 use crate::scan::skip::Skipper;
-use crate::scan::{ScanOutcome, ScanRequest};
+use crate::scan::{ScanCaches, ScanOutcome, ScanRequest};
 
 /// The work that is left for the next page. Any store that has the batches can continue it. One that has sealed them
 /// differently returns some rows again.
@@ -61,9 +62,9 @@ pub struct Portion {
 pub type AcceptedSink<'a> = dyn FnMut(Rows, &[Option<Timestamp>], usize) -> ControlFlow<usize> + 'a;
 
 /// Divides all batches of the requested segments into portions.
-pub(crate) fn portions(view: &View<'_>, request: &ScanRequest<'_>) -> (Vec<Portion>, ScanOutcome) {
+pub(crate) fn portions(view: &View<'_>, caches: &ScanCaches, request: &ScanRequest<'_>) -> (Vec<Portion>, ScanOutcome) {
     let (filter, mut portions, mut findings) = (LineFilter::new(&[]), Vec::new(), Findings::default());
-    let planner = Planner { view, request, filter: &filter, skipper: Skipper::new(request) };
+    let planner = Planner { view, caches, request, filter: &filter, skipper: Skipper::new(request) };
     for segment in ordered(request.segments, &request.range, false) {
         let (held, units) = plan(&planner, &segment, &SeqSet::from_range(0..u32::MAX), &mut findings);
         let mut others = held.clone();
@@ -80,13 +81,14 @@ pub(crate) fn portions(view: &View<'_>, request: &ScanRequest<'_>) -> (Vec<Porti
 /// Passes the rows of the batches of `wanted` to `sink`, until it breaks or the scan has read [`PAGE_BYTES_MAX`].
 pub(crate) fn scan_accepted(
     view: &View<'_>,
+    caches: &ScanCaches,
     request: &ScanRequest<'_>,
     wanted: &Unread,
     sink: &mut AcceptedSink<'_>,
 ) -> Page {
     let (request, filter) = (&ScanRequest { counting: None, ..request.clone() }, LineFilter::new(request.tests));
-    let planner = Planner { view, request, filter: &filter, skipper: Skipper::new(request) };
-    let (reader, earlier) = (Reader::new(view, request, &filter), &wanted.marks);
+    let planner = Planner { view, caches, request, filter: &filter, skipper: Skipper::new(request) };
+    let (reader, earlier) = (Reader::new(&planner), &wanted.marks);
     let (findings, unread, marks, order, is_full) = Default::default();
     let mut scan = Scan { view, request, reader, sink, earlier, findings, unread, marks, order, is_full };
     let mut found = BTreeMap::new();

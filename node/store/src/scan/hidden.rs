@@ -13,7 +13,8 @@ use logmesh_blocks::RowSet;
 use parking_lot::Mutex;
 
 use crate::catalog::Listed;
-use crate::db::{ReadError, View};
+use crate::db::View;
+use crate::error::ReadError;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;

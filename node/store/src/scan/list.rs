@@ -10,13 +10,12 @@ use logmesh_base::record::Labels;
 use logmesh_base::segment::SegmentId;
 use logmesh_base::time::{TimeRange, Timestamp};
 
-use crate::catalog::{ByStream, Listed, Times, address};
-use crate::contents::Contents;
-use crate::db::{ReadError, View};
+use crate::catalog::{ByStream, Contents, Listed, Times, address};
+use crate::db::View;
+use crate::error::ReadError;
 use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::{Findings, ScanOutcome};
 use crate::scan::plan::ordered;
-use crate::store::Store;
 use crate::tail_batch::TailBatch;
 
 /// Which streams to list.
@@ -30,49 +29,45 @@ pub struct StreamRequest<'a> {
     pub required: &'a [(&'a str, &'a str)],
 }
 
-impl Store {
-    /// Passes the requested streams of `segments` to `sink`, each once. In the outcome, only `damaged` and `unreadable` are
-    /// set.
-    pub fn streams(
-        &self,
-        request: StreamRequest<'_>,
-        segments: &[SegmentId],
-        sink: &mut dyn FnMut(&Labels),
-    ) -> ScanOutcome {
-        let (view, mut listing) = (self.scan_view(), Listing::new(request));
-        let segments = ordered(segments, &request.range, false);
-        let find = |segment: &SegmentId| view.contents(segment, &request.range);
-        let mut add = |at: usize, contents: Result<Contents, ReadError>| {
-            match contents {
-                Ok(contents) => listing.add_segment(&view, &segments[at], &contents),
-                Err(error) => {
-                    tracing::warn!(segment = %segments[at], %error, "cannot list the streams of a segment");
-                    // Reports a single batch, because the number of missing batches is unknown without the ledger.
-                    listing.findings.unreadable.add_range(&segments[at], 0..1);
-                }
+/// Passes the requested streams of `segments` to `sink`, each once.
+pub(crate) fn streams(
+    view: &View<'_>,
+    request: StreamRequest<'_>,
+    segments: &[SegmentId],
+    sink: &mut dyn FnMut(&Labels),
+) -> ScanOutcome {
+    let mut listing = Listing::new(request);
+    let segments = ordered(segments, &request.range, false);
+    let find = |segment: &SegmentId| view.contents(segment, &request.range);
+    let mut add = |at: usize, contents: Result<Contents, ReadError>| {
+        match contents {
+            Ok(contents) => listing.add_segment(view, &segments[at], &contents),
+            Err(error) => {
+                tracing::warn!(segment = %segments[at], %error, "cannot list the streams of a segment");
+                // Reports a single batch, because the number of missing batches is unknown without the ledger.
+                listing.findings.unreadable.add_range(&segments[at], 0..1);
             }
-            ControlFlow::Continue(())
-        };
-        _ = match Pace::of_indexes(&view) {
-            Pace::Cores { .. } => segments.iter().map(find).enumerate().try_for_each(|(at, found)| add(at, found)),
-            pace @ Pace::Waiting { .. } => in_order(pace, &segments, &find, &mut add),
-        };
-        listing.streams.iter().for_each(|(labels, _)| sink(labels));
-        listing.findings.finish()
-    }
+        }
+        ControlFlow::Continue(())
+    };
+    _ = match Pace::of_indexes(view) {
+        Pace::Cores { .. } => segments.iter().map(find).enumerate().try_for_each(|(at, found)| add(at, found)),
+        pace @ Pace::Waiting { .. } => in_order(pace, &segments, &find, &mut add),
+    };
+    listing.streams.iter().for_each(|(labels, _)| sink(labels));
+    listing.findings.finish()
+}
 
-    /// Returns the requested streams of a segment, each with two times between which its records are, inclusively. Leaves
-    /// out batches that are damaged or unreadable, which a scan reports.
-    pub fn spans(
-        &self,
-        request: StreamRequest<'_>,
-        segment: &SegmentId,
-    ) -> Result<impl Iterator<Item = (Arc<Labels>, (Timestamp, Timestamp))> + use<>, ReadError> {
-        let (view, mut listing) = (self.scan_view(), Listing::new(request));
-        listing.add_segment(&view, segment, &view.contents(segment, &request.range)?);
-        let span = |Times { first, last }| (Timestamp::from_nanos(first), Timestamp::from_nanos(last));
-        Ok(listing.streams.into_iter().map(move |(labels, times)| (labels, span(times))))
-    }
+/// Returns the requested streams of a segment, with the times of their records.
+pub(crate) fn spans(
+    view: &View<'_>,
+    request: StreamRequest<'_>,
+    segment: &SegmentId,
+) -> Result<impl Iterator<Item = (Arc<Labels>, (Timestamp, Timestamp))> + use<>, ReadError> {
+    let mut listing = Listing::new(request);
+    listing.add_segment(view, segment, &view.contents(segment, &request.range)?);
+    let span = |Times { first, last }| (Timestamp::from_nanos(first), Timestamp::from_nanos(last));
+    Ok(listing.streams.into_iter().map(move |(labels, times)| (labels, span(times))))
 }
 
 /// Collects streams, segment by segment.

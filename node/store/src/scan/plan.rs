@@ -11,19 +11,19 @@ use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 
-use crate::catalog::{ByStream, Listed, address};
-use crate::contents::Contents;
+use crate::catalog::{ByStream, Contents, Listed, address};
 use crate::db::View;
 use crate::header::BlockEntry;
-use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
 use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::Findings;
 use crate::scan::skip::{Skipper, Verdict};
+use crate::scan::{ScanCaches, ScanRequest};
 
 /// Finds the units of a scan. Threads can share it.
 pub(crate) struct Planner<'a> {
     pub(crate) view: &'a View<'a>,
+    pub(crate) caches: &'a ScanCaches,
     pub(crate) request: &'a ScanRequest<'a>,
     pub(crate) filter: &'a LineFilter<'a>,
     pub(crate) skipper: Skipper,

@@ -14,23 +14,24 @@ use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 use crate::block::BlockRows;
-use crate::db::{ReadError, View};
-use crate::old;
+use crate::db::View;
+use crate::error::ReadError;
 use crate::pieces::StoredPart;
-use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
 use crate::scan::hidden::visible_rows;
 use crate::scan::outcome::Findings;
-use crate::scan::plan::{Chosen, Shared, Source, Unit};
+use crate::scan::plan::{Chosen, Planner, Shared, Source, Unit};
 use crate::scan::repeats::{Keys, Read};
 use crate::scan::search::Search;
 use crate::scan::select::{Stretch, select, within};
 use crate::scan::sieve::Sieve;
+use crate::scan::{ScanCaches, ScanDetails, ScanRequest, old};
 use crate::sort_rows::{SortedRows, TenantRows, UnsortedRows};
 
 /// Reads the units of a scan. Threads can share it.
 pub(crate) struct Reader<'a> {
     view: &'a View<'a>,
+    caches: &'a ScanCaches,
     request: &'a ScanRequest<'a>,
     filter: &'a LineFilter<'a>,
     streams: Streams<'a>,
@@ -40,9 +41,10 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(view: &'a View<'a>, request: &'a ScanRequest<'a>, filter: &'a LineFilter<'a>) -> Self {
+    pub(crate) fn new(planner: &Planner<'a>) -> Self {
+        let Planner { view, caches, request, filter, .. } = *planner;
         let streams = Streams { matches: request.matches, known: Mutex::default() };
-        Self { view, request, filter, streams, keys: Keys::new(), examined: Mutex::default() }
+        Self { view, caches, request, filter, streams, keys: Keys::new(), examined: Mutex::default() }
     }
 
     /// Reads a unit. Returns no rows if none matches or none can be read.
@@ -94,20 +96,26 @@ impl<'a> Reader<'a> {
         let search = Search { request: self.request, filter: self.filter, entry, matching, shared, hidden: None };
         if !header.is_searchable() {
             let bytes = self.view.part(&chosen.listed.filed, at + 1)?.ok_or(ReadError::Damaged)?;
-            return Ok(old::scan::read(&search, &bytes, outcome)?.and_then(|rows| self.visible_with_keys(rows)));
+            return Ok(old::read(&search, &bytes, outcome)?.and_then(|rows| self.visible_with_keys(rows)));
         }
         let part = StoredPart::block(self.view, &chosen.listed, at);
         // Without spans, other blocks may contain any row, so the keys of all rows are needed.
         let needs_keys = self.request.counting.is_some() && entry.spans.is_none();
         let with_text = ScanRequest { lines: LineText::Lines, counting: None, ..self.request.clone() };
         let request = if needs_keys { &with_text } else { self.request };
-        let hidden = self.view.db.hidden.find(self.view, self.request, (&chosen.listed, at))?;
+        let hidden = self.caches.hidden.find(self.view, self.request, (&chosen.listed, at))?;
         let read = Search { request, hidden: hidden.as_deref(), ..search }.read(
             &part,
             &self.keys,
             &mut outcome.rows_scanned,
         )?;
-        details.add(part.into_details());
+        let (bytes, read_bytes, columns) = part.into_usage();
+        details.add(ScanDetails {
+            block_bytes: bytes as u64,
+            block_bytes_read: read_bytes as u64,
+            columns,
+            ..ScanDetails::default()
+        });
         outcome.blocks_read += 1;
         outcome.bytes_scanned += u64::from(entry.lines_bytes);
         Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read })

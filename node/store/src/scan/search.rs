@@ -7,7 +7,7 @@ use logmesh_base::rows::{LineText, Rows, StreamRows};
 use logmesh_base::time::Timestamp;
 use logmesh_blocks::{Block, BlockError, RowSet};
 
-use crate::db::ReadError;
+use crate::error::ReadError;
 use crate::header::BlockEntry;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;

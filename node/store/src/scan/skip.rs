@@ -6,8 +6,8 @@ use logmesh_blocks::{Filter, Probe};
 
 use crate::catalog::{Kept, Listed};
 use crate::db::View;
-use crate::header::BlockEntry;
-use crate::index::{IndexReader, IndexSize};
+use crate::header::{BlockEntry, IndexSize};
+use crate::index::IndexReader;
 use crate::scan::ScanRequest;
 use crate::scan::filter::LineFilter;
 use crate::scan::plan::Chosen;

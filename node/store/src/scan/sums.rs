@@ -79,7 +79,7 @@ impl<'a> Sums<'a> {
         if !search.are_streams_alike(counting) || !search.has_exact_counts() || search.needs_levels(counting)? {
             return None;
         }
-        let hidden = planner.view.db.hidden.find(planner.view, request, (&chosen.listed, *at)).ok()?;
+        let hidden = planner.caches.hidden.find(planner.view, request, (&chosen.listed, *at)).ok()?;
         let sizes = Search { hidden: hidden.as_deref(), ..search }.stream_sizes();
         if let Some(values) = &mut self.values {
             values.read_block(planner, (&chosen.listed, *at), &sizes)?;
@@ -143,7 +143,7 @@ impl<'a> Values<'a> {
         if excerpts.text.len() > EXCERPT_BYTES_MAX {
             return None;
         }
-        let extent = extents.entry(listed).or_insert_with(|| ValueCounts::of(planner.view, listed));
+        let extent = extents.entry(listed).or_insert_with(|| planner.view.value_counts(listed));
         block.clear();
         let visit = |excerpt: &[u8], counts: &[StreamCount]| {
             let at = excerpt_at.get(excerpt).copied().unwrap_or_else(|| {

@@ -40,7 +40,7 @@ fn the_quarantine_and_a_salvaged_database_are_purged() {
     (0..2).for_each(|seq| write(&world, 0, seq, MARKER));
     world.store.db().flush().unwrap();
     let path = world.directory.path().join("store");
-    let (world, _) = world.reopen_after(|| crate::db::mark(&path, crate::db::DAMAGED).unwrap());
+    let (world, _) = world.reopen_after(|| crate::directory::mark(&path, crate::directory::DAMAGED).unwrap());
     flip(&world.store, Target::Tail(segment(0), 0), 12).unwrap();
     world.store.quarantine(&segment(0), &SeqSet::from_range(0..1)).unwrap();
     let found = search(&path, MARKER);

@@ -74,7 +74,8 @@ fn a_growing_segment_is_known_without_the_headers_of_other_times() {
         world.store.seal(&segment(0), seq..seq + 1).unwrap();
     }
     let newest = TimeRange { start: Timestamp::from_nanos(at(180)), end: Timestamp::MAX };
-    let known = |range| Some(world.store.db().view().known_extents(&segment(0), &range)?.headers.len());
+    let known_extents = &world.store.db().known_extents;
+    let known = |range| Some(known_extents.find(known_extents.version(), &segment(0), &range)?.headers.len());
     assert_eq!(world.rows("default", &[segment(0)], newest).0.len(), 10);
     world.append(&segment(0), 20, &[BatchRows::plain(1, 200, 3)]);
     assert_eq!((known(newest), known(ALWAYS)), (Some(2), None));

@@ -8,7 +8,7 @@ use logmesh_base::rows::{LineText, Rows};
 use logmesh_base::time::TimeRange;
 
 use crate::block::BlockRows;
-use crate::db::ReadError;
+use crate::error::ReadError;
 use crate::header::BlockEntry;
 use crate::old::block::Lazy;
 use crate::old::columns::BlockDecoder;

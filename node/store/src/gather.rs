@@ -5,21 +5,11 @@ use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
 
 use crate::cores;
-use crate::db::{ReadError, View};
-use crate::ledger::Held;
-use crate::object::ExtentCopy;
+use crate::db::View;
+use crate::error::ReadError;
+use crate::held::Held;
+use crate::object::{ExtentCopy, Gathered};
 use crate::store::Store;
-
-/// The result of [`Store::extents_for_object`].
-#[derive(Clone, Debug, Default)]
-pub struct Gathered {
-    /// Verified extents, which have only requested batches, each once.
-    pub extents: Vec<ExtentCopy>,
-    /// Batches whose bytes are missing or do not match their id, although the ledger lists them.
-    pub damaged: SeqSet,
-    /// Batches that did not fit into the limit.
-    pub rest: SeqSet,
-}
 
 impl Store {
     /// Returns the batches `seqs` of `segment` as extents, until these have `bytes_max` or a few extents more. Skips batches

@@ -10,27 +10,18 @@ use logmesh_base::id::DeletionId;
 use logmesh_base::segment::{SegmentId, Window};
 use rocksdb::WriteBatch;
 
-use crate::db::{Db, ReadError, WriteError};
+use crate::db::{Db, SETTING_VERSION};
+use crate::error::{ReadError, WriteError};
 use crate::keys::Family;
-use crate::writer::SETTING_VERSION;
 
 /// An erasure, and the windows that may have its records.
 pub type Reach = (DeletionId, RangeInclusive<Window>);
 
-/// The part of the marks that is in memory.
-#[derive(Default)]
-pub(crate) struct Marks {
-    /// The windows whose purge has begun or ended. Removals from them need another one. `None` until it is read.
-    purged: Option<Vec<RangeInclusive<Window>>>,
-    /// The segment that is being checked, unless its extents have changed since the check began.
-    checking: Option<SegmentId>,
-}
-
 /// The work of one purge.
-pub(super) struct Unpurged {
-    pub(super) windows: Vec<RangeInclusive<Window>>,
+pub(crate) struct Unpurged {
+    pub(crate) windows: Vec<RangeInclusive<Window>>,
     /// Whether an erasure has never been purged.
-    pub(super) has_new: bool,
+    pub(crate) has_new: bool,
     /// The marks of residue, with their values.
     residue: BTreeMap<Box<[u8]>, Box<[u8]>>,
     /// The next value of [`PURGED`], if it changes.
@@ -39,7 +30,7 @@ pub(super) struct Unpurged {
 
 impl Db {
     /// Begins the check of a segment. Returns whether its extents are known to be clean under `key`.
-    pub(super) fn begin_check(&self, segment: &SegmentId, key: [u8; 16]) -> Result<bool, WriteError> {
+    pub(crate) fn begin_check(&self, segment: &SegmentId, key: [u8; 16]) -> Result<bool, WriteError> {
         // With the lock, no change of the segment is half done.
         let _changing = self.changing.lock();
         self.marks.lock().checking = Some(*segment);
@@ -52,7 +43,7 @@ impl Db {
     }
 
     /// Notes that all extents of a segment are clean under `key`, unless they have changed since [`Db::begin_check`].
-    pub(super) fn finish_check(&self, segment: &SegmentId, key: [u8; 16]) -> Result<(), WriteError> {
+    pub(crate) fn finish_check(&self, segment: &SegmentId, key: [u8; 16]) -> Result<(), WriteError> {
         let _changing = self.changing.lock();
         // An older release would change extents and leave the mark.
         if self.marks.lock().checking.take() != Some(*segment) || self.format.written() < DiskFormat::Six {
@@ -93,7 +84,7 @@ impl Db {
     }
 
     /// Returns the windows of new erasures, and those with residue.
-    pub(super) fn begin_purge(&self, erasures: &[Reach]) -> Result<Unpurged, ReadError> {
+    pub(crate) fn begin_purge(&self, erasures: &[Reach]) -> Result<Unpurged, ReadError> {
         let _changing = self.changing.lock();
         let known = self.mark(PURGED)?.unwrap_or_default();
         self.marks.lock().purged = Some(erasures.iter().map(|(_, windows)| windows.clone()).collect());
@@ -113,7 +104,7 @@ impl Db {
     }
 
     /// Notes that a purge is done. Marks that were written again in the meantime stay.
-    pub(super) fn finish_purge(&self, done: &Unpurged) -> Result<(), WriteError> {
+    pub(crate) fn finish_purge(&self, done: &Unpurged) -> Result<(), WriteError> {
         let _changing = self.changing.lock();
         let (family, view, mut batch) = (self.family(Family::Settings), self.view(), WriteBatch::default());
         for (key, value) in &done.residue {
@@ -143,7 +134,7 @@ impl Db {
 }
 
 /// Returns the window with which a key begins.
-pub(super) fn window_of(key: &[u8]) -> Option<Window> {
+pub(crate) fn window_of(key: &[u8]) -> Option<Window> {
     key.first_chunk().map(|bytes| Window(u32::from_be_bytes(*bytes)))
 }
 

@@ -1,0 +1,96 @@
+//! Writes the files with the parts of extents, and removes parts from RocksDB's own files.
+
+use std::fs::File;
+use std::num::NonZeroU64;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use rocksdb::{IngestExternalFileOptions, Range, SstFileWriter, WriteBatch};
+use rustix::fs::{Advice, fadvise};
+
+use crate::db::Db;
+use crate::directory::staging;
+use crate::error::WriteError;
+use crate::keys::{Family, Home, Place};
+use crate::stats::Counters;
+
+impl Db {
+    /// Writes the row order and the blocks of an extent durably to a file of their own.
+    pub(crate) fn ingest(&self, parts: &[(Vec<u8>, &[u8])]) -> Result<(), WriteError> {
+        self.write_file(&mut |file| {
+            parts.iter().try_for_each(|(key, value)| file.put(key, value)).map_err(|error| self.write_failed(error))
+        })
+    }
+
+    /// Adds a file with parts of extents to [`Family::Blocks`] durably, without the write-ahead log. `fill` writes the
+    /// entries in the order of their keys. Readers do not see them until an extent's header refers to them.
+    pub(crate) fn write_file(&self, fill: &mut Fill<'_>) -> Result<(), WriteError> {
+        let path = staging(&self.path).join(format!("{}.sst", self.next_generation()));
+        let result = self.ingest_from(&path, fill);
+        if result.is_err() {
+            // The failure may have left the database read-only. Make the next `check_background` test this with a
+            // write.
+            self.background_errors.store(u64::MAX, Ordering::Relaxed);
+            // Ignore errors: RocksDB may have moved the file already, and the next start removes leftover files.
+            let _ = std::fs::remove_file(&path);
+        }
+        result
+    }
+
+    fn ingest_from(&self, path: &Path, fill: &mut Fill<'_>) -> Result<(), WriteError> {
+        let failed = |error| self.write_failed(error);
+        let mut writer = SstFileWriter::create(&self.block_options);
+        writer.open(path).map_err(failed)?;
+        fill(&mut writer)?;
+        writer.finish().map_err(failed)?;
+        Counters::add(&self.counters.file_bytes, writer.file_size());
+        // Only the speed of later reads depends on this.
+        let _ = prefetch(path, writer.file_size());
+        let mut options = IngestExternalFileOptions::default();
+        // Older snapshots may see the file, because none of their headers refers to it. Hiding it would make RocksDB rewrite
+        // the file, and a file cannot be deleted while it is being rewritten.
+        options.set_snapshot_consistency(false);
+        options.set_move_files(true);
+        self.rocks.ingest_external_file_cf_opts(self.family(Family::Blocks), &options, vec![path]).map_err(failed)
+    }
+
+    /// Removes the row order and blocks of extents. For extents in files of RocksDB, adds the removal to `batch`. Returns
+    /// the other extents. The caller must pass these to [`Db::retire`] after writing `batch`.
+    pub(crate) fn remove_parts(&self, places: impl Iterator<Item = Place>, batch: &mut WriteBatch) -> Vec<Place> {
+        let (files, shared): (Vec<_>, Vec<_>) = places.partition(|place| place.home != Home::Shared);
+        for place in shared {
+            self.note_dropped_small(&place);
+            let (start, end) = place.bounds();
+            batch.delete_range_cf(self.family(place.family()), start, end);
+        }
+        files
+    }
+
+    /// Records that the extent at `place` in [`Family::SmallBlocks`] is about to be removed.
+    fn note_dropped_small(&self, place: &Place) {
+        let bytes = self.bytes_on_disk(place);
+        self.waste.lock().small_bytes += bytes;
+    }
+
+    /// Returns the size of an extent in the files, to within one of RocksDB's blocks. Reads only indexes.
+    pub(crate) fn bytes_on_disk(&self, place: &Place) -> u64 {
+        let (start, end) = (place.key(0), place.key(u32::MAX as usize));
+        self.rocks.get_approximate_sizes_cf(self.family(place.family()), &[Range::new(&start, &end)]).iter().sum()
+    }
+}
+
+/// Asks the kernel to load a file of `len` bytes into the page cache, without waiting for it. RocksDB's writer evicts the
+/// file, although replication, packing and most searches read the newest files.
+fn prefetch(path: &Path, len: u64) -> std::io::Result<()> {
+    let file = File::open(path)?;
+    for offset in (0..len).step_by(PREFETCH_BYTES.get() as usize) {
+        fadvise(&file, offset, Some(PREFETCH_BYTES), Advice::WillNeed)?;
+    }
+    Ok(())
+}
+
+/// Writes the entries of a new file.
+pub(crate) type Fill<'a> = dyn FnMut(&mut SstFileWriter<'_>) -> Result<(), WriteError> + 'a;
+
+/// Linux loads at most the disk's `read_ahead_kb` for one request. This is its default.
+const PREFETCH_BYTES: NonZeroU64 = NonZeroU64::new(128 << 10).expect("not zero");

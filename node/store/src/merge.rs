@@ -1,0 +1,107 @@
+//! Copies the extents of several files to a new pack.
+//!
+//! The bytes are copied unchanged. Readers use a pack only when one atomic write has changed the headers of its extents,
+//! so a crash at any moment leaves either the old files or the pack unused, and the next start deletes them. The bytes of
+//! an extent that is dropped or replaced stay in the pack until `reclaim` rewrites it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logmesh_base::format::DiskFormat;
+use logmesh_base::segment::{Class, SegmentId, Window};
+use rocksdb::WriteBatch;
+
+use crate::db::Db;
+use crate::error::{ReadError, WriteError};
+use crate::extent::{HEADER_AT, place_bytes, place_of};
+use crate::keys::{Contents, Family, Pack, Place, extent_key, in_pack};
+use crate::known_extents::Change;
+
+/// A file of [`Family::Blocks`], and its size.
+pub(crate) type BlockFile = (Contents, u64);
+
+impl Db {
+    /// Returns the files of extents and the packs, by window and class.
+    pub(crate) fn block_files(&self) -> Result<BTreeMap<(Window, Class), Vec<BlockFile>>, ReadError> {
+        let mut windows: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for file in self.rocks.live_files().map_err(ReadError::Unreadable)? {
+            let is_ours = file.column_family_name == Family::Blocks.name();
+            if let Some(contents) = file.start_key.filter(|_| is_ours).and_then(|key| Contents::parse(&key)) {
+                let class = contents.class(&file.end_key.unwrap_or_default());
+                windows.entry((contents.window(), class)).or_default().push((contents, file.size as u64));
+            }
+        }
+        Ok(windows)
+    }
+
+    /// Copies the extents of `files` to a new pack. Returns the number of files that are no longer needed.
+    pub(crate) fn merge(&self, window: Window, files: &[BlockFile]) -> Result<usize, WriteError> {
+        if !self.disk.may_use_reserve(files.iter().map(|(_, bytes)| bytes).sum()) {
+            return Err(WriteError::DiskFull);
+        }
+        self.raise_format(DiskFormat::Five)?;
+        let pack = Pack { window, number: self.next_generation() };
+        let copied = self.copy(files, pack)?;
+        let moved = self.redirect(&copied, pack);
+        // After any other error, the pack may be in use at the next start.
+        if matches!(moved, Ok(0) | Err(WriteError::Read(_))) {
+            self.delete_file(&pack.bounds());
+        }
+        tracing::debug!(files = files.len(), extents = copied.len(), "files of extents merged");
+        moved.map(|_| files.len())
+    }
+
+    /// Writes the extents of `files` to the file of `pack`. Skips damaged extents. Returns the old places of the others.
+    fn copy(&self, files: &[BlockFile], pack: Pack) -> Result<Vec<Place>, WriteError> {
+        let view = self.view();
+        let mut places = Vec::new();
+        for (contents, _) in files {
+            match contents {
+                Contents::Extent(place) => places.extend(view.is_at(place)?.then_some(*place)),
+                Contents::Pack(old) => places.extend(view.packed(*old)?.0),
+            }
+        }
+        // RocksDB needs the keys in order.
+        places.sort_by_key(|place| extent_key(&place.id));
+        let mut copied = Vec::new();
+        self.write_file(&mut |file| {
+            let ids: Vec<u8> = places.iter().flat_map(|place| extent_key(&place.id)).collect();
+            file.put(pack.key(), ids).map_err(|error| self.write_failed(error))?;
+            for place in &places {
+                let sealed = match view.sealed(&place.id) {
+                    Err(ReadError::Damaged) => continue,
+                    read => read?,
+                };
+                for (key, piece) in sealed.entries(&in_pack(place.id, pack)) {
+                    file.put(key, piece).map_err(|error| self.write_failed(error))?;
+                }
+                copied.push(*place);
+            }
+            Ok(())
+        })?;
+        Ok(copied)
+    }
+
+    /// Lets readers use `pack` for the extents at `places`, except those that were dropped or replaced meanwhile. Returns
+    /// the number of these extents.
+    fn redirect(&self, places: &[Place], pack: Pack) -> Result<usize, WriteError> {
+        let _changing = self.changing.lock();
+        for segment in places.iter().map(|place| place.id.segment).collect::<BTreeSet<SegmentId>>() {
+            self.finish_drop(&segment)?;
+        }
+        let view = self.view();
+        let (mut batch, mut moved) = (WriteBatch::default(), Vec::new());
+        for place in places {
+            let Some(mut value) = view.header_value(&place.id)? else { continue };
+            if place_of(place.id, &value) == Some(*place) {
+                value[..HEADER_AT].copy_from_slice(&place_bytes(&in_pack(place.id, pack)));
+                batch.put_cf(self.family(Family::Extents), extent_key(&place.id), value);
+                moved.push(*place);
+            }
+        }
+        drop(view);
+        self.known_extents.change(Change::Rewrite, moved.iter().map(|place| place.id.segment), || self.write(batch))?;
+        let count = moved.len();
+        self.retire(moved);
+        Ok(count)
+    }
+}
