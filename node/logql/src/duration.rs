@@ -1,11 +1,8 @@
 //! Parses and prints durations and byte sizes, as in queries and in the values of labels.
 
 use std::fmt;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-
-use crate::error::TimeError;
 
 /// A signed duration in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,16 +37,6 @@ impl fmt::Display for Nanoseconds {
         }
         Ok(())
     }
-}
-
-/// Parses a duration in the parameters of a request (`step`, `interval`, `since`): `5m`, `1h30m`, `1.5h`, `300ms`,
-/// `2d`, or a plain number of seconds.
-pub fn parse_duration(text: &str) -> Result<Duration, TimeError> {
-    let duration = match text.parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => nanoseconds(text).map(|span| Duration::from_nanos(span.0.unsigned_abs())),
-    };
-    duration.ok_or_else(|| TimeError::Duration(text.to_owned()))
 }
 
 /// Parses a duration with any unit of LogQL.
@@ -251,16 +238,6 @@ mod tests {
         ];
         for (text, nanos) in cases {
             assert_eq!(nanoseconds(text).map(|span| span.0), nanos, "{text}");
-        }
-    }
-
-    #[test]
-    fn request_durations_are_parsed() {
-        assert_eq!(parse_duration("15"), Ok(Duration::from_secs(15)));
-        assert_eq!(parse_duration("0.5"), Ok(Duration::from_millis(500)));
-        assert_eq!(parse_duration("1m"), Ok(Duration::from_secs(60)));
-        for bad in ["-1", "NaN", "inf", "1e300", "x", "", "-5m"] {
-            assert_eq!(parse_duration(bad), Err(TimeError::Duration(bad.to_owned())), "{bad}");
         }
     }
 

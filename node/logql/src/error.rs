@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::interrupt::Interrupted;
+use crate::regexes::RegexError;
+
 /// The text of a query is not valid LogQL.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("parse error {}: {message}", place(*line, *column))]
@@ -61,13 +64,8 @@ pub enum PlanError {
         max: u64,
     },
     /// A regular expression is invalid or too large.
-    #[error("invalid regular expression {pattern:?}: {reason}")]
-    Regex {
-        /// The regular expression.
-        pattern: String,
-        /// The compiler's error.
-        reason: String,
-    },
+    #[error(transparent)]
+    Regex(#[from] RegexError),
     /// A pattern of literals and captures is invalid.
     #[error("invalid pattern {pattern:?}: {reason}")]
     Pattern {
@@ -137,7 +135,7 @@ pub enum EvalError {
     #[error("{0}")]
     Matching(String),
     /// The client no longer waits for the result.
-    #[error("the query was cancelled")]
+    #[error("{}", Interrupted)]
     Interrupted,
     /// The partial result of a peer does not match the plan.
     #[error("a partial result does not match the query: {0}")]
@@ -148,6 +146,12 @@ pub enum EvalError {
          a longer step or select fewer lines"
     )]
     MemoryMax(u64),
+}
+
+impl From<Interrupted> for EvalError {
+    fn from(_: Interrupted) -> Self {
+        Self::Interrupted
+    }
 }
 
 /// A timestamp or duration is invalid.

@@ -5,11 +5,16 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::error::EvalError;
+use thiserror::Error;
 
 /// A flag that cancels a query. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Interrupt(Arc<AtomicBool>);
+
+/// The work was cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("the query was cancelled")]
+pub struct Interrupted;
 
 impl Interrupt {
     /// Cancels all work that checks this flag. This cannot be undone.
@@ -23,8 +28,8 @@ impl Interrupt {
     }
 
     /// Fails if the work was cancelled.
-    pub(crate) fn check(&self) -> Result<(), EvalError> {
-        if self.is_raised() { Err(EvalError::Interrupted) } else { Ok(()) }
+    pub(crate) fn check(&self) -> Result<(), Interrupted> {
+        if self.is_raised() { Err(Interrupted) } else { Ok(()) }
     }
 
     /// Runs `work` on this thread and makes this flag available to deeply nested code, such as searches with regular

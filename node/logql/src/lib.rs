@@ -56,14 +56,14 @@ pub use ast::{
 };
 pub use budget::{Budget, Lease, Pool};
 pub use distribution::Distribution;
-pub use duration::{Nanoseconds, parse_duration};
+pub use duration::Nanoseconds;
 pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names, in_plain_words};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{CompactSum, ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
 pub use groups::{GroupsPart, Pass, limit_threads};
-pub use interrupt::Interrupt;
+pub use interrupt::{Interrupt, Interrupted};
 pub use miner::{
     CLUSTERS_MAX, LevelPart, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner,
     merge_patterns,
@@ -75,7 +75,7 @@ pub use plan::{
     QueryParams, VALUES_MAX, dynamic_step, plan,
 };
 pub use predicate::Predicate;
-pub use regexes::translate_regex;
+pub use regexes::{RegexError, translate_regex};
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
 pub use root::{Merge, MergedEntry, Scanner};
@@ -91,4 +91,4 @@ pub use template::{
     AlertData, AlertTemplate, Names, OUTPUT_BYTES_MAX, STEPS_MAX, TEMPLATE_BYTES_MAX, TEMPLATE_NESTING_MAX, Template,
     TemplateError, TemplateFailure, TemplateQueries, TemplateRow, TemplateSample, read_go_time,
 };
-pub use time::parse_timestamp;
+pub use time::{parse_duration, parse_timestamp};

@@ -5,6 +5,8 @@ mod log;
 mod metric;
 mod stage;
 
+use std::error::Error;
+
 use crate::ast::{Expr, RangeOp, Selector, VectorOp};
 use crate::error::{ParseError, PlanError};
 use crate::lexer::{Symbol, Token, TokenKind, lex};
@@ -185,7 +187,7 @@ impl<'t> Parser<'t> {
 
     /// Counts the regular expression at byte `at`. Fails if it did not compile, or if the query has more than
     /// [`REGEXES_MAX`] regular expressions.
-    fn check_regex<T>(&mut self, at: usize, compiled: Result<T, PlanError>) -> Result<(), ParseError> {
+    fn check_regex<T>(&mut self, at: usize, compiled: Result<T, impl Error>) -> Result<(), ParseError> {
         self.regexes += 1;
         if self.regexes > REGEXES_MAX {
             let message = format!("the query has more than {REGEXES_MAX} regular expressions");
@@ -195,7 +197,7 @@ impl<'t> Parser<'t> {
     }
 
     /// Converts an error in `compiled` to a parse error at byte `at`.
-    fn check<T>(&self, at: usize, compiled: Result<T, PlanError>) -> Result<(), ParseError> {
+    fn check<T>(&self, at: usize, compiled: Result<T, impl Error>) -> Result<(), ParseError> {
         compiled.map(|_| ()).map_err(|error| ParseError::at(self.text, at, error.to_string()))
     }
 

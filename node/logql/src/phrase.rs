@@ -3,8 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use crate::error::PlanError;
-use crate::regexes::{LineRegex, line_regex};
+use crate::regexes::{LineRegex, RegexError, line_regex};
 
 /// Adjacent words to search for.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +36,7 @@ impl<'a> Phrase<'a> {
     }
 
     /// Returns the regular expression that finds the phrase.
-    pub(crate) fn compile(&self) -> Result<Arc<LineRegex>, PlanError> {
+    pub(crate) fn compile(&self) -> Result<Arc<LineRegex>, RegexError> {
         let mut regex = String::new();
         if !self.is_open_before && self.text.starts_with(is_in_word) {
             // An escape or a colour code before a word ends with a letter or a digit.

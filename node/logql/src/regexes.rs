@@ -14,8 +14,8 @@ use logmesh_base::rows::Automaton;
 use regex::bytes::{Regex as BytesRegex, RegexBuilder as BytesRegexBuilder};
 use regex::{Captures, Regex, RegexBuilder};
 use regex_automata::nfa::thompson::NFA;
+use thiserror::Error;
 
-use crate::error::PlanError;
 pub(crate) use automaton::LineAutomaton;
 pub(crate) use expand::expand;
 pub(crate) use grouped::{GroupRegex, grouped};
@@ -27,6 +27,16 @@ pub(crate) use literals::Literals;
 const REGEX_BYTES_MAX: usize = 2 << 20;
 /// Maximum nesting of groups.
 const REGEX_NESTING_MAX: u32 = 100;
+
+/// A regular expression is invalid or too large.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("invalid regular expression {pattern:?}: {reason}")]
+pub struct RegexError {
+    /// The regular expression.
+    pub pattern: String,
+    /// The compiler's error.
+    pub reason: String,
+}
 
 /// A regular expression for text. Its dot does not match newlines. Every search takes less than about a second or can
 /// be cancelled (see [`crate::Interrupt::within`]).
@@ -51,7 +61,7 @@ pub(crate) enum Groups<'r, 't> {
 }
 
 impl TextRegex {
-    fn new(pattern: &str, translated: &str) -> Result<Self, PlanError> {
+    fn new(pattern: &str, translated: &str) -> Result<Self, RegexError> {
         let quick = RegexBuilder::new(translated).size_limit(REGEX_BYTES_MAX).nest_limit(REGEX_NESTING_MAX).build();
         let quick = quick.map_err(|error| invalid(pattern, &error.to_string()))?;
         let interruptible = Interruptible::new(translated, true).map_err(|error| invalid(pattern, &error))?;
@@ -117,12 +127,12 @@ impl<'t> Groups<'_, 't> {
 }
 
 /// Compiles an expression that must match the whole text, as in label matchers.
-pub(crate) fn anchored(pattern: &str) -> Result<TextRegex, PlanError> {
+pub(crate) fn anchored(pattern: &str) -> Result<TextRegex, RegexError> {
     TextRegex::new(pattern, &format!("\\A(?:{})\\z", translate_regex(pattern)?))
 }
 
 /// Compiles an expression that may match anywhere in a text.
-pub(crate) fn searching(pattern: &str) -> Result<TextRegex, PlanError> {
+pub(crate) fn searching(pattern: &str) -> Result<TextRegex, RegexError> {
     TextRegex::new(pattern, &translate_regex(pattern)?)
 }
 
@@ -163,7 +173,7 @@ impl LineRegex {
 }
 
 /// Compiles an expression for line filters.
-pub(crate) fn unanchored(pattern: &str) -> Result<LineRegex, PlanError> {
+pub(crate) fn unanchored(pattern: &str) -> Result<LineRegex, RegexError> {
     let translated = translate_regex(pattern)?;
     let quick = BytesRegexBuilder::new(&translated)
         .dot_matches_new_line(true)
@@ -178,14 +188,14 @@ pub(crate) fn unanchored(pattern: &str) -> Result<LineRegex, PlanError> {
 }
 
 /// Translates an expression from Go's dialect to that of the `regex` crate.
-pub fn translate_regex(pattern: &str) -> Result<String, PlanError> {
-    dialect::rewrite(pattern).map_err(|reason| PlanError::Regex { pattern: pattern.to_owned(), reason })
+pub fn translate_regex(pattern: &str) -> Result<String, RegexError> {
+    dialect::rewrite(pattern).map_err(|reason| RegexError { pattern: pattern.to_owned(), reason })
 }
 
-fn invalid(pattern: &str, error: &str) -> PlanError {
+fn invalid(pattern: &str, error: &str) -> RegexError {
     // The syntax errors of the `regex` crate have several lines. Only the last one contains the reason.
     let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-    PlanError::Regex { pattern: pattern.to_owned(), reason }
+    RegexError { pattern: pattern.to_owned(), reason }
 }
 
 #[cfg(test)]
@@ -281,7 +291,7 @@ mod tests {
     #[test]
     fn invalid_and_oversized_expressions_are_rejected() {
         for pattern in ["(", "{3}", "a{10000000}", r"(\pL{500}){500}", &"(".repeat(5_000), "[", r"\8"] {
-            assert!(matches!(anchored(pattern), Err(PlanError::Regex { .. })), "{}", pattern.len());
+            assert!(matches!(anchored(pattern), Err(RegexError { .. })), "{}", pattern.len());
             assert!(unanchored(pattern).is_err());
         }
     }

@@ -1,9 +1,11 @@
-//! Parses the timestamps in request parameters.
+//! Parses the timestamps and durations in request parameters.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
 
+use crate::duration::nanoseconds;
 use crate::error::TimeError;
 
 /// Parses a timestamp. Numbers with a decimal point or an exponent are seconds. Integers of at most ten digits are
@@ -22,6 +24,16 @@ pub fn parse_timestamp(text: &str) -> Result<Timestamp, TimeError> {
     }
     let time = jiff::Timestamp::from_str(text).map_err(|_| bad())?;
     i64::try_from(time.as_nanosecond()).map(Timestamp::from_nanos).map_err(|_| bad())
+}
+
+/// Parses a duration in the parameters of a request (`step`, `interval`, `since`): `5m`, `1h30m`, `1.5h`, `300ms`,
+/// `2d`, or a plain number of seconds.
+pub fn parse_duration(text: &str) -> Result<Duration, TimeError> {
+    let duration = match text.parse::<f64>() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => nanoseconds(text).map(|span| Duration::from_nanos(span.0.unsigned_abs())),
+    };
+    duration.ok_or_else(|| TimeError::Duration(text.to_owned()))
 }
 
 /// Parses decimal seconds. Without an exponent, the result is exact. With an exponent, it has the precision of a float.
@@ -70,6 +82,16 @@ mod tests {
         ];
         for (text, nanos) in cases {
             assert_eq!(parse_timestamp(text).ok().map(Timestamp::as_nanos), nanos, "{text}");
+        }
+    }
+
+    #[test]
+    fn request_durations_are_parsed() {
+        assert_eq!(parse_duration("15"), Ok(Duration::from_secs(15)));
+        assert_eq!(parse_duration("0.5"), Ok(Duration::from_millis(500)));
+        assert_eq!(parse_duration("1m"), Ok(Duration::from_secs(60)));
+        for bad in ["-1", "NaN", "inf", "1e300", "x", "", "-5m"] {
+            assert_eq!(parse_duration(bad), Err(TimeError::Duration(bad.to_owned())), "{bad}");
         }
     }
 }

@@ -83,7 +83,7 @@ impl SampleRunner {
                 }
             }
         }
-        self.interrupt.check()
+        Ok(self.interrupt.check()?)
     }
 
     /// Returns the samples.

@@ -6,8 +6,7 @@ use regex_automata::MatchKind;
 use regex_automata::util::prefilter::Prefilter;
 use regex_syntax::hir::Look;
 
-use super::{Literals, REGEX_NESTING_MAX, TextRegex, translate_regex};
-use crate::error::PlanError;
+use super::{Literals, REGEX_NESTING_MAX, RegexError, TextRegex, translate_regex};
 
 /// A regular expression with at least one named group.
 #[derive(Clone, Debug)]
@@ -25,18 +24,18 @@ pub(crate) struct GroupRegex {
 }
 
 /// Compiles an expression with at least one named group.
-pub(crate) fn grouped(pattern: &str) -> Result<GroupRegex, PlanError> {
+pub(crate) fn grouped(pattern: &str) -> Result<GroupRegex, RegexError> {
     let translated = translate_regex(pattern)?;
     let regex = TextRegex::new(pattern, &translated)?;
     let named = |(at, name): (usize, Option<&str>)| name.map(|name| (at, name.to_owned()));
     let groups: Vec<(usize, String)> = regex.quick.capture_names().enumerate().filter_map(named).collect();
     if let Some((_, name)) = groups.iter().find(|(_, name)| name.contains(['.', '[', ']'])) {
         let reason = format!("invalid named capture {name:?}");
-        return Err(PlanError::Regex { pattern: pattern.to_owned(), reason });
+        return Err(RegexError { pattern: pattern.to_owned(), reason });
     }
     if groups.is_empty() {
         let reason = "at least one named capture must be supplied, such as (?P<name>…)".to_owned();
-        return Err(PlanError::Regex { pattern: pattern.to_owned(), reason });
+        return Err(RegexError { pattern: pattern.to_owned(), reason });
     }
     let hir = regex_syntax::ParserBuilder::new().nest_limit(REGEX_NESTING_MAX).build().parse(&translated).ok();
     let hir = hir.filter(|hir| !hir.properties().look_set_prefix().contains(Look::Start));

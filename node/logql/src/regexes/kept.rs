@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{LineRegex, unanchored};
-use crate::error::PlanError;
+use super::{LineRegex, RegexError, unanchored};
 
 /// Compiles an expression for line filters, unless it is one of the latest.
-pub(crate) fn line_regex(pattern: &str) -> Result<Arc<LineRegex>, PlanError> {
+pub(crate) fn line_regex(pattern: &str) -> Result<Arc<LineRegex>, RegexError> {
     let mut kept = KEPT.lock();
     if let Some(found) = kept.iter().position(|(other, _)| other == pattern).and_then(|at| kept.remove(at)) {
         let regex = found.1.clone();

@@ -7,8 +7,7 @@ use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STAN
 use base64::{DecodeError, Engine as _};
 
 use super::CallResult;
-use crate::error::EvalError;
-use crate::interrupt::Interrupt;
+use crate::interrupt::{Interrupt, Interrupted};
 use crate::regexes::{Groups, TextRegex, expand};
 use crate::template::OUTPUT_BYTES_MAX;
 use crate::template::arguments::{Arguments, CallError};
@@ -333,7 +332,7 @@ fn each_match<'t>(
     let (mut start, mut taken, mut last_end) = (0, 0, None);
     while start <= source.len() {
         if Interrupt::is_raised_here() {
-            return Err(CallError::Calling(EvalError::Interrupted.to_string()));
+            return Err(CallError::Calling(Interrupted.to_string()));
         }
         let Some(groups) = regex.groups_at(source, start) else { break };
         let Some((from, to)) = groups.span() else { break };
