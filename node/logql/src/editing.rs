@@ -10,7 +10,7 @@ pub use cursor::{Cursor, Expected};
 pub use diagnosis::{Diagnosis, diagnose, in_plain_words};
 
 use crate::ast::{RangeOp, VectorOp};
-use crate::lexer::{skip_blank, token};
+use crate::lexer::{skip_blank, token_len};
 
 /// Returns the names of all functions that can begin a metric query.
 pub fn function_names() -> impl Iterator<Item = &'static str> {
@@ -24,7 +24,7 @@ fn spans(text: &str) -> Vec<Range<usize>> {
     let mut at = skip_blank(text, 0);
     while at < text.len() {
         let rest = &text[at..];
-        let end = at + token(rest, 0).map_or_else(|_| invalid_len(rest), |(_, len)| len);
+        let end = at + token_len(rest).unwrap_or_else(|| invalid_len(rest));
         spans.push(at..end);
         at = skip_blank(text, end);
     }

@@ -95,8 +95,8 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Token>, ParseError> {
     }
 }
 
-/// Skips white space and comments (`#` to the end of the line).
-pub(crate) fn skip_blank(text: &str, mut at: usize) -> usize {
+/// Skips white space and comments (`#` to the end of the line) from byte `at`, and returns the next position.
+pub fn skip_blank(text: &str, mut at: usize) -> usize {
     loop {
         let rest = &text[at..];
         at += rest.len() - rest.trim_start().len();
@@ -105,6 +105,11 @@ pub(crate) fn skip_blank(text: &str, mut at: usize) -> usize {
         }
         at += text[at..].find('\n').unwrap_or(text.len() - at);
     }
+}
+
+/// Returns the length of the token at the start of `text`, or `None` if it is invalid.
+pub fn token_len(text: &str) -> Option<usize> {
+    token(text, 0).ok().map(|(_, end)| end)
 }
 
 /// Returns the token that begins at byte `at`, and its end.

@@ -40,6 +40,7 @@ mod regexes;
 mod repeated;
 mod result;
 mod root;
+mod row_pipeline;
 mod runner;
 mod selector;
 mod series_labels;
@@ -64,12 +65,15 @@ pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
 pub use groups::{GroupsPart, Pass, limit_threads};
 pub use interrupt::{Interrupt, Interrupted};
+pub use lexer::{skip_blank, token_len};
 pub use miner::{
     CLUSTERS_MAX, LevelPart, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner,
     merge_patterns,
 };
-pub use parser::{NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, TERMS_MAX, parse, parse_selector};
+pub use parser::{NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, TERMS_MAX, parse, parse_quantity, parse_selector};
 pub use partial::{Entry, Pane, Partial, SeriesPart};
+pub use phrase::Phrase;
+pub use pipeline::{ERROR, ERROR_DETAILS, FIELDS_MAX, LineTest, RowLabels, push_sanitized};
 pub use plan::{
     CELLS_MAX, Direction, ENTRIES_BYTES_MAX, INNER_SERIES_MAX, PANES_MAX, POINTS_MAX, Part, PartScan, Plan,
     QueryParams, VALUES_MAX, dynamic_step, plan,
@@ -79,9 +83,10 @@ pub use regexes::{RegexError, translate_regex};
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
 pub use root::{Merge, MergedEntry, Scanner};
+pub use row_pipeline::RowPipeline;
 pub use runner::{
     Counter, EntryReader, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Picker, ReadEntry, ReadField,
-    Runner, Stats, label_of, unwrapped,
+    Runner, Stats, label_of, lines_bytes, rows_within, unwrapped,
 };
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;

@@ -7,9 +7,10 @@ mod stage;
 
 use std::error::Error;
 
-use crate::ast::{Expr, RangeOp, Selector, VectorOp};
+use crate::ast::{Expr, Quantity, RangeOp, Selector, VectorOp};
+use crate::duration::Nanoseconds;
 use crate::error::{ParseError, PlanError};
-use crate::lexer::{Symbol, Token, TokenKind, lex};
+use crate::lexer::{Symbol, Token, TokenKind, lex, token};
 use crate::selector::StreamMatcher;
 
 /// Maximum bytes of a query.
@@ -40,6 +41,18 @@ pub fn parse_selector(text: &str) -> Result<StreamMatcher, ParseError> {
     // The parser has already compiled the patterns, so this should not fail. If it does, an error is better than a
     // panic.
     StreamMatcher::new(&selector).map_err(|error: PlanError| ParseError::at(text, 0, error.to_string()))
+}
+
+/// Parses a number, a duration or a size, as in a label filter. Returns `None` for any other text.
+pub fn parse_quantity(text: &str) -> Option<Quantity> {
+    let size = text.strip_prefix('-').unwrap_or(text);
+    let is_negative = size.len() < text.len();
+    match token(size, 0).ok().filter(|(_, end)| *end == size.len())?.0 {
+        TokenKind::Number(number) => Some(Quantity::Number(if is_negative { -number } else { number })),
+        TokenKind::Duration(span) => Some(Quantity::Duration(if is_negative { Nanoseconds(-span.0) } else { span })),
+        TokenKind::Bytes(bytes) if !is_negative => Some(Quantity::Bytes(bytes)),
+        _ => None,
+    }
 }
 
 pub(crate) struct Parser<'t> {

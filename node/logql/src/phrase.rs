@@ -7,9 +7,9 @@ use crate::regexes::{LineRegex, RegexError, line_regex};
 
 /// Adjacent words to search for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Phrase<'a> {
+pub struct Phrase<'a> {
     /// The text without its stars.
-    pub(crate) text: &'a str,
+    pub text: &'a str,
     /// Whether the first word may begin earlier.
     is_open_before: bool,
     /// Whether the last word may continue.
@@ -18,14 +18,14 @@ pub(crate) struct Phrase<'a> {
 
 impl<'a> Phrase<'a> {
     /// Reads the text of a filter. One star at each end lets the word continue there. All other stars are text.
-    pub(crate) fn new(written: &'a str) -> Self {
+    pub fn new(written: &'a str) -> Self {
         let rest = written.strip_prefix('*').unwrap_or(written);
         let text = rest.strip_suffix('*').unwrap_or(rest);
         Self { text, is_open_before: rest.len() < written.len(), is_open_after: text.len() < rest.len() }
     }
 
     /// Returns the text of a filter that takes the stars of `text` literally.
-    pub(crate) fn escape(text: &str) -> String {
+    pub fn escape(text: &str) -> String {
         let star = |is_needed: bool| if is_needed { "*" } else { "" };
         format!("{}{text}{}", star(text.starts_with('*')), star(text.ends_with('*')))
     }

@@ -6,7 +6,8 @@ use logmesh_base::time::TimeRange;
 
 use crate::ast::{LogExpr, Stage};
 use crate::error::PlanError;
-use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
+use crate::pipeline::{Output, Pipeline};
+use crate::row_pipeline::RowPipeline;
 use crate::runner::rows_within;
 use crate::selector::StreamMatcher;
 
@@ -17,10 +18,8 @@ use crate::selector::StreamMatcher;
 #[derive(Debug)]
 pub struct Predicate {
     matcher: StreamMatcher,
-    filters: Pipeline,
+    filters: RowPipeline,
     reads_lines: bool,
-    metadata: Pairs,
-    fields: Fields,
 }
 
 impl Predicate {
@@ -28,10 +27,8 @@ impl Predicate {
     pub fn new(log: &LogExpr) -> Result<Self, PlanError> {
         Ok(Self {
             matcher: StreamMatcher::new(&log.selector)?,
-            filters: Pipeline::new(&log.stages, &Output::FilterOnly)?.testing_all_addresses(),
+            filters: RowPipeline::of(Pipeline::new(&log.stages, &Output::FilterOnly)?.testing_all_addresses()),
             reads_lines: log.stages.iter().any(Stage::reads_line),
-            metadata: Pairs::default(),
-            fields: Fields::default(),
         })
     }
 
@@ -48,23 +45,9 @@ impl Predicate {
     /// Returns the rows of `stream` that are within `time` and match the expression, in ascending order. The selector
     /// must match the stream.
     pub fn passing(&mut self, rows: &Rows, stream: &StreamRows, time: TimeRange) -> Vec<usize> {
-        let range = rows_within(rows, &stream.rows, time);
-        let mut found: Vec<usize> = match self.filters.select(rows, range.clone()) {
-            Selection::All => range.collect(),
-            Selection::Some(found) => found,
-        };
-        if self.filters.has_steps() {
-            found.retain(|row| self.keeps(rows, stream, *row));
-        }
+        let mut found = self.filters.candidates(rows, rows_within(rows, &stream.rows, time));
+        found.retain(|row| self.filters.keeps(rows, &stream.labels, *row));
         found
-    }
-
-    fn keeps(&mut self, rows: &Rows, stream: &StreamRows, row: usize) -> bool {
-        self.metadata.set_metadata(&stream.labels, rows.metadata_of(row));
-        self.fields.clear();
-        let (metadata, fields, timestamp) = (&self.metadata, &mut self.fields, rows.timestamps[row]);
-        let mut labels = RowLabels { stream: &stream.labels, metadata, fields, timestamp };
-        self.filters.keeps(rows.line(row), &mut labels)
     }
 }
 

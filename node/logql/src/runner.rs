@@ -175,7 +175,7 @@ fn tables(leaves: &mut [LeafRunner]) -> Vec<&mut SeriesTable> {
 }
 
 /// Returns the rows of `range` within `time`. `range` must belong to a single stream.
-pub(crate) fn rows_within(rows: &Rows, range: &Range<usize>, time: TimeRange) -> Range<usize> {
+pub fn rows_within(rows: &Rows, range: &Range<usize>, time: TimeRange) -> Range<usize> {
     let Some(timestamps) = rows.timestamps.get(range.clone()) else { return 0..0 };
     let start = timestamps.partition_point(|timestamp| *timestamp < time.start);
     let end = timestamps.partition_point(|timestamp| *timestamp < time.end);
@@ -183,7 +183,7 @@ pub(crate) fn rows_within(rows: &Rows, range: &Range<usize>, time: TimeRange) ->
 }
 
 /// Returns the total size of the lines in `range`.
-pub(crate) fn lines_bytes(rows: &Rows, range: &Range<usize>) -> u64 {
+pub fn lines_bytes(rows: &Rows, range: &Range<usize>) -> u64 {
     match range.end.checked_sub(1) {
         Some(last) if range.start <= last && !rows.line_ends.is_empty() => {
             (rows.line_range(last).end - rows.line_range(range.start).start) as u64

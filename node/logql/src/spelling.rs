@@ -41,11 +41,6 @@ pub(crate) fn boolean(text: &[u8]) -> Option<bool> {
     }
 }
 
-/// Returns whether a number has a point or an exponent with a sign, as programs print floats. `12e345` can be an id.
-pub(crate) fn is_printed_float(number: &str) -> bool {
-    number.contains('.') || number.contains(['e', 'E']) && number[1..].contains(['+', '-'])
-}
-
 /// Returns the digits of a whole number that is printed as a float: `4.0`, Java's `1.2345678E7` or Go's `1e+06`.
 #[inline]
 fn whole_number(text: &[u8]) -> Option<Cow<'_, [u8]>> {

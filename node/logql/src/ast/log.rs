@@ -129,7 +129,7 @@ impl Stage {
     }
 
     /// Returns whether the stage can drop lines.
-    pub(crate) fn is_filter(&self) -> bool {
+    pub fn is_filter(&self) -> bool {
         matches!(self, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::LabelsOrWords(..))
     }
 
@@ -144,7 +144,7 @@ impl Stage {
     }
 
     /// Returns whether the stage can change the line.
-    pub(crate) fn changes_line(&self) -> bool {
+    pub fn changes_line(&self) -> bool {
         match self {
             Stage::Unpack | Stage::Decolorize | Stage::LineFormat(_) => true,
             Stage::LineFilter(_)
@@ -210,7 +210,7 @@ pub struct LineFilter {
 
 impl LineFilter {
     /// Returns whether the filter keeps every line, as `|= ""` and `|~ ""` do.
-    pub(crate) fn keeps_all(&self) -> bool {
+    pub fn keeps_all(&self) -> bool {
         let empty = |pattern: &LinePattern| matches!(pattern, LinePattern::Text(text) if text.is_empty());
         matches!(self.op, LineOp::Contains | LineOp::Match) && self.alternatives.iter().any(empty)
     }

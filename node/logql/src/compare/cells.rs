@@ -9,7 +9,7 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 use super::columns::{Column, Table};
 use super::notation::{price, without_currency};
 use super::{FieldSource, Unit, numbers};
-use crate::spelling::{is_absent, is_printed_float, usual_spelling};
+use crate::spelling::{is_absent, usual_spelling};
 
 /// The values of some lines.
 #[derive(Default)]
@@ -123,6 +123,11 @@ fn rounded(number: f64, text: &str) -> f64 {
     let single = number as f32;
     let is_long = text.len() > 8 && single.is_normal() && single.abs() < 1e5;
     if is_long { format!("{single:e}").parse().unwrap_or(number) } else { number }
+}
+
+/// Returns whether a number has a point or an exponent with a sign, as programs print floats. `12e345` can be an id.
+fn is_printed_float(number: &str) -> bool {
+    number.contains('.') || number.contains(['e', 'E']) && number[1..].contains(['+', '-'])
 }
 
 /// Further missing values of Python, JavaScript, SQL, R, SAS, Weka, web servers and Excel.

@@ -11,7 +11,8 @@ use crate::ast::{Expr, LineFilter, LogExpr, Stage};
 use crate::error::{EvalError, PlanError};
 use crate::interrupt::Interrupt;
 use crate::parser::parse;
-use crate::pipeline::{Fields, LineTest, Output, Pairs, Pipeline, RowLabels, Selection};
+use crate::pipeline::LineTest;
+use crate::row_pipeline::RowPipeline;
 use crate::runner::rows_within;
 use crate::selector::StreamMatcher;
 
@@ -76,7 +77,7 @@ impl SampleRunner {
                 for row in set.candidates(rows, stream, range) {
                     self.interrupt.check()?;
                     let is_taken = &mut is_taken[row - stream.rows.start];
-                    if !*is_taken && set.keeps(rows, &stream.labels, row) {
+                    if !*is_taken && set.filters.keeps(rows, &stream.labels, row) {
                         *is_taken = true;
                         sample.add(hash(seed, rows, row), || set.line(rows, &stream.labels, row));
                     }
@@ -97,34 +98,28 @@ impl SampleRunner {
 struct SetRunner {
     matcher: StreamMatcher,
     range: TimeRange,
-    filters: Pipeline,
+    filters: RowPipeline,
     /// Extracts the fields of lines that begin with `{`.
-    objects: (FieldSource, Pipeline),
+    objects: (FieldSource, RowPipeline),
     /// Extracts the fields of other lines.
-    texts: (FieldSource, Pipeline),
-    metadata: Pairs,
-    fields: Fields,
+    texts: (FieldSource, RowPipeline),
 }
 
 impl SetRunner {
     fn new(log: &LogExpr, range: TimeRange, interrupt: &Interrupt) -> Result<Self, PlanError> {
-        let compile = |stages: &[Stage], output| {
-            Pipeline::new(stages, output).map(|pipeline| pipeline.at(range.end).until(interrupt.clone()))
-        };
+        let prepare = |pipeline: RowPipeline| pipeline.at(range.end).until(interrupt);
         let only_filters = log.stages.iter().all(Stage::is_filter);
         let extractor = |source, parser| match only_filters {
-            true => compile(&[parser], &Output::All).map(|pipeline| (source, pipeline)),
-            false => compile(&log.stages, &Output::All).map(|pipeline| (FieldSource::Query, pipeline)),
+            true => RowPipeline::extracting(&[parser]).map(|pipeline| (source, prepare(pipeline))),
+            false => RowPipeline::extracting(&log.stages).map(|pipeline| (FieldSource::Query, prepare(pipeline))),
         };
         let logfmt = Stage::Logfmt { strict: false, keep_empty: false, fields: Vec::new() };
         Ok(Self {
             matcher: StreamMatcher::new(&log.selector)?,
             range,
-            filters: compile(&log.stages, &Output::FilterOnly)?,
+            filters: prepare(RowPipeline::filtering(&log.stages)?),
             objects: extractor(FieldSource::Json, Stage::Fields)?,
             texts: extractor(FieldSource::Logfmt, logfmt)?,
-            metadata: Pairs::default(),
-            fields: Fields::default(),
         })
     }
 
@@ -134,47 +129,22 @@ impl SetRunner {
             return Vec::new();
         }
         let range = rows_within(rows, &rows_within(rows, &stream.rows, within), self.range);
-        match self.filters.select(rows, range.clone()) {
-            Selection::All => range.collect(),
-            Selection::Some(found) => found,
-        }
-    }
-
-    /// Returns whether a candidate passes the remaining filters.
-    fn keeps(&mut self, rows: &Rows, stream: &Labels, row: usize) -> bool {
-        if !self.filters.has_steps() {
-            return true;
-        }
-        self.filters.keeps(rows.line(row), &mut labels_of((&mut self.metadata, &mut self.fields), rows, stream, row))
+        self.filters.candidates(rows, range)
     }
 
     fn line(&mut self, rows: &Rows, stream: &Labels, row: usize) -> Line {
-        let text = rows.line(row);
-        let is_object = text.trim_ascii_start().starts_with(b"{");
+        let is_object = rows.line(row).trim_ascii_start().starts_with(b"{");
         let (source, extractor) = if is_object { &mut self.objects } else { &mut self.texts };
-        let mut labels = labels_of((&mut self.metadata, &mut self.fields), rows, stream, row);
-        extractor.keeps(text, &mut labels);
+        let labels = extractor.labels(rows, stream, row);
         // A selector cannot match a label that a stage has renamed.
         let stream_source = if labels.stream_changed() { FieldSource::Query } else { FieldSource::Labels };
         let fields = [
             (stream_source, encode(labels.stream_labels())),
             (FieldSource::Metadata, encode(labels.metadata_labels())),
-            (*source, encode(labels.fields.iter())),
+            (*source, encode(labels.parsed_labels())),
         ];
-        Line { timestamp: labels.timestamp, fields }
+        Line { timestamp: rows.timestamps[row], fields }
     }
-}
-
-/// Returns the labels of a row before the first stage.
-fn labels_of<'a>(
-    (metadata, fields): (&'a mut Pairs, &'a mut Fields),
-    rows: &Rows,
-    stream: &'a Labels,
-    row: usize,
-) -> RowLabels<'a> {
-    metadata.set_metadata(stream, rows.metadata_of(row));
-    fields.clear();
-    RowLabels { stream, metadata, fields, timestamp: rows.timestamps[row] }
 }
 
 /// Returns the hash of a row, given that of its stream. All releases must compute the same hash.

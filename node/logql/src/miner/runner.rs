@@ -8,7 +8,7 @@ use super::{Miner, UNKNOWN_LEVEL};
 use crate::ast::LogExpr;
 use crate::error::{EvalError, PlanError};
 use crate::interrupt::Interrupt;
-use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
+use crate::row_pipeline::RowPipeline;
 use crate::runner::{Stats, lines_bytes, rows_within};
 use crate::selector::StreamMatcher;
 
@@ -16,11 +16,9 @@ use crate::selector::StreamMatcher;
 #[derive(Debug)]
 pub struct PatternRunner {
     matcher: StreamMatcher,
-    filters: Pipeline,
+    filters: RowPipeline,
     range: TimeRange,
     miner: Miner,
-    metadata: Pairs,
-    fields: Fields,
     interrupt: Interrupt,
     stats: Stats,
 }
@@ -30,11 +28,9 @@ impl PatternRunner {
     pub fn new(log: &LogExpr, range: TimeRange, step: std::time::Duration) -> Result<Self, PlanError> {
         Ok(Self {
             matcher: StreamMatcher::new(&log.selector)?,
-            filters: Pipeline::new(&log.stages, &Output::FilterOnly)?,
+            filters: RowPipeline::filtering(&log.stages)?,
             range,
             miner: Miner::new(range, step),
-            metadata: Pairs::default(),
-            fields: Fields::default(),
             interrupt: Interrupt::default(),
             stats: Stats::default(),
         })
@@ -43,7 +39,7 @@ impl PatternRunner {
     /// Sets the flag that cancels the query. Once it is raised, [`PatternRunner::add_rows`] fails with
     /// [`EvalError::Interrupted`].
     pub fn until(self, interrupt: &Interrupt) -> Self {
-        Self { filters: self.filters.until(interrupt.clone()), interrupt: interrupt.clone(), ..self }
+        Self { filters: self.filters.until(interrupt), interrupt: interrupt.clone(), ..self }
     }
 
     /// Processes rows. Rows of other streams or outside the time range are ignored.
@@ -52,25 +48,13 @@ impl PatternRunner {
             let range = rows_within(rows, &stream.rows, self.range);
             self.stats.rows += range.len() as u64;
             self.stats.bytes += lines_bytes(rows, &range);
-            let found: Box<dyn Iterator<Item = usize>> = match self.filters.select(rows, range.clone()) {
-                Selection::All => Box::new(range),
-                Selection::Some(found) => Box::new(found.into_iter()),
-            };
-            for row in found {
+            for row in self.filters.candidates(rows, range) {
                 self.interrupt.check()?;
-                let line = rows.line(row);
-                if self.filters.has_steps() {
-                    self.metadata.set_metadata(&stream.labels, rows.metadata_of(row));
-                    self.fields.clear();
-                    let timestamp = rows.timestamps[row];
-                    let (metadata, fields) = (&self.metadata, &mut self.fields);
-                    let mut labels = RowLabels { timestamp, stream: &stream.labels, metadata, fields };
-                    if !self.filters.keeps(line, &mut labels) {
-                        continue;
-                    }
+                if !self.filters.keeps(rows, &stream.labels, row) {
+                    continue;
                 }
                 self.stats.rows_kept += 1;
-                let line = self.filters.line(line);
+                let line = self.filters.line(rows.line(row));
                 let level = stream.labels.value(DETECTED_LEVEL).or_else(|| {
                     let metadata = metadata_pairs(rows.metadata_of(row));
                     metadata.into_iter().find_map(|(name, value)| (name == DETECTED_LEVEL).then_some(value))

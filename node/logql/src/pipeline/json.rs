@@ -18,7 +18,8 @@ use thiserror::Error;
 use super::labels::{FieldSink, TooManyFields, as_text};
 pub(super) use pick::{Place, push_value};
 use text::escape_len;
-pub(crate) use text::{push_sanitized, unescape};
+pub use text::push_sanitized;
+pub(crate) use text::unescape;
 pub(super) use text::{quote_or_backslash, sanitized_len};
 
 /// Why a line is not valid JSON. The messages are those of Loki. They contain no positions, because they become the

@@ -15,15 +15,15 @@ use logmesh_base::varint::take_bytes;
 use changes::Changes;
 
 /// The label with the kind of a pipeline error.
-pub(crate) const ERROR: &str = "__error__";
+pub const ERROR: &str = "__error__";
 /// The label with the details of a pipeline error.
-pub(crate) const ERROR_DETAILS: &str = "__error_details__";
+pub const ERROR_DETAILS: &str = "__error_details__";
 /// The kind of error of a line with more than [`FIELDS_MAX`] fields. The stages `json` and `logfmt` use their own.
 const FIELDS_ERROR: &str = "TooManyFieldsErr";
 /// The suffix for a label whose name is already in use.
 pub(super) const EXTRACTED: &str = "_extracted";
 /// Maximum labels extracted from one line. A line with more labels gets an error, and the excess labels are dropped.
-pub(crate) const FIELDS_MAX: usize = 512;
+pub const FIELDS_MAX: usize = 512;
 
 /// Names and values of labels in a single buffer, which is reused for each line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -182,7 +182,7 @@ impl Fields {
 
 /// All labels of a line.
 #[derive(Debug)]
-pub(crate) struct RowLabels<'a> {
+pub struct RowLabels<'a> {
     /// The labels of its stream.
     pub(crate) stream: &'a Labels,
     /// The metadata of the line. A name that is also a stream label gets the suffix [`EXTRACTED`].
@@ -259,21 +259,26 @@ impl RowLabels<'_> {
     }
 
     /// Returns the labels of the stream with all changes.
-    pub(crate) fn stream_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn stream_labels(&self) -> impl Iterator<Item = (&str, &str)> {
         let changes = &self.fields.changes;
         self.stream.iter().filter(|(name, _)| !changes.hides(name)).chain(changes.stream.iter())
     }
 
     /// Returns whether the labels of the stream were changed.
-    pub(crate) fn stream_changed(&self) -> bool {
+    pub fn stream_changed(&self) -> bool {
         let changes = &self.fields.changes;
         !changes.stream.is_empty() || (changes.hides_any() && self.stream.iter().any(|(name, _)| changes.hides(name)))
     }
 
     /// Returns the metadata with all changes.
-    pub(crate) fn metadata_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn metadata_labels(&self) -> impl Iterator<Item = (&str, &str)> {
         let changes = &self.fields.changes;
         self.metadata.iter().filter(|(name, _)| !changes.hides(name)).chain(changes.metadata.iter())
+    }
+
+    /// Returns the labels that stages have extracted or set.
+    pub fn parsed_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.fields.iter()
     }
 
     /// Sets a label and removes any other label with this name.

@@ -18,7 +18,7 @@ use crate::regexes::{LineRegex, line_regex};
 
 /// A compiled line filter.
 #[derive(Debug)]
-pub(crate) struct LineTest {
+pub struct LineTest {
     /// Whether to drop matching lines instead of keeping them.
     negative: bool,
     /// Whether a line also matches if a value of its metadata does.
@@ -39,7 +39,8 @@ enum Pattern {
 }
 
 impl LineTest {
-    pub(crate) fn new(filter: &LineFilter) -> Result<Self, PlanError> {
+    /// Compiles a filter.
+    pub fn new(filter: &LineFilter) -> Result<Self, PlanError> {
         let negative = match filter.op {
             LineOp::Contains | LineOp::Match | LineOp::Pattern | LineOp::Words => false,
             LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords => true,
@@ -65,7 +66,7 @@ impl LineTest {
     }
 
     /// Returns the filter in the form that a scan of the store applies. `interrupt` cancels it.
-    pub(crate) fn for_scan<'a>(&'a self, interrupt: &'a Interrupt) -> rows::LineTest<'a> {
+    pub fn for_scan<'a>(&'a self, interrupt: &'a Interrupt) -> rows::LineTest<'a> {
         let patterns = self.patterns.iter().map(|pattern| pattern.for_scan(interrupt)).collect();
         rows::LineTest { negative: self.negative, patterns, in_metadata: self.in_metadata }
     }
@@ -78,7 +79,7 @@ impl LineTest {
     }
 
     /// Returns whether a line without metadata passes.
-    pub(crate) fn matches(&self, line: &[u8]) -> bool {
+    pub fn matches(&self, line: &[u8]) -> bool {
         self.patterns.iter().any(|pattern| pattern.matches(line)) != self.negative
     }
 

@@ -4,8 +4,7 @@ use std::net::Ipv6Addr;
 
 use super::{Clause, Term, Test, Value, WordsError};
 use crate::ast::{CompareOp, Quantity};
-use crate::duration::Nanoseconds;
-use crate::lexer::{TokenKind, token};
+use crate::parser::parse_quantity;
 use crate::phrase::Phrase;
 
 /// Returns the clauses of a text.
@@ -95,7 +94,7 @@ fn field(text: &str) -> Option<(Term, &str)> {
     let typed = &text[..text.len() - after.len()];
     let is_address = written.starts_with("//") || written.starts_with([':', '\\']) || typed.parse::<Ipv6Addr>().is_ok();
     let value = match (compare, in_quotes.is_some()) {
-        (Some(op), _) => Value::Compare(op, quantity(written)?),
+        (Some(op), _) => Value::Compare(op, parse_quantity(written)?),
         (None, true) if operator == ":=" || written.is_empty() => Value::Exact(written.to_owned()),
         (None, true) => Value::Like(vec![written.to_owned()]),
         (None, false) if written.is_empty() || is_address => return None,
@@ -146,17 +145,6 @@ fn level(value: &Value) -> Option<&'static str> {
         "warning" => Some("warn"),
         "err" => Some("error"),
         other => LEVELS.into_iter().find(|level| *level == other),
-    }
-}
-
-fn quantity(text: &str) -> Option<Quantity> {
-    let size = text.strip_prefix('-').unwrap_or(text);
-    let is_negative = size.len() < text.len();
-    match token(size, 0).ok().filter(|(_, end)| *end == size.len())?.0 {
-        TokenKind::Number(number) => Some(Quantity::Number(if is_negative { -number } else { number })),
-        TokenKind::Duration(span) => Some(Quantity::Duration(if is_negative { Nanoseconds(-span.0) } else { span })),
-        TokenKind::Bytes(bytes) if !is_negative => Some(Quantity::Bytes(bytes)),
-        _ => None,
     }
 }
 

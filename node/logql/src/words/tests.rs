@@ -5,9 +5,10 @@ use proptest::prelude::{ProptestConfig, Strategy, prop_assert, prop_assert_eq, p
 use proptest::sample::select;
 
 use super::*;
-use crate::ast::{Expr, Stage};
+use crate::ast::{Expr, LabelFilter, Selector, Stage};
 use crate::parser::parse;
-use crate::selector::TextTest;
+use crate::pipeline::LineTest;
+use crate::selector::StreamMatcher;
 
 fn log(text: &str) -> LogExpr {
     let Ok(Expr::Log(log)) = parse(text) else { panic!("{text}: {:?}", parse(text)) };
@@ -141,13 +142,15 @@ proptest! {
     fn text_in_quotes_finds_itself_and_is_no_pattern(text in typed().prop_filter("a value", |text| !text.is_empty())) {
         let words = Words::read(&format!("{0} f:{0}", quote(&text))).unwrap();
         let query = words.query(&all_streams());
-        let [Stage::LineFilter(phrase), Stage::Fields, Stage::LabelFilter(crate::LabelFilter::Text(value))] = &query.stages[..]
+        let [Stage::LineFilter(phrase), Stage::Fields, Stage::LabelFilter(LabelFilter::Text(value))] = &query.stages[..]
         else {
             panic!("{query}")
         };
-        let (phrase, value) = (crate::pipeline::LineTest::new(phrase).unwrap(), TextTest::new(value).unwrap());
-        prop_assert!(phrase.matches(text.as_bytes()) && value.matches(&text));
-        prop_assert!(!phrase.matches(b"") && !value.matches("") && !value.matches(&(text.clone() + "x")));
+        let phrase = LineTest::new(phrase).unwrap();
+        let value = StreamMatcher::new(&Selector { matchers: vec![value.clone()] }).unwrap();
+        let matches = |text: &str| value.decide(|_| Some(text)).unwrap();
+        prop_assert!(phrase.matches(text.as_bytes()) && matches(&text));
+        prop_assert!(!phrase.matches(b"") && !matches("") && !matches(&(text.clone() + "x")));
         prop_assert_eq!(words.highlights(), [text]);
     }
 }

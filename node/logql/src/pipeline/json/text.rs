@@ -38,7 +38,7 @@ pub(in super::super) fn sanitized_len(key: &[u8]) -> Option<usize> {
 
 /// Appends a key to a label name. Surrounding white space is removed, every character except ASCII letters, digits and
 /// underscores becomes an underscore, and a name that would begin with a digit gets an underscore before it.
-pub(crate) fn push_sanitized(name: &mut String, key: &[u8]) {
+pub fn push_sanitized(name: &mut String, key: &[u8]) {
     let key = key.trim_ascii();
     if name.is_empty() && key.first().is_some_and(u8::is_ascii_digit) {
         name.push('_');
