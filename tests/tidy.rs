@@ -274,15 +274,18 @@ const CRATES: Uses = &[
     ("node/store", &["base", "blocks"]),
     ("node/ingest", &["base"]),
     ("node/collect", &["base", "ingest"]),
-    ("node/logql", &["base"]),
+    ("node/template", &["base"]),
+    ("node/logql", &["base", "template"]),
+    ("node/analysis", &["base", "logql", "template"]),
     ("node/export", &["base"]),
     ("node/gossip", &["base"]),
     ("node/net", &["base"]),
-    ("node/api", &["base", "collect", "logql"]),
-    ("node/runtime", &["bucket", "collect", "gossip", "ingest", "logql", "protocol", "store"]),
+    ("node/api", &["analysis", "base", "collect", "logql"]),
+    ("node/runtime", &["bucket", "collect", "gossip", "ingest", "logql", "protocol", "store", "template"]),
     (
         "node/query",
         &[
+            "analysis",
             "api",
             "bucket",
             "experiment",
@@ -294,9 +297,10 @@ const CRATES: Uses = &[
             "protocol",
             "runtime",
             "store",
+            "template",
         ],
     ),
-    ("node/alerts", &["api", "logql", "protocol", "query", "runtime", "store"]),
+    ("node/alerts", &["analysis", "api", "logql", "protocol", "query", "runtime", "store", "template"]),
 ];
 
 /// The crates whose modules have an order.

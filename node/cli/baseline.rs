@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use logmesh::api::baselines::{self as api, LIST_PATH, PATH};
 use logmesh::api::changes::USER_HEADER;
 use logmesh::api::wording::measurement;
-use logmesh_logql::compare::{Choice, Measure, Outline, Reading};
+use logmesh_analysis::compare::{Choice, Measure, Outline, Reading};
 use logmesh_logql::label_of;
 
 use self::file::{Contents, Dialect, Wanted};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use logmesh::api::wording::{describe, measurement};
 use logmesh::config::parse_duration;
-use logmesh_logql::compare::{Check, Drift, Finding, LINES_MIN, Measure, Report, SetSize, THRESHOLD, Verdict};
+use logmesh_analysis::compare::{Check, Drift, Finding, LINES_MIN, Measure, Report, SetSize, THRESHOLD, Verdict};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
 

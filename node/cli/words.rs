@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal, Write};
 
 use logmesh::api::words::{Translation, WHY_PATH, WORDS_PATH, Why};
+use logmesh_analysis::words::{is_bare_matcher, is_meant_as_logql};
 use logmesh_logql::parse;
-use logmesh_logql::words::{is_bare_matcher, is_meant_as_logql};
 
 use super::Failure;
 use super::client::{Client, ClientError};

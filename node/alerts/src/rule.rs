@@ -8,12 +8,11 @@ mod yaml;
 use std::time::Duration;
 
 use logmesh_api::alerts::groups::GroupSpec;
-use logmesh_logql::{
-    AlertTemplate, Expr, MatchOp, MetricExpr, QueryParams, QueryResult, RangeAggregation, SeriesLabels,
-};
+use logmesh_logql::{Expr, MatchOp, MetricExpr, QueryParams, QueryResult, RangeAggregation, SeriesLabels};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{QueryError, QueryService, Quoted, Scope};
+use logmesh_template::AlertTemplate;
 
 pub use self::compile::check_name;
 use super::alert::{Observation, Observed, Pairs};

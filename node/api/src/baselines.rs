@@ -1,6 +1,6 @@
 //! Saved baselines of comparisons.
 
-use logmesh_logql::compare::Outline;
+use logmesh_analysis::compare::Outline;
 use serde::{Deserialize, Serialize};
 
 /// A saved baseline, without its distributions. [`LIST_PATH`] answers with a list of them.

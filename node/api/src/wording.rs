@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use logmesh_logql::compare::{Change, Finding, Measure, Unit};
+use logmesh_analysis::compare::{Change, Finding, Measure, Unit};
 
 /// Returns a size such as `1.4 GiB`.
 pub fn human_bytes(bytes: u64) -> String {

@@ -14,8 +14,8 @@ mod text;
 use std::io::{self, Cursor, Read};
 
 use clap::{Args, ValueEnum};
+use logmesh_analysis::compare::Choice;
 use logmesh_ingest::text::{Encoding, parse_encoding};
-use logmesh_logql::compare::Choice;
 
 use self::numbers::Decimal;
 use self::text::Text;

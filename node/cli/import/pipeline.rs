@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use logmesh::stages::Selection;
 use logmesh_collect::{Format, JobSettings, MatchAction, MatchStage, SourceKind, Stage, TemplateStage};
-use logmesh_logql::translate_regex;
+use logmesh_template::regexes::translate_regex;
 use yaml_rust2::Yaml;
 
 use super::notes::Notes;

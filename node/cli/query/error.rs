@@ -1,6 +1,7 @@
 //! Shows where a query is wrong.
 
-use logmesh_logql::{ParseError, in_plain_words, parse, parse_selector};
+use logmesh_analysis::editing::in_plain_words;
+use logmesh_logql::{ParseError, parse, parse_selector};
 
 use super::super::Failure;
 use super::super::client::ClientError;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use logmesh::config::{nearest, parse_duration, show_duration};
-use logmesh_logql::{Expr, MatchOp, Matcher, MetricExpr, Nanoseconds, Selector, Stage, StreamMatcher, parse};
+use logmesh_logql::{Expr, MatchOp, Matcher, MetricExpr, Selector, Stage, StreamMatcher, parse};
 use logmesh_protocol::record::Labels;
+use logmesh_template::units::Nanoseconds;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 

@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use crate::regexes::{GroupRegex, grouped};
+use logmesh_template::regexes::{GroupRegex, grouped};
 
 /// The fields of all formats.
 pub(crate) const NAMES: [&str; 24] = [

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use logmesh_base::captures::{ABSENT, CAPTURE_END, CaptureReader, Capturing, Hole, Part, Progress, Status};
 use logmesh_base::rows::{Literal, ValueNeed};
+use logmesh_template::regexes::{GroupRegex, grouped};
 use parking_lot::Mutex;
 
 use crate::access;
 use crate::ast::Stage;
 use crate::error::PlanError;
 use crate::patterns::CapturePattern;
-use crate::regexes::{GroupRegex, grouped};
 use automaton::{Automaton, FAILED, GAVE_UP, MATCHED};
 use holes::Effects;
 use program::Program;

@@ -1,10 +1,9 @@
 //! The errors of queries, one enum per operation. Clients see all of them.
 
+use logmesh_template::Interrupted;
+use logmesh_template::regexes::RegexError;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-
-use crate::interrupt::Interrupted;
-use crate::regexes::RegexError;
 
 /// The text of a query is not valid LogQL.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use crate::duration::{Nanoseconds, byte_size, nanoseconds};
+use logmesh_template::parse_float;
+use logmesh_template::units::{Nanoseconds, byte_size, nanoseconds};
+
 use crate::error::ParseError;
-use crate::float::parse_float;
 
 /// A token and its position.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,28 +6,19 @@
 //!
 //! This crate must never do I/O, read a clock, or panic on input from clients or peers.
 
-pub mod compare;
-pub mod words;
-
 mod access;
 mod ast;
 mod budget;
 mod captures;
 mod conditions;
 mod distribution;
-mod duration;
-mod editing;
 mod error;
 mod exact;
 mod field_paths;
 mod fingerprint;
-mod float;
 mod groups;
-mod interrupt;
 mod ip;
 mod lexer;
-mod line_pattern;
-mod miner;
 mod parser;
 mod partial;
 mod paths;
@@ -36,7 +27,6 @@ mod phrase;
 mod pipeline;
 mod plan;
 mod predicate;
-mod regexes;
 mod repeated;
 mod result;
 mod root;
@@ -46,7 +36,6 @@ mod selector;
 mod series_labels;
 mod spelling;
 mod summary;
-mod template;
 mod time;
 
 pub use ast::{
@@ -57,19 +46,12 @@ pub use ast::{
 };
 pub use budget::{Budget, Lease, Pool};
 pub use distribution::Distribution;
-pub use duration::Nanoseconds;
-pub use editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names, in_plain_words};
 pub use error::{EvalError, ParseError, PlanError, TimeError};
 pub use exact::{CompactSum, ExactSum, Moments};
 pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
 pub use groups::{GroupsPart, Pass, limit_threads};
-pub use interrupt::{Interrupt, Interrupted};
 pub use lexer::{skip_blank, token_len};
-pub use miner::{
-    CLUSTERS_MAX, LevelPart, Miner, PATTERN_SAMPLES_MAX, PATTERNS_MERGED_MAX, Pattern, PatternPart, PatternRunner,
-    merge_patterns,
-};
 pub use parser::{NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, TERMS_MAX, parse, parse_quantity, parse_selector};
 pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
@@ -79,7 +61,6 @@ pub use plan::{
     QueryParams, VALUES_MAX, dynamic_step, plan,
 };
 pub use predicate::Predicate;
-pub use regexes::{RegexError, translate_regex};
 pub use repeated::{Repeated, Source};
 pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntry, write_streams};
 pub use root::{Merge, MergedEntry, Scanner};
@@ -92,8 +73,4 @@ pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;
 pub use spelling::{id_spelling, is_absent, usual_spelling};
 pub use summary::Summary;
-pub use template::{
-    AlertData, AlertTemplate, Names, OUTPUT_BYTES_MAX, STEPS_MAX, TEMPLATE_BYTES_MAX, TEMPLATE_NESTING_MAX, Template,
-    TemplateError, TemplateFailure, TemplateQueries, TemplateRow, TemplateSample, read_go_time,
-};
 pub use time::{parse_duration, parse_timestamp};

@@ -7,8 +7,9 @@ mod stage;
 
 use std::error::Error;
 
+use logmesh_template::units::Nanoseconds;
+
 use crate::ast::{Expr, Quantity, RangeOp, Selector, VectorOp};
-use crate::duration::Nanoseconds;
 use crate::error::{ParseError, PlanError};
 use crate::lexer::{Symbol, Token, TokenKind, lex, token};
 use crate::selector::StreamMatcher;

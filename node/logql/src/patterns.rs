@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::sync::OnceLock;
 
 use logmesh_base::rows::Automaton;
+use logmesh_template::regexes::LineAutomaton;
 use memchr::memmem::Finder;
 use regex_automata::nfa::thompson::NFA;
 use regex_syntax::hir::{Capture, Dot, Hir, Look, Repetition};
 
 use crate::error::PlanError;
-use crate::regexes::LineAutomaton;
 
 const PATTERN_BYTES_MAX: usize = 16 << 10;
 /// Maximum captures of an automaton. Compiling it needs stack for each.

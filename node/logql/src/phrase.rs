@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use crate::regexes::{LineRegex, RegexError, line_regex};
+use logmesh_template::regexes::{LineRegex, RegexError, line_regex};
 
 /// Adjacent words to search for.
 #[derive(Clone, Copy, Debug)]

@@ -19,11 +19,10 @@ use std::ops::Range;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::Rows;
 use logmesh_base::time::Timestamp;
+use logmesh_template::{Interrupt, Names};
 
 use crate::ast::{FormatValue, LabelFilter, LabelPick, Stage};
 use crate::error::PlanError;
-use crate::interrupt::Interrupt;
-use crate::template::Names;
 pub(crate) use filter::Filter;
 pub(crate) use format::compile as compile_template;
 pub use json::push_sanitized;

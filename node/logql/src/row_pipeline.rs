@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use logmesh_protocol::record::Labels;
-use logmesh_protocol::rows::Rows;
-use logmesh_protocol::time::Timestamp;
+use logmesh_base::record::Labels;
+use logmesh_base::rows::Rows;
+use logmesh_base::time::Timestamp;
+use logmesh_template::Interrupt;
 
 use crate::ast::Stage;
 use crate::error::PlanError;
-use crate::interrupt::Interrupt;
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
 
 /// Compiled stages, with buffers for one thread. A row passes if it is among the [candidates](Self::candidates) and

@@ -18,9 +18,9 @@ use std::ops::{ControlFlow, Range};
 
 use logmesh_base::rows::Rows;
 use logmesh_base::time::{TimeRange, Timestamp};
+use logmesh_template::Interrupt;
 
 use crate::error::{EvalError, PlanError};
-use crate::interrupt::Interrupt;
 use crate::partial::Partial;
 use crate::plan::{Grid, Leaf, Part, Work};
 use crate::selector::StreamMatcher;

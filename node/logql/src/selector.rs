@@ -3,10 +3,10 @@
 use std::fmt;
 
 use logmesh_base::record::Labels;
+use logmesh_template::regexes::{TextRegex, anchored};
 
 use crate::ast::{MatchOp, Matcher, Selector};
 use crate::error::PlanError;
-use crate::regexes::{TextRegex, anchored};
 
 /// A compiled selector.
 #[derive(Clone, Debug)]

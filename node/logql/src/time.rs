@@ -4,8 +4,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
+use logmesh_template::units::nanoseconds;
 
-use crate::duration::nanoseconds;
 use crate::error::TimeError;
 
 /// Parses a timestamp. Numbers with a decimal point or an exponent are seconds. Integers of at most ten digits are

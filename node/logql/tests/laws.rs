@@ -11,10 +11,11 @@ use logmesh_base::time::Timestamp;
 use logmesh_logql::{
     BinaryOp, BinaryOperation, CompareOp, Conversion, Direction, Encoding, Entry, Expr, Extraction, FormatValue,
     Grouping, LabelFilter, LabelFormat, LabelPick, LabelReplace, LineFilter, LineOp, LinePattern, LogExpr, MatchGroup,
-    MatchOp, MatchSide, Matcher, Matching, Merge, MetricExpr, Nanoseconds, Part, Partial, Quantity, QueryParams,
-    RangeAggregation, RangeOp, Selector, SeriesLabels, SeriesPart, Stage, Unwrap, VectorAggregation, VectorOp, parse,
-    parse_selector, parse_timestamp, plan, pretty,
+    MatchOp, MatchSide, Matcher, Matching, Merge, MetricExpr, Part, Partial, Quantity, QueryParams, RangeAggregation,
+    RangeOp, Selector, SeriesLabels, SeriesPart, Stage, Unwrap, VectorAggregation, VectorOp, parse, parse_selector,
+    parse_timestamp, plan, pretty,
 };
+use logmesh_template::units::Nanoseconds;
 use proptest::collection::vec;
 use proptest::prelude::{BoxedStrategy, Just, Strategy, any, prop_assert, prop_assert_eq, proptest};
 use proptest::{option, prop_oneof, sample};

@@ -8,8 +8,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use data_encoding::BASE64;
+use logmesh_analysis::compare::Profile;
 use logmesh_api::baselines::Baseline;
-use logmesh_logql::compare::Profile;
 use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
 use logmesh_runtime::policies::slots::Rank;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use logmesh_analysis::compare::{Choice, Drift, DriftOptions, LineSet, Outline, Profile, SetSize, Unmatched};
 use logmesh_api::baselines::Baseline;
-use logmesh_logql::compare::{Choice, Drift, DriftOptions, LineSet, Outline, Profile, SetSize, Unmatched};
 use logmesh_logql::{self as logql, Expr, MatchOp, QueryParams, QueryResult, parse_timestamp};
 use logmesh_protocol::query::Completeness;
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use logmesh_api::explain::ArchiveTraffic;
-use logmesh_logql::{Budget, Interrupt};
+use logmesh_logql::Budget;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{LocalScan, ScanOrder, Selection};
 use logmesh_protocol::replica::Input;
@@ -16,6 +16,7 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_store::{Foreign, Store};
+use logmesh_template::Interrupt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tracing::warn;
 

@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use logmesh_logql::Interrupt;
 use logmesh_protocol::deletion::{DeletionId, DeletionTable};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::{LineText, Rows};
@@ -20,6 +19,7 @@ use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::recorder::ALERTS_TENANT;
 use logmesh_store::{Hiding, Needed, ReadError, ScanOutcome, ScanRequest, Store};
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use tracing::warn;
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_logql::compare::{Choice, Comparison, LineSet, Report, SampleLimit, Samples};
-use logmesh_logql::{self as logql, Expr, LevelPart, LogExpr, Pattern, QueryParams, Stage};
+use logmesh_analysis::compare::{Choice, Comparison, LineSet, Report, SampleLimit, Samples};
+use logmesh_analysis::miner::{LevelPart, Pattern, merge_patterns};
+use logmesh_logql::{self as logql, Expr, LogExpr, QueryParams, Stage};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::TimeRange;
 
@@ -85,8 +86,7 @@ impl QueryService {
             | Outcome::Experiment(_)
             | Outcome::Samples(_) => Vec::new(),
         };
-        let merge =
-            move |outcomes: Vec<Outcome>| Ok(logql::merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
+        let merge = move |outcomes: Vec<Outcome>| Ok(merge_patterns(outcomes.into_iter().flat_map(parts_of).collect()));
         self.scan_and_merge(scope, Work::Patterns(query.with_levels()), merge).await
     }
 

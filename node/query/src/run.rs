@@ -9,11 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::OnceLock;
 
-use logmesh_logql::compare::{Comparison, SampleRunner};
-use logmesh_logql::{
-    EvalError, Expr, Fingerprint, Interrupt, Part, PartScan, PatternRunner, Runner, StreamMatcher, parse,
-    parse_selector,
-};
+use logmesh_analysis::compare::{Comparison, SampleRunner};
+use logmesh_analysis::miner::PatternRunner;
+use logmesh_logql::{EvalError, Expr, Fingerprint, Part, PartScan, Runner, StreamMatcher, parse, parse_selector};
 use logmesh_protocol::condition::Condition;
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::Labels;
@@ -23,6 +21,7 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::limits::{Limit, Readers};
 use logmesh_store::{Hiding, ScanDetails, ScanOutcome, ScanRequest, Store, StreamRequest};
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 
 use super::explain::{Report, report_of};

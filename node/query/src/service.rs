@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
-use logmesh_logql::Interrupt;
 use logmesh_protocol::query::Completeness;
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
+use logmesh_template::Interrupt;
 use tokio::sync::watch;
 use tokio::time::timeout;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use logmesh_logql::Interrupt;
+use logmesh_template::Interrupt;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -7,8 +7,9 @@ mod frames;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use logmesh_logql::compare::{Comparison, Samples};
-use logmesh_logql::{LevelPart, Part, Partial, Pass, PatternPart};
+use logmesh_analysis::compare::{Comparison, Samples};
+use logmesh_analysis::miner::{LevelPart, PatternPart};
+use logmesh_logql::{Part, Partial, Pass};
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;

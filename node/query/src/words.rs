@@ -5,8 +5,8 @@ mod why;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use logmesh_analysis::words::{Test, Value, Words};
 use logmesh_api::words::Translation;
-use logmesh_logql::words::{Test, Value, Words};
 use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, Stage};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::DETECTED_LEVEL;

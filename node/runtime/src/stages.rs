@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use logmesh_collect::{MatchAction, MatchStage, Pipeline, Stage, Staged, UNKNOWN_LABELS};
-use logmesh_logql::translate_regex;
+use logmesh_template::regexes::translate_regex;
 use regex::Regex;
 
 use self::edit::{Replace, SetField, decolorize};

@@ -3,8 +3,8 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
+use logmesh_analysis::compare::{Choice, LineSet, Outline, Profile};
 use logmesh_api::baselines::{Baseline, FILE_BYTES_MAX, Saved};
-use logmesh_logql::compare::{Choice, LineSet, Outline, Profile};
 use logmesh_logql::{self as logql, Expr, label_of};
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::baselines::{self, BaselineError, Baselines, Header, Version, is_visible, label};

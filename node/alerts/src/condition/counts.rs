@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_logql::{
-    Expr, Grouping, LabelFilter, LabelPick, LogExpr, MatchOp, Matcher, MetricExpr, Nanoseconds, QueryParams,
-    QueryResult, RangeAggregation, RangeOp, SeriesLabels, Stage, VectorAggregation, VectorOp,
+    Expr, Grouping, LabelFilter, LabelPick, LogExpr, MatchOp, Matcher, MetricExpr, QueryParams, QueryResult,
+    RangeAggregation, RangeOp, SeriesLabels, Stage, VectorAggregation, VectorOp,
 };
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::{QueryError, QueryService, Scope};
+use logmesh_template::units::Nanoseconds;
 
 use crate::alert::{Observed, Pairs};
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use logmesh_analysis::compare::{Choice, DriftOptions, Finding, LARGE, LineSet, Parameter, Unmatched};
 use logmesh_api::wording::describe;
 use logmesh_logql::LogExpr;
-use logmesh_logql::compare::{Choice, DriftOptions, Finding, LARGE, LineSet, Parameter, Unmatched};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Against, QueryError};

@@ -3,9 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use logmesh_logql::{LogExpr, Nanoseconds};
+use logmesh_logql::LogExpr;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::QueryError;
+use logmesh_template::units::Nanoseconds;
 
 use super::counts::{Counted, Counts, Reader, Times, observed, pairs};
 use super::options::{FORGET_AFTER, Options};

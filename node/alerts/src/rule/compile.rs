@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
-use logmesh_logql::{self as logql, AlertTemplate, Expr, ParseError, QueryParams};
+use logmesh_logql::{self as logql, Expr, ParseError, QueryParams};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::config::parse_duration;
+use logmesh_template::AlertTemplate;
 
 use super::yaml::offset_of;
 use super::{Group, Rule};

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logmesh_logql::{AlertData, AlertTemplate, SeriesLabels, TemplateQueries, TemplateSample};
+use logmesh_logql::SeriesLabels;
+use logmesh_template::{AlertData, AlertTemplate, TemplateQueries, TemplateSample};
 use parking_lot::Mutex;
 
 use super::{Context, StepError, Tracked};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::Ipv4Addr;
 
-use logmesh_logql::compare::{column_name, is_missing};
+use logmesh_analysis::compare::{column_name, is_missing};
 use serde_json::Value;
 use serde_json::value::RawValue;
 

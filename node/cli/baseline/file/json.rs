@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read};
 
-use logmesh_logql::compare::with_quoted_constants;
+use logmesh_analysis::compare::with_quoted_constants;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

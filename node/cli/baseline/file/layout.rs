@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
 use csv::StringRecord;
-use logmesh_logql::compare::is_missing;
+use logmesh_analysis::compare::is_missing;
 
 use super::numbers::is_number;
 

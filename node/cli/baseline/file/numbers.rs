@@ -1,7 +1,7 @@
 //! The decimal signs of the numbers in a file.
 
 use clap::ValueEnum;
-use logmesh_logql::compare::plain_number;
+use logmesh_analysis::compare::plain_number;
 
 /// The sign before the fraction of a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use logmesh_logql::STAGE_NAMES;
+use logmesh_analysis::editing::STAGE_NAMES;
 
 use super::page::Entry;
 use super::reader::is_identifier;

@@ -1,6 +1,6 @@
 //! The syntax tree of log expressions: a selector and a pipeline.
 
-use crate::duration::Nanoseconds;
+use logmesh_template::units::Nanoseconds;
 
 /// A selector and the pipeline for the lines of the selected streams.
 #[derive(Clone, Debug, PartialEq)]

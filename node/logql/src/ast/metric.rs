@@ -1,9 +1,9 @@
 //! The syntax tree of metric expressions.
 
+use logmesh_template::units::Nanoseconds;
 use serde::{Deserialize, Serialize};
 
 use super::{CompareOp, LabelFilter, LogExpr};
-use crate::duration::Nanoseconds;
 
 /// An expression that returns numbers over time.
 #[derive(Clone, Debug, PartialEq)]

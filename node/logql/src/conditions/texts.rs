@@ -1,10 +1,10 @@
 //! Derives conditions from regular expressions.
 
 use logmesh_base::condition::Condition;
+use logmesh_template::regexes::{Literals, translate_regex};
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 use super::origins::Demand;
-use crate::regexes::{Literals, translate_regex};
 
 /// Returns the condition for texts that contain a match.
 pub(super) fn literals(regex: &str) -> Condition {

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 
 use super::amounts::Amounts;
@@ -16,7 +17,6 @@ use super::layout::{pack_short, pack_value};
 use super::record::{self, Identity, Record};
 use super::shard::{Index, Shard};
 use super::{Kept, Lines, Span};
-use crate::interrupt::Interrupt;
 use crate::summary::Summary;
 
 /// The records of many groups of one aggregation.

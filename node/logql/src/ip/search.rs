@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::sync::OnceLock;
 
 use logmesh_base::rows::{Automaton, Literal};
+use logmesh_template::regexes::LineAutomaton;
 use regex_automata::nfa::thompson::NFA;
 use regex_automata::util::syntax;
 
 use super::IpRange;
-use crate::regexes::LineAutomaton;
 
 /// The line filter `ip()`.
 #[derive(Debug)]

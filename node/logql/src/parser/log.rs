@@ -1,5 +1,8 @@
 //! Parses selectors, line filters and label filters.
 
+use logmesh_template::regexes::{anchored, line_regex};
+use logmesh_template::units::Nanoseconds;
+
 use super::{Parser, require_narrow};
 use crate::ast::{
     CompareOp, LabelFilter, LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, Quantity, Selector, Stage,
@@ -9,7 +12,6 @@ use crate::ip::IpRange;
 use crate::lexer::{Symbol, TokenKind};
 use crate::patterns::LineShape;
 use crate::phrase::Phrase;
-use crate::regexes::{anchored, line_regex};
 
 impl Parser<'_> {
     /// Parses a selector and its pipeline.
@@ -213,7 +215,7 @@ impl Parser<'_> {
             TokenKind::Number(number) => Quantity::Number(if negative { -number } else { *number }),
             TokenKind::Duration(span) => {
                 let nanos = if negative { -span.0 } else { span.0 };
-                Quantity::Duration(crate::duration::Nanoseconds(nanos))
+                Quantity::Duration(Nanoseconds(nanos))
             }
             TokenKind::Bytes(bytes) if !negative => Quantity::Bytes(*bytes),
             _ => {

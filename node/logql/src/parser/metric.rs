@@ -2,6 +2,8 @@
 
 mod range;
 
+use logmesh_template::regexes::anchored;
+
 use super::Parser;
 use super::log::compare_op;
 use crate::ast::{
@@ -10,7 +12,6 @@ use crate::ast::{
 };
 use crate::error::ParseError;
 use crate::lexer::{Symbol, TokenKind};
-use crate::regexes::anchored;
 
 impl Parser<'_> {
     /// Parses operands joined by operators with at least the precedence `precedence_min`. A single operand can also be

@@ -1,5 +1,7 @@
 //! Parses the stages that begin with `|`: parsers, label filters, formats, `drop` and `keep`.
 
+use logmesh_template::regexes::grouped;
+
 use super::Parser;
 use super::log::match_op;
 use crate::ast::{Extraction, FormatValue, LabelFormat, LabelPick, LineOp, Stage};
@@ -8,7 +10,6 @@ use crate::lexer::{Symbol, TokenKind};
 use crate::paths::parse_path;
 use crate::patterns::CapturePattern;
 use crate::pipeline::compile_template;
-use crate::regexes::grouped;
 
 /// Maximum labels that one `json` or `logfmt` stage may name.
 pub(crate) const EXTRACTIONS_MAX: usize = 64;

@@ -3,11 +3,12 @@
 //! A comparison with a number, duration or size drops lines without the label. If the value of the label cannot be
 //! converted, the line passes and gets an error. Errors from earlier stages do not affect the comparison.
 
+use logmesh_template::parse_float;
+use logmesh_template::units::{byte_size, duration_error, label_duration, size_error};
+
 use super::labels::RowLabels;
 use crate::ast::{CompareOp, LabelFilter, Quantity};
-use crate::duration::{byte_size, duration_error, label_duration, size_error};
 use crate::error::PlanError;
-use crate::float::parse_float;
 use crate::ip::IpRange;
 use crate::selector::TextTest;
 

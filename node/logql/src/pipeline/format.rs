@@ -1,11 +1,11 @@
 //! The stages `line_format` and `label_format`.
 
 use logmesh_base::time::Timestamp;
+use logmesh_template::{Template, TemplateFailure, TemplateRow};
 
 use super::labels::{Kind, RowLabels};
 use crate::ast::{FormatValue, LabelFormat};
 use crate::error::PlanError;
-use crate::template::{Template, TemplateFailure, TemplateRow};
 
 /// A compiled template for lines.
 #[derive(Debug)]

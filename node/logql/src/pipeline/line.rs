@@ -5,16 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use logmesh_base::rows::{self, LineCheck, Literal, Rows};
+use logmesh_template::Interrupt;
+use logmesh_template::regexes::{LineRegex, line_regex};
 use memchr::memmem::Finder;
 
 use super::labels::Pairs;
 use crate::ast::{LineFilter, LineOp, LinePattern};
 use crate::error::PlanError;
-use crate::interrupt::Interrupt;
 use crate::ip::{IpRange, IpSearch};
 use crate::patterns::LineShape;
 use crate::phrase::Phrase;
-use crate::regexes::{LineRegex, line_regex};
 
 /// A compiled line filter.
 #[derive(Debug)]

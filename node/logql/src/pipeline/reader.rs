@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use logmesh_base::rows::{Automaton, Syntax, Value, ValueReader};
+use logmesh_template::parse_float;
+use logmesh_template::units::{byte_size, duration_error, label_duration, size_error};
 
 use super::filter::Filter;
 use super::json::{push_sanitized, unescape};
@@ -13,8 +15,6 @@ use super::line::LineTest;
 use super::logfmt::unquote;
 use super::value_automaton::ValueAutomaton;
 use crate::ast::Conversion;
-use crate::duration::{byte_size, duration_error, label_duration, size_error};
-use crate::float::parse_float;
 
 /// Reads the values of one label in one syntax.
 #[derive(Debug)]

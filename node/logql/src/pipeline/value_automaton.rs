@@ -4,6 +4,7 @@
 use std::fmt;
 
 use logmesh_base::rows::Automaton;
+use logmesh_template::regexes::translate_regex;
 use regex_automata::dfa::dense::DFA;
 use regex_automata::dfa::{Automaton as _, StartKind};
 use regex_automata::util::primitives::StateID;
@@ -12,7 +13,6 @@ use regex_automata::{Anchored, MatchKind};
 
 use crate::ast::{LabelFilter, LineFilter, LineOp, LinePattern, MatchOp};
 use crate::ip::IpRange;
-use crate::regexes::translate_regex;
 
 /// Runs the expressions of all tests at once, and decodes simple escapes. The low bits of a state are a [`Mode`], and the
 /// others the state of the expressions.

@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use logmesh_base::captures::Capturing;
 use logmesh_base::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse};
+use logmesh_template::parse_float;
 
 use super::Leaf;
 use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};
 use crate::captures::Captures;
-use crate::float::parse_float;
 use crate::groups::Kept;
 use crate::pipeline::{
     FIELDS_MAX, Filter, Kind, LineTest, Output, Reader, RowLabels, ValueTest, collect_names, expressions, family,

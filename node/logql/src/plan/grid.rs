@@ -1,9 +1,9 @@
 //! The steps of a metric query: the times at which it is evaluated.
 
 use logmesh_base::time::{TimeRange, Timestamp};
+use logmesh_template::units::Nanoseconds;
 
 use super::{POINTS_MAX, QueryParams};
-use crate::duration::Nanoseconds;
 use crate::error::PlanError;
 
 /// Equidistant times in nanoseconds.

@@ -6,13 +6,14 @@
 //! `max_over_time`. It does not work for `max` of `count_over_time`: the lines of a series can be on several nodes, so
 //! the counts of these nodes must be added first.
 
+use logmesh_template::regexes::{TextRegex, anchored};
+
 use super::Origins;
 use crate::ast::{
     BinaryOp, BinaryOperation, Grouping, LabelReplace, MatchOp, Matcher, Matching, MetricExpr, RangeAggregation,
     RangeOp, Selector, VectorAggregation, VectorOp,
 };
 use crate::error::PlanError;
-use crate::regexes::{TextRegex, anchored};
 use crate::series_labels::SeriesLabels;
 
 /// A range aggregation with the labels of its series.

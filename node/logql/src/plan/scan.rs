@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use logmesh_base::condition::Condition;
 use logmesh_base::rows::{self, Shorten};
+use logmesh_template::Interrupt;
 
 use super::excerpt::NeededFields;
 use super::{Part, Work};
 use crate::ast::{LineFilter, LineOp, LinePattern, LogExpr, Stage};
 use crate::error::PlanError;
-use crate::interrupt::Interrupt;
 use crate::pipeline::LineTest;
 use crate::runner::{Counter, EntryReader, FieldReader, FieldScan, Implied, Picker, Runner};
 

@@ -2,13 +2,14 @@
 
 use std::ops::Range;
 
+use logmesh_template::Interrupt;
+
 use super::mismatch;
 use super::range::Ranges;
 use super::series::{Point, Series, Sink, Stop};
 use crate::ast::RangeAggregation;
 use crate::error::EvalError;
 use crate::groups::{Cell, Group, Groups, Kept, Layout, Lines, Shard, Share, Sieve, Sweep, Table};
-use crate::interrupt::Interrupt;
 use crate::partial::Pane;
 use crate::plan::Grid;
 use crate::summary::Summary;

@@ -10,15 +10,16 @@ mod collected;
 mod matching;
 mod reduce;
 
+use logmesh_template::Interrupt;
+use logmesh_template::regexes::{TextRegex, expand};
+
 use super::leaves::Leaves;
 use super::series::{Order, Point, Rank, Series, Sink, Stop};
 use crate::ast::{Grouping, LabelReplace, VectorOp};
 use crate::budget::Lease;
 use crate::error::EvalError;
 use crate::groups::{HASHES, Share, is_in_all, key};
-use crate::interrupt::Interrupt;
 use crate::plan::Root;
-use crate::regexes::{TextRegex, expand};
 use crate::series_labels::SeriesLabels;
 use aggregate::Fold;
 pub(super) use binary::scalar;

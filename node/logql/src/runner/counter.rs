@@ -5,12 +5,12 @@ use std::sync::Arc;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, Picking, Shorten};
 use logmesh_base::time::Timestamp;
+use logmesh_template::Interrupt;
 
 use super::leaf_runners;
 use super::metric::LeafRunner;
 use super::picker::Picker;
 use crate::error::PlanError;
-use crate::interrupt::Interrupt;
 use crate::plan::{NeededFields, Work};
 use crate::selector::StreamMatcher;
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use logmesh_base::record::{Labels, is_utf8};
 use logmesh_base::rows::Rows;
 use logmesh_base::time::Timestamp;
+use logmesh_template::Interrupt;
 use twox_hash::{XxHash3_64, XxHash3_128};
 
 use crate::ast::{Conversion, Stage};
 use crate::error::PlanError;
 use crate::fingerprint::Fingerprint;
-use crate::interrupt::Interrupt;
 use crate::pipeline::{Fields, NumberedFields, Output, Pairs, Pipeline, RowLabels, convert};
 
 /// Evaluates rows one by one, without allocating for each. The store must have applied the line tests of the scan.

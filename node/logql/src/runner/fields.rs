@@ -6,16 +6,15 @@ use std::ops::Range;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Keys, Rows};
 use logmesh_base::time::{TimeRange, Timestamp};
+use logmesh_template::units::Nanoseconds;
+use logmesh_template::{Interrupt, parse_float};
 use serde::{Deserialize, Serialize};
 
 use super::metric::rows_of;
 use super::outcomes::Outcomes;
 use super::{line_of, rows_within};
 use crate::ast::{Expr, LogExpr, Stage};
-use crate::duration::Nanoseconds;
 use crate::error::PlanError;
-use crate::float::parse_float;
-use crate::interrupt::Interrupt;
 use crate::parser::parse;
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, push_sanitized};
 use crate::plan::{Leaf, Origins, Part, QueryParams, plan};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Rows, StreamRows};
 use logmesh_base::time::{TimeRange, Timestamp};
+use logmesh_template::Interrupt;
 
 use super::picker::filter_stages;
 use super::top::{Found, Top};
@@ -15,7 +16,6 @@ use super::{Stats, lines_bytes, rows_within};
 use crate::ast::LogExpr;
 use crate::error::{EvalError, PlanError};
 use crate::fingerprint::Fingerprint;
-use crate::interrupt::Interrupt;
 use crate::partial::{Entry, Partial, entry_bytes};
 use crate::pipeline::{Fields, Output, Pairs, Pipeline, RowLabels, Selection};
 use crate::plan::{Direction, ENTRIES_BYTES_MAX, QueryParams};

@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use logmesh_base::rows::{Needs, Picking, Rows, Shorten};
 use logmesh_base::time::Timestamp;
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 
 use super::outcomes::Outcomes;
 use crate::ast::{LabelFilter, MatchOp, Matcher, Stage};
 use crate::conditions::conjuncts;
-use crate::interrupt::Interrupt;
 use crate::pipeline::{ERROR, Fields, Output, Pairs, Pipeline, RowLabels, bare_name, collect_names, live_stages};
 use crate::plan::{Leaf, NeededFields, QueryParams};
 

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use logmesh_bucket::{Bucket, Patience};
-use logmesh_logql::Interrupt;
 use logmesh_store::ObjectReader;
 use logmesh_store::object::{BYTES_MAX, Name};
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use logmesh_logql::{Interrupt, Part, Partial};
+use logmesh_logql::{Part, Partial};
 use logmesh_protocol::batch::Batch;
 use logmesh_protocol::record::{Labels, RecordRef};
 use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_template::Interrupt;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 

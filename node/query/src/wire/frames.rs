@@ -1,7 +1,7 @@
 //! Splits the answers of nodes into frames of a limited size, and joins them again.
 
 use bytes::Bytes;
-use logmesh_logql::LevelPart;
+use logmesh_analysis::miner::LevelPart;
 use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::version::Versions;
 use thiserror::Error;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use logmesh_analysis::words::{Clause, Test, Value, Words, quote};
 use logmesh_api::words::{Hint, Why};
-use logmesh_logql::words::{Clause, Test, Value, Words, quote};
 use logmesh_logql::{self as logql, QueryParams, QueryResult};
 use logmesh_protocol::query::Completeness;
 

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use logmesh_collect::{ReplaceStage, TemplateStage};
-use logmesh_logql::{Template, TemplateRow};
 use logmesh_protocol::time::Timestamp;
+use logmesh_template::{Template, TemplateRow};
 use regex::Regex;
 
 use super::{Row, regex};

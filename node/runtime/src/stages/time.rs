@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use logmesh_collect::{FailureAction, TimestampStage};
-use logmesh_logql::read_go_time;
 use logmesh_protocol::time::Timestamp;
+use logmesh_template::read_go_time;
 
 use super::Row;
 

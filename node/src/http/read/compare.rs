@@ -2,8 +2,8 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use logmesh_analysis::compare::{Drift, DriftOptions, Finding, LineSet, Report, THRESHOLD};
 use logmesh_api::wording::describe;
-use logmesh_logql::compare::{Drift, DriftOptions, Finding, LineSet, Report, THRESHOLD};
 use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::Against;

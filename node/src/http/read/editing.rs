@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_logql::{self as logql, Cursor, Expected, Expr, QueryParams, Stream};
+use logmesh_analysis::editing::{Cursor, Diagnosis, Expected, STAGE_NAMES, diagnose, function_names};
+use logmesh_logql::{self as logql, Expr, QueryParams, Stream};
 use logmesh_protocol::query::Completeness;
 use serde_json::{Value, json};
 
@@ -19,7 +20,7 @@ pub(in super::super) async fn check(State(app): State<SharedApp>, request: HttpR
     let request = ReadRequest::read(&app, request).await?;
     let query = query_of(&request)?.to_owned();
     let answer = app.queries.run_blocking(move || {
-        let Some(logql::Diagnosis { message, span, suggestion }) = logql::diagnose(&query) else {
+        let Some(Diagnosis { message, span, suggestion }) = diagnose(&query) else {
             return json!({ "valid": true });
         };
         let (position, length) = in_characters(&query, span);
@@ -89,13 +90,13 @@ async fn candidates(
     let selectors = logql::parse_selector(&cursor.scope).iter().map(ToString::to_string).collect();
     let (kind, (texts, completeness)) = match cursor.expected {
         Expected::Other => return Ok(Default::default()),
-        Expected::Function => return Ok((Kind::Function.items(logql::function_names()), Completeness::default())),
+        Expected::Function => return Ok((Kind::Function.items(function_names()), Completeness::default())),
         Expected::Label => (Kind::Label, texts_of(app, request, selectors, None).await?),
         Expected::LabelValue(name) => (Kind::Value, texts_of(app, request, selectors, Some(name.to_owned())).await?),
         Expected::Stage | Expected::Field => (Kind::Field, sample(app, request, &cursor.scope, None).await?),
         Expected::FieldValue(name) => (Kind::Value, sample(app, request, &cursor.scope, Some(name)).await?),
     };
-    let mut items = if cursor.expected == Expected::Stage { Kind::Stage.items(logql::STAGE_NAMES) } else { Vec::new() };
+    let mut items = if cursor.expected == Expected::Stage { Kind::Stage.items(STAGE_NAMES) } else { Vec::new() };
     items.extend(kind.items(texts));
     Ok((items, completeness))
 }

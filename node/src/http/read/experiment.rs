@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
+use logmesh_analysis::words::{all_streams, is_meant_as_logql};
 use logmesh_experiment::{Design, Measure, OUTCOMES_MAX, Outcome, Tolerance};
-use logmesh_logql::words::{all_streams, is_meant_as_logql};
 use logmesh_logql::{self as logql, Expr, FieldScan, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
 use logmesh_query::{Experiment, WordSearch};

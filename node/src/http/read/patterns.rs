@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_logql::{self as logql, Expr, Pattern};
+use logmesh_analysis::miner::Pattern;
+use logmesh_logql::{self as logql, Expr};
 use logmesh_query::PatternsQuery;
 use regex::Regex;
 use serde_json::{Value, json};

@@ -2,8 +2,8 @@
 
 use axum::extract::State;
 use axum::response::Response;
+use logmesh_analysis::words::{all_streams, is_meant_as_logql};
 use logmesh_api::words::Translation;
-use logmesh_logql::words::{all_streams, is_meant_as_logql};
 use logmesh_protocol::query::Completeness;
 use logmesh_query::WordSearch;
 use serde_json::json;

@@ -2,12 +2,13 @@
 
 use std::fmt::{Display, Formatter, Result};
 
+use logmesh_template::units::write_byte_size;
+
 use super::{Quoted, write_list};
 use crate::ast::{
     CompareOp, Extraction, FormatValue, LabelFilter, LabelFormat, LabelPick, LineFilter, LineOp, LinePattern, LogExpr,
     MatchOp, Matcher, Quantity, Selector, Stage,
 };
-use crate::duration::write_byte_size;
 
 impl Display for LogExpr {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {

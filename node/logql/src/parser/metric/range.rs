@@ -1,8 +1,9 @@
 //! Parses range aggregations: function, log expression, `unwrap`, range and grouping.
 
+use logmesh_template::units::Nanoseconds;
+
 use super::super::Parser;
 use crate::ast::{Conversion, Expr, LogExpr, MetricExpr, RangeAggregation, RangeOp, Unwrap};
-use crate::duration::Nanoseconds;
 use crate::error::ParseError;
 use crate::lexer::{Symbol, TokenKind};
 

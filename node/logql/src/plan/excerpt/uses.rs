@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use logmesh_template::Names;
+
 use crate::ast::{
     Conversion, Extraction, FormatValue, Grouping, LabelFilter, LabelFormat, LabelPick, LineFilter, Matcher, Stage,
     Unwrap,
@@ -12,7 +14,6 @@ use crate::ast::{
 use crate::captures::capture_names;
 use crate::paths::{PathStep, parse_path};
 use crate::pipeline::{ENTRY, ERROR, ERROR_DETAILS, FIELDS_MAX, Reader, compile_template, family, push_sanitized};
-use crate::template::Names;
 
 /// The needs of one or more pipelines.
 #[derive(Debug, Default)]

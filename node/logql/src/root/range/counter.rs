@@ -5,9 +5,10 @@
 
 use std::ops::Range;
 
+use logmesh_template::units::Nanoseconds;
+
 use super::Window;
 use crate::ast::RangeAggregation;
-use crate::duration::Nanoseconds;
 use crate::exact::ExactSum;
 use crate::partial::Pane;
 use crate::plan::Grid;

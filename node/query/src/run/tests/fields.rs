@@ -4,11 +4,12 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use logmesh_logql::{Interrupt, QueryParams, parse, plan};
+use logmesh_logql::{QueryParams, parse, plan};
 use logmesh_protocol::record::put_metadata;
 use logmesh_protocol::rows::{Counting, LineText, Rows};
 use logmesh_protocol::time::Timestamp;
 use logmesh_store::ScanRequest;
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any};

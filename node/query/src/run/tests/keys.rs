@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use logmesh_logql::{Budget, Interrupt, Merge, Pass, Plan, QueryParams, parse, plan};
+use logmesh_logql::{Budget, Merge, Pass, Plan, QueryParams, parse, plan};
 use logmesh_protocol::query::Selection;
 use logmesh_protocol::record::put_metadata;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_store::Store;
+use logmesh_template::Interrupt;
 
 use super::super::{Masks, Outcome, Readers, Scope, Work, run};
 use super::{Record, append, open_store, over_rows, plain_rows, result, segment};

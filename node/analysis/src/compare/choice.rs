@@ -1,0 +1,173 @@
+//! Decides which fields describe the lines. Ids, times and the names of processes differ between any two sets.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use logmesh_logql::{Expr, LabelFilter, Stage, label_of, parse};
+use serde::{Deserialize, Serialize};
+
+use super::Unit;
+use super::cells::{Cell, numbers_of};
+use super::columns::is_clock;
+use super::file::column_name;
+use super::unmatched::{Parameter, UNMATCHED_MAX, Unmatched};
+
+/// The fields that a user wants to compare. A name that ends with `*` matches all that begin like it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Choice {
+    /// Empty for all fields.
+    fields: Vec<String>,
+    ignored: Vec<String>,
+    /// The fields that tell the two sets apart.
+    #[serde(skip)]
+    dividing: Vec<String>,
+}
+
+impl Choice {
+    /// Reads two lists of names that are separated by commas.
+    pub fn new(fields: &str, ignored: &str) -> Self {
+        let pattern = |name: &str| name.strip_suffix('*').map_or_else(|| label_of(name), |start| label_of(start) + "*");
+        let read = |list: &str| list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(pattern).collect();
+        Self { fields: read(fields), ignored: read(ignored), dividing: Vec::new() }
+    }
+
+    /// Returns the choice among the `known` fields of a file. Names may lack the prefix of these.
+    pub fn with_prefix(mut self, prefix: &str, known: &BTreeSet<&str>) -> Self {
+        self.fields.iter_mut().chain(&mut self.ignored).for_each(|name| *name = prefixed(prefix, name, known));
+        self
+    }
+
+    /// Chooses the fields with a prefix, unless the user has chosen some.
+    pub(super) fn or_all_of(mut self, prefix: &str) -> Self {
+        self.fields.extend((self.is_open() && !prefix.is_empty()).then(|| format!("{prefix}_*")));
+        self
+    }
+
+    /// Also ignores the field that tells the two sets apart.
+    pub fn without(mut self, dividing: Option<&str>) -> Self {
+        self.dividing.extend(dividing.map(str::to_owned));
+        self
+    }
+
+    /// Also ignores the fields by which the queries of two sets differ. A file has an empty query.
+    pub fn without_filters(mut self, queries: [&str; 2]) -> Self {
+        let [one, other] = queries.map(|query| {
+            let Ok(Expr::Log(log)) = parse(query) else { return Vec::new() };
+            let filters = log.stages.into_iter().filter_map(|stage| match stage {
+                Stage::LabelFilter(LabelFilter::Text(matcher)) => Some(matcher),
+                _ => None,
+            });
+            log.selector.matchers.into_iter().chain(filters).collect()
+        });
+        let differing = one.iter().chain(&other).filter(|matcher| one.contains(matcher) != other.contains(matcher));
+        self.dividing.extend(differing.map(|matcher| matcher.name.clone()));
+        self
+    }
+
+    /// Returns whether a field is chosen.
+    pub fn allows(&self, field: &str) -> bool {
+        let matches = |name: &String| name.strip_suffix('*').map_or(name == field, |start| field.starts_with(start));
+        (self.is_open() || self.fields.iter().any(matches)) && !self.ignored.iter().chain(&self.dividing).any(matches)
+    }
+
+    /// Returns the names, including `each`, that match none of the `known` fields.
+    pub(super) fn unmatched(&self, known: &BTreeSet<&str>, each: Option<&str>) -> Vec<Unmatched> {
+        let fields = self.fields.iter().map(|name| (Parameter::Fields, name.as_str()));
+        let ignored = self.ignored.iter().filter(|name| !is_clock(name)).map(|name| (Parameter::Ignore, name.as_str()));
+        let all = each.map(|name| (Parameter::Each, name)).into_iter().chain(fields).chain(ignored);
+        let absent = all.filter(|(_, name)| matching(name, known).next().is_none());
+        let explain = |(parameter, name)| match is_clock(name) {
+            true => {
+                Unmatched::new(parameter, name, format!("{name} counts as the time of a line; give it another name"))
+            }
+            false => Unmatched::absent(parameter, name, known),
+        };
+        absent.take(UNMATCHED_MAX).map(explain).collect()
+    }
+
+    /// Returns the names of the wanted fields. There are none if all are wanted.
+    pub(super) fn wanted(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(String::as_str)
+    }
+
+    /// Returns the names of the fields that the user has left out.
+    pub(super) fn ignored(&self) -> impl Iterator<Item = &str> {
+        self.ignored.iter().map(String::as_str)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.fields.is_empty()
+    }
+
+    /// Returns whether the field is wanted by its full name, so that it is never left out.
+    pub(super) fn names(&self, field: &str) -> bool {
+        self.fields.iter().any(|name| name == field)
+    }
+
+    /// Returns whether the field tells which process has written a line, and is not wanted by its full name.
+    pub(super) fn is_deployment(&self, field: &str) -> bool {
+        let is_deployment = DEPLOYMENT_WORDS.contains(&last_word(field.trim_end_matches("_name")).as_str())
+            || DEPLOYMENT_PREFIXES.iter().any(|prefix| field.starts_with(prefix));
+        is_deployment && !self.names(field)
+    }
+}
+
+/// Returns the `known` fields that a name matches.
+pub(super) fn matching<'a>(name: &str, known: &BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
+    let start = name.strip_suffix('*');
+    let following = known.range::<str, _>((Bound::Included(start.unwrap_or(name)), Bound::Unbounded)).copied();
+    following.take_while(move |field| start.map_or(*field == name, |start| field.starts_with(start)))
+}
+
+/// Returns a name with the prefix if it then matches a `known` field, and else as it is.
+pub(super) fn prefixed(prefix: &str, name: &str, known: &BTreeSet<&str>) -> String {
+    let (start, star) = name.strip_suffix('*').map_or((name, ""), |start| (start, "*"));
+    // Only a label that would begin with a digit gets an underscore.
+    let bare = start.strip_prefix('_').filter(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+    let mut longer = bare.into_iter().chain([start]).map(|start| column_name(prefix, start) + star);
+    longer.find(|longer| matching(longer, known).next().is_some()).unwrap_or_else(|| name.to_owned())
+}
+
+/// Returns whether a field has ids or times.
+pub(super) fn is_id_or_time(field: &str, cells: &[Cell<'_>]) -> bool {
+    let looks_so = |cell: &&Cell<'_>| {
+        let (bytes, is_digits) = (cell.text.as_bytes(), |part: &[u8]| part.iter().all(u8::is_ascii_digit));
+        let is_date = bytes.len() >= 10 && is_digits(&bytes[..4]) && b"-/".contains(&bytes[4]) && bytes[4] == bytes[7];
+        let is_hex = bytes.len() >= 16 && bytes.iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-');
+        is_date || is_hex
+    };
+    let numbers = numbers_of(cells, Unit::None);
+    let is_unix_time = |scale: &f64| numbers.iter().all(|number| UNIX_SECONDS.contains(&(number / scale)));
+    ID_WORDS.contains(&last_word(field).as_str())
+        || 2 * cells.iter().filter(looks_so).count() > cells.len()
+        || (!numbers.is_empty() && [1.0, 1e3, 1e6, 1e9].iter().any(is_unix_time))
+}
+
+/// Returns whether the numbers of a field have no order.
+pub(super) fn is_code(field: &str) -> bool {
+    ["id", "status", "code", "errno", "port", "version", "zip"].contains(&last_word(field).as_str())
+}
+
+/// Returns whether these are distinct whole numbers that nearly always rise, as sequence numbers do.
+pub(super) fn is_counter(numbers: &[f64]) -> bool {
+    let rises = numbers.windows(2).filter(|pair| pair[0] < pair[1]).count();
+    let mut distinct = numbers.to_vec();
+    distinct.sort_by(f64::total_cmp);
+    distinct.dedup();
+    10 * rises.min(distinct.len()) > 9 * numbers.len() && numbers.iter().all(|number| number.fract() == 0.0)
+}
+
+/// Returns the last word of `request_id` or `requestId`, in lower case.
+fn last_word(field: &str) -> String {
+    let word = field.rsplit('_').next().unwrap_or_default();
+    let is_start =
+        |at: &usize| word.as_bytes()[at - 1].is_ascii_lowercase() && word.as_bytes()[*at].is_ascii_uppercase();
+    word[(1..word.len()).rfind(is_start).unwrap_or(0)..].to_ascii_lowercase()
+}
+
+const ID_WORDS: &[&str] = &["id", "ids", "uid", "uuid", "guid", "traceparent", "seq", "timestamp"];
+const DEPLOYMENT_WORDS: &[&str] =
+    &["version", "revision", "commit", "pod", "host", "hostname", "instance", "container", "pid", "thread", "filename"];
+const DEPLOYMENT_PREFIXES: &[&str] = &["k8s_", "kubernetes_", "telemetry_sdk_", "process_runtime_", "code_line"];
+/// The years from 2014 to 2039.
+const UNIX_SECONDS: std::ops::Range<f64> = 1.4e9..2.2e9;
