@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 builds the Debian package, the archive and the image for x86-64 and arm64. It pushes the image and
+# A tag such as v0.2.0 builds the Debian package, the archive and the image for x86-64 and arm64. It pushes the image and
 # drafts a release, if the checks of ci.yaml pass. A manual run only checks and builds.
 name: release
 
@@ -58,7 +58,7 @@ jobs:
         run: |
           sudo chown -R "$USER" dist target
           make image BINARY=/usr/bin/logmesh IMAGE="logmesh:$ARCHITECTURE"
-          docker run --rm "logmesh:$ARCHITECTURE" --version
+          docker run --rm "logmesh:$ARCHITECTURE" --version | grep "(${GITHUB_SHA::7}"
           docker save "logmesh:$ARCHITECTURE" | gzip >"dist/logmesh-image-$ARCHITECTURE.tar.gz"
       - uses: actions/upload-artifact@v6
         with:

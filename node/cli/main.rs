@@ -69,7 +69,7 @@ fn main() -> ExitCode {
 
 /// Stores logs on the hosts that write them, and searches the logs of all hosts from any of them.
 #[derive(Debug, Parser)]
-#[command(name = "logmesh", version, after_help = AFTER_HELP, max_term_width = 110)]
+#[command(name = "logmesh", version = env!("VERSION_WITH_COMMIT"), after_help = AFTER_HELP, max_term_width = 110)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -337,6 +337,11 @@ mod tests {
     #[test]
     fn clap_accepts_the_definition_of_the_commands() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_second_word_of_the_version_is_its_number() {
+        assert_eq!(Cli::command().render_version().split_whitespace().nth(1), Some(env!("CARGO_PKG_VERSION")));
     }
 
     #[test]
