@@ -49,8 +49,8 @@ fn remove_measurements(value: &mut Value) {
 
 /// Fields that contain labels.
 const LABELS: [&str; 2] = ["stream", "metric"];
-/// Fields whose values depend on speed or compression.
-const MEASUREMENTS: [&str; 2] = ["stats", "used_bytes"];
+/// Fields whose values depend on speed, compression or rounding, or are sentences for people.
+const MEASUREMENTS: [&str; 5] = ["stats", "used_bytes", "score", "summary", "reason"];
 
 #[test]
 fn only_added_fields_make_no_difference() {

@@ -1,7 +1,7 @@
 //! Records the directory of a release from its binary.
 //!
-//! The calls come from `policies.txt`, `questions.txt` and `calls.txt`. Extend them when a release gains a feature.
-//! Calls that the release does not support are printed and left out. Commands and routes need no call there.
+//! The calls come from `policies.txt`, `buckets.txt`, `questions.txt` and `calls.txt`. Extend them when a release gains
+//! a feature. Calls that the release does not support are printed and left out. Commands and routes need no call there.
 
 use std::fmt::Write;
 use std::fs;
@@ -18,7 +18,7 @@ use super::{answers, directory, facts, read_calls};
 pub(super) fn record(binary: &Path, release: &Path) {
     fs::create_dir(release).unwrap();
     fs::write(release.join("settings.toml"), all_settings(binary)).unwrap();
-    let questions = write_sample(Session::new(binary, release), release);
+    let questions = write_sample(binary, release);
     fs::write(release.join("answers.txt"), ask(Session::open(binary, release), &questions)).unwrap();
     fs::write(release.join("interface.txt"), interface(Session::open(binary, release), release)).unwrap();
 }
@@ -32,7 +32,12 @@ fn all_settings(binary: &Path) -> String {
 
 /// Stores policies, and records in three runs: two are sealed, and the last is not. Returns the questions, with the
 /// tokens of this sample filled in.
-fn write_sample(mut session: Session, release: &Path) -> Vec<String> {
+fn write_sample(binary: &Path, release: &Path) -> Vec<String> {
+    let mut session = Session::new(binary, release);
+    let has_buckets = session.has_section("archive");
+    if has_buckets {
+        write_large_backup(Session::new(binary, release), &session.directory().join("large"));
+    }
     session.restart(&[SEAL_SOON]);
     script("policies.txt").iter().for_each(|call| _ = supported(&mut session, call));
     let admin = session.admin_token().unwrap_or_else(|| "$none".to_owned());
@@ -43,23 +48,55 @@ fn write_sample(mut session: Session, release: &Path) -> Vec<String> {
     session.restart(&[SEAL_SOON, ("store.compression", "lz4")]);
     push(&mut session, 1);
     session.wait_sealed();
+    if has_buckets {
+        script("buckets.txt").iter().for_each(|call| succeed(&mut session, call));
+        assert!(has_pack(&session.directory().join("a")), "the restore has written no pack");
+    }
     session.restart(&[]);
     push(&mut session, 2);
     let segments = &session.status()["segments"];
     assert_ne!(segments["batches"], segments["sealed_batches"]);
-    session.archive(release);
+    session.save(release);
     questions
+}
+
+/// Writes a backup that a restore stores as a pack, for which it needs 512 KiB of extents in one window. All extents have
+/// the same lines and fit into the window of gzip, so the sample stays small.
+fn write_large_backup(mut session: Session, location: &Path) {
+    session.restart(&[SEAL_SOON, ("store.seal_bytes", "64KiB")]);
+    for extent in 0..PACKED_EXTENTS {
+        let entry = |nth: u64| {
+            let ids = (0..12).map(|at| blake3::hash(&(nth * 12 + at).to_be_bytes()).to_string());
+            let time = PACKED_SECOND * 1_000_000_000 + (extent * RECORDS + nth) * 1_000_000;
+            json!([time.to_string(), format!("{} {}", Vec::from_iter(ids).join(" "), "-".repeat(1_000))])
+        };
+        push_stream(&mut session, "packed", "ids", (0..RECORDS).map(entry).collect());
+        session.wait_sealed();
+    }
+    succeed(&mut session, &format!("logmesh backup --to '{}'", location.display()));
+}
+
+/// Returns whether a file of RocksDB begins with the key of a pack in the window of [`PACKED_SECOND`].
+fn has_pack(path: &Path) -> bool {
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries.flatten().any(|entry| has_pack(&entry.path()));
+    }
+    let key = [[0xff; 4], u32::try_from(PACKED_SECOND / 3_600).unwrap().to_be_bytes()].concat();
+    fs::read(path).is_ok_and(|bytes| bytes.windows(key.len()).take(8).any(|start| start == key))
 }
 
 fn push(session: &mut Session, run: u64) {
     for (tenant, app) in
         [("default", "shop"), ("default", "api"), ("default", "mail"), ("acme", "shop"), ("kept", "api")]
     {
-        let values: Vec<Value> = (0..RECORDS).map(|nth| entry(app, run, nth)).collect();
-        let body = json!({ "streams": [{ "stream": { "app": app, "owner": tenant }, "values": values }] });
-        let call = format!("POST /loki/api/v1/push X-Scope-OrgID:{tenant} Content-Type:application/json '<{body}'");
-        assert_eq!(session.call(&call).unwrap().status, 204);
+        push_stream(session, tenant, app, (0..RECORDS).map(|nth| entry(app, run, nth)).collect());
     }
+}
+
+fn push_stream(session: &mut Session, tenant: &str, app: &str, values: Vec<Value>) {
+    let body = json!({ "streams": [{ "stream": { "app": app, "owner": tenant }, "values": values }] });
+    let call = format!("POST /loki/api/v1/push X-Scope-OrgID:{tenant} Content-Type:application/json '<{body}'");
+    assert_eq!(session.call(&call).unwrap().status, 204);
 }
 
 /// Returns one record per second, in logfmt with metadata, in JSON, or in plain text.
@@ -134,6 +171,11 @@ fn supported(session: &mut Session, call: &str) -> Option<Outcome> {
     outcome
 }
 
+fn succeed(session: &mut Session, call: &str) {
+    let outcome = session.call(call).unwrap();
+    assert!(matches!(outcome.status, 0 | 200..300), "{call}: {} {}", outcome.status, outcome.text);
+}
+
 fn script(name: &str) -> Vec<String> {
     read_calls(&directory().join(name)).into_iter().map(|(call, _)| call).collect()
 }
@@ -143,3 +185,7 @@ const HEADING: &str = "# Recorded by `make record-release`. tests/releases.rs ex
 const RECORDS: u64 = 40;
 /// 10:59:40 on the day of the samples, so that the records lie in two windows.
 const FIRST_SECOND: u64 = 1_464_778_780;
+/// 09:00 on the day of the samples, so that the pack has a window of its own.
+const PACKED_SECOND: u64 = 1_464_771_600;
+/// Each has about 16 KiB.
+const PACKED_EXTENTS: u64 = 36;

@@ -9,10 +9,11 @@
 //! |---|---|
 //! | `SEND TEXT` | sends the text to the node's GELF socket |
 //! | `SEAL` | waits until all nodes have sealed everything |
+//! | `AWAIT TEXT CALL` | repeats the call until its answer contains the text, or is a 404 |
 //! | `KILL` | kills the peer that started last, and waits until the node notices |
 //!
 //! `$name` in a call is the latest value of a field in [`REMEMBERED`]. `$release` is the directory of the release, and
-//! `$temporary` one for files.
+//! `$temporary` one for files, in which commands run.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -98,21 +99,27 @@ impl Session {
     /// Performs a call. Returns `None` if it contains a variable that has no value.
     pub(super) fn call(&mut self, call: &str) -> Option<Outcome> {
         let words = call::words(call).iter().map(|word| self.fill_in(word)).collect::<Option<Vec<_>>>()?;
+        Some(self.perform(&words))
+    }
+
+    fn perform(&mut self, words: &[String]) -> Outcome {
         let mut outcome = Outcome::default();
         match words[0].as_str() {
+            "AWAIT" => outcome = self.wait_text(&words[1], &words[2..]),
             "logmesh" => outcome = call::run(self.command().args(&words[1..])),
             "TAIL" => outcome = call::tail(&self.node().client(), &words[1..]),
             "SEND" => self.send(&words[1]),
             "SEAL" => self.wait_sealed(),
             "KILL" => self.kill_peer(),
-            _ => outcome = call::request(&self.node().client(), self.admin_token().as_ref(), &words),
+            _ => outcome = call::request(&self.node().client(), self.admin_token().as_ref(), words),
         }
         // Labels of metrics contain this address, whose port differs in each run.
         if let Some(socket) = self.variables.get("socket") {
             outcome.text = outcome.text.replace(socket.as_str(), "SOCKET");
         }
+        outcome.text = outcome.text.replace(&self.variables["temporary"], "TEMPORARY");
         outcome.text.parse().iter().for_each(|answer| self.remember(answer));
-        Some(outcome)
+        outcome
     }
 
     /// Replaces the variable in `text`. Returns `None` if it has no value.
@@ -120,6 +127,16 @@ impl Session {
         let filled =
             self.variables.iter().fold(text.to_owned(), |text, (name, value)| text.replace(&format!("${name}"), value));
         (!filled.contains('$')).then_some(filled)
+    }
+
+    /// Returns whether the release has this section of settings.
+    pub(super) fn has_section(&self, section: &str) -> bool {
+        self.settings.contains_key(section)
+    }
+
+    /// Returns the directory with the node's data, the archive and all other files.
+    pub(super) fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Returns the status of the node.
@@ -137,13 +154,14 @@ impl Session {
         }
     }
 
-    /// Kills the node, so that its latest batches exist only in the write-ahead log, and archives its data.
-    pub(super) fn archive(mut self, release: &Path) {
+    /// Kills the node, so that its latest batches exist only in the write-ahead log, and writes `data.tar.gz`.
+    pub(super) fn save(mut self, release: &Path) {
         self.node.take().unwrap().kill9();
         let mut tar = Command::new("tar");
         // RocksDB's text logs name paths of the machine.
         tar.args(["--exclude=LOG*", "--sort=name", "--numeric-owner", "--owner=0", "--group=0", "--mtime=@0", "-czf"]);
-        tar.arg(release.join("data.tar.gz")).arg("a");
+        tar.arg(release.join("data.tar.gz"));
+        tar.args(["a", "archive", "backup"].into_iter().filter(|name| self.directory().join(name).exists()));
         assert!(tar.current_dir(self.directory.path()).status().unwrap().success());
     }
 
@@ -154,7 +172,13 @@ impl Session {
     fn plan(&self, name: &str, settings: &[(&str, &str)]) -> NodePlan {
         let mut plan = NodePlan::new(self.directory.path(), name);
         (plan.binary, plan.settings) = (Some(self.binary.clone()), self.clock());
-        for (setting, value) in settings.iter().chain(&[("replication.repair_interval", "1s")]) {
+        let archive = self.directory().join("archive");
+        let always = [
+            ("replication.repair_interval", "1s"),
+            ("archive.location", archive.to_str().unwrap()),
+            ("archive.upload_after", "1s"),
+        ];
+        for (setting, value) in settings.iter().chain(&always) {
             let (section, key) = setting.split_once('.').unwrap();
             if self.settings.get(section).is_some_and(|section| section.get(key).is_some()) {
                 plan = plan.set(&format!("LOGMESH_{section}_{key}").to_uppercase(), value);
@@ -183,7 +207,7 @@ impl Session {
     }
 
     fn send(&self, text: &str) {
-        if self.settings.contains_key("listen") {
+        if self.has_section("listen") {
             TcpStream::connect(&self.variables["socket"]).unwrap().write_all(format!("{text}\0").as_bytes()).unwrap();
         }
     }
@@ -192,6 +216,12 @@ impl Session {
         let mut peer = self.peers.pop().unwrap();
         peer.kill9();
         self.wait_member(&peer.plan.name, "away");
+    }
+
+    fn wait_text(&mut self, text: &str, words: &[String]) -> Outcome {
+        eventually(LONG_TIMEOUT, &format!("{} contains {text}", words.join(" ")), || {
+            Some(self.perform(words)).filter(|outcome| outcome.status == 404 || outcome.text.contains(text))
+        })
     }
 
     fn wait_member(&self, name: &str, state: &str) {
