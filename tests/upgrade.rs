@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_store::{ScanRequest, Settings, Store};
+use serde_json::json;
 
 use crate::damage::wait_sealed;
 use crate::harness::{
@@ -18,17 +19,27 @@ use crate::harness::{
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
+fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_393e3fe() {
+    let _turn = Weight::Alone.turn();
+    let (mesh, records) = upgrade(&release_binary("393e3fe"), true);
+    check_shared_features(&mesh, records);
+    check_views_and_alerts(&mesh);
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade() {
     let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("d5ca4a2"));
+    let (mesh, records) = upgrade(&release_binary("d5ca4a2"), false);
     check_shared_features(&mesh, records);
+    check_words(&mesh, records);
 }
 
 #[test]
 #[ignore = "builds a release; run by `make soak`"]
 fn pushes_and_answers_stay_correct_during_a_rolling_upgrade_from_the_first_release() {
     let _turn = Weight::Alone.turn();
-    let (mesh, records) = upgrade(&release_binary("d39dcb6"));
+    let (mesh, records) = upgrade(&release_binary("d39dcb6"), false);
     check_new_features(&mesh, records);
 }
 
@@ -58,6 +69,14 @@ fn an_old_node_gets_all_records_of_a_mesh_with_the_current_format() {
 fn a_node_of_the_first_release_gets_all_records_of_a_mesh_with_the_current_format() {
     let _turn = Weight::Alone.turn();
     check_old_node(release_binary("d39dcb6"));
+}
+
+#[test]
+#[ignore = "builds a release; run by `make soak`"]
+fn new_nodes_and_nodes_of_393e3fe_join_each_other() {
+    let _turn = Weight::Alone.turn();
+    check_new_node(release_binary("393e3fe"), "logmesh store 6\n");
+    check_old_node(release_binary("393e3fe"));
 }
 
 /// Adds a new node to a mesh of a release, and then downgrades it.
@@ -123,7 +142,7 @@ fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer()
 }
 
 /// Returns a mesh in which only node c runs `previous`, and the number of records in it.
-fn upgrade(previous: &Path) -> (Mesh, usize) {
+fn upgrade(previous: &Path, has_format_6: bool) -> (Mesh, usize) {
     // Extents are small, so that each release seals extents that nodes with the other release must accept.
     let mut mesh = Mesh::start_release(3, previous, &[("LOGMESH_STORE_SEAL_BYTES", "256KiB")]);
     let load = Load::new(&mesh);
@@ -136,7 +155,9 @@ fn upgrade(previous: &Path) -> (Mesh, usize) {
         for (at, binary) in [(0, None), (1, None), (2, None), (2, Some(previous))] {
             restart_as(&mut mesh, at, binary.map(Path::to_owned));
             load.wait_pushed(PUSHED_BETWEEN);
-            assert!(mesh.nodes.iter().all(|node| disk_format(node) != "logmesh store 6\n"), "the way back is open");
+            for node in &mesh.nodes {
+                assert_eq!(disk_format(node) == "logmesh store 6\n", has_format_6, "the way back is open");
+            }
         }
     });
     println!(
@@ -160,7 +181,7 @@ fn upgrade(previous: &Path) -> (Mesh, usize) {
     (mesh, kept.len())
 }
 
-/// Node c runs d5ca4a2, which shares policies with the others, and takes part in comparisons.
+/// Node c runs d5ca4a2 or later, which shares policies with the others, and takes part in comparisons.
 fn check_shared_features(mesh: &Mesh, records: usize) {
     for (from, to, class) in [(0, 2, "new"), (2, 0, "old")] {
         let reply = mesh.client(from).post(&format!("/logmesh/v1/retention?class={class}&keep=90d"), &[], b"");
@@ -175,7 +196,22 @@ fn check_shared_features(mesh: &Mesh, records: usize) {
         let reply = reply.expect("the node answers");
         assert!(reply.is_complete() && reply.json()["data"]["selection"]["lines"].as_u64() >= Some(records as u64));
     }
-    check_words(mesh, records);
+}
+
+/// Node c runs 393e3fe. Each release sees the views of the other, and the alerts of its rules.
+fn check_views_and_alerts(mesh: &Mesh) {
+    for (from, to, name) in [(0, 2, "FromNew"), (2, 0, "FromOld")] {
+        let post = |path: &str, body: &str| mesh.client(from).post(path, &[], body.as_bytes()).expect("it answers");
+        assert_eq!(post(&format!("/logmesh/v1/view?name={name}&parameters=words%3Dkept"), "").status, 200);
+        let rule = json!({ "alert": name, "expr": format!("sum(count_over_time({KEPT}[1h])) > 0") });
+        let group = json!({ "name": name, "interval": "5s", "rules": [rule] });
+        assert_eq!(post("/loki/api/v1/rules/upgrade", &group.to_string()).status, 202);
+        for path in ["/logmesh/v1/views", "/prometheus/api/v1/alerts"] {
+            eventually(LONG_TIMEOUT, &format!("{path} of the other release has {name}"), || {
+                mesh.client(to).try_json(path)?.to_string().contains(name).then_some(())
+            });
+        }
+    }
 }
 
 /// Node c cannot read the filter for words or the stage `fields`, so the others scan their copies of its records.
