@@ -50,6 +50,7 @@ mod releases;
 mod restarts;
 mod retention;
 mod senders;
+mod setup;
 mod tail;
 mod tenants;
 mod three_hosts;

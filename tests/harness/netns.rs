@@ -44,6 +44,11 @@ impl Namespaces {
         IpAddr::V4(Ipv4Addr::new(10, 77, self.third(), u8::try_from(at + 1).expect("few namespaces")))
     }
 
+    /// Returns the address at which the namespaces reach the test process.
+    pub(crate) fn host(&self) -> Ipv4Addr {
+        Ipv4Addr::new(10, 77, self.third(), 254)
+    }
+
     /// Drops all packets between the first `first` namespaces and the others.
     pub(crate) fn cut(&self, first: usize) {
         for at in 0..self.count {
@@ -96,10 +101,6 @@ impl Namespaces {
 
     fn bridge(&self) -> String {
         format!("lm{}b", self.run)
-    }
-
-    fn host(&self) -> Ipv4Addr {
-        Ipv4Addr::new(10, 77, self.third(), 254)
     }
 
     fn third(&self) -> u8 {

@@ -1,8 +1,8 @@
-//! A receiver on loopback that records its requests, and answers as a test tells it to.
+//! A receiver that records its requests, and answers as a test tells it to.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Instant;
@@ -50,16 +50,21 @@ pub(crate) enum Answer {
 impl Webhook {
     /// Starts a server that answers with status 200.
     pub(crate) fn start() -> Self {
-        Self::listen(None)
+        Self::start_on(Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// Starts a server on another address of this machine, for nodes in network namespaces.
+    pub(crate) fn start_on(ip: IpAddr) -> Self {
+        Self::listen(ip, None)
     }
 
     /// Starts a server for HTTPS.
     pub(crate) fn start_secure(certificate: &Certificate) -> Self {
-        Self::listen(Some(certificate.server()))
+        Self::listen(Ipv4Addr::LOCALHOST.into(), Some(certificate.server()))
     }
 
-    fn listen(tls: Option<Arc<ServerConfig>>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
+    fn listen(ip: IpAddr, tls: Option<Arc<ServerConfig>>) -> Self {
+        let listener = TcpListener::bind((ip, 0)).expect("the address has a free port");
         let shared = Shared { requests: Vec::new(), answer: Answer::Status(200), is_stopped: false };
         let (address, shared) = (listener.local_addr().expect("it is bound"), Arc::new(Mutex::new(shared)));
         let webhook = Self { address, scheme: if tls.is_some() { "https" } else { "http" }, shared: shared.clone() };
