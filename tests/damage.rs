@@ -78,7 +78,8 @@ fn a_new_host_can_replace_a_lost_one() {
 
 #[test]
 fn flipped_bytes_in_sealed_blocks_are_repaired() {
-    let _turn = Weight::Heavy.turn();
+    // The extents that it damages depend on the pace of the pushes, because a pause of a second seals one.
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start(3, SEAL_SOON);
     let format = mesh.nodes[2].plan.data.join("store/FORMAT");
     eventually(SHORT_TIMEOUT, "a new mesh uses the latest disk format", || {

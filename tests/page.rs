@@ -1,6 +1,8 @@
 //! The page in a real browser, against real nodes. Each test runs a script in `page/`, which drives Chromium and fails on
 //! errors, violations of the page's security policy, requests to other hosts, and findings of an accessibility checker.
 //! The screenshots are in the target directory, under `tmp/page`.
+//!
+//! The tests run alone, because Chromium and three nodes keep two cores busy, and some steps depend on the page's timers.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -13,25 +15,25 @@ use crate::installed;
 
 #[test]
 fn a_cause_is_found_with_the_mouse() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("search", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn the_incident_of_the_demo_is_found_in_five_clicks() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("incident", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn words_traces_and_json_need_no_logql() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("everyday", &mut Mesh::start(3, &[("LOGMESH_HTTP_TRACE_URL", "https://viewer.example/trace/{id}")]));
 }
 
 #[test]
 fn everything_works_with_the_keyboard() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("keyboard", &mut Mesh::start(3, &[]));
 }
 
@@ -50,31 +52,31 @@ fn the_page_is_fast_with_ten_million_lines() {
 
 #[test]
 fn top_lists_tables_and_charts_need_only_clicks() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("charts", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn a_saved_view_opens_for_others_on_every_node() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("views", &mut Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens")]));
 }
 
 #[test]
 fn a_search_becomes_an_alert_that_reaches_a_webhook() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("alerts", &mut Mesh::start(3, &[("LOGMESH_HTTP_AUTH", "tokens")]));
 }
 
 #[test]
 fn an_experiment_is_judged_and_drift_is_shown() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("models", &mut Mesh::start(2, &[]));
 }
 
 #[test]
 fn the_view_of_the_mesh_is_true_and_readable_with_a_hundred_nodes() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("mesh", &mut Mesh::start(3, &[]));
 }
 
@@ -86,25 +88,25 @@ fn hostile_lines_are_only_text() {
 
 #[test]
 fn a_node_that_is_away_is_named_until_it_returns() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("away", &mut Mesh::start(3, &[]));
 }
 
 #[test]
 fn the_commands_of_an_empty_mesh_work_when_pasted() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("first", &mut Mesh::start(1, &[]));
 }
 
 #[test]
 fn people_sign_in_with_a_token_or_a_provider() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     run_script("login", &mut Mesh::start_secure(add_provider));
 }
 
 #[test]
 fn only_valid_tokens_of_the_provider_are_accepted() {
-    let _turn = Weight::Heavy.turn();
+    let _turn = Weight::Alone.turn();
     let mut mesh = Mesh::start_secure(|plan| {
         add_provider(plan);
         let secret = plan.data.with_extension("secret");

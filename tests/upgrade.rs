@@ -111,7 +111,7 @@ fn check_old_node(release: PathBuf) {
 /// No route shows these times yet, so the test opens the stores.
 #[test]
 fn all_copies_in_a_new_mesh_know_when_their_records_were_accepted() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, SEAL_SOON);
     let is_settled = |node: &Node| !node.plan.data.join("store/FORMAT.least").exists();
     eventually(LONG_TIMEOUT, "the stores keep their format", || mesh.nodes.iter().all(is_settled).then_some(()));
@@ -134,7 +134,7 @@ fn all_copies_in_a_new_mesh_know_when_their_records_were_accepted() {
 
 #[test]
 fn the_first_node_of_a_new_mesh_has_the_current_format_before_its_seeds_answer() {
-    let _turn = Weight::Alone.turn();
+    let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let node = NodePlan { seeds: vec![free_address().to_string()], ..NodePlan::new(directory.path(), "a") }.start();
     node.wait_unready("looking for the other nodes");
