@@ -16,13 +16,11 @@ use crate::time::Timestamp;
 
 pub mod departure;
 mod lost_starts;
+mod mark;
 mod release;
-mod reserve;
-mod stopped;
 
 pub use self::departure::{Observed, crowding, departures, overdue};
-use self::reserve::{RETIRED, reserve_mark};
-pub(crate) use self::stopped::HANDED_OVER;
+pub use self::mark::Mark;
 
 /// The row of one member. Of two rows for the same member, the one with the higher incarnation wins. If the
 /// incarnations are equal, the row with the later state wins. If the states are equal too, the other fields decide.
@@ -46,14 +44,9 @@ pub struct MemberRow {
     /// The start since which the member has lost no data. Set to a later start whenever data is lost, and to a
     /// reserved value by a [release](Self::has_released).
     pub disk: Boot,
-    /// Set if the member has stopped cleanly, that is, after other nodes had taken over its data. The value is
-    /// [`MemberTable::losses`] at that time. The next start resets it to `None`, and the member acknowledges nothing
-    /// until a peer has the new row (see `query/plan.rs`).
-    ///
-    /// Reserved values tell whether the node [was given up](Self::is_given_up), [is in reserve](Self::is_in_reserve), [has left at its
-    /// stop](Self::has_handed_over), or [has stopped with records that no other node took](Self::has_unsent).
-    /// Older releases merge and pass on such rows unchanged.
-    pub clean: Option<[u8; 16]>,
+    /// Why the node is down, if it has said so or the members have removed it. The next start resets it to `None`, and the
+    /// member acknowledges nothing until a peer has the new row (see `query/plan.rs`).
+    pub mark: Option<Mark>,
     /// All values that `disk` has had, including the present one, in order. At most the latest [`DISKS_MAX`] are kept.
     /// A merge of two rows keeps the values of both.
     pub disks: Vec<Boot>,
@@ -63,30 +56,13 @@ impl MemberRow {
     /// Returns the row of a node that joins with an empty disk.
     pub fn joining(node: NodeId, incarnation: u64, disk: Boot, zone: String, weight: u8) -> Self {
         let state = MemberState::Joined;
-        Self { node, incarnation, state, zone, weight, place_key: node, disk, clean: None, disks: vec![disk] }
+        Self { node, incarnation, state, zone, weight, place_key: node, disk, mark: None, disks: vec![disk] }
     }
 
     /// Returns whether the node still has everything that it has written since its start `boot`. Returns false for
     /// former members, because they may have dropped their data.
     pub fn vouches_for(&self, boot: Boot) -> bool {
         self.state.is_member() && self.disk <= boot
-    }
-
-    /// Returns whether the other members have removed the node because it stayed away, and no operator has confirmed its
-    /// loss. It may merely be cut off, and still accept records.
-    pub fn is_given_up(&self) -> bool {
-        self.state == MemberState::Departed && self.clean == Some(GIVEN_UP)
-    }
-
-    /// Returns whether the node is a member that has stopped cleanly, even if something was lost since.
-    pub fn is_stopped(&self) -> bool {
-        self.state.is_member() && self.clean.is_some() && !self.has_unsent()
-    }
-
-    /// Returns whether the node may have records that no other node has, so that answers need it unless it [is
-    /// excused](MemberTable::is_excused): it is a member, was given up, or is in reserve.
-    pub fn is_expected(&self) -> bool {
-        self.state.is_member() || self.is_given_up() || self.is_in_reserve()
     }
 
     fn is_sound(&self) -> bool {
@@ -253,7 +229,7 @@ impl MemberTable {
 
     fn digest_lost_copies(&self) -> [u8; 16] {
         let mut bytes = self.losses.to_vec();
-        for row in self.rows().filter(|row| row.state == MemberState::Left && row.clean.is_some()) {
+        for row in self.rows().filter(|row| row.state == MemberState::Left && row.mark.is_some()) {
             bytes.extend_from_slice(row.node.as_bytes());
             bytes.extend_from_slice(&row.incarnation.to_le_bytes());
         }
@@ -271,13 +247,6 @@ impl MemberTable {
             }
         }
         truncated(&bytes)
-    }
-
-    /// Returns whether query results are complete without `node`, because it has stopped cleanly and no member or disk
-    /// was lost since.
-    pub fn is_clean(&self, node: NodeId) -> bool {
-        let mark = |row: &MemberRow| if row.is_in_reserve() { reserve_mark(self.losses) } else { self.losses };
-        self.row(node).is_some_and(|row| row.clean == Some(mark(row)))
     }
 
     /// Returns all members that are not leaving, in the form that [`placement`](crate::placement) needs.
@@ -324,9 +293,8 @@ impl MemberTable {
         };
         // Other nodes change only the state, the disks and the marks of a departure in this node's row. If anything else
         // differs, this node has lost a change that it had made and sent to others.
-        let is_marked = matches!(known.clean, Some(GIVEN_UP | FORGOTTEN | RETIRED)) || known.is_in_reserve();
-        let clean = if is_marked { known.clean } else { mine.clean };
-        let said = MemberRow { state: known.state, clean, disks: known.disks.clone(), ..mine.clone() };
+        let mark = if known.is_marked_by_others() { known.mark } else { mine.mark };
+        let said = MemberRow { state: known.state, mark, disks: known.disks.clone(), ..mine.clone() };
         // After a loss, `mine` has a higher incarnation than the lost row if the clock is right at its second start.
         let is_disk_unknown = known.disks.iter().any(|disk| !mine.disks.contains(disk));
         let is_newer =
@@ -341,26 +309,6 @@ impl MemberTable {
         mine.keep_latest_disks();
         mine.keep_released();
         *mine != before
-    }
-
-    /// Marks `node` as lost, on an operator's word. Returns whether it was [expected](MemberRow::is_expected).
-    pub fn depart(&mut self, node: NodeId) -> bool {
-        let Some(row) = self.rows.get(&node).filter(|row| row.is_expected()) else { return false };
-        if row.is_in_reserve() {
-            return self.retire(node);
-        }
-        let clean = if row.is_given_up() { Some(FORGOTTEN) } else { row.clean };
-        !self.merge([MemberRow { state: MemberState::Departed, clean, ..row.clone() }]).is_empty()
-    }
-
-    /// Removes a member that has stayed away. Returns whether it was a member.
-    pub fn give_up(&mut self, node: NodeId) -> bool {
-        let Some(row) = self.rows.get(&node).filter(|row| row.state.is_member()) else { return false };
-        let removed = match row.is_stopped() {
-            true => row.put_in_reserve(),
-            false => MemberRow { state: MemberState::Departed, clean: Some(GIVEN_UP), ..row.clone() },
-        };
-        !self.merge([removed]).is_empty()
     }
 
     /// Lets the node of `mine` take over the segments that placement assigned to `old`, and marks `old` as departed.
@@ -421,11 +369,6 @@ pub const DISKS_MAX: usize = 8;
 /// Maximum incarnation in a valid row. It is far above the present time in seconds, so a node can always choose a
 /// higher incarnation than its last one.
 pub const INCARNATION_MAX: u64 = 1 << 48;
-
-/// The value of [`MemberRow::clean`] for a node that was given up.
-const GIVEN_UP: [u8; 16] = *b"given up        ";
-/// Replaces [`GIVEN_UP`] when an operator confirms the loss. It is greater, so it wins a merge.
-const FORGOTTEN: [u8; 16] = *b"given up, forgot";
 
 const VERSION: u8 = 1;
 

@@ -556,7 +556,7 @@ impl World {
             return;
         }
         // No answer needs a node that has left or has declared a clean stop, so its knowledge does not count.
-        let is_witness = |replica: &&Replica| replica.row().state.is_member() && replica.row().clean.is_none();
+        let is_witness = |replica: &&Replica| replica.row().state.is_member() && replica.row().mark.is_none();
         let established = self.hosts.values().filter(|host| host.is_established);
         let witnesses: Vec<&Replica> =
             established.filter_map(|host| host.replica.as_ref()).filter(is_witness).collect();

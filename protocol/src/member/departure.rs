@@ -128,6 +128,7 @@ mod tests {
 
     use super::*;
     use crate::id::Boot;
+    use crate::member::Mark;
 
     const DAY: Duration = Duration::from_secs(86_400);
 
@@ -190,7 +191,7 @@ mod tests {
     /// Returns the members that depart. Those from `first_stopped` on have stopped cleanly. Two members agree on `overdue`.
     fn departing(zones: &[&str], first_stopped: usize, overdue: &[u16], room_percent: u32) -> Vec<u16> {
         let mut table = table(zones.iter().copied());
-        let stop = |row: &MemberRow| MemberRow { clean: Some([1; 16]), ..row.clone() };
+        let stop = |row: &MemberRow| MemberRow { mark: Some(Mark::Stopped([1; 16])), ..row.clone() };
         table.merge(table.rows().skip(first_stopped).map(stop).collect::<Vec<_>>());
         let nodes: Vec<NodeId> = overdue.iter().copied().map(node).collect();
         let (opinions, recent) = (&nodes.iter().map(|node| (*node, 2)).collect(), &BTreeSet::new());
@@ -218,7 +219,8 @@ mod tests {
         };
         let overdue = [3, 4, 5, 6, 7].map(node);
         assert_eq!(departing(&table, &overdue), overdue);
-        let stop = |number| MemberRow { clean: Some([1; 16]), ..table.row(node(number)).unwrap().clone() };
+        let stop =
+            |number| MemberRow { mark: Some(Mark::Stopped([1; 16])), ..table.row(node(number)).unwrap().clone() };
         table.merge([stop(2), stop(3)]);
         assert_eq!(departing(&table, &[node(2), node(3)]), [node(2)]);
     }
@@ -228,7 +230,7 @@ mod tests {
         let away = || (0..40).map(|number| (node(number), Duration::from_secs(number.into())));
         let early = |members, away_min| {
             let mut table = table(vec![""; members]);
-            let stop = |row: &MemberRow| MemberRow { clean: Some([1; 16]), ..row.clone() };
+            let stop = |row: &MemberRow| MemberRow { mark: Some(Mark::Stopped([1; 16])), ..row.clone() };
             table.merge(table.rows().take(38).map(stop).collect::<Vec<_>>());
             crowding(&table, away(), Duration::from_secs(away_min))
         };

@@ -41,7 +41,7 @@ fn rows() -> impl Strategy<Value = Vec<MemberRow>> {
     let row = row.prop_map(|(number, incarnation, state, (zone, clean), (disk, disks))| MemberRow {
         state,
         disk: boot(disk),
-        clean: clean.then_some([1; 16]),
+        mark: clean.then_some(Mark::Stopped([1; 16])),
         disks: disks.into_iter().map(boot).collect(),
         ..self::row(number, incarnation, &zone)
     });
@@ -83,7 +83,7 @@ proptest! {
     #[test]
     fn a_running_node_corrects_its_row(rows in rows(), mut mine in rows().prop_map(|rows| rows.into_iter().next()), start in 0u8..20) {
         let Some(mine) = &mut mine else { return Ok(()) };
-        *mine = MemberRow { state: MemberState::Joined, clean: None, disks: vec![mine.disk], ..mine.clone() };
+        *mine = MemberRow { state: MemberState::Joined, mark: None, disks: vec![mine.disk], ..mine.clone() };
         let mut table = table(rows);
         let (before, forgotten) = (mine.clone(), table.row(mine.node).is_some_and(|row| {
             let said = MemberRow { state: row.state, disks: row.disks.clone(), ..mine.clone() };
@@ -160,7 +160,7 @@ fn a_lost_disk_is_noticed_at_the_second_start_too() {
 fn a_cleanly_stopped_node_stays_clean_until_something_is_lost() {
     let mut mine = row(1, 1, "");
     let mut table = table([mine.clone(), row(2, 1, ""), row(3, 1, "")]);
-    mine.clean = Some(table.losses());
+    mine.mark = Some(table.stop_mark());
     uphold(&mut table, &mut mine, 1);
     assert!(table.is_clean(node(1)) && !table.is_clean(node(2)));
     table.merge([MemberRow { state: MemberState::Left, ..row(3, 2, "") }]);
@@ -171,10 +171,10 @@ fn a_cleanly_stopped_node_stays_clean_until_something_is_lost() {
     // Node 2 returns, accepts new data, and departs again with this data.
     departed.merge([row(2, 2, "")]);
     assert!(departed.is_clean(node(1)));
-    mine.clean = Some({
+    mine.mark = Some({
         let mut once = departed.clone();
         once.depart(node(2));
-        once.losses()
+        once.stop_mark()
     });
     mine.incarnation += 1;
     uphold(&mut departed, &mut mine, 1);
@@ -228,7 +228,7 @@ fn the_table_has_limits() {
 fn short_lived_hosts_neither_displace_other_former_members_nor_are_displaced_at_once() {
     let handed_over = |number| MemberRow {
         state: MemberState::Left,
-        clean: Some(HANDED_OVER),
+        mark: Some(Mark::HandedOver),
         ..row(number, u64::from(number) + 10, "")
     };
     let mut table = table((0..5_000).map(handed_over));

@@ -117,10 +117,10 @@ impl Members {
         let mine = &mut self.mine;
         // Whether the other nodes already treat query answers without this node's data as incomplete. After a crash,
         // they do. After a clean stop, or if the node is new, they do so only when they have its new row.
-        let is_expected = self.is_known && mine.incarnation > 0 && mine.clean.is_none() && mine.state.is_member();
+        let is_expected = self.is_known && mine.incarnation > 0 && mine.mark.is_none() && mine.state.is_member();
         let (before, may_have_dropped) = (mine.incarnation, mine.state == MemberState::Left && !mine.has_handed_over());
         mine.incarnation = incarnation_after(before, context.now.timestamp);
-        mine.clean = mine.clean.filter(|_| planted!(CleanForEver));
+        mine.mark = mine.mark.filter(|_| planted!(CleanForEver));
         mine.zone.clone_from(&context.config.zone);
         mine.weight = context.config.weight;
         if may_have_dropped {

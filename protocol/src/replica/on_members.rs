@@ -191,7 +191,7 @@ impl Replica {
             policies: self.policies.table().digest(),
             at: self.announced.at(),
             heads,
-            clean: self.members.mine().clean.is_some()
+            clean: self.members.mine().mark.is_some()
                 && !self.members.mine().has_unsent()
                 && self.members.is_mine_published(),
             disk: self.disk.state(),

@@ -11,7 +11,7 @@ use super::interface::Output;
 use super::show::show;
 use super::stop::{Step, Stopping};
 use crate::id::NodeId;
-use crate::member::{HANDED_OVER, MemberRow, MemberState};
+use crate::member::{Mark, MemberRow, MemberState};
 use crate::message::{Intent, Message};
 use crate::segment::{SegmentId, Window};
 use crate::time::Instant;
@@ -92,7 +92,7 @@ impl Replica {
         if let Some(Copies { wanted, least }) = leaving {
             let is_enough = copies >= if is_hurried { least } else { wanted } || planted!(LeftTooEarly);
             if is_confirmed && is_enough {
-                return self.tell(|mine| (mine.state, mine.clean) = (MemberState::Left, Some(HANDED_OVER)));
+                return self.tell(|mine| (mine.state, mine.mark) = (MemberState::Left, Some(Mark::HandedOver)));
             } else if !is_late {
                 return;
             }
@@ -101,12 +101,12 @@ impl Replica {
         let staying: Vec<_> = self.members.live().filter(|node| self.members.is_staying(*node)).collect();
         let is_alone = is_stored && !staying.iter().any(|node| self.members.has_weight(*node));
         if is_confirmed && (is_pushed || is_late) {
-            let losses = self.members.losses();
-            self.tell(|mine| mine.clean = Some(losses));
+            let mark = self.members.table().stop_mark();
+            self.tell(|mine| mine.mark = Some(mark));
         } else if is_late || is_alone {
             let may_tell = is_final && !staying.is_empty() && self.members.mine().state.is_member();
             match unsent.filter(|_| may_tell).map(|windows| self.members.table().unsent_mark(&windows)) {
-                Some(mark) => self.tell(|mine| mine.clean = Some(mark)),
+                Some(mark) => self.tell(|mine| mine.mark = Some(mark)),
                 None => self.end_stop(false),
             }
         }
@@ -215,9 +215,9 @@ impl Replica {
     fn end_stop(&mut self, is_told: bool) {
         let mine = self.members.mine();
         let clean = is_told && !mine.has_unsent();
-        if !is_told && mine.clean.is_some() {
+        if !is_told && mine.mark.is_some() {
             let state = if mine.has_handed_over() { MemberState::Joined } else { mine.state };
-            self.change_mine(|mine| (mine.state, mine.clean) = (state, None));
+            self.change_mine(|mine| (mine.state, mine.mark) = (state, None));
         }
         self.set_stop_step(Step::Closing { since: self.context.now.instant, clean });
         self.journal.acknowledge_all(scope!(self));

@@ -160,7 +160,7 @@ impl World {
     /// Notes a host that declares a clean stop. If it leaves with it, two other disks must have its batches.
     fn note_clean_stop(&mut self, id: NodeId) {
         let host = &mut self.hosts[&id];
-        let row = host.replica.as_ref().map(Replica::row).filter(|row| row.clean.is_some());
+        let row = host.replica.as_ref().map(Replica::row).filter(|row| row.mark.is_some());
         host.has_left |= row.is_some_and(|row| row.has_unsent());
         let row = row.filter(|row| !row.has_unsent());
         if row.is_some_and(|row| host.clean_incarnations.insert(row.incarnation) && row.has_handed_over()) {

@@ -334,7 +334,7 @@ impl World {
         let remembered = pending.query.table().rows().filter(|row| !is_excused(row));
         // Nobody can know which copies a host has received since a start that is still unheard.
         let known_until = |row: &MemberRow| match self.hosts.get(&row.node) {
-            Some(host) if row.clean.is_some() && row.incarnation < host.start_incarnation && !host.is_established => {
+            Some(host) if row.mark.is_some() && row.incarnation < host.start_incarnation && !host.is_established => {
                 host.established_until.min(pending.began)
             }
             Some(_) | None => pending.began,

@@ -146,7 +146,7 @@ fn several_holders_scan_a_segment_and_missing_batches_are_counted() {
 #[test]
 fn answers_are_complete_without_a_cleanly_stopped_node() {
     let losses = MemberTable::new().losses();
-    let clean = MemberRow { clean: Some(losses), ..row(0) };
+    let clean = MemberRow { mark: Some(losses.into()), ..row(0) };
     let story = Story::new().away(0, segment(0, 0), 9).holds(1, segment(0, 0), seqs(0, 9), 1).rows([clean]);
     story.says(&[]);
     // Gossip may still consider the stopped node up, so the coordinator asks it and gets no answer.

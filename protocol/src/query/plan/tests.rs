@@ -176,7 +176,7 @@ impl World {
         if node.disk.damaged.values().any(|damaged| !damaged.is_empty()) {
             return;
         }
-        node.disk.row.clean = Some(node.disk.table.losses());
+        node.disk.row.mark = Some(node.disk.table.stop_mark());
         node.disk.table.uphold(&mut node.disk.row, node.boot);
         node.disk.table.merge([node.disk.row.clone()]);
         self.exchange(at, witness);
@@ -191,8 +191,8 @@ impl World {
         node.up = true;
         // A node that restarts after a clean stop must not acknowledge records (see `assign`). Further starts do not
         // change this; another node must have its new row first.
-        node.established &= node.disk.row.clean.is_none();
-        node.disk.row.clean = None;
+        node.established &= node.disk.row.mark.is_none();
+        node.disk.row.mark = None;
         node.disk.row.incarnation += 1;
         node.disk.table.uphold(&mut node.disk.row, boot);
         node.disk.table.merge([node.disk.row.clone()]);
