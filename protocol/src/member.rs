@@ -21,6 +21,7 @@ mod release;
 
 pub use self::departure::{Observed, crowding, departures, overdue};
 pub use self::mark::Mark;
+pub use self::release::MemberDisk;
 
 /// The row of one member. Of two rows for the same member, the one with the higher incarnation wins. If the
 /// incarnations are equal, the row with the later state wins. If the states are equal too, the other fields decide.
@@ -41,28 +42,27 @@ pub struct MemberRow {
     pub weight: u8,
     /// The id that is hashed for placement: the member's own, or that of the node that it has replaced.
     pub place_key: NodeId,
-    /// The start since which the member has lost no data. Set to a later start whenever data is lost, and to a
-    /// reserved value by a [release](Self::has_released).
-    pub disk: Boot,
+    /// The journals that the member answers for. Set to a later start whenever data is lost.
+    pub disk: MemberDisk,
     /// Why the node is down, if it has said so or the members have removed it. The next start resets it to `None`, and the
     /// member acknowledges nothing until a peer has the new row (see `query/plan.rs`).
     pub mark: Option<Mark>,
     /// All values that `disk` has had, including the present one, in order. At most the latest [`DISKS_MAX`] are kept.
     /// A merge of two rows keeps the values of both.
-    pub disks: Vec<Boot>,
+    pub disks: Vec<MemberDisk>,
 }
 
 impl MemberRow {
     /// Returns the row of a node that joins with an empty disk.
     pub fn joining(node: NodeId, incarnation: u64, disk: Boot, zone: String, weight: u8) -> Self {
-        let state = MemberState::Joined;
+        let (state, disk) = (MemberState::Joined, disk.into());
         Self { node, incarnation, state, zone, weight, place_key: node, disk, mark: None, disks: vec![disk] }
     }
 
     /// Returns whether the node still has everything that it has written since its start `boot`. Returns false for
     /// former members, because they may have dropped their data.
     pub fn vouches_for(&self, boot: Boot) -> bool {
-        self.state.is_member() && self.disk <= boot
+        self.state.is_member() && self.disk.covers(boot)
     }
 
     fn is_sound(&self) -> bool {
@@ -71,7 +71,7 @@ impl MemberRow {
 
     /// Merges another row of the same node.
     fn merge(&mut self, mut other: MemberRow) {
-        let disks: BTreeSet<Boot> =
+        let disks: BTreeSet<MemberDisk> =
             self.disks.drain(..).chain(other.disks.drain(..)).chain([self.disk, other.disk]).collect();
         // Compares the incarnations, then the states, then the other fields. `disks` is empty in both rows here.
         if *self < other {
@@ -240,7 +240,7 @@ impl MemberTable {
         let mut bytes = Vec::new();
         for row in self.rows() {
             let departed = (row.state == MemberState::Departed).then_some(row.incarnation);
-            for disk in row.real_disks().filter(|disk| departed.is_some() || *disk != row.present_disk()) {
+            for disk in row.real_disks().filter(|disk| departed.is_some() || Some(*disk) != row.present_disk()) {
                 bytes.extend_from_slice(row.node.as_bytes());
                 bytes.extend_from_slice(disk.as_bytes());
                 bytes.extend_from_slice(&departed.unwrap_or(0).to_le_bytes());
@@ -302,7 +302,7 @@ impl MemberTable {
         if is_newer || is_disk_unknown {
             mine.disk = disk_after_loss(boot, known.incarnation);
         }
-        let disks: BTreeSet<Boot> =
+        let disks: BTreeSet<MemberDisk> =
             [&mine.disks[..], &known.disks[..], &[mine.disk, known.disk]].concat().into_iter().collect();
         mine.disks = disks.into_iter().collect();
         mine.incarnation = incarnation;
@@ -341,9 +341,9 @@ impl MemberTable {
 /// Returns the new [`MemberRow::disk`] of a node that has lost what it wrote before its start `boot`. It is later than
 /// all earlier starts, even if the clock was set back, because the incarnation is at least the time of each start in
 /// seconds.
-pub(crate) fn disk_after_loss(boot: Boot, incarnation: u64) -> Boot {
+pub(crate) fn disk_after_loss(boot: Boot, incarnation: u64) -> MemberDisk {
     let seconds = i64::try_from(incarnation.saturating_add(1)).unwrap_or(i64::MAX);
-    boot.max(Boot::new(Timestamp::from_nanos(seconds.saturating_mul(1_000_000_000)), 0))
+    boot.max(Boot::new(Timestamp::from_nanos(seconds.saturating_mul(1_000_000_000)), 0)).into()
 }
 
 fn truncated(bytes: &[u8]) -> [u8; 16] {

@@ -18,7 +18,7 @@ impl MemberTable {
 fn objection(older: &MemberRow, newer: &MemberRow) -> Option<MemberRow> {
     // Otherwise, the merge itself tells the owner of a disk that it does not know.
     let knows_of_loss = older.disk < newer.disk && newer.disks.contains(&older.disk);
-    let least = disk_after_loss(newer.disk, older.incarnation);
+    let least = disk_after_loss(newer.disk.start()?, older.incarnation);
     (knows_of_loss && least > newer.disk).then(|| MemberRow { disks: vec![least], ..newer.clone() })
 }
 
@@ -35,8 +35,8 @@ mod tests {
     #[test]
     fn one_objection_corrects_a_row_whichever_row_arrives_first() {
         let lost = MemberRow::joining(NodeId::from_bytes([1; 32]), 80, started(10), String::new(), 1);
-        let new =
-            MemberRow { incarnation: 99, disk: started(40), disks: vec![started(10), started(40)], ..lost.clone() };
+        let disk = started(40).into();
+        let new = MemberRow { incarnation: 99, disk, disks: vec![lost.disk, disk], ..lost.clone() };
         for (known, received) in [(&lost, &new), (&new, &lost)] {
             let (mut table, mut mine, received) = (MemberTable::new(), new.clone(), [received.clone()]);
             table.merge([known.clone()]);

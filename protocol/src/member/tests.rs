@@ -40,9 +40,9 @@ fn rows() -> impl Strategy<Value = Vec<MemberRow>> {
     let row = (0u16..4, 0u64..3, state(), ("[ab]?", any::<bool>()), (0u8..3, vec(0u8..12, 0..6)));
     let row = row.prop_map(|(number, incarnation, state, (zone, clean), (disk, disks))| MemberRow {
         state,
-        disk: boot(disk),
+        disk: boot(disk).into(),
         mark: clean.then_some(Mark::Stopped([1; 16])),
-        disks: disks.into_iter().map(boot).collect(),
+        disks: disks.into_iter().map(|disk| boot(disk).into()).collect(),
         ..self::row(number, incarnation, &zone)
     });
     vec(row, 0..12)
@@ -128,7 +128,7 @@ fn a_lost_or_restored_disk_does_not_vouch_for_earlier_starts() {
         let mut table = table([row(1, 5, "")]);
         let losses = table.losses();
         uphold(&mut table, &mut mine, 3);
-        assert_eq!((mine.disk, mine.incarnation, mine.vouches_for(boot(2))), (boot(3), 6, false));
+        assert_eq!((mine.disk, mine.incarnation, mine.vouches_for(boot(2))), (boot(3).into(), 6, false));
         assert_ne!(table.losses(), losses);
     }
 }
@@ -181,7 +181,7 @@ fn a_cleanly_stopped_node_stays_clean_until_something_is_lost() {
     departed.merge([row(2, 3, "")]);
     departed.depart(node(2));
     assert!(!departed.is_clean(node(1)));
-    table.merge([MemberRow { disk: boot(2), ..row(2, 2, "") }]);
+    table.merge([MemberRow { disk: boot(2).into(), ..row(2, 2, "") }]);
     assert!(!table.is_clean(node(1)));
 }
 

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::completeness::{self, Completeness};
 use super::sharing::Sharing;
-use crate::id::{Boot, NodeId};
-use crate::member::MemberTable;
+use crate::id::NodeId;
+use crate::member::{MemberDisk, MemberTable};
 use crate::merkle::Digest;
 use crate::placement::Shed;
 use crate::segment::{SegmentId, Window};
@@ -132,7 +132,7 @@ pub struct OwnScan {
     /// The start since which the origin has lost nothing, according to the coordinator's member table. If the origin's
     /// own row names another start, the origin refuses the scan. Otherwise, journals that began between the two starts
     /// could be scanned twice.
-    pub since: Boot,
+    pub since: MemberDisk,
     /// Batches that other nodes scan, because the origin reported them as damaged. The origin leaves them out even if
     /// it has repaired them since.
     pub except: BTreeMap<SegmentId, SeqSet>,

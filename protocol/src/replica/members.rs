@@ -363,7 +363,7 @@ impl Members {
     pub(super) fn unseen_losses(&self, rows: &[MemberRow]) -> Vec<NodeId> {
         let is_unseen = |row: &&MemberRow| {
             let (Some(known), Some(boot)) = (self.table.row(row.node), self.boot(row.node)) else { return false };
-            row.real_disks().any(|disk| disk != boot && !known.disks.contains(&disk))
+            row.real_disks().any(|disk| disk != boot && !known.disks.contains(&disk.into()))
         };
         rows.iter().filter(is_unseen).map(|row| row.node).collect()
     }

@@ -249,7 +249,8 @@ impl Rounds {
     pub(super) fn knows_earlier_journals(&self, members: &Members) -> bool {
         let mine = members.mine();
         let mut others = members.table().members().filter(|row| row.node != mine.node);
-        mine.real_disks().all(|disk| disk == mine.present_disk()) || others.all(|row| self.in_sync.contains(&row.node))
+        mine.real_disks().all(|disk| Some(disk) == mine.present_disk())
+            || others.all(|row| self.in_sync.contains(&row.node))
     }
 }
 

@@ -261,7 +261,7 @@ impl Replica {
 
     /// Tells whether this node has joined with this start, because it is new or has lost its data.
     pub fn is_new(&self) -> bool {
-        self.members.mine().present_disk() == self.context.boot
+        self.members.mine().present_disk() == Some(self.context.boot)
     }
 
     /// Tells whether another member knows this node's row. Until then, others may believe that this node has stopped
@@ -413,7 +413,7 @@ impl Replica {
             return None;
         }
         let nothing = SeqSet::new();
-        let own = self.segments.iter().filter(|(id, _)| id.origin() == mine.node && id.journal.boot >= scan.since);
+        let own = self.segments.iter().filter(|(id, _)| id.origin() == mine.node && scan.since.covers(id.journal.boot));
         let own = own.filter(|(id, _)| query::overlaps(id.window, range)).map(|(id, segment)| {
             let except = scan.except.get(id).unwrap_or(&nothing);
             let damaged = match self.deletions.are_known() {

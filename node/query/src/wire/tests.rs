@@ -76,7 +76,7 @@ fn requests_and_answers_of_version_three_do_not_change() {
     let segment_hex = format!("03{node_hex}{boot_hex}04");
     check_ask(&Ask::Survey { range, except: vec![node] }, &format!("00 0104 01{node_hex}"));
     let scan = |work| {
-        let own = Some(OwnScan { since: boot, except: [(segment, SeqSet::from_range(0..7))].into() });
+        let own = Some(OwnScan { since: boot.into(), except: [(segment, SeqSet::from_range(0..7))].into() });
         Ask::Scan(Box::new(Scan { tenants: vec!["t".into()], work, own, assigned: Vec::new() }))
     };
     let rest = format!("01{boot_hex} 01{segment_hex}020007 00");

@@ -1,7 +1,7 @@
 //! Tests of query plans in small meshes: which nodes scan which batches, and which warnings the answer has.
 
 use super::*;
-use crate::id::JournalId;
+use crate::id::{Boot, JournalId};
 use crate::member::{MemberRow, MemberState};
 
 const HOUR: i64 = 3_600_000_000_000;
@@ -203,9 +203,9 @@ fn other_holders_scan_the_damaged_batches_of_a_live_origin() {
 
 #[test]
 fn other_holders_scan_the_journals_that_a_wiped_origin_has_lost() {
-    let wiped = MemberRow { disk: Boot::from_bytes([6; 16]), ..row(0) };
+    let wiped = MemberRow { disk: Boot::from_bytes([6; 16]).into(), ..row(0) };
     let story = Story::new().holds(1, segment(0, 0), seqs(0, 9), 1).rows([wiped]);
-    assert_eq!(story.assign().own[&id(0)].since, Boot::from_bytes([6; 16]));
+    assert_eq!(story.assign().own[&id(0)].since, Boot::from_bytes([6; 16]).into());
     assert_eq!(story.assign().scans, [(id(1), vec![(segment(0, 0), seqs(0, 9))])].into());
 }
 

@@ -6,7 +6,7 @@ use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop_assert, prop_a
 use proptest::test_runner::TestCaseError;
 
 use super::*;
-use crate::id::JournalId;
+use crate::id::{Boot, JournalId};
 use crate::member::MemberRow;
 use crate::placement;
 
@@ -269,7 +269,7 @@ impl World {
         let none = SeqSet::new();
         for (node, own) in &assignment.own {
             let held = self.nodes[&number(*node)].disk.held.iter();
-            for (segment, held) in held.filter(|(of, _)| of.origin() == *node && own.since <= of.journal.boot) {
+            for (segment, held) in held.filter(|(of, _)| of.origin() == *node && own.since.covers(of.journal.boot)) {
                 take(segment, held.difference(own.except.get(segment).unwrap_or(&none)));
             }
         }
