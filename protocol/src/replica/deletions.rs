@@ -76,11 +76,11 @@ impl Deletions {
 
     /// Returns the digest of the table on this node's disk.
     pub(super) fn durable_digest(&self) -> [u8; 16] {
-        self.saved.durable().unwrap_or_default()
+        self.saved.durable().copied().unwrap_or_default()
     }
 
     pub(super) fn is_durable(&self) -> bool {
-        self.saved.durable() == Some(self.table.digest())
+        self.saved.durable() == Some(&self.table.digest())
     }
 
     /// Tells whether this node knows all deletions. If not, it must not serve records, because they may be deleted.
@@ -218,7 +218,7 @@ impl Deletions {
     fn persist(&mut self, context: &mut Context) {
         // An incomplete table must not be written, because the next start would take it for a complete one.
         if !self.is_lost {
-            self.saved.write(context, Persistent::Deletions, self.table.digest(), || self.table.encode());
+            self.saved.offer(context, Persistent::Deletions, self.table.digest(), || self.table.encode());
         }
     }
 

@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::confirmations::{confirmed_classes, confirmed_time, is_confirmed, is_retention_confirmed};
 use super::context::Context;
-use super::interface::{Event, Output, Persistent};
+use super::interface::{Event, Persistent};
 use super::members::{CLOCK_TOLD_LATELY, Members};
+use super::saved::Saved;
 use super::segments::Segments;
 use super::sure_time::{KeptTime, SureTime};
 use crate::codec;
@@ -26,9 +27,7 @@ use crate::time::{Instant, Now, Timestamp};
 /// What a node knows about clocks and retention.
 #[derive(Default)]
 pub(super) struct Expiry {
-    /// The state that was last sent to the store; none if that write has failed. Before [`Expiry::begin`], the state
-    /// that the previous run persisted.
-    kept: Option<Kept>,
+    saved: Saved<Kept>,
     /// When this node last looked for expired segments.
     checked_at: Option<Instant>,
     notice: Option<Notice>,
@@ -38,11 +37,6 @@ pub(super) struct Expiry {
     misdated: BTreeMap<SegmentId, Timestamp>,
     was_in_doubt: bool,
     began: Option<Now>,
-    is_writing: bool,
-    /// Whether the expiry state was persisted at least once. [`Persistent::State`] is written only afterwards.
-    /// Otherwise, the next start might have to rely on the wall clock time in [`Persistent::State`], which may be
-    /// wrong.
-    is_durable: bool,
 }
 
 /// The persistent part of [`Expiry`]. It is stored separately, so that earlier releases can still read the rest of the
@@ -105,8 +99,7 @@ pub fn confirmed_clock(now: Timestamp, retention: Duration) -> Vec<u8> {
 impl Expiry {
     /// Restores the persisted state. If `bytes` cannot be read, expiry relies on the time of the last start.
     pub(super) fn recovered(bytes: &[u8]) -> Self {
-        let kept: Option<Kept> = codec::decode_large(VERSION, bytes).ok();
-        Self { is_durable: kept.is_some(), kept, ..Self::default() }
+        Self { saved: codec::decode_large(VERSION, bytes).map(Saved::recovered).unwrap_or_default(), ..Self::default() }
     }
 
     /// Tells whether [`Expiry::recovered`] can read these bytes.
@@ -116,7 +109,7 @@ impl Expiry {
 
     /// Initializes the sure time from the persisted state. Must be called before any code that uses the sure time.
     pub(super) fn begin(&mut self, context: &mut Context, members: &Members, segments: &Segments) {
-        let (now, kept) = (context.now, self.kept.take());
+        let (now, kept) = (context.now, self.saved.durable().cloned());
         self.began = Some(now);
         let incarnation = members.mine().incarnation;
         let is_new = kept.is_none() && incarnation == 0 && segments.is_empty();
@@ -133,7 +126,7 @@ impl Expiry {
                 self.announce_notice(context, segments);
             }
         }
-        self.persist(context);
+        self.write(context);
     }
 
     /// Keeps the retention at `before` until the notice period of the shorter one is over.
@@ -171,8 +164,7 @@ impl Expiry {
     ) -> Option<Vec<SegmentId>> {
         let ran = self.checked_at.map(|at| context.ago(at));
         if ran.is_some_and(|ran| ran < CHECK_EVERY) {
-            if self.kept.is_none() {
-                // The last write has failed, so try again.
+            if self.saved.has_failed() {
                 self.persist(context);
             }
             return None;
@@ -260,6 +252,8 @@ impl Expiry {
 
     /// Persists the expiry state if it has changed. To save writes, small changes of the time are not persisted. After
     /// a crash, the persisted time can therefore be slightly too old, which makes the node doubt its clock sooner.
+    ///
+    /// Does not pause after a failure, because the node's state may wait for this write.
     pub(super) fn persist(&mut self, context: &mut Context) {
         let (time, retention) = (context.sure.kept(), context.config.retention);
         let (notice, misdated) = (self.notice, &self.misdated);
@@ -269,34 +263,36 @@ impl Expiry {
             let is_same = kept.retention == retention && target(kept.notice) == target(notice);
             is_same && kept.misdated == *misdated && !time.differs(&kept.time, step)
         };
-        if !self.is_writing && !self.kept.as_ref().is_some_and(is_known) {
-            let kept = Kept { time, retention, notice, misdated: misdated.clone() };
-            let bytes = codec::encode(VERSION, &kept).into();
-            context.output(Output::Persist { what: Persistent::Expiry, bytes });
-            (self.kept, self.is_writing) = (Some(kept), true);
+        if !self.saved.is_writing() && (self.saved.has_failed() || !self.saved.durable().is_some_and(is_known)) {
+            self.write(context);
         }
     }
 
+    fn write(&mut self, context: &mut Context) {
+        let (time, retention) = (context.sure.kept(), context.config.retention);
+        let kept = Kept { time, retention, notice: self.notice, misdated: self.misdated.clone() };
+        let bytes = codec::encode(VERSION, &kept);
+        self.saved.write(context, Persistent::Expiry, kept, bytes);
+    }
+
     /// Handles the result of a write. Returns true if this was the first successful write.
-    pub(super) fn on_persisted(&mut self, is_durable: bool) -> bool {
-        self.is_writing = false;
-        if !is_durable {
-            self.kept = None;
-            return false;
-        }
-        !std::mem::replace(&mut self.is_durable, true)
+    pub(super) fn on_persisted(&mut self, context: &Context, is_durable: bool) -> bool {
+        let is_first = is_durable && !self.is_durable();
+        self.saved.on_written(context, is_durable);
+        is_first
     }
 }
 
 /// What the other parts can ask.
 impl Expiry {
-    /// Tells whether this state was persisted at least once, so that the next start has a time to rely on.
+    /// Tells whether this state was persisted at least once. [`Persistent::State`] is written only afterwards. Otherwise, the
+    /// next start might have to rely on the wall clock time in it, which may be wrong.
     pub(super) fn is_durable(&self) -> bool {
-        self.is_durable
+        self.saved.durable().is_some()
     }
 
     pub(super) fn is_writing(&self) -> bool {
-        self.is_writing
+        self.saved.is_writing()
     }
 
     /// Returns the retention that applies after the notice period.

@@ -143,7 +143,7 @@ impl Replica {
         }
         self.share.persist(&mut self.context);
         let bytes = self.context.classes.encode();
-        self.saved_classes.write(&mut self.context, Persistent::Classes, codec::digest(&bytes), || bytes);
+        self.saved_classes.offer(&mut self.context, Persistent::Classes, codec::digest(&bytes), || bytes);
         let (archived, others): (Vec<&Definition>, Vec<_>) =
             self.context.classes.defined().partition(|definition| self.context.is_archived(definition.class));
         // Offloading loses nothing, so it needs no second node and no notice of moved copies.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::Replica;
 use super::context::Timer;
 use super::interface::{DiskState, Output, Persistent, StoreFailure};
-use super::persistence::{self, Recorded};
+use super::persistence::Recorded;
+use super::saved::RETRY;
 
 impl Replica {
     /// Writes the node's state now, or as soon as the expiry state is durable.
@@ -30,9 +31,9 @@ impl Replica {
             Persistent::Expiry => self.on_expiry_persisted(outcome.is_ok()),
             Persistent::Policies(_) => self.policies.on_persisted(&mut self.context, outcome.is_ok()),
             Persistent::Classes => self.saved_classes.on_written(&self.context, outcome.is_ok()),
-            Persistent::Share => self.share.on_persisted(&self.context, outcome.is_ok()),
+            Persistent::Share => self.share.saved.on_written(&self.context, outcome.is_ok()),
             Persistent::Absences => self.members.on_absences_persisted(&self.context, outcome.is_ok()),
-            Persistent::Requests => self.requests.on_persisted(&self.context, outcome.is_ok()),
+            Persistent::Requests => self.requests.saved.on_written(&self.context, outcome.is_ok()),
             Persistent::Deletions => self.deletions.on_persisted(&mut self.context, outcome.is_ok()),
         }
     }
@@ -40,7 +41,7 @@ impl Replica {
     fn on_expiry_persisted(&mut self, is_durable: bool) {
         // The node's state may have changed while it could not be written, because the expiry state was not durable
         // yet.
-        if self.expiry.on_persisted(is_durable) && self.persistence.is_changed() {
+        if self.expiry.on_persisted(&self.context, is_durable) && self.persistence.is_changed() {
             self.persist_state();
         }
         if self.stop.is_some() {
@@ -59,7 +60,7 @@ impl Replica {
             self.context.arm(Timer::Stop, Duration::ZERO);
         }
         if self.persistence.is_changed() {
-            self.context.arm(Timer::Announce, if is_durable { Duration::ZERO } else { persistence::RETRY });
+            self.context.arm(Timer::Announce, if is_durable { Duration::ZERO } else { RETRY });
         }
     }
 

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::context::{Context, Timer};
-use super::interface::{Output, Persistent};
+use super::interface::Persistent;
 use super::members::Members;
+use super::saved::Saved;
 use super::segments::Segments;
 use super::state::Kept;
+use crate::codec;
 use crate::member::MemberRow;
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
@@ -20,8 +22,7 @@ use crate::time::Instant;
 /// The state on disk, and what waits for it.
 #[derive(Debug)]
 pub(super) struct Persistence {
-    /// The hash of the state that is durable or being written.
-    state: Option<blake3::Hash>,
+    saved: Saved,
     /// The contents of the state that is being written now. `None` if no write is in progress.
     writing: Option<Recorded>,
     /// Damaged batches that no written state lists as missing yet. Never more than this node has stored.
@@ -29,8 +30,6 @@ pub(super) struct Persistence {
     /// Whether something other than the heads of other nodes has changed since the last write.
     is_changed: bool,
     written_at: Option<Instant>,
-    /// After a failure, nothing is written before this time.
-    not_before: Instant,
 }
 
 /// What a durable state has recorded.
@@ -44,18 +43,11 @@ pub(super) struct Recorded {
 
 impl Persistence {
     pub(super) fn new() -> Self {
-        Self {
-            state: None,
-            writing: None,
-            damaged: BTreeMap::new(),
-            is_changed: true,
-            written_at: None,
-            not_before: Instant::default(),
-        }
+        Self { saved: Saved::default(), writing: None, damaged: BTreeMap::new(), is_changed: true, written_at: None }
     }
 
     pub(super) fn is_writing(&self) -> bool {
-        self.writing.is_some()
+        self.saved.is_writing()
     }
 
     pub(super) fn is_changed(&self) -> bool {
@@ -84,7 +76,7 @@ impl Persistence {
     /// Writes the state, unless the store is still writing the previous one or has just failed. If the same state is
     /// already on disk, writes nothing and returns what is recorded in it.
     pub(super) fn write(&mut self, context: &mut Context, members: &Members, segments: &Segments) -> Option<Recorded> {
-        if self.writing.is_some() || self.not_before > context.now.instant {
+        if !self.saved.is_ready(context) {
             self.is_changed = true;
             return None;
         }
@@ -97,25 +89,24 @@ impl Persistence {
             is_unheard: !members.is_known(),
         };
         let bytes = kept.encode();
-        let hash = blake3::hash(&bytes);
+        let digest = codec::digest(&bytes);
         let recorded = Recorded { mine: members.mine().clone(), damaged: std::mem::take(&mut self.damaged) };
-        if self.state.replace(hash) == Some(hash) {
+        if self.saved.durable() == Some(&digest) && !self.saved.has_failed() {
             return Some(recorded);
         }
         let early = Recorded { mine: recorded.mine.clone(), damaged: BTreeMap::new() };
         self.writing = Some(recorded);
-        context.output(Output::Persist { what: Persistent::State, bytes: bytes.into() });
+        self.saved.write(context, Persistent::State, digest, bytes);
         Some(early).filter(|_| planted!(ToldBeforePersisted))
     }
 
     /// Handles the outcome of a write. After a success, returns what was recorded.
     pub(super) fn on_written(&mut self, context: &mut Context, is_durable: bool) -> Option<Recorded> {
         let recorded = self.writing.take()?;
+        self.saved.on_written(context, is_durable);
         if is_durable {
             return Some(recorded);
         }
-        self.state = None;
-        self.not_before = context.now.instant + RETRY;
         self.is_changed = true;
         for (segment, damaged) in recorded.damaged {
             self.quarantine(context, segment, &damaged);
@@ -132,8 +123,6 @@ pub(super) fn coarse(elapsed: Duration, period: Duration) -> Duration {
 
 /// How often a running timer is saved. A restart sets a timer of a day back by at most five minutes.
 const TIMER_STEPS: u32 = 288;
-/// How long to wait after a failed write.
-pub(super) const RETRY: Duration = Duration::from_secs(1);
 /// How often new heads of other nodes are written.
 const HEADS_EVERY: Duration = Duration::from_secs(30);
 /// Number of peers above which new heads of other nodes are written more rarely.

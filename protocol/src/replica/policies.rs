@@ -95,7 +95,7 @@ impl Policies {
     }
 
     fn is_saved(&self, shard: u8) -> bool {
-        self.saved[usize::from(shard)].durable() == Some(self.table.shard_digest(shard))
+        self.saved[usize::from(shard)].durable() == Some(&self.table.shard_digest(shard))
     }
 
     /// Notes whether the table that a peer has announced differs from this node's.
@@ -183,7 +183,7 @@ impl Policies {
             self.written = (self.written + 1) % SHARDS;
             let (shard, table) = (self.written, &self.table);
             let saved = &mut self.saved[usize::from(shard)];
-            saved.write(context, Persistent::Policies(shard), table.shard_digest(shard), || table.encode_shard(shard));
+            saved.offer(context, Persistent::Policies(shard), table.shard_digest(shard), || table.encode_shard(shard));
         }
         self.is_durable = (0..SHARDS).all(|shard| self.is_saved(shard));
     }

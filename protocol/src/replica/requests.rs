@@ -27,7 +27,7 @@ pub(super) struct Requests {
     counted_at: Option<Instant>,
     /// The digest of the erasures that all nodes announce as done, and since when they do.
     announced: Option<([u8; 16], Instant)>,
-    saved: Saved,
+    pub(super) saved: Saved,
     /// The digest of `kept`, unless that has changed since.
     digest: Option<[u8; 16]>,
 }
@@ -80,7 +80,7 @@ impl Requests {
         }
         let encode = || codec::encode(VERSION, &self.kept);
         let digest = *self.digest.get_or_insert_with(|| codec::digest(&encode()));
-        self.saved.write(context, Persistent::Requests, digest, encode);
+        self.saved.offer(context, Persistent::Requests, digest, encode);
     }
 
     fn follow(&mut self, table: &DeletionTable) {
@@ -90,10 +90,6 @@ impl Requests {
         self.kept.waiting = waiting.map(|(id, _)| (id, *self.kept.waiting.get(&id).unwrap_or(&new))).collect();
         self.kept.finished.retain(|id| table.row(*id).is_some());
         self.digest = None;
-    }
-
-    pub(super) fn on_persisted(&mut self, context: &Context, is_durable: bool) {
-        self.saved.on_written(context, is_durable);
     }
 
     /// Returns for how long a request without an erasure can still be cancelled.

@@ -24,7 +24,7 @@ pub(super) struct Share {
     kept: Kept,
     present: Layout,
     counted_at: Option<Instant>,
-    saved: Saved,
+    pub(super) saved: Saved,
 }
 
 /// The persistent part. If it is lost, the present placement counts at once.
@@ -106,11 +106,7 @@ impl Share {
         let periods = kept.joined.iter_mut().chain(kept.next.iter_mut().map(|(_, ran)| ran));
         periods.for_each(|ran| *ran = coarse(*ran, notice));
         let bytes = codec::encode(VERSION, &kept);
-        self.saved.write(context, Persistent::Share, codec::digest(&bytes), || bytes);
-    }
-
-    pub(super) fn on_persisted(&mut self, context: &Context, is_durable: bool) {
-        self.saved.on_written(context, is_durable);
+        self.saved.offer(context, Persistent::Share, codec::digest(&bytes), || bytes);
     }
 }
 

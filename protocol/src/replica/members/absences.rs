@@ -22,7 +22,7 @@ pub(in crate::replica) struct Absences {
     counted_at: Option<Instant>,
     /// How long this node has run since its start.
     ran: Duration,
-    saved: Saved,
+    pub(super) saved: Saved,
 }
 
 /// The persistent part. If it is lost, all absences begin again.
@@ -60,7 +60,7 @@ impl Absences {
         self.kept.departed.retain(|_, ago| *ago < period);
         self.ran += ran;
         let bytes = self.encode(period);
-        self.saved.write(context, Persistent::Absences, codec::digest(&bytes), || bytes);
+        self.saved.offer(context, Persistent::Absences, codec::digest(&bytes), || bytes);
     }
 
     /// Returns no bytes if all absences are short. After a restart, a whole period would pass before the next departure.
@@ -72,10 +72,6 @@ impl Absences {
         }
         let departed = self.kept.departed.iter().map(|(node, ago)| (*node, coarse(*ago, period))).collect();
         codec::encode(VERSION, &Kept { away, departed })
-    }
-
-    pub(super) fn on_persisted(&mut self, context: &Context, is_durable: bool) {
-        self.saved.on_written(context, is_durable);
     }
 
     pub(super) fn note_departed(&mut self, node: NodeId) {

@@ -115,7 +115,7 @@ impl Members {
     }
 
     pub(in crate::replica) fn on_absences_persisted(&mut self, context: &Context, is_durable: bool) {
-        self.departures.absences.on_persisted(context, is_durable);
+        self.departures.absences.saved.on_written(context, is_durable);
     }
 
     /// Returns the number of other members whose opinions are kept, and the maximum.
