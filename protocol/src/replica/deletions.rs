@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::context::{Context, Timer};
-use super::exchanges::{EXCHANGES_AT_ONCE, Exchanges, divide};
-use super::interface::{Event, Output, Persistent};
+use super::exchanges::{EXCHANGES_AT_ONCE, Exchange, Shared, divide};
+use super::interface::{Announcement, Event, Output, Persistent};
 use super::lifetimes::Lifetimes;
 use super::members::{Members, RETURNING, set_membership};
 use super::saved::Saved;
@@ -32,9 +32,7 @@ pub(super) struct Deletions {
     waiting: BTreeSet<NodeId>,
     /// Peers that have said that they have the same table.
     known_by: BTreeMap<NodeId, Known>,
-    exchanges: Exchanges,
-    /// Live peers whose announced table differs from this node's.
-    differing: BTreeSet<NodeId>,
+    exchange: Exchange<DeletionTable>,
     /// Peers that are reconciled with this node.
     reconciled: BTreeSet<NodeId>,
     /// Since when each peer owes an answer to this node's rows.
@@ -59,6 +57,12 @@ pub(super) struct Received {
     pub(super) rows: Vec<Deletion>,
     /// Whether the peer wants this node's rows if the tables still differ after the merge.
     pub(super) asks: bool,
+}
+
+impl Shared for DeletionTable {
+    fn differs(&self, said: &Announcement) -> bool {
+        said.deletions != self.digest()
+    }
 }
 
 impl Deletions {
@@ -101,9 +105,7 @@ impl Deletions {
 
     /// Notes whether the table that a peer has announced differs from this node's.
     pub(super) fn hear(&mut self, members: &Members, node: NodeId) {
-        let differs = members.is_live(node) && !self.is_announced_by(members, node);
-        set_membership(&mut self.differing, node, differs);
-        if !members.is_live(node) || !differs {
+        if !self.exchange.hear(&self.table, node, members.peer(node)) {
             set_membership(&mut self.reconciled, node, members.is_live(node));
             self.asked.remove(&node);
         }
@@ -115,14 +117,13 @@ impl Deletions {
         if !members.is_live(node) {
             return;
         }
-        if !self.differing.contains(&node) || planted!(MissedDeletionServed) {
+        if !self.exchange.differs(node) || planted!(MissedDeletionServed) {
             self.reconciled.insert(node);
             return;
         }
         self.reconciled.remove(&node);
         self.known_by.remove(&node);
-        // After a start, all peers return at once, and each would send the same rows.
-        if self.differing.len() <= EXCHANGES_AT_ONCE {
+        if self.exchange.is_urgent(node) {
             self.send_rows(context, node, true);
         }
     }
@@ -160,7 +161,7 @@ impl Deletions {
             self.on_changed(context, members);
             if !is_news {
                 // This node had missed these rows, so the peers that agreed with it have missed them too.
-                self.reconciled = members.reachable().filter(|node| !self.differing.contains(node)).collect();
+                self.reconciled = members.reachable().filter(|node| !self.exchange.differs(*node)).collect();
             }
         }
         let is_equal = self.table.digest() == digest;
@@ -207,10 +208,8 @@ impl Deletions {
     fn on_changed(&mut self, context: &mut Context, members: &Members) {
         self.known_by.clear();
         self.waiting.clear();
-        let digest = self.table.digest();
-        let differing = members.peers().filter(|(_, peer)| peer.live && peer.said.deletions != digest);
-        self.differing = differing.map(|(node, _)| node).collect();
-        self.reconciled.extend(members.reachable().filter(|node| !self.differing.contains(node)));
+        self.exchange.on_changed(&self.table, members.peers());
+        self.reconciled.extend(members.reachable().filter(|node| !self.exchange.differs(*node)));
         context.output(Output::ApplyDeletions(self.table.encode().into()));
         self.persist(context);
     }
@@ -245,7 +244,7 @@ impl Deletions {
             self.first_reconciled_at.get_or_insert(context.now.instant);
         }
         let is_late = |node: &NodeId| self.asked.get(node).is_some_and(|at| context.ago(*at) >= ANSWER_WAIT);
-        self.reconciled.retain(|node| members.is_live(*node) && !(is_late(node) && self.differing.contains(node)));
+        self.reconciled.retain(|node| members.is_live(*node) && !(is_late(node) && self.exchange.differs(*node)));
         self.asked.retain(|_, at| context.ago(*at) < ANSWER_WAIT);
         // A node that has left still coordinates queries, so it is asked until it is reconciled.
         let is_due = |node: &NodeId| {
@@ -253,11 +252,9 @@ impl Deletions {
         };
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose
         // tables differ.
-        let due = match self.is_lost {
-            true => self.exchanges.choose(context, members.live().filter(is_due)),
-            false => self.exchanges.choose(context, self.differing.iter().copied().filter(is_due)),
-        };
-        for node in due {
+        let mut peers = if self.is_lost { members.live().collect() } else { self.exchange.differing() };
+        peers.retain(is_due);
+        for node in self.exchange.choose(context, peers) {
             self.send_rows(context, node, true);
         }
     }
@@ -282,7 +279,7 @@ impl Deletions {
     fn send_rows(&mut self, context: &mut Context, to: NodeId, asks: bool) {
         // Only an answer reconciles tables that differ in expired rows. So the questions of a peer must not delay this node's.
         if asks || self.is_reconciled_with(to) {
-            self.exchanges.note(context, to);
+            self.exchange.note(context, to);
         }
         if asks {
             self.asked.entry(to).or_insert(context.now.instant);

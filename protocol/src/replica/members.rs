@@ -11,6 +11,7 @@ pub(super) use self::absences::Absences;
 use self::departures::Departures;
 pub(super) use self::peer::{Change, PeerState};
 use super::context::{Context, Timer};
+use super::exchanges::Exchange;
 use super::interface::Event;
 use super::state::State;
 use crate::id::{Boot, NodeId};
@@ -40,8 +41,7 @@ pub(super) struct Members {
     peers: BTreeMap<NodeId, PeerState>,
     /// Peers that cannot take batches.
     unable: BTreeSet<NodeId>,
-    /// Live peers whose member table differs from this node's.
-    differing: BTreeSet<NodeId>,
+    exchange: Exchange<MemberTable>,
     /// Number of peers that [`Members::exchange`] has sent the table to since its last change.
     tables_sent: usize,
     /// When a peer last went away or came back.
@@ -93,7 +93,7 @@ impl Members {
             is_known: !state.is_unheard,
             peers: BTreeMap::new(),
             unable: BTreeSet::new(),
-            differing: BTreeSet::new(),
+            exchange: Exchange::default(),
             tables_sent: 0,
             liveness_changed_at: Instant::default(),
             departures: Departures::new(absences),
@@ -232,9 +232,7 @@ impl Members {
                 PeerState::unseen(now)
             });
         }
-        let digest = self.table.digest();
-        let differing = self.peers.iter().filter(|(_, peer)| peer.live && peer.said.members != digest);
-        self.differing = differing.map(|(node, _)| *node).collect();
+        self.exchange.on_changed(&self.table, self.peers.iter().map(|(node, peer)| (*node, peer)));
         self.tables_sent = 0;
         self.forget_heads_after_losses(context);
         context.arm(Timer::Announce, Duration::ZERO);

@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use super::archiving::register_rows;
 use super::context::{Context, Timer};
-use super::exchanges::{EXCHANGES_AT_ONCE, Exchanges, divide};
-use super::interface::{Output, Persistent};
-use super::members::{Members, PeerState, set_membership};
+use super::exchanges::{Exchange, Shared, divide};
+use super::interface::{Announcement, Output, Persistent};
+use super::members::{Members, set_membership};
 use super::saved::Saved;
 use crate::id::NodeId;
 use crate::message::Message;
@@ -28,10 +28,8 @@ pub(super) struct Policies {
     written: u8,
     /// Whether all shards are durable.
     is_durable: bool,
-    exchanges: Exchanges,
-    /// Live peers whose announced table differs from this node's.
-    differing: BTreeSet<NodeId>,
-    /// Those of them whose table has differed ever since they returned.
+    exchange: Exchange<PolicyTable>,
+    /// Live peers whose table has differed ever since they returned.
     strangers: BTreeSet<NodeId>,
     /// Since when the table has not been durable, or has differed from that of a live peer.
     unsettled_since: Option<Instant>,
@@ -48,23 +46,20 @@ pub enum Durability {
     Failing,
 }
 
+impl Shared for PolicyTable {
+    fn differs(&self, said: &Announcement) -> bool {
+        said.policies != self.digest() && said.versions.know_policies()
+    }
+}
+
 impl Policies {
     /// Restores the table. The rows of an unreadable shard are missing until a peer sends them.
     pub(super) fn recovered(shards: &[Bytes]) -> Self {
         let mut table = PolicyTable::default();
         table.merge(shards.iter().flat_map(|bytes| PolicyTable::decode_shard(bytes).unwrap_or_default()));
         let saved = (0..SHARDS).map(|shard| Saved::recovered(table.shard_digest(shard))).collect();
-        let (exchanges, differing, strangers) = Default::default();
-        Self {
-            table: Arc::new(table),
-            saved,
-            written: 0,
-            is_durable: true,
-            exchanges,
-            differing,
-            strangers,
-            unsettled_since: None,
-        }
+        let (exchange, strangers) = Default::default();
+        Self { table: Arc::new(table), saved, written: 0, is_durable: true, exchange, strangers, unsettled_since: None }
     }
 
     pub(super) fn table(&self) -> &Arc<PolicyTable> {
@@ -91,7 +86,7 @@ impl Policies {
     }
 
     fn is_shared(&self) -> bool {
-        self.is_durable && self.differing.is_empty()
+        self.is_durable && self.exchange.is_agreed()
     }
 
     fn is_saved(&self, shard: u8) -> bool {
@@ -100,24 +95,17 @@ impl Policies {
 
     /// Notes whether the table that a peer has announced differs from this node's.
     pub(super) fn hear(&mut self, members: &Members, node: NodeId) {
-        let differs = members.peer(node).is_some_and(|peer| self.differs(peer));
-        set_membership(&mut self.differing, node, differs);
-        if !differs {
+        if !self.exchange.hear(&self.table, node, members.peer(node)) {
             self.strangers.remove(&node);
         }
     }
 
     /// Begins an exchange with a peer that has just returned, without waiting for the next tick.
     pub(super) fn on_returned(&mut self, context: &mut Context, node: NodeId) {
-        set_membership(&mut self.strangers, node, self.differing.contains(&node));
-        // After a start, all peers return at once, and each would send the same rows.
-        if self.differing.len() <= EXCHANGES_AT_ONCE && self.differing.contains(&node) {
+        set_membership(&mut self.strangers, node, self.exchange.differs(node));
+        if self.exchange.is_urgent(node) {
             self.send_digests(context, node, true);
         }
-    }
-
-    fn differs(&self, peer: &PeerState) -> bool {
-        peer.live && peer.said.policies != self.table.digest() && peer.said.versions.know_policies()
     }
 
     /// Adds rows that were made on this node, and sends them to all live nodes at once.
@@ -166,8 +154,8 @@ impl Policies {
         if !restored.is_empty() && Arc::make_mut(&mut self.table).merge(restored) {
             context.classes.adopt(&self.table);
         }
-        self.differing = members.peers().filter(|(_, peer)| self.differs(peer)).map(|(node, _)| node).collect();
-        self.strangers.retain(|node| self.differing.contains(node));
+        self.exchange.on_changed(&self.table, members.peers());
+        self.strangers.retain(|node| self.exchange.differs(*node));
         self.is_durable = false;
         context.output(Output::ApplyPolicies(self.table.clone()));
         context.arm(Timer::Announce, Duration::ZERO);
@@ -205,13 +193,13 @@ impl Policies {
             self.on_changed(context, members);
         }
         self.persist(context);
-        for node in self.exchanges.choose(context, self.differing.iter().copied()) {
+        for node in self.exchange.choose(context, self.exchange.differing()) {
             self.send_digests(context, node, true);
         }
     }
 
     fn send_digests(&mut self, context: &mut Context, to: NodeId, asks: bool) {
-        self.exchanges.note(context, to);
+        self.exchange.note(context, to);
         let digests = (0..SHARDS).map(|shard| self.table.shard_digest(shard)).collect();
         context.send(to, Message::PolicyDigests { digests, asks });
     }

@@ -6,24 +6,27 @@
 
 use std::time::Duration;
 
-use super::{Members, PeerState};
+use super::Members;
 use crate::id::NodeId;
+use crate::member::MemberTable;
 use crate::message::Message;
 use crate::replica::context::Context;
+use crate::replica::exchanges::{EXCHANGES_AT_ONCE, Shared};
+use crate::replica::interface::Announcement;
+
+impl Shared for MemberTable {
+    const PAUSE: Duration = Duration::from_millis(500);
+
+    fn differs(&self, said: &Announcement) -> bool {
+        said.members != self.digest()
+    }
+}
 
 impl Members {
     /// Sends the member table or its digest to a few peers whose table seems to differ. They pass the changes on to others.
     pub(in crate::replica) fn exchange(&mut self, context: &mut Context) {
-        let (now, digest) = (context.now.instant, self.table.digest());
-        let is_due = |peer: &PeerState| {
-            let recently = peer.exchanged.is_some_and(|at| now.since(at) < EXCHANGE_PAUSE);
-            peer.live && peer.said.members != digest && !recently
-        };
-        let differing = self.differing.iter().copied();
-        let mut due: Vec<_> = differing.filter(|node| self.peer(*node).is_some_and(is_due)).collect();
-        for _ in 0..EXCHANGES_AT_ONCE.min(due.len()) {
-            let at = context.below(due.len() as u64) as usize;
-            let node = due.swap_remove(at);
+        let digest = self.table.digest();
+        for node in self.exchange.choose(context, self.exchange.differing()) {
             let takes_digests = self.peer(node).is_some_and(|peer| peer.said.versions.answer_member_digests());
             if self.tables_sent >= EXCHANGES_AT_ONCE && self.is_known && takes_digests {
                 self.send(context, node, Message::Members { digest, rows: Vec::new(), answer: false });
@@ -41,8 +44,8 @@ impl Members {
     }
 
     fn send(&mut self, context: &mut Context, to: NodeId, message: Message) {
-        if let Some(peer) = self.peers.get_mut(&to) {
-            peer.exchanged = Some(context.now.instant);
+        if self.peers.contains_key(&to) {
+            self.exchange.note(context, to);
         }
         context.send(to, message);
     }
@@ -53,8 +56,3 @@ impl Members {
         self.peers.values().any(|peer| peer.live && peer.said.members == digest)
     }
 }
-
-/// Maximum number of peers that get the table or its digest at a time.
-const EXCHANGES_AT_ONCE: usize = 3;
-/// Minimum time between two exchanges with one peer.
-const EXCHANGE_PAUSE: Duration = Duration::from_millis(500);

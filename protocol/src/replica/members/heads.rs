@@ -63,6 +63,7 @@ impl Members {
             peer.live || self.table.is_member(*node)
         });
         self.unable.retain(|node| self.peers.contains_key(node));
+        self.exchange.keep_only(&self.peers);
         true
     }
 }

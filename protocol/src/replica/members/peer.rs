@@ -28,8 +28,6 @@ pub(in crate::replica) struct PeerState {
     /// Identifies the run in which the node last announced that it is stopping. After a restart of the node, the
     /// announcement is ignored.
     pub(super) stopping: Option<Boot>,
-    /// When this node last sent the member table to the peer.
-    pub(super) exchanged: Option<Instant>,
 }
 
 /// What has changed about a peer, according to gossip.
@@ -63,7 +61,6 @@ impl PeerState {
             told_at: Instant::default(),
             heads: Heads::default(),
             stopping: None,
-            exchanged: None,
         }
     }
 
@@ -96,10 +93,10 @@ impl Members {
         let is_able = live && seen.said.disk == DiskState::Writable;
         peer.unable_since = if is_able { None } else { peer.unable_since.or(Some(now)) };
         set_membership(&mut self.unable, node, !is_able);
-        set_membership(&mut self.differing, node, live && seen.said.members != digest);
         let is_restarted = old_boot != Some(seen.boot);
         let before = (peer.boot.replace(seen.boot), std::mem::replace(&mut peer.said, seen.said));
         peer.hear_heads(node, before, context, digest);
+        self.exchange.hear(&self.table, node, Some(peer));
         let change = match (was_live, live) {
             _ if is_restarted && old_boot.is_some() => Some(Change::Restarted),
             _ if is_restarted => Some(Change::Returned),
