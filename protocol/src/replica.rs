@@ -60,6 +60,7 @@ mod archiving;
 mod classes;
 mod confirmations;
 mod context;
+mod countdown;
 mod deletions;
 mod disk;
 mod erasures;

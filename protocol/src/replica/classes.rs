@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::confirmations::Confirmations;
+use super::countdown::Countdown;
 use crate::archive::{Hour, Rows};
 use crate::codec::{self, DecodeError};
 use crate::policy::PolicyTable;
@@ -32,8 +33,8 @@ struct Applied {
     /// The version of the definition.
     version: u64,
     terms: Terms,
-    /// How long the node has run during the notice period of this version; none until the next check.
-    ran: Option<Duration>,
+    /// The notice period of this version; none until the next check.
+    notice: Option<Countdown>,
 }
 
 impl Classes {
@@ -63,7 +64,7 @@ impl Classes {
         self.archive.adopt(table);
         self.defined = Definitions::of(table).iter().map(|(_, definition)| (definition.class, *definition)).collect();
         for Definition { class, wanted, previous, version, .. } in self.defined.values().copied() {
-            let new = Applied { version, terms: wanted.widest(previous), ran: None };
+            let new = Applied { version, terms: wanted.widest(previous), notice: None };
             let applied = self.applied.entry(class).or_insert(new);
             if applied.version != version {
                 *applied = Applied { terms: applied.terms.widest(new.terms), ..new };
@@ -73,14 +74,14 @@ impl Classes {
         }
     }
 
-    /// Adds `ran` to all notice periods, and ends those that have lasted for `notice` or that an operator has `confirmed`.
-    pub(super) fn count_notice(&mut self, ran: Duration, notice: Duration, confirmed: &[Class]) {
+    /// Adds `step` to all notice periods, and ends those that have lasted for `notice` or that an operator has `confirmed`.
+    pub(super) fn count_notice(&mut self, step: Duration, notice: Duration, confirmed: &[Class]) {
         for (class, applied) in &mut self.applied {
             let Some(wanted) = self.defined.get(class).map(|definition| definition.wanted) else { continue };
-            applied.ran = Some(applied.ran.map_or(Duration::ZERO, |before| before + ran));
-            let is_over = applied.ran >= Some(notice) || confirmed.contains(class);
+            let step = applied.notice.map_or(Duration::ZERO, |_| step);
+            let is_over = applied.notice.get_or_insert_default().count(step, notice) || confirmed.contains(class);
             if applied.terms == wanted || is_over || planted!(NoticeSkipped) {
-                (applied.terms, applied.ran) = (wanted, None);
+                (applied.terms, applied.notice) = (wanted, None);
             }
         }
     }
@@ -114,9 +115,9 @@ impl Classes {
         expiry.is_some_and(|expiry| hour.window < expiry.kept_from)
     }
 
-    /// Returns how much of a class's notice period has passed.
-    pub(super) fn ran(&self, class: Class) -> Duration {
-        self.applied.get(&class).and_then(|applied| applied.ran).unwrap_or_default()
+    /// Returns the notice period of a class.
+    pub(super) fn notice(&self, class: Class) -> Countdown {
+        self.applied.get(&class).and_then(|applied| applied.notice).unwrap_or_default()
     }
 
     /// Returns the first window that is not evicted. If the class was changed on a node that did not know the larger budget

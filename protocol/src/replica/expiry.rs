@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::confirmations::{confirmed_classes, confirmed_time, is_confirmed, is_retention_confirmed};
 use super::context::Context;
+use super::countdown::{Countdown, Stopwatch};
 use super::interface::{Event, Persistent};
 use super::members::{CLOCK_TOLD_LATELY, Members};
 use super::saved::Saved;
@@ -22,14 +23,14 @@ use super::segments::Segments;
 use super::sure_time::{KeptTime, SureTime};
 use crate::codec;
 use crate::segment::{Class, SegmentId, Window};
-use crate::time::{Instant, Now, Timestamp};
+use crate::time::{Now, Timestamp};
 
 /// What a node knows about clocks and retention.
 #[derive(Default)]
 pub(super) struct Expiry {
     saved: Saved<Kept>,
-    /// When this node last looked for expired segments.
-    checked_at: Option<Instant>,
+    /// Read whenever this node looks for expired segments.
+    stopwatch: Stopwatch,
     notice: Option<Notice>,
     /// Segments whose windows lie too far in the future, and when this node noticed them. An entry outlives its
     /// segment, so that copies from peers are rejected. At most [`MISDATED_MAX`]; further segments are not deleted
@@ -53,8 +54,7 @@ struct Kept {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Notice {
     retention: Duration,
-    /// How long the node has run since the shorter retention was configured. Downtime does not count.
-    ran: Duration,
+    countdown: Countdown,
 }
 
 /// The time that a node relies on, and whether its wall clock is in doubt.
@@ -133,7 +133,7 @@ impl Expiry {
     fn begin_notice(&mut self, context: &mut Context, before: Duration, notice: Option<Notice>) {
         let retention = std::mem::replace(&mut context.config.retention, before);
         let continued = notice.filter(|notice| notice.retention == retention);
-        self.notice = Some(continued.unwrap_or(Notice { retention, ran: Duration::ZERO }));
+        self.notice = Some(continued.unwrap_or(Notice { retention, countdown: Countdown::default() }));
     }
 
     /// Changes the retention while the node runs. A shorter one takes effect after a notice period.
@@ -162,18 +162,17 @@ impl Expiry {
         members: &Members,
         segments: &Segments,
     ) -> Option<Vec<SegmentId>> {
-        let ran = self.checked_at.map(|at| context.ago(at));
-        if ran.is_some_and(|ran| ran < CHECK_EVERY) {
+        if self.stopwatch.read_at.is_some_and(|at| context.ago(at) < CHECK_EVERY) {
             if self.saved.has_failed() {
                 self.persist(context);
             }
             return None;
         }
-        self.checked_at = Some(context.now.instant);
+        let step = self.stopwatch.step(context.now.instant);
         self.check_clock(context, members);
-        self.count_notice(context, segments, ran.unwrap_or_default());
+        self.count_notice(context, segments, step);
         let confirmed = confirmed_classes(context);
-        context.classes.count_notice(ran.unwrap_or_default(), context.config.shorter_retention_after, &confirmed);
+        context.classes.count_notice(step, context.config.shorter_retention_after, &confirmed);
         self.note_misdated(context, segments);
         if self.awaits_peers(context, members) {
             return Some(Vec::new());
@@ -210,16 +209,16 @@ impl Expiry {
         }
     }
 
-    fn count_notice(&mut self, context: &mut Context, segments: &Segments, ran: Duration) {
+    fn count_notice(&mut self, context: &mut Context, segments: &Segments, step: Duration) {
         let Some(notice) = &mut self.notice else { return };
-        let before = notice.ran;
-        notice.ran += ran;
-        let hours = |ran: Duration| ran.as_secs() / 3_600;
-        if notice.ran >= context.config.shorter_retention_after || is_retention_confirmed(context, notice.retention) {
+        let hours = |countdown: Countdown| countdown.ran.as_secs() / 3_600;
+        let before = hours(notice.countdown);
+        let is_over = notice.countdown.count(step, context.config.shorter_retention_after);
+        if is_over || is_retention_confirmed(context, notice.retention) {
             context.config.retention = notice.retention;
             self.notice = None;
             context.event(Event::RetentionShortened);
-        } else if hours(notice.ran) > hours(before) {
+        } else if hours(notice.countdown) > before {
             self.announce_notice(context, segments);
         }
     }
@@ -324,13 +323,13 @@ impl Expiry {
     /// Returns the shorter retention that has been configured, and what it will delete; none if there is no such
     /// change.
     pub(super) fn shorter_retention(&self, context: &Context, segments: &Segments) -> Option<ShorterRetention> {
-        let Notice { retention, ran } = self.notice?;
+        let Notice { retention, countdown } = self.notice?;
         let certain = context.certain();
         let life = retention.max(context.classes.terms(Class::DEFAULT).archive.unwrap_or_default());
         let due = segments.iter().take_while(|(id, _)| id.is_expired(certain, life));
         let due = due.filter(|(id, _)| id.class() == Class::DEFAULT);
         let (segments, batches) = due.fold((0, 0), |sum, (_, segment)| (sum.0 + 1, sum.1 + segment.held.len()));
-        let after = context.config.shorter_retention_after.saturating_sub(ran);
+        let after = countdown.left(context.config.shorter_retention_after);
         Some(ShorterRetention { retention, after, segments, batches })
     }
 }
@@ -391,7 +390,10 @@ mod tests {
         let kept = Kept {
             time: KeptTime::confirmed(Timestamp::from_nanos(5)),
             retention: Duration::from_secs(6),
-            notice: Some(Notice { retention: Duration::from_secs(7), ran: Duration::from_secs(8) }),
+            notice: Some(Notice {
+                retention: Duration::from_secs(7),
+                countdown: Countdown { ran: Duration::from_secs(8) },
+            }),
             misdated: BTreeMap::from([(segment, Timestamp::from_nanos(9))]),
         };
         let bytes = codec::encode(VERSION, &kept);

@@ -256,7 +256,7 @@ impl Replica {
             let deleted = self.segments.iter().filter(|(id, _)| id.class() == class && is_deleted(id));
             let deleted_bytes = deleted.map(|(_, segment)| segment.disk_bytes()).sum();
             let shorter = self.expiry.shorter_retention(context, &self.segments).filter(|_| class == Class::DEFAULT);
-            let left = context.config.shorter_retention_after.saturating_sub(context.classes.ran(class));
+            let left = context.classes.notice(class).left(context.config.shorter_retention_after);
             let left = definition.filter(|definition| definition.wanted != applied).map(|_| left);
             let after = left.into_iter().chain(shorter.map(|shorter| shorter.after)).min().unwrap_or_default();
             PendingTerms { terms, after, deleted_bytes }

@@ -115,14 +115,6 @@ impl Persistence {
     }
 }
 
-/// Rounds down the elapsed part of a `period`, so that a saved timer changes only [`TIMER_STEPS`] times in it.
-pub(super) fn coarse(elapsed: Duration, period: Duration) -> Duration {
-    let step = (period / TIMER_STEPS).as_secs().max(1);
-    Duration::from_secs(elapsed.as_secs() / step * step)
-}
-
-/// How often a running timer is saved. A restart sets a timer of a day back by at most five minutes.
-const TIMER_STEPS: u32 = 288;
 /// How often new heads of other nodes are written.
 const HEADS_EVERY: Duration = Duration::from_secs(30);
 /// Number of peers above which new heads of other nodes are written more rarely.

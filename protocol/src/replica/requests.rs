@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::context::Context;
+use super::countdown::{Countdown, Stopwatch};
 use super::interface::Persistent;
-use super::persistence::coarse;
 use super::saved::Saved;
 use crate::codec;
 use crate::deletion::{Deletion, DeletionId, DeletionTable};
@@ -24,7 +24,7 @@ pub(super) struct Requests {
     source: Option<[u8; 16]>,
     /// Whether the requests on the disk are from a release that did not count their periods.
     is_upgraded: bool,
-    counted_at: Option<Instant>,
+    stopwatch: Stopwatch,
     /// The digest of the erasures that all nodes announce as done, and since when they do.
     announced: Option<([u8; 16], Instant)>,
     pub(super) saved: Saved,
@@ -43,7 +43,7 @@ struct Kept {
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct Period {
-    ran: Duration,
+    countdown: Countdown,
     /// Whether the period began under an older release, which measured it with the wall clock.
     is_inherited: bool,
 }
@@ -60,20 +60,19 @@ impl Requests {
 
     /// Advances and saves the periods.
     pub(super) fn tick(&mut self, context: &mut Context, table: &DeletionTable) {
-        let (now, length) = (context.now.instant, context.config.cancel_period);
-        let ran = now.since(self.counted_at.replace(now).unwrap_or(now)).min(STEP_MAX);
-        for (id, period) in &mut self.kept.waiting {
-            let before = coarse(period.ran, length);
-            period.ran = (period.ran + ran).min(length + CANCELLATION_WAIT);
+        let (step, length) = (self.stopwatch.step(context.now.instant).min(STEP_MAX), context.config.cancel_period);
+        for (id, Period { countdown, is_inherited }) in &mut self.kept.waiting {
+            let before = countdown.coarse(length);
+            countdown.count(step, length + CANCELLATION_WAIT);
             let end = table.row(*id).map(|row| row.created.saturating_add(length));
             let skew = context.config.clock_skew_max;
-            if period.is_inherited && end.is_some_and(|end| end.saturating_add(skew) <= context.forgetting_time()) {
-                period.ran = period.ran.max(length.saturating_sub(UPGRADE_NOTICE));
+            if *is_inherited && end.is_some_and(|end| end.saturating_add(skew) <= context.forgetting_time()) {
+                countdown.ran = countdown.ran.max(length.saturating_sub(UPGRADE_NOTICE));
             }
             if planted!(PeriodByWallClock) && end.is_some_and(|end| end <= context.now.timestamp) {
-                period.ran = length + CANCELLATION_WAIT;
+                countdown.ran = length + CANCELLATION_WAIT;
             }
-            self.digest = self.digest.filter(|_| coarse(period.ran, length) == before);
+            self.digest = self.digest.filter(|_| countdown.coarse(length) == before);
         }
         if self.source.replace(table.digest()) != self.source {
             self.follow(table);
@@ -84,7 +83,7 @@ impl Requests {
     }
 
     fn follow(&mut self, table: &DeletionTable) {
-        let new = Period { ran: Duration::ZERO, is_inherited: std::mem::take(&mut self.is_upgraded) };
+        let new = Period { countdown: Countdown::default(), is_inherited: std::mem::take(&mut self.is_upgraded) };
         let waits = |row: &Deletion| !row.is_erasure() && row.applies() && table.row(row.erasure().id()).is_none();
         let waiting = table.entries().filter(|(_, row)| waits(row));
         self.kept.waiting = waiting.map(|(id, _)| (id, *self.kept.waiting.get(&id).unwrap_or(&new))).collect();
@@ -96,13 +95,13 @@ impl Requests {
     pub(super) fn time_left(&self, context: &Context, id: DeletionId, row: &Deletion) -> Duration {
         let (period, length) = (self.kept.waiting.get(&id).copied().unwrap_or_default(), context.config.cancel_period);
         let is_over = period.is_inherited && row.created.saturating_add(length) <= context.now.timestamp;
-        if is_over { Duration::ZERO } else { length.saturating_sub(period.ran) }
+        if is_over { Duration::ZERO } else { period.countdown.left(length) }
     }
 
     /// Returns a request whose records must be erased now.
     pub(super) fn due(&self, context: &Context) -> Option<DeletionId> {
         let length = context.config.cancel_period + CANCELLATION_WAIT;
-        self.kept.waiting.iter().find(|(_, period)| period.ran >= length).map(|(id, _)| *id)
+        self.kept.waiting.iter().find(|(_, period)| period.countdown.left(length).is_zero()).map(|(id, _)| *id)
     }
 
     /// Notes the digest of the erasures that all nodes announce as done, if there is one. Returns whether they have done so

@@ -9,21 +9,20 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::context::Context;
+use super::countdown::{Countdown, Stopwatch};
 use super::interface::Persistent;
-use super::persistence::coarse;
 use super::saved::Saved;
 use crate::codec;
 use crate::id::NodeId;
 use crate::placement::{self, Place};
 use crate::segment::SegmentId;
-use crate::time::Instant;
 
 /// The placement by which budgets count, and the notice periods of later changes.
 #[derive(Default)]
 pub(super) struct Share {
     kept: Kept,
     present: Layout,
-    counted_at: Option<Instant>,
+    stopwatch: Stopwatch,
     pub(super) saved: Saved,
 }
 
@@ -31,11 +30,11 @@ pub(super) struct Share {
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Kept {
     settled: Layout,
-    /// The placement that counts next, and how long the node has run during its notice period. Later changes wait for a
+    /// The placement that counts next, and its notice period. Later changes wait for a
     /// period of their own, so that frequent changes cannot postpone all of them forever.
-    next: Option<(Layout, Duration)>,
-    /// How long the node has run since it met other members; none once this exceeds the notice period.
-    joined: Option<Duration>,
+    next: Option<(Layout, Countdown)>,
+    /// The notice period that began when the node met other members; none once it is over.
+    joined: Option<Countdown>,
 }
 
 /// Everything that decides about the holders of a segment.
@@ -59,7 +58,7 @@ impl Share {
     pub(super) fn on_placement_changed(&mut self, places: &[Place], copies: u8) {
         self.present = Layout { places: places.to_vec(), copies };
         if self.kept.settled.places.len() == 1 && places.len() > 1 {
-            self.kept.joined = Some(Duration::ZERO);
+            self.kept.joined = Some(Countdown::default());
         }
         if !self.present.may_burden(&self.kept.settled) || planted!(MoveUnannounced) {
             (self.kept.settled, self.kept.next) = (self.present.clone(), None);
@@ -68,13 +67,12 @@ impl Share {
 
     /// Advances the notice periods. Returns whether one has ended, which changes the results of [`Share::contains`].
     pub(super) fn count_notice(&mut self, context: &Context) -> bool {
-        let ran = self.counted_at.replace(context.now.instant).map(|at| context.ago(at)).unwrap_or_default();
+        let step = self.stopwatch.step(context.now.instant);
         let (kept, notice) = (&mut self.kept, context.config.shorter_retention_after);
-        kept.joined.iter_mut().chain(kept.next.iter_mut().map(|(_, ran)| ran)).for_each(|before| *before += ran);
-        let has_joined = kept.joined.take_if(|ran| *ran >= notice).is_some();
-        let settled = kept.next.take_if(|(_, ran)| *ran >= notice).map(|(next, _)| kept.settled = next);
+        let has_joined = kept.joined.take_if(|joined| joined.count(step, notice)).is_some();
+        let settled = kept.next.take_if(|(_, moved)| moved.count(step, notice)).map(|(next, _)| kept.settled = next);
         if kept.next.is_none() && self.present.may_burden(&kept.settled) {
-            kept.next = Some((self.present.clone(), Duration::ZERO));
+            kept.next = Some((self.present.clone(), Countdown::default()));
         } else if settled.is_some() {
             kept.settled = self.present.clone();
         }
@@ -91,20 +89,20 @@ impl Share {
 
     /// Returns how long the node must at least run until more of its copies count; none if all of them count.
     pub(super) fn notice_left(&self, context: &Context) -> Option<Duration> {
-        let moved = self.kept.next.as_ref().map_or(Duration::ZERO, |(_, ran)| *ran);
-        let ran = self.joining().or((self.kept.settled != self.present).then_some(moved))?;
-        Some(context.config.shorter_retention_after.saturating_sub(ran))
+        let moved = self.kept.next.as_ref().map(|(_, moved)| *moved).unwrap_or_default();
+        let countdown = self.joining().or((self.kept.settled != self.present).then_some(moved))?;
+        Some(countdown.left(context.config.shorter_retention_after))
     }
 
     /// In a mesh whose nodes all hold everything, a new node cannot get more than the others.
-    fn joining(&self) -> Option<Duration> {
+    fn joining(&self) -> Option<Countdown> {
         self.kept.joined.filter(|_| !self.present.is_mirrored())
     }
 
     pub(super) fn persist(&mut self, context: &mut Context) {
         let (mut kept, notice) = (self.kept.clone(), context.config.shorter_retention_after);
-        let periods = kept.joined.iter_mut().chain(kept.next.iter_mut().map(|(_, ran)| ran));
-        periods.for_each(|ran| *ran = coarse(*ran, notice));
+        let periods = kept.joined.iter_mut().chain(kept.next.iter_mut().map(|(_, moved)| moved));
+        periods.for_each(|countdown| *countdown = countdown.coarse(notice));
         let bytes = codec::encode(VERSION, &kept);
         self.saved.offer(context, Persistent::Share, codec::digest(&bytes), || bytes);
     }
@@ -135,8 +133,9 @@ mod tests {
     fn the_bytes_of_version_one_do_not_change() {
         let (node, place_key) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
         let places = vec![Place { place_key, ..Place::new(node, "a".into(), 3) }];
-        let next = Some((Layout { places: Vec::new(), copies: 5 }, Duration::from_secs(6)));
-        let kept = Kept { settled: Layout { places, copies: 4 }, next, joined: Some(Duration::from_secs(7)) };
+        let ran = |seconds| Countdown { ran: Duration::from_secs(seconds) };
+        let next = Some((Layout { places: Vec::new(), copies: 5 }, ran(6)));
+        let kept = Kept { settled: Layout { places, copies: 4 }, next, joined: Some(ran(7)) };
         let expected = [&[1, 1][..], &[1; 32], &[2; 32], &[0, 1, b'a', 3, 0, 0, 4, 1, 0, 5, 6, 0, 1, 7, 0]].concat();
         assert_eq!(codec::encode(VERSION, &kept), expected);
         assert!(Share::decodes(&expected));

@@ -10,8 +10,8 @@ use crate::codec;
 use crate::id::NodeId;
 use crate::member::MemberRow;
 use crate::replica::context::Context;
+use crate::replica::countdown::{Countdown, Stopwatch};
 use crate::replica::interface::Persistent;
-use crate::replica::persistence::coarse;
 use crate::replica::saved::Saved;
 use crate::time::Instant;
 
@@ -19,7 +19,7 @@ use crate::time::Instant;
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Absences {
     kept: Kept,
-    counted_at: Option<Instant>,
+    stopwatch: Stopwatch,
     /// How long this node has run since its start.
     ran: Duration,
     pub(super) saved: Saved,
@@ -30,9 +30,9 @@ pub(in crate::replica) struct Absences {
 struct Kept {
     /// For each absent member, its incarnation and how long it has been away, up to `depart_after`. Another incarnation
     /// shows that the member has run in the meantime.
-    away: BTreeMap<NodeId, (u64, Duration)>,
+    away: BTreeMap<NodeId, (u64, Countdown)>,
     /// The members that departed within the last `depart_after`, and how long ago.
-    departed: BTreeMap<NodeId, Duration>,
+    departed: BTreeMap<NodeId, Countdown>,
 }
 
 impl Absences {
@@ -49,40 +49,43 @@ impl Absences {
     /// it go or, if it never did, first knew of it.
     pub(super) fn count<'a>(&mut self, context: &mut Context, absent: impl Iterator<Item = (&'a MemberRow, Instant)>) {
         let (now, period) = (context.now.instant, context.config.depart_after);
-        let before = self.counted_at.replace(now).unwrap_or(now);
-        let (ran, earlier) = (now.since(before), std::mem::take(&mut self.kept.away));
+        let before = self.stopwatch.read_at.unwrap_or(now);
+        let (step, earlier) = (self.stopwatch.step(now), std::mem::take(&mut self.kept.away));
         for (row, since) in absent {
             let known = earlier.get(&row.node).filter(|(incarnation, _)| *incarnation == row.incarnation);
-            let away = known.filter(|_| since <= before).map_or(Duration::ZERO, |(_, away)| *away + ran);
-            self.kept.away.insert(row.node, (row.incarnation, away.min(period)));
+            let mut away = Countdown::default();
+            if let Some((_, known)) = known.filter(|_| since <= before) {
+                away = *known;
+                away.count(step, period);
+            }
+            self.kept.away.insert(row.node, (row.incarnation, away));
         }
-        self.kept.departed.values_mut().for_each(|ago| *ago += ran);
-        self.kept.departed.retain(|_, ago| *ago < period);
-        self.ran += ran;
+        self.kept.departed.retain(|_, ago| !ago.count(step, period));
+        self.ran += step;
         let bytes = self.encode(period);
         self.saved.offer(context, Persistent::Absences, codec::digest(&bytes), || bytes);
     }
 
     /// Returns no bytes if all absences are short. After a restart, a whole period would pass before the next departure.
     fn encode(&self, period: Duration) -> Vec<u8> {
-        let away = self.kept.away.iter().map(|(node, (version, away))| (*node, (*version, coarse(*away, period))));
-        let away: BTreeMap<_, _> = away.filter(|(_, (_, away))| !away.is_zero()).collect();
+        let away = self.kept.away.iter().map(|(node, (version, away))| (*node, (*version, away.coarse(period))));
+        let away: BTreeMap<_, _> = away.filter(|(_, (_, away))| !away.ran.is_zero()).collect();
         if away.is_empty() {
             return Vec::new();
         }
-        let departed = self.kept.departed.iter().map(|(node, ago)| (*node, coarse(*ago, period))).collect();
+        let departed = self.kept.departed.iter().map(|(node, ago)| (*node, ago.coarse(period))).collect();
         codec::encode(VERSION, &Kept { away, departed })
     }
 
     pub(super) fn note_departed(&mut self, node: NodeId) {
-        self.kept.departed.insert(node, Duration::ZERO);
+        self.kept.departed.insert(node, Countdown::default());
     }
 
     /// Returns how long each absent member has been away. Returns none shortly after the start, when gossip may not have
     /// found the members that are back.
     pub(super) fn away(&self, context: &Context) -> impl Iterator<Item = (NodeId, Duration)> {
         let has_looked = self.ran >= context.config.standin_after;
-        self.kept.away.iter().filter(move |_| has_looked).map(|(node, (_, away))| (*node, *away))
+        self.kept.away.iter().filter(move |_| has_looked).map(|(node, (_, away))| (*node, away.ran))
     }
 
     /// Returns the members that departed within the last `depart_after`.
@@ -101,7 +104,7 @@ mod tests {
     fn the_bytes_of_version_one_do_not_change() {
         let bytes = [&[1, 1][..], &[1; 32], &[2, 3, 0, 1], &[4; 32], &[5, 0]].concat();
         let absences = Absences::recovered(&bytes);
-        assert_eq!(absences.kept.away[&NodeId::from_bytes([1; 32])], (2, Duration::from_secs(3)));
+        assert_eq!(absences.kept.away[&NodeId::from_bytes([1; 32])], (2, Countdown { ran: Duration::from_secs(3) }));
         assert_eq!(absences.encode(Duration::from_secs(60)), bytes);
     }
 }
