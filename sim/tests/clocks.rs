@@ -242,6 +242,23 @@ fn a_shorter_retention_deletes_nothing_for_a_day_and_says_what_it_will_delete() 
 }
 
 #[test]
+fn a_suspension_does_not_use_up_the_day_before_a_shorter_retention() {
+    let mut world = mesh(1);
+    write(&mut world, 0);
+    world.crash(0);
+    world.host(0).config.retention = 3 * HOUR;
+    world.start(0);
+    world.run_for(HOUR);
+    world.inject(&Fault::Pause { node: 0, time: 30 * HOUR });
+    world.run_for(30 * HOUR + secs(60));
+    assert_eq!(batches(&world), [10]);
+    world.run_for(23 * HOUR - secs(120));
+    assert_eq!(batches(&world), [10]);
+    world.run_for(secs(120));
+    assert_eq!(batches(&world), [0], "all of the running time counts");
+}
+
+#[test]
 fn a_longer_retention_takes_effect_at_once() {
     let mut world = mesh(1);
     world.crash(0);

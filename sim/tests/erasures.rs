@@ -150,6 +150,16 @@ fn a_request_is_erased_when_its_period_is_over_whatever_the_clocks_show() {
 }
 
 #[test]
+fn a_suspension_does_not_use_up_the_period_of_a_request() {
+    let mut world = deleted(3);
+    (0..3).for_each(|node| world.inject(&Fault::Pause { node, time: 2 * PERIOD }));
+    world.run_for(2 * PERIOD + PERIOD / 2);
+    assert!(world.indices().all(|index| matches!(stages(&world, index)[..], [RequestStage::Cancellable(_)])));
+    world.run_for(PERIOD / 2 + secs(40));
+    assert_eq!(stages(&world, 2), [RequestStage::Erased]);
+}
+
+#[test]
 fn a_node_that_has_missed_a_cancellation_erases_nothing() {
     let mut world = deleted(3);
     world.partition(&[0], &[1, 2]);

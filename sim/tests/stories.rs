@@ -9,7 +9,7 @@ use logmesh_protocol::member::MemberState;
 use logmesh_protocol::replica::{Event, Input, Replica};
 use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_sim::host::CrashPoint;
-use logmesh_sim::spec::Spec;
+use logmesh_sim::spec::{Fault, Spec};
 use logmesh_sim::world::{World, node};
 
 #[path = "stories/balance.rs"]
@@ -515,6 +515,12 @@ fn run_until(world: &mut World, step: Duration, mut is_reached: impl FnMut(&Worl
 fn restart(world: &mut World, index: u16) {
     world.crash(index);
     world.start(index);
+}
+
+/// Suspends all hosts, and returns when they continue.
+fn suspend(world: &mut World, seconds: u64) {
+    world.indices().for_each(|node| world.inject(&Fault::Pause { node, time: secs(seconds) }));
+    world.run_for(secs(seconds));
 }
 
 fn replica(world: &World, index: u16) -> &Replica {

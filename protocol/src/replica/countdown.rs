@@ -1,4 +1,5 @@
-//! Periods of running time, such as the notice before a shorter retention. Neither downtime nor a wall clock shortens them.
+//! Periods of running time, such as the notice before a shorter retention. No downtime, suspension or wall clock
+//! shortens them.
 
 use std::time::Duration;
 
@@ -40,11 +41,27 @@ pub(super) struct Stopwatch {
 }
 
 impl Stopwatch {
-    /// Returns the time since the previous call, or zero at the first one.
-    pub(super) fn step(&mut self, now: Instant) -> Duration {
-        now.since(self.read_at.replace(now).unwrap_or(now))
+    /// Returns the running time since the previous call, or zero at the first one. The caller's work is due every `interval`.
+    ///
+    /// The monotonic clock goes on while the process is suspended. So a step has at most [`STEP_INTERVALS_MAX`] intervals.
+    pub(super) fn step(&mut self, now: Instant, interval: Duration) -> Duration {
+        now.since(self.read_at.replace(now).unwrap_or(now)).min(interval * STEP_INTERVALS_MAX)
     }
 }
 
+/// Maximum length of a step, in intervals. Work that is late by up to one interval loses no time.
+const STEP_INTERVALS_MAX: u32 = 2;
 /// How often a countdown is saved. A restart sets a period of a day back by at most five minutes.
 const SAVED_STEPS: u32 = 288;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_work_loses_no_time_and_a_suspension_counts_for_two_intervals() {
+        let (mut stopwatch, seconds) = (Stopwatch::default(), Duration::from_secs);
+        let steps = [5, 15, 34, 9_000, 9_010].map(|at| stopwatch.step(Instant::default() + seconds(at), seconds(10)));
+        assert_eq!(steps, [0, 10, 19, 20, 10].map(seconds));
+    }
+}

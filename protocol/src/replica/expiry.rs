@@ -168,7 +168,7 @@ impl Expiry {
             }
             return None;
         }
-        let step = self.stopwatch.step(context.now.instant);
+        let step = self.stopwatch.step(context.now.instant, CHECK_EVERY);
         self.check_clock(context, members);
         self.count_notice(context, segments, step);
         let confirmed = confirmed_classes(context);
@@ -370,7 +370,7 @@ pub(super) fn clock_status(context: &Context, now: Now) -> ClockStatus {
 }
 
 /// How often a node looks for expired segments.
-const CHECK_EVERY: Duration = Duration::from_secs(10);
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// Maximum time by which the timestamp of a new record may be ahead of the clock, whatever the settings say.
 const AHEAD_MAX: Duration = Duration::from_secs(86_400);
 /// Maximum number of misdated segments that are remembered, about 300 KiB. A node with a wrong clock creates 24 of them

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::TICK;
 use super::context::Context;
 use super::countdown::{Countdown, Stopwatch};
 use super::interface::Persistent;
@@ -60,7 +61,7 @@ impl Requests {
 
     /// Advances and saves the periods.
     pub(super) fn tick(&mut self, context: &mut Context, table: &DeletionTable) {
-        let (step, length) = (self.stopwatch.step(context.now.instant).min(STEP_MAX), context.config.cancel_period);
+        let (step, length) = (self.stopwatch.step(context.now.instant, TICK), context.config.cancel_period);
         for (id, Period { countdown, is_inherited }) in &mut self.kept.waiting {
             let before = countdown.coarse(length);
             countdown.count(step, length + CANCELLATION_WAIT);
@@ -127,8 +128,6 @@ impl Requests {
 /// How long an erasure waits after the period. A cancellation in its last moment arrives in this time, or gossip notices
 /// that this node is cut off.
 const CANCELLATION_WAIT: Duration = Duration::from_secs(30);
-/// Maximum time that counts between two ticks. A node that was suspended must first hear from its peers again.
-const STEP_MAX: Duration = Duration::from_secs(2);
 /// How long a node runs after an upgrade before it erases old requests. An erasure ends the possibility of a downgrade.
 const UPGRADE_NOTICE: Duration = Duration::from_hours(1);
 /// How long all nodes must announce an erasure before it counts as finished. A guess: some rounds of gossip.

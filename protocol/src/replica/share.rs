@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::context::Context;
 use super::countdown::{Countdown, Stopwatch};
+use super::expiry::CHECK_EVERY;
 use super::interface::Persistent;
 use super::saved::Saved;
 use crate::codec;
@@ -67,7 +68,7 @@ impl Share {
 
     /// Advances the notice periods. Returns whether one has ended, which changes the results of [`Share::contains`].
     pub(super) fn count_notice(&mut self, context: &Context) -> bool {
-        let step = self.stopwatch.step(context.now.instant);
+        let step = self.stopwatch.step(context.now.instant, CHECK_EVERY);
         let (kept, notice) = (&mut self.kept, context.config.shorter_retention_after);
         let has_joined = kept.joined.take_if(|joined| joined.count(step, notice)).is_some();
         let settled = kept.next.take_if(|(_, moved)| moved.count(step, notice)).map(|(next, _)| kept.settled = next);

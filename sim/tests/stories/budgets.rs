@@ -8,7 +8,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::World;
 
-use super::{now_window, replica, restart, run_checked, secs};
+use super::{now_window, replica, restart, run_checked, secs, suspend};
 
 #[test]
 fn a_node_that_is_alone_in_its_zone_evicts_nothing() {
@@ -43,6 +43,18 @@ fn more_copies_evict_only_after_a_notice_that_survives_restarts() {
     assert_eq!(distinct(&world), BATCHES);
     run_checked(&mut world, 60);
     assert!(distinct(&world) < BATCHES && exceeding(&world, budget) <= 1, "{:?} of {budget}", held(&world));
+}
+
+#[test]
+fn a_suspension_does_not_use_up_the_notice_of_more_copies() {
+    let (mut world, _) = within_budget(2);
+    world.inject(&Fault::SetCopies { copies: 3 });
+    run_checked(&mut world, 20);
+    suspend(&mut world, 2 * NOTICE);
+    run_checked(&mut world, NOTICE / 2);
+    assert_eq!(distinct(&world), BATCHES);
+    run_checked(&mut world, NOTICE / 2 + 20);
+    assert!(distinct(&world) < BATCHES);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
 
-use super::{assert_promises_kept, replica, run_checked, secs, write};
+use super::{assert_promises_kept, replica, run_checked, secs, suspend, write};
 
 #[test]
 fn answers_are_incomplete_while_a_node_that_was_given_up_may_accept_records() {
@@ -58,6 +58,18 @@ fn a_dead_host_departs_although_the_others_restart_twice_in_each_period() {
     }
     run_checked(&mut world, 20);
     assert_eq!((0..3).map(|index| world.host(index).disk.ids().count()).collect::<Vec<_>>(), [40; 3]);
+}
+
+#[test]
+fn a_suspension_of_the_observers_does_not_count_as_an_absence() {
+    let mut world = mesh(4);
+    world.crash(3);
+    world.run_for(secs(20));
+    suspend(&mut world, 2 * PERIOD);
+    world.run_for(secs(PERIOD - 30));
+    assert_eq!(members(&world), 4);
+    world.run_for(secs(30));
+    assert_eq!(members(&world), 3);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use logmesh_protocol::version::Versions;
 use logmesh_sim::spec::Fault;
 use logmesh_sim::world::{World, node};
 
-use super::{replica, restart, run_checked};
+use super::{replica, restart, run_checked, suspend};
 
 #[test]
 fn a_node_that_was_away_with_a_fast_clock_cannot_undo_a_removal() {
@@ -143,6 +143,18 @@ fn a_budget_evicts_the_oldest_hours_and_repair_does_not_fetch_them_back() {
     }
     assert_eq!(hours(&world), [6, 6, 6]);
     assert!(world.query(0));
+}
+
+#[test]
+fn a_suspension_does_not_use_up_the_notice_of_a_class() {
+    let mut world = filled(None);
+    define(&mut world, 3, None);
+    run_checked(&mut world, 20);
+    suspend(&mut world, 2 * NOTICE);
+    run_checked(&mut world, NOTICE / 2);
+    assert_eq!(hours(&world), [10, 10, 10]);
+    run_checked(&mut world, NOTICE / 2);
+    assert_eq!(hours(&world), [4, 4, 4]);
 }
 
 #[test]

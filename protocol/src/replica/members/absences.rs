@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec;
 use crate::id::NodeId;
 use crate::member::MemberRow;
+use crate::replica::TICK;
 use crate::replica::context::Context;
 use crate::replica::countdown::{Countdown, Stopwatch};
 use crate::replica::interface::Persistent;
@@ -50,7 +51,7 @@ impl Absences {
     pub(super) fn count<'a>(&mut self, context: &mut Context, absent: impl Iterator<Item = (&'a MemberRow, Instant)>) {
         let (now, period) = (context.now.instant, context.config.depart_after);
         let before = self.stopwatch.read_at.unwrap_or(now);
-        let (step, earlier) = (self.stopwatch.step(now), std::mem::take(&mut self.kept.away));
+        let (step, earlier) = (self.stopwatch.step(now, TICK), std::mem::take(&mut self.kept.away));
         for (row, since) in absent {
             let known = earlier.get(&row.node).filter(|(incarnation, _)| *incarnation == row.incarnation);
             let mut away = Countdown::default();
