@@ -199,12 +199,12 @@ mod tests {
     use super::*;
 
     pub(super) fn mesh() -> Mesh {
-        let json = r#"{"node":"12D3KooWabcdefgh","name":"a","version":"0.1.0","ready":true,"copies":2,"state":"running",
+        let json = r#"{"node":"12D3KooWabcdefgh","name":"a","version":"0.2.0","ready":true,"copies":2,"state":"running",
             "disk":{"free_bytes":1073741824,"state":"writable"},"members":[
             {"node":"12D3KooWabcdefgh","name":"a","state":"live","self":true,"address":"127.0.0.1:7946","zone":"",
-             "weight":1,"version":"0.1.0","since_seconds":12.3,"owed_batches":0,"owed_bytes":0,"disk":"writable"},
+             "weight":1,"version":"0.2.0","since_seconds":12.3,"owed_batches":0,"owed_bytes":0,"disk":"writable"},
             {"node":"12D3KooWzzzzzzzz","name":"b","state":"live","self":false,"address":"127.0.0.1:7947","zone":"r1",
-             "weight":1,"version":"0.1.0","since_seconds":null,"owed_batches":0,"owed_bytes":0,"disk":"writable"}],
+             "weight":1,"version":"0.2.0","since_seconds":null,"owed_batches":0,"owed_bytes":0,"disk":"writable"}],
             "segments":{"count":1,"batches":2,"under_copied":0,"bytes":5},
             "repair":{"rounds":1,"in_sync":1,"last_round_seconds_ago":2.0,"batches_received":1,"bytes_received":1,
             "damaged_batches":0}}"#;
@@ -215,11 +215,11 @@ mod tests {
     fn a_person_can_read_it() {
         let shown = show(&mesh(), Paint::plain());
         let expected = "\
-a 12D3KooWabcdefgh (version 0.1.0): running, 1.0 GiB free
+a 12D3KooWabcdefgh (version 0.2.0): running, 1.0 GiB free
 
 NAME  NODE      STATE  SINCE  ZONE  WEIGHT  ADDRESS         VERSION  DISK      OWED
-a*    abcdefgh  live   12.3s  -     1       127.0.0.1:7946  0.1.0    writable  nothing
-b     zzzzzzzz  live   -      r1    1       127.0.0.1:7947  0.1.0    writable  nothing
+a*    abcdefgh  live   12.3s  -     1       127.0.0.1:7946  0.2.0    writable  nothing
+b     zzzzzzzz  live   -      r1    1       127.0.0.1:7947  0.2.0    writable  nothing
 
 segments  1 with 2 batches, all in full copies (2 wanted)
 repair    1 rounds, 1 in sync, last 2.0s ago; 1 batches received (1 B); nothing damaged
