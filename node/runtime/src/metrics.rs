@@ -115,6 +115,12 @@ pub enum FrameKind {
     Extent,
 }
 
+impl Default for Metrics {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Metrics {
     /// Returns counters that all stand at zero.
     pub fn new() -> Self {
