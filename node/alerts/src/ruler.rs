@@ -1,6 +1,6 @@
 //! Evaluates the groups of rules that are this node's duty.
 //!
-//! The [`catalog`] follows the policies. Each group is a duty, whose opaque state is a [`GroupState`]. An [`Evaluation`]
+//! The `catalog` follows the policies. Each group is a duty, whose opaque state is a `GroupState`. An `Evaluation`
 //! leads from one state to the next.
 
 mod alerting;

@@ -99,7 +99,7 @@ impl Drop for CancelOnDrop {
 }
 
 impl Local {
-    /// Creates the service. It runs at most [`SCANS_MAX`] scans at once; further scans wait.
+    /// Creates the service. It runs at most `SCANS_MAX` scans at once; further scans wait.
     pub fn new(
         mesh: Mesh,
         store: Store,

@@ -52,7 +52,7 @@ pub struct Evaluated<T> {
     pub admitted: Option<Admitted>,
 }
 
-/// The cost of a query, as far as its scope may know it (see [`Scope::shows_cost`]).
+/// The cost of a query, as far as its scope may know it (see `Scope::shows_cost`).
 #[derive(Clone, Debug, Default)]
 pub struct Cost {
     /// Bytes of lines and columns that were read.

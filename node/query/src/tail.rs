@@ -61,7 +61,7 @@ pub struct TailUpdate {
 pub struct Dropped {
     /// Number of entries. A batch that was dropped before it was decoded counts as one.
     pub count: u64,
-    /// The labels and timestamps of the first dropped entries, at most [`NAMED_MAX`].
+    /// The labels and timestamps of the first dropped entries, at most `NAMED_MAX`.
     pub named: Vec<(Labels, Timestamp)>,
 }
 
@@ -128,7 +128,7 @@ impl Dropped {
         self.count == 0
     }
 
-    /// Adds entries that were dropped later. Keeps the labels of at most [`NAMED_MAX`] entries in total.
+    /// Adds entries that were dropped later. Keeps the labels of at most `NAMED_MAX` entries in total.
     pub fn add(&mut self, later: Dropped) {
         self.count += later.count;
         let free = NAMED_MAX.saturating_sub(self.named.len());
@@ -137,7 +137,7 @@ impl Dropped {
 }
 
 impl Coordinator {
-    /// Starts a tail on all live nodes. Returns when all of them have confirmed the tail, or after [`START_TIMEOUT`].
+    /// Starts a tail on all live nodes. Returns when all of them have confirmed the tail, or after `START_TIMEOUT`.
     pub async fn follow(&self, follow: Follow) -> MeshTail {
         let (events, receiver) = mpsc::channel(EVENTS_MAX);
         let (pending, mut all_started) = mpsc::channel(1);

@@ -46,7 +46,7 @@ pub enum Ask {
     /// Evaluates a query over some of the node's batches.
     Scan(Box<Scan>),
     /// Starts a tail over the records that the node accepts from now on. Answered with a sequence of
-    /// [`TailUpdate`](super::tail::TailUpdate)s, which ends only when the request is cancelled or the node stops.
+    /// `TailUpdate`s, which ends only when the request is cancelled or the node stops.
     Follow(Box<Follow>),
     /// Like [`Ask::Scan`], but only for the streams that match a selector. An older release cannot decode this and stays
     /// silent, so it never returns other streams.
@@ -204,13 +204,13 @@ pub enum Answer {
     /// The result of a scan.
     Scanned(Box<Scanned>),
     /// The query failed for a reason that applies to every node, such as a limit, or because of a fault of the node
-    /// (see [`is_fault_of_node`]).
+    /// (see `is_fault_of_node`).
     Failed(String),
     /// The node may no longer have all segments that it wrote. After it answered the survey, it lost its disk, left the
     /// mesh, restarted or began to stop. The coordinator must start the query again. An old coordinator that cannot decode
     /// this answer treats the node as silent.
     Unvouched,
-    /// The node's report of a scan (see [`super::explain`]). It follows [`Answer::Scanned`] from message version 6 on.
+    /// The node's report of a scan (see `super::explain`). It follows [`Answer::Scanned`] from message version 6 on.
     Report(String),
     /// The node cannot answer [`Ask::Brief`], because its member table differs.
     OtherMembers,

@@ -107,7 +107,7 @@ impl fmt::Display for PeerRefusal {
 }
 
 impl Seen {
-    /// Adds the names and addresses that were known before. If these are more than [`NAMES_MAX`], forgets those that
+    /// Adds the names and addresses that were known before. If these are more than `NAMES_MAX`, forgets those that
     /// gossip no longer lists.
     pub fn remembering(mut self, before: &Seen) -> Self {
         if before.names.len() <= NAMES_MAX {
@@ -271,11 +271,11 @@ pub const NAME: &str = "name";
 const NAMES_MAX: usize = 2 * MEMBERS_MAX;
 /// The gossip fact with the digest of the mesh-wide settings.
 pub(crate) const SETTINGS: &str = "settings";
-/// The gossip fact with the message versions that a node supports. Set before [`SETTINGS`], so that a peer that has
+/// The gossip fact with the message versions that a node supports. Set before `SETTINGS`, so that a peer that has
 /// received the settings also has the versions. Older releases do not set this fact; they support
 /// [`Versions::UNANNOUNCED`].
 pub const VERSIONS: &str = "message_versions";
-/// The gossip fact with the values and versions of the mesh-wide settings. Set before [`SETTINGS`], so that a peer that
+/// The gossip fact with the values and versions of the mesh-wide settings. Set before `SETTINGS`, so that a peer that
 /// has received their digest also has the values.
 pub const MESH_SETTINGS: &str = "mesh_settings";
 const MEMBERS: &str = "members";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 
-/// Maximum memory that all pushes together may hold. At the limit, a push waits up to [`BUDGET_WAIT`] and is then
+/// Maximum memory that all pushes together may hold. At the limit, a push waits up to `BUDGET_WAIT` and is then
 /// refused with a 429.
 ///
 /// Pushes reserve memory in steps. They could therefore deadlock: each holds a part and waits for the rest. To prevent

@@ -12,7 +12,7 @@ use crate::explain::encode_report;
 use crate::repeated::Slot;
 use crate::volume::VolumeSeries;
 
-/// Encodes an answer as frames. Splits a large answer into several of about [`PART_BYTES`] each, so that neither node
+/// Encodes an answer as frames. Splits a large answer into several of about `PART_BYTES` each, so that neither node
 /// needs the memory to encode or decode all of it at once.
 pub fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
     let mut answer = if version < 5 { downgraded(answer) } else { answer };

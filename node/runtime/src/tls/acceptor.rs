@@ -57,7 +57,7 @@ impl Acceptor {
         Ok(Some(Self { config, needs_certificate: files.client_ca.is_some() }))
     }
 
-    /// Performs a handshake. Fails if the client's certificate is invalid, or after [`HANDSHAKE_TIME_MAX`].
+    /// Performs a handshake. Fails if the client's certificate is invalid, or after `HANDSHAKE_TIME_MAX`.
     pub async fn accept<T: AsyncRead + AsyncWrite + Unpin>(&self, socket: T) -> io::Result<Handshake<T>> {
         let acceptor = TlsAcceptor::from(self.config.borrow().clone());
         let stream = timeout(HANDSHAKE_TIME_MAX, acceptor.accept(socket)).await??;
