@@ -80,6 +80,17 @@ fn all_modules_of_the_node_are_checked() {
 }
 
 #[test]
+fn only_listed_modules_of_the_server_use_queries_and_alerts() {
+    for (module, _) in SERVER_MODULES {
+        for (name, _) in UPPER_CRATES.iter().filter(|(_, users)| !users.contains(module)) {
+            for file in module_files("node/src", module) {
+                assert!(!uses(&read_path(&file), name), "{} must not use {name}", file.display());
+            }
+        }
+    }
+}
+
+#[test]
 fn only_the_server_knows_http() {
     for (path, _) in CRATES {
         let used = dependencies(&read(&format!("{path}/Cargo.toml")), "dependencies");
@@ -338,6 +349,12 @@ const SERVER_MODULES: Uses = &[
     ("shell", &["app", "archive", "auth", "intake", "listen", "snapshot", "transfer"]),
 ];
 
+/// Crates that only some modules of the server may use, each with these modules.
+const UPPER_CRATES: &[(&str, &[&str])] = &[
+    ("logmesh_query", &["app", "archive", "changes", "http", "shell", "transfer"]),
+    ("logmesh_alerts", &["app", "http", "shell"]),
+];
+
 /// The only file that may import `http`. Everything else, and so every background job, works without it.
 const STARTS_HTTP: &str = "shell/server.rs";
 
@@ -345,7 +362,8 @@ const STARTS_HTTP: &str = "shell/server.rs";
 const SPAWNS_TASKS: &[&str] = &[
     "runtime/src/jobs.rs",
     "alerts/src/notifier/sending.rs",
-    "query",
+    "query/src/tail.rs",
+    "query/src/tail/feed.rs",
     "src/http",
     "src/shell/perform.rs",
     "src/shell/tasks.rs",

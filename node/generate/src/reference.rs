@@ -1,4 +1,4 @@
-//! The lines behind the figures in `deploy/manual/performance.md`. They must never change, because figures of
+//! The reference lines of the benchmarks. They must never change, because figures of
 //! different releases could not be compared otherwise. For anything else, use [`Generator`](super::Generator).
 
 use std::fmt::Write;
