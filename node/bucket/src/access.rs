@@ -7,8 +7,8 @@ use crate::{Keys, Patience};
 
 /// How to reach a location. The default has no credentials and reads nothing from the environment.
 ///
-/// Credentials come from the first of these that is set: `credentials_file`, `keys`, `shared_file`, and with
-/// `allows_metadata` the `role`.
+/// Credentials come from the first of these that is set: `credentials_file`, `keys`, `shared_file`, and the `role`.
+/// A role needs `allows_metadata`, unless it has a web identity.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Access {
     /// The address of a server other than AWS. It uses TLS unless it begins with `http://`.
@@ -25,7 +25,7 @@ pub struct Access {
     pub shared_file: Option<PathBuf>,
     /// Whether a host without keys asks its cloud for the keys of its role.
     pub allows_metadata: bool,
-    /// Where to ask with `allows_metadata`.
+    /// Where to ask for the keys of a role.
     pub role: Role,
     /// A PEM file with the certificate authorities to trust instead of the host's.
     pub ca_file: Option<PathBuf>,

@@ -35,6 +35,8 @@ pub struct Listed {
     pub bytes: u64,
     /// When the object was written, by the clock of the server.
     pub modified: SystemTime,
+    /// The storage class, such as `GLACIER`. `None` for `STANDARD`, and in a directory.
+    pub storage_class: Option<String>,
 }
 
 /// How long an operation on S3 waits and retries.
@@ -268,6 +270,14 @@ impl fmt::Debug for Bucket {
     }
 }
 
+impl Listed {
+    /// Tells whether reading may fail with [`BucketError::Cold`]. Only an attempt shows it: an object keeps its class while it is
+    /// restored, and in the archive tiers of Intelligent-Tiering.
+    pub fn may_be_cold(&self) -> bool {
+        self.storage_class.as_deref().is_some_and(|class| !INSTANT_CLASSES.contains(&class))
+    }
+}
+
 impl Patience {
     /// For work that a user waits for, such as a query.
     pub const QUICK: Self = Self { timeout: Duration::from_secs(10), retry_for: Duration::from_secs(2) };
@@ -288,6 +298,10 @@ fn checked(name: &str) -> Result<&str, BucketError> {
 fn checked_prefix(prefix: &str) -> Result<&str, BucketError> {
     if prefix.is_empty() { Ok(prefix) } else { checked(prefix.strip_suffix('/').unwrap_or(prefix)) }
 }
+
+/// The other storage classes of AWS and Google that can always be read.
+const INSTANT_CLASSES: [&str; 7] =
+    ["STANDARD_IA", "ONEZONE_IA", "GLACIER_IR", "REDUCED_REDUNDANCY", "EXPRESS_ONEZONE", "NEARLINE", "COLDLINE"];
 
 /// Maximum size that one read returns. A larger one is an error.
 pub const OBJECT_BYTES_MAX: u64 = 1 << 30;

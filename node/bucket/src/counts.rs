@@ -11,6 +11,8 @@ pub struct Counts {
     pub lists: u64,
     /// Requests that delete.
     pub deletes: u64,
+    /// Those of them after which the bucket has kept the bytes as an older version.
+    pub delete_markers: u64,
     /// Attempts that failed, except for objects that do not exist.
     pub failures: u64,
     /// Bytes of objects that were written.

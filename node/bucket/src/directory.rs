@@ -91,7 +91,7 @@ impl Directory {
                     waiting.push(name);
                 } else if metadata.is_file() && between.contains(&name) {
                     let modified = metadata.modified().map_err(|error| classify(&error))?;
-                    listed.push(Listed { name, bytes: metadata.len(), modified });
+                    listed.push(Listed { name, bytes: metadata.len(), modified, storage_class: None });
                 }
             }
             if listed.len() + waiting.len() > LISTED_MAX {

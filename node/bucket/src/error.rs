@@ -11,6 +11,9 @@ pub enum BucketError {
     /// The object ends before the end of the requested range.
     #[error("{0}")]
     CutShort(String),
+    /// The object exists, but its storage class cannot be read at once, as in Glacier.
+    #[error("{0}")]
+    Cold(String),
     /// The bucket or the directory itself does not exist.
     #[error("{0}")]
     NoLocation(String),
@@ -41,6 +44,7 @@ impl BucketError {
     pub(crate) fn within(mut self, operation: &str) -> Self {
         let (Self::NotFound(message)
         | Self::CutShort(message)
+        | Self::Cold(message)
         | Self::NoLocation(message)
         | Self::Denied(message)
         | Self::Full(message)

@@ -14,26 +14,32 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use md5::{Digest, Md5};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path;
 use object_store::{
-    GetOptions, GetRange, ListResult, MultipartId, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig,
+    ClientOptions, GetOptions, GetRange, HeaderMap, HeaderValue, ListResult, MultipartId, ObjectStore, ObjectStoreExt,
+    PutPayload, RetryConfig,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::address::Address;
 pub(crate) use self::credentials::ROLE_VARIABLES;
-use self::transport::Transport;
+use self::transport::{StorageClasses, Transport};
 use crate::location::Between;
 use crate::{Access, BucketError, Counts, LISTED_MAX, Listed, OBJECT_BYTES_MAX, Patience};
 
 /// A prefix in a bucket.
 pub(crate) struct S3 {
     store: AmazonS3,
+    /// Builds further clients, which share the connections and the keys of `store`.
+    builder: AmazonS3Builder,
     /// Empty, or with a `/` at its end.
     prefix: String,
     counts: Arc<Mutex<Counts>>,
@@ -48,7 +54,7 @@ impl S3 {
     ) -> Result<Self, BucketError> {
         let address = Address::new(bucket, access)?;
         // With a provider of ours, object_store never looks for credentials itself, which ends at the metadata address.
-        let store = AmazonS3Builder::new()
+        let builder = AmazonS3Builder::new()
             .with_credentials(credentials::provider(access, &address.region)?)
             .with_http_connector(Transport::new(&address, access.ca_file.as_deref(), counts.clone())?)
             .with_bucket_name(bucket)
@@ -56,10 +62,9 @@ impl S3 {
             .with_endpoint(&address.url)
             .with_virtual_hosted_style_request(true)
             .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            .build()
-            .map_err(|error| convert(&error))?;
-        Ok(Self { store, prefix: directory(prefix), counts })
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+        let store = builder.clone().build().map_err(|error| convert(&error))?;
+        Ok(Self { store, builder, prefix: directory(prefix), counts })
     }
 
     pub(crate) async fn check(&self, patience: Patience) -> Result<(), BucketError> {
@@ -68,8 +73,8 @@ impl S3 {
     }
 
     pub(crate) async fn put(&self, patience: Patience, name: &str, bytes: Bytes) -> Result<(), BucketError> {
-        let (key, payload) = (self.key(name)?, payload(&bytes));
-        self.retry(patience, || self.store.put(&key, payload.clone())).await.map(drop)
+        let (key, (store, payload)) = (self.key(name)?, self.upload(bytes).await?);
+        self.retry(patience, || store.put(&key, payload.clone())).await.map(drop)
     }
 
     pub(crate) async fn put_file(
@@ -83,14 +88,7 @@ impl S3 {
         if length <= SINGLE_PUT_BYTES_MAX {
             return self.put(patience, name, read(&file, 0..length).await?).await;
         }
-        let key = self.key(name)?;
-        let id = self.retry(patience, || self.store.create_multipart(&key)).await?;
-        let outcome = self.put_parts(patience, (&key, &id), &file, length).await;
-        if outcome.is_err() {
-            // Abandoned parts cost money.
-            let _ = self.retry(Patience::QUICK, || self.store.abort_multipart(&key, &id)).await;
-        }
-        outcome
+        self.put_multipart(patience, &self.key(name)?, &file, length).await
     }
 
     pub(crate) async fn get(
@@ -127,13 +125,19 @@ impl S3 {
         let options = PaginatedListOptions { offset, ..PaginatedListOptions::default() };
         self.pages(patience, &start, options, |page| {
             let mut is_finished = false;
-            for object in page.objects.iter().filter(|object| object.location.as_ref().starts_with(&start)) {
-                let name = &object.location.as_ref()[self.prefix.len()..];
+            let classes = page.extensions.get::<StorageClasses>();
+            for (at, object) in page.objects.iter().enumerate() {
+                let key: &str = object.location.as_ref();
+                if !key.starts_with(&start) {
+                    continue;
+                }
+                let name = &key[self.prefix.len()..];
                 if between.contains(name) {
                     listed.push(Listed {
                         name: name.into(),
                         bytes: object.size,
                         modified: object.last_modified.into(),
+                        storage_class: classes.and_then(|classes| classes.0.get(at).cloned().flatten()),
                     });
                 }
                 is_finished = between.ends_before(name);
@@ -163,6 +167,22 @@ impl S3 {
         self.retry(patience, || self.store.delete(&key)).await
     }
 
+    async fn put_multipart(
+        &self,
+        patience: Patience,
+        key: &Path,
+        file: &Arc<File>,
+        length: u64,
+    ) -> Result<(), BucketError> {
+        let id = self.retry(patience, || self.store.create_multipart(key)).await?;
+        let outcome = self.put_parts(patience, (key, &id), file, length).await;
+        if outcome.is_err() {
+            // Abandoned parts cost money.
+            let _ = self.retry(Patience::QUICK, || self.store.abort_multipart(key, &id)).await;
+        }
+        outcome
+    }
+
     async fn put_parts(
         &self,
         patience: Patience,
@@ -172,10 +192,22 @@ impl S3 {
     ) -> Result<(), BucketError> {
         let (part_bytes, mut parts) = (PART_BYTES.max(length.div_ceil(PARTS_MAX)), Vec::new());
         for (number, start) in (0..length).step_by(part_bytes as usize).enumerate() {
-            let payload = payload(&read(file, start..length.min(start + part_bytes)).await?);
-            parts.push(self.retry(patience, || self.store.put_part(key, id, number, payload.clone())).await?);
+            let (store, payload) = self.upload(read(file, start..length.min(start + part_bytes)).await?).await?;
+            parts.push(self.retry(patience, || store.put_part(key, id, number, payload.clone())).await?);
         }
         self.retry(patience, || self.store.complete_multipart(key, id, parts.clone())).await.map(drop)
+    }
+
+    /// Returns the payload of an upload, and a client that sends and signs its `Content-MD5`. Object Lock needs a checksum.
+    /// object_store offers only the headers `x-amz-checksum-*`, which not all servers know.
+    async fn upload(&self, bytes: Bytes) -> Result<(AmazonS3, PutPayload), BucketError> {
+        let payload = payload(&bytes);
+        let checksum = tokio::task::spawn_blocking(move || BASE64_STANDARD.encode(Md5::digest(&bytes))).await;
+        let checksum = checksum.map_err(|error| BucketError::Other(error.to_string()))?;
+        let mut headers = HeaderMap::new();
+        headers.insert("content-md5", HeaderValue::from_str(&checksum).expect("Base64 is plain text"));
+        let builder = self.builder.clone().with_client_options(ClientOptions::new().with_default_headers(headers));
+        Ok((builder.build().map_err(|error| convert(&error))?, payload))
     }
 
     /// Passes the pages of a listing to `take`, until that returns true.
@@ -283,14 +315,18 @@ fn wrap(error: BucketError) -> object_store::Error {
 
 /// Returns our error within one of object_store. Its own messages are dropped, because they may quote a server.
 fn convert(error: &object_store::Error) -> BucketError {
-    let mut causes = std::iter::successors(Some::<&(dyn Error + 'static)>(error), |&error| error.source());
-    causes.find_map(|cause| cause.downcast_ref::<BucketError>()).cloned().unwrap_or_else(|| {
+    own_error(error).unwrap_or_else(|| {
         BucketError::Other(
             "the answer does not follow the S3 protocol, or lists a key with an empty part; check that the endpoint is the \
              S3 port of the server"
                 .into(),
         )
     })
+}
+
+fn own_error(error: &object_store::Error) -> Option<BucketError> {
+    let mut causes = std::iter::successors(Some::<&(dyn Error + 'static)>(error), |&error| error.source());
+    causes.find_map(|cause| cause.downcast_ref::<BucketError>()).cloned()
 }
 
 /// Maximum size of a file that is sent with one request. It is above the size of the objects of archives.

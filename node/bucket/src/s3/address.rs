@@ -33,10 +33,15 @@ impl Address {
             return Ok(Self { url, region, is_local: false });
         };
         let endpoint = parse_endpoint(endpoint)?;
-        let host = endpoint.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        let is_local = is_local(&endpoint);
         Ok(Self { url: format!("{}/{bucket}", endpoint.as_str().trim_end_matches('/')), region, is_local })
     }
+}
+
+/// Returns whether a server runs on this host.
+pub(super) fn is_local(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// Returns whether a text is short, and has only the characters of regions and error codes.

@@ -1,4 +1,4 @@
-//! Chooses the source of the keys. Only [`role`] can reach a metadata address, and only `allows_metadata` leads to it.
+//! Chooses the source of the keys. Only [`role`] can reach a metadata address, and only with `allows_metadata`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -7,23 +7,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider};
-use object_store::client::{HttpClient, HttpConnector};
-use object_store::{ClientOptions, CredentialProvider, RetryConfig};
+use object_store::{CredentialProvider, RetryConfig};
 use parking_lot::Mutex;
 
-use super::{transport, wrap};
+use super::address::is_local;
+use super::transport::Transport;
+use super::{own_error, wrap};
 use crate::keys::DEFAULT_PROFILE;
 use crate::{Access, BucketError, Keys};
 
 enum Source {
     Fixed(Keys),
     File { path: PathBuf, profile: String, last: Mutex<Keys> },
-    Role(AwsCredentialProvider),
+    Role { provider: AwsCredentialProvider, token_file: Option<PathBuf> },
 }
-
-/// Gives object_store a client that uses ring.
-#[derive(Debug)]
-struct Connector(reqwest::Client);
 
 /// Returns the first source that `access` has. Sends nothing.
 pub(super) fn provider(access: &Access, region: &str) -> Result<AwsCredentialProvider, BucketError> {
@@ -49,32 +46,36 @@ pub(super) fn provider(access: &Access, region: &str) -> Result<AwsCredentialPro
             None => {}
         }
     }
-    if !access.allows_metadata {
-        return Err(BucketError::Denied(
-            "there are no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a credentials file; the \
-             cloud's metadata service is asked only if you allow it"
-                .into(),
-        ));
-    }
-    Ok(Arc::new(Source::Role(role(access, region)?)))
+    Ok(Arc::new(role(access, region)?))
 }
 
 /// Returns object_store's provider for the role of a pod, a container or an instance. It renews the keys in time.
-fn role(access: &Access, region: &str) -> Result<AwsCredentialProvider, BucketError> {
+fn role(access: &Access, region: &str) -> Result<Source, BucketError> {
     let value = |name: &str| access.role.variables.iter().find(|(other, _)| *other == name).map(|(_, value)| value);
-    // Only the token service is outside the host's own network.
-    let asks_token_service = value("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() && value("AWS_ROLE_ARN").is_some();
+    // With a web identity, object_store asks STS and nothing else.
+    let token_file = value("AWS_ROLE_ARN").and(value("AWS_WEB_IDENTITY_TOKEN_FILE")).map(PathBuf::from);
+    if token_file.is_none() && !access.allows_metadata {
+        return Err(BucketError::Denied(
+            "there are no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a credentials file; the \
+             cloud's metadata service is asked only with --s3-allow-metadata or archive.allow_metadata"
+                .into(),
+        ));
+    }
+    // Only STS is outside the host's own network.
+    let token_service = value("AWS_ENDPOINT_URL_STS").and_then(|text| reqwest::Url::parse(text).ok());
+    let uses_proxy = token_file.is_some() && !token_service.as_ref().is_some_and(is_local);
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name("unused")
         .with_region(region)
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-        .with_http_connector(Connector(transport::client(true, None, asks_token_service)?));
+        .with_http_connector(Transport::for_role(uses_proxy)?);
     for (name, key) in ROLE_VARIABLES {
         if let Some(value) = value(name) {
             builder = builder.with_config(key, value.trim_end_matches('/'));
         }
     }
-    Ok(builder.build().map_err(|_| no_role())?.credentials().clone())
+    let provider = builder.build().map_err(|_| no_role(None, token_file.as_deref()))?.credentials().clone();
+    Ok(Source::Role { provider, token_file })
 }
 
 #[async_trait]
@@ -93,10 +94,12 @@ impl CredentialProvider for Source {
                 }
                 last.lock().clone()
             }
-            Self::Role(provider) => {
-                let Ok(Ok(keys)) = tokio::time::timeout(ROLE_TIMEOUT, provider.get_credential()).await else {
-                    return Err(wrap(no_role()));
+            Self::Role { provider, token_file } => {
+                let keys = match tokio::time::timeout(ROLE_TIMEOUT, provider.get_credential()).await {
+                    Ok(outcome) => outcome.map_err(|error| own_error(&error)),
+                    Err(_) => Err(Some(BucketError::Unreachable(format!("no answer within {ROLE_TIMEOUT:?}")))),
                 };
+                let keys = keys.map_err(|cause| wrap(no_role(cause, token_file.as_deref())))?;
                 let keys = Keys { id: keys.key_id.clone(), secret: keys.secret_key.clone(), token: keys.token.clone() };
                 keys.checked("the role").map_err(wrap)?
             }
@@ -111,14 +114,18 @@ impl fmt::Debug for Source {
     }
 }
 
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+/// Explains why a role has no keys. Without a `cause`, the failure is not that of a request.
+fn no_role(cause: Option<BucketError>, token_file: Option<&Path>) -> BucketError {
+    let cause = cause.unwrap_or_else(|| match token_file.map(|path| (path, std::fs::read_to_string(path))) {
+        Some((path, Err(error))) => BucketError::Denied(format!("cannot read the token {}: {error}", path.display())),
+        Some(_) | None => BucketError::Unreachable("the answer has no keys".into()),
+    });
+    match token_file {
+        Some(_) => cause.within("STS gives no credentials for the web identity"),
+        None => BucketError::Unreachable(format!(
+            "the cloud gives no credentials: {cause}; attach a role to this host, or give keys"
+        )),
     }
-}
-
-fn no_role() -> BucketError {
-    BucketError::Unreachable("the cloud gives no credentials; attach a role to this host, or give keys".into())
 }
 
 /// The variables that say where a role's keys come from.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::S3;
 use crate::{Access, Bucket, BucketError, Patience};
 
 /// A server that answers with a function of the number and the head of each request. An empty answer never comes.
@@ -85,6 +86,8 @@ async fn refusals_say_what_to_do_and_show_no_key() {
         (404, "NoSuchBucket", "NoLocation", "create it"),
         (404, "", "NoLocation", "check the endpoint"),
         (404, "NoSuchKey", "NotFound", "does not exist"),
+        (403, "InvalidObjectState", "Cold", "lifecycle rule"),
+        (409, "ObjectLockedByBucketPolicy", "Denied", "Object Lock"),
         (403, "QuotaExceeded", "Full", "quota"),
         (503, "SlowDown", "Unreachable", "later"),
         (400, "hidden-id", "Other", "S3 port"),
@@ -129,6 +132,7 @@ async fn another_kind_of_server_is_no_empty_bucket() {
         "<html><body>Sign in</body></html>",
         "",
         "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>",
+        "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken></NextContinuationToken></ListBucketResult>",
     ] {
         let server = Mock::start(move |_, _| response(200, body));
         let error = open(&access(&server, KEYS)).unwrap().list("").await.unwrap_err();
@@ -153,6 +157,85 @@ async fn a_listing_follows_its_pages_until_its_bound_and_skips_folders() {
             bucket.list_between("", "", before).await.unwrap().into_iter().map(|one| one.name).collect();
         assert_eq!((found.join(" ").as_str(), bucket.counts().lists), (names, pages));
     }
+}
+
+#[tokio::test]
+async fn a_listing_has_the_storage_classes_and_is_whole_or_fails() {
+    let object = |(at, class): (usize, &str)| {
+        let rest = "<Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>";
+        format!("<Contents><Key>mesh/{at}&amp;</Key>{rest}<StorageClass>{class}</StorageClass></Contents>")
+    };
+    let classes = ["STANDARD", "GLACIER", "", "GLACIER_IR", "INTELLIGENT_TIERING"];
+    let objects: String = classes.into_iter().enumerate().map(object).collect();
+    let server = Mock::start(move |number, head| match number {
+        0 => refusal(200, "InternalError", head),
+        1 => response(200, &format!("<ListBucketResult>{objects}</ListBucketResult>")),
+        _ => response(200, &format!("<ListBucketResult>{objects}")),
+    });
+    let bucket = open(&access(&server, KEYS)).unwrap().with_patience(Patience::PATIENT);
+    let listed = bucket.list("").await.unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.may_be_cold())), [false, true, false, false, true]);
+    assert_eq!(listed[3].storage_class.as_deref(), Some("GLACIER_IR"));
+    bucket.list("").await.unwrap_err();
+}
+
+#[tokio::test]
+async fn uploads_have_a_signed_checksum_and_an_error_in_a_200_is_retried() {
+    let server = Mock::start(|number, head| match number {
+        1 => response(200, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>"),
+        3 => refusal(200, "InternalError", head),
+        4 => response(200, "<?xml version=\"1.0\"?>  "),
+        5 => response(200, "<CompleteMultipartUploadResult><ETag>1</ETag></CompleteMultipartUploadResult>"),
+        _ => response(200, ""),
+    });
+    let s3 = S3::open("logs", "", &access(&server, KEYS), Arc::default()).unwrap();
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all(b"abc").unwrap();
+    s3.put(Patience::QUICK, "a", "abc".into()).await.unwrap();
+    s3.put_multipart(Patience::PATIENT, &"a".into(), &Arc::new(file), 3).await.unwrap();
+    let requests = server.requests.lock();
+    for upload in [&requests[0], &requests[2]] {
+        // The sum is from RFC 1321, appendix A.5.
+        assert!(
+            upload.contains("content-md5: kAFQmDzST7DWlj99KOF/cg==") && upload.contains("content-md5;"),
+            "{upload}"
+        );
+    }
+    assert_eq!(requests.len(), 6);
+}
+
+#[tokio::test]
+async fn a_web_identity_needs_no_setting_and_its_failures_are_explained() {
+    let keys = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>pod-id\
+        </AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2999-01-01T00:00:00Z\
+        </Expiration></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
+    let server = Mock::start(move |number, head| match number {
+        0 => refusal(403, "AccessDenied", head),
+        1 => refusal(400, "InvalidIdentityToken", head),
+        2 => refusal(400, "Throttling", head),
+        _ => response(200, keys),
+    });
+    let directory = tempfile::tempdir().unwrap();
+    let token = directory.path().join("token");
+    let variables = [
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", token.to_str().unwrap()),
+        ("AWS_ROLE_ARN", "arn:aws:iam::1:role/logs"),
+        ("AWS_ENDPOINT_URL_STS", &*server.url),
+    ];
+    let bucket = open(&access(&server, &variables)).unwrap();
+    for (kind, advice) in [
+        ("Denied", "cannot read the token"),
+        ("Denied", "trust policy names the service account (403 AccessDenied)"),
+        ("Denied", "400 InvalidIdentityToken"),
+        ("Unreachable", "400 Throttling"),
+    ] {
+        let shown = format!("{:?}", bucket.get("a").await.unwrap_err());
+        assert!(shown.starts_with(kind) && shown.contains(advice) && !shown.contains("hidden"), "{shown}");
+        std::fs::write(&token, "hidden-token").unwrap();
+    }
+    assert!(server.last().contains("WebIdentityToken=hidden-token"), "{}", server.last());
+    bucket.get("a").await.unwrap();
+    assert!(server.last().contains("Credential=pod-id/"), "{}", server.last());
 }
 
 #[tokio::test]

@@ -21,15 +21,21 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
 use super::address::Address;
-use super::refusal::Refusal;
+use super::refusal::{Refusal, field};
 use crate::{BucketError, Counts};
 
-/// The HTTP client for a bucket.
+/// The HTTP client for a bucket, or for the keys of a role.
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
     client: Client,
     counts: Arc<Mutex<Counts>>,
+    is_for_role: bool,
 }
+
+/// The storage class of each object on a page of a listing, unless it is `STANDARD`. object_store drops them, but passes on the
+/// extensions of a response.
+#[derive(Clone)]
+pub(super) struct StorageClasses(pub(super) Vec<Option<String>>);
 
 /// When an attempt last moved [`PROGRESS_BYTES`], and the bytes since then.
 #[derive(Clone)]
@@ -57,7 +63,7 @@ pub(super) async fn watch<T>(timeout: Duration, attempt: impl Future<Output = T>
 }
 
 /// Returns an HTTP client. Without `ca_file`, it trusts the authorities of the host.
-pub(super) fn client(uses_tls: bool, ca_file: Option<&Path>, uses_proxy: bool) -> Result<Client, BucketError> {
+fn client(uses_tls: bool, ca_file: Option<&Path>, uses_proxy: bool) -> Result<Client, BucketError> {
     let mut roots = RootCertStore::empty();
     match ca_file {
         _ if !uses_tls => {}
@@ -91,7 +97,12 @@ impl Transport {
         ca_file: Option<&Path>,
         counts: Arc<Mutex<Counts>>,
     ) -> Result<Self, BucketError> {
-        Ok(Self { client: client(address.url.starts_with("https:"), ca_file, !address.is_local)?, counts })
+        let client = client(address.url.starts_with("https:"), ca_file, !address.is_local)?;
+        Ok(Self { client, counts, is_for_role: false })
+    }
+
+    pub(super) fn for_role(uses_proxy: bool) -> Result<Self, BucketError> {
+        Ok(Self { client: client(true, None, uses_proxy)?, counts: Arc::default(), is_for_role: true })
     }
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, BucketError> {
@@ -99,6 +110,8 @@ impl Transport {
         let (head, body) = request.into_parts();
         let is_listing = head.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "list-type=2"));
         self.count(&head.method, is_listing);
+        let (is_multipart, is_delete) =
+            (head.method == Method::POST && !self.is_for_role, head.method == Method::DELETE);
         let sent = progress.clone();
         let body = match body.as_bytes() {
             Some(bytes) => Body::from(bytes.clone()),
@@ -110,17 +123,33 @@ impl Transport {
         let request = self.client.request(head.method, head.uri.to_string()).headers(head.headers).body(body);
         let response = request.send().await.map_err(explain)?;
         if !response.status().is_success() {
-            return Err(refusal(response, is_listing).await);
+            return Err(self.refusal(response, is_listing).await);
         }
         progress.add(PROGRESS_BYTES);
         let (status, headers) = (response.status(), response.headers().clone());
+        if is_delete && headers.get("x-amz-delete-marker").is_some_and(|value| value == "true") {
+            self.counts.lock().delete_markers += 1;
+        }
         let body = Body::from(response).map_err(|error| wrap(explain(error))).map_frame(move |frame| {
             progress.add(frame.data_ref().map_or(0, |data| data.len()));
             frame
         });
         let mut response = HttpResponse::new(HttpResponseBody::new(body));
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
-        if is_listing { checked_listing(response).await } else { Ok(response) }
+        if is_listing || is_multipart { checked_document(response, is_listing).await } else { Ok(response) }
+    }
+
+    async fn refusal(&self, mut response: Response, is_listing: bool) -> BucketError {
+        let mut body = Vec::new();
+        while body.len() < REFUSAL_BYTES_MAX
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            body.extend_from_slice(&chunk);
+        }
+        let region = response.headers().get("x-amz-bucket-region").and_then(|value| value.to_str().ok());
+        let body = &String::from_utf8_lossy(&body);
+        let refusal = Refusal { status: response.status().as_u16(), body, region, is_listing };
+        if self.is_for_role { refusal.explain_for_role() } else { refusal.explain() }
     }
 
     fn count(&self, method: &Method, is_listing: bool) {
@@ -165,29 +194,33 @@ impl Progress {
     }
 }
 
-/// Refuses an answer that is not a whole listing. object_store would take any XML for an empty one.
-async fn checked_listing(response: HttpResponse) -> Result<HttpResponse, BucketError> {
-    let (head, body) = response.into_parts();
-    let broken = |_| BucketError::Unreachable("the listing breaks off, or is too long".into());
-    let body = http_body_util::Limited::new(body, PAGE_BYTES_MAX).collect().await.map_err(broken)?.to_bytes();
+/// Refuses a listing, or an answer about a multipart upload, that has an error or is not whole. AWS sends the status 200 before
+/// it has completed an upload, and object_store would take any XML for an empty listing.
+async fn checked_document(response: HttpResponse, is_listing: bool) -> Result<HttpResponse, BucketError> {
+    let (mut head, body) = response.into_parts();
+    let broken = || BucketError::Unreachable("the answer breaks off, or is too long".into());
+    let body = http_body_util::Limited::new(body, PAGE_BYTES_MAX).collect().await.map_err(|_| broken())?.to_bytes();
     let text = String::from_utf8_lossy(&body);
-    let lacks_token = text.contains("<IsTruncated>true<") && !text.contains("<NextContinuationToken>");
-    if !(text.contains("<ListBucketResult") || text.contains("<ListObjectsV2")) || lacks_token {
-        let advice = "check that the endpoint is the S3 port of a server that supports ListObjectsV2";
-        return Err(BucketError::Invalid(format!("the answer is not a listing; {advice}")));
+    if text.contains("<Error>") || text.contains("<Error ") {
+        return Err(Refusal { status: head.status.as_u16(), body: &text, region: None, is_listing }.explain());
+    } else if is_listing {
+        head.extensions.insert(storage_classes(&text)?);
+    } else if !text.contains("</") {
+        return Err(broken());
     }
     Ok(HttpResponse::from_parts(head, body.into()))
 }
 
-async fn refusal(mut response: Response, is_listing: bool) -> BucketError {
-    let mut body = Vec::new();
-    while body.len() < REFUSAL_BYTES_MAX
-        && let Ok(Some(chunk)) = response.chunk().await
-    {
-        body.extend_from_slice(&chunk);
+/// Fails unless the text is a page of a listing that is the last one, or names the next.
+fn storage_classes(page: &str) -> Result<StorageClasses, BucketError> {
+    let has_token = page.split_once("<NextContinuationToken>").is_some_and(|(_, rest)| !rest.trim().starts_with('<'));
+    let lacks_token = field(page, "IsTruncated") == Some("true") && !has_token;
+    if !(page.contains("<ListBucketResult") || page.contains("<ListObjectsV2")) || lacks_token {
+        let advice = "check that the endpoint is the S3 port of a server that supports ListObjectsV2";
+        return Err(BucketError::Invalid(format!("the answer is not a listing; {advice}")));
     }
-    let region = response.headers().get("x-amz-bucket-region").and_then(|value| value.to_str().ok());
-    Refusal { status: response.status().as_u16(), body: &String::from_utf8_lossy(&body), region, is_listing }.explain()
+    let class = |object: &str| field(object, "StorageClass").filter(|class| *class != "STANDARD").map(str::to_owned);
+    Ok(StorageClasses(page.split("</Contents>").map(class).collect()))
 }
 
 /// Explains a request that got no response.

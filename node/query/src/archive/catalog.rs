@@ -188,7 +188,8 @@ impl From<BucketError> for Fault {
         match error {
             BucketError::NotFound(_) => Self::Gone,
             BucketError::CutShort(_) => Self::Damaged("cut short".to_owned()),
-            BucketError::NoLocation(message)
+            BucketError::Cold(message)
+            | BucketError::NoLocation(message)
             | BucketError::Denied(message)
             | BucketError::Full(message)
             | BucketError::Unreachable(message)
