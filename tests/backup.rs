@@ -8,6 +8,10 @@ mod archive;
 mod faults;
 #[path = "backup/mistakes.rs"]
 mod mistakes;
+#[path = "backup/pruning.rs"]
+mod pruning;
+#[path = "backup/rules.rs"]
+mod rules;
 #[path = "backup/speed.rs"]
 mod speed;
 
@@ -22,7 +26,7 @@ use logmesh_protocol::batch::Notes;
 use logmesh_store::object::{Name, Object};
 use serde_json::{Value, json};
 
-use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Node, S3, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos};
 
 #[test]
 fn five_nodes_under_load_come_back_as_three_despite_kills() {
@@ -144,6 +148,13 @@ fn start(mut command: Command) -> Child {
 
 fn run(node: &Node, words: &str) -> Ran {
     Ran::of(start(logmesh(node, words)))
+}
+
+/// Starts a command whose last argument is the prefix `logs` in a bucket.
+fn start_in(s3: &S3, node: &Node, words: &str) -> Child {
+    let mut command = logmesh(node, &format!("{words} {}", s3.location("logs")));
+    command.envs(s3.variables());
+    start(command)
 }
 
 /// Waits for a condition that holds only briefly.

@@ -72,6 +72,9 @@ enum Action {
         /// Keep the backups of this time, such as 30d
         #[arg(long, value_name = "TIME", group = "kept", value_parser = parse_duration)]
         keep_within: Option<Duration>,
+        /// Also remove old objects whose records no backup lists, such as those of a lost manifest
+        #[arg(long)]
+        unlisted: bool,
         #[command(flatten)]
         consent: Consent,
     },
@@ -93,9 +96,9 @@ impl Backup {
             None => self.make(),
             Some(Action::Verify { source, quiet }) => verify::run(&source.checked()?, quiet),
             Some(Action::List(source)) => prune::list(&source.checked()?),
-            Some(Action::Prune { source, keep, keep_within, consent }) => {
-                let keep = Keep { newest: keep.unwrap_or(1) as usize, within: keep_within.unwrap_or_default() };
-                prune::prune(&source.checked()?, keep, consent)
+            Some(Action::Prune { source, keep, keep_within, unlisted, consent }) => {
+                let (newest, within) = (keep.unwrap_or(1) as usize, keep_within.unwrap_or_default());
+                prune::prune(&source.checked()?, Keep { newest, within, strays: !unlisted }, consent)
             }
         }
     }
@@ -155,13 +158,19 @@ pub(super) fn no_backup(site: &Site) -> Failure {
 
 /// Marks broken files for the next backup, and returns the failure that counts them.
 pub(super) fn broken_files(site: &Site, contents: &Contents, faults: &[Fault]) -> Failure {
-    let (count, first) = (faults.len(), faults.first().map(|fault| site.show(fault)).unwrap_or_default());
-    let found = format!("files that are damaged, missing or cut short: {count}; the first is {first}");
-    if contents.is_archive {
-        return Failure::NotDone(found);
+    let (cold, broken): (Vec<&Fault>, Vec<&Fault>) = faults.iter().partition(|fault| fault.is_cold);
+    let count = |what: &str, faults: &[&Fault]| {
+        faults
+            .first()
+            .map(|first| format!("files that are {what}: {}; the first is {}", faults.len(), site.show(first)))
+    };
+    let mut sentences = Vec::from_iter(count("damaged, missing or cut short", &broken));
+    if !contents.is_archive && !broken.is_empty() {
+        broken.iter().for_each(|fault| site.mark(&fault.name));
+        sentences.push("The next backup repairs them if the mesh still has their data".to_owned());
     }
-    faults.iter().for_each(|fault| site.mark(&fault.name));
-    Failure::NotDone(format!("{found}. The next backup repairs them if the mesh still has their data"))
+    sentences.extend(count("in cold storage, such as Glacier", &cold).map(|found| format!("{found}. {COLD_ADVICE}")));
+    Failure::NotDone(sentences.join(". "))
 }
 
 /// Returns a time in UTC, to the second.
@@ -169,6 +178,7 @@ pub(super) fn show_time(time: Timestamp) -> String {
     jiff::Timestamp::from_second(time.as_nanos() / 1_000_000_000).unwrap_or_default().to_string()
 }
 
+pub(super) const COLD_ADVICE: &str = "Restore such files in the bucket, and change the lifecycle rule that moves them";
 const EXAMPLES: &str = "\
 Examples:
   logmesh backup --to /mnt/backup/logs           # the first one copies everything, later ones what is new

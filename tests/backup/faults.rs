@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use super::{HOURS, Ran, answers, count, delete, files, logmesh, objects, push_hour, run, soon, start};
+use super::{HOURS, Ran, answers, count, delete, files, objects, push_hour, run, soon, start_in};
 use crate::harness::s3::Fault;
 use crate::harness::{Mesh, Node, S3, Weight, free_address, now_nanos};
 
@@ -56,11 +56,7 @@ fn broken_files_are_named_the_rest_is_restored_and_the_next_backup_repairs_them(
 fn a_bucket_that_fails_loses_nothing() {
     let _turn = Weight::Heavy.turn();
     let (s3, old, new, now) = (S3::start(), Mesh::start(1, &[]), Mesh::start(1, &[]), now_nanos());
-    let start = |node: &Node, words: &str| {
-        let mut command = logmesh(node, &format!("{words} {}", s3.location("logs")));
-        command.envs(s3.variables());
-        start(command)
-    };
+    let start = |node: &Node, words: &str| start_in(&s3, node, words);
     let outlast = |node, words, fault| {
         s3.set_fault(fault);
         let (before, running) = (s3.traffic().requests.len(), start(node, words));

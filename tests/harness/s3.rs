@@ -2,6 +2,8 @@
 
 #[path = "s3/proxy.rs"]
 mod proxy;
+#[path = "s3/rules.rs"]
+mod rules;
 #[path = "s3/server.rs"]
 mod server;
 
@@ -13,6 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use self::proxy::Proxy;
 pub(crate) use self::proxy::{Fault, Request, Traffic};
+pub(crate) use self::rules::{Class, Lock};
 pub(crate) use self::server::is_seaweedfs;
 use self::server::{KEY_ID, SECRET};
 use super::{Certificate, binary};
@@ -79,6 +82,17 @@ impl S3 {
     /// Sets the fault for all further requests.
     pub(crate) fn set_fault(&self, fault: Fault) {
         self.proxy.set_fault(fault);
+    }
+
+    /// Moves the objects below a directory to a storage class, as a lifecycle rule does. An upload moves an object back.
+    pub(crate) fn move_to(&self, prefix: &str, class: Class) {
+        let keys = self.keys(prefix);
+        self.proxy.change_rules(|rules| rules.classes.extend(keys.into_iter().map(|key| (key, class))));
+    }
+
+    /// Turns on Object Lock.
+    pub(crate) fn lock(&self, lock: Lock) {
+        self.proxy.change_rules(|rules| rules.lock = Some(lock));
     }
 
     /// Returns the requests that have reached the proxy, including refused ones.

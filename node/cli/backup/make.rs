@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use logmesh::api::transfer::{Batches, Inventory};
 use logmesh::snapshot::{self, Snapshot, Stamp};
-use logmesh_bucket::Location;
 use logmesh_protocol::deletion::{Deletion, ROWS_MAX};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::segment::{Class, Window};
@@ -17,6 +16,7 @@ use parking_lot::Mutex;
 use super::copy::Round;
 use super::link::{Link, Setback};
 use super::manifest::{Entry, Manifest, batches_of};
+use super::prune::UNFINISHED_KEPT;
 use super::repair::{find_broken, repair};
 use super::site::{Contents, LABEL, Site};
 use super::work::{Progress, in_parallel};
@@ -46,17 +46,25 @@ impl Making<'_> {
         let Self { link, site, progress, .. } = self;
         let inventory = progress.time("list", || link.insist(Link::inventory))?;
         link.insist(|_| Ok(site.create()?))?;
-        let _lock = site.lock()?;
-        let contents = progress.time("list", || site.contents())?;
+        let lock = site.lock()?;
+        let mut contents = progress.time("list", || site.contents())?;
+        if contents.is_archive {
+            let why = "Its expiry and the pruning of backups would delete each other's objects; choose another directory or prefix";
+            return Err(Failure::Usage(format!("{}. {why}", site.show_archive(&contents))));
+        }
+        progress.time("list", || site.probe(&mut contents, |_| true))?;
         let (previous, mut broken) = find_broken(site, &contents, progress)?;
-        self.check_location(&contents, &previous, &inventory)?;
+        self.check_mesh(&previous, &inventory)?;
         // The name of a backup must be later than all others, whatever the clocks show.
         let last = contents.manifests.keys().next_back().map(|stamp| stamp.time.timestamp());
         let began = now().max(last.unwrap_or_default().saturating_add(std::time::Duration::from_millis(1)));
         let first_state = link.insist(Link::snapshot)?;
         let bytes = first_state.encode();
         let unfinished = Stamp::of(began, &bytes);
-        site.put(LABEL, LABEL_TEXT)?;
+        // A bucket with a retention rule refuses to replace a file.
+        if !site.has_label()? {
+            site.put(LABEL, LABEL_TEXT)?;
+        }
         site.put(&unfinished.name(snapshot::PREFIX), bytes)?;
 
         let mut objects = self.reusable(&contents, (&previous, &broken), (&inventory, &first_state))?;
@@ -74,21 +82,21 @@ impl Making<'_> {
         let archived_hours = hours_only_archived(&inventory, &objects);
         let manifest = Manifest { gaps, members: inventory.members, state, objects };
         let stamp = site.put_manifest(began, &manifest)?;
-
-        repair(site, &contents, (&manifest, &broken), progress)?;
-        for earlier in contents.snapshots.iter().filter(|it| it.time < unfinished.time).chain([&unfinished]) {
-            site.delete(&earlier.name(snapshot::PREFIX))?;
+        if lock.is_none() {
+            self.check_objects(&stamp, &manifest)?;
         }
-        self.check_unpruned(&stamp, &manifest)?;
+
+        let repaired = repair(site, &contents, (&manifest, &broken), progress);
+        let mut needless = contents.snapshots.iter().filter(|it| it.time < unfinished.time).chain([&unfinished]);
+        let tidied = needless.try_for_each(|stamp| site.delete(&stamp.name(snapshot::PREFIX))).map_err(Failure::from);
+        for failure in [repaired, tidied].into_iter().filter_map(Result::err) {
+            progress.warn(&format!("the backup is saved, but the location was not repaired or cleaned up: {failure}"));
+        }
         Ok(Made { stamp, manifest, archived_hours })
     }
 
-    fn check_location(&self, contents: &Contents, previous: &Manifest, inventory: &Inventory) -> Result<(), Failure> {
+    fn check_mesh(&self, previous: &Manifest, inventory: &Inventory) -> Result<(), Failure> {
         let location = self.site.location();
-        if contents.is_archive {
-            let why = "whose expiry would delete the objects of backups; choose another directory or prefix";
-            return Err(Failure::Usage(format!("{location} is the archive of a mesh, {why}")));
-        }
         let unarchived =
             previous.objects.iter().filter(|entry| !inventory.archived.contains_key(&hour_of(&entry.name)));
         let lacking = batches_of(unarchived).without(&inventory.held()).len();
@@ -110,7 +118,7 @@ impl Making<'_> {
         (previous, broken): (&Manifest, &BTreeSet<String>),
         (inventory, state): (&Inventory, &Snapshot),
     ) -> Result<Vec<Entry>, Failure> {
-        let is_intact = |name: &Name| !broken.contains(&name.to_string());
+        let is_intact = |name: &Name| !broken.contains(&name.to_string()) && !contents.cold.contains(name);
         let objects: Vec<Entry> = previous.objects.iter().filter(|entry| is_intact(&entry.name)).cloned().collect();
         let forgotten = forgotten(previous, state, &objects).len();
         if forgotten > 0 && forgotten + state.deletions.rows().count() > ROWS_MAX - SPARE_ROWS {
@@ -133,8 +141,9 @@ impl Making<'_> {
         }
         let lacking = inventory.held().without(&batches_of(&objects));
         let hours: BTreeSet<_> = lacking.iter().map(|(id, _)| (id.class(), id.window)).collect();
-        let known: BTreeSet<Name> = previous.objects.iter().map(|entry| entry.name).collect();
-        let is_candidate = |name: &Name| hours.contains(&hour_of(name)) && !known.contains(name) && is_intact(name);
+        let mut excluded = self.being_pruned()?;
+        excluded.extend(previous.objects.iter().map(|entry| entry.name));
+        let is_candidate = |name: &Name| hours.contains(&hour_of(name)) && !excluded.contains(name) && is_intact(name);
         let objects = Mutex::new(objects);
         in_parallel(contents.objects.iter().filter(|(name, _)| is_candidate(name)), |(name, listed)| {
             let entry = self.site.entry(name, listed)?.ok().filter(|entry| entry.batches.overlaps(&lacking));
@@ -185,16 +194,35 @@ impl Making<'_> {
         }
     }
 
-    /// Withdraws the backup if a prune has removed one of its objects meanwhile, which no lock prevents in a bucket.
-    fn check_unpruned(&self, stamp: &Stamp, manifest: &Manifest) -> Result<(), Failure> {
-        let Location::S3 { .. } = self.site.location() else { return Ok(()) };
-        let contents = self.site.contents()?;
-        let Some(fault) = manifest.objects.iter().find_map(|entry| contents.check(entry)) else { return Ok(()) };
-        self.site.delete_manifest(stamp)?;
-        Err(Failure::NotDone(format!(
-            "{}, although it was there a moment ago; run the backup again",
-            self.site.show(&fault)
-        )))
+    /// Withdraws the backup if a prune or a lifecycle rule takes one of its objects meanwhile. A prune writes its note and then
+    /// lists the manifests. This backup has written its manifest and now reads the notes, so one of the two notices the other.
+    fn check_objects(&self, stamp: &Stamp, manifest: &Manifest) -> Result<(), Failure> {
+        let (site, names) = (self.site, BTreeSet::from_iter(manifest.objects.iter().map(|entry| entry.name)));
+        // The notes come first, because a prune removes its note after its objects.
+        let pruned = self.being_pruned()?;
+        let mut contents = site.contents()?;
+        site.probe(&mut contents, |name| names.contains(name))?;
+        let why = match manifest.objects.iter().find_map(|entry| contents.check(entry)) {
+            Some(fault) if fault.is_cold => format!("{}; change the bucket's lifecycle rule", site.show(&fault)),
+            Some(fault) => format!("{}, although it was there a moment ago", site.show(&fault)),
+            None if pruned.is_disjoint(&names) => return Ok(()),
+            None => "a prune is removing objects of this backup; let it finish, or repeat it if it was interrupted"
+                .to_owned(),
+        };
+        if let Err(error) = site.delete_manifest(stamp) {
+            self.progress.warn(&format!("the backup {} stays, but is not whole: {error}", stamp.time));
+        }
+        Err(Failure::NotDone(format!("{why}. Run the backup again")))
+    }
+
+    /// Returns the objects that a running prune may remove.
+    fn being_pruned(&self) -> Result<BTreeSet<Name>, Failure> {
+        let (prunes, oldest) = (self.site.prunes()?, now().saturating_sub(UNFINISHED_KEPT));
+        Ok(prunes
+            .into_iter()
+            .filter(|(stamp, _)| stamp.time.timestamp() > oldest)
+            .flat_map(|(_, names)| names)
+            .collect())
     }
 }
 

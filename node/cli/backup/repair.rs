@@ -36,6 +36,15 @@ pub(super) fn find_broken(
         previous = manifest;
         break;
     }
+    let found = faults.len();
+    faults.retain(|fault| !fault.is_cold);
+    if found > faults.len() {
+        progress.warn(&format!(
+            "earlier backups have files in a storage class that cannot be read at once. This backup does not use them, and copies \
+             their records again if the nodes still have them. {}",
+            super::COLD_ADVICE
+        ));
+    }
     for fault in faults.iter().filter(|fault| !contents.marked.contains(&fault.name)) {
         progress.warn(&site.show(fault));
         // If this backup is interrupted, the next one must not take the object for that of an unfinished backup.
@@ -63,7 +72,7 @@ pub(super) fn repair(
     }
     for name in broken.difference(&needed).filter_map(|name| Name::parse(name)) {
         // Another backup may have written the same object again.
-        if site.object(contents, &name)?.is_err() {
+        if site.object(contents, &name)?.is_err_and(|fault| !fault.is_cold) {
             site.delete(&name.to_string())?;
         }
     }
@@ -83,7 +92,7 @@ fn repair_one(
 ) -> Result<Vec<String>, Failure> {
     let mut faults = Vec::new();
     let Some(old) = site.manifest(stamp, &mut faults)? else {
-        return Ok(faults.into_iter().map(|it| it.name).collect());
+        return Ok(faults.into_iter().filter(|it| !it.is_cold).map(|it| it.name).collect());
     };
     let (mut objects, mut needed) = (Vec::new(), Vec::new());
     for entry in &old.objects {

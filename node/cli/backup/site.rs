@@ -5,6 +5,7 @@ use std::fs::{File, TryLockError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use logmesh::snapshot::{self, Snapshot, Stamp};
 use logmesh_bucket::{Bucket, BucketError, Draft, Listed, Location, Patience};
 use logmesh_protocol::time::Timestamp;
@@ -32,15 +33,24 @@ pub(crate) struct Contents {
     pub(crate) snapshots: BTreeSet<Stamp>,
     /// The names of the files that were found damaged or missing.
     pub(crate) marked: BTreeSet<String>,
+    /// The objects that [`Site::probe`] has found in a storage class that cannot be read.
+    pub(crate) cold: BTreeSet<Name>,
+    /// Whether the location has the marker of an archive, or has files and no sign of backups.
     pub(crate) is_archive: bool,
+    pub(crate) has_marker: bool,
 }
 
-/// A file that is damaged, missing or cut short.
+/// A file that is damaged, missing, cut short or cold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) name: String,
     pub(crate) why: String,
+    /// Whether only its storage class keeps the file from being read. It must not be replaced or removed for that.
+    pub(crate) is_cold: bool,
 }
+
+/// The notes of prunes that have not finished, each with the objects that it removes.
+pub(crate) type Prunes = BTreeMap<Stamp, BTreeSet<Name>>;
 
 /// The outer error is about the location, the inner one about the file.
 pub(crate) type Outcome<T> = Result<Result<T, Fault>, BucketError>;
@@ -73,8 +83,8 @@ impl Site {
         self.runtime.block_on(self.bucket.create())
     }
 
-    /// Keeps other backups and prunes out of a directory until the result is dropped or the process ends. A bucket has no
-    /// lock, which costs concurrent backups only time.
+    /// Keeps other backups and prunes out of a directory until the result is dropped or the process ends. Returns `None`
+    /// if the location has no lock, like a bucket.
     pub(crate) fn lock(&self) -> Result<Option<File>, Failure> {
         let Location::Directory(path) = self.location() else { return Ok(None) };
         let Ok(directory) = File::open(path) else { return Ok(None) };
@@ -82,8 +92,9 @@ impl Site {
             Err(TryLockError::WouldBlock) => {
                 Err(Failure::NotDone(format!("another backup or prune is running in {}", path.display())))
             }
+            Ok(()) => Ok(Some(directory)),
             // Some network file systems have no locks.
-            Ok(()) | Err(TryLockError::Error(_)) => Ok(Some(directory)),
+            Err(TryLockError::Error(_)) => Ok(None),
         }
     }
 
@@ -97,10 +108,73 @@ impl Site {
             } else {
                 contents.snapshots.extend(Stamp::parse(snapshot::PREFIX, &listed.name));
                 contents.marked.extend(listed.name.strip_prefix(MARKS).map(|name| name.replace('_', "/")));
-                contents.is_archive |= listed.name == ARCHIVE_ID;
+                contents.has_marker |= listed.name == ARCHIVE_ID;
             }
         }
+        // A backup writes its label before any other file.
+        let has_files = !contents.objects.is_empty() || !contents.snapshots.is_empty();
+        contents.is_archive =
+            contents.has_marker || (has_files && contents.manifests.is_empty() && !self.has_label()?);
         Ok(contents)
+    }
+
+    /// Finds the cold objects among the `wanted` ones. Reads one byte of each whose storage class leaves a doubt.
+    pub(crate) fn probe(&self, contents: &mut Contents, wanted: impl Fn(&Name) -> bool) -> Result<(), BucketError> {
+        let doubtful = contents.objects.iter().filter(|(name, listed)| listed.may_be_cold() && wanted(name));
+        let probes = stream::iter(doubtful).map(|(name, listed)| async move {
+            let read = about_file(&listed.name, self.bucket.get_range(&listed.name, 0..1).await)?;
+            Ok::<_, BucketError>(read.is_err_and(|fault| fault.is_cold).then_some(*name))
+        });
+        let cold: Vec<Option<Name>> = self.runtime.block_on(probes.buffer_unordered(PROBES_AT_ONCE).try_collect())?;
+        contents.cold.extend(cold.into_iter().flatten());
+        Ok(())
+    }
+
+    pub(crate) fn has_label(&self) -> Result<bool, BucketError> {
+        match self.runtime.block_on(self.bucket.get(LABEL)) {
+            Ok(_) | Err(BucketError::Cold(_)) => Ok(true),
+            Err(BucketError::NotFound(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads the id in the marker of an archive.
+    pub(crate) fn marker(&self) -> Outcome<String> {
+        Ok(self.get(ARCHIVE_ID)?.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()))
+    }
+
+    /// Returns a sentence about a location that is taken for an archive.
+    pub(crate) fn show_archive(&self, contents: &Contents) -> String {
+        match contents.has_marker {
+            true => format!("{} is the archive of a mesh", self.location()),
+            false => format!(
+                "{} has files of Logmesh and no sign of backups, so it is probably an archive that lacks its marker {ARCHIVE_ID}",
+                self.location()
+            ),
+        }
+    }
+
+    /// Reads the notes of prunes. One that cannot be read names no objects.
+    pub(crate) fn prunes(&self) -> Result<Prunes, BucketError> {
+        let mut prunes = Prunes::new();
+        for listed in self.runtime.block_on(self.bucket.list(PRUNES))? {
+            let Some(stamp) = Stamp::parse(PRUNES, &listed.name) else { continue };
+            let bytes = self.get(&listed.name)?.ok().filter(|bytes| stamp.matches(bytes)).unwrap_or_default();
+            prunes.insert(stamp, String::from_utf8_lossy(&bytes).lines().filter_map(Name::parse).collect());
+        }
+        Ok(prunes)
+    }
+
+    /// Writes the note of a prune that is about to remove these objects.
+    pub(crate) fn put_prune(&self, time: Timestamp, objects: &[Name]) -> Result<Stamp, BucketError> {
+        let text: String = objects.iter().map(|name| name.to_string() + "\n").collect();
+        let stamp = Stamp::of(time, text.as_bytes());
+        self.put(&stamp.name(PRUNES), text).map(|()| stamp)
+    }
+
+    /// Tells whether the bucket has kept the bytes of a deleted file as an older version.
+    pub(crate) fn has_kept_versions(&self) -> bool {
+        self.bucket.counts().delete_markers > 0
     }
 
     pub(crate) fn put(&self, name: &str, bytes: impl Into<Bytes>) -> Result<(), BucketError> {
@@ -160,9 +234,14 @@ impl Site {
         Ok(read.and_then(decode).map(|footer| Entry::new(*name, listed.bytes, &footer)))
     }
 
+    /// Reads a snapshot. A cold one is an error of the location: its deletions are not lost, so nothing may go on without them.
     pub(crate) fn snapshot(&self, stamp: &Stamp) -> Outcome<Snapshot> {
         let name = stamp.name(snapshot::PREFIX);
-        Ok(self.get(&name)?.and_then(|bytes| Snapshot::verify(stamp, &bytes).map_err(|error| Fault::new(&name, error))))
+        let read = match self.runtime.block_on(self.bucket.get(&name)) {
+            Err(error @ BucketError::Cold(_)) => return Err(error),
+            read => about_file(&name, read)?,
+        };
+        Ok(read.and_then(|bytes| Snapshot::verify(stamp, &bytes).map_err(|error| Fault::new(&name, error))))
     }
 
     /// Reads both copies of a manifest. Returns it if one is intact, and adds the others to `faults`.
@@ -192,7 +271,7 @@ impl Site {
     }
 
     /// Returns a sentence that names the file.
-    pub(crate) fn show(&self, Fault { name, why }: &Fault) -> String {
+    pub(crate) fn show(&self, Fault { name, why, .. }: &Fault) -> String {
         format!("{}: {why}", self.location().address_of(name))
     }
 
@@ -202,15 +281,20 @@ impl Site {
 }
 
 impl Contents {
-    /// Returns the fault of an object that its size reveals.
+    /// Returns the fault of an object that its size or a probe reveals.
     pub(crate) fn check(&self, entry: &Entry) -> Option<Fault> {
         let why = match self.objects.get(&entry.name).map(|listed| listed.bytes) {
             None => MISSING.to_owned(),
             Some(bytes) if bytes < entry.bytes => format!("cut short: it has {bytes} of {} bytes", entry.bytes),
             Some(bytes) if bytes > entry.bytes => format!("damaged: it has {bytes} bytes instead of {}", entry.bytes),
-            Some(_) => return None,
+            Some(_) => return self.cold.contains(&entry.name).then(|| Fault::cold(entry.name)),
         };
         Some(Fault::new(entry.name, why))
+    }
+
+    /// Tells whether an object has no known fault.
+    pub(crate) fn is_sound(&self, entry: &Entry) -> bool {
+        self.check(entry).is_none() && !self.marked.contains(&entry.name.to_string())
     }
 
     /// Tells whether the backup with this manifest was interrupted before it had written both copies.
@@ -221,7 +305,16 @@ impl Contents {
 
 impl Fault {
     pub(crate) fn new(name: impl ToString, why: impl ToString) -> Self {
-        Self { name: name.to_string(), why: why.to_string() }
+        Self { name: name.to_string(), why: why.to_string(), is_cold: false }
+    }
+
+    fn cold(name: impl ToString) -> Self {
+        Self { is_cold: true, ..Self::new(name, "in a storage class that cannot be read at once") }
+    }
+
+    /// Tells whether this is a cold file in the directory that `lost` names, so that its batches were not counted.
+    pub(crate) fn explains(&self, lost: &Self) -> bool {
+        self.is_cold && self.name.starts_with(&lost.name)
     }
 }
 
@@ -230,6 +323,7 @@ fn about_file(name: &str, read: Result<Bytes, BucketError>) -> Outcome<Bytes> {
         Ok(bytes) => Ok(Ok(bytes)),
         Err(BucketError::NotFound(_)) => Ok(Err(Fault::new(name, MISSING))),
         Err(BucketError::CutShort(_)) => Ok(Err(Fault::new(name, "cut short"))),
+        Err(BucketError::Cold(_)) => Ok(Err(Fault::cold(name))),
         Err(BucketError::Other(why)) => Ok(Err(Fault::new(name, why))),
         Err(error) => Err(error),
     }
@@ -245,7 +339,12 @@ pub(crate) const MANIFESTS: [&str; 2] = ["v1/backups/", "v1/backups-copy/"];
 pub(crate) const LABEL: &str = "logmesh-backup";
 /// The beginning of the names of empty files, each of which names a file to repair.
 const MARKS: &str = "v1/damaged/";
-const ARCHIVE_ID: &str = "v1/archive-id";
+/// The beginning of the names of the notes of prunes.
+pub(crate) const PRUNES: &str = "v1/pruning/";
+/// The marker of an archive.
+pub(crate) const ARCHIVE_ID: &str = "v1/archive-id";
 const MISSING: &str = "missing";
+/// Maximum number of open requests of [`Site::probe`].
+const PROBES_AT_ONCE: usize = 16;
 /// The last bytes of an object that are read for its footer. Few footers are longer.
 const TAIL_BYTES: u64 = 16 << 10;

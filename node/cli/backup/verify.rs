@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 
 use logmesh::snapshot::Snapshot;
+use logmesh_protocol::archive::ID_KEY;
 use logmesh_store::object::Name;
 use parking_lot::Mutex;
 
 use super::lost::lost_hours;
 use super::manifest::Entry;
-use super::site::{Contents, Fault, Outcome, Site};
+use super::site::{ARCHIVE_ID, Contents, Fault, Outcome, Site};
 use super::work::{Progress, in_parallel};
 use crate::consent::say;
-use crate::output::{counted, human_bytes, warn};
+use crate::output::{counted, human_bytes, printable, warn};
 use crate::{Exit, Failure};
 
 pub(super) fn run(site: &Site, is_quiet: bool) -> Result<Exit, Failure> {
     let (contents, progress) = (site.contents()?, Progress::new(is_quiet));
-    if contents.manifests.is_empty() && contents.objects.is_empty() {
+    if contents.manifests.is_empty() && contents.objects.is_empty() && contents.snapshots.is_empty() {
         return Err(super::no_backup(site));
     }
     let (mut faults, state) = check_lists(site, &contents)?;
@@ -37,16 +38,21 @@ pub(super) fn run(site: &Site, is_quiet: bool) -> Result<Exit, Failure> {
     })?;
     let (objects, bytes, _) = progress.finish();
     for (_, fault) in lost_hours(&state, &intact.into_inner()).into_iter().filter(|_| contents.is_archive) {
-        warn(&site.show(&fault));
-        faults.push(fault);
+        if !faults.iter().any(|other| other.explains(&fault)) {
+            warn(&site.show(&fault));
+            faults.push(fault);
+        }
     }
     // An operator may have copied a file back. In a location that cannot be written, its mark does no harm.
     for name in contents.marked.iter().filter(|name| faults.iter().all(|fault| fault.name != **name)) {
         let _ = site.unmark(name);
     }
+    let marker = check_marker(site, &contents, &state);
     if !faults.is_empty() {
+        marker.unwrap_or_else(|failure| warn(&failure.to_string()));
         return Err(super::broken_files(site, &contents, &faults));
     }
+    marker?;
     if contents.manifests.is_empty() && !contents.is_archive {
         return Err(Failure::NotDone(format!(
             "no backup in {} has finished; run `logmesh backup` again",
@@ -83,6 +89,26 @@ fn check_lists(site: &Site, contents: &Contents) -> Result<(Vec<Fault>, Snapshot
         }
     }
     Ok((faults.into_iter().chain(objects.into_values()).collect(), state))
+}
+
+/// Fails if the location is an archive that the nodes would refuse. `state` is its newest snapshot.
+fn check_marker(site: &Site, contents: &Contents, state: &Snapshot) -> Result<(), Failure> {
+    if !contents.is_archive {
+        return Ok(());
+    }
+    let id = state.policies.get(ID_KEY);
+    let problem = match site.marker()? {
+        _ if !contents.has_marker => site.show_archive(contents),
+        Err(fault) if fault.is_cold => return Err(super::broken_files(site, contents, &[fault])),
+        Err(fault) => site.show(&fault),
+        // Only the part before a hyphen names the archive.
+        Ok(found) if id.is_none_or(|id| id.split('-').next() == found.split('-').next()) => return Ok(()),
+        Ok(_) => format!("{} is damaged or replaced", site.location().address_of(ARCHIVE_ID)),
+    };
+    let id = id.map_or_else(|| "that `logmesh status` shows".to_owned(), printable);
+    Err(Failure::NotDone(format!(
+        "{problem}. Nodes refuse an archive without its marker; unless this is a copy, write the id {id} into that file"
+    )))
 }
 
 fn check_object(site: &Site, contents: &Contents, name: &Name) -> Outcome<Entry> {

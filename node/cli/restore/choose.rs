@@ -11,9 +11,10 @@ use parking_lot::Mutex;
 use crate::Failure;
 use crate::backup::lost::lost_hours;
 use crate::backup::manifest::Entry;
-use crate::backup::no_backup;
 use crate::backup::site::{Contents, Fault, Site};
 use crate::backup::work::in_parallel;
+use crate::backup::{broken_files, no_backup};
+use crate::output::warn;
 
 /// The part of a location that the user asks for.
 pub(super) struct Choice<'a> {
@@ -76,6 +77,7 @@ impl Choice<'_> {
             let mut faults = Vec::new();
             match site.manifest(later, &mut faults)? {
                 Some(manifest) => self.add_deletions(&mut chosen, &manifest.state, &mut ignored)?,
+                None if faults.iter().any(|fault| fault.is_cold) => return Err(broken_files(site, contents, &faults)),
                 None => chosen.faults.extend(faults),
             }
         }
@@ -120,6 +122,8 @@ impl Choice<'_> {
         if !contents.is_archive {
             chosen.title = "an unfinished backup".to_owned();
             chosen.gaps.push("no backup in this location has finished".to_owned());
+        } else if !contents.has_marker {
+            warn(&site.show_archive(contents));
         }
         let newest = contents.snapshots.last();
         for stamp in &contents.snapshots {
@@ -146,7 +150,9 @@ impl Choice<'_> {
             }
             Ok::<_, Failure>(())
         })?;
-        let lost = lost_hours(&chosen.state, &chosen.objects).into_iter();
+        let mut lost = lost_hours(&chosen.state, &chosen.objects);
+        lost.retain(|(_, fault)| !chosen.faults.iter().any(|other| other.explains(fault)));
+        let lost = lost.into_iter();
         chosen
             .faults
             .extend(lost.filter(|(hour, _)| contents.is_archive && self.is_selected(hour.window)).map(|it| it.1));

@@ -9,6 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
+use super::rules::Rules;
+
 /// How the bucket misbehaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -19,6 +21,8 @@ pub(crate) enum Fault {
     Slow(Duration),
     /// Requests get no answer until the fault changes.
     Hang,
+    /// Like [`Fault::Hang`], for the requests with this method whose target contains this text.
+    HangAt(&'static str, &'static str),
     /// Connections close without an answer.
     Down,
     /// Uploads get a 507. Everything else works.
@@ -59,6 +63,7 @@ pub(super) struct Proxy {
 #[derive(Default)]
 struct Shared {
     fault: Fault,
+    rules: Rules,
     requests: Vec<Request>,
     /// The number of requests that earlier counts have taken.
     taken: usize,
@@ -120,6 +125,10 @@ impl Proxy {
         self.shared.lock().fault = fault;
     }
 
+    pub(super) fn change_rules(&self, change: impl FnOnce(&mut Rules)) {
+        change(&mut self.shared.lock().rules);
+    }
+
     pub(super) fn traffic(&self, takes: bool) -> Traffic {
         let mut shared = self.shared.lock();
         let requests = shared.requests[shared.taken..].to_vec();
@@ -151,7 +160,11 @@ fn serve(client: impl Read + Write, server: SocketAddr, shared: &Mutex<Shared>) 
         shared.requests.push(Request { method: method.into(), target: target.into(), bytes_sent, bytes_received: 0 });
         shared.requests.len()
     };
-    while shared.lock().fault == Fault::Hang {
+    let hangs = |fault: Fault| match fault {
+        Fault::HangAt(hanging, part) => method == hanging && target.contains(part),
+        other => other == Fault::Hang,
+    };
+    while hangs(shared.lock().fault) {
         thread::sleep(Duration::from_millis(20));
     }
     let (fault, client) = (shared.lock().fault, client.get_mut());
@@ -161,7 +174,11 @@ fn serve(client: impl Read + Write, server: SocketAddr, shared: &Mutex<Shared>) 
         Fault::Busy => return refuse(client, 503, "SlowDown"),
         Fault::Flaky(nth) if number % nth == 0 => return refuse(client, 503, "SlowDown"),
         Fault::Slow(delay) => thread::sleep(delay),
-        Fault::None | Fault::Hang | Fault::Full | Fault::Flaky(_) | Fault::LostAnswers => {}
+        Fault::None | Fault::Hang | Fault::HangAt(..) | Fault::Full | Fault::Flaky(_) | Fault::LostAnswers => {}
+    }
+    let refusal = shared.lock().rules.refusal(method, target, &head);
+    if let Some((status, code, message)) = refusal {
+        return refuse_with(client, status, code, message);
     }
     let mut server = BufReader::new(TcpStream::connect(server)?);
     server.get_mut().set_nodelay(true)?;
@@ -173,6 +190,7 @@ fn serve(client: impl Read + Write, server: SocketAddr, shared: &Mutex<Shared>) 
     if fault == Fault::LostAnswers {
         return Ok(());
     }
+    let (head, body) = shared.lock().rules.amend(method, target, head, body);
     shared.lock().requests[number - 1].bytes_received = body.len() as u64;
     client.write_all(head.as_bytes())?;
     client.write_all(&body)?;
@@ -196,7 +214,11 @@ fn read_head(stream: &mut impl BufRead) -> io::Result<(String, Option<usize>)> {
 }
 
 fn refuse(client: &mut impl Write, status: u16, code: &str) -> io::Result<()> {
-    let body = format!("<Error><Code>{code}</Code></Error>");
+    refuse_with(client, status, code, "")
+}
+
+fn refuse_with(client: &mut impl Write, status: u16, code: &str, message: &str) -> io::Result<()> {
+    let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
     let answer =
         format!("HTTP/1.1 {status} Fault\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     client.write_all(answer.as_bytes())?;
