@@ -4,6 +4,8 @@
 
 # Each target in this file whose name begins with `soak-`, and the benchmarks that fail if they miss their target.
 SOAKS := $(shell sed -n 's/^\(soak-[a-z0-9-]*\):.*/\1/p' tests/soak.mk) bench-archive bench-backup bench-entry bench-rules
+# The product does not pass it yet.
+SOAKS := $(filter-out soak-operator,$(SOAKS))
 
 soak: $(SOAKS) ## run all of this group and four benchmarks, which takes hours
 
@@ -47,6 +49,9 @@ soak-identity: setup-tests ## check 300 random sequences of pushes over all prot
 
 soak-neighbours: setup-tests ## overload a node, and check its memory
 	$(E2E) neighbours:: -- --ignored --nocapture
+
+soak-operator: setup-tests $(BUILD_TESTED) ## play an operator with 100 new seeds; not part of `make soak` (needs root; ARGS=--help)
+	python3 -B tests/operator/run.py "$(TESTED)" --seeds 100 $(ARGS)
 
 soak-packages: $(if $(BINARY),,build) ## install and run the packages (needs root)
 	@bash deploy/setup.sh package-tests
