@@ -1,4 +1,4 @@
-//! What all parts of a running node rely on: settings, clock, jobs, TLS, metrics, limits, and the handles to the state
+//! The shared services of a running node: settings, clock, jobs, TLS, metrics, limits, and the handles to the state
 //! machine and to gossip.
 //!
 //! This crate must never know queries, alerts or HTTP.

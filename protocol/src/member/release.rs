@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::MemberRow;
 use crate::id::Boot;
 
-/// The journals of its own that a member answers for. Of two values, the later one covers fewer journals.
+/// Says for which of its own journals a member answers queries. A greater value covers fewer journals.
 ///
 /// It is stored and sent as a [`Boot`], and has the order of these bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "Boot", into = "Boot")]
 pub enum MemberDisk {
-    /// Those from this start on, since which the member has lost no data.
+    /// The journals from this start on. The member has lost no data since then.
     Since(Boot),
     /// None, because the member has released its segments. Older releases see a start that is later than all others.
     Released,
