@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::harness::{
-    Client, LONG_TIMEOUT, Mesh, NodePlan, Protocol, SHORT_TIMEOUT, Weight, count, eventually, find_all, records,
+    Client, LONG_TIMEOUT, Mesh, Node, NodePlan, Protocol, SHORT_TIMEOUT, Weight, count, eventually, find_all, records,
 };
 
 #[test]
@@ -74,10 +74,25 @@ fn a_node_with_a_copied_directory_exits_and_can_become_a_new_node() {
     plan.seeds.truncate(1);
     let key = plan.data.join("node.key");
     let mut copy = plan.start();
-    let status = copy.wait_exit(LONG_TIMEOUT);
-    let log = copy.log();
-    assert_eq!(status.code(), Some(1), "{log}");
-    assert!(log.contains("copy") && log.contains(&key.display().to_string()), "{log}");
+    let runs_until_exit = |copy: &mut Node| {
+        if copy.pid_if_running().is_none() {
+            copy.start();
+        }
+        let (status, log) = (copy.wait_exit(LONG_TIMEOUT), copy.log());
+        assert_eq!(status.code(), Some(1), "{log}");
+        assert!(log.contains("copy") && log.contains(&key.display().to_string()), "{log}");
+        log.matches("node started").count()
+    };
+    assert_eq!(runs_until_exit(&mut copy), 0, "the copy finds the original before it serves");
+    mesh.nodes[1].terminate();
+    assert_eq!(runs_until_exit(&mut copy), 0, "the copy does not take the place of a stopped original");
+    mesh.nodes[1].restart();
+    mesh.wait_met();
+
+    // The directory of an older release has no address, so only gossip can tell.
+    ["node.address", "node.copied"].iter().for_each(|name| fs::remove_file(copy.plan.data.join(name)).unwrap());
+    assert_eq!(runs_until_exit(&mut copy), 1);
+    assert_eq!(runs_until_exit(&mut copy), 1, "the copy remembers what gossip has shown");
     assert!(mesh.nodes[1].is_running());
 
     fs::remove_file(key).unwrap();

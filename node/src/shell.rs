@@ -22,6 +22,7 @@ mod machine;
 mod mesh;
 mod network;
 mod open;
+mod original;
 mod perform;
 mod probe;
 mod recent;
@@ -78,7 +79,7 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
         // Another process has the same identity. Exit without announcing a clean stop. Otherwise, peers would believe
         // that the other process has stopped.
         address = tasks::older_duplicate(app.gossip.watch_duplicate()) => {
-            return Err(RunError::Copied { address, key: app.config.own.data.join(open::KEY_FILE) });
+            return Err(original::note_copy(&app.config.own.data, app.node, address));
         }
     }
     info!("stopping; sending the other nodes what they lack");

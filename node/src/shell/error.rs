@@ -59,13 +59,16 @@ pub enum RunError {
     /// Another process runs with the same identity.
     #[error(
         "the node at {address} has the same identity: one of the two data directories is a copy of the other. To make this one a \
-         node of its own, which keeps its logs, delete {key} and start it again", key = key.display()
+         node of its own, which keeps its logs, delete {key} and start it again. If the other node is gone for good, and \
+         this one should take its place, delete {verdict} instead", key = key.display(), verdict = verdict.display()
     )]
     Copied {
         /// Where it runs.
         address: SocketAddr,
         /// The file that holds the identity.
         key: PathBuf,
+        /// The file that marks the directory as a copy.
+        verdict: PathBuf,
     },
     /// The node left the mesh before it was stopped.
     #[error(

@@ -11,7 +11,7 @@ use logmesh_query::FOLLOWERS_MAX;
 use logmesh_runtime::announce;
 use logmesh_runtime::config::Config;
 
-use super::RunError;
+use super::{RunError, original};
 
 /// The open mesh port.
 pub(super) struct Network {
@@ -43,6 +43,7 @@ impl Network {
             ..GossipSettings::new(node, boot, secrets[0].clone())
         })
         .await?;
+        original::note_address(&config.own.data, node, advertise);
         Ok(Self { address: bind, net: Arc::new(net), incoming, gossip: Arc::new(gossip) })
     }
 

@@ -20,7 +20,7 @@ use super::exposure::Exposure;
 use super::network::Network;
 use super::open::open;
 use super::server::{self, Port, Serving};
-use super::{RunError, background, replace};
+use super::{RunError, background, original, replace};
 use crate::app::SharedApp;
 use crate::auth::Oidc;
 use crate::listen::{self, Sockets};
@@ -86,6 +86,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     if recovered.has_left(node) && !rejoin {
         return Err(RunError::HasLeft { data: config.own.data });
     }
+    original::refuse_copy(&config.own.data, &identity).await?;
     let boot = Boot::new(Clock::timestamp(), rand::random());
     let port = Port::bind(&config.own, tls, descriptors.connections).await?;
     let sockets = Sockets::bind(&config, descriptors.senders, &jobs, &certificates).await?;

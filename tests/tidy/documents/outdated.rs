@@ -192,6 +192,7 @@ const FOREIGN: &[&str] = &[
     "/flush",
     // Files in the data directory, a label, and a setting of Fluent Bit.
     "node.id",
+    "node.copied",
     "node.key",
     "logmesh_overflow",
     "shared_key",

@@ -1,0 +1,59 @@
+//! Keeps a copy of a data directory from running beside its original.
+//!
+//! Peers take the later start for the node, so a copy would answer for records that only the original has. A node
+//! therefore asks its last address before it shows itself. Gossip finds the copies that this misses.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use logmesh_net::{Identity, is_running_at};
+use logmesh_protocol::id::NodeId;
+use tracing::warn;
+
+use super::RunError;
+use super::open::KEY_FILE;
+use super::probe::PROBE_TIMEOUT;
+
+/// Fails if `data` is known to be a copy, or if its node still runs where it last ran.
+pub(super) async fn refuse_copy(data: &Path, identity: &Identity) -> Result<(), RunError> {
+    let node = identity.node();
+    if let Some(address) = read(&data.join(VERDICT_FILE), node) {
+        return Err(copied(data, address));
+    }
+    match read(&data.join(ADDRESS_FILE), node) {
+        Some(address) if is_running_at(identity, address, PROBE_TIMEOUT).await => Err(note_copy(data, node, address)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Saves the address at which peers reach this node.
+pub(super) fn note_address(data: &Path, node: NodeId, address: SocketAddr) {
+    write(&data.join(ADDRESS_FILE), node, address);
+}
+
+/// Saves that the original runs at `address`. Otherwise, the copy would take its place during its next restart.
+pub(super) fn note_copy(data: &Path, node: NodeId, address: SocketAddr) -> RunError {
+    write(&data.join(VERDICT_FILE), node, address);
+    copied(data, address)
+}
+
+fn copied(data: &Path, address: SocketAddr) -> RunError {
+    RunError::Copied { address, key: data.join(KEY_FILE), verdict: data.join(VERDICT_FILE) }
+}
+
+/// Returns the address in a file, unless the file is about another node.
+fn read(file: &Path, node: NodeId) -> Option<SocketAddr> {
+    fs::read_to_string(file).ok()?.strip_prefix(&node.to_string())?.trim().parse().ok()
+}
+
+fn write(file: &Path, node: NodeId, address: SocketAddr) {
+    if read(file, node) != Some(address)
+        && let Err(error) = fs::write(file, format!("{node} {address}\n"))
+    {
+        warn!(file = %file.display(), %error, "cannot save an address");
+    }
+}
+
+const ADDRESS_FILE: &str = "node.address";
+const VERDICT_FILE: &str = "node.copied";
