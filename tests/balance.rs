@@ -22,7 +22,9 @@ fn a_gateway_and_a_full_node_give_up_copies_and_each_record_counts_once() {
         Protocol::LokiJson.push_well(&mesh.client(0), "moved", &pushed[first..first + 16]);
     }
     let gateway = mesh.nodes[0].id();
+    let counters: Vec<Client> = (1..4).map(|at| mesh.client(at)).collect();
     eventually(LONG_TIMEOUT, "the gateway has dropped some of its records", || {
+        counters.iter().for_each(|client| _ = has_complete_count(client));
         let kept = segments_of(&gateway, &mesh.nodes[0]);
         let has_dropped = mesh.nodes.iter().any(|node| !segments_of(&gateway, node).is_subset(&kept));
         (has_dropped && status(&mesh.nodes[0])["balance"]["has_released"] == true).then_some(())
@@ -31,8 +33,7 @@ fn a_gateway_and_a_full_node_give_up_copies_and_each_record_counts_once() {
         let found =
             eventually(LONG_TIMEOUT, "a complete answer", || Some(find_all(client, MOVED)).filter(|it| it.complete));
         found.assert_has(pushed.iter().map(|record| record.line.as_str()));
-        // A count has several scans, between which a segment can move.
-        eventually(LONG_TIMEOUT, "each record counts once", || (count(client, MOVED) == 124).then_some(()));
+        eventually(LONG_TIMEOUT, "a complete count", || has_complete_count(client).then_some(()));
     };
     assert_whole(&mesh.client(0));
     mesh.nodes[0].terminate();
@@ -48,6 +49,15 @@ fn a_gateway_and_a_full_node_give_up_copies_and_each_record_counts_once() {
         run_logmesh(&["status", "--node", &url]).1.contains("other nodes hold 25 % of its share").then_some(())
     });
     assert_whole(&mesh.client(1 + fullest % 3));
+}
+
+/// Counts the moved records, and fails if a count that is marked complete is wrong.
+fn has_complete_count(client: &Client) -> bool {
+    let query = format!("sum(count_over_time({MOVED}[4h]))");
+    let reply = client.get_with("/loki/api/v1/query", &[("query", &query)]).expect("the node answers");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    assert!(!reply.is_complete() || reply.json()["data"]["result"][0]["value"][1] == "124", "{}", reply.text());
+    reply.is_complete()
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod local_scan;
 mod peers;
 mod plan;
 mod sharing;
+mod sources;
 
 pub use archived::{Coverage, Division, Offer, Remainder};
 pub use brief::BriefSurvey;
@@ -21,3 +22,4 @@ pub use coordinator::{Query, ScanOrder, Step};
 pub use local_scan::{LocalScan, Selection};
 pub use peers::Peers;
 pub use plan::{Heads, OwnScan, SurveyAnswer, SurveyRow, overlaps};
+pub use sources::Sources;

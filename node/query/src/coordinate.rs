@@ -29,7 +29,7 @@ use super::error::QueryError;
 use super::explain::{decode_report, for_client};
 use super::local::Local;
 use super::repeated::Sharing;
-use super::tenants::Scope;
+use super::tenants::{Reading, Scope};
 use super::wire::{
     Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_fault_of_node,
 };
@@ -81,8 +81,8 @@ pub(super) struct ScanResults {
     pub(super) explanation: Explanation,
     /// Whether several nodes may have read the same stream.
     pub(super) sharing: Sharing,
-    /// Whether further passes must set [`Scope::is_gathered`].
-    pub(super) is_gathered: bool,
+    /// How further passes must read.
+    pub(super) reading: Reading,
     /// The nodes that can scan the archive. `None` if no node knows of one.
     pub(super) readers: Option<Vec<NodeId>>,
     /// The memory reserved for the results. `None` if the query needed no scan.
@@ -101,10 +101,12 @@ impl Coordinator {
         let deadline = tokio::time::Instant::now() + time_max;
         let locked_out = self.locked_out().await?;
         let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
-        if scope.is_gathered {
+        let reading = scope.reading.clone();
+        if reading.is_gathered {
             query.gather();
         }
-        let mut results = ScanResults::default();
+        reading.sources.iter().for_each(|sources| query.prefer(sources.lock().clone()));
+        let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());
         loop {
             let began = Instant::now();
             step = match step {
@@ -114,6 +116,9 @@ impl Coordinator {
                     query.next_step()
                 }
                 Step::Scan(orders) => {
+                    if reading.sources.is_some() {
+                        last_orders = orders.clone();
+                    }
                     let scans = self.scan_all((scope, &work), orders, &admitted).await;
                     results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     results.add_all(&mut query, scans)?;
@@ -133,8 +138,14 @@ impl Coordinator {
                         results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     }
                     locked_out.note_in(&mut results.completeness);
+                    if let Some(sources) = &reading.sources {
+                        sources.lock().add(last_orders);
+                    }
+                    if reading.has_moved() {
+                        results.completeness.note_unsure(MOVED);
+                    }
                     let explanation = for_client(results.explanation, scope, &work);
-                    return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
+                    return Ok(ScanResults { explanation, reading, admitted: Some(admitted), ..results });
                 }
             };
         }
@@ -358,3 +369,6 @@ impl ScanResults {
         unreadable
     }
 }
+
+const MOVED: &str =
+    "records moved between nodes during the query, so entries that were sent twice may be miscounted; query again";

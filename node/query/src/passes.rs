@@ -45,7 +45,7 @@ impl QueryService {
         (repeated, first): (Option<Rows>, ScanResults),
         merge: impl FnOnce(Passes) -> T + Send + 'static,
     ) -> Result<T, QueryError> {
-        let scope = &Scope { is_gathered: first.is_gathered, ..scope.clone() };
+        let scope = &Scope { reading: first.reading.clone(), ..scope.clone() };
         let (requests, mut requested) = mpsc::channel(1);
         let (ScanResults { outcomes, admitted, mut bytes, .. }, budget) = (first, self.coordinator.admission.budget());
         let passes = Passes { outcomes, admitted, further: Vec::new(), repeated, budget, requests };

@@ -23,7 +23,7 @@ pub(super) use self::unshared::{ReadStreams, Sharing, Unshared};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::service::QueryService;
-use super::tenants::Scope;
+use super::tenants::{Reading, Scope};
 use super::wire::{Listing, Outcome, Work};
 
 /// Runs the first scan of `part`. Returns the entries that its results count too often, and the results.
@@ -40,13 +40,33 @@ pub(super) async fn scan_with_repeated(
         let results = service.scan(scope, service.first_scan(part)).await?;
         if !results.sharing.is_possible() {
             service.note_query(&results);
-            return Ok((None, ScanResults { is_gathered: scope.is_gathered, ..results }));
+            return Ok((None, results));
         }
     }
-    let found = repeated(service, scope, part).await;
-    let results = service.scan_counted(&found.scope, service.first_scan(part)).await?;
-    service.unshared.set(key, part.is_metric() && !results.sharing.is_possible() && !found.scope.is_gathered);
-    Ok(found.with(results))
+    let (rows, results) = search_and_scan(service, scope, part, service.first_scan(part)).await?;
+    service.note_query(&results);
+    service.unshared.set(key, part.is_metric() && !results.sharing.is_possible() && !results.reading.is_gathered);
+    Ok((rows, results))
+}
+
+/// Returns the entries that the result of `work` for `part` counts too often, and that result. Begins again if a batch has
+/// moved to another node in between.
+pub(super) async fn search_and_scan(
+    service: &QueryService,
+    scope: &Scope,
+    part: &Part,
+    work: Work,
+) -> Result<(Option<Rows>, ScanResults), QueryError> {
+    let mut attempts = 1;
+    loop {
+        let found = repeated(service, scope, part).await;
+        let mut results = service.scan(&found.scope, work.clone()).await?;
+        if !results.reading.has_moved() || attempts == ATTEMPTS_MAX {
+            results.completeness.notices.extend(found.warning(&results.sharing).map(str::to_owned));
+            return Ok((found.rows, results));
+        }
+        attempts += 1;
+    }
 }
 
 /// Returns the entries that the result of `part` counts too often, because several nodes have received them. Each node
@@ -57,7 +77,7 @@ pub(super) async fn scan_with_repeated(
 ///
 /// Call this before the scan of `part`. In the opposite order, the search could find entries that arrived after the scan,
 /// and their number would be subtracted from a result that does not include them.
-pub(super) async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
+async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
     let mut found = Found { scope: scope.clone(), rows: None, searched: Searched::All };
     if part.sources().is_empty() {
         return found;
@@ -73,18 +93,19 @@ pub(super) async fn repeated(service: &QueryService, scope: &Scope, part: &Part)
     });
     let (has_released, is_mirrored) = placement.await.unwrap_or_default();
     let shares_streams = has_released || reads_archive;
+    found.scope.reading = Reading::steady(false);
     found.search(service, part, shares_streams).await;
-    if found.searched != Searched::All && (has_released && is_mirrored || reads_archive) {
-        found.scope.is_gathered = true;
+    if found.searched > Searched::Failed && (has_released && is_mirrored || reads_archive) {
+        found.scope.reading = Reading::steady(true);
         found.search(service, part, shares_streams).await;
     }
     found
 }
 
 /// The result of a search for repeated entries.
-pub(super) struct Found {
+struct Found {
     /// The scope with which the query must scan, so that each node reads what it has read for the search.
-    pub(super) scope: Scope,
+    scope: Scope,
     rows: Option<Rows>,
     searched: Searched,
 }
@@ -93,6 +114,8 @@ pub(super) struct Found {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Searched {
     All,
+    /// A scan has failed.
+    Failed,
     /// Some entries were not compared.
     TooManyEntries,
     /// Some entries are known to be counted twice.
@@ -100,23 +123,21 @@ enum Searched {
 }
 
 impl Found {
-    /// Returns the repeated entries, and the results of the scan with what the search has to add.
-    pub(super) fn with(self, mut results: ScanResults) -> (Option<Rows>, ScanResults) {
-        results.is_gathered = self.scope.is_gathered;
-        if self.searched == Searched::TooManyRepeated {
-            results.completeness.notices.insert(TOO_MANY_REPEATED.to_owned());
+    fn warning(&self, sharing: &Sharing) -> Option<&'static str> {
+        match self.searched {
+            Searched::All | Searched::TooManyEntries => None,
+            Searched::Failed => sharing.is_possible().then_some(NOT_COMPARED),
+            Searched::TooManyRepeated => Some(TOO_MANY_REPEATED),
         }
-        (self.rows, results)
     }
 
     async fn search(&mut self, service: &QueryService, part: &Part, shares_streams: bool) {
         let mut repeated = Repeated::default();
         self.searched = Searched::All;
         for source in part.sources() {
-            match add(service, (&self.scope, shares_streams), &source, &mut repeated).await {
-                Ok(searched) => self.searched = self.searched.max(searched),
-                Err(reason) => debug!(%reason, "search for duplicates failed; the query may count entries twice"),
-            }
+            let searched = add(service, (&self.scope, shares_streams), &source, &mut repeated).await;
+            let searched = searched.inspect_err(|reason| debug!(%reason, "search for duplicates failed"));
+            self.searched = self.searched.max(searched.unwrap_or(Searched::Failed));
         }
         self.rows = repeated.into_rows();
     }
@@ -181,5 +202,8 @@ fn partials(results: ScanResults) -> Vec<Partial> {
 
 const TOO_MANY_REPEATED: &str =
     "too many entries were sent twice, so some count twice; query a shorter time or fewer streams";
+const NOT_COMPARED: &str = "the nodes could not compare their entries, so those that were sent twice may count twice";
+/// Maximum times that a query searches and scans while batches move.
+const ATTEMPTS_MAX: u32 = 3;
 /// Maximum entries to fetch with one scan. A guess: about 20 MB of lines.
 const ENTRIES_MAX: u32 = 100_000;

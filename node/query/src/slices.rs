@@ -17,7 +17,7 @@ use super::completeness::{combine, require_complete};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
 use super::passes::Passes;
-use super::repeated::repeated;
+use super::repeated::search_and_scan;
 use super::service::{Cost, QueryService};
 use super::tenants::Scope;
 use super::wire::Work;
@@ -173,9 +173,7 @@ impl<Q: Sliced> Slices<Q> {
         if !query.subtracts_repeated() {
             return Ok((None, service.scan(scope, work).await?));
         }
-        let repeated = repeated(service, scope, part).await;
-        let results = service.scan(&repeated.scope, work).await?;
-        Ok(repeated.with(results))
+        search_and_scan(service, scope, part, work).await
     }
 
     /// Adds the cost and the completeness of a scan. Fails if the query cannot be answered any more.

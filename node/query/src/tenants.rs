@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use logmesh_protocol::query::Sources;
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::rows::Rows;
 use parking_lot::Mutex;
@@ -19,10 +20,30 @@ pub struct Scope {
     pub selector: Option<String>,
     /// The tenants for whose rate and concurrency the coordinator counts the query.
     pub charged: Vec<String>,
-    /// Whether one node scans all segments of an origin if it can, so that it finds all equal entries among them.
-    pub(super) is_gathered: bool,
+    pub(super) reading: Reading,
     /// Clones share it, so that the scans of a query do not all wait for a bucket that has failed.
     pub(super) archive_failure: LastFailure,
+}
+
+/// How the scans of one query choose among the holders of a segment.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reading {
+    /// Whether one node scans all segments of an origin if it can, so that it finds all equal entries among them.
+    pub(super) is_gathered: bool,
+    /// Set if the scans must read each batch on the same node. Clones share it.
+    pub(super) sources: Option<Arc<Mutex<Sources>>>,
+}
+
+impl Reading {
+    /// Returns a reading whose scans keep to the nodes of the first one.
+    pub(super) fn steady(is_gathered: bool) -> Self {
+        Self { is_gathered, sources: Some(Arc::default()) }
+    }
+
+    /// Returns whether two scans may have read a batch on different nodes, although they should not.
+    pub(super) fn has_moved(&self) -> bool {
+        self.sources.as_ref().is_some_and(|sources| sources.lock().has_moved())
+    }
 }
 
 impl Scope {
@@ -32,7 +53,7 @@ impl Scope {
             charged: tenants.clone(),
             tenants,
             selector,
-            is_gathered: false,
+            reading: Reading::default(),
             archive_failure: LastFailure::default(),
         }
     }

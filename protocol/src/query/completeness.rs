@@ -22,8 +22,8 @@ pub struct Completeness {
     pub unjoined: Option<String>,
     /// Why records of the archive may be missing. At most 20 reasons, and one that says that there are more.
     pub archive: BTreeSet<MissingInArchive>,
-    /// Warnings that do not make an answer incomplete, such as one for each retention class whose budget has deleted
-    /// records in the range of the query.
+    /// Further warnings, which need not make an answer incomplete, such as one for each retention class whose budget has
+    /// deleted records in the range of the query.
     pub notices: BTreeSet<String>,
 }
 
@@ -32,6 +32,12 @@ impl Completeness {
     pub fn note_unjoined(&mut self, reason: String) {
         self.complete = false;
         self.unjoined = Some(reason);
+    }
+
+    /// Notes that the answer may be wrong for a reason that concerns no single node.
+    pub fn note_unsure(&mut self, reason: &str) {
+        self.complete = false;
+        self.notices.insert(reason.to_owned());
     }
 
     /// Adds a failure that the plan did not foresee. The failed node may have been scanning batches of any other node,

@@ -6,6 +6,7 @@ use super::archived::{Coverage, Remainder};
 use super::completeness::{Completeness, MissingFrom, Reason};
 use super::peers::Peers;
 use super::plan::{self, Known, OwnScan, SurveyAnswer};
+use super::sources::Sources;
 use crate::id::NodeId;
 use crate::member::{MemberRow, MemberTable};
 use crate::segment::SegmentId;
@@ -32,6 +33,7 @@ pub struct Query {
     /// list their copies of segments from these nodes.
     impaired: BTreeSet<NodeId>,
     is_gathered: bool,
+    earlier: Sources,
     /// What the last scans have left to the archive.
     remainder: Remainder,
     phase: Phase,
@@ -96,6 +98,7 @@ impl Query {
             unreadable,
             impaired,
             is_gathered: false,
+            earlier: Sources::default(),
             remainder,
             phase,
         };
@@ -106,6 +109,11 @@ impl Query {
     /// Reads the segments of each origin on as few nodes as possible, instead of sharing the search among their holders.
     pub fn gather(&mut self) {
         self.is_gathered = true;
+    }
+
+    /// Reads each segment on the nodes that `earlier` scans have read it on, if they still have it.
+    pub fn prefer(&mut self, earlier: Sources) {
+        self.earlier = earlier;
     }
 
     /// Plans again, with what the coordinator knows of the other nodes now.
@@ -218,6 +226,7 @@ impl Query {
             table,
             shed: &self.peers.shed,
             is_gathered: self.is_gathered,
+            earlier: &self.earlier,
             standings,
             lost_copies,
             copies,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::completeness::{self, Completeness};
 use super::sharing::Sharing;
+use super::sources::Sources;
 use crate::id::NodeId;
 use crate::member::{MemberDisk, MemberTable};
 use crate::merkle::Digest;
@@ -106,6 +107,8 @@ pub(super) struct Known<'a> {
     pub(super) shed: &'a Shed,
     /// See [`Query::gather`](super::Query::gather).
     pub(super) is_gathered: bool,
+    /// See [`Query::prefer`](super::Query::prefer).
+    pub(super) earlier: &'a Sources,
     /// The number of copies that each segment should have.
     pub(super) copies: u8,
     /// The range of the query.
@@ -202,7 +205,7 @@ pub(super) fn assign(known: &Known<'_>) -> Assignment {
         {
             own.except.insert(segment, found.wanted.clone());
         }
-        let left = cover(&segment, found, &mut sharing, &mut assignment.scans);
+        let left = cover(&segment, found, known.earlier, &mut sharing, &mut assignment.scans);
         if !left.is_empty() {
             *missing.entry(origin).or_default() += left.len();
             assignment.lacking.insert(segment, left);
@@ -286,14 +289,15 @@ struct Source {
     root: Digest,
 }
 
-/// Assigns the wanted batches of `segment` greedily: the holder with the most of them comes first. Returns the batches
-/// that no holder has.
+/// Assigns the wanted batches of `segment` greedily: a holder that an `earlier` scan has read comes first, and then the one
+/// with the most of them. Returns the batches that no holder has.
 ///
 /// Among equals, the holder whose ledger agrees with most others comes first, because a ledger that differs is probably
 /// damaged. Then `sharing` decides, and last a hash of segment and node, which spreads the scans over the nodes.
 fn cover(
     segment: &SegmentId,
     found: Found,
+    earlier: &Sources,
     sharing: &mut Sharing<'_>,
     scans: &mut BTreeMap<NodeId, Vec<(SegmentId, SeqSet)>>,
 ) -> SeqSet {
@@ -305,15 +309,10 @@ fn cover(
     while !wanted.is_empty() {
         let parts = left.iter().enumerate().map(|(at, (source, rank))| {
             let part = source.held.intersection(&wanted);
-            (part.len(), *rank, source.node, at, part)
+            ((earlier.has_read(segment, source.node), part.len(), *rank), source.node, at, part)
         });
-        let Some((length, _, node, at, part)) = parts.max_by_key(|(length, rank, node, ..)| (*length, *rank, *node))
-        else {
-            break;
-        };
-        if length == 0 {
-            break;
-        }
+        let parts = parts.filter(|(.., part)| !part.is_empty());
+        let Some((_, node, at, part)) = parts.max_by_key(|(merit, node, ..)| (*merit, *node)) else { break };
         left.swap_remove(at);
         sharing.on_assigned(node);
         wanted = if planted!(WrongSource) { SeqSet::new() } else { wanted.difference(&part) };

@@ -46,7 +46,7 @@ impl WindowObjects {
 
     /// Returns how the nodes share the window.
     pub(super) fn division(&self, scope: &Scope) -> Division {
-        Division::new(self.window, self.objects.len(), if scope.is_gathered { 0 } else { self.bytes() })
+        Division::new(self.window, self.objects.len(), if scope.reading.is_gathered { 0 } else { self.bytes() })
     }
 }
 

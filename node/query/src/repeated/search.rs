@@ -68,7 +68,7 @@ impl<'a> Search<'a> {
         let name = service.known_slots.hasher.hash_one((
             &scope.tenants,
             &scope.selector,
-            scope.is_gathered,
+            scope.reading.is_gathered,
             source.text(),
             slots,
         ));
@@ -97,7 +97,7 @@ impl<'a> Search<'a> {
             let found = found.unwrap_or_default();
             searched = searched.max(outcome);
             // A node that has failed since it counted its entries may have others.
-            if is_run_complete || !is_complete {
+            if (is_run_complete || !is_complete) && !self.scope.reading.has_moved() {
                 self.remember(counts.range(run), &found, outcome);
             }
             repeated.extend(&found);

@@ -30,6 +30,7 @@ struct Story {
     standings: BTreeMap<NodeId, Standing>,
     /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received.
     lost_copies: [u8; 16],
+    earlier: Sources,
 }
 
 impl Story {
@@ -42,6 +43,7 @@ impl Story {
             table,
             standings: (0..3).map(|number| (id(number), Standing::Answered(answer.clone()))).collect(),
             lost_copies,
+            earlier: Sources::default(),
         }
     }
 
@@ -85,6 +87,7 @@ impl Story {
             table: &self.table,
             shed: &NONE,
             is_gathered: false,
+            earlier: &self.earlier,
             standings: &self.standings,
             lost_copies: self.lost_copies,
             copies: 3,
@@ -104,6 +107,23 @@ impl Story {
         assert_eq!(said, sentences);
         assert_eq!(self.assign().completeness.complete, sentences.is_empty());
     }
+}
+
+#[test]
+fn later_scans_of_a_query_read_the_same_holder_or_notice_the_move() {
+    let mut earlier = Sources::default();
+    let mut scan = |held: [u32; 2]| {
+        let story = Story { earlier: earlier.clone(), ..Story::new() }.away(0, segment(0, 0), 0);
+        let story = story.holds(1, segment(0, 0), seqs(0, held[0]), 1).holds(2, segment(0, 0), seqs(0, held[1]), 2);
+        let scans = story.assign().scans;
+        let order = |(node, assigned)| (node, crate::query::ScanOrder { own: None, assigned });
+        earlier.add(scans.clone().into_iter().map(order).collect());
+        ([1, 2].map(|node| scans.get(&id(node)).map_or(0, |parts| parts[0].1.len())), earlier.has_moved())
+    };
+    assert_eq!(scan([5, 4]), ([5, 0], false));
+    assert_eq!(scan([5, 7]), ([5, 2], false), "the holder that is ahead reads only what is new");
+    assert_eq!(scan([7, 7]), ([7, 0], false), "batches that are newer than the query may move");
+    assert_eq!(scan([0, 7]), ([0, 7], true));
 }
 
 #[test]

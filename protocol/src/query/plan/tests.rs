@@ -342,6 +342,7 @@ fn query(world: &World, at: u8, silent: u8) -> Result<(), TestCaseError> {
         table,
         shed: &BTreeMap::new(),
         is_gathered: false,
+        earlier: &Sources::default(),
         standings: &standings,
         lost_copies: table.lost_copies(COPIES),
         copies: COPIES,
