@@ -39,7 +39,7 @@ fn an_archive_without_its_marker_becomes_no_backup_and_is_never_pruned() {
     );
     assert!(command("backup --to").fails(2).contains("lacks its marker"));
     assert!(command("backup prune --keep 1 --yes --from").fails(1).contains("lacks its marker"));
-    for text in ["", "0123456789abcdef0123456789abcdef"] {
+    for text in ["", "0123456789abcdef0123456789abcdef", &format!("{}-old", id.trim())] {
         fs::write(&marker, text).unwrap();
         assert!(command("backup verify --from").fails(1).contains("archive-id is damaged or replaced"));
         command("backup --to").fails(2);

@@ -101,8 +101,7 @@ fn check_marker(site: &Site, contents: &Contents, state: &Snapshot) -> Result<()
         _ if !contents.has_marker => site.show_archive(contents),
         Err(fault) if fault.is_cold => return Err(super::broken_files(site, contents, &[fault])),
         Err(fault) => site.show(&fault),
-        // Only the part before a hyphen names the archive.
-        Ok(found) if id.is_none_or(|id| id.split('-').next() == found.split('-').next()) => return Ok(()),
+        Ok(found) if id.is_none_or(|id| id == found) => return Ok(()),
         Ok(_) => format!("{} is damaged or replaced", site.location().address_of(ARCHIVE_ID)),
     };
     let id = id.map_or_else(|| "that `logmesh status` shows".to_owned(), printable);
