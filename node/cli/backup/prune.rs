@@ -29,7 +29,7 @@ pub(super) struct Keep {
     pub(super) strays: bool,
 }
 
-/// What the manifests say.
+/// The backups that a prune removes, and the objects and batches that their manifests and the others list.
 #[derive(Default)]
 struct Plan {
     /// The backups to remove, the newest first.

@@ -19,12 +19,12 @@ pub(crate) enum Class {
     Readable(&'static str),
 }
 
-/// What a bucket with Object Lock does with a deletion. In both cases, uploads need a checksum.
+/// The response of a bucket with Object Lock to a deletion. With either, uploads need a checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lock {
-    /// It says that it has only added a delete marker, as AWS does.
+    /// The bucket reports that it has only added a delete marker, as AWS does.
     Marks,
-    /// It refuses.
+    /// The bucket refuses the deletion.
     Refuses,
 }
 
