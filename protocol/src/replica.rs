@@ -234,6 +234,7 @@ impl Replica {
             Input::Leave => self.leave(),
             Input::Delete(deletion) => self.deletions.delete(&mut self.context, &self.members, deletion),
             Input::Policy(row) => self.policies.change(&mut self.context, &self.members, &[row]),
+            Input::Policies(rows) => self.policies.change(&mut self.context, &self.members, &rows),
             Input::Stop => self.begin_stop(),
         }
     }

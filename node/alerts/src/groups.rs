@@ -80,11 +80,9 @@ impl StoredGroup {
     }
 }
 
-/// Returns the keys of the rows of a group, the oldest first. After a partition, there can be several.
-pub fn keys_of<'a>(table: &'a PolicyTable, id: &str) -> Vec<&'a str> {
-    let mut keys: Vec<_> = all_rows(table).filter(|row| row.id == id).map(|row| row.key).collect();
-    keys.sort_by_key(|key| table.row(key).map(|row| row.version));
-    keys
+/// Returns the tombstones that remove the groups with these ids. After a partition, a group can have several rows.
+pub fn removals(table: &PolicyTable, ids: &BTreeSet<String>) -> Vec<PolicyRow> {
+    all_rows(table).filter(|row| ids.contains(row.id)).filter_map(|row| table.remove(row.key)).collect()
 }
 
 /// Returns the newest row of each group.
@@ -153,7 +151,7 @@ mod tests {
         let [mut one, other] = sides;
         one.merge(other.rows().cloned());
         let shared = rows(&one).into_iter().find(|row| row.json.contains(r#""name":"0""#)).unwrap();
-        assert_eq!((rows(&one).len(), keys_of(&one, shared.id).len()), (5, 2));
+        assert_eq!((rows(&one).len(), removals(&one, &[shared.id.to_owned()].into()).len()), (5, 2));
         assert!(shared.json.contains(r#""interval":"x""#));
     }
 

@@ -57,16 +57,21 @@ impl Policies {
         self.change(move |replica, _| Ok(replica.policies().remove(&key))).await
     }
 
-    /// Adds the row that `make` derives from the present state, and returns like [`Policies::put`].
-    pub async fn change<E: From<PolicyError> + Send + 'static>(
+    /// Adds the rows that `make` derives from the present state, and returns like [`Policies::put`]. Together, they must fit
+    /// into one message.
+    pub async fn change<Rows: IntoIterator<Item = PolicyRow>, E: From<PolicyError> + Send + 'static>(
         &self,
-        make: impl FnOnce(&Replica, Now) -> Result<Option<PolicyRow>, E> + Send + 'static,
+        make: impl FnOnce(&Replica, Now) -> Result<Rows, E> + Send + 'static,
     ) -> Result<(), E> {
         let turn = self.turn.lock().await;
-        let Some(row) = self.mesh.ask(make).await.ok_or(PolicyError::Stopping)?? else { return Ok(()) };
-        self.mesh.tell(Input::Policy(row.clone())).await;
+        let make = move |replica: &Replica, now| make(replica, now).map(Vec::from_iter);
+        let rows = self.mesh.ask(make).await.ok_or(PolicyError::Stopping)??;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        self.mesh.tell(Input::Policies(rows.clone())).await;
         drop(turn);
-        Ok(self.wait_durable(Arc::new(row)).await?)
+        Ok(self.wait_durable(rows.into()).await?)
     }
 
     /// Waits until no other operator makes a change on this node, and keeps the next one waiting.
@@ -99,17 +104,25 @@ impl Policies {
         self.table.send_replace(table);
     }
 
-    async fn wait_durable(&self, row: Arc<PolicyRow>) -> Result<(), PolicyError> {
-        let began = Instant::now();
+    async fn wait_durable(&self, rows: Arc<[PolicyRow]>) -> Result<(), PolicyError> {
+        let (began, mut saved) = (Instant::now(), 0);
         loop {
             sleep(POLL_PAUSE).await;
-            let row = row.clone();
+            let rows = rows.clone();
             let asked = self.mesh.ask(move |replica, now| {
-                // A stopped state machine ignores its inputs.
-                let is_applied = replica.policies().row(&row.key).is_some_and(|known| known.includes(&row));
-                (is_applied || row.is_over(now.timestamp)).then(|| replica.policy_durability(&row.key))
+                for (at, row) in rows.iter().enumerate().skip(saved) {
+                    // A stopped state machine ignores its inputs.
+                    let is_applied = replica.policies().row(&row.key).is_some_and(|known| known.includes(row));
+                    match (is_applied || row.is_over(now.timestamp)).then(|| replica.policy_durability(&row.key))? {
+                        Durability::Durable => {}
+                        unsaved @ (Durability::Pending | Durability::Failing) => return Some((at, unsaved)),
+                    }
+                }
+                Some((rows.len(), Durability::Durable))
             });
-            let patience = match asked.await.flatten().ok_or(PolicyError::Stopping)? {
+            let durability;
+            (saved, durability) = asked.await.flatten().ok_or(PolicyError::Stopping)?;
+            let patience = match durability {
                 Durability::Durable => return Ok(()),
                 Durability::Pending => PENDING_MAX,
                 Durability::Failing => FAILING_MAX,

@@ -2,7 +2,7 @@
 
 pub(super) mod states;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use axum::http::header::{CONTENT_TYPE, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
-use logmesh_alerts::groups::{GroupError, StoredGroup, keys_of};
+use logmesh_alerts::groups::{GroupError, StoredGroup, removals};
 use logmesh_alerts::rule::{Group, check_name};
 use logmesh_alerts::ruler::Loaded;
 use logmesh_api::alerts::groups::{GROUPS_PATH, GroupSpec, to_yaml};
@@ -123,10 +123,7 @@ async fn remove_namespace(
         return Err(not_found(NO_GROUPS));
     }
     caller.audit(&groups.iter().fold(Params::default(), |params, group| params.with("group", &group.stored.spec.name)));
-    for group in groups {
-        remove(&app, &group.id).await?;
-    }
-    Ok(accepted())
+    remove(&app, &groups).await
 }
 
 /// `DELETE /loki/api/v1/rules/{namespace}/{group}`. With `rule`, and `namesake` for the number of earlier rules of that
@@ -149,7 +146,7 @@ async fn remove_group(
             return put(&app, rest).await.map(|()| accepted());
         }
     }
-    remove(&app, &group.id).await.map(|()| accepted())
+    remove(&app, &[group]).await
 }
 
 async fn put(app: &App, group: StoredGroup) -> Result<(), Refused> {
@@ -163,18 +160,11 @@ async fn put(app: &App, group: StoredGroup) -> Result<(), Refused> {
     })
 }
 
-async fn remove(app: &App, id: &str) -> Result<(), Refused> {
-    let copies = keys_of(&app.policies.table(), id).len();
-    for _ in 0..copies {
-        // The key is looked up again, because another group may have taken it meanwhile.
-        let id = id.to_owned();
-        let row = move |replica: &Replica, _| {
-            let table = replica.policies();
-            Ok::<_, Refused>(keys_of(table, &id).first().and_then(|key| table.remove(key)))
-        };
-        app.policies.change(row).await?;
-    }
-    Ok(())
+/// Removes the groups with one change of the policies.
+async fn remove(app: &App, groups: &[Arc<Loaded>]) -> Result<Response, Refused> {
+    let ids = BTreeSet::from_iter(groups.iter().map(|group| group.id.clone()));
+    app.policies.change(move |replica: &Replica, _| Ok::<_, Refused>(removals(replica.policies(), &ids))).await?;
+    Ok(accepted())
 }
 
 /// Returns the groups of the request's tenant that its token may see.

@@ -192,6 +192,8 @@ pub enum Input {
     Delete(Deletion),
     /// An operator changes or removes a policy.
     Policy(PolicyRow),
+    /// An operator changes several policies at once. Together, they must fit into one message.
+    Policies(Vec<PolicyRow>),
     /// The process is about to exit. The node hands over its data, and then answers with [`Output::Stopped`].
     Stop,
 }
