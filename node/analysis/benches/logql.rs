@@ -124,7 +124,7 @@ fn main() {
         println!("{name:<26} {speed:>10.0}");
     }
     for (name, text) in [("template, simple", "{{.app}} {{.env}}: {{__line__}}"), ("template, functions", FUNCTIONS)] {
-        let mut template = Template::parse("line", text).expect("a template");
+        let template = Template::parse("line", text).expect("a template");
         let speed = megabytes_per_second(&json, |rows| render(&mut template, rows));
         println!("{name:<26} {speed:>10.0}");
     }

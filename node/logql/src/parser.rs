@@ -8,6 +8,7 @@ mod stage;
 use std::error::Error;
 
 use logmesh_template::units::Nanoseconds;
+use logmesh_template::{Interrupt, Interrupted};
 
 use crate::ast::{Expr, Quantity, RangeOp, Selector, VectorOp};
 use crate::error::{ParseError, PlanError};
@@ -22,26 +23,62 @@ pub const NESTING_MAX: usize = 100;
 pub const TERMS_MAX: usize = 1_000;
 /// Maximum regular expressions in a query, because each needs memory and time to compile.
 pub const REGEXES_MAX: usize = 64;
+/// Maximum cost of the regular expressions of a request or a group of rules: about the bytes of their automata.
+const REGEXES_COST_MAX: usize = 16 << 20;
+
+/// Limits the regular expressions of all queries that are parsed with it. The default is for new input from a client.
+#[derive(Clone, Copy, Debug)]
+pub struct RegexAllowance {
+    left: usize,
+}
+
+impl RegexAllowance {
+    /// For queries that are stored, and must stay readable. Their parsing can still be cancelled.
+    pub const UNLIMITED: Self = Self { left: usize::MAX };
+
+    /// Like [`parse`], but fails when the allowance is used up, or the work of this thread is cancelled.
+    pub fn parse(&mut self, text: &str) -> Result<Expr, ParseError> {
+        self.run(text, Parser::query)
+    }
+
+    /// The same for [`parse_selector`].
+    pub fn parse_selector(&mut self, text: &str) -> Result<StreamMatcher, ParseError> {
+        self.run(text, Parser::stream_matcher)
+    }
+
+    /// Returns whether each further regular expression fails.
+    pub fn is_used_up(&self) -> bool {
+        self.left == 0
+    }
+
+    fn run<'t, T>(&mut self, text: &'t str, read: fn(&mut Parser<'t>) -> Result<T, ParseError>) -> Result<T, ParseError> {
+        let mut parser = Parser { allowance: Some(*self), ..Parser::new(text)? };
+        let read = read(&mut parser);
+        *self = parser.allowance.unwrap_or(*self);
+        read
+    }
+}
+
+impl Default for RegexAllowance {
+    fn default() -> Self {
+        Self { left: REGEXES_COST_MAX }
+    }
+}
+
+/// Parses a query that a client has just sent. See [`RegexAllowance`].
+pub fn parse_request(text: &str) -> Result<Expr, ParseError> {
+    RegexAllowance::default().parse(text)
+}
 
 /// Parses a query.
 pub fn parse(text: &str) -> Result<Expr, ParseError> {
-    let mut parser = Parser::new(text)?;
-    let expr = parser.expression()?;
-    parser.expect_end()?;
-    Ok(expr)
+    Parser::new(text)?.query()
 }
 
 /// Parses the selector in the parameter `match[]` or `query` of the label endpoints. Unlike the selector of a log
 /// query, it may match every stream, so `{}` is valid.
 pub fn parse_selector(text: &str) -> Result<StreamMatcher, ParseError> {
-    let mut parser = Parser::new(text)?;
-    let selector = parser.selector_lenient()?;
-    if *parser.peek() != TokenKind::End {
-        return Err(parser.error("only label matchers are supported"));
-    }
-    // The parser has already compiled the patterns, so this should not fail. If it does, an error is better than a
-    // panic.
-    StreamMatcher::new(&selector).map_err(|error: PlanError| ParseError::at(text, 0, error.to_string()))
+    Parser::new(text)?.stream_matcher()
 }
 
 /// Parses a number, a duration or a size, as in a label filter. Returns `None` for any other text.
@@ -63,6 +100,7 @@ pub(crate) struct Parser<'t> {
     depth: usize,
     terms: usize,
     regexes: usize,
+    allowance: Option<RegexAllowance>,
 }
 
 impl<'t> Parser<'t> {
@@ -71,7 +109,23 @@ impl<'t> Parser<'t> {
             let message = format!("the query has {} bytes, more than {QUERY_BYTES_MAX}", text.len());
             return Err(ParseError::at(text, 0, message));
         }
-        Ok(Self { text, tokens: lex(text)?, next: 0, depth: 0, terms: 0, regexes: 0 })
+        Ok(Self { text, tokens: lex(text)?, next: 0, depth: 0, terms: 0, regexes: 0, allowance: None })
+    }
+
+    fn query(&mut self) -> Result<Expr, ParseError> {
+        let expr = self.expression()?;
+        self.expect_end()?;
+        Ok(expr)
+    }
+
+    fn stream_matcher(&mut self) -> Result<StreamMatcher, ParseError> {
+        let selector = self.selector_lenient()?;
+        if *self.peek() != TokenKind::End {
+            return Err(self.error("only label matchers are supported"));
+        }
+        // The parser has already compiled the patterns, so this should not fail. If it does, an error is better than a
+        // panic.
+        StreamMatcher::new(&selector).map_err(|error: PlanError| ParseError::at(self.text, 0, error.to_string()))
     }
 
     fn peek(&self) -> &TokenKind {
@@ -199,15 +253,29 @@ impl<'t> Parser<'t> {
         Ok(())
     }
 
-    /// Counts the regular expression at byte `at`. Fails if it did not compile, or if the query has more than
-    /// [`REGEXES_MAX`] regular expressions.
-    fn check_regex<T>(&mut self, at: usize, compiled: Result<T, impl Error>) -> Result<(), ParseError> {
+    /// Counts the regular expression at byte `at`. Fails if it did not compile, if the query has more than
+    /// [`REGEXES_MAX`] regular expressions, or if its cost exceeds the allowance.
+    fn check_regex(&mut self, at: usize, cost: Result<usize, impl Error>) -> Result<(), ParseError> {
         self.regexes += 1;
         if self.regexes > REGEXES_MAX {
             let message = format!("the query has more than {REGEXES_MAX} regular expressions");
             return Err(ParseError::at(self.text, at, message));
         }
-        self.check(at, compiled)
+        if let (Some(allowance), Ok(cost)) = (&mut self.allowance, &cost) {
+            allowance.left = allowance.left.saturating_sub(*cost);
+            if allowance.is_used_up() {
+                let message = format!(
+                    "the regular expressions take more than {} MiB together when they are compiled; use fewer large \
+                     classes and repetitions, such as \\pL{{100}}",
+                    REGEXES_COST_MAX >> 20
+                );
+                return Err(ParseError::at(self.text, at, message));
+            }
+            if Interrupt::is_raised_here() {
+                return Err(ParseError::at(self.text, at, Interrupted.to_string()));
+            }
+        }
+        self.check(at, cost)
     }
 
     /// Converts an error in `compiled` to a parse error at byte `at`.

@@ -425,7 +425,8 @@ impl Run<'_> {
     }
 
     fn streams(&self, range: TimeRange, selectors: &[String], list: &Listing) -> Result<Scanned, String> {
-        let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| parse_selector(text)).collect();
+        let mut regexes = logmesh_logql::RegexAllowance::default();
+        let parsed: Result<Vec<StreamMatcher>, _> = selectors.iter().map(|text| regexes.parse_selector(text)).collect();
         let selectors = parsed.map_err(|error| error.to_string())?;
         let required = if let [selector] = &selectors[..] { selector.required() } else { Vec::new() };
         let mut found = Listed::default();

@@ -59,7 +59,7 @@ impl Policies {
 
     /// Adds the rows that `make` derives from the present state, and returns like [`Policies::put`]. Together, they must fit
     /// into one message.
-    pub async fn change<Rows: IntoIterator<Item = PolicyRow>, E: From<PolicyError> + Send + 'static>(
+    pub async fn change<Rows: IntoIterator<Item = PolicyRow> + 'static, E: From<PolicyError> + Send + 'static>(
         &self,
         make: impl FnOnce(&Replica, Now) -> Result<Rows, E> + Send + 'static,
     ) -> Result<(), E> {

@@ -76,7 +76,7 @@ impl TailRequest {
     fn read(app: &App, caller: Caller, headers: &HeaderMap, uri: &Uri) -> Result<Self, Refused> {
         let params = Params::read(uri, &axum::body::Bytes::new());
         let bad = |error: &dyn std::fmt::Display| Refused::bad_request(error.to_string());
-        let expr = logql::parse(params.required("query")?).map_err(|error| bad(&error))?;
+        let expr = logql::parse_request(params.required("query")?).map_err(|error| bad(&error))?;
         let Expr::Log(mut log) = expr else {
             return Err(Refused::bad_request("parameter query: must be a log query, not a metric query"));
         };

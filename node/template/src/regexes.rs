@@ -24,7 +24,7 @@ pub use kept::line_regex;
 pub use literals::Literals;
 
 /// Maximum bytes of a compiled expression. This is enough for a thousand names joined by `|`.
-const REGEX_BYTES_MAX: usize = 2 << 20;
+pub(crate) const REGEX_BYTES_MAX: usize = 2 << 20;
 /// Maximum nesting of groups.
 const REGEX_NESTING_MAX: u32 = 100;
 
@@ -44,6 +44,8 @@ pub struct RegexError {
 pub struct TextRegex {
     quick: Regex,
     interruptible: Arc<Interruptible>,
+    /// The cost of compiling the expression: the bytes of its automaton, and more for large classes of characters.
+    pub cost: usize,
 }
 
 /// The groups of a match.
@@ -63,11 +65,12 @@ pub enum Groups<'r, 't> {
 }
 
 impl TextRegex {
-    fn new(pattern: &str, translated: &str) -> Result<Self, RegexError> {
+    fn new(pattern: &str, translated: &str, classes_cost: usize) -> Result<Self, RegexError> {
         let quick = RegexBuilder::new(translated).size_limit(REGEX_BYTES_MAX).nest_limit(REGEX_NESTING_MAX).build();
         let quick = quick.map_err(|error| invalid(pattern, &error.to_string()))?;
         let interruptible = Interruptible::new(translated, true).map_err(|error| invalid(pattern, &error))?;
-        Ok(Self { quick, interruptible: Arc::new(interruptible) })
+        let cost = classes_cost + interruptible.nfa().memory_usage();
+        Ok(Self { quick, interruptible: Arc::new(interruptible), cost })
     }
 
     /// Returns whether the expression matches.
@@ -137,12 +140,14 @@ impl<'t> Groups<'_, 't> {
 
 /// Compiles an expression that must match the whole text, as in label matchers.
 pub fn anchored(pattern: &str) -> Result<TextRegex, RegexError> {
-    TextRegex::new(pattern, &format!("\\A(?:{})\\z", translate_regex(pattern)?))
+    let (translated, cost) = translate(pattern)?;
+    TextRegex::new(pattern, &format!("\\A(?:{translated})\\z"), cost)
 }
 
 /// Compiles an expression that may match anywhere in a text.
 pub(crate) fn searching(pattern: &str) -> Result<TextRegex, RegexError> {
-    TextRegex::new(pattern, &translate_regex(pattern)?)
+    let (translated, cost) = translate(pattern)?;
+    TextRegex::new(pattern, &translated, cost)
 }
 
 /// A regular expression for line filters. Its dot also matches newlines. Searches can be cancelled like those of
@@ -155,6 +160,8 @@ pub struct LineRegex {
     automaton: OnceLock<Option<LineAutomaton>>,
     /// Texts of which every matching line contains at least one.
     pub literals: Literals,
+    /// See [`TextRegex::cost`].
+    pub cost: usize,
 }
 
 impl LineRegex {
@@ -185,7 +192,7 @@ impl LineRegex {
 
 /// Compiles an expression for line filters.
 fn unanchored(pattern: &str) -> Result<LineRegex, RegexError> {
-    let translated = translate_regex(pattern)?;
+    let (translated, classes_cost) = translate(pattern)?;
     let quick = BytesRegexBuilder::new(&translated)
         .dot_matches_new_line(true)
         .size_limit(REGEX_BYTES_MAX)
@@ -195,11 +202,17 @@ fn unanchored(pattern: &str) -> Result<LineRegex, RegexError> {
     let interruptible = Interruptible::new(&translated, false).map_err(|error| invalid(pattern, &error))?;
     let mut parser = regex_syntax::ParserBuilder::new().utf8(false).nest_limit(REGEX_NESTING_MAX).build();
     let literals = parser.parse(&translated).map_or_else(|_| Literals::default(), |hir| Literals::of(&hir));
-    Ok(LineRegex { quick, interruptible, automaton: OnceLock::new(), literals })
+    let cost = classes_cost + interruptible.nfa().memory_usage();
+    Ok(LineRegex { quick, interruptible, automaton: OnceLock::new(), literals, cost })
 }
 
 /// Translates an expression from Go's dialect to that of the `regex` crate.
 pub fn translate_regex(pattern: &str) -> Result<String, RegexError> {
+    translate(pattern).map(|(translated, _)| translated)
+}
+
+/// Also returns the cost of the classes of the expression.
+fn translate(pattern: &str) -> Result<(String, usize), RegexError> {
     dialect::rewrite(pattern).map_err(|reason| RegexError { pattern: pattern.to_owned(), reason })
 }
 
@@ -304,6 +317,10 @@ mod tests {
         for pattern in ["(", "{3}", "a{10000000}", r"(\pL{500}){500}", &"(".repeat(5_000), "[", r"\8"] {
             assert!(matches!(anchored(pattern), Err(RegexError { .. })), "{}", pattern.len());
             assert!(unanchored(pattern).is_err());
+        }
+        for class in [r"\pL", r"(?i:\p{Any})", r"(?i:[\Wa])", r"(?i:[ -\x{10ffff}])"] {
+            assert_eq!(translate_regex(&class.repeat(5_000)).unwrap_err().reason, "too many large classes of characters");
+            assert!(translate_regex(&class.repeat(100)).is_ok(), "{class}");
         }
     }
 

@@ -33,7 +33,6 @@ use thiserror::Error;
 
 pub use alert::{AlertData, AlertTemplate, TemplateQueries, TemplateSample};
 pub use names::Names;
-use patterns::Patterns;
 use tree::{Dialect, Node, Program};
 
 /// Maximum bytes of a template.
@@ -51,7 +50,6 @@ pub const OUTPUT_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub struct Template {
     program: Program,
-    patterns: Patterns,
 }
 
 /// The data that a template can access.
@@ -111,7 +109,7 @@ pub struct TemplateFailure {
 impl Template {
     /// Parses a template. `name` identifies it in messages: `line` or `label`.
     pub fn parse(name: &'static str, text: &str) -> Result<Self, TemplateError> {
-        Ok(Self { program: parser::parse(name, text, Dialect::Line)?, patterns: Patterns::default() })
+        Ok(Self { program: parser::parse(name, text, Dialect::Line)? })
     }
 
     /// Returns the labels that the template may read.
@@ -136,14 +134,14 @@ impl Template {
     }
 
     /// Appends the output to `out`. After a failure, `out` is unchanged.
-    pub fn render(&mut self, row: &dyn TemplateRow, out: &mut String) -> Result<(), TemplateFailure> {
+    pub fn render(&self, row: &dyn TemplateRow, out: &mut String) -> Result<(), TemplateFailure> {
         // A copy needs no limit, and queries rely on its success.
         if let Some(name) = self.only_label() {
             out.push_str(row.label(name).unwrap_or_default());
             return Ok(());
         }
         let start = out.len();
-        let rendered = render::render(&self.program, &mut self.patterns, row, out);
+        let rendered = render::render(&self.program, row, out);
         rendered.map_err(|error| {
             out.truncate(start);
             self.program.failure(error)

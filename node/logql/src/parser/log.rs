@@ -65,7 +65,7 @@ impl Parser<'_> {
         match op {
             MatchOp::Equal | MatchOp::NotEqual => {}
             MatchOp::Match | MatchOp::NotMatch => {
-                self.check_regex(at, anchored(&value))?;
+                self.check_regex(at, anchored(&value).map(|regex| regex.cost))?;
             }
         }
         Ok(Matcher { name, op, value })
@@ -117,9 +117,9 @@ impl Parser<'_> {
         let pattern = self.expect_text()?;
         match op {
             LineOp::Contains | LineOp::NotContains => {}
-            LineOp::Match | LineOp::NotMatch => self.check_regex(at, line_regex(&pattern))?,
+            LineOp::Match | LineOp::NotMatch => self.check_regex(at, line_regex(&pattern).map(|regex| regex.cost))?,
             LineOp::Pattern | LineOp::NotPattern => self.check(at, LineShape::new(&pattern))?,
-            LineOp::Words | LineOp::NotWords => self.check_regex(at, Phrase::new(&pattern).compile())?,
+            LineOp::Words | LineOp::NotWords => self.check_regex(at, Phrase::new(&pattern).compile().map(|regex| regex.cost))?,
         }
         Ok(LinePattern::Text(pattern))
     }

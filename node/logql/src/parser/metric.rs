@@ -193,7 +193,7 @@ impl Parser<'_> {
             let message = format!("invalid label name in label_replace: {target:?}");
             return Err(ParseError::at(self.text, at, message));
         }
-        self.check_regex(pattern_at, anchored(&pattern))?;
+        self.check_regex(pattern_at, anchored(&pattern).map(|regex| regex.cost))?;
         Ok(Expr::Metric(MetricExpr::LabelReplace(LabelReplace { of, target, replacement, source, pattern })))
     }
 

@@ -125,7 +125,7 @@ impl Parser<'_> {
         self.take();
         let at = self.position();
         let pattern = self.expect_text()?;
-        self.check_regex(at, grouped(&pattern))?;
+        self.check_regex(at, grouped(&pattern).map(|grouped| grouped.regex.cost))?;
         Ok(Stage::Regexp(pattern))
     }
 

@@ -17,7 +17,7 @@ impl LineFormat {
     }
 
     /// Appends the new line to `out`. If the template fails, sets the error of the line and returns false.
-    pub(super) fn render(&mut self, line: &str, now: Timestamp, row: &mut RowLabels<'_>, out: &mut String) -> bool {
+    pub(super) fn render(&self, line: &str, now: Timestamp, row: &mut RowLabels<'_>, out: &mut String) -> bool {
         let rendered = self.0.render(&Labelled { labels: row, line, now }, out);
         if let Err(failure) = &rendered {
             row.fields.set_error(TEMPLATE_ERROR, failure.to_string());
@@ -57,15 +57,15 @@ impl Formats {
 
     /// Applies the assignments in order. All templates of a stage see the labels as they were before the first
     /// template, so a stage can swap two labels. If a template fails, its label is not set, and the line gets an error.
-    pub(super) fn apply(&mut self, line: &str, now: Timestamp, row: &mut RowLabels<'_>) {
+    pub(super) fn apply(&self, line: &str, now: Timestamp, row: &mut RowLabels<'_>) {
         let is_template = |(_, format): &(String, Format)| matches!(format, Format::Template(_));
         let first = self.0.iter().position(is_template).unwrap_or(self.0.len());
-        let (before, others) = self.0.split_at_mut(first);
+        let (before, others) = self.0.split_at(first);
         for (label, format) in before {
             format.apply(label, None, row);
         }
         let seen = Labelled { labels: row, line, now };
-        let values: Vec<_> = others.iter_mut().map(|(_, format)| format.render(&seen)).collect();
+        let values: Vec<_> = others.iter().map(|(_, format)| format.render(&seen)).collect();
         for ((label, format), value) in others.iter().zip(values) {
             format.apply(label, value, row);
         }
@@ -74,7 +74,7 @@ impl Formats {
 
 impl Format {
     /// Renders the template. Returns `None` for a rename.
-    fn render(&mut self, seen: &Labelled<'_, '_>) -> Option<Result<Rendered, TemplateFailure>> {
+    fn render(&self, seen: &Labelled<'_, '_>) -> Option<Result<Rendered, TemplateFailure>> {
         let Format::Template(template) = self else { return None };
         let origin = template.only_label().and_then(|name| seen.labels.owned_origin(name));
         let mut value = String::new();

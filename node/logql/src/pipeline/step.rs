@@ -324,7 +324,7 @@ fn decolorize(run: &mut Run<'_>) {
     }
 }
 
-fn line_format(format: &mut LineFormat, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
+fn line_format(format: &LineFormat, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
     let mut out = std::mem::take(&mut run.scratch.text);
     out.clear();
     let rendered = format.render(&text(run), run.now, row, &mut out);

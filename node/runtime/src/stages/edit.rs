@@ -38,8 +38,8 @@ impl SetField {
     }
 
     /// Leaves the field as it is if the template fails.
-    pub(super) fn apply(&mut self, row: &mut Row<'_, '_>) {
-        if let Some(value) = render(&mut self.template, row, row.field(&self.field)) {
+    pub(super) fn apply(&self, row: &mut Row<'_, '_>) {
+        if let Some(value) = render(&self.template, row, row.field(&self.field)) {
             row.fields.insert(self.field.clone(), Some(value).filter(|value| !value.is_empty()));
         }
     }
@@ -50,7 +50,7 @@ impl Replace {
         Ok(Self { source: stage.source.clone(), regex: regex(&stage.expression)?, template: parse(&stage.replace)? })
     }
 
-    pub(super) fn apply(&mut self, row: &mut Row<'_, '_>) {
+    pub(super) fn apply(&self, row: &mut Row<'_, '_>) {
         let Some(text) = row.text(self.source.as_deref()).filter(|text| self.regex.is_match(text)) else { return };
         let (mut result, mut copied, mut fields) = (String::new(), 0, Vec::new());
         for (at, groups) in self.regex.captures_iter(text).enumerate() {
@@ -58,7 +58,7 @@ impl Replace {
                 // A group within a replaced one is gone.
                 let Some(group) = group.filter(|group| group.start() >= copied) else { continue };
                 let has_room = result.len() < text.len() + GROWTH_BYTES_MAX;
-                let value = has_room.then(|| render(&mut self.template, row, Some(group.as_str()))).flatten();
+                let value = has_room.then(|| render(&self.template, row, Some(group.as_str()))).flatten();
                 let value = value.unwrap_or_else(|| FALLBACK.to_owned());
                 result.extend([&text[copied..group.start()], &value]);
                 copied = group.end();
@@ -115,7 +115,7 @@ fn parse(template: &str) -> Result<Template, String> {
     Template::parse("stage", template).map_err(|error| error.to_string())
 }
 
-fn render(template: &mut Template, row: &Row<'_, '_>, value: Option<&str>) -> Option<String> {
+fn render(template: &Template, row: &Row<'_, '_>, value: Option<&str>) -> Option<String> {
     let mut output = String::new();
     template.render(&Scope { row, value }, &mut output).ok().map(|()| output)
 }

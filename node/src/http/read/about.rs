@@ -24,7 +24,7 @@ pub(in super::super) async fn format_query(
     request: HttpRequest,
 ) -> Result<Json<Value>, Refused> {
     let request = ReadRequest::read(&app, request).await?;
-    let expr = logql::parse(request.params.required("query")?).map_err(bad_request)?;
+    let expr = logql::parse_request(request.params.required("query")?).map_err(bad_request)?;
     Ok(Json(json!({ "status": "success", "data": logql::pretty(&expr) })))
 }
 

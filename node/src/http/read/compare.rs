@@ -161,7 +161,7 @@ fn by(params: &Params) -> Result<Option<String>, Refused> {
 }
 
 fn log_query(text: &str) -> Result<LogExpr, Refused> {
-    match logql::parse(text).map_err(bad_request)? {
+    match logql::parse_request(text).map_err(bad_request)? {
         Expr::Log(log) => Ok(log),
         Expr::Metric(_) => Err(Refused::bad_request("a comparison needs a log query, not a metric query")),
     }

@@ -108,7 +108,7 @@ async fn sample(
     query: &str,
     field: Option<&str>,
 ) -> Result<(BTreeSet<String>, Completeness), Refused> {
-    let Ok(Expr::Log(log)) = logql::parse(query) else { return Ok(Default::default()) };
+    let Ok(Expr::Log(log)) = logql::parse_request(query) else { return Ok(Default::default()) };
     let range = request.range(HOUR)?;
     let params = QueryParams { limit: SAMPLE_LINES, ..QueryParams::range(range.start, range.end, HOUR) };
     let (streams, completeness) = app.queries.read_streams(&request.scope, log, &params).await?;

@@ -113,7 +113,7 @@ async fn log_query(
         true => text.to_owned(),
         false => WordSearch::new(&app.queries, &request.scope, all_streams(), range).translate(text).await?.query,
     };
-    match logql::parse(&text).map_err(|error| bad_request(format!("parameter {name}: {error}")))? {
+    match logql::parse_request(&text).map_err(|error| bad_request(format!("parameter {name}: {error}")))? {
         Expr::Log(log) => Ok(log),
         Expr::Metric(_) => Err(bad_request(format!("parameter {name}: must be a log query, not a metric query"))),
     }

@@ -22,7 +22,7 @@ pub(in super::super) async fn patterns(
 ) -> Result<Response, Refused> {
     let request = ReadRequest::read(&app, request).await?;
     let query = request.params.required("query")?.to_owned();
-    if let Expr::Metric(_) = logql::parse(&query).map_err(bad_request)? {
+    if let Expr::Metric(_) = logql::parse_request(&query).map_err(bad_request)? {
         return Err(Refused::bad_request("parameter query: must be a log query, not a metric query"));
     }
     let range = request.range(HOUR)?;

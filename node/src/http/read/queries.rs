@@ -40,7 +40,7 @@ pub(in super::super) async fn query(State(app): State<SharedApp>, request: HttpR
 }
 
 fn parse(request: &ReadRequest) -> Result<Expr, Refused> {
-    logql::parse(request.params.required("query")?).map_err(bad_request)
+    logql::parse_request(request.params.required("query")?).map_err(bad_request)
 }
 
 async fn run_query(

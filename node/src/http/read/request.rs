@@ -75,7 +75,7 @@ impl ReadRequest {
 
     /// Returns the parameter `query`, which must be a log query.
     pub(super) fn log_query(&self) -> Result<LogExpr, Refused> {
-        match logmesh_logql::parse(self.params.required("query")?).map_err(bad_request)? {
+        match logmesh_logql::parse_request(self.params.required("query")?).map_err(bad_request)? {
             Expr::Log(log) => Ok(log),
             Expr::Metric(_) => Err(Refused::bad_request("parameter query: must be a log query, not a metric query")),
         }

@@ -114,7 +114,7 @@ fn parse_volume_query(request: &ReadRequest, range: TimeRange, step: Option<Dura
 /// Returns the selector and the labels in it. Returns `None` for `{}`, which selects all streams.
 fn selector(request: &ReadRequest) -> Result<Option<(String, Vec<String>)>, Refused> {
     let text = request.params.required("query")?;
-    let matcher = logql::parse_selector(text).map_err(bad_request)?;
+    let matcher = logql::RegexAllowance::default().parse_selector(text).map_err(bad_request)?;
     let mut names: Vec<String> = matcher.selector().matchers.iter().map(|matcher| matcher.name.clone()).collect();
     names.sort_unstable();
     names.dedup();

@@ -11,15 +11,25 @@ use std::str::Chars;
 
 /// Maximum repetitions in Go's dialect.
 const REPEATS_MAX: u32 = 1_000;
+/// Maximum cost of the classes of an expression. The `regex` crate expands them before it checks any size.
+const CLASSES_COST_MAX: usize = 32 << 20;
+/// The cost of a class such as `\pL`.
+const UNICODE_CLASS_COST: usize = 8 << 10;
+/// The cost of a class with most characters if the case is ignored. The crate then visits each character.
+const FOLDED_CLASS_COST: usize = 256 << 10;
 
-/// Translates an expression. Detects only errors that the `regex` crate would not report.
-pub(super) fn rewrite(pattern: &str) -> Result<String, String> {
+/// Translates an expression, and returns the cost of its classes: the bytes of an automaton that takes as long to compile.
+/// Detects only errors that the `regex` crate would not report.
+pub(super) fn rewrite(pattern: &str) -> Result<(String, usize), String> {
     let out = String::with_capacity(pattern.len() + 16);
-    let mut rewriter = Rewriter { rest: pattern.chars().peekable(), out, repeated: false };
+    let mut rewriter = Rewriter { rest: pattern.chars().peekable(), out, repeated: false, folds: false, cost: 0 };
     while let Some(c) = rewriter.rest.next() {
         rewriter.item(c)?;
     }
-    Ok(rewriter.out)
+    if rewriter.cost > CLASSES_COST_MAX {
+        return Err("too many large classes of characters".to_owned());
+    }
+    Ok((rewriter.out, rewriter.cost))
 }
 
 struct Rewriter<'p> {
@@ -27,6 +37,9 @@ struct Rewriter<'p> {
     out: String,
     /// Whether the last output was a repetition.
     repeated: bool,
+    /// Whether the flag `i` has appeared.
+    folds: bool,
+    cost: usize,
 }
 
 impl Rewriter<'_> {
@@ -104,7 +117,10 @@ impl Rewriter<'_> {
         }
         loop {
             match self.rest.next() {
-                Some(flag @ ('i' | 'm' | 's' | 'U' | '-')) => self.out.push(flag),
+                Some(flag @ ('i' | 'm' | 's' | 'U' | '-')) => {
+                    self.folds |= flag == 'i';
+                    self.out.push(flag);
+                }
                 Some(end @ (':' | ')')) => {
                     self.out.push(end);
                     return Ok(());
@@ -178,6 +194,7 @@ impl Rewriter<'_> {
     /// Translates the name of a Unicode class, which follows `\p` or `\P`: `L`, `{Greek}`, or `{^Greek}` for the
     /// complement.
     fn unicode_class(&mut self, mut negated: bool) {
+        self.cost += if self.folds { FOLDED_CLASS_COST / 4 } else { UNICODE_CLASS_COST };
         let braced = self.rest.next_if_eq(&'{').is_some();
         if braced && self.rest.next_if_eq(&'^').is_some() {
             negated = !negated;
@@ -243,7 +260,7 @@ impl Rewriter<'_> {
         if self.rest.next_if_eq(&'^').is_some() {
             self.out.push('^');
         }
-        let mut first = true;
+        let (mut first, mut has_range, start) = (true, false, self.out.len());
         loop {
             match self.rest.next() {
                 None => return Err("missing closing ]".to_owned()),
@@ -251,10 +268,12 @@ impl Rewriter<'_> {
                 Some(']') if !first => break,
                 Some('[') if self.named_class() => {}
                 Some('\\') if self.shorthand() => {}
-                Some(c) => self.range(c)?,
+                Some(c) => has_range = self.range(c).map(|()| true)?,
             }
             first = false;
         }
+        let has_complement = ["[^", "[:^", "\\P"].iter().any(|mark| self.out[start..].contains(mark));
+        self.cost += if self.folds && has_range && has_complement { FOLDED_CLASS_COST } else { 0 };
         self.out.push(']');
         Ok(())
     }
@@ -291,6 +310,7 @@ impl Rewriter<'_> {
         if high < low {
             return Err(format!("invalid character class range: {low}-{high}"));
         }
+        self.cost += if self.folds { (high as usize - low as usize) * FOLDED_CLASS_COST / char::MAX as usize } else { 0 };
         self.out.push('-');
         self.push_literal(high);
         Ok(())
@@ -331,7 +351,7 @@ mod tests {
             (r"\ba\B", r"(?-u:\b)a(?-u:\B)"),
         ];
         for (pattern, wanted) in cases {
-            assert_eq!(rewrite(pattern).as_deref(), Ok(wanted), "{pattern}");
+            assert_eq!(rewrite(pattern).map(|(translated, _)| translated).as_deref(), Ok(wanted), "{pattern}");
         }
     }
 

@@ -6,7 +6,7 @@ use regex_automata::MatchKind;
 use regex_automata::util::prefilter::Prefilter;
 use regex_syntax::hir::Look;
 
-use super::{Literals, REGEX_NESTING_MAX, RegexError, TextRegex, translate_regex};
+use super::{Literals, REGEX_NESTING_MAX, RegexError, TextRegex, translate};
 
 /// A regular expression with at least one named group.
 #[derive(Clone, Debug)]
@@ -25,8 +25,8 @@ pub struct GroupRegex {
 
 /// Compiles an expression with at least one named group.
 pub fn grouped(pattern: &str) -> Result<GroupRegex, RegexError> {
-    let translated = translate_regex(pattern)?;
-    let regex = TextRegex::new(pattern, &translated)?;
+    let (translated, cost) = translate(pattern)?;
+    let regex = TextRegex::new(pattern, &translated, cost)?;
     let named = |(at, name): (usize, Option<&str>)| name.map(|name| (at, name.to_owned()));
     let groups: Vec<(usize, String)> = regex.quick.capture_names().enumerate().filter_map(named).collect();
     if let Some((_, name)) = groups.iter().find(|(_, name)| name.contains(['.', '[', ']'])) {

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
+use std::sync::atomic::AtomicU64;
 
 use logmesh_base::time::Timestamp;
-use parking_lot::Mutex;
 
-use super::patterns::Patterns;
 use super::tree::{Dialect, Node, Program};
 use super::value::Value;
 use super::{TemplateError, TemplateFailure, TemplateRow, parser, render};
@@ -16,7 +15,6 @@ use super::{TemplateError, TemplateFailure, TemplateRow, parser, render};
 #[derive(Debug)]
 pub struct AlertTemplate {
     program: Program,
-    patterns: Mutex<Patterns>,
 }
 
 /// The data that the template of an alerting rule can access.
@@ -30,6 +28,8 @@ pub struct AlertData<'a> {
     pub external_url: &'a str,
     /// Answers the function `query`.
     pub queries: &'a dyn TemplateQueries,
+    /// Each execution adds its steps, with those for compiling regular expressions.
+    pub steps: &'a AtomicU64,
 }
 
 /// A series and its value at one time.
@@ -50,7 +50,7 @@ pub trait TemplateQueries: fmt::Debug {
 impl AlertTemplate {
     /// Parses a template. `name` identifies it in messages.
     pub fn parse(name: &'static str, text: &str) -> Result<Self, TemplateError> {
-        Ok(Self { program: parser::parse(name, text, Dialect::Alert)?, patterns: Mutex::default() })
+        Ok(Self { program: parser::parse(name, text, Dialect::Alert)? })
     }
 
     /// Returns whether the template may call the function `query`.
@@ -64,7 +64,7 @@ impl AlertTemplate {
             return Ok(text.clone());
         }
         let mut out = String::new();
-        let rendered = render::render(&self.program, &mut self.patterns.lock(), data, &mut out);
+        let rendered = render::render(&self.program, data, &mut out);
         rendered.map(|()| out).map_err(|error| self.program.failure(error))
     }
 }
@@ -155,7 +155,8 @@ mod tests {
         let sample =
             |host: &str, value| TemplateSample { labels: [("host".to_owned(), host.to_owned())].into(), value };
         let (queries, at) = (&vec![sample("b", 2.0), sample("a", 1.5)], Timestamp::from_nanos(1_500_000_000));
-        let data = AlertData { sample: &queries[0], at, external_url: "https://example.com/logs", queries };
+        let steps = &AtomicU64::default();
+        let data = AlertData { sample: &queries[0], at, external_url: "https://example.com/logs", queries, steps };
         for (text, expected) in [
             (r#"{{ range query "q" | sortByLabel "host" }}{{ .Labels.host }}={{ .Value }} {{ end }}"#, "a=1.5 b=2 "),
             (r#"{{ with query "q" | first }}{{ label "host" . }} {{ value . }}{{ end }}"#, "b 2"),

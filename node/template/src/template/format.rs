@@ -10,9 +10,11 @@ use super::{OUTPUT_BYTES_MAX, arguments::CallError};
 pub(super) use float::{shortest, write as write_float};
 use verb::{Spec, Verb};
 
-/// Appends a value as formatted by `%v`.
+/// Appends a value as formatted by `%v`, unless the text is already too long.
 pub(super) fn print(value: &Value<'_>, out: &mut String) {
     match value {
+        // Lists and maps share their parts, so their text can be far larger than their memory.
+        _ if out.len() > OUTPUT_BYTES_MAX => {}
         Value::Nil => out.push_str("<nil>"),
         Value::Bool(flag) => out.push_str(if *flag { "true" } else { "false" }),
         Value::Int(value, _) => write!(out, "{value}").expect("writing to a string never fails"),

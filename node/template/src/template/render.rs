@@ -1,10 +1,12 @@
 //! Executes the tree of a template for one row.
 
+use std::borrow::Cow;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use super::arguments::{Arguments, CallError};
 use super::functions::Function;
-use super::patterns::Patterns;
+use super::patterns::PATTERNS;
 use super::scope::Scope;
 use super::tree::{Branch, Command, Node, Operand, OperandKind, Pipe, Program, RenderError, Span};
 use super::value::Value;
@@ -12,17 +14,18 @@ use super::{OUTPUT_BYTES_MAX, TEMPLATE_NESTING_MAX, TemplateRow};
 use super::{alert, format};
 
 /// Appends the output of a template to `out`.
-pub(super) fn render(
-    program: &Program,
-    patterns: &mut Patterns,
-    row: &dyn TemplateRow,
-    out: &mut String,
-) -> Result<(), RenderError> {
-    let (dot, mut variables) = row.alert().map_or((Value::Row(row), Vec::new()), alert::root);
-    variables.push(("$", dot.clone()));
-    let mut render = Render { program, scope: Scope::new(row, patterns), start: out.len(), out, variables, depth: 0 };
-    render.nodes(&program.body, &dot)?;
-    Ok(())
+pub(super) fn render(program: &Program, row: &dyn TemplateRow, out: &mut String) -> Result<(), RenderError> {
+    PATTERNS.with_borrow_mut(|patterns| {
+        let (dot, mut variables) = row.alert().map_or((Value::Row(row), Vec::new()), alert::root);
+        variables.push(("$", dot.clone()));
+        let (scope, start) = (Scope::new(row, patterns), out.len());
+        let mut render = Render { program, scope, start, out, variables, depth: 0 };
+        let rendered = render.nodes(&program.body, &dot).map(drop);
+        if let Some(alert) = row.alert() {
+            alert.steps.fetch_add(render.scope.work(), Ordering::Relaxed);
+        }
+        rendered
+    })
 }
 
 struct Render<'a, 'o> {
@@ -90,6 +93,14 @@ impl<'a> Render<'a, '_> {
         self.scope.step(bytes).or_else(|mistake| match mistake {
             CallError::Calling(message) | CallError::Argument { message, .. } => error(span, message),
         })
+    }
+
+    /// Counts the bytes that the copy of a value has taken.
+    fn count_copy(&mut self, span: Span, value: &Value<'a>) -> Rendered<()> {
+        match value {
+            Value::Text(Cow::Owned(text)) if text.len() > FREE_COPY_BYTES_MAX => self.step(span, text.len()),
+            _ => Ok(()),
+        }
     }
 
     fn write(&mut self, text: &str, span: Span) -> Rendered<()> {
@@ -177,6 +188,7 @@ impl<'a> Render<'a, '_> {
         for (key, item) in items {
             looped = true;
             self.step(branch.pipe.span, 0)?;
+            self.count_copy(branch.pipe.span, &key).and(self.count_copy(branch.pipe.span, &item))?;
             match &*branch.pipe.variables {
                 [] => {}
                 [name] => self.set_loop_variable(branch, name, item.clone()),
@@ -282,7 +294,7 @@ impl<'a> Render<'a, '_> {
     }
 
     fn operand(&mut self, operand: &'a Operand, dot: &Value<'a>) -> Rendered<Value<'a>> {
-        Ok(match &operand.kind {
+        let value = match &operand.kind {
             OperandKind::Dot => dot.clone(),
             OperandKind::Nil => Value::Nil,
             OperandKind::Bool(flag) => Value::Bool(*flag),
@@ -310,7 +322,11 @@ impl<'a> Render<'a, '_> {
                 }
                 self.run(function, operand.span, &[], &[])?
             }
-        })
+        };
+        if matches!(operand.kind, OperandKind::Dot | OperandKind::Field(_) | OperandKind::Variable(..) | OperandKind::Chain(..)) {
+            self.count_copy(operand.span, &value)?;
+        }
+        Ok(value)
     }
 
     fn variable(&self, span: Span, name: &str) -> Rendered<Value<'a>> {
@@ -423,3 +439,6 @@ fn printed(value: &Value<'_>) -> String {
     format::print(value, &mut text);
     text
 }
+
+/// Maximum length of a text whose copy counts no steps of its own.
+const FREE_COPY_BYTES_MAX: usize = 256;

@@ -3,6 +3,7 @@
 use super::arguments::CallError;
 use super::patterns::Patterns;
 use super::{STEPS_MAX, TemplateRow};
+use crate::interrupt::{Interrupt, Interrupted};
 
 /// The context of a function call.
 #[derive(Debug)]
@@ -11,23 +12,32 @@ pub(super) struct Scope<'a, 'p> {
     /// The cache of regular expressions.
     pub(super) patterns: &'p mut Patterns,
     steps: u64,
+    /// What the cache had spent before this execution.
+    spent_before: u64,
 }
 
 impl<'a, 'p> Scope<'a, 'p> {
     /// Starts an execution.
     pub(super) fn new(row: &'a dyn TemplateRow, patterns: &'p mut Patterns) -> Self {
-        Self { row, patterns, steps: 0 }
+        Self { row, spent_before: patterns.spent, patterns, steps: 0 }
     }
 
-    /// Counts a step that reads or writes this many bytes. Fails if the limit is exceeded.
+    /// Counts a step that reads or writes this many bytes. Fails if the limit is exceeded, or the work was cancelled.
     pub(super) fn step(&mut self, bytes: usize) -> Result<(), CallError> {
         self.steps += 1 + (bytes / BYTES_PER_STEP) as u64;
         if self.steps > STEPS_MAX {
             return Err(CallError::Calling(format!("the template takes more than {STEPS_MAX} steps")));
         }
-        Ok(())
+        if Interrupt::is_raised_here() { Err(CallError::Calling(Interrupted.to_string())) } else { Ok(()) }
+    }
+
+    /// Returns the steps so far, and those that take as long as the expressions took to compile.
+    pub(super) fn work(&self) -> u64 {
+        self.steps + (self.patterns.spent - self.spent_before) / COST_PER_STEP
     }
 }
 
 /// Number of bytes that count as one step.
 const BYTES_PER_STEP: usize = 64;
+/// The cost of a regular expression that counts as one step.
+const COST_PER_STEP: u64 = 4;

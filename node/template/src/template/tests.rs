@@ -48,7 +48,7 @@ impl TemplateRow for Row {
 }
 
 fn render(text: &str) -> Result<String, String> {
-    let mut template = Template::parse("line", text).map_err(|error| error.to_string())?;
+    let template = Template::parse("line", text).map_err(|error| error.to_string())?;
     let mut out = "before ".to_owned();
     let rendered = template.render(&Row, &mut out);
     let again = {

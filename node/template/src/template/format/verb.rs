@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::float;
+use crate::template::OUTPUT_BYTES_MAX;
 use crate::template::value::{Value, row_pairs};
 
 /// The flags, width and precision before a verb.
@@ -48,6 +49,8 @@ impl Verb {
 
     fn value(self, value: &Value<'_>, out: &mut String) {
         match (self.verb, value) {
+            // The width applies to each item of a list. The caller refuses such a long text.
+            _ if out.len() > OUTPUT_BYTES_MAX => {}
             (_, Value::Nil) => out.push_str(if self.spec.source { "interface {}(nil)" } else { "<nil>" }),
             ('t' | 'v', Value::Bool(flag)) => self.pad(if *flag { "true" } else { "false" }, out),
             ('d', Value::Named(_, value, _)) => self.integer(*value, out),

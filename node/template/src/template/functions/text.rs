@@ -1,6 +1,7 @@
 //! Functions on text. Counts and positions refer to characters.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
@@ -197,8 +198,12 @@ pub(super) fn trim<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> Call
 }
 
 fn in_set(set: &str) -> impl Fn(char) -> bool {
-    move |c| set.contains(c)
+    let indexed = (set.len() > SEARCHED_SET_BYTES_MAX).then(|| BTreeSet::from_iter(set.chars()));
+    move |c| indexed.as_ref().map_or_else(|| set.contains(c), |indexed| indexed.contains(&c))
 }
+
+/// Maximum size of a set of characters that is searched from its start for each character.
+const SEARCHED_SET_BYTES_MAX: usize = 256;
 
 pub(super) fn trim_all<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> CallResult<'a> {
     text(values.text(1)?.trim_matches(in_set(values.text(0)?)).to_owned())

@@ -11,7 +11,7 @@ use crate::template::{OUTPUT_BYTES_MAX, TEMPLATE_BYTES_MAX, TEMPLATE_NESTING_MAX
 
 /// Executes a template and returns the error, if any.
 fn run(text: &str) -> Option<String> {
-    let mut template = match Template::parse("line", text) {
+    let template = match Template::parse("line", text) {
         Ok(template) => template,
         Err(error) => return Some(error.to_string()),
     };
@@ -148,6 +148,10 @@ fn every_execution_is_limited() {
             "{{ range 9999 }}{{ $x := repeat 1000000 \"x\" | upper }}{{ end }}",
             "the template takes more than 200000 steps",
         ),
+        ("{{ $x := repeat 999999 `x` }}{{ range 99 }}{{ $y := $x }}{{ end }}", "more than 200000 steps"),
+        ("{{ printf `%999999v` (fromJson (print `[` (repeat 99999 `1,`) `1]`)) }}", "more than 1048576 bytes"),
+        ("{{ count (repeat 300000 `\\pL`) `` }}", "the regular expression has more than 65536 bytes"),
+        ("{{ range 99 }}{{ trimAll (print (repeat 999999 `x`) `y`) (repeat 999999 `y`) }}{{ end }}", "200000 steps"),
         ("{{ printf \"%999999d%999999d\" 1 1 }}", "the value has more than 1048576 bytes"),
         ("{{ alignLeft 99999999999 \"x\" }}", "the value has more than 1048576 bytes"),
         ("{{ indent 1000000 \"x\\ny\" }}", "the value has more than 1048576 bytes"),
@@ -170,6 +174,13 @@ fn every_execution_is_limited() {
         assert!(failure.contains(message), "{text}: {failure}");
         assert!(began.elapsed() < Duration::from_secs(5), "{text} takes {:?}", began.elapsed());
     }
+}
+
+#[test]
+fn a_cancelled_execution_ends() {
+    let interrupt = crate::Interrupt::default();
+    interrupt.raise();
+    assert!(interrupt.within(|| run("{{ range 9 }}{{ end }}")).is_some_and(|error| error.ends_with("was cancelled")));
 }
 
 #[test]
