@@ -1,5 +1,6 @@
 //! Finds the separator and the header of a CSV file in its beginning, and reads its records.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
@@ -44,7 +45,11 @@ impl Layout {
     /// `chosen` has the lines of the header, if the user has named them.
     pub(super) fn of(head: &[u8], chosen: &[u64]) -> io::Result<Self> {
         let separator = separator(head, chosen);
-        let head = Head::new(rows(head, separator, chosen));
+        let rows = rows(head, separator, chosen);
+        if let Some(row) = rows.iter().find(|row| row.cells.len() > COLUMNS_MAX) {
+            return Err(io::Error::other(format!("line {} has more than {COLUMNS_MAX} columns", row.line)));
+        }
+        let head = Head::new(rows);
         let header = if chosen.is_empty() { head.find_header()? } else { head.rows_at(chosen)? };
         let (first, last) = (header[0].line, header[header.len() - 1].line);
         let mut notes = Vec::new();
@@ -62,7 +67,7 @@ impl Layout {
             notes
                 .push(format!("the values are read after line {last_line}, which has texts in all columns of numbers"));
         }
-        let mut names = joined(&header);
+        let mut names = joined(&header)?;
         // R's `write.table` has no cell above the names of the rows.
         let has_more = |row: &Row| row.cells.len() == names.len() + 1 && !row.cell(names.len()).is_empty();
         if head.rows.iter().filter(|row| row.line > last_line).all(has_more) {
@@ -169,10 +174,10 @@ impl Head {
     /// Returns whether a row has texts where the others have numbers. A single one may be a value such as `unknown`.
     fn has_names(&self, row: &Row) -> bool {
         let cells = Vec::from_iter(self.above_numbers(row));
-        let is_usual =
-            |cell: &str| self.rows.iter().any(|it| it.line > row.line && it.cells.iter().any(|it| it == cell));
+        let later = self.rows.iter().filter(|it| it.line > row.line).flat_map(|it| &it.cells);
+        let usual = LazyCell::new(|| BTreeSet::from_iter(later));
         let is_name =
-            |cell: &&str| !cell.starts_with(|c: char| c.is_ascii_digit()) && !is_number(cell) && !is_usual(cell);
+            |cell: &&str| !cell.starts_with(|c: char| c.is_ascii_digit()) && !is_number(cell) && !usual.contains(cell);
         !cells.is_empty() && cells.iter().all(is_name) && !row.is_comment(self.width)
     }
 
@@ -238,14 +243,23 @@ fn usual_width(rows: &[Row]) -> (usize, usize) {
 }
 
 /// Returns the names of the columns. An empty cell above a name continues the merged cell on its left.
-fn joined(header: &[Row]) -> Vec<String> {
+fn joined(header: &[Row]) -> io::Result<Vec<String>> {
     let (last, upper) = header.split_last().expect("a header has a row");
+    let (mut merged, mut bytes) = (vec![""; upper.len()], 0);
     let name = |column: usize| {
-        let reach = if last.cell(column).is_empty() { column } else { 0 };
-        let groups = upper.iter().filter_map(|row| (reach..=column).map(|at| row.cell(at)).rfind(|it| !it.is_empty()));
+        let above = Vec::from_iter(upper.iter().map(|row| row.cell(column)));
+        merged.iter_mut().zip(&above).filter(|(_, cell)| !cell.is_empty()).for_each(|(group, cell)| *group = cell);
+        let groups = if last.cell(column).is_empty() { &above } else { &merged }.iter().copied();
         // pandas gives this name to the index of a file that it has read.
         let parts = groups.chain([last.cell(column)]).filter(|part| !part.is_empty() && !part.starts_with("Unnamed: "));
-        Vec::from_iter(parts.map(|part| part.trim_start_matches("# "))).join("_")
+        let name = Vec::from_iter(parts.map(|part| part.trim_start_matches("# "))).join("_");
+        bytes += name.len();
+        if bytes > NAMES_BYTES_MAX {
+            return Err(io::Error::other(format!(
+                "the joined names take more than {NAMES_BYTES_MAX} bytes; check --header"
+            )));
+        }
+        Ok(name)
     };
     (0..header.iter().map(|row| row.cells.len()).max().unwrap_or_default()).map(name).collect()
 }
@@ -256,3 +270,7 @@ fn is_value(cell: &str) -> bool {
 
 /// Maximum rows from which the layout is recognised.
 const HEAD_ROWS: usize = 100;
+/// Maximum columns, twice as many as in Excel. Each is compared with all others.
+const COLUMNS_MAX: usize = 32_768;
+/// Maximum size of the names of all columns. A merged cell is part of many names.
+const NAMES_BYTES_MAX: usize = 4 << 20;

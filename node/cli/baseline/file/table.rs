@@ -75,7 +75,8 @@ impl Table {
             self.layout.notes.push(format!("line {line} {SHORT}"));
         }
         let bytes = || row.filled().map(|(column, cell)| names[column].len() + cell.len() + r#""":"","#.len()).sum();
-        self.sample.add(|| (bytes(), row.clone()));
+        // Empty cells and spaces take memory, too.
+        self.sample.add(|| (usize::max(bytes(), row.cells.len() + row.cells.as_slice().len()), row.clone()));
         Ok(())
     }
 }

@@ -149,3 +149,11 @@ fn a_long_file_is_sampled_from_all_its_parts() {
     assert_eq!((rows, lines.matches(&text).count(), notes.len()), (20_000, ROWS_MAX, 0));
     assert!((4_800..5_200).contains(&lines.matches('2').count()));
 }
+
+#[test]
+fn a_header_cannot_take_much_time_or_memory() {
+    refuse("a,".repeat(40_000), "more than 32768 columns");
+    let header = format!("{}{}\n{}\n", "g".repeat(9_000), ",".repeat(999), ["a"; 1000].join(","));
+    let error = contents(header.as_bytes(), "--header 1,2").unwrap_err().to_string();
+    assert!(error.contains("the joined names take more than"), "{error}");
+}
