@@ -1,5 +1,6 @@
 //! Alerting and recording rules, from the rule file to the receiver.
 
+mod bounds;
 mod conditions;
 mod delivery;
 mod examples;

@@ -323,6 +323,7 @@ const RUNTIME_MODULES: Uses = &[
     ("facts", &[]),
     ("jobs", &[]),
     ("stages", &[]),
+    ("yaml", &[]),
     ("config", &["stages"]),
     ("tls", &["config", "jobs"]),
     ("metrics", &["jobs"]),

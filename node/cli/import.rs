@@ -49,7 +49,7 @@ impl Import {
         let Some(path) = self.file else { return self.loki.run() };
         let file = path.display();
         let unreadable = |source| Failure::File { what: format!("cannot read {file}"), source };
-        let bytes = std::fs::read(&path).map_err(unreadable)?;
+        let bytes = logmesh::config::read_bytes(&path).map_err(unreadable)?;
         let translation = Translation::of(&bytes).map_err(|why| Failure::Usage(format!("{file} {why}")))?;
         io::stdout().write_all(print::to_toml(&translation.settings, &translation.notes).as_bytes())?;
         translation.notes.warnings.iter().for_each(|warning| warn(&printable(warning)));
@@ -64,6 +64,7 @@ impl Translation {
         let config = documents.iter().find(|config| items(&config["scrape_configs"]).any(Yaml::is_hash));
         let config =
             config.ok_or("has no scrape_configs at its top level, so it is not a configuration of Promtail")?;
+        scrapes::check_size(&config["scrape_configs"])?;
         let settings = Settings { sources: Vec::new(), ..Settings::default() };
         let mut translation = Self { settings, notes: Notes::default() };
         if documents.iter().filter(|document| document.is_hash()).count() > 1 {

@@ -16,9 +16,9 @@ pub mod snapshot;
 mod transfer;
 mod views;
 
-pub use logmesh_alerts::rule::file::{Namespaced, RuleError, RuleErrors, read_rule_file};
+pub use logmesh_alerts::rule::file::{Namespaced, RuleError, RuleErrors, read_rule_file, read_saved_rules};
 pub use logmesh_api as api;
 pub use logmesh_query::wait_for_searches;
 pub use logmesh_runtime::tls::{Connector, TlsError};
-pub use logmesh_runtime::{config, stages};
+pub use logmesh_runtime::{config, stages, yaml};
 pub use shell::{Ended, ReplaceError, RunError, TOKEN_FILE, find_lost, run, wait_for_signal};

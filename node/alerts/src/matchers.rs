@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use logmesh_logql::{StreamMatcher, parse_selector};
+use logmesh_logql::{ParseError, RegexAllowance, StreamMatcher, parse_selector};
 
 use super::alert::Pairs;
 
@@ -13,6 +13,15 @@ pub(crate) struct Matchers(StreamMatcher);
 impl Matchers {
     /// Parses a selector, whose braces and quotes are optional. Text without an operator is the name of a rule.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        Self::parse_with(text, parse_selector)
+    }
+
+    /// The same for matchers that are not stored yet. All nodes will keep their regular expressions compiled.
+    pub(crate) fn parse_new(text: &str) -> Result<Self, String> {
+        Self::parse_with(text, |text| RegexAllowance::new(REGEXES_COST_MAX).parse_selector(text))
+    }
+
+    fn parse_with(text: &str, parse_selector: fn(&str) -> Result<StreamMatcher, ParseError>) -> Result<Self, String> {
         let text = text.trim();
         let parsed = if text.starts_with('{') {
             parse_selector(text)
@@ -53,6 +62,8 @@ fn quote(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
+/// Maximum cost of the regular expressions of new matchers.
+const REGEXES_COST_MAX: usize = 1 << 20;
 const ADVICE: &str = r#"write matchers like {alertname="HighErrors", host=~"web.*"}"#;
 
 #[cfg(test)]
@@ -73,5 +84,7 @@ mod tests {
         ] {
             assert_eq!(Matchers::parse(text).ok().map(|found| found.to_string()).as_deref(), expected, "{text}");
         }
+        let large = format!("{{{}}}", r"a=~`(?i)[\W_]`,".repeat(5));
+        assert!(Matchers::parse(&large).is_ok() && Matchers::parse_new(&large).is_err());
     }
 }

@@ -3,6 +3,7 @@
 
 mod periods;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_api::alerts::preview::{self as api, Preview, RulePreview};
@@ -45,13 +46,13 @@ impl<'a> Replay<'a> {
     /// Returns when each alerting rule would have fired. `late_max` is the setting `alerts.late_max`. A rule that fails
     /// has the error in its result.
     pub async fn run(mut self, mut group: Group, late_max: Duration) -> (Preview, Completeness) {
-        let mut rules = Vec::new();
+        let (mut rules, bytes) = (Vec::new(), Arc::default());
         for mut rule in std::mem::take(&mut group.rules).into_iter().filter(|rule| rule.is_alert) {
             // Annotations do not decide when an alert fires, and their templates can make queries.
             rule.annotations.clear();
             let (name, offset) = (rule.name.clone(), group.offset_of(&rule, late_max));
             let step = self.step(&rule, group.interval);
-            let periods = Periods::new(rule, group.limit);
+            let periods = Periods::new(rule, group.limit, Arc::clone(&bytes));
             let error = self.replay(&periods, step, offset).await.err();
             let (periods, step) = (periods.take(), step.as_secs_f64());
             rules.push(RulePreview { name, step, periods, truncated: error.is_some(), error });
@@ -92,7 +93,7 @@ impl<'a> Replay<'a> {
                 |_| stopped(format!("it has taken {}; test fewer rules or a shorter time", show_duration(TIME_MAX)));
             match timeout_at(self.deadline, self.read(periods.rule(), times.before(offset))).await.map_err(late)? {
                 Ok(results) => {
-                    let last = self.apply(periods, results, times).await?;
+                    let last = timeout_at(self.deadline, self.apply(periods, results, times)).await.map_err(late)??;
                     if last == end {
                         return Ok(());
                     }

@@ -3,8 +3,8 @@
 mod absence;
 mod compile;
 pub mod file;
-mod yaml;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_api::alerts::groups::GroupSpec;
@@ -42,11 +42,18 @@ pub struct Rule {
     /// The field `for`.
     pub(crate) hold: Duration,
     pub(crate) keep_firing_for: Duration,
-    /// The labels of the group and of the rule, as they were written.
-    pub(crate) labels: Pairs,
-    /// The same labels as templates. Empty for a recording rule.
-    pub(super) label_templates: Vec<(String, AlertTemplate)>,
+    own_labels: Labels,
+    /// All rules of a group share them, so that its memory follows its size.
+    group_labels: Arc<Labels>,
     pub(super) annotations: Vec<(String, AlertTemplate)>,
+}
+
+/// The labels of a group or a rule.
+#[derive(Debug, Default)]
+struct Labels {
+    written: Pairs,
+    /// Empty if no alert has the labels.
+    templates: Vec<(String, AlertTemplate)>,
 }
 
 impl Group {
@@ -127,7 +134,18 @@ impl Rule {
 
     /// Returns the templates of the labels and the annotations.
     pub(super) fn templates(&self) -> impl Iterator<Item = &AlertTemplate> {
-        self.label_templates.iter().chain(&self.annotations).map(|(_, template)| template)
+        self.label_templates().chain(&self.annotations).map(|(_, template)| template)
+    }
+
+    /// Returns the labels of the group and of the rule, as they were written. Later ones replace earlier ones.
+    pub(super) fn labels(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.group_labels.written.iter().chain(&self.own_labels.written)
+    }
+
+    /// Returns the labels of an alert as templates.
+    pub(super) fn label_templates(&self) -> impl Iterator<Item = &(String, AlertTemplate)> {
+        let is_inherited = |(name, _): &&(String, _)| self.is_alert && !self.own_labels.written.contains_key(name);
+        self.group_labels.templates.iter().filter(is_inherited).chain(&self.own_labels.templates)
     }
 }
 

@@ -21,11 +21,13 @@ use std::time::Duration;
 use futures::FutureExt;
 use logmesh_api::alerts::states::GroupStatus;
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::CancelOnDrop;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::AlertSettings;
 use logmesh_runtime::jobs::Outcome;
 use logmesh_runtime::policies::PolicyTable;
+use logmesh_template::Interrupt;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -172,7 +174,7 @@ impl Ruler {
 
     /// Evaluates a group, and returns its next state.
     async fn take_turn(self: Arc<Self>, turn: Turn) -> Vec<u8> {
-        let Some(group) = self.catalog().get(&turn.key) else { return turn.state };
+        let Some(group) = self.compile(&turn.key).await else { return turn.state };
         let (key, receivers) = (group.stored.key(), &self.parts.receivers);
         let mut state = self.recall(&group, &turn);
         for rule in state.align(&group.stored.spec) {
@@ -198,6 +200,28 @@ impl Ruler {
             self.end_removed_groups(&self.catalog(), turn.at);
         }
         bytes
+    }
+
+    /// Compiles a group and returns it. Begins again if the group is replaced meanwhile.
+    async fn compile(&self, id: &str) -> Option<Arc<Loaded>> {
+        let mut policies = self.parts.policies.clone();
+        loop {
+            let group = self.catalog().get(id)?;
+            let replaced = async { while policies.changed().await.is_ok() && self.is_current(&group) {} };
+            let is_compiled = tokio::select! {
+                biased;
+                _ = group.compiled() => true,
+                () = replaced => self.is_current(&group),
+            };
+            if is_compiled {
+                return Some(group);
+            }
+        }
+    }
+
+    /// Returns whether a group is neither removed nor replaced.
+    fn is_current(&self, group: &Loaded) -> bool {
+        self.catalog().get(&group.id).is_some_and(|present| std::ptr::eq(&*present, group))
     }
 
     /// Returns the state with which a turn begins, and tells the receivers what was already sent.
@@ -289,9 +313,15 @@ fn is_recent(at: Timestamp, interval: Duration, now: Timestamp) -> bool {
     now <= at.saturating_add(2 * interval + TAKEOVER_MAX)
 }
 
-/// Runs work that can take long on another thread. Its panic becomes that of the caller.
+/// Runs work that can take long on another thread. Its panic becomes that of the caller. The work is interrupted when the
+/// future is dropped, as when its group is removed or the node stops.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+    let interrupt = Interrupt::default();
+    let _cancel = CancelOnDrop::new(interrupt.clone());
+    match tokio::task::spawn_blocking(move || interrupt.within(work))
+        .await
+        .map_err(tokio::task::JoinError::try_into_panic)
+    {
         Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down.

@@ -57,7 +57,7 @@ impl Silences {
 /// Returns the silence that `new` asks for. `owner` has the fields that depend on the client.
 pub fn define(new: &NewSilence, owner: Silence, now: Timestamp) -> Result<Silence, SilenceError> {
     let invalid = |field: &str, why: String| SilenceError::Invalid(format!("{field}: {why}"));
-    let matchers = Matchers::parse(&new.matchers).map_err(|why| invalid("matchers", why))?.to_string();
+    let matchers = Matchers::parse_new(&new.matchers).map_err(|why| invalid("matchers", why))?.to_string();
     let duration = new.duration.as_deref().map_or(Ok(DURATION_DEFAULT), parse_duration);
     let duration = duration.map_err(|why| invalid("duration", why))?;
     if duration.is_zero() || duration > DURATION_MAX {

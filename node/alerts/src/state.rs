@@ -2,6 +2,7 @@
 //! does. This module must not do I/O or read a clock.
 
 mod expand;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,10 +11,12 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
 use logmesh_query::Quoted;
+use logmesh_template::Interrupted;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 pub(crate) use self::expand::Answers;
+pub(crate) use self::usage::{GroupBytes, Usage, bytes_of};
 use super::alert::{Alert, Observation, Pairs};
 use super::rule::Rule;
 
@@ -61,6 +64,7 @@ pub(crate) struct Context<'a> {
     pub(crate) answers: &'a Answers,
     /// The names of nodes, for the annotation of incomplete answers.
     pub(crate) names: &'a BTreeMap<NodeId, String>,
+    pub(crate) usage: &'a Usage,
 }
 
 /// An alert that has entered another phase.
@@ -90,6 +94,14 @@ pub(crate) enum StepError {
     Limit { limit: usize, count: usize },
     #[error("the labels and annotations of all alerts take more than {0} bytes; shorten them, or aggregate the series")]
     TooLarge(usize),
+    #[error(
+        "the labels and annotations of the group's results take more than {0} bytes; shorten them, or split the group"
+    )]
+    GroupTooLarge(usize),
+    #[error("the templates of the group take more than {0} steps; simplify them, or split the group")]
+    Steps(u64),
+    #[error(transparent)]
+    Cancelled(#[from] Interrupted),
 }
 
 impl RuleState {
@@ -120,6 +132,7 @@ impl RuleState {
         }
         next.sort_by_key(|tracked| std::cmp::Reverse(tracked.alert.resolved_at.unwrap_or(Timestamp::MAX)));
         next.truncate(count + RESOLVED_MAX);
+        next.retain(|tracked| tracked.series.is_some() || context.usage.absent.add(tracked.bytes()).is_ok());
         next.sort_by(|one, other| one.alert.labels.cmp(&other.alert.labels));
         self.tracked = next;
         Ok(step.changes)
@@ -250,6 +263,10 @@ impl Tracked {
     /// Returns whether the alert is pending or firing.
     pub(super) fn is_active(&self) -> bool {
         self.alert.resolved_at.is_none()
+    }
+
+    fn bytes(&self) -> usize {
+        bytes_of(self.alert.labels.iter().chain(&self.alert.annotations))
     }
 
     fn refreshed(mut self, fresh: Self) -> Self {

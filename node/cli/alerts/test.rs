@@ -1,6 +1,5 @@
 //! `logmesh alerts test`: shows when rules would have fired.
 
-use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
@@ -10,12 +9,13 @@ use jiff::tz::TimeZone;
 use logmesh::api::alerts::groups::{GROUPS_PATH, GroupSpec};
 use logmesh::api::alerts::preview::{PREVIEW_PATH, Period, Preview, RulePreview};
 use logmesh::config::{parse_duration, show_duration};
-use logmesh::read_rule_file;
+use logmesh::{read_rule_file, read_saved_rules};
 
 use super::super::node_names::warn_with_names;
 use super::super::output::{human_count, human_duration, printable, table, warn};
 use super::super::query::{ANSWER_TIMEOUT, Waiting};
 use super::super::{Exit, Failure};
+use super::files::read_bytes;
 use super::place::{Place, Ruler};
 
 /// Evaluates rules in the past.
@@ -56,8 +56,7 @@ impl Test {
 
     fn read_file(&self) -> Result<Vec<GroupSpec>, Failure> {
         let name = printable(&self.rules);
-        let bytes =
-            fs::read(&self.rules).map_err(|source| Failure::File { what: format!("cannot read {name}"), source })?;
+        let bytes = read_bytes(Path::new(&self.rules))?;
         let groups = read_rule_file(&bytes).map_err(|errors| Failure::NotDone(format!("{name}: {errors}")))?;
         Ok(groups.into_iter().map(|found| found.group).collect())
     }
@@ -66,7 +65,7 @@ impl Test {
     fn find_saved(&self, ruler: &Ruler) -> Result<Vec<GroupSpec>, Failure> {
         let answer = ruler.get(GROUPS_PATH, &[])?;
         let saved =
-            read_rule_file(&answer.body).map_err(|errors| Failure::NotDone(format!("the saved rules: {errors}")))?;
+            read_saved_rules(&answer.body).map_err(|errors| Failure::NotDone(format!("the saved rules: {errors}")))?;
         let mut groups: Vec<GroupSpec> = saved.into_iter().map(|found| found.group).collect();
         for group in groups.iter_mut().filter(|group| group.name != self.rules) {
             group.rules.retain(|rule| rule.name() == self.rules);

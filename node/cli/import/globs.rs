@@ -3,10 +3,13 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use glob::{MatchOptions, Pattern};
+use glob::Pattern;
 
 /// Returns globs that together match the same paths.
 pub(super) fn translate(glob: &str) -> Result<Vec<String>, String> {
+    if glob.len() > GLOB_BYTES_MAX {
+        return Err(format!("it has more than {GLOB_BYTES_MAX} bytes"));
+    }
     let (mut waiting, mut done) = (vec![tokens(glob)?], Vec::new());
     for _ in 0..STEPS_MAX {
         let Some(tokens) = waiting.pop() else { return Ok(done) };
@@ -20,9 +23,27 @@ pub(super) fn translate(glob: &str) -> Result<Vec<String>, String> {
 
 /// Returns whether the translated glob `wide` matches the paths of `narrow`. Misses globs that only overlap.
 pub(super) fn covers(wide: &str, narrow: &str) -> bool {
-    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
     let may_cover = wide.contains("**") || !narrow.contains("**");
-    wide == narrow || (may_cover && Pattern::new(wide).is_ok_and(|wide| wide.matches_with(narrow, options)))
+    wide == narrow || (may_cover && matches(wide, narrow))
+}
+
+/// Compares one component at a time. Given a whole path, [`Pattern`] takes exponential time in the number of stars.
+fn matches(glob: &str, path: &str) -> bool {
+    let names = Vec::from_iter(path.split('/'));
+    // The numbers of names that the parts so far can match, in ascending order.
+    let mut counts = vec![0];
+    for part in glob.split('/') {
+        let Some(&least) = counts.first() else { return false };
+        if part == "**" {
+            counts = Vec::from_iter(least..=names.len());
+            continue;
+        }
+        let pattern = part.contains(['*', '?', '[']).then(|| Pattern::new(part).unwrap_or_default());
+        let is_match = |name: &&str| pattern.as_ref().map_or(*name == part, |pattern| pattern.matches(name));
+        counts.retain(|count| names.get(*count).is_some_and(is_match));
+        counts.iter_mut().for_each(|count| *count += 1);
+    }
+    counts.last() == Some(&names.len())
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -127,3 +148,5 @@ impl Token {
 
 /// Maximum globs that one can become, including the intermediate ones.
 const STEPS_MAX: usize = 2000;
+/// Maximum length of a glob, as of a path in Linux. Each alternative is a copy of it.
+const GLOB_BYTES_MAX: usize = 4096;

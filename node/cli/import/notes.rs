@@ -12,6 +12,8 @@ use super::yaml::{entries, is_set, scalar};
 pub(super) struct Notes {
     /// The differences that affect records, each once.
     pub(super) warnings: Vec<String>,
+    /// The same as a set.
+    known: BTreeSet<String>,
     /// The keys that concern only Promtail's process, or its connection to Loki.
     pub(super) unneeded: BTreeSet<String>,
     /// The job that is being translated.
@@ -51,7 +53,7 @@ impl Notes {
     fn add(&mut self, kind: &str, what: &str, why: &str) {
         let job = self.job.as_ref().map_or(String::new(), |name| format!("job {name}: "));
         let warning = format!("{kind}: {job}{what}; {why}").replace(['\r', '\n'], " ");
-        if !self.warnings.contains(&warning) {
+        if self.known.insert(warning.clone()) {
             self.warnings.push(warning);
         }
     }

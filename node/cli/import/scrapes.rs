@@ -1,12 +1,49 @@
 //! Translates `scrape_configs` into jobs and built-in sources.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use logmesh_collect::{JobSettings, Settings, SourceKind};
+use logmesh_template::regexes::{RegexError, anchored};
 use yaml_rust2::Yaml;
 
 use super::globs::{self, covers};
 use super::notes::Notes;
 use super::pipeline::{self, Parts};
-use super::yaml::{entries, is_set, is_true, items, scalar};
+use super::yaml::{children, entries, is_set, is_true, items, scalar};
+
+/// Fails if the translation would take long. Each job and glob is compared with all others, and each target compiles the
+/// regular expressions of its job.
+pub(super) fn check_size(all: &Yaml) -> Result<(), String> {
+    let (mut count, mut cost) = (0, 0);
+    for scrape in items(all) {
+        for target in
+            items(&scrape["static_configs"]).chain(items(&scrape["static_configs"]).next().is_none().then_some(scrape))
+        {
+            let texts = ["__path__", "__path_exclude__"].into_iter().filter_map(|key| scalar(&target["labels"][key]));
+            count += texts.map(|glob| globs::translate(glob).map_or(1, |globs| globs.len())).sum::<usize>().max(1);
+            if count > GLOBS_MAX {
+                return Err(format!("has more than {GLOBS_MAX} jobs or globs; split it"));
+            }
+            add_cost(&scrape["pipeline_stages"], &mut cost)?;
+            add_cost(&scrape["relabel_configs"], &mut cost)?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds the cost of the regular expressions in a value, and that of the value itself.
+fn add_cost(value: &Yaml, cost: &mut usize) -> Result<(), String> {
+    *cost += VALUE_COST + scalar(value).map_or(0, str::len);
+    for key in ["expression", "regex", "firstline"] {
+        // Stages accept larger expressions than queries do.
+        let of_failure = |error: RegexError| if error.is_too_large() { LARGE_REGEX_COST } else { 0 };
+        *cost += scalar(&value[key]).map_or(0, |text| anchored(text).map_or_else(of_failure, |regex| regex.cost));
+    }
+    if *cost > COST_MAX {
+        return Err(format!("has stages and regular expressions that take more than {} MiB; split it", COST_MAX >> 20));
+    }
+    children(value).try_for_each(|child| add_cost(child, cost))
+}
 
 /// Adds all jobs to `settings`.
 pub(super) fn translate(all: &Yaml, settings: &mut Settings, notes: &mut Notes) {
@@ -94,7 +131,7 @@ impl Scrape<'_> {
             let any_covers = |globs: &[String]| globs.iter().any(|glob| covers(glob, path));
             any_covers(&wide.paths) && !any_covers(&wide.exclude)
         };
-        let mut place = self.settings.jobs.len();
+        let (mut place, mut named) = (self.settings.jobs.len(), 0);
         for (at, other) in self.settings.jobs.iter().enumerate() {
             let (shared, winner) = match other.paths.iter().find(|path| reads(&job, path)) {
                 Some(path) => (Some(path), &other.name),
@@ -104,8 +141,13 @@ impl Scrape<'_> {
             if !other.paths.contains(path) {
                 place = place.min(at);
             }
-            let how = format!("the job {} matches it too, and only the job {winner} reads it", other.name);
-            self.notes.changed(path, &how);
+            named += 1;
+            if named <= NAMED_JOBS_MAX {
+                let how = format!("the job {} matches it too, and only the job {winner} reads it", other.name);
+                self.notes.changed(path, &how);
+            } else if named == NAMED_JOBS_MAX + 1 {
+                self.notes.changed(path, "further jobs match the same files, and only the narrowest reads them");
+            }
         }
         self.settings.jobs.insert(place, job);
     }
@@ -169,11 +211,22 @@ impl Scrape<'_> {
 
 /// Numbers the jobs whose names are taken. A job of Promtail becomes one job for each of its targets.
 fn name_jobs(settings: &mut Settings) {
-    let mut taken: Vec<String> = settings.sources.iter().map(|kind| kind.name().to_owned()).collect();
+    let mut taken: BTreeSet<String> = settings.sources.iter().map(|kind| kind.name().to_owned()).collect();
+    let mut numbers = BTreeMap::new();
     for job in settings.jobs.iter_mut().filter(|job| !job.paths.is_empty()) {
-        let mut names = [job.name.clone()].into_iter().chain((2..).map(|at| format!("{}-{at}", job.name)));
-        let name = names.find(|name| !taken.contains(name)).expect("the numbers do not end");
-        taken.push(name.clone());
-        job.name = name;
+        let unused = numbers.entry(job.name.clone()).or_insert(2..);
+        let mut names = [job.name.clone()].into_iter().chain(unused.map(|at| format!("{}-{at}", job.name)));
+        job.name = names.find(|name| taken.insert(name.clone())).expect("the numbers do not end");
     }
 }
+
+/// Maximum jobs of a file, and maximum globs after their braces are expanded.
+const GLOBS_MAX: usize = 4000;
+/// Maximum cost of the stages of all targets: about the bytes that they take when they are compiled.
+const COST_MAX: usize = 64 << 20;
+/// The cost of a part of a stage.
+const VALUE_COST: usize = 128;
+/// The cost of a regular expression that is too large for a query.
+const LARGE_REGEX_COST: usize = 10 << 20;
+/// Maximum other jobs that the warnings name for the files of one job.
+const NAMED_JOBS_MAX: usize = 20;

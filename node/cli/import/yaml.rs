@@ -2,21 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use yaml_rust2::parser::{Event, MarkedEventReceiver, Parser};
-use yaml_rust2::scanner::{Marker, TScalarStyle};
-use yaml_rust2::{Yaml, YamlLoader};
+use logmesh::yaml::{Node, Reader, Value, decode};
+use yaml_rust2::Yaml;
 
 /// Returns the documents of a file. Every scalar is a string or null.
 pub(super) fn load(bytes: &[u8]) -> Result<Vec<Yaml>, String> {
-    let text = decode(bytes)?;
-    let invalid = |error| format!("is not valid YAML: {error}");
-    // Only this call reports repeated keys.
-    YamlLoader::load_from_str(&text).map_err(invalid)?;
-    let mut loader = Verbatim::default();
-    Parser::new_from_str(&text).load(&mut loader, true).map_err(invalid)?;
-    let mut documents = loader.0.documents().to_vec();
-    documents.iter_mut().for_each(resolve_merges);
-    Ok(documents)
+    let mut text = decode(bytes).map_err(|_| "is not text in UTF-8; save it with that encoding")?;
+    let aliased_bytes_max = ALIASED_BYTES_MAX.min(ALIASED_BYTES_FREE + ALIASED_FACTOR * text.len());
+    let documents = Reader::new(aliased_bytes_max).lenient().load(&mut text);
+    Ok(documents.map_err(|mistake| format!("is not valid YAML: {mistake}"))?.iter().map(expanded).collect())
 }
 
 /// Returns the items of a list. Any other value besides null counts as a list of one.
@@ -47,9 +41,7 @@ pub(super) fn is_true(value: &Yaml) -> bool {
 
 /// Returns whether any string in a value passes a test.
 pub(super) fn has_text(value: &Yaml, test: &dyn Fn(&str) -> bool) -> bool {
-    let mut children =
-        value.as_vec().into_iter().flatten().chain(value.as_hash().into_iter().flat_map(|map| map.values()));
-    scalar(value).is_some_and(test) || children.any(|child| has_text(child, test))
+    scalar(value).is_some_and(test) || children(value).any(|child| has_text(child, test))
 }
 
 /// Adds each `${NAME}` in a value. In a `replacement`, `${1}` is a group.
@@ -58,50 +50,29 @@ pub(super) fn add_variables(value: &Yaml, names: &mut BTreeSet<String>) {
         let name = after.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().unwrap_or_default();
         names.extend(name.starts_with(|c: char| !c.is_ascii_digit()).then(|| format!("${{{name}}}")));
     }
-    let children = value.as_vec().into_iter().flatten().chain(value.as_hash().into_iter().flat_map(|map| map.values()));
-    children.for_each(|child| add_variables(child, names));
+    children(value).for_each(|child| add_variables(child, names));
 }
 
-/// Loads plain scalars as strings, because a layout such as `060102` or a label such as `007` is not a number.
-#[derive(Default)]
-struct Verbatim(YamlLoader);
+/// Returns the items of a list, or the values of a map.
+pub(super) fn children(value: &Yaml) -> impl Iterator<Item = &Yaml> {
+    value.as_vec().into_iter().flatten().chain(value.as_hash().into_iter().flat_map(|map| map.values()))
+}
 
-impl MarkedEventReceiver for Verbatim {
-    fn on_event(&mut self, mut event: Event, mark: Marker) {
-        if let Event::Scalar(text, style @ TScalarStyle::Plain, ..) = &mut event {
-            if ["", "~", "null", "Null", "NULL"].contains(&text.as_str()) {
-                "~".clone_into(text);
-            } else {
-                *style = TScalarStyle::SingleQuoted;
-            }
+/// Returns a value with copies instead of its aliases.
+fn expanded(node: &Node) -> Yaml {
+    match &*node.value {
+        Value::Null => Yaml::Null,
+        Value::Text(text) => Yaml::String(text.clone()),
+        Value::List(items) => Yaml::Array(items.iter().map(expanded).collect()),
+        Value::Map(entries) => {
+            Yaml::Hash(entries.iter().map(|(key, value)| (expanded(key), expanded(value))).collect())
         }
-        self.0.on_event(event, mark);
     }
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark.
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16(&bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect::<Vec<_>>()).ok()
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8(bytes.to_vec()).ok(),
-    };
-    let text = text.filter(|text| !text.contains('\0')).ok_or("is not text in UTF-8; save it with that encoding")?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-/// Replaces each key `<<` with the entries of its maps. Own keys win, and then those of earlier maps.
-fn resolve_merges(value: &mut Yaml) {
-    value.as_mut_vec().into_iter().flatten().for_each(resolve_merges);
-    let Some(map) = value.as_mut_hash() else { return };
-    map.values_mut().for_each(resolve_merges);
-    let Some(merged) = map.remove(&Yaml::String("<<".to_owned())) else { return };
-    for (key, value) in items(&merged).filter_map(Yaml::as_hash).flatten() {
-        map.entry(key.clone()).or_insert_with(|| value.clone());
-    }
-}
-
+/// The bytes that the aliases of any file may stand for.
+const ALIASED_BYTES_FREE: usize = 1 << 20;
+/// They may also stand for this multiple of the file's size, because each job can repeat a long list of stages.
+const ALIASED_FACTOR: usize = 64;
+const ALIASED_BYTES_MAX: usize = 16 << 20;
 static NULL: Yaml = Yaml::Null;

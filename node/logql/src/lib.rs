@@ -52,7 +52,10 @@ pub use field_paths::json_field_paths;
 pub use fingerprint::Fingerprint;
 pub use groups::{GroupsPart, Pass, limit_threads};
 pub use lexer::{skip_blank, token_len};
-pub use parser::{NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, RegexAllowance, TERMS_MAX, parse, parse_quantity, parse_request, parse_selector};
+pub use parser::{
+    NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, RegexAllowance, TERMS_MAX, parse, parse_quantity, parse_request,
+    parse_selector,
+};
 pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
 pub use pipeline::{ERROR, ERROR_DETAILS, FIELDS_MAX, LineTest, RowLabels, push_sanitized};

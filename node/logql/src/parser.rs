@@ -23,18 +23,24 @@ pub const NESTING_MAX: usize = 100;
 pub const TERMS_MAX: usize = 1_000;
 /// Maximum regular expressions in a query, because each needs memory and time to compile.
 pub const REGEXES_MAX: usize = 64;
-/// Maximum cost of the regular expressions of a request or a group of rules: about the bytes of their automata.
+/// Maximum cost of the regular expressions of a request or a group of rules.
 const REGEXES_COST_MAX: usize = 16 << 20;
 
 /// Limits the regular expressions of all queries that are parsed with it. The default is for new input from a client.
 #[derive(Clone, Copy, Debug)]
 pub struct RegexAllowance {
-    left: usize,
+    cost_max: usize,
+    spent: usize,
 }
 
 impl RegexAllowance {
     /// For queries that are stored, and must stay readable. Their parsing can still be cancelled.
-    pub const UNLIMITED: Self = Self { left: usize::MAX };
+    pub const UNLIMITED: Self = Self::new(usize::MAX);
+
+    /// Returns an allowance for this cost, which is about the bytes of the automata.
+    pub const fn new(cost_max: usize) -> Self {
+        Self { cost_max, spent: 0 }
+    }
 
     /// Like [`parse`], but fails when the allowance is used up, or the work of this thread is cancelled.
     pub fn parse(&mut self, text: &str) -> Result<Expr, ParseError> {
@@ -48,10 +54,14 @@ impl RegexAllowance {
 
     /// Returns whether each further regular expression fails.
     pub fn is_used_up(&self) -> bool {
-        self.left == 0
+        self.spent > self.cost_max
     }
 
-    fn run<'t, T>(&mut self, text: &'t str, read: fn(&mut Parser<'t>) -> Result<T, ParseError>) -> Result<T, ParseError> {
+    fn run<'t, T>(
+        &mut self,
+        text: &'t str,
+        read: fn(&mut Parser<'t>) -> Result<T, ParseError>,
+    ) -> Result<T, ParseError> {
         let mut parser = Parser { allowance: Some(*self), ..Parser::new(text)? };
         let read = read(&mut parser);
         *self = parser.allowance.unwrap_or(*self);
@@ -61,7 +71,7 @@ impl RegexAllowance {
 
 impl Default for RegexAllowance {
     fn default() -> Self {
-        Self { left: REGEXES_COST_MAX }
+        Self::new(REGEXES_COST_MAX)
     }
 }
 
@@ -262,12 +272,12 @@ impl<'t> Parser<'t> {
             return Err(ParseError::at(self.text, at, message));
         }
         if let (Some(allowance), Ok(cost)) = (&mut self.allowance, &cost) {
-            allowance.left = allowance.left.saturating_sub(*cost);
+            allowance.spent += cost;
             if allowance.is_used_up() {
                 let message = format!(
                     "the regular expressions take more than {} MiB together when they are compiled; use fewer large \
                      classes and repetitions, such as \\pL{{100}}",
-                    REGEXES_COST_MAX >> 20
+                    allowance.cost_max >> 20
                 );
                 return Err(ParseError::at(self.text, at, message));
             }

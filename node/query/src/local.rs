@@ -83,11 +83,11 @@ struct Counts {
 }
 
 /// Cancels a computation when dropped, for example because the client has disconnected.
-pub(super) struct CancelOnDrop(Interrupt);
+pub struct CancelOnDrop(Interrupt);
 
 impl CancelOnDrop {
     /// Returns a guard that raises `interrupt`.
-    pub(super) fn new(interrupt: Interrupt) -> Self {
+    pub fn new(interrupt: Interrupt) -> Self {
         Self(interrupt)
     }
 }

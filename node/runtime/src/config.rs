@@ -34,7 +34,7 @@ pub use archive::ArchiveSettings;
 pub use check::check_tenant;
 pub use collect::job_table;
 pub use edit::edit;
-pub use layers::{ConfigError, Loaded, Typed};
+pub use layers::{ConfigError, Loaded, Typed, read_bytes};
 pub use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
 pub use oidc::OidcSettings;

@@ -17,3 +17,4 @@ pub mod recorder;
 pub mod shared_settings;
 pub mod stages;
 pub mod tls;
+pub mod yaml;

@@ -118,7 +118,8 @@ async fn profile_of_query(
     if params.first("prefix").is_some() {
         return Err(Refused::bad_request("parameter prefix: only a file needs it"));
     }
-    let log = logql::parse_request(params.required("query")?).map_err(|error| Refused::bad_request(error.to_string()))?;
+    let log =
+        logql::parse_request(params.required("query")?).map_err(|error| Refused::bad_request(error.to_string()))?;
     if matches!(log, Expr::Metric(_)) {
         return Err(Refused::bad_request("a baseline needs a log query, not a metric query"));
     }

@@ -38,6 +38,13 @@ pub struct RegexError {
     pub reason: String,
 }
 
+impl RegexError {
+    /// Returns whether the compiler has given up at the limit of size.
+    pub fn is_too_large(&self) -> bool {
+        self.reason.contains(&REGEX_BYTES_MAX.to_string())
+    }
+}
+
 /// A regular expression for text. Its dot does not match newlines. Every search takes less than about a second or can
 /// be cancelled (see [`crate::Interrupt::within`]).
 #[derive(Clone, Debug)]
@@ -318,8 +325,12 @@ mod tests {
             assert!(matches!(anchored(pattern), Err(RegexError { .. })), "{}", pattern.len());
             assert!(unanchored(pattern).is_err());
         }
+        assert!(anchored(r"\pL{500}").unwrap_err().is_too_large() && !anchored("(").unwrap_err().is_too_large());
         for class in [r"\pL", r"(?i:\p{Any})", r"(?i:[\Wa])", r"(?i:[ -\x{10ffff}])"] {
-            assert_eq!(translate_regex(&class.repeat(5_000)).unwrap_err().reason, "too many large classes of characters");
+            assert_eq!(
+                translate_regex(&class.repeat(5_000)).unwrap_err().reason,
+                "too many large classes of characters"
+            );
             assert!(translate_regex(&class.repeat(100)).is_ok(), "{class}");
         }
     }

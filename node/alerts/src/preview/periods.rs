@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::alert::{Observed, Pairs};
 use crate::rule::Rule;
-use crate::state::{Answers, Change, Context, Phase, RuleState};
+use crate::state::{Answers, Change, Context, GroupBytes, Phase, RuleState, Usage, bytes_of};
 
 /// A rule with its alerts so far. Clones share them.
 #[derive(Clone)]
@@ -21,6 +21,8 @@ pub(super) struct Periods {
     rule: Arc<Rule>,
     /// The `limit` of the group.
     limit: usize,
+    /// Counts the labels in the periods of all rules of the group.
+    bytes: Arc<GroupBytes>,
     found: Arc<Mutex<Found>>,
 }
 
@@ -33,8 +35,8 @@ struct Found {
 }
 
 impl Periods {
-    pub(super) fn new(rule: Rule, limit: usize) -> Self {
-        Self { rule: Arc::new(rule), limit, found: Arc::default() }
+    pub(super) fn new(rule: Rule, limit: usize, bytes: Arc<GroupBytes>) -> Self {
+        Self { rule: Arc::new(rule), limit, bytes, found: Arc::default() }
     }
 
     pub(super) fn rule(&self) -> &Rule {
@@ -44,16 +46,24 @@ impl Periods {
     /// Applies the series of successive times, at least one. Returns the last time, or why the rule cannot go on.
     pub(super) fn add(&self, results: impl Iterator<Item = (Timestamp, Vec<Observed>)>) -> Result<Timestamp, String> {
         let (found, answers, names) = (&mut *self.found.lock(), &Answers::default(), &BTreeMap::new());
-        let mut last = Timestamp::MIN;
+        let (mut last, mut usage) = (Timestamp::MIN, Usage::default());
         for (at, series) in results {
             // Records that are missing now were probably there at that time, so nothing waits for them.
             let observation = self.rule.observation_of(series, Completeness::default());
-            let context = Context { at, limit: self.limit, gap_max: Duration::ZERO, external_url: "", answers, names };
+            let context = Context {
+                at,
+                limit: self.limit,
+                gap_max: Duration::ZERO,
+                external_url: "",
+                answers,
+                names,
+                usage: &usage,
+            };
             let stopped = |why: String| format!("the test has stopped at {}: {why}", to_the_second(at));
             let changes =
                 found.state.step(&self.rule, &observation, &context).map_err(|error| stopped(error.to_string()))?;
-            changes.into_iter().try_for_each(|change| found.note(change, at)).map_err(stopped)?;
-            last = at;
+            changes.into_iter().try_for_each(|change| found.note(change, at, &self.bytes)).map_err(stopped)?;
+            (last, usage) = (at, usage.next());
         }
         Ok(last)
     }
@@ -65,13 +75,14 @@ impl Periods {
 }
 
 impl Found {
-    fn note(&mut self, Change { phase, mut alert }: Change, at: Timestamp) -> Result<(), String> {
+    fn note(&mut self, Change { phase, mut alert }: Change, at: Timestamp, bytes: &GroupBytes) -> Result<(), String> {
         alert.labels.remove("alertname");
         match phase {
             Phase::Firing if self.periods.len() == PERIODS_MAX => {
                 return Err(format!("alerts have fired {PERIODS_MAX} times"));
             }
             Phase::Firing => {
+                bytes.add(bytes_of(&alert.labels)).map_err(|error| error.to_string())?;
                 self.open.insert(alert.labels.clone(), self.periods.len());
                 self.periods.push(Period {
                     labels: alert.labels,

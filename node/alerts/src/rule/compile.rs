@@ -1,15 +1,16 @@
 //! Checks a group as it was written, and parses its durations, queries and templates.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
-use logmesh_logql::{self as logql, Expr, ParseError, QueryParams};
+use logmesh_logql::{self as logql, Expr, ParseError, QueryParams, RegexAllowance};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::config::parse_duration;
-use logmesh_template::AlertTemplate;
+use logmesh_runtime::yaml::offset_of;
+use logmesh_template::{AlertTemplate, Interrupt, Interrupted};
 
-use super::yaml::offset_of;
-use super::{Group, Rule};
+use super::{Group, Labels, Rule};
 use crate::alert::Pairs;
 use crate::condition::Condition;
 
@@ -33,20 +34,25 @@ impl Group {
         interval(spec).unwrap_or(INTERVAL)
     }
 
-    /// Returns the group, or the first mistake in its own fields and in each rule.
-    pub(crate) fn compile(spec: GroupSpec) -> Result<Self, Vec<Flaw>> {
+    /// Returns the group, or the first mistake in its own fields and in each rule. The result of cancelled work is a mistake.
+    pub(crate) fn compile(spec: GroupSpec, regexes: &mut RegexAllowance) -> Result<Self, Vec<Flaw>> {
+        check_size(&spec).map_err(|flaw| vec![flaw])?;
         let (mut rules, mut flaws) = (Vec::new(), Vec::new());
-        let checked = check_group(&spec);
-        // A wrong label of the group would be reported again for each rule.
-        let labels = if checked.is_ok() { spec.labels.clone() } else { Pairs::new() };
-        let times = checked.map_err(|flaw| flaws.push(flaw)).unwrap_or_default();
-        for (at, rule) in spec.rules.iter().enumerate().take(RULES_MAX) {
-            match compile_rule(rule, &labels) {
+        let (labels, interval, query_offset) = check_group(&spec).map_err(|flaw| flaws.push(flaw)).unwrap_or_default();
+        let labels = Arc::new(labels);
+        for (at, rule) in spec.rules.iter().enumerate() {
+            if Interrupt::is_raised_here() {
+                return Err(vec![flaw(&[], Interrupted.to_string())]);
+            }
+            match compile_rule(rule, &labels, regexes) {
                 Ok(rule) => rules.push(rule),
                 Err(flaw) => flaws.push(Flaw { rule: Some(at), ..flaw }),
             }
+            if flaws.len() >= FLAWS_MAX || regexes.is_used_up() {
+                break;
+            }
         }
-        let ((interval, query_offset), limit) = (times, spec.limit.unwrap_or(0) as usize);
+        let limit = spec.limit.unwrap_or(0) as usize;
         if flaws.is_empty() { Ok(Self { spec, interval, query_offset, limit, rules }) } else { Err(flaws) }
     }
 }
@@ -60,18 +66,26 @@ pub fn check_name(name: &str) -> Result<(), String> {
     if matches!(name, "." | "..") { Err(format!("{name:?} cannot be a name")) } else { Ok(()) }
 }
 
-/// Returns the interval and the offset.
-fn check_group(spec: &GroupSpec) -> Checked<(Duration, Option<Duration>)> {
-    check_name(&spec.name).map_err(|why| flaw(&["name"], why))?;
+/// Nothing of a larger group is compiled, because aliases can make it thousands of times as large as its text.
+fn check_size(spec: &GroupSpec) -> Checked<()> {
     let bytes = serde_json::to_string(spec).expect("plain fields can be written as JSON").len();
     if bytes > GROUP_BYTES_MAX {
         return Err(flaw(&["name"], format!("the group takes {bytes} bytes, more than {GROUP_BYTES_MAX}; split it")));
     }
+    Ok(())
+}
+
+/// Returns the labels, the interval and the offset.
+fn check_group(spec: &GroupSpec) -> Checked<(Labels, Duration, Option<Duration>)> {
+    check_name(&spec.name).map_err(|why| flaw(&["name"], why))?;
     check_names("labels", &spec.labels)?;
-    if spec.rules.iter().any(|rule| rule.alert.is_some()) {
-        templates("labels", &spec.labels)?;
-    }
-    Ok((interval(spec)?, duration("query_offset", spec.query_offset.as_deref())?))
+    let labels = labels(&spec.labels, spec.rules.iter().any(|rule| rule.alert.is_some()))?;
+    Ok((labels, interval(spec)?, duration("query_offset", spec.query_offset.as_deref())?))
+}
+
+fn labels(written: &Pairs, is_for_alerts: bool) -> Checked<Labels> {
+    let templates = if is_for_alerts { templates("labels", written)? } else { Vec::new() };
+    Ok(Labels { written: written.clone(), templates })
 }
 
 fn interval(spec: &GroupSpec) -> Checked<Duration> {
@@ -83,7 +97,7 @@ fn interval(spec: &GroupSpec) -> Checked<Duration> {
     Ok(interval)
 }
 
-fn compile_rule(spec: &RuleSpec, group_labels: &Pairs) -> Checked<Rule> {
+fn compile_rule(spec: &RuleSpec, group_labels: &Arc<Labels>, regexes: &mut RegexAllowance) -> Checked<Rule> {
     let is_alert = check_kind(spec)?;
     let hold = duration("for", spec.hold.as_deref())?.unwrap_or_default();
     let keep_firing_for = duration("keep_firing_for", spec.keep_firing_for.as_deref())?.unwrap_or_default();
@@ -95,15 +109,14 @@ fn compile_rule(spec: &RuleSpec, group_labels: &Pairs) -> Checked<Rule> {
     if spec.expr.trim().is_empty() {
         return Err(flaw(&[], "a rule needs the field expr"));
     }
-    let expr = logql::parse(&spec.expr).map_err(|error| in_query(&spec.expr, error))?;
+    let expr = regexes.parse(&spec.expr).map_err(|error| in_query(&spec.expr, error))?;
     let condition = Condition::of(&expr, &spec.annotations).map_err(|why| flaw(&["annotations"], why))?;
     check_query(&expr)?;
     check_names("labels", &spec.labels)?;
     check_names("annotations", &spec.annotations)?;
-    let labels: Pairs = group_labels.clone().into_iter().chain(spec.labels.clone()).collect();
-    let label_templates = if is_alert { templates("labels", &labels)? } else { Vec::new() };
+    let (own_labels, group_labels) = (labels(&spec.labels, is_alert)?, group_labels.clone());
     let (name, annotations) = (spec.name().to_owned(), templates("annotations", &spec.annotations)?);
-    Ok(Rule { name, is_alert, expr, condition, hold, keep_firing_for, labels, label_templates, annotations })
+    Ok(Rule { name, is_alert, expr, condition, hold, keep_firing_for, own_labels, group_labels, annotations })
 }
 
 /// Checks the name, and returns whether the rule is an alerting rule.
@@ -174,8 +187,8 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_hours(31 * 24);
 /// Maximum size of a group as JSON. With its namespace, tenant and selector, it must fit into one policy.
 const GROUP_BYTES_MAX: usize = 60 << 10;
-/// More rules than a group of that size can have. The further rules of a larger group are not checked.
-const RULES_MAX: usize = GROUP_BYTES_MAX / 16;
+/// Number of mistakes after which the further rules of a group are not checked.
+pub(super) const FLAWS_MAX: usize = 50;
 const NAME_BYTES_MAX: usize = 250;
 /// Maximum labels of a rule or group, and maximum annotations of a rule.
 const PAIRS_MAX: usize = 64;

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
+use logmesh_logql::RegexAllowance;
 use logmesh_runtime::config::nearest;
+pub use logmesh_runtime::yaml::Mistake as RuleError;
+use logmesh_runtime::yaml::{self, Node, Reader, Value};
 use thiserror::Error;
 
-use super::compile::Flaw;
-use super::yaml::{self, Node, Value};
+use super::compile::{FLAWS_MAX, Flaw};
 use super::{Group, check_name};
 use crate::alert::Pairs;
 
@@ -21,18 +23,6 @@ pub struct Namespaced {
     pub group: GroupSpec,
 }
 
-/// A mistake in a rule file.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("line {line}, column {column}: {message}")]
-pub struct RuleError {
-    /// The line, from 1.
-    pub line: usize,
-    /// The column in characters, from 1.
-    pub column: usize,
-    /// The mistake, after the names of its rule and field.
-    pub message: String,
-}
-
 /// The mistakes of a file, at least one.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub struct RuleErrors(pub Vec<RuleError>);
@@ -43,10 +33,12 @@ type Read<T> = Result<T, RuleError>;
 /// Kubernetes resource with such a `spec`, or a ConfigMap with such files; one group or a list of them; or groups by
 /// namespace, as the API lists them. Other Kubernetes resources are skipped.
 pub fn read_rule_file(bytes: &[u8]) -> Result<Vec<Namespaced>, RuleErrors> {
-    read_with(bytes, |source, documents| {
+    read_with(bytes, &mut Reader::new(FILE_ALIASED_BYTES_MAX), |source, documents, reader| {
         let (mut groups, mut errors) = (Vec::new(), Vec::new());
-        let embedded = documents.iter().flat_map(embedded_files).map(|(name, file)| read_embedded(source, name, file));
-        for read in [read_documents(source, documents)].into_iter().chain(embedded) {
+        let embedded = documents.iter().flat_map(embedded_files);
+        let embedded = embedded
+            .map_while(|(name, file)| (!reader.is_used_up()).then(|| read_embedded(source, name, file, reader)));
+        for read in [read_documents(source, documents, RegexAllowance::default())].into_iter().chain(embedded) {
             match read {
                 Ok(more) => groups.extend(more),
                 Err(RuleErrors(more)) => errors.extend(more),
@@ -59,6 +51,14 @@ pub fn read_rule_file(bytes: &[u8]) -> Result<Vec<Namespaced>, RuleErrors> {
     })
 }
 
+/// Reads the groups that a node lists. An earlier release may have saved some with more regular expressions than a new
+/// group may have.
+pub fn read_saved_rules(bytes: &[u8]) -> Result<Vec<Namespaced>, RuleErrors> {
+    read_with(bytes, &mut Reader::new(FILE_ALIASED_BYTES_MAX), |source, documents, _| {
+        read_documents(source, documents, RegexAllowance::UNLIMITED)
+    })
+}
+
 /// Returns the names and texts of the rule files in a ConfigMap, as Loki's Helm chart takes them.
 fn embedded_files(document: &Node) -> impl Iterator<Item = &(Node, Node)> {
     let data = document.field("data").filter(|_| document.field("kind").and_then(Node::text) == Some("ConfigMap"));
@@ -67,13 +67,15 @@ fn embedded_files(document: &Node) -> impl Iterator<Item = &(Node, Node)> {
 }
 
 /// Reads a file of a ConfigMap. Its name is the default namespace, and mistakes get their position in `source`.
-fn read_embedded(source: &str, name: &Node, file: &Node) -> Result<Vec<Namespaced>, RuleErrors> {
+fn read_embedded(source: &str, name: &Node, file: &Node, reader: &mut Reader) -> Result<Vec<Namespaced>, RuleErrors> {
     let (name, text) = (read_namespace(name)?, file.text().unwrap_or_default());
     let stem = name.strip_suffix(".yaml").or(name.strip_suffix(".yml")).unwrap_or(&name);
     let outside =
         |RuleError { line, column, message }| file.error_within(source, yaml::offset_of(text, line, column), message);
-    let mut groups = read_with(text.as_bytes(), read_documents)
-        .map_err(|RuleErrors(errors)| RuleErrors(errors.into_iter().map(outside).collect()))?;
+    let mut groups = read_with(text.as_bytes(), reader, |source, documents, _| {
+        read_documents(source, documents, RegexAllowance::default())
+    })
+    .map_err(|RuleErrors(errors)| RuleErrors(errors.into_iter().map(outside).collect()))?;
     for group in &mut groups {
         group.namespace.get_or_insert_with(|| stem.to_owned());
     }
@@ -81,27 +83,34 @@ fn read_embedded(source: &str, name: &Node, file: &Node) -> Result<Vec<Namespace
 }
 
 /// Passes the text and its documents to `read`, and adds the hidden causes of mistakes.
-fn read_with<T>(bytes: &[u8], read: fn(&str, &[Node]) -> Result<T, RuleErrors>) -> Result<T, RuleErrors> {
+fn read_with<T>(
+    bytes: &[u8],
+    reader: &mut Reader,
+    read: fn(&str, &[Node], &mut Reader) -> Result<T, RuleErrors>,
+) -> Result<T, RuleErrors> {
     let mut source = yaml::decode(bytes)?;
-    let mut result = yaml::load(&mut source).map_err(RuleErrors::from).and_then(|documents| read(&source, &documents));
+    let mut result =
+        reader.load(&mut source).map_err(RuleErrors::from).and_then(|documents| read(&source, &documents, reader));
     if let Err(RuleErrors(errors)) = &mut result {
         errors.iter_mut().for_each(|error| yaml::explain(&source, error));
     }
     result
 }
 
-fn read_documents(source: &str, documents: &[Node]) -> Result<Vec<Namespaced>, RuleErrors> {
+/// Each group gets the whole `allowance`. The first one that exceeds it ends the reading, because each takes long to refuse.
+fn read_documents(source: &str, documents: &[Node], allowance: RegexAllowance) -> Result<Vec<Namespaced>, RuleErrors> {
     let (mut groups, mut errors, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
     for document in documents {
         for (namespace, node) in groups_of(document)? {
-            match read_group(source, &node) {
+            let mut regexes = allowance;
+            match read_group(source, &node, &mut regexes) {
                 Ok(Group { spec, .. }) if !names.insert((namespace.clone(), spec.name.clone())) => {
                     errors.push(node.error(format!("the group {:?} appears twice", spec.name)));
                 }
                 Ok(group) => groups.push(Namespaced { namespace, group: group.spec }),
                 Err(RuleErrors(more)) => errors.extend(more),
             }
-            if errors.len() >= ERRORS_MAX {
+            if errors.len() >= ERRORS_MAX || regexes.is_used_up() {
                 return Err(RuleErrors(errors));
             }
         }
@@ -112,8 +121,8 @@ fn read_documents(source: &str, documents: &[Node]) -> Result<Vec<Namespaced>, R
 impl Group {
     /// Reads and checks one group in YAML or JSON.
     pub fn parse(bytes: &[u8]) -> Result<Self, RuleErrors> {
-        read_with(bytes, |source, documents| match documents {
-            [group] if group.entry("groups").is_none() => read_group(source, group),
+        read_with(bytes, &mut Reader::new(GROUP_ALIASED_BYTES_MAX), |source, documents, _| match documents {
+            [group] if group.entry("groups").is_none() => read_group(source, group, &mut RegexAllowance::default()),
             _ => {
                 let why = "send one group with name and rules; `logmesh alerts load` takes whole files";
                 Err(RuleError { line: 1, column: 1, message: why.to_owned() }.into())
@@ -164,7 +173,7 @@ fn read_namespace(node: &Node) -> Read<String> {
     check_name(&name).map(|()| name).map_err(|why| node.error(format!("namespace: {why}")))
 }
 
-fn read_group(source: &str, node: &Node) -> Result<Group, RuleErrors> {
+fn read_group(source: &str, node: &Node, regexes: &mut RegexAllowance) -> Result<Group, RuleErrors> {
     let mut spec = read_own_fields(node)?;
     let all = node.field("rules").map_or(Ok(&[][..]), |rules| items(rules, "rules"))?;
     let (mut nodes, mut errors) = (Vec::new(), Vec::new());
@@ -174,13 +183,14 @@ fn read_group(source: &str, node: &Node) -> Result<Group, RuleErrors> {
                 spec.rules.push(read);
                 nodes.push(rule);
             }
+            Err(_) if errors.len() >= ERRORS_MAX => break,
             Err(error) => errors.push(named(rule, error)),
         }
     }
-    match Group::compile(spec) {
+    match Group::compile(spec, regexes) {
         Ok(group) if errors.is_empty() => return Ok(group),
         Ok(_) => {}
-        Err(flaws) => errors.extend(flaws.into_iter().take(ERRORS_MAX).map(|flaw| match flaw.rule {
+        Err(flaws) => errors.extend(flaws.into_iter().map(|flaw| match flaw.rule {
             Some(at) => named(nodes[at], locate(source, nodes[at], flaw)),
             None => locate(source, node, flaw),
         })),
@@ -304,6 +314,10 @@ impl fmt::Display for RuleErrors {
 }
 
 /// Number of mistakes after which the rest of a file is not read.
-const ERRORS_MAX: usize = 50;
+const ERRORS_MAX: usize = FLAWS_MAX;
+/// Maximum bytes that the aliases of a file stand for: as much as all groups of a mesh.
+const FILE_ALIASED_BYTES_MAX: usize = 16 << 20;
+/// The same for a single group. It is far more than a group may have, because merged entries can be overridden.
+const GROUP_ALIASED_BYTES_MAX: usize = 2 << 20;
 /// Maximum length of a name in a message.
 const SHOWN_BYTES_MAX: usize = 100;

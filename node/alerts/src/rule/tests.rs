@@ -124,14 +124,34 @@ fn white_space_that_only_go_accepts_is_read_and_hidden_causes_are_named() {
 #[test]
 fn a_small_file_cannot_take_much_memory_or_stack() {
     let doubling: String = (1..40).map(|at| format!("a{at}: &a{at} [*a{0}, *a{0}]\n", at - 1)).collect();
+    let embedded = format!("{{groups: [], rules: &r [&a {}{}]}}", "x".repeat(10_000), ", *a".repeat(1000));
     for (text, expected) in [
         (format!("a0: &a0 x\n{doubling}"), "aliases stand for more than"),
         ("- ".repeat(100_000), "nested deeper"),
         ("a: &a [*a]".to_owned(), "inside its anchor"),
+        ("[a,".repeat(3 << 20), "more than 2097152 values"),
+        // The embedded files share the limit.
+        (
+            format!("{{apiVersion: v1, kind: ConfigMap, data: {{a: &f '{embedded}', b: *f}}}}"),
+            "aliases stand for more than",
+        ),
     ] {
         let error = read_rule_file(text.as_bytes()).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn a_stored_group_may_have_more_regular_expressions_than_a_new_one() {
+    let rule = serde_json::json!({"alert": "A", "expr": r"count_over_time({a=`b`} |~ `(?i)[\W_]+` [1m])"});
+    let group = serde_json::json!({"name": "g", "rules": vec![rule; 70]});
+    let errors = Group::parse(group.to_string().as_bytes()).unwrap_err();
+    assert!(errors.0.len() == 1 && errors.to_string().contains("more than 16 MiB together"), "{errors}");
+    let spec = file::read_saved_rules(group.to_string().as_bytes()).unwrap().remove(0).group;
+    let compile = || Group::compile(spec.clone(), &mut { logmesh_logql::RegexAllowance::UNLIMITED });
+    let cancelled = logmesh_template::Interrupt::default();
+    cancelled.raise();
+    assert!(compile().is_ok() && cancelled.within(compile).is_err());
 }
 
 fn group(expr: &str) -> Group {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use logmesh_logql::{self as logql, QueryParams};
+use logmesh_logql::{QueryParams, parse_request};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::config::AlertSettings;
@@ -14,7 +14,7 @@ use super::memory::RuleMemory;
 use super::{blocking, lines};
 use crate::alert::Observation;
 use crate::rule::{Group, series_of};
-use crate::state::{Answers, Change, Context, RuleState, StepError};
+use crate::state::{Answers, Change, Context, RuleState, StepError, Usage};
 
 /// Everything that a step needs, in a form that can move to another thread.
 struct Input {
@@ -25,16 +25,23 @@ struct Input {
     answers: Answers,
     settings: AlertSettings,
     seen: Arc<Seen>,
+    usage: Arc<Usage>,
 }
 
 /// Returns false if the time must be evaluated again.
 pub(super) async fn evaluate(turn: &Evaluation<'_>, at: Timestamp, rules: &mut [RuleMemory]) -> bool {
     let rules = rules.iter_mut().enumerate().filter(|(_, memory)| memory.is_alert);
-    let evaluations: Vec<_> = rules.map(|(index, memory)| evaluate_rule(turn, index, at, memory)).collect();
+    let usage = &Arc::default();
+    let evaluations: Vec<_> = rules.map(|(index, memory)| evaluate_rule(turn, (index, at), usage, memory)).collect();
     concurrently(evaluations).await.into_iter().all(|is_done| is_done)
 }
 
-async fn evaluate_rule(turn: &Evaluation<'_>, index: usize, at: Timestamp, memory: &mut RuleMemory) -> bool {
+async fn evaluate_rule(
+    turn: &Evaluation<'_>,
+    (index, at): (usize, Timestamp),
+    usage: &Arc<Usage>,
+    memory: &mut RuleMemory,
+) -> bool {
     let (began, query_at) = (Instant::now(), turn.time_of_query(index, at));
     // While a node stays away, waiting would only delay every alert.
     let may_wait = memory.alerts.incomplete_since.is_none();
@@ -45,9 +52,9 @@ async fn evaluate_rule(turn: &Evaluation<'_>, index: usize, at: Timestamp, memor
     };
     let (by_alerts, by_error) = (observed.as_ref().ok().and_then(|it| quoted(Some(it))), quoted(None));
     let outcome = match observed {
-        Ok(observation) => {
-            step(turn, (index, at), observation, &mut memory.alerts).await.map_err(|error| error.to_string())
-        }
+        Ok(observation) => step(turn, (index, at), usage.clone(), observation, &mut memory.alerts)
+            .await
+            .map_err(|error| error.to_string()),
         Err(Failure::Postponed) => return false,
         Err(Failure::Passing(error) | Failure::Lasting(error)) => Err(error),
     };
@@ -71,12 +78,13 @@ async fn evaluate_rule(turn: &Evaluation<'_>, index: usize, at: Timestamp, memor
 async fn step(
     turn: &Evaluation<'_>,
     (index, at): (usize, Timestamp),
+    usage: Arc<Usage>,
     observation: Observation,
     state: &mut RuleState,
 ) -> Result<Vec<Change>, StepError> {
     let (settings, seen) = (turn.ruler.parts.settings.clone(), turn.ruler.parts.seen.borrow().clone());
     let mut input =
-        Input { group: turn.group.clone(), index, at, observation, answers: Answers::default(), settings, seen };
+        Input { group: turn.group.clone(), index, at, observation, answers: Answers::default(), settings, seen, usage };
     if input.observation.series.is_empty() {
         return input.step(state);
     }
@@ -102,10 +110,11 @@ async fn answer_templates(turn: &Evaluation<'_>, mut input: Input) -> Input {
         }
         for text in wanted {
             let answer = async {
-                let expr = logql::parse(&text).map_err(|error| error.to_string())?;
-                let result = timeout_at(deadline, turn.query(&expr, &params)).await;
-                let result =
-                    result.map_err(|_| format!("the queries of templates took longer than {QUERIES_TIME_MAX:?}"))?;
+                let late = |_| format!("the queries of templates took longer than {QUERIES_TIME_MAX:?}");
+                let query = text.clone();
+                let expr = timeout_at(deadline, blocking(move || parse_request(&query))).await.map_err(late)?;
+                let expr = expr.map_err(|error| error.to_string())?;
+                let result = timeout_at(deadline, turn.query(&expr, &params)).await.map_err(late)?;
                 result.map(series_of).map_err(|error| error.to_string())
             };
             let answer = answer.await;
@@ -132,6 +141,7 @@ impl Input {
             external_url: &self.settings.external_url,
             answers: &self.answers,
             names: &self.seen.names,
+            usage: &self.usage,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use logmesh_logql::RegexAllowance;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::policies::PolicyTable;
 
@@ -103,7 +104,7 @@ impl Loaded {
             return compiled.clone();
         }
         let spec = self.stored.spec.clone();
-        let compiled = blocking(|| Group::compile(spec)).await.map(Arc::new);
+        let compiled = blocking(|| Group::compile(spec, &mut { RegexAllowance::UNLIMITED })).await.map(Arc::new);
         let compiled = compiled.map_err(|flaws| format!("this release cannot read the group: {}", flaws[0].message));
         self.compiled.get_or_init(|| compiled).clone()
     }

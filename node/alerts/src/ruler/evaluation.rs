@@ -33,7 +33,7 @@ pub(super) struct Evaluation<'a> {
 /// Why a rule has no result.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// This node cannot answer queries yet, or any more. The next turn evaluates the same time.
+    /// This node cannot answer queries now, or the group has changed. The next turn evaluates the same time.
     Postponed,
     /// The same query may succeed later.
     Passing(String),
@@ -104,6 +104,10 @@ impl<'a> Evaluation<'a> {
     }
 
     async fn observe_once(&self, index: usize, at: Timestamp) -> Result<Observation, Failure> {
+        // A short turn ends as it began, so that an edit delays no alert.
+        if self.has_caught_up_for_long() && !self.ruler.is_current(self.loaded) {
+            return Err(Failure::Postponed);
+        }
         let observed = match &self.loaded.built_in {
             Some(observe) => observe(index, at),
             None => self.ruler.parts.queries.observe(&self.group.rules[index], &self.scope, at),

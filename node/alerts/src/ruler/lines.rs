@@ -69,7 +69,7 @@ fn shortened(line: String) -> String {
 /// Returns the labels that an alert has from its series.
 fn own_labels(rule: &Rule, alert: &Alert) -> Pairs {
     let mut labels = alert.labels.clone();
-    labels.retain(|name, _| name != "alertname" && !rule.labels.contains_key(name));
+    labels.retain(|name, _| name != "alertname" && rule.labels().all(|(own, _)| own != name));
     labels
 }
 

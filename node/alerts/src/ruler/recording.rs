@@ -11,6 +11,7 @@ use super::evaluation::{Evaluation, Failure, between, concurrently};
 use super::memory::RuleMemory;
 use crate::alert::{Observation, Pairs, Samples};
 use crate::rule::Rule;
+use crate::state::{GroupBytes, bytes_of};
 
 /// Evaluates and writes the times in their order, until one must wait.
 pub(super) async fn evaluate(turn: &Evaluation<'_>, rules: &mut [RuleMemory]) {
@@ -46,7 +47,7 @@ async fn samples_at(
     };
     let mut results = concurrently(indexes.map(observe).collect::<Vec<_>>()).await;
     results.sort_by_key(|(index, ..)| *index);
-    let (mut samples, mut must_wait) = (BTreeMap::new(), false);
+    let (mut samples, mut must_wait, added) = (BTreeMap::new(), false, GroupBytes::default());
     for (index, result, took) in results {
         let (memory, is_young) = (&mut rules[index], age < WAITING_MAX);
         let outcome = match result {
@@ -55,7 +56,7 @@ async fn samples_at(
                 let since = &mut memory.alerts.incomplete_since;
                 *since = (!observation.completeness.complete).then(|| since.unwrap_or(turn.at));
                 must_wait |= is_young && since.is_some_and(|since| between(since, turn.at) < WAITING_MAX);
-                add_samples(&turn.group.rules[index], observation, turn.group.limit, &mut samples)
+                add_samples(&turn.group.rules[index], observation, turn.group.limit, &added, &mut samples)
             }
             Err(Failure::Postponed) => return None,
             Err(Failure::Passing(error)) => {
@@ -69,20 +70,23 @@ async fn samples_at(
     (!must_wait).then(|| samples.into_iter().collect())
 }
 
-/// Adds all samples of a rule, or none.
+/// Adds all samples of a rule, or none. `added` counts the labels that the rules of the group add to their series.
 fn add_samples(
     rule: &Rule,
     observation: Observation,
     limit: usize,
+    added: &GroupBytes,
     all: &mut BTreeMap<Pairs, f64>,
 ) -> Result<(), String> {
     let (count, mut own) = (observation.series.len(), BTreeMap::new());
     if limit > 0 && count > limit {
         return Err(format!("exceeded limit of {limit} with {count} series"));
     }
+    added.add(count * bytes_of(rule.labels())).map_err(|error| error.to_string())?;
     for series in observation.series {
         let mut labels = series.labels;
-        labels.extend(rule.labels.clone().into_iter().chain([("__name__".to_owned(), rule.name.clone())]));
+        labels.extend(rule.labels().map(|(name, value)| (name.clone(), value.clone())));
+        labels.insert("__name__".to_owned(), rule.name.clone());
         labels.retain(|_, value| !value.is_empty());
         if all.contains_key(&labels) || own.contains_key(&labels) {
             let labels = SeriesLabels::new(labels);

@@ -132,6 +132,10 @@ impl Node {
     fn load(&mut self, rules: &str) {
         let rules = rules.replace('N', "'sum by (host) (count_over_time({app=`web`} |= `error` [1m]))'");
         let spec = Group::parse(format!("{{name: g, interval: 10s, rules: [{rules}]}}").as_bytes()).unwrap().spec;
+        self.save(spec);
+    }
+
+    fn save(&mut self, spec: logmesh_api::alerts::groups::GroupSpec) {
         let group = StoredGroup {
             tenant: "t".to_owned(),
             namespace: "n".to_owned(),
@@ -282,4 +286,21 @@ async fn a_state_that_is_too_large_loses_annotations_before_alerts() {
     state.rules[0].alerts.tracked[0].alert.annotations.insert("noise".to_owned(), noise);
     let alerts = GroupState::decode(&state.encode()).rules[0].alerts.to_send();
     assert_eq!((alerts.len(), alerts[0].annotations.len()), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rules_of_a_group_share_the_limits_of_templates() {
+    for (template, count, error) in
+        [("{{ range 999999 }}{{ end }}", 1, "steps"), ("{{ repeat 8192 `x` }}", 32, "bytes")]
+    {
+        let labels = Vec::from_iter((0..count).map(|at| format!("l{at}: '{template}'"))).join(", ");
+        let rules = "{alert: A, expr: vector(1)},".repeat(40);
+        let spec =
+            Group::parse(format!("{{name: g, labels: {{{labels}}}, rules: [{rules}]}}").as_bytes()).unwrap().spec;
+        let mut node = Node::new(&World::new(&[("A", "X")]), "");
+        node.save(spec);
+        let status = node.status(&node.turn(0, Vec::new()).await);
+        let errors = Vec::from_iter(status.rules.iter().map(|rule| &rule.last_error));
+        assert!(errors.iter().any(|it| it.is_empty()) && errors[39].contains(&format!("{error}; s")), "{errors:?}");
+    }
 }

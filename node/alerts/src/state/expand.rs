@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_logql::SeriesLabels;
-use logmesh_template::{AlertData, AlertTemplate, TemplateQueries, TemplateSample};
+use logmesh_template::{AlertData, AlertTemplate, Interrupt, Interrupted, TemplateQueries, TemplateSample};
 use parking_lot::Mutex;
 
 use super::{Context, StepError, Tracked};
@@ -22,11 +22,11 @@ impl Answers {
     /// Returns queries that the templates of `rule` make for these series, and that have no result yet. Their results can
     /// lead to further queries.
     pub(crate) fn wanted(rule: &Rule, observation: &Observation, context: &Context<'_>) -> BTreeSet<String> {
-        for series in &observation.series {
-            let sample = sample_of(series);
-            rule.templates().filter(|template| template.may_query()).for_each(|template| {
-                expand(template, &sample, context);
-            });
+        let templates = Vec::from_iter(rule.templates().filter(|template| template.may_query()));
+        for sample in observation.series.iter().map(sample_of) {
+            if templates.iter().any(|template| expand(template, &sample, context).is_err()) {
+                break;
+            }
         }
         std::mem::take(&mut context.answers.wanted.lock())
     }
@@ -58,32 +58,37 @@ pub(super) fn alerts_of(
 ) -> Result<BTreeMap<Pairs, Tracked>, StepError> {
     let (mut alerts, mut bytes) = (BTreeMap::new(), 0);
     for series in &observation.series {
-        let alert = alert_of(rule, series, context);
-        let pairs = alert.labels.iter().chain(&alert.annotations);
-        bytes += pairs.map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        let alert = alert_of(rule, series, context)?;
+        let (labels, series) = (alert.labels.clone(), Some(series.labels.clone()));
+        let tracked = Tracked { alert, absent_since: None, doubted_since: None, series, lines_at: None };
+        bytes += tracked.bytes();
         if bytes > RULE_BYTES_MAX {
             return Err(StepError::TooLarge(RULE_BYTES_MAX));
         }
-        let (labels, series) = (alert.labels.clone(), Some(series.labels.clone()));
-        let tracked = Tracked { alert, absent_since: None, doubted_since: None, series, lines_at: None };
         if let Some(twin) = alerts.insert(labels, tracked) {
             return Err(StepError::Duplicate(SeriesLabels::new(twin.alert.labels).to_string()));
         }
     }
+    context.usage.present.add(bytes)?;
     Ok(alerts)
 }
 
-fn alert_of(rule: &Rule, series: &Observed, context: &Context<'_>) -> Alert {
+fn alert_of(rule: &Rule, series: &Observed, context: &Context<'_>) -> Result<Alert, StepError> {
+    check_cancelled()?;
     let sample = sample_of(series);
-    let expanded = |(name, template): &(String, AlertTemplate)| (name.clone(), expand(template, &sample, context));
+    let expanded = |(name, template): &(String, AlertTemplate)| {
+        expand(template, &sample, context).map(|text| (name.clone(), text))
+    };
     let mut labels = sample.labels.clone();
     labels.remove("__name__");
-    labels.extend(rule.label_templates.iter().map(expanded));
+    labels.extend(rule.label_templates().map(expanded).collect::<Result<Vec<_>, _>>()?);
     labels.retain(|_, value| !value.is_empty());
     labels.insert("alertname".to_owned(), rule.name.clone());
-    Alert {
+    let mut annotations = series.annotations.clone();
+    annotations.extend(rule.annotations.iter().map(expanded).collect::<Result<Vec<_>, _>>()?);
+    Ok(Alert {
         labels,
-        annotations: series.annotations.clone().into_iter().chain(rule.annotations.iter().map(expanded)).collect(),
+        annotations,
         value: series.value,
         active_at: context.at,
         fired_at: None,
@@ -91,7 +96,7 @@ fn alert_of(rule: &Rule, series: &Observed, context: &Context<'_>) -> Alert {
         quoted: None,
         lines: Vec::new(),
         link: None,
-    }
+    })
 }
 
 /// In Prometheus, an empty label is the same as none.
@@ -102,10 +107,21 @@ fn sample_of(series: &Observed) -> TemplateSample {
 }
 
 /// Returns the output of a template. A failure becomes the output, as in Prometheus, so that the alert still fires.
-fn expand(template: &AlertTemplate, sample: &TemplateSample, context: &Context<'_>) -> String {
-    let data = AlertData { sample, at: context.at, external_url: context.external_url, queries: context.answers };
-    let text = template.render(&data).unwrap_or_else(|error| format!("<error expanding template: {error}>"));
-    if text.len() > TEXT_BYTES_MAX { format!("{}…", &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]) } else { text }
+fn expand(template: &AlertTemplate, sample: &TemplateSample, context: &Context<'_>) -> Result<String, StepError> {
+    let Context { at, external_url, answers, usage, .. } = *context;
+    usage.check_steps()?;
+    let rendered = template.render(&AlertData { sample, at, external_url, queries: answers, steps: &usage.steps });
+    check_cancelled()?;
+    let text = rendered.unwrap_or_else(|error| format!("<error expanding template: {error}>"));
+    Ok(if text.len() > TEXT_BYTES_MAX {
+        format!("{}…", &text[..text.floor_char_boundary(TEXT_BYTES_MAX)])
+    } else {
+        text
+    })
+}
+
+fn check_cancelled() -> Result<(), Interrupted> {
+    if Interrupt::is_raised_here() { Err(Interrupted) } else { Ok(()) }
 }
 
 /// Maximum different queries of the templates of a rule in one evaluation. Further ones fail.

@@ -36,9 +36,9 @@ fn step(
     if !is_complete {
         completeness.note(MissingFrom { node, reason: Reason::Silent, included_until: None, at_least_batches: 0 });
     }
-    let (answers, names) = (&Answers::default(), &[(node, "web-3".to_owned())].into());
+    let (answers, names, usage) = (&Answers::default(), &[(node, "web-3".to_owned())].into(), &Usage::default());
     let context =
-        Context { at: minute(at), limit: 2, gap_max: Duration::from_mins(3), external_url: "", answers, names };
+        Context { at: minute(at), limit: 2, gap_max: Duration::from_mins(3), external_url: "", answers, names, usage };
     state.step(rule, &rule.observation_of(series, completeness), &context).map(drop)
 }
 

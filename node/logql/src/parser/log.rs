@@ -119,7 +119,9 @@ impl Parser<'_> {
             LineOp::Contains | LineOp::NotContains => {}
             LineOp::Match | LineOp::NotMatch => self.check_regex(at, line_regex(&pattern).map(|regex| regex.cost))?,
             LineOp::Pattern | LineOp::NotPattern => self.check(at, LineShape::new(&pattern))?,
-            LineOp::Words | LineOp::NotWords => self.check_regex(at, Phrase::new(&pattern).compile().map(|regex| regex.cost))?,
+            LineOp::Words | LineOp::NotWords => {
+                self.check_regex(at, Phrase::new(&pattern).compile().map(|regex| regex.cost))?
+            }
         }
         Ok(LinePattern::Text(pattern))
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use logmesh_gossip::Secret;
@@ -170,7 +171,18 @@ fn is_other_variable(name: &str) -> bool {
 
 /// Reads a file in any encoding in which editors save it.
 fn read_text(path: &Path) -> std::io::Result<String> {
-    std::fs::read(path).map(|bytes| logmesh_ingest::text::decode(&bytes))
+    read_bytes(path).map(|bytes| logmesh_ingest::text::decode(&bytes))
+}
+
+/// Reads a file of settings. Fails if it is far larger than any such file.
+pub fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
+    /// Maximum size of the file. Parsing takes up to a hundred times as much memory.
+    const BYTES_MAX: usize = 4 << 20;
+    let mut bytes = Vec::new();
+    if std::fs::File::open(path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > BYTES_MAX {
+        return Err(std::io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
+    }
+    Ok(bytes)
 }
 
 fn read_file(path: &Path, text: &str) -> Result<Vec<(&'static Setting, String)>, ConfigError> {

@@ -310,7 +310,8 @@ impl Rewriter<'_> {
         if high < low {
             return Err(format!("invalid character class range: {low}-{high}"));
         }
-        self.cost += if self.folds { (high as usize - low as usize) * FOLDED_CLASS_COST / char::MAX as usize } else { 0 };
+        self.cost +=
+            if self.folds { (high as usize - low as usize) * FOLDED_CLASS_COST / char::MAX as usize } else { 0 };
         self.out.push('-');
         self.push_literal(high);
         Ok(())

@@ -321,6 +321,7 @@ impl Parser<'_> {
             start: commands.first().map_or(0, |command| command.span.start),
             end: commands.last().map_or(0, |command| command.span.end),
         };
+        commands.shrink_to_fit();
         Ok(Pipe { span, variables, assigns, commands })
     }
 
@@ -387,6 +388,7 @@ impl Parser<'_> {
                 _ => return self.unexpected(&token, "operand"),
             }
         }
+        operands.shrink_to_fit();
         match (operands.first(), operands.last()) {
             (Some(first), Some(last)) => {
                 Ok(Command { span: Span { start: first.span.start, end: last.span.end }, operands })

@@ -323,7 +323,10 @@ impl<'a> Render<'a, '_> {
                 self.run(function, operand.span, &[], &[])?
             }
         };
-        if matches!(operand.kind, OperandKind::Dot | OperandKind::Field(_) | OperandKind::Variable(..) | OperandKind::Chain(..)) {
+        if matches!(
+            operand.kind,
+            OperandKind::Dot | OperandKind::Field(_) | OperandKind::Variable(..) | OperandKind::Chain(..)
+        ) {
             self.count_copy(operand.span, &value)?;
         }
         Ok(value)

@@ -1,40 +1,72 @@
 //! Loads YAML into a tree that knows the position of each value. Scalars stay text, so `007` is not a number.
+//! All YAML is read here, because this reader limits its nesting and what its aliases stand for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::LazyLock;
 
+use logmesh_template::{Interrupt, Interrupted};
 use regex::Regex;
+use thiserror::Error;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::{Marker, TScalarStyle};
 
-use super::file::RuleError;
-
 /// A value. An alias is the value of its anchor, and has that position.
 #[derive(Clone, Debug)]
-pub(super) struct Node {
+pub struct Node {
     line: usize,
     column: usize,
     is_quoted: bool,
     /// Whether the value or one of its parts has an anchor.
-    pub(super) has_anchor: bool,
+    pub has_anchor: bool,
     /// The approximate bytes of the value if its aliases were copies.
     weight: usize,
     height: usize,
-    pub(super) value: Rc<Value>,
+    /// The content.
+    pub value: Rc<Value>,
 }
 
+/// The content of a [`Node`].
 #[derive(Debug)]
-pub(super) enum Value {
+pub enum Value {
+    /// Nothing, `~` or `null`.
     Null,
+    /// Any other scalar.
     Text(String),
+    /// A sequence.
     List(Vec<Node>),
-    /// The keys are texts, and differ. Includes the entries that `<<` has merged.
+    /// The keys that are texts differ. Includes the entries that `<<` has merged.
     Map(Vec<(Node, Node)>),
 }
 
+/// A mistake in a file.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("line {line}, column {column}: {message}")]
+pub struct Mistake {
+    /// The line, from 1.
+    pub line: usize,
+    /// The column in characters, from 1.
+    pub column: usize,
+    /// What is wrong.
+    pub message: String,
+}
+
+/// Reads a file, and the files that are embedded in it, within common limits.
+#[derive(Clone, Copy, Debug)]
+pub struct Reader {
+    /// Maximum bytes that all aliases stand for. Without a limit, a few lines could stand for gigabytes. The limits of
+    /// values and repairs follow from it.
+    bytes_max: usize,
+    /// Whether a key must be text, and only maps can be merged.
+    is_strict: bool,
+    aliased_bytes: usize,
+    values: usize,
+    /// The bytes that were read again after repairs.
+    repeated_bytes: usize,
+}
+
 /// Decodes UTF-8, or UTF-16 with a byte order mark, and normalises the line ends.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, RuleError> {
+pub fn decode(bytes: &[u8]) -> Result<String, Mistake> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         String::from_utf16_lossy(&bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect::<Vec<_>>())
     };
@@ -52,32 +84,67 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, RuleError> {
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-fn not_text(before: &[u8]) -> RuleError {
+fn not_text(before: &[u8]) -> Mistake {
     let before = String::from_utf8_lossy(before);
     let (line, column) = (before.split('\n').count(), before.chars().rev().take_while(|c| *c != '\n').count() + 1);
-    RuleError { line, column, message: "this is not text in UTF-8; save the file with that encoding".to_owned() }
+    Mistake { line, column, message: "this is not text in UTF-8; save the file with that encoding".to_owned() }
 }
 
-/// Returns the documents that are not empty. Changes the white space of `text` where only Go's parser accepts it.
-pub(super) fn load(text: &mut String) -> Result<Vec<Node>, RuleError> {
-    let mut open_quote = None;
-    for _ in 0..REPAIRS_MAX {
-        let error = match load_strictly(text) {
-            Ok(documents) => return Ok(documents),
-            Err(error) => error,
-        };
-        if repair(text, &error).is_none() {
-            // A forgotten quote is the more likely cause of a later error.
-            return Err(open_quote.unwrap_or(error));
-        }
-        open_quote = Some(error).filter(|error| error.message.ends_with(IN_QUOTES));
+impl Reader {
+    /// Returns a reader whose aliases may stand for `bytes_max`.
+    pub fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, is_strict: true, aliased_bytes: 0, values: 0, repeated_bytes: 0 }
     }
-    load_strictly(text)
+
+    /// Keeps keys that are no texts, and ignores merged values that are no maps.
+    pub fn lenient(self) -> Self {
+        Self { is_strict: false, ..self }
+    }
+
+    /// Returns the documents that are not empty. Changes the white space of `text` where only Go's parser accepts it.
+    pub fn load(&mut self, text: &mut String) -> Result<Vec<Node>, Mistake> {
+        // The parser can hold all tokens between two brackets before it returns the first.
+        if text.bytes().filter(|byte| *byte == b',').count() > self.values_max() {
+            return Err(Mistake { line: 1, column: 1, message: self.too_many_values() });
+        }
+        let (mut open_quote, mut repairs) = (None, 0);
+        loop {
+            let mut loader = Loader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), reader: *self };
+            let (documents, after) = (loader.documents(), loader.reader);
+            let Err(error) = documents else {
+                *self = after;
+                return documents;
+            };
+            drop(loader);
+            repairs += 1;
+            let is_repaired = repairs <= REPAIRS_MAX && repair(text, &error).is_some();
+            self.repeated_bytes += text.len();
+            if !is_repaired || self.repeated_bytes > REPEATED_FACTOR * self.bytes_max {
+                *self = Self { repeated_bytes: self.repeated_bytes, ..after };
+                // A forgotten quote is the more likely cause of a later error.
+                return Err(open_quote.filter(|_| !is_repaired).unwrap_or(error));
+            }
+            open_quote = Some(error).filter(|error| error.message.ends_with(IN_QUOTES));
+        }
+    }
+
+    /// Returns whether a limit is exceeded, so that reading on is pointless.
+    pub fn is_used_up(&self) -> bool {
+        self.aliased_bytes > self.bytes_max || self.values > self.values_max()
+    }
+
+    fn values_max(&self) -> usize {
+        self.bytes_max / BYTES_PER_VALUE
+    }
+
+    fn too_many_values(&self) -> String {
+        format!("there are more than {} values", self.values_max())
+    }
 }
 
 /// Repairs a tab after a colon, a comment directly after a quote, and quoted lines that are not indented enough.
 /// Prometheus and Loki accept these, so existing files have them.
-fn repair(text: &mut String, RuleError { line, column, message }: &RuleError) -> Option<()> {
+fn repair(text: &mut String, Mistake { line, column, message }: &Mistake) -> Option<()> {
     let (start, at) = (offset_of(text, *line, 1), offset_of(text, *line, *column));
     if message.ends_with("must be followed by a valid YAML whitespace") {
         let tab = start + text[start..at].rfind(":\t")? + 1;
@@ -91,17 +158,17 @@ fn repair(text: &mut String, RuleError { line, column, message }: &RuleError) ->
     } else {
         return None;
     }
-    (text.len() <= ALIASED_BYTES_MAX).then_some(())
+    Some(())
 }
 
 /// Returns the byte of a text at a line and a column, which count from 1.
-pub(super) fn offset_of(text: &str, line: usize, column: usize) -> usize {
+pub fn offset_of(text: &str, line: usize, column: usize) -> usize {
     let start: usize = text.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
     start + text[start..].chars().take(column.saturating_sub(1)).map(char::len_utf8).sum::<usize>()
 }
 
 /// Adds a cause that an editor may not show, if the line of an error or a neighbour has one.
-pub(super) fn explain(source: &str, error: &mut RuleError) {
+pub fn explain(source: &str, error: &mut Mistake) {
     let cause = |(text, line): (&str, usize)| match text {
         _ if text.contains('\u{a0}') => Some(format!("; line {line} has a non-breaking space")),
         _ if text.trim_start_matches(' ').starts_with('\t') => Some(format!("; line {line} is indented with a tab")),
@@ -111,39 +178,45 @@ pub(super) fn explain(source: &str, error: &mut RuleError) {
     error.message.extend(source.split('\n').zip(1..).skip(error.line.saturating_sub(2)).take(3).find_map(cause));
 }
 
-fn load_strictly(text: &str) -> Result<Vec<Node>, RuleError> {
-    let mut loader = Loader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), aliased_bytes: 0 };
-    let mut documents = Vec::new();
-    loop {
-        match loader.next()? {
-            (Event::StreamEnd, _) => return Ok(documents),
-            (Event::StreamStart | Event::DocumentStart | Event::DocumentEnd, _) => {}
-            (event, mark) => documents.extend(Some(loader.node(event, mark, 0)?).filter(|node| !node.is_null())),
-        }
-    }
-}
-
 struct Loader<'t> {
     parser: Parser<std::str::Chars<'t>>,
     anchors: BTreeMap<usize, Node>,
-    aliased_bytes: usize,
+    reader: Reader,
 }
 
 impl Loader<'_> {
-    fn next(&mut self) -> Result<(Event, Marker), RuleError> {
+    fn documents(&mut self) -> Result<Vec<Node>, Mistake> {
+        let mut documents = Vec::new();
+        loop {
+            match self.next()? {
+                (Event::StreamEnd, _) => return Ok(documents),
+                (Event::StreamStart | Event::DocumentStart | Event::DocumentEnd, _) => {}
+                (event, mark) => documents.extend(Some(self.node(event, mark, 0)?).filter(|node| !node.is_null())),
+            }
+        }
+    }
+
+    fn next(&mut self) -> Result<(Event, Marker), Mistake> {
         self.parser.next_token().map_err(|error| error_at(error.marker(), format!("invalid YAML: {}", error.info())))
     }
 
-    fn node(&mut self, event: Event, mark: Marker, depth: usize) -> Result<Node, RuleError> {
+    fn node(&mut self, event: Event, mark: Marker, depth: usize) -> Result<Node, Mistake> {
         let too_deep = || error_at(&mark, format!("values are nested deeper than {DEPTH_MAX} levels"));
         let is_quoted = matches!(event, Event::Scalar(_, TScalarStyle::SingleQuoted | TScalarStyle::DoubleQuoted, ..));
+        self.reader.values += 1;
         let (value, anchor) = match event {
+            _ if Interrupt::is_raised_here() => return Err(error_at(&mark, Interrupted.to_string())),
+            _ if self.reader.values > self.reader.values_max() => {
+                return Err(error_at(&mark, self.reader.too_many_values()));
+            }
             _ if depth > DEPTH_MAX => return Err(too_deep()),
             Event::Alias(anchor) => return self.alias(anchor, &mark),
             Event::Scalar(text, TScalarStyle::Plain, anchor, _) if NULLS.contains(&&*text) => (Value::Null, anchor),
             Event::Scalar(text, _, anchor, _) => (Value::Text(text), anchor),
             Event::SequenceStart(anchor, _) => (Value::List(self.children(depth)?), anchor),
-            Event::MappingStart(anchor, _) => (Value::Map(entries(&self.children(depth)?)?), anchor),
+            Event::MappingStart(anchor, _) => {
+                (Value::Map(entries(&self.children(depth)?, self.reader.is_strict)?), anchor)
+            }
             _ => return Err(error_at(&mark, "invalid YAML: expected a value")),
         };
         let parts: Vec<&Node> = match &value {
@@ -166,7 +239,7 @@ impl Loader<'_> {
         if height > DEPTH_MAX { Err(too_deep()) } else { Ok(node) }
     }
 
-    fn children(&mut self, depth: usize) -> Result<Vec<Node>, RuleError> {
+    fn children(&mut self, depth: usize) -> Result<Vec<Node>, Mistake> {
         let mut children = Vec::new();
         loop {
             match self.next()? {
@@ -176,63 +249,72 @@ impl Loader<'_> {
         }
     }
 
-    fn alias(&mut self, anchor: usize, mark: &Marker) -> Result<Node, RuleError> {
+    fn alias(&mut self, anchor: usize, mark: &Marker) -> Result<Node, Mistake> {
         let node = self.anchors.get(&anchor).ok_or_else(|| error_at(mark, "an alias cannot be inside its anchor"))?;
-        self.aliased_bytes += node.weight;
-        if self.aliased_bytes > ALIASED_BYTES_MAX {
-            return Err(error_at(mark, format!("aliases stand for more than {ALIASED_BYTES_MAX} bytes")));
+        self.reader.aliased_bytes += node.weight;
+        if self.reader.aliased_bytes > self.reader.bytes_max {
+            return Err(error_at(mark, format!("aliases stand for more than {} bytes", self.reader.bytes_max)));
         }
         Ok(node.clone())
     }
 }
 
 /// Pairs keys and values. Own entries win over merged ones, and earlier merged maps over later ones.
-fn entries(children: &[Node]) -> Result<Vec<(Node, Node)>, RuleError> {
+fn entries(children: &[Node], is_strict: bool) -> Result<Vec<(Node, Node)>, Mistake> {
     let (mut entries, mut merged, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
     for [key, value] in children.as_chunks::<2>().0 {
         let why = "a key must be text; put quotes around a value that begins with {";
-        match (key.text().ok_or_else(|| key.error(why))?, &*value.value) {
-            ("<<", Value::List(maps)) => merged.extend(maps),
-            ("<<", _) => merged.push(value),
-            (name, _) if !keys.insert(name) => return Err(key.error(format!("{name:?} appears twice"))),
+        match (key.text(), &*value.value) {
+            (None, _) if is_strict => return Err(key.error(why)),
+            (Some("<<"), Value::List(maps)) => merged.extend(maps),
+            (Some("<<"), _) => merged.push(value),
+            (Some(name), _) if !keys.insert(name) => return Err(key.error(format!("{name:?} appears twice"))),
             _ => entries.push((key.clone(), value.clone())),
         }
     }
     for map in merged {
-        let Value::Map(others) = &*map.value else { return Err(map.error("<< can only merge maps")) };
-        entries.extend(others.iter().filter(|(key, _)| key.text().is_some_and(|name| keys.insert(name))).cloned());
+        match &*map.value {
+            Value::Map(others) => {
+                entries
+                    .extend(others.iter().filter(|(key, _)| key.text().is_none_or(|name| keys.insert(name))).cloned());
+            }
+            _ if is_strict => return Err(map.error("<< can only merge maps")),
+            Value::Null | Value::Text(_) | Value::List(_) => {}
+        }
     }
     Ok(entries)
 }
 
 impl Node {
-    pub(super) fn is_null(&self) -> bool {
+    /// Returns whether the value is [`Value::Null`].
+    pub fn is_null(&self) -> bool {
         matches!(*self.value, Value::Null)
     }
 
-    pub(super) fn text(&self) -> Option<&str> {
+    /// Returns the value if it is a text.
+    pub fn text(&self) -> Option<&str> {
         if let Value::Text(text) = &*self.value { Some(text) } else { None }
     }
 
     /// Returns the key and the value of an entry of a map.
-    pub(super) fn entry(&self, name: &str) -> Option<&(Node, Node)> {
+    pub fn entry(&self, name: &str) -> Option<&(Node, Node)> {
         let Value::Map(entries) = &*self.value else { return None };
         entries.iter().find(|(key, _)| key.text() == Some(name))
     }
 
     /// Returns the value of an entry of a map, unless it is null.
-    pub(super) fn field(&self, name: &str) -> Option<&Node> {
+    pub fn field(&self, name: &str) -> Option<&Node> {
         self.entry(name).map(|(_, value)| value).filter(|value| !value.is_null())
     }
 
     /// Returns an error at the beginning of the value.
-    pub(super) fn error(&self, message: impl Into<String>) -> RuleError {
-        RuleError { line: self.line, column: self.column, message: message.into() }
+    pub fn error(&self, message: impl Into<String>) -> Mistake {
+        Mistake { line: self.line, column: self.column, message: message.into() }
     }
 
     /// Returns an error at the byte `at` of a text. Folding changes only white space, and escapes only add characters,
     /// so the other characters of the text appear in `source` in the same order.
-    pub(super) fn error_within(&self, source: &str, at: usize, message: String) -> RuleError {
+    pub fn error_within(&self, source: &str, at: usize, message: String) -> Mistake {
         let text = self.text().unwrap_or_default();
         let lines = source.split('\n').zip(1..).skip(self.line.saturating_sub(1));
         let all = lines.flat_map(|(text, line)| text.chars().zip(1..).map(move |(c, column)| (c, line, column)));
@@ -249,8 +331,8 @@ impl Node {
     }
 }
 
-fn error_at(mark: &Marker, message: impl Into<String>) -> RuleError {
-    RuleError { line: mark.line(), column: mark.col() + 1, message: message.into() }
+fn error_at(mark: &Marker, message: impl Into<String>) -> Mistake {
+    Mistake { line: mark.line(), column: mark.col() + 1, message: message.into() }
 }
 
 /// Matches a quoted text at the start.
@@ -262,9 +344,11 @@ const REPAIRS_MAX: usize = 100;
 /// The spaces that one repair adds to each quoted line.
 const REPAIRED_INDENT: usize = 8;
 const NULLS: [&str; 5] = ["", "~", "null", "Null", "NULL"];
-/// Maximum nesting of values. A rule file needs six levels.
-const DEPTH_MAX: usize = 32;
-/// Maximum bytes that the aliases of a file stand for. Without a limit, a few lines could stand for gigabytes.
-const ALIASED_BYTES_MAX: usize = 16 << 20;
+/// Maximum nesting of values. A rule file needs six levels, and each `match` of Promtail three.
+const DEPTH_MAX: usize = 64;
+/// A reader takes one value for this many bytes of its limit.
+const BYTES_PER_VALUE: usize = 8;
+/// After repairs, a reader reads at most this multiple of its limit again.
+const REPEATED_FACTOR: usize = 4;
 /// The weight of a value besides its text.
 const NODE_BYTES: usize = 16;
