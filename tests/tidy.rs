@@ -345,7 +345,7 @@ const SERVER_MODULES: Uses = &[
     ("listen", &["intake"]),
     ("app", &["auth", "intake"]),
     ("changes", &["app", "rules"]),
-    ("transfer", &["app", "auth", "changes", "snapshot"]),
+    ("transfer", &["app", "archive", "auth", "changes", "snapshot"]),
     ("http", &["app", "auth", "changes", "intake", "rules", "snapshot", "transfer", "views"]),
     ("shell", &["app", "archive", "auth", "intake", "listen", "snapshot", "transfer"]),
 ];

@@ -51,6 +51,11 @@ impl Consent {
         Ok(Some(request.send(client).map_err(Failure::of_arguments)?))
     }
 
+    /// Tells whether a question gets an answer, from the user or from `--yes`. A dry run shows the effect of a yes.
+    pub(super) fn is_available(self) -> bool {
+        self.yes || self.dry_run || io::stdin().is_terminal()
+    }
+
     /// Like [`Consent::is_given`], for a step that cannot be undone. Without a terminal, it needs `--yes`.
     pub(super) fn is_explicit(self, question: &str) -> Result<bool, Failure> {
         if !self.dry_run && !self.yes && !io::stdin().is_terminal() {

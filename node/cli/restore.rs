@@ -1,5 +1,6 @@
 //! `logmesh restore`: copies a backup or an archive into a running mesh.
 
+mod archive;
 mod choose;
 mod send;
 
@@ -14,6 +15,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde_json::json;
 
+use self::archive::Archiving;
 use self::choose::{Choice, Chosen};
 use self::send::{Job, Sending};
 use super::backup::link::{Link, LinkFlags};
@@ -55,6 +57,9 @@ pub(super) struct Restore {
     /// Take back what was changed after the backup: settings, policies, and deletions that are not erased yet
     #[arg(long)]
     rewind: bool,
+    /// Only read the archive of the old mesh, and never take it over. Use it for every test with the configuration of production
+    #[arg(long, conflicts_with = "tenant")]
+    drill: bool,
     /// Lengthen retentions so that all restored hours stay for at least this time, such as 7d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     extend_retention: Option<Duration>,
@@ -77,12 +82,15 @@ impl Restore {
         let mut chosen =
             Choice { site, contents, backup: self.backup, range: selected, rewinds: self.rewind }.read()?;
         chosen.faults.iter().for_each(|fault| warn(&site.show(fault)));
+        let archiving = &Archiving::new(&self, link, (site, contents), &mut chosen)?;
+        let has_hours_in_place = archiving.leave_in_place(&mut chosen);
         let request = self.request(&chosen, range);
-        let Some(mut report) = progress.time("state", || self.restore_state(link, &chosen, &request))? else {
+        let Some(mut report) = progress.time("state", || self.restore_state(link, &chosen, &request, archiving))?
+        else {
             return Ok(Exit::Done);
         };
         let keeping = &report.keeping.clone();
-        let sending = Sending { link, site, contents, progress, tenants: &self.tenant, keeping };
+        let sending = Sending { link, site, contents, progress, tenants: &self.tenant, keeping, archiving };
         let sent = sending.run(std::mem::take(&mut chosen.objects));
         progress.finish();
         let (jobs, gaps) = sent.inspect_err(|_| warn("the restore has not finished; run it again to continue"))?;
@@ -113,6 +121,7 @@ impl Restore {
             )));
         }
         if !self.no_records
+            && !has_hours_in_place
             && kept.iter().all(|job| job.wanted.is_empty())
             && (range != ALWAYS || !self.tenant.is_empty())
         {
@@ -120,6 +129,10 @@ impl Restore {
         }
         chosen.gaps.iter().for_each(|gap| warn(&format!("the backup is incomplete: {}", printable(gap))));
         Ok(if chosen.gaps.is_empty() { Exit::Done } else { Exit::Incomplete })
+    }
+
+    fn has_policies(&self) -> bool {
+        !self.records_only && self.tenant.is_empty()
     }
 
     fn range(&self) -> Result<TimeRange, Failure> {
@@ -139,11 +152,10 @@ impl Restore {
             let volume = volumes.entry(name.class).or_insert(Volume { oldest: name.window, bytes: 0 });
             *volume = Volume { oldest: volume.oldest.min(name.window), bytes: volume.bytes + bytes };
         }
-        let (has_policies, tenants) = (!self.records_only && self.tenant.is_empty(), self.tenant.clone());
         StateRequest {
             rewinds: self.rewind,
-            has_policies,
-            tenants,
+            has_policies: self.has_policies(),
+            tenants: self.tenant.clone(),
             range,
             volumes,
             extension: self.extend_retention,
@@ -157,9 +169,12 @@ impl Restore {
         link: &Link,
         chosen: &Chosen,
         request: &StateRequest,
+        archiving: &Archiving,
     ) -> Result<Option<StateReport>, Failure> {
         let bytes = human_bytes(request.volumes.values().map(|volume| volume.bytes).sum());
-        let preview = link.insist(|link| link.restore_state(request, &chosen.state, true))?;
+        let send =
+            |is_dry_run| link.insist(|link| link.restore_state(request, &chosen.state, archiving.wanted, is_dry_run));
+        let preview = send(true)?;
         let windows = || chosen.objects.iter().map(|entry| entry.name.window);
         let hours = windows().min().zip(windows().max()).map(|(first, last)| show_hours(first, last));
         self.say(&format!(
@@ -180,15 +195,13 @@ impl Restore {
                 warn_of_expiry(keeping, volume.oldest);
             }
         }
-        let goes_on = match self.rewind {
-            true => self.consent.is_explicit("Take these changes back on all nodes, and restore the records?")?,
-            false => self.consent.is_given(None)?,
-        };
-        let Some(report) =
-            goes_on.then(|| link.insist(|link| link.restore_state(request, &chosen.state, false))).transpose()?
-        else {
+        let rewind = "Take these changes back on all nodes, and restore the records?";
+        if !self.consent.is_given(archiving.question.as_deref())?
+            || (self.rewind && !self.consent.is_explicit(rewind)?)
+        {
             return Ok(None);
-        };
+        }
+        let report = send(false)?;
         report.notes.iter().filter(|note| !preview.notes.contains(note)).for_each(|note| warn(&printable(note)));
         Ok(Some(report))
     }
@@ -199,7 +212,7 @@ impl Restore {
             return Ok(Vec::new());
         }
         let request = StateRequest { restored_until: chosen.began, ..request };
-        let changes = link.insist(|link| link.restore_state(&request, &chosen.state, false))?.changes;
+        let changes = link.insist(|link| link.restore_state(&request, &chosen.state, None, false))?.changes;
         changes.iter().for_each(|change| self.say(&format!("  {}", printable(change))));
         Ok(changes)
     }
@@ -262,4 +275,5 @@ const EXAMPLES: &str = "\
 Examples:
   logmesh restore --from /mnt/backup/logs                       # everything of the newest backup
   logmesh restore --from s3://bucket/logs --tenant shop --since 2d
+  logmesh restore --from s3://bucket/archive --drill            # a test, which only reads the archive
   logmesh restore --from /mnt/backup/logs --backup 20261123T020000.000Z --rewind";

@@ -1,5 +1,7 @@
-//! Writes the archive. The state machine decides what is uploaded, dropped and deleted (`logmesh_protocol::archive`).
+//! Writes the archive, and finds what it has. The state machine decides what is uploaded, dropped and deleted (`logmesh_protocol::archive`).
 
+pub(crate) mod hours;
 pub(crate) mod keep;
 pub(crate) mod objects;
+pub(crate) mod states;
 pub(crate) mod upkeep;

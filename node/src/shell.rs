@@ -8,6 +8,7 @@ mod audit;
 mod background;
 mod backlog;
 mod baselines;
+mod catch_up;
 mod collect;
 mod contacts;
 mod descriptors;

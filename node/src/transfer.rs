@@ -1,36 +1,39 @@
 //! A node's part of backups and restores: lists the batches of the mesh, fetches extents from any node, stores them on their
 //! holders, and merges snapshots of the shared state. The commands decide what to move. This module must not know HTTP.
 
+mod catch_up;
 mod fetch;
 mod peers;
 mod plan;
 mod state;
 mod store;
+mod takeover;
+
+use std::collections::BTreeMap;
 
 use logmesh_api::transfer::{ALWAYS, Batches, Inventory};
 use logmesh_protocol::id::NodeId;
+use logmesh_protocol::query::Completeness;
 use logmesh_protocol::replica::Replica;
+use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_query::QueryError;
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::policies::PolicyError;
 use thiserror::Error;
 
+pub(crate) use self::catch_up::{catch_up, end_restore, is_register_unsaved, merge_states, save_register, save_state};
 pub(crate) use self::fetch::extents;
 pub(crate) use self::peers::{answer, is_request};
 pub(crate) use self::state::{Operator, restore_state, snapshot};
 pub(crate) use self::store::store_object;
+pub(crate) use self::takeover::{marker_of, offer};
 use crate::app::App;
 use crate::changes::ChangeError;
 
 /// Returns the batches on all live nodes.
 pub(crate) async fn inventory(app: &App) -> Result<Inventory, QueryError> {
-    app.queries.refuse_while_looking()?;
-    let join = app.join.borrow().clone();
-    let (sources, mut completeness) = app.queries.coordinator.inventory().await?;
-    if let Join::Unanswered(_) | Join::Refused(_) = join {
-        completeness.note_unjoined(join.unready().unwrap_or_default());
-    }
+    let (sources, completeness) = sources(app).await?;
     let mut gaps = if completeness.complete { Vec::new() } else { completeness.warnings() };
     let segments: Vec<_> = sources.iter().collect();
     let mut copied = Batches::default();
@@ -45,12 +48,24 @@ pub(crate) async fn inventory(app: &App) -> Result<Inventory, QueryError> {
     let members = |replica: &Replica, _| replica.members_table().members().map(|row| row.node).collect();
     let members = app.mesh.ask(members).await.ok_or(QueryError::Stopping)?;
     // The archive is asked last, because a node drops a segment only after its hour is in the register.
-    let offloaded = app.mesh.ask(|replica, _| replica.offloaded(&ALWAYS)).await.ok_or(QueryError::Stopping)?;
-    if !offloaded.is_informed {
+    let offloaded = app.mesh.ask(|replica, _| (replica.offloaded(&ALWAYS), replica.is_behind_archive()));
+    let (offloaded, is_behind) = offloaded.await.ok_or(QueryError::Stopping)?;
+    if !offloaded.is_informed || is_behind {
         gaps.push("this node does not know yet which hours are in the archive; try again in a moment".to_owned());
     }
     let archived = offloaded.hours.into_iter().map(|(hour, batches)| ((hour.class, hour.window), batches)).collect();
     Ok(Inventory { gaps, members, sources, copied, archived })
+}
+
+/// Returns the live nodes that have batches of each segment, and whether others may have more.
+async fn sources(app: &App) -> Result<(BTreeMap<SegmentId, Vec<(NodeId, SeqSet)>>, Completeness), QueryError> {
+    app.queries.refuse_while_looking()?;
+    let join = app.join.borrow().clone();
+    let (sources, mut completeness) = app.queries.coordinator.inventory().await?;
+    if let Join::Unanswered(_) | Join::Refused(_) = join {
+        completeness.note_unjoined(join.unready().unwrap_or_default());
+    }
+    Ok((sources, completeness))
 }
 
 /// Returns the batches that all `targets` have.

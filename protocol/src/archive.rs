@@ -10,6 +10,9 @@
 //! A query scans the nodes first, and then the hours in the registers of the coordinator and of those nodes. So it finds each
 //! batch in one of the two places, and notices when the archive has lost objects. A wrong clock can offload early, but cannot
 //! hide records.
+//!
+//! A node's copy of these policies can be older than the archive, after a restore or when its disk was rolled back. So the node
+//! relies on it only as far as it has compared the two since its start ([`Reading`]).
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -21,9 +24,12 @@ use crate::seq_set::SeqSet;
 use crate::time::Timestamp;
 
 mod register;
+mod role;
 mod rows;
 
-pub use self::rows::{EMPTY_KEY, ID_KEY, PREFIX};
+pub use self::register::register_digest;
+pub use self::role::{Role, is_same_archive};
+pub use self::rows::{EMPTY_KEY, ID_KEY, PREFIX, RESTORING_KEY, SAVED_HOURS_KEY, SAVED_KEY};
 pub(crate) use self::rows::{Expiry, Progress, Rows};
 
 /// One window of one retention class. Each object belongs to one.
@@ -48,6 +54,18 @@ pub struct Offloaded {
     pub hours: Vec<(Hour, u64)>,
     /// False if a peer that has just returned knows other policies. Hours may be missing then.
     pub is_informed: bool,
+}
+
+/// How far a node has caught up with the archive since its start, and since the mesh has got its id.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reading {
+    /// Its terms and deletions may be outdated, so it does not change the archive, and postpones deleting records.
+    #[default]
+    Nothing,
+    /// It has merged the states that the mesh has saved in the archive. The register may still lack hours.
+    States,
+    /// The register also has each hour of which the archive has batches that no node has.
+    Hours,
 }
 
 /// The batches that the objects of an hour must have, as far as one node knows.

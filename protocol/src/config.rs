@@ -54,6 +54,8 @@ pub struct Config {
     pub shorter_retention_after: Duration,
     /// Maximum time that batches wait for their upload by their origin. None if this node has no access to an archive.
     pub archive_after: Option<Duration>,
+    /// Whether the node waits for [`Input::ArchiveRead`](crate::replica::Input) before it relies on its own state.
+    pub reads_archive: bool,
     /// How long a node must run after it has learned of a delete request, before the request is final and is erased.
     pub cancel_period: Duration,
     /// Maximum erased requests of a tenant that still hide late records. All tenants together keep twice as many. The oldest
@@ -123,6 +125,7 @@ impl Default for Config {
             clock_proof: Duration::from_secs(86_400),
             shorter_retention_after: Duration::from_secs(86_400),
             archive_after: None,
+            reads_archive: false,
             // Loki's default.
             cancel_period: Duration::from_secs(86_400),
             erased_requests_max: crate::deletion::REQUESTS_PER_TENANT_MAX / 2,

@@ -148,6 +148,11 @@ impl DeletionTable {
         is_changed
     }
 
+    /// Tells whether the table lacks a row, or its cancellation.
+    pub fn lacks(&self, row: &Deletion) -> bool {
+        self.row(row.id()).is_none_or(|known| row.is_cancelled && !known.is_cancelled)
+    }
+
     /// Removes the rows for which `is_over` is true. Returns whether there were any.
     pub fn forget(&mut self, is_over: impl Fn(DeletionId, &Deletion) -> bool) -> bool {
         let before = self.rows.len();

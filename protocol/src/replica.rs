@@ -228,6 +228,8 @@ impl Replica {
             Input::Room { percent } => self.members.note_room(percent),
             Input::Space { stored_bytes, free_bytes } => self.on_space(stored_bytes, free_bytes),
             Input::Archived(outcome) => self.on_archived(outcome),
+            Input::ArchiveRead { id, reading } => self.archiving.read = (id, reading),
+            Input::ArchiveFound(hours) => self.on_found(&hours),
             Input::Forget(node) => self.forget(node),
             Input::Replace(node) => self.replace(node),
             Input::Configure(settings) => self.configure(&settings),

@@ -110,6 +110,11 @@ impl Definition {
         (format!("{CLASS}{name}"), value + &Terms::encode_archives(&[wanted, previous]))
     }
 
+    /// Returns the longest term of the archive that may still apply.
+    pub fn archive_max(&self) -> Option<Duration> {
+        self.wanted.archive.max(self.previous.archive)
+    }
+
     /// Returns the rows that evict all windows before `window`.
     pub fn eviction(&self, window: Window) -> [PolicyRow; 2] {
         Self { kept_from: window, evicted_before: window, ..*self }.eviction_rows()

@@ -6,6 +6,8 @@
 mod bench;
 #[path = "writing/faults.rs"]
 mod faults;
+#[path = "writing/recovery.rs"]
+mod recovery;
 
 use std::fs;
 use std::path::{Path, PathBuf};

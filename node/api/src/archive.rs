@@ -20,6 +20,10 @@ pub struct Archive {
     pub offloaded_hours: u64,
     /// For how long this node's work on the archive has failed.
     pub failing_seconds: Option<u64>,
+    /// Whether the mesh only reads the archive, after a restore that has not taken it over.
+    pub read_only: bool,
+    /// Whether the node is still catching up with the archive after its start or a restore, and nothing has failed.
+    pub catching_up: bool,
     /// One sentence for each problem.
     pub problems: Vec<String>,
 }

@@ -116,6 +116,20 @@ pub struct Keeping {
     pub warns: bool,
 }
 
+/// How the archive of a mesh relates to a backup. This body is JSON.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ArchiveOffer {
+    /// The node's `archive.location`.
+    pub location: Option<String>,
+    /// The id of the archive of the backup's mesh. The node can find it for a backup that is older than the archive.
+    pub id: Option<String>,
+    /// Whether the mesh uses the archive of the backup already.
+    pub used: bool,
+    /// Whether the location has the archive of the backup, and the mesh can take it over.
+    pub takeover: bool,
+}
+
 /// The outcome of storing an object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ObjectReport {
@@ -224,9 +238,13 @@ pub const SNAPSHOT_PATH: &str = "/logmesh/v1/backup/state";
 /// `POST` the size at which the answer ends, and a list of [`Wanted`]: extents, each after its [`Head`].
 pub const EXTENTS_PATH: &str = "/logmesh/v1/backup/extents";
 /// `POST` a framed [`StateRequest`] and a snapshot: a [`StateReport`]. With `dry_run=true`, nothing changes.
+/// `archive=take` confirms a takeover, and `archive=drill` rules it out.
 pub const STATE_PATH: &str = "/logmesh/v1/restore/state";
 /// `POST` an object, with its `name` and any `tenant`s as parameters: an [`ObjectReport`].
 pub const OBJECT_PATH: &str = "/logmesh/v1/restore/object";
+/// `GET` with the `id` of the archive in a backup, and its `member`s: an [`ArchiveOffer`]. `POST` ends a restore: the mesh
+/// catches up with its archive, with `again=true` also if it has done so before.
+pub const ARCHIVE_PATH: &str = "/logmesh/v1/restore/archive";
 
 /// All times.
 pub const ALWAYS: TimeRange = TimeRange { start: Timestamp::MIN, end: Timestamp::MAX };

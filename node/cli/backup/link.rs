@@ -5,10 +5,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use logmesh::api::transfer::{self, Inventory, ObjectReport, StateReport, StateRequest, Wanted};
+use logmesh::api::transfer::{self, ArchiveOffer, Inventory, ObjectReport, StateReport, StateRequest, Wanted};
 use logmesh::config::parse_duration;
 use logmesh::snapshot::Snapshot;
 use logmesh_bucket::BucketError;
+use logmesh_protocol::id::NodeId;
 use logmesh_store::object::Name;
 use serde::de::DeserializeOwned;
 
@@ -98,15 +99,29 @@ impl Link {
         &self,
         request: &StateRequest,
         state: &Snapshot,
+        archive: Option<&str>,
         is_dry_run: bool,
     ) -> Result<StateReport, Setback> {
-        let body = [transfer::framed(request), state.encode()].concat();
-        self.decode(self.client.post(
-            transfer::STATE_PATH,
-            &[("dry_run", &is_dry_run.to_string())],
-            &[BINARY],
-            &body,
-        )?)
+        let (body, is_dry_run) = ([transfer::framed(request), state.encode()].concat(), is_dry_run.to_string());
+        let parameters =
+            Vec::from_iter([("dry_run", &*is_dry_run)].into_iter().chain(archive.map(|it| ("archive", it))));
+        self.decode(self.client.post(transfer::STATE_PATH, &parameters, &[BINARY], &body)?)
+    }
+
+    /// Returns how the mesh's archive relates to a backup, or `None` if the release of the node cannot tell.
+    pub(crate) fn archive_offer(&self, id: Option<&str>, members: &[NodeId]) -> Result<Option<ArchiveOffer>, Setback> {
+        let members = Vec::from_iter(members.iter().take(MEMBERS_TOLD_MAX).map(ToString::to_string));
+        let parameters = members.iter().map(|member| ("member", member.as_str())).chain(id.map(|id| ("id", id)));
+        let answer = self.client.get(transfer::ARCHIVE_PATH, &Vec::from_iter(parameters), &[])?;
+        if answer.status == 404 {
+            return Ok(None);
+        }
+        Ok(Some(self.accepted(answer)?.json(&self.client)?))
+    }
+
+    /// Returns when the mesh knows all hours of its archive.
+    pub(crate) fn end_restore(&self, again: bool) -> Result<(), Setback> {
+        self.accepted(self.client.post(transfer::ARCHIVE_PATH, &[("again", &again.to_string())], &[], b"")?).map(drop)
     }
 
     pub(crate) fn store(&self, name: &Name, object: &[u8], tenants: &[String]) -> Result<ObjectReport, Setback> {
@@ -182,6 +197,8 @@ impl From<BucketError> for Setback {
 }
 
 const BINARY: (&str, &str) = ("content-type", "application/octet-stream");
+/// Maximum members of a backup by which a node recognises its archive. They must fit into an address.
+const MEMBERS_TOLD_MAX: usize = 32;
 /// Maximum time for a request, which can carry an object.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(10);
 const PAUSE_MIN: Duration = Duration::from_millis(200);

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use logmesh::snapshot::Snapshot;
-use logmesh_protocol::archive::ID_KEY;
+use logmesh_protocol::archive::{ID_KEY, is_same_archive};
 use logmesh_store::object::Name;
 use parking_lot::Mutex;
 
-use super::lost::lost_hours;
+use super::lost::{lost_hours, unchecked};
 use super::manifest::Entry;
 use super::site::{ARCHIVE_ID, Contents, Fault, Outcome, Site};
 use super::work::{Progress, in_parallel};
@@ -53,6 +53,9 @@ pub(super) fn run(site: &Site, is_quiet: bool) -> Result<Exit, Failure> {
         return Err(super::broken_files(site, &contents, &faults));
     }
     marker?;
+    if let Some(why) = contents.is_archive.then(|| unchecked(&state, &contents)).flatten() {
+        return Err(Failure::NotDone(why));
+    }
     if contents.manifests.is_empty() && !contents.is_archive {
         return Err(Failure::NotDone(format!(
             "no backup in {} has finished; run `logmesh backup` again",
@@ -101,7 +104,7 @@ fn check_marker(site: &Site, contents: &Contents, state: &Snapshot) -> Result<()
         _ if !contents.has_marker => site.show_archive(contents),
         Err(fault) if fault.is_cold => return Err(super::broken_files(site, contents, &[fault])),
         Err(fault) => site.show(&fault),
-        Ok(found) if id.is_none_or(|id| id == found) => return Ok(()),
+        Ok(found) if id.is_none_or(|id| is_same_archive(id, &found)) => return Ok(()),
         Ok(_) => format!("{} is damaged or replaced", site.location().address_of(ARCHIVE_ID)),
     };
     let id = id.map_or_else(|| "that `logmesh status` shows".to_owned(), printable);

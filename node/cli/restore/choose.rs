@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use logmesh::snapshot::{Moment, Snapshot, Stamp};
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -36,6 +37,8 @@ pub(super) struct Chosen {
     /// When the backup began. `None` for an archive, and for a backup that has not finished.
     pub(super) began: Option<Timestamp>,
     pub(super) state: Snapshot,
+    /// The nodes of the old mesh, if the backup names them.
+    pub(super) members: Vec<NodeId>,
     pub(super) objects: Vec<Entry>,
     /// Why the backup is incomplete.
     pub(super) gaps: Vec<String>,
@@ -70,7 +73,8 @@ impl Choice<'_> {
         manifest.objects.retain(|entry| self.is_selected(entry.name.window));
         let (state, objects, gaps) = (manifest.state, manifest.objects, manifest.gaps);
         let (title, began) = (format!("backup {}", stamp.time), Some(stamp.time.timestamp()));
-        let mut chosen = Chosen { title, began, state, objects, gaps, faults, ..Chosen::default() };
+        let mut chosen =
+            Chosen { title, began, state, members: manifest.members, objects, gaps, faults, ..Chosen::default() };
         let mut ignored = BTreeSet::new();
         for later in contents.manifests.keys().filter(|later| later.time > stamp.time) {
             // One intact copy has all deletions.

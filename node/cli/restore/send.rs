@@ -7,6 +7,7 @@ use logmesh_protocol::segment::{Class, Window};
 use logmesh_store::object::{Footer, Object};
 use parking_lot::Mutex;
 
+use super::archive::Archiving;
 use crate::Failure;
 use crate::backup::link::{Link, Setback};
 use crate::backup::manifest::Entry;
@@ -23,6 +24,7 @@ pub(super) struct Sending<'a> {
     /// Empty for all.
     pub(super) tenants: &'a [String],
     pub(super) keeping: &'a BTreeMap<Class, Keeping>,
+    pub(super) archiving: &'a Archiving,
 }
 
 /// An object, and what has become of it.
@@ -41,11 +43,19 @@ impl Sending<'_> {
         let job =
             |entry: Entry| Job { wanted: entry.batches.clone(), entry, fault: None, is_sent: false, has_failed: false };
         let (mut jobs, mut patience) = (Vec::from_iter(objects.into_iter().map(job)), self.link.patience());
+        let mut has_ended = false;
         loop {
             let inventory = self.progress.time("list", || self.link.insist(Link::inventory))?;
             let sent = jobs.iter().filter(|job| job.is_sent).count();
             let mut due: Vec<&mut Job> = jobs.iter_mut().filter(|job| self.is_due(job, &inventory)).collect();
             if due.is_empty() {
+                // A mesh that waits for the end of the restore has a gap until then.
+                if !std::mem::replace(&mut has_ended, true) {
+                    self.archiving.end(self.link)?;
+                    if !inventory.gaps.is_empty() {
+                        continue;
+                    }
+                }
                 if inventory.gaps.is_empty() || !patience.wait(&inventory.gaps.join("; ")) {
                     return Ok((jobs, inventory.gaps));
                 }

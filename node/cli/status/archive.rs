@@ -12,6 +12,7 @@ pub(crate) fn show(archive: &Archive) -> String {
     let (hours, lag) = (human_count(archive.offloaded_hours), Duration::from_secs(archive.lag_seconds));
     let state = match archive.waiting_bytes {
         _ if !archive.used => "no class uses it; see `logmesh retention set --archive`".to_owned(),
+        _ if archive.read_only => format!("this mesh only reads it; {hours} hours are only there"),
         0 => format!("has all records of this node; {hours} hours are only there"),
         bytes => {
             format!(

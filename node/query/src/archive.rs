@@ -5,16 +5,20 @@
 pub mod catalog;
 mod losses;
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use logmesh_bucket::{Access, Bucket, BucketError, Counts, Location, Patience};
-use logmesh_protocol::archive::{EMPTY_KEY, ID_KEY};
+use logmesh_protocol::archive::{EMPTY_KEY, ID_KEY, Reading, Role, is_same_archive};
+use logmesh_protocol::replica::Input;
 use logmesh_protocol::retention::Definitions;
 use logmesh_runtime::config::ArchiveSettings;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::policies::{Policies, PolicyError};
 use logmesh_store::object::PREFIX;
+use parking_lot::Mutex;
 use thiserror::Error;
 
 use self::catalog::Catalog;
@@ -31,6 +35,21 @@ pub struct Archive {
     pub catalog: Catalog,
     /// The hours of which the archive lacks batches.
     pub losses: Losses,
+    /// Why this node has not caught up with the archive.
+    pub obstacle: Mutex<Option<Obstacle>>,
+    /// The hashes of the states in the archive that this node need not read again. At most those of one listing.
+    pub compared: Mutex<BTreeSet<[u8; 32]>>,
+    /// Whether the marker had the id of a later owner when it was last read.
+    is_taken: AtomicBool,
+}
+
+/// Why a node has not caught up with the archive.
+#[derive(Clone, Debug)]
+pub struct Obstacle {
+    /// A sentence for operators.
+    pub why: String,
+    /// Whether the archive has failed. Otherwise, the node waits for its mesh.
+    pub is_failure: bool,
 }
 
 /// Why the archive cannot be used. No message contains a key.
@@ -53,6 +72,15 @@ pub enum ArchiveError {
     /// The marker has another id.
     #[error("{0} is the archive of another mesh; give each mesh its own directory or prefix in archive.location")]
     Foreign(Location),
+    /// A restore into another mesh has changed the marker.
+    #[error(
+        "another mesh has taken over the archive {0}, so this one neither reads nor changes it. To take it back, run \
+         `logmesh restore --from {0} --no-records`"
+    )]
+    Taken(Location),
+    /// The mesh has not taken over the archive.
+    #[error("this mesh only reads the archive {0}")]
+    ReadOnly(Location),
     /// The location has objects, but no marker.
     #[error("{0} contains a backup, which the archive would delete over time; choose another archive.location")]
     Occupied(Location),
@@ -72,17 +100,43 @@ impl Archive {
             policies: policies.clone(),
             catalog: Catalog::default(),
             losses: Losses::default(),
+            obstacle: Mutex::default(),
+            compared: Mutex::default(),
+            is_taken: AtomicBool::default(),
         })
     }
 
     /// Returns the bucket after checking with one quick request that it is the archive of this mesh.
     pub async fn open(&self) -> Result<Bucket, ArchiveError> {
         let bucket = self.bucket()?;
-        match (marker(&bucket).await?, self.id()) {
-            (Some(found), id) if Some(&found) == id.as_ref() => Ok(bucket),
-            (Some(_), _) => Err(ArchiveError::Foreign(self.location.clone())),
-            (None, id) => Err(ArchiveError::Unmarked { location: self.location.clone(), id: id.unwrap_or_default() }),
+        let (found, id, location) = (marker(&bucket).await?, self.id().unwrap_or_default(), self.location.clone());
+        let opened = match found {
+            None => Err(ArchiveError::Unmarked { location, id }),
+            Some(found) if id.is_empty() || !is_same_archive(&found, &id) => Err(ArchiveError::Foreign(location)),
+            Some(found) if found != id && Role::of(&id) == Role::Owner => Err(ArchiveError::Taken(location)),
+            Some(_) => Ok(bucket),
+        };
+        self.is_taken.store(matches!(opened, Err(ArchiveError::Taken(_))), Ordering::Relaxed);
+        opened
+    }
+
+    /// Like [`Archive::open`], and fails unless this mesh may change the archive.
+    pub async fn open_to_change(&self) -> Result<Bucket, ArchiveError> {
+        let bucket = self.open().await?;
+        match self.id().as_deref().map(Role::of) {
+            Some(Role::Owner) => Ok(bucket),
+            Some(Role::Guest | Role::Drill) | None => Err(ArchiveError::ReadOnly(self.location.clone())),
         }
+    }
+
+    /// Returns the error of the last [`Archive::open`], if another mesh had taken over the archive.
+    pub fn taken(&self) -> Option<ArchiveError> {
+        self.is_taken.load(Ordering::Relaxed).then(|| ArchiveError::Taken(self.location.clone()))
+    }
+
+    /// Writes an id into the marker, which locks out every mesh with another one.
+    pub async fn mark(&self, id: &str) -> Result<(), BucketError> {
+        self.bucket()?.with_patience(Patience::QUICK).put(MARKER, Bytes::from(format!("{id}\n"))).await
     }
 
     /// Returns the bucket without that check. This suffices for reading objects by their names.
@@ -112,10 +166,12 @@ impl Archive {
             return Err(ArchiveError::Occupied(self.location.clone()));
         }
         // The policies come first. A marker without them would count as that of another mesh.
-        let id = self.id().unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
+        let own = self.id().filter(|id| Role::of(id) == Role::Owner);
+        let id = own.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
         self.policies.put(EMPTY_KEY, String::new(), None).await?;
         self.policies.put(ID_KEY, id.clone(), None).await?;
-        bucket.put(MARKER, Bytes::from(id + "\n")).await?;
+        self.mark(&id).await?;
+        mesh.tell(Input::ArchiveRead { id, reading: Reading::Hours }).await;
         self.open().await.map(drop)
     }
 
@@ -129,7 +185,8 @@ impl Archive {
         self.bucket.get().map(Bucket::counts).unwrap_or_default()
     }
 
-    fn id(&self) -> Option<String> {
+    /// Returns the id that this mesh has for its archive.
+    pub fn id(&self) -> Option<String> {
         self.policies.table().get(ID_KEY).map(str::to_owned)
     }
 }

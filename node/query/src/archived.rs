@@ -19,6 +19,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{MissingInArchive, Remainder};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::TimeRange;
+use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::inventory::WindowObjects;
@@ -97,6 +98,30 @@ impl Coordinator {
         let report = Some(ScanReport { archive: ArchiveTraffic { requests, bytes }, ..ScanReport::default() });
         results.explanation.add_node(NodeScan { node: self.node.to_string(), seconds: 0.0, report });
         Ok(())
+    }
+
+    /// Waits a little until this node has caught up with the archive, and otherwise returns why the answer is incomplete. Call it
+    /// before the scans, which must apply the archive's deletions.
+    ///
+    /// A failing archive does not count for the last hour, so that alerts keep working after a start during an outage.
+    pub(super) async fn await_archive(&self, range: TimeRange) -> Option<MissingInArchive> {
+        let (archive, began) = (self.local.archive.as_ref()?, Instant::now());
+        let is_recent = Window::of(range.start) >= Window::of(Clock::timestamp().saturating_sub(Window::LENGTH));
+        while self.mesh.ask(|replica, _| replica.is_behind_archive()).await? {
+            let obstacle = archive.obstacle.lock().clone();
+            let why = match obstacle {
+                Some(obstacle) if obstacle.is_failure && is_recent => return None,
+                Some(obstacle) => obstacle.why,
+                None if began.elapsed() > CATCH_UP_WAIT => "query again in a moment".to_owned(),
+                None => {
+                    sleep(POLL_PAUSE).await;
+                    continue;
+                }
+            };
+            let message = format!("this node does not know yet which hours and deletions the archive has: {why}");
+            return Some(MissingInArchive { message, object: None });
+        }
+        None
     }
 
     /// Returns whether a query of `range` reads the archive.
@@ -241,6 +266,9 @@ const TOO_SLOW: &str =
     "reading them takes longer than query.timeout; query a shorter time, or check the speed of the bucket";
 /// How long a query waits until its node knows which hours are in the archive.
 const INFORMED_WAIT: Duration = Duration::from_secs(2);
+/// How long a query waits until its node has caught up with the archive, unless an obstacle is known.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
+const POLL_PAUSE: Duration = Duration::from_millis(20);
 /// Maximum windows of one listing: 32 days.
 const LISTED_WINDOWS_MAX: usize = 768;
 /// Number of objects from which a round takes no further window.

@@ -99,6 +99,7 @@ impl Coordinator {
         time_max: Duration,
     ) -> Result<ScanResults, QueryError> {
         let deadline = tokio::time::Instant::now() + time_max;
+        let behind = self.await_archive(work.range()).await;
         let locked_out = self.locked_out().await?;
         let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
         let reading = scope.reading.clone();
@@ -137,6 +138,7 @@ impl Coordinator {
                         Box::pin(self.add_archive(rest, &mut results)).await?;
                         results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     }
+                    behind.into_iter().for_each(|missing| results.completeness.note_archive(missing));
                     locked_out.note_in(&mut results.completeness);
                     if let Some(sources) = &reading.sources {
                         sources.lock().add(last_orders);

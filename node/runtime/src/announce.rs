@@ -278,6 +278,8 @@ pub const VERSIONS: &str = "message_versions";
 /// The gossip fact with the values and versions of the mesh-wide settings. Set before `SETTINGS`, so that a peer that
 /// has received their digest also has the values.
 pub const MESH_SETTINGS: &str = "mesh_settings";
+/// The fact with the id of the archive with which a node has caught up. Empty while the node has not.
+pub const ARCHIVE_READ: &str = "archive_read";
 const MEMBERS: &str = "members";
 const DELETIONS: &str = "deletions";
 const ERASED: &str = "erased";

@@ -212,6 +212,7 @@ impl Config {
             seal_bytes: self.own.seal_bytes,
             seal_after: self.own.seal_after_quiet,
             archive_after: self.archive.location.is_some().then_some(self.archive.upload_after),
+            reads_archive: self.archive.location.is_some(),
             scrub_period: self.own.scrub_period,
             stop_timeout: self.own.stop_timeout,
             zone: self.own.zone.clone(),

@@ -50,8 +50,8 @@ impl SharedSettings {
         self.merge(&changed).await
     }
 
-    /// Adopts the changes in another node's settings.
-    pub(crate) async fn merge(&self, other: &MeshSettings) -> Result<(), String> {
+    /// Adopts the changes in another node's settings, or in those that the archive has.
+    pub async fn merge(&self, other: &MeshSettings) -> Result<(), String> {
         let mut settings = self.settings.lock().await;
         let mut merged = settings.clone();
         if !merged.merge(other) {

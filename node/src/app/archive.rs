@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use logmesh_api::archive::Archive;
 use logmesh_api::wording::{human_bytes, human_duration};
+use logmesh_protocol::archive::{ID_KEY, Role};
 
 use super::App;
 
@@ -11,7 +12,12 @@ impl App {
     /// Returns `None` if the mesh has no archive, or the state machine has stopped.
     pub(crate) async fn archive_state(&self) -> Option<Archive> {
         let settings = &self.config.archive;
-        let status = self.mesh.ask(|replica, _| replica.archive_status()).await?;
+        let (status, is_behind) =
+            self.mesh.ask(|replica, _| (replica.archive_status(), replica.is_behind_archive())).await?;
+        let role = self.policies.table().get(ID_KEY).map_or(Role::Owner, Role::of);
+        let obstacle = self.archive.as_ref().and_then(|archive| archive.obstacle.lock().clone());
+        let is_behind = is_behind && (status.is_needed || obstacle.is_some());
+        let taken = self.archive.as_ref().and_then(|archive| archive.taken()).filter(|_| status.is_needed);
         let failure = status.failure.filter(|_| status.is_needed);
         let kept = format!("It keeps {} that the archive may lack", human_bytes(status.waiting_bytes));
         let own = match (&settings.location, &failure) {
@@ -19,6 +25,16 @@ impl App {
             (None, _) => Some(format!(
                 "the mesh has an archive, but this node lacks archive.location, so it cannot read archived hours. {kept}"
             )),
+            _ if taken.is_some() => taken.map(|error| format!("{error}. {kept}")),
+            _ if is_behind => Some(format!(
+                "this node does not know yet which hours and deletions the archive has, so its answers are incomplete: {}",
+                obstacle.as_ref().map_or("it is reading the archive", |obstacle| &obstacle.why)
+            )),
+            (Some(location), _) if role == Role::Guest => Some(format!(
+                "this mesh only reads the archive, because no takeover was confirmed. {kept}; if the old mesh is gone, run \
+                 `logmesh restore --from {location} --no-records --yes`"
+            )),
+            _ if role == Role::Drill => None,
             (_, Some((since, reason))) => {
                 Some(format!("the archive has failed on this node for {}: {reason}. {kept}", human_duration(*since)))
             }
@@ -41,6 +57,8 @@ impl App {
             overdue_bytes: status.overdue_bytes,
             offloaded_hours: status.offloaded_hours,
             failing_seconds: failure.map(|(since, _)| since.as_secs()),
+            read_only: role != Role::Owner,
+            catching_up: is_behind && obstacle.is_none_or(|obstacle| !obstacle.is_failure),
             problems: own.into_iter().chain(older).chain(lost).collect(),
         })
     }

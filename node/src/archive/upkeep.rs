@@ -257,11 +257,11 @@ async fn days_of(bucket: &Bucket, erasure: &Erasure) -> Result<BTreeMap<u32, Vec
     Ok(all)
 }
 
-async fn classes(bucket: &Bucket) -> Result<Vec<Class>, StepError> {
+pub(super) async fn classes(bucket: &Bucket) -> Result<Vec<Class>, StepError> {
     Ok(bucket.directories(PREFIX).await?.iter().filter_map(|name| name.parse().ok().map(Class)).collect())
 }
 
-async fn days(bucket: &Bucket, class: Class) -> Result<Vec<u32>, StepError> {
+pub(super) async fn days(bucket: &Bucket, class: Class) -> Result<Vec<u32>, StepError> {
     Ok(bucket.directories(&class_prefix(class)).await?.iter().filter_map(|name| parse_day(name)).collect())
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use logmesh_api::changes::{Impact, TenantImpact};
 use logmesh_logql::{LogExpr, MatchOp, Matcher, QueryParams, Selector, Stream, StreamMatcher};
 use logmesh_protocol::record::Labels;
+use logmesh_protocol::retention::used_classes;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_query::{Grouping, QueryError, Scope, VolumeCell, VolumeQuery};
 use logmesh_runtime::clock::{Clock, rfc3339};
@@ -87,6 +88,9 @@ impl Survey {
                 break;
             }
         }
+        if self.tenant.is_none() && self.depth != Depth::Recent {
+            run.note_archive(&mut impact).await;
+        }
         (impact, run.warnings.into_iter().collect())
     }
 }
@@ -133,7 +137,24 @@ impl Run<'_> {
         impacts
     }
 
-    /// Returns the tenants that this node has records of, and those that have recently used any node.
+    /// Says that the archive can have records of further tenants. No index lists them.
+    async fn note_archive(&mut self, impact: &mut Impact) {
+        let Some((_, range)) = self.survey.depth.ranges(Clock::timestamp()).pop() else { return };
+        let archive = self.app.mesh.ask(move |replica, _| (replica.offloaded(&range), replica.is_behind_archive()));
+        let hours = match archive.await {
+            Some((offloaded, false)) if offloaded.is_informed && offloaded.hours.is_empty() => return,
+            Some((offloaded, false)) if offloaded.is_informed => offloaded.hours.len().to_string(),
+            Some(_) | None => "an unknown number".to_owned(),
+        };
+        if impact.tenants.is_empty() {
+            impact.scope.push_str(" outside the archive");
+        }
+        self.warnings.insert(format!(
+            "the archive has records of this time ({hours} of its hours); tenants that have records only there may not be counted"
+        ));
+    }
+
+    /// Returns the tenants that this node has records of, those with a class, and those that have recently used any node.
     async fn tenants(&self, range: TimeRange) -> Vec<String> {
         if let Some(tenant) = &self.survey.tenant {
             return vec![tenant.clone()];
@@ -143,6 +164,7 @@ impl Run<'_> {
         let mut tenants =
             self.app.queries.run_blocking(move || store.tenants(range, &segments)).await.unwrap_or_default();
         tenants.extend(self.app.seen.borrow().facts.values().flat_map(|known| facts::tenants(known)));
+        tenants.extend(used_classes(&self.app.policies.table()).map(|(tenant, _)| tenant.to_owned()));
         tenants.insert("default".to_owned());
         tenants.retain(|tenant| !RESERVED_TENANTS.contains(&tenant.as_str()) && !self.survey.exempt.contains(tenant));
         tenants.into_iter().collect()
@@ -153,7 +175,8 @@ impl Run<'_> {
         let step = matches!(survey.criterion, Criterion::Rates(_)).then_some(STEP);
         let query = VolumeQuery { range, selector: None, step, grouping: Grouping::Streams };
         let (series, completeness) = app.queries.volume(&scope, query).await?.into_parts();
-        if !completeness.complete {
+        self.warnings.extend(completeness.archive.first().map(|missing| missing.message.clone()));
+        if !completeness.missing.is_empty() || completeness.unjoined.is_some() {
             self.warnings.insert("some nodes are away, so their newest records may not be counted".to_owned());
         }
         let mut streams: Vec<_> =

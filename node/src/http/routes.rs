@@ -7,7 +7,7 @@ use axum::handler::Handler;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
-use logmesh_api::transfer::{EXTENTS_PATH, INVENTORY_PATH, OBJECT_PATH, SNAPSHOT_PATH, STATE_PATH};
+use logmesh_api::transfer::{ARCHIVE_PATH, EXTENTS_PATH, INVENTORY_PATH, OBJECT_PATH, SNAPSHOT_PATH, STATE_PATH};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
@@ -178,6 +178,7 @@ fn administration() -> Routes {
         (EXTENTS_PATH, post(transfer::extents)),
         (STATE_PATH, post(transfer::restore_state)),
         (OBJECT_PATH, post(transfer::restore_object)),
+        (ARCHIVE_PATH, get(transfer::offer_archive).post(transfer::end_restore)),
     ]
 }
 

@@ -4,12 +4,15 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::time::Duration;
 
+use axum::Json;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use futures::StreamExt;
-use logmesh_api::transfer::{StateRequest, decode, encode, unframed};
+use logmesh_api::transfer::{ArchiveOffer, StateRequest, decode, encode, unframed};
+use logmesh_protocol::archive::Role;
 use logmesh_protocol::codec::{LARGE_BYTES_MAX, MESSAGE_BYTES_MAX};
+use logmesh_protocol::id::NodeId;
 use logmesh_store::object::{self, Footer, Name};
 use tokio::time::timeout;
 
@@ -41,7 +44,7 @@ pub(super) async fn extents(State(app): State<SharedApp>, body: Body) -> Result<
     Ok(Body::from_stream(transfer::extents(app, bytes_max, wanted).map(Ok::<_, Infallible>)))
 }
 
-/// `POST /logmesh/v1/restore/state?dry_run=…`
+/// `POST /logmesh/v1/restore/state?dry_run=…&archive=…`
 pub(super) async fn restore_state(
     State(app): State<SharedApp>,
     (author, caller): (Author, Caller),
@@ -51,11 +54,31 @@ pub(super) async fn restore_state(
     let body = read_whole(body, STATE_BYTES_MAX).await?;
     let (request, snapshot): (StateRequest, _) = unframed(&body).map_err(unreadable)?;
     let snapshot = Snapshot::decode(snapshot).map_err(unreadable)?;
-    let is_dry_run = Params::read_known(&uri, &["dry_run"])?.flag("dry_run")?;
-    let operator = Operator { author, token: caller.grant().id.clone(), is_dry_run };
+    let params = Params::read_known(&uri, &["dry_run", "archive"])?;
+    let role = match params.first("archive") {
+        None => Role::Guest,
+        Some("take") => Role::Owner,
+        Some("drill") => Role::Drill,
+        Some(_) => return Err(Refused::bad_request("archive must be take or drill")),
+    };
+    let operator = Operator { author, token: caller.grant().id.clone(), is_dry_run: params.flag("dry_run")?, role };
     let flags = Params::read(&uri, &Bytes::new()).with("rewind", &request.rewinds.to_string());
     caller.audit(&flags.with("policies", &request.has_policies.to_string()));
     uncancelled(async move { Ok(encode(&transfer::restore_state(&app, operator, &request, &snapshot).await?)) }).await
+}
+
+/// `GET /logmesh/v1/restore/archive?id=…&member=…`
+pub(super) async fn offer_archive(State(app): State<SharedApp>, uri: Uri) -> Result<Json<ArchiveOffer>, Refused> {
+    let params = Params::read_known(&uri, &["id", "member"])?;
+    let members: Vec<NodeId> = params.all("member").map(str::parse).collect::<Result<_, _>>().map_err(unreadable)?;
+    Ok(Json(transfer::offer(&app, params.first("id"), &members).await?))
+}
+
+/// `POST /logmesh/v1/restore/archive?again=…`
+pub(super) async fn end_restore(State(app): State<SharedApp>, uri: Uri) -> Result<StatusCode, Refused> {
+    let again = Params::read_known(&uri, &["again"])?.flag("again")?;
+    transfer::end_restore(&app, again).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /logmesh/v1/restore/object?name=…&tenant=…`

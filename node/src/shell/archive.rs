@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::FutureExt;
-use logmesh_bucket::{Bucket, Location, Patience};
-use logmesh_protocol::archive::{Outcome, Step};
+use logmesh_bucket::{Bucket, Patience};
+use logmesh_protocol::archive::{Outcome, Reading, Step};
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::Input;
@@ -16,15 +16,19 @@ use logmesh_runtime::jobs;
 use logmesh_store::object::{ExtentCopy, Object, Summary};
 use tracing::warn;
 
+use super::catch_up;
 use crate::app::{App, SharedApp};
 use crate::archive::keep::{Erase, Keeper};
 use crate::archive::objects::{Objects, StepError};
+use crate::archive::states;
 use crate::archive::upkeep::{self, Clean, Erasure};
-use crate::snapshot::Snapshot;
+use crate::transfer::{merge_states, save_state};
 
-/// Starts the job, if the node has an archive.
+/// Starts the jobs, if the node has an archive.
 pub(super) fn start(app: &SharedApp) {
     if let Some(archive) = app.archive.clone() {
+        let state = (app.clone(), archive.clone());
+        app.jobs.spawn("archive-reader", state, |(app, archive)| catch_up::run(app, archive).boxed());
         app.jobs.spawn("archive", (app.clone(), archive), |(app, archive)| run(app, archive).boxed());
     }
 }
@@ -36,21 +40,20 @@ struct Performer<'a> {
     keeper: Keeper,
     /// The erasures of the last such step, and the objects without their records.
     clean: (Vec<DeletionId>, Clean),
-    /// When the marker was last read, unless a step has failed since.
-    checked_at: Option<Instant>,
 }
 
 /// A step stays in its channel until it has ended, so it is repeated after a panic.
 async fn run(app: &App, archive: &Archive) -> jobs::Outcome {
     let keeper = Keeper::new(app.store.clone(), app.mesh.clone());
-    let mut performer = Performer { app, archive, keeper, clean: Default::default(), checked_at: None };
+    let mut performer = Performer { app, archive, keeper, clean: Default::default() };
     let (mut steps, mut logged) = (app.mesh.archive_step.subscribe(), String::new());
     loop {
         let step = steps.wait_for(Option::is_some).await?.clone().expect("it is some");
         let outcome = performer.perform(step).await.unwrap_or_else(|error| {
-            let is_foreign =
-                matches!(error, StepError::Archive(ArchiveError::Unmarked { .. } | ArchiveError::Foreign(_)));
-            performer.checked_at = None;
+            let is_foreign = matches!(
+                error,
+                StepError::Archive(ArchiveError::Unmarked { .. } | ArchiveError::Foreign(_) | ArchiveError::Taken(_))
+            );
             Outcome::Failed { reason: error.to_string(), is_foreign }
         });
         if let Outcome::Failed { reason, .. } = &outcome
@@ -65,7 +68,7 @@ async fn run(app: &App, archive: &Archive) -> jobs::Outcome {
 
 impl Performer<'_> {
     async fn perform(&mut self, step: Step) -> Result<Outcome, StepError> {
-        let bucket = self.open(&step).await?.with_patience(PATIENCE);
+        let bucket = self.open(&step).await?;
         let (objects, catalog) = (Objects { bucket: &bucket, metrics: &self.app.metrics }, &self.archive.catalog);
         match step {
             Step::Check => Ok(Outcome::Done),
@@ -93,26 +96,26 @@ impl Performer<'_> {
                     self.app.mesh.ask(|replica, _| replica.expected_in_archive()).await.ok_or_else(stopping)?;
                 upkeep::erase(objects, catalog, &erasure, &mut self.clean.1, expected).await
             }
-            Step::Save => upkeep::save(&bucket, self.snapshot().await?).await,
+            Step::Save => save_state(self.app, &bucket).await.map(|()| Outcome::Done),
         }
     }
 
-    /// Checks the marker. On S3, where requests cost money and nothing is mounted, only deleting records needs a new check.
-    async fn open(&mut self, step: &Step) -> Result<Bucket, StepError> {
-        let bucket = self.archive.bucket()?;
-        let only_adds = matches!(step, Step::Keep(_) | Step::Save);
-        let is_recent = self.checked_at.is_some_and(|at| at.elapsed() < CHECKED_FOR);
-        if !(only_adds && is_recent && matches!(bucket.location(), Location::S3 { .. })) {
-            self.archive.open().await?;
-            self.checked_at = Some(Instant::now());
+    /// Checks the marker, and compares the archive's states with this node's. An archive without any gets one before its records.
+    async fn open(&self, step: &Step) -> Result<Bucket, StepError> {
+        let Self { app, archive, .. } = *self;
+        let bucket = archive.open_to_change().await?.with_patience(PATIENCE);
+        let stamps = states::list(&bucket).await?;
+        if stamps.is_empty() && matches!(step, Step::Keep(_) | Step::Check) {
+            save_state(app, &bucket).await?;
+        }
+        // A virtual machine can return to an earlier moment without a start of the node.
+        if merge_states(app, archive, &bucket, &stamps).await? {
+            app.mesh.tell(Input::ArchiveRead { id: archive.id().unwrap_or_default(), reading: Reading::States }).await;
+            if let Step::Expire(_) = step {
+                return Err(StepError::Other("the archive had a later state than this node".to_owned()));
+            }
         }
         Ok(bucket)
-    }
-
-    async fn snapshot(&self) -> Result<Snapshot, StepError> {
-        let settings = self.app.settings.watch().borrow().0.clone();
-        let snapshot = self.app.mesh.ask(|replica, _| Snapshot::of(replica, settings)).await.flatten();
-        snapshot.ok_or_else(|| StepError::Other("this node does not know all deletions".to_owned()))
     }
 }
 
@@ -153,5 +156,3 @@ fn stopping() -> StepError {
 
 /// The state machine repeats a step that has failed, and shows the failure meanwhile. So requests are not retried for long.
 const PATIENCE: Patience = Patience { retry_for: Duration::from_secs(5), ..Patience::PATIENT };
-/// How long a check of the marker counts.
-const CHECKED_FOR: Duration = Duration::from_secs(300);

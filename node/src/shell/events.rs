@@ -98,7 +98,7 @@ impl Observer {
         if !is_used || self.archive.is_some_and(|(at, _)| at.elapsed() < ARCHIVE_LOOK_EVERY) {
             return None;
         }
-        let problems = app.archive_state().await.unwrap_or_default().problems;
+        let problems = Some(app.archive_state().await.unwrap_or_default()).filter(|it| !it.catching_up)?.problems;
         let had_problem = self.archive.replace((Instant::now(), !problems.is_empty())).is_some_and(|(_, had)| had);
         match (had_problem, problems.is_empty()) {
             (false, false) => Some(OwnRecord::new(Level::Warn, "archive_failing", problems.join(". "))),

@@ -3,6 +3,7 @@
 //! As between nodes, the later change wins. After a *rewind*, the snapshot wins instead. Neither deletes records, takes back an
 //! erasure, or revives a revoked token.
 
+mod archived;
 mod retention;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::rfc3339;
 
+pub(super) use self::archived::with_archived;
 use crate::auth::TOKEN_ROWS;
 use crate::snapshot::Snapshot;
 
@@ -47,8 +49,8 @@ pub(super) struct Facts {
     pub(super) oldest: Option<Window>,
     /// The id of the token that runs the restore.
     pub(super) token: Option<String>,
-    /// The id of the mesh's archive, or else that in its `archive.location`.
-    pub(super) archive_id: Option<String>,
+    /// Whether the restore gives the mesh the archive of the backup.
+    pub(super) joins_archive: bool,
 }
 
 /// The inputs of a plan.
@@ -92,10 +94,8 @@ impl Plan {
     fn add_deletions(&mut self, Inputs { present, backup, request, .. }: Inputs<'_>) {
         self.deletions_afterwards = present.deletions.rows().count();
         for row in backup.deletions.rows().filter(|row| has_tenant(request, row)) {
-            let known = present.deletions.row(row.id());
-            self.deletions_afterwards += usize::from(known.is_none());
-            self.deletions
-                .extend(known.is_none_or(|known| row.is_cancelled && !known.is_cancelled).then(|| row.clone()));
+            self.deletions_afterwards += usize::from(present.deletions.row(row.id()).is_none());
+            self.deletions.extend(present.deletions.lacks(row).then(|| row.clone()));
         }
         if !self.deletions.is_empty() {
             self.report.changes.push(format!("delete requests and erasures: {} restored", self.deletions.len()));

@@ -1,14 +1,15 @@
 //! Takes snapshots of the shared state, and carries out the [`Plan`] that restores one.
 //!
 //! Retentions come first, because nodes forget deletions of hours that they do not keep. Deletions reach all live nodes before
-//! the command sends records, so deleted records are never visible.
+//! the command sends records, so deleted records are never visible. The id of an archive comes last, because the nodes begin
+//! to delete its objects with it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_api::transfer::{StateReport, StateRequest};
-use logmesh_protocol::archive::ID_KEY;
-use logmesh_protocol::deletion::ROWS_MAX;
+use logmesh_protocol::archive::{ID_KEY, Role};
+use logmesh_protocol::deletion::{Deletion, ROWS_MAX};
 use logmesh_protocol::mesh_settings::{MeshSetting, MeshSettings};
 use logmesh_protocol::policy::{PolicyLimit, PolicyRow};
 use logmesh_protocol::replica::{Durability, Input, Replica};
@@ -19,7 +20,9 @@ use logmesh_runtime::config::show_mesh_setting;
 use logmesh_runtime::policies::PolicyError;
 use tokio::time::{Instant, sleep};
 
+use super::catch_up::note_restore;
 use super::plan::{Facts, Plan};
+use super::takeover::Takeover;
 use super::{TransferError, inventory, peers, problem};
 use crate::app::App;
 use crate::changes::{Author, Change, ChangeError, Subject, Turn, show_terms};
@@ -32,6 +35,8 @@ pub(crate) struct Operator {
     pub(crate) token: Option<String>,
     /// Whether the client wants to see only the effect.
     pub(crate) is_dry_run: bool,
+    /// What the mesh may do with the archive of the backup.
+    pub(crate) role: Role,
 }
 
 /// Returns the state that this node knows.
@@ -46,7 +51,7 @@ pub(crate) async fn snapshot(app: &App) -> Result<Snapshot, TransferError> {
 /// Restores a snapshot. The future must not be cancelled, like that of every [`Turn`].
 pub(crate) async fn restore_state(
     app: &App,
-    Operator { author, token, is_dry_run }: Operator,
+    Operator { author, token, is_dry_run, role }: Operator,
     request: &StateRequest,
     backup: &Snapshot,
 ) -> Result<StateReport, TransferError> {
@@ -56,8 +61,13 @@ pub(crate) async fn restore_state(
         return Err(TransferError::Conflict(problem(app, node, peers::OLDER)));
     }
     let turn = Turn::take(app, author).await;
-    let facts = facts(app, token, backup).await?;
-    let mut plan = Plan::new(&snapshot(app).await?, backup, request, &facts);
+    let takeover = match request.restored_until {
+        None => Takeover::prepare(app, backup, request, role).await?,
+        Some(_) => Takeover::default(),
+    };
+    let facts = facts(app, token, takeover.id.is_some()).await?;
+    let mut plan = Plan::new(&snapshot(app).await?, takeover.state.as_ref().unwrap_or(backup), request, &facts);
+    plan.report.notes.extend(takeover.notes.iter().cloned());
     if plan.deletions_afterwards > ROWS_MAX {
         return Err(TransferError::Conflict(format!(
             "the mesh would have {} delete requests and erasures, more than the {ROWS_MAX} that it can apply; restore fewer \
@@ -66,26 +76,27 @@ pub(crate) async fn restore_state(
         )));
     }
     if !is_dry_run {
+        takeover.lock(app).await?;
+        if facts.joins_archive || app.mesh.ask(|replica, _| replica.is_behind_archive()).await == Some(true) {
+            note_restore(app).await?;
+        }
         restore_retentions(app, &turn, &mut plan).await?;
-        restore_deletions(app, &plan).await?;
+        restore_deletions(app, &plan.deletions).await?;
         put_all(app, plan.policies).await?;
+        if let Some(id) = takeover.id {
+            app.policies.put(ID_KEY, id, None).await?;
+        }
         wait_for_peers(app).await;
     }
     Ok(plan.report)
 }
 
-async fn facts(app: &App, token: Option<String>, backup: &Snapshot) -> Result<Facts, TransferError> {
+async fn facts(app: &App, token: Option<String>, joins_archive: bool) -> Result<Facts, TransferError> {
     let inventory = inventory(app).await.map_err(|error| TransferError::Unavailable(error.to_string()))?;
     let oldest = inventory.sources.keys().find(|id| id.class() == Class::DEFAULT).map(|id| id.window);
     let holders = |replica: &Replica, _| replica.members_table().members().filter(|row| row.weight > 0).count();
     let holders = app.mesh.ask(holders).await.ok_or(PolicyError::Stopping)? as u64;
-    let archive_id = match (app.policies.table().get(ID_KEY), &app.archive) {
-        (None, Some(archive)) if backup.policies.get(ID_KEY).is_some() => {
-            archive.found_id().await.map_err(|error| TransferError::Unavailable(error.to_string()))?
-        }
-        (id, _) => id.map(str::to_owned),
-    };
-    Ok(Facts { now: Clock::timestamp(), holders, oldest, token, archive_id })
+    Ok(Facts { now: Clock::timestamp(), holders, oldest, token, joins_archive })
 }
 
 async fn restore_retentions(app: &App, turn: &Turn<'_>, plan: &mut Plan) -> Result<(), TransferError> {
@@ -106,8 +117,9 @@ async fn restore_retentions(app: &App, turn: &Turn<'_>, plan: &mut Plan) -> Resu
     Ok(())
 }
 
-async fn restore_deletions(app: &App, plan: &Plan) -> Result<(), TransferError> {
-    for row in &plan.deletions {
+/// Adds deletions, and waits until they are durable on all live nodes.
+pub(super) async fn restore_deletions(app: &App, rows: &[Deletion]) -> Result<(), TransferError> {
+    for row in rows {
         app.mesh.tell(Input::Delete(row.clone())).await;
         // Each row takes the state machine some time, so other inputs get their turn.
         app.mesh.ask(|_, _| ()).await;
@@ -123,7 +135,7 @@ async fn restore_deletions(app: &App, plan: &Plan) -> Result<(), TransferError> 
 }
 
 /// Adds policies, and waits until they are durable on this node.
-async fn put_all(app: &App, rows: Vec<PolicyRow>) -> Result<(), TransferError> {
+pub(super) async fn put_all(app: &App, rows: Vec<PolicyRow>) -> Result<(), TransferError> {
     for row in &rows {
         app.mesh.tell(Input::Policy(row.clone())).await;
     }
@@ -158,7 +170,7 @@ async fn wait_for_peers(app: &App) {
 }
 
 /// Returns false if the condition does not hold within [`SPREAD_TIME_MAX`].
-async fn wait_until<F: Future<Output = bool>>(holds: impl Fn() -> F) -> bool {
+pub(super) async fn wait_until<F: Future<Output = bool>>(holds: impl Fn() -> F) -> bool {
     let deadline = Instant::now() + SPREAD_TIME_MAX;
     while !holds().await {
         if Instant::now() >= deadline {

@@ -17,6 +17,7 @@ use logmesh_store::{Packaged, RestoreError, Restored, Stored};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
+use super::catch_up::continue_restore;
 use super::{STOPPING, peers, problem};
 use crate::app::App;
 
@@ -27,6 +28,7 @@ pub(crate) async fn store_object(
     tenants: &[String],
     permit: OwnedSemaphorePermit,
 ) -> Result<ObjectReport, PolicyError> {
+    continue_restore(app).await?;
     let segments: BTreeSet<SegmentId> = footer.entries().iter().map(|entry| entry.id.segment).collect();
     let targets = app
         .mesh

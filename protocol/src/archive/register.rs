@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Hour, Registered};
+use crate::codec;
 use crate::policy::{PolicyRow, PolicyTable};
 use crate::segment::{Class, Window};
 use crate::time::Timestamp;
@@ -103,6 +104,13 @@ impl Register {
         let entries: Vec<String> = self.known.range(page(first)).map(entry).collect();
         table.put(&format!("{PREFIX}{}/{}", first.class.0, first.window.0), entries.join(" "), None, now).ok()
     }
+}
+
+/// Returns a text that changes with the register in a table, or none if the table has no register.
+pub fn register_digest(table: &PolicyTable) -> Option<String> {
+    let pages = table.with_prefix(PREFIX).filter_map(|(key, _)| Some((key, table.row(key)?.version)));
+    let pages = Some(Vec::from_iter(pages)).filter(|pages| !pages.is_empty())?;
+    Some(format!("{:032x}", u128::from_le_bytes(codec::digest(&codec::encode(0, &pages)))))
 }
 
 fn read_key(key: &str) -> Option<Hour> {

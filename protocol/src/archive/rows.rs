@@ -92,8 +92,6 @@ impl Rows {
 
     /// The key of [`Rows::expired_in`].
     pub(crate) const EXPIRED_KEY: &str = "archive/expired";
-    /// The key of the digest of the state that was saved last.
-    pub(crate) const SAVED_KEY: &str = "archive/saved";
 }
 
 impl Progress {
@@ -139,6 +137,12 @@ pub const PREFIX: &str = "archive/";
 pub const ID_KEY: &str = "archive/id";
 /// The key of a row that exists while the archive has no objects and no class uses it.
 pub const EMPTY_KEY: &str = "archive/empty";
+/// The key of the digest of the state that was saved last. It leaves out most changes of the register.
+pub const SAVED_KEY: &str = "archive/saved";
+/// The key of the digest of the register that was saved last.
+pub const SAVED_HOURS_KEY: &str = "archive/saved-hours";
+/// The key of the time, in nanoseconds, at which a restore that has not ended was last active.
+pub const RESTORING_KEY: &str = "archive/restoring";
 const ERASED: &str = "archive/erased/";
 const EXPIRING: &str = "archive/expiring/";
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::context::Context;
 use super::interface::Output;
-use crate::archive::{Hour, Lacking, Progress, Step};
+use crate::archive::{Hour, Lacking, Progress, Reading, Step};
 use crate::policy::{PolicyRow, PolicyTable};
 use crate::segment::{Class, Window};
 use crate::seq_set::SeqSet;
@@ -15,6 +15,8 @@ use crate::time::Instant;
 /// The running step, and what earlier ones have shown.
 #[derive(Debug, Default)]
 pub(super) struct Archiving {
+    /// How far this node has caught up with the archive, and under which id.
+    pub(super) read: (String, Reading),
     running: Option<Running>,
     failure: Option<Failure>,
     /// When the last step ended.

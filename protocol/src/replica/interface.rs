@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::on_balance::Fill;
-use crate::archive::{Outcome, Step};
+use crate::archive::{Hour, Outcome, Reading, Step};
 use crate::batch::BatchFrame;
 use crate::deletion::{Deletion, ErasureRows};
 use crate::id::{Boot, NodeId};
@@ -180,6 +180,15 @@ pub enum Input {
     },
     /// The answer to [`Output::Archive`].
     Archived(Outcome),
+    /// This node has caught up with the archive this far, or has found that it is behind.
+    ArchiveRead {
+        /// The id that the mesh had when the node began to read.
+        id: String,
+        /// How far the node has come.
+        reading: Reading,
+    },
+    /// The archive has batches of these hours that no node has. Each hour comes with the number of all its batches there.
+    ArchiveFound(Vec<(Hour, u64)>),
     /// Mesh-wide settings have changed.
     Configure(MeshSettings),
     /// An operator removes a lost member.

@@ -11,7 +11,9 @@ use super::archiving::{Chore, Mark, has_outlived, register_rows};
 use super::expiry::is_past;
 use super::interface::Event;
 use super::segments::Segment;
-use crate::archive::{Batches, EMPTY_KEY, Expected, Hour, Keep, Offloaded, Outcome, Registered, Step, UPLOAD_BYTES};
+use crate::archive::{
+    Batches, EMPTY_KEY, Expected, Hour, ID_KEY, Keep, Offloaded, Outcome, Reading, Registered, Role, Step, UPLOAD_BYTES,
+};
 use crate::id::NodeId;
 use crate::segment::{SegmentId, Window};
 use crate::seq_set::SeqSet;
@@ -53,6 +55,27 @@ impl Replica {
     /// Tells whether the mesh has an archive that may have objects.
     pub fn has_archive(&self) -> bool {
         self.context.classes.archive.is_used()
+    }
+
+    /// Returns how far this node has caught up with the archive. A mesh that knows of none counts as having an empty id.
+    pub fn archive_reading(&self) -> Reading {
+        let (read_id, reading) = &self.archiving.read;
+        match self.policies.table().get(ID_KEY).unwrap_or_default() {
+            _ if !self.context.config.reads_archive => Reading::Hours,
+            id if id == read_id => *reading,
+            _ => Reading::Nothing,
+        }
+    }
+
+    /// Tells whether the archive may have hours or deletions that this node does not know.
+    pub fn is_behind_archive(&self) -> bool {
+        self.archive_reading() < Reading::Hours && self.policies.table().get(EMPTY_KEY).is_none()
+    }
+
+    /// Tells whether this node must not delete records yet, because the archive may have longer terms or a cancellation.
+    pub(super) fn awaits_states(&self) -> bool {
+        let is_young = self.context.ago(Instant::default()) < STATES_AWAITED;
+        is_young && self.is_behind_archive() && self.archive_reading() == Reading::Nothing
     }
 
     /// Returns the hours in `range` that a query must read from the archive. Call it after the nodes have scanned.
@@ -142,10 +165,22 @@ impl Replica {
         self.begin_step();
     }
 
+    /// Registers hours, unless the mesh does not keep them any more.
+    pub(super) fn on_found(&mut self, hours: &[(Hour, u64)]) {
+        let context = &mut self.context;
+        for &(hour, batches) in hours {
+            if !has_outlived(context, hour) && !context.is_evicted(hour.class, hour.window) {
+                let entry = Registered::new(batches, context.certain());
+                context.classes.archive.register.raise(hour, entry);
+            }
+        }
+        self.publish_register();
+    }
+
     fn begin_step(&mut self) {
         let context = &self.context;
         let can_begin = context.config.archive_after.is_some() && self.has_archive() && self.stop.is_none();
-        if !can_begin || !self.archiving.is_ready(context) || !self.knows_erasures() {
+        if !can_begin || !self.may_change_archive() || !self.archiving.is_ready(context) || !self.knows_erasures() {
             return;
         }
         let upkeep = self.due_chore();
@@ -159,6 +194,11 @@ impl Replica {
             }
             self.archiving.begin(&mut self.context, chore, self.deletions.table().digest_of_erasures());
         }
+    }
+
+    fn may_change_archive(&self) -> bool {
+        let is_owner = self.policies.table().get(ID_KEY).map(Role::of) == Some(Role::Owner);
+        is_owner && self.archive_reading() > Reading::Nothing
     }
 
     /// Tells whether this node has the erasures of all live peers, and has begun to apply them. Otherwise, it could upload
@@ -350,6 +390,8 @@ impl Replica {
     }
 }
 
+/// Maximum time after its start for which a node deletes nothing because it cannot read the archive. Its disk could fill up.
+const STATES_AWAITED: Duration = Duration::from_hours(1);
 /// How often a node offloads segments and publishes its entries of the register.
 const OFFLOAD_EVERY: Duration = Duration::from_secs(2);
 /// Minimum time from reading a segment back to dropping it. The hour's entry reaches the other nodes meanwhile.

@@ -193,7 +193,10 @@ impl Replica {
     fn may_evict(&self) -> bool {
         let context = &self.context;
         let is_informed = self.policies.is_settled(context) && !self.expiry.awaits_peers(context, &self.members);
-        is_informed && context.sure.doubt(context.now).is_none() && self.older_member().is_none()
+        is_informed
+            && !self.awaits_states()
+            && context.sure.doubt(context.now).is_none()
+            && self.older_member().is_none()
     }
 
     fn older_member(&self) -> Option<NodeId> {

@@ -155,7 +155,7 @@ impl Replica {
 
     /// Orders at most one erasure, because each makes all nodes save the table.
     fn order_erasure(&mut self) {
-        let due = self.requests.due(&self.context).filter(|_| self.check_majority().is_ok());
+        let due = self.requests.due(&self.context).filter(|_| self.check_majority().is_ok() && !self.awaits_states());
         if let Some(row) = due.and_then(|id| self.erasure_of(id).ok()) {
             self.deletions.delete(&mut self.context, &self.members, row);
         }

@@ -84,7 +84,7 @@ impl Replica {
             let is_evicted = self.context.is_evicted(id.class(), id.window);
             let is_by_policy =
                 id.class() != Class::DEFAULT || is_evicted || self.context.config.archive_after.is_some();
-            if !is_by_policy || self.policies.is_settled(&self.context) {
+            if !is_by_policy || (self.policies.is_settled(&self.context) && !self.awaits_states()) {
                 self.drop_segment(id, Event::Dropped { segment: id, expired: true });
                 self.journal.forget(id.class(), id.window);
             }

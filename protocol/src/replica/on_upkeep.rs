@@ -11,7 +11,9 @@ use std::time::Duration;
 use super::Replica;
 use super::archiving::{Chore, Mark};
 use super::confirmations::is_confirmed;
-use crate::archive::{ArchiveErasure, EMPTY_KEY, Expiry, Hour, ID_KEY, Lacking, PREFIX, Progress, Rows, Step};
+use crate::archive::{
+    ArchiveErasure, EMPTY_KEY, Expiry, Hour, ID_KEY, Lacking, PREFIX, Progress, Rows, SAVED_KEY, Step,
+};
 use crate::codec;
 use crate::deletion::Deletion;
 use crate::policy::PolicyRow;
@@ -86,7 +88,7 @@ impl Replica {
                 };
                 erasures.iter().zip(lacked).filter_map(row).collect()
             }
-            (_, Mark::State(digest)) => put(Rows::SAVED_KEY, digest.clone()).into_iter().collect(),
+            (_, Mark::State(digest)) => put(SAVED_KEY, digest.clone()).into_iter().collect(),
             (_, Mark::None | Mark::Expiry(_) | Mark::Erasure(..)) => return,
         };
         let is_same = |(known, _): &mut (Chore, _)| discriminant(&known.step) == discriminant(&chore.step);
@@ -149,8 +151,8 @@ impl Replica {
         Chore { step: Step::Erase { from, to, erasures }, mark: Mark::Erasure(begun, lacked) }
     }
 
-    /// Returns a step if the archive lacks the present deletions, policies or settings. The archive's own rows change all
-    /// the time, so they are saved only once for each day that is offloaded.
+    /// Returns a step if the archive lacks the present deletions, policies or settings. The archive's own rows count only
+    /// once for each day that is offloaded. All releases must compute the same digest, or they would save in turns for ever.
     fn state_chore(&mut self) -> Option<Chore> {
         let (context, table) = (&self.context, self.policies.table());
         let tables = [table.digest(), self.deletions.table().digest()];
@@ -167,7 +169,7 @@ impl Replica {
             (config.copies, self.expiry.wanted_retention(context), config.standin_after, config.depart_after);
         let digest = codec::digest(&codec::encode(0, &(self.archiving.state_digest.1, settings)));
         let digest = format!("{:032x}", u128::from_le_bytes(digest));
-        let is_open = table.get(Rows::SAVED_KEY) != Some(&digest);
+        let is_open = table.get(SAVED_KEY) != Some(&digest);
         (is_open && self.policies.is_settled(context)).then_some(Chore { step: Step::Save, mark: Mark::State(digest) })
     }
 

@@ -15,6 +15,7 @@ use logmesh_runtime::config::{MeshWide, show_mesh_setting, show_size};
 
 use super::{Inputs, Plan};
 use crate::changes::show_terms;
+use crate::snapshot::Snapshot;
 
 /// A class of the mesh or of the backup.
 struct Planned<'a> {
@@ -32,7 +33,9 @@ impl Plan {
         let Inputs { present, backup, request, .. } = inputs;
         let (takes_archive, has_archive) = self.choose_archive(inputs);
         // Nodes keep the deletions of a tenant as long as the classes that it has used.
-        let is_needed = |key: &str| key.starts_with(USED) || (takes_archive && key.starts_with(archive::PREFIX));
+        let is_of_archive =
+            |key: &str| key.starts_with(archive::PREFIX) && ![archive::ID_KEY, archive::RESTORING_KEY].contains(&key);
+        let is_needed = |key: &str| key.starts_with(USED) || (takes_archive && is_of_archive(key));
         let is_new = |row: &PolicyRow| present.policies.row(&row.key).is_none_or(|known| !known.includes(row));
         self.retention_rows.extend(backup.policies.rows().filter(|row| is_needed(&row.key) && is_new(row)).cloned());
         let (ours, theirs) = (Definitions::of(&present.policies), Definitions::of(&backup.policies));
@@ -80,8 +83,9 @@ impl Plan {
     /// archive would make answers incomplete.
     fn choose_archive(&mut self, Inputs { present, backup, request, facts }: Inputs<'_>) -> (bool, bool) {
         let theirs = backup.policies.get(archive::ID_KEY).filter(|_| request.has_policies);
-        let takes = theirs.is_some() && theirs == facts.archive_id.as_deref();
-        let has_archive = takes || present.policies.get(archive::ID_KEY).is_some();
+        let ours = present.policies.get(archive::ID_KEY);
+        let takes = facts.joins_archive || ours.zip(theirs).is_some_and(|(a, b)| archive::is_same_archive(a, b));
+        let has_archive = takes || ours.is_some();
         if theirs.is_some() && !takes {
             let keeps = if has_archive { "" } else { ", so its nodes keep the archived classes for their whole term" };
             self.report.notes.push(format!(
@@ -154,7 +158,10 @@ impl Plan {
         let (ours, theirs) = (present.policies.row(&key), backup.policies.row(&key));
         let (class, before) = match (known, old.zip(theirs)) {
             (Some(known), _) => (known.class, known.wanted),
-            _ if name == DEFAULT_NAME => (Class::DEFAULT, Terms::UNLIMITED),
+            // The row of an archived class also has the longer term that applies during a notice period.
+            _ if name == DEFAULT_NAME && !(facts.joins_archive && old.is_some_and(|it| it.archive_max().is_some())) => {
+                (Class::DEFAULT, Terms::UNLIMITED)
+            }
             (None, Some((old, row))) if ours.is_none() => {
                 // A later change would wait for its notice, during which the nodes would miss the archive.
                 let wanted = if has_archive { old.wanted } else { on_nodes(old.wanted) };
@@ -176,6 +183,10 @@ impl Plan {
         }
         let is_later = theirs.is_some_and(|row| ours.is_none_or(|known| !known.includes(row)));
         let terms = match old.map(|old| old.wanted) {
+            // The terms that the mesh has given a class before it had the archive must not delete objects.
+            Some(wanted) if facts.joins_archive && known.is_some() && ours != theirs => {
+                Terms { archive: before.archive.max(old.and_then(Definition::archive_max)), ..before.widest(wanted) }
+            }
             _ if !request.has_policies || !(request.rewinds || is_later) => before,
             // The budget of the default class must not evict the logs that the mesh has. It never evicts the last hour.
             Some(old)
@@ -190,7 +201,12 @@ impl Plan {
         Some(Planned { name, class, known, before, terms })
     }
 
-    fn add_class(&mut self, Inputs { request, facts, .. }: Inputs<'_>, planned: Planned<'_>, settings: &MeshWide) {
+    fn add_class(
+        &mut self,
+        Inputs { present, request, facts, .. }: Inputs<'_>,
+        planned: Planned<'_>,
+        settings: &MeshWide,
+    ) {
         let Planned { name, class, known, before, mut terms } = planned;
         let share = request.volumes.get(&class).map_or(0, |volume| {
             let holders = facts.holders.max(1);
@@ -208,7 +224,12 @@ impl Plan {
         }
         if terms != before {
             self.report.changes.push(format!("class {name}: {} -> {}", show_terms(before), show_terms(terms)));
-            self.classes.push((name.to_owned(), terms));
+            // An ordinary change needs the id of the archive, which must not arrive before the term.
+            let is_early = facts.joins_archive && terms.archive.is_some();
+            match is_early.then(|| self.class_row(present, (name, class), terms, facts.now)).flatten() {
+                Some(row) => self.retention_rows.push(row),
+                None => self.classes.push((name.to_owned(), terms)),
+            }
         }
         let life =
             if class == Class::DEFAULT { Terms { retention: settings.retention, ..terms } } else { terms }.life();
@@ -218,6 +239,19 @@ impl Plan {
         let warns = known.is_some_and(|known| known.evicted_before > Window(0));
         let keeping = Keeping { name: name.to_owned(), life, unexpired_from, unevicted_from, warns };
         self.report.keeping.insert(class, keeping);
+    }
+
+    /// Returns a definition that wins against those of the mesh and of this plan, or none if the table is full.
+    fn class_row(
+        &self,
+        present: &Snapshot,
+        (name, class): (&str, Class),
+        terms: Terms,
+        now: Timestamp,
+    ) -> Option<PolicyRow> {
+        let ((key, value), mut table) = (Definition::encode(name, class, terms, terms), present.policies.clone());
+        table.merge(self.retention_rows.iter().filter(|row| row.key == key).cloned());
+        table.put(&key, value, None, now).ok()
     }
 }
 
@@ -233,6 +267,6 @@ fn needed_life(Inputs { request, facts, .. }: Inputs<'_>, class: Class, extensio
     Some(Duration::from_hours(24 * nanos.div_ceil(DAY_NANOS)))
 }
 
-const CLASS: &str = "retention/class/";
+pub(super) const CLASS: &str = "retention/class/";
 const USED: &str = "retention/used/";
 const DAY_NANOS: u64 = 86_400_000_000_000;

@@ -101,18 +101,48 @@ fn without_the_archive_of_the_backup_the_nodes_keep_its_terms() {
     let classes =
         [("retention/class/a", "7 60/9 60/9 864000 864000"), ("retention/class/default", "0 1/ 1/ 86400000 0")];
     let backup = state("", &[("archive/id", "a"), ("archive/hours/0/0", "0:1:1"), classes[0], classes[1]]);
-    let plan = |id: Option<&str>| {
-        let plan =
-            Plan::new(&state("", &[]), &backup, &request(), &Facts { archive_id: id.map(Into::into), ..facts() });
+    let plan = |joins_archive: bool| {
+        let plan = Plan::new(&state("", &[]), &backup, &request(), &Facts { joins_archive, ..facts() });
         let days = [0, 7].map(|class| plan.report.keeping[&Class(class)].life.as_secs() / 86_400);
-        assert_eq!(days, [1000, 10], "{id:?}");
+        assert_eq!(days, [1000, 10], "{joins_archive}");
         let mut table = state("", &[]).policies;
         table.merge(plan.retention_rows.clone());
         let class = *Definitions::of(&table).named("a").unwrap();
-        assert_eq!(class.wanted.archive.is_some(), id == Some("a"), "no notice period keeps it");
+        assert_eq!(class.wanted.archive.is_some(), joins_archive, "no notice period keeps it");
         (plan.retention_rows.len(), plan.settings.len(), plan.classes.iter().any(|(_, it)| it.archive.is_some()))
     };
-    assert_eq!([Some("a"), None, Some("b")].map(plan), [(3, 0, true), (1, 1, false), (1, 1, false)]);
+    assert_eq!([true, false].map(plan), [(3, 0, false), (1, 1, false)]);
+}
+
+#[test]
+fn a_takeover_never_shortens_the_term_that_the_archive_has() {
+    // Each row has a version, the wanted term of the archive and the previous one.
+    let class = |row: Option<(i64, u64, u64)>| {
+        let row = row.map(|(version, wanted, previous)| PolicyRow {
+            version: Timestamp::from_nanos(version),
+            ..PolicyRow::new("retention/class/default", format!("0 {0}/ {0}/ {wanted} {previous}", u64::MAX))
+        });
+        let mut state = state("", &[]);
+        state.policies.merge(row);
+        state
+    };
+    for (present, backup, archived, rewinds, expected) in [
+        (None, (1, 7, 0), (2, 99, 7), false, (99, 99)),
+        (None, (1, 7, 0), (2, 99, 7), true, (99, 99)),
+        (None, (3, 7, 7), (2, 99, 7), false, (99, 99)),
+        (None, (3, 99, 7), (2, 7, 0), false, (99, 99)),
+        (None, (1, 99, 0), (2, 7, 99), false, (7, 99)),
+        (None, (1, 99, 0), (2, 7, 99), true, (99, 99)),
+        (Some((5, 0, 0)), (1, 7, 0), (2, 99, 7), false, (99, 99)),
+    ] {
+        let (present, request) = (class(present), StateRequest { rewinds, ..request() });
+        let merged = with_archived(&class(Some(backup)), &class(Some(archived)), &request, true).unwrap();
+        let mut table = present.policies.clone();
+        table.merge(Plan::new(&present, &merged, &request, &Facts { joins_archive: true, ..facts() }).retention_rows);
+        let class = *Definitions::of(&table).named("default").unwrap();
+        let seconds = [class.wanted.archive, class.archive_max()].map(|term| term.unwrap().as_secs());
+        assert_eq!((seconds[0], seconds[1]), expected, "{backup:?} {archived:?} {rewinds}");
+    }
 }
 
 fn said(present: &Snapshot, backup: &Snapshot, request: &StateRequest) -> String {
@@ -141,7 +171,7 @@ fn request() -> StateRequest {
 
 fn facts() -> Facts {
     let (oldest, token) = (Some(Window(NOW.0 - 48)), Some("mine".to_owned()));
-    Facts { now: NOW.start(), holders: 3, oldest, token, archive_id: None }
+    Facts { now: NOW.start(), holders: 3, oldest, token, joins_archive: false }
 }
 
 const NOW: Window = Window(500_000);
