@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::directory::Directory;
 use crate::draft::{Content, Draft};
 use crate::location::{Between, is_name};
-use crate::s3::S3;
+use crate::s3::{OldVersions, S3};
 use crate::{Access, BucketError, Counts, Location};
 
 /// An open location. Clones share connections and counts. All operations need a tokio runtime with timers.
@@ -216,6 +216,12 @@ impl Bucket {
         names.sort_unstable();
         names.dedup();
         Ok(names)
+    }
+
+    /// Lists the old versions of the objects below a directory. Only S3 can have any.
+    pub async fn old_versions(&self, prefix: &str) -> Result<OldVersions, BucketError> {
+        let Backend::S3(s3) = &self.backend else { return Ok(OldVersions::default()) };
+        s3.old_versions(self.patience, checked_prefix(prefix)?).await.map_err(self.failed("list the versions in", prefix))
     }
 
     /// Deletes an object. An object that does not exist is no error.

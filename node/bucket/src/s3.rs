@@ -6,6 +6,7 @@ mod refusal;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod versions;
 
 use std::error::Error;
 use std::fs::File;
@@ -32,6 +33,7 @@ use tokio::time::Instant;
 use self::address::Address;
 pub(crate) use self::credentials::ROLE_VARIABLES;
 use self::transport::{StorageClasses, Transport};
+pub use self::versions::OldVersions;
 use crate::location::Between;
 use crate::{Access, BucketError, Counts, LISTED_MAX, Listed, OBJECT_BYTES_MAX, Patience};
 
@@ -43,6 +45,8 @@ pub(crate) struct S3 {
     /// Empty, or with a `/` at its end.
     prefix: String,
     counts: Arc<Mutex<Counts>>,
+    address: Address,
+    transport: Transport,
 }
 
 impl S3 {
@@ -53,10 +57,12 @@ impl S3 {
         counts: Arc<Mutex<Counts>>,
     ) -> Result<Self, BucketError> {
         let address = Address::new(bucket, access)?;
+        let credentials = credentials::provider(access, &address.region)?;
+        let transport = Transport::new(&address, access.ca_file.as_deref(), counts.clone())?;
         // With a provider of ours, object_store never looks for credentials itself, which ends at the metadata address.
         let builder = AmazonS3Builder::new()
-            .with_credentials(credentials::provider(access, &address.region)?)
-            .with_http_connector(Transport::new(&address, access.ca_file.as_deref(), counts.clone())?)
+            .with_credentials(credentials)
+            .with_http_connector(transport.clone())
             .with_bucket_name(bucket)
             .with_region(&address.region)
             .with_endpoint(&address.url)
@@ -64,7 +70,7 @@ impl S3 {
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
         let store = builder.clone().build().map_err(|error| convert(&error))?;
-        Ok(Self { store, builder, prefix: directory(prefix), counts })
+        Ok(Self { store, builder, prefix: directory(prefix), counts, address, transport })
     }
 
     pub(crate) async fn check(&self, patience: Patience) -> Result<(), BucketError> {
