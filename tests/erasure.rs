@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
+mod places;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

@@ -340,20 +340,21 @@ const SERVER_MODULES: Uses = &[
     ("rules", &[]),
     ("snapshot", &[]),
     ("views", &[]),
-    ("archive", &["snapshot"]),
+    ("quotes", &["auth", "rules", "views"]),
+    ("archive", &["quotes", "snapshot"]),
     ("intake", &["rules"]),
     ("listen", &["intake"]),
     ("app", &["auth", "intake"]),
     ("changes", &["app", "rules"]),
     ("transfer", &["app", "archive", "auth", "changes", "snapshot"]),
-    ("http", &["app", "auth", "changes", "intake", "rules", "snapshot", "transfer", "views"]),
-    ("shell", &["app", "archive", "auth", "intake", "listen", "snapshot", "transfer"]),
+    ("http", &["app", "auth", "changes", "intake", "quotes", "rules", "snapshot", "transfer", "views"]),
+    ("shell", &["app", "archive", "auth", "intake", "listen", "quotes", "snapshot", "transfer"]),
 ];
 
 /// Crates that only some modules of the server may use, each with these modules.
 const UPPER_CRATES: &[(&str, &[&str])] = &[
-    ("logmesh_query", &["app", "archive", "changes", "http", "shell", "transfer"]),
-    ("logmesh_alerts", &["app", "http", "shell"]),
+    ("logmesh_query", &["app", "archive", "changes", "http", "quotes", "shell", "transfer"]),
+    ("logmesh_alerts", &["app", "http", "quotes", "shell"]),
 ];
 
 /// The only file that may import `http`. Everything else, and so every background job, works without it.

@@ -7,6 +7,7 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args};
 use logmesh::api::deletions::{
     DeleteRequest, DeleteStatus, ERASE_PATH, EXAMPLES_MAX, ErasureStatus, PATH, PREVIEW_PATH, Preview, RequestProgress,
@@ -31,15 +32,20 @@ use super::{Exit, Failure};
 /// The entries are hidden at once, and erased from the disks and the archive after 24 hours.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-#[command(group(ArgGroup::new("selection").args(["logql", "query_file"]).conflicts_with("action")))]
+#[command(group(ArgGroup::new("selection").args(["logql", "query_file", "text"]).conflicts_with("action")))]
 #[command(group(ArgGroup::new("action").args(["list", "status", "undo", "erase"])))]
+#[command(mut_arg("since", |since| since.default_value_if("text", ArgPredicate::IsPresent, ALWAYS)))]
 pub(super) struct Delete {
     /// The entries to delete, as a LogQL query, such as '{app="web"} |= "password"'. With -, the standard input has it
-    #[arg(value_name = "QUERY", required_unless_present_any = ["action", "query_file"])]
+    #[arg(value_name = "QUERY", required_unless_present_any = ["action", "query_file", "text"])]
     logql: Option<String>,
     /// Read the query from this file
     #[arg(long, value_name = "FILE")]
     query_file: Option<PathBuf>,
+    /// Delete this text instead of a query: from the lines, metadata and labels of all streams, and from alerts, views and the
+    /// audit trail. This needs an admin, is secret, and covers all times by default. With -, the standard input has it
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, conflicts_with = "to")]
+    text: Option<String>,
     #[command(flatten)]
     period: Period,
     /// Delete without asking
@@ -92,29 +98,37 @@ impl Delete {
         Ok(Exit::Done)
     }
 
-    /// Returns the query, from wherever the user has put it.
+    /// Returns the query or the text, from wherever the user has put it.
     fn query(&self) -> Result<Option<String>, Failure> {
-        let (mut text, stdin) = (String::new(), io::stdin());
-        let read = match (&self.query_file, self.logql.as_deref()) {
+        let (mut text, stdin, noun) = (String::new(), io::stdin(), self.parameter());
+        let read = match (&self.query_file, self.logql.as_deref().or(self.text.as_deref())) {
             (Some(path), _) => File::open(path).and_then(|file| file.take(INPUT_BYTES_MAX).read_to_string(&mut text)),
             (None, Some("-")) if stdin.is_terminal() => {
-                let _ = write!(io::stderr(), "query: ");
+                let _ = write!(io::stderr(), "{noun}: ");
                 stdin.lock().read_line(&mut text)
             }
             (None, Some("-")) => stdin.take(INPUT_BYTES_MAX).read_to_string(&mut text),
             (None, typed) => return Ok(typed.map(str::to_owned)),
         };
-        read.map_err(|error| Failure::Usage(format!("cannot read the query: {error}")))?;
+        read.map_err(|error| Failure::Usage(format!("cannot read the {noun}: {error}")))?;
         match text.trim() {
-            "" => Err(Failure::Usage("the query is empty".to_owned())),
+            "" => Err(Failure::Usage(format!("the {noun} is empty"))),
             text => Ok(Some(text.to_owned())),
         }
     }
 
+    /// Returns the name of the parameter that selects the entries.
+    fn parameter(&self) -> &'static str {
+        if self.text.is_some() { "text" } else { "query" }
+    }
+
     fn delete(&self, node: &Node<'_>, logql: &str) -> Result<Exit, Failure> {
-        let range = self.period.range(now());
+        let mut range = self.period.range(now());
+        range.start = range.start.max(Timestamp::default());
         let [start, end] = [range.start, range.end].map(seconds);
-        let parameters = [("query", logql), ("start", &start), ("end", &end)];
+        // Without `secret`, an older node would copy a text to its audit trail.
+        let last = if self.text.is_some() { ("secret", "true") } else { ("end", end.as_str()) };
+        let parameters = [(self.parameter(), logql), ("start", &start), last];
         if !self.show_entries(node, &range, &parameters)? {
             return Ok(Exit::Done);
         }
@@ -124,7 +138,7 @@ impl Delete {
             writeln!(out, "nothing was deleted")?;
             return Ok(if self.dry_run { Exit::Done } else { Exit::Failed });
         }
-        let (answer, made) = if self.now || self.secret {
+        let (answer, made) = if self.now || self.secret || self.text.is_some() {
             let flags = [("now", self.now), ("secret", self.secret)]
                 .map(|(name, is_on)| (name, if is_on { "true" } else { "false" }));
             let answer = node.post(STATUS_PATH, &[&parameters[..], &flags].concat())?;
@@ -149,19 +163,24 @@ impl Delete {
         if range.end < range.start {
             return Err(Failure::Usage("the time range is empty: --from is later than --to".to_owned()));
         }
-        let preview = match self.secret {
+        if self.text.is_some() {
+            writeln!(out, "{TEXT_NOTICE}")?;
+        }
+        let preview = match self.secret || self.text.is_some() {
             true => node.post(PREVIEW_PATH, request)?.json(&node.client)?,
             false => node.preview(logql, range)?,
         };
         let [start, end] = [range.start, range.end].map(|time| local_time(time.as_nanos()));
         let Preview { count: Some(count), complete, examples } = preview else {
-            writeln!(out, "the entries from {start} to {end} are not shown, because this token cannot read them")?;
+            let why =
+                if self.text.is_some() { "the search for them has failed" } else { "this token cannot read them" };
+            writeln!(out, "the entries from {start} to {end} are not shown, because {why}")?;
             return Ok(true);
         };
         if !complete {
             warn("some nodes are away; a deletion also covers the matching entries that only they have");
         }
-        if count == 0 && complete {
+        if count == 0 && complete && self.text.is_none() {
             let hidden =
                 if self.now { "; for entries that are hidden already, see `logmesh delete --status`" } else { "" };
             warn(&format!("nothing was deleted: the query found no entries in this time range{hidden}"));
@@ -357,8 +376,12 @@ Examples:
   logmesh delete '{app=\"web\"} |= \"password=\"'
   # all entries of an app from two hours
   logmesh delete '{app=\"web\"}' --from '2026-11-23 14:00' --to '2026-11-23 16:00'
-  # a leaked password, from all disks at once; type the query at the prompt
-  logmesh delete - --since 7d --now --secret";
+  # a leaked password, from everywhere at once; type it at the prompt
+  logmesh delete --text - --now";
+/// The default of `--since` for a text. It reaches back to 1970.
+const ALWAYS: &str = "36500d";
+const TEXT_NOTICE: &str = "Besides the following entries, this covers those that have the text in an escaped form or lack the label \
+    service_name. The text is also blanked in the audit trail, alerts, views, silences and baselines.";
 const ERASE_QUESTION: &str = "Erase them from all disks? This cannot be undone.";
 const ERASING: &str = "the nodes are erasing the entries, and `logmesh delete --status` shows where bytes remain";
 /// Maximum size of a query that is read. The node accepts much less.

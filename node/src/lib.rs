@@ -10,6 +10,7 @@ mod changes;
 mod http;
 mod intake;
 mod listen;
+mod quotes;
 pub mod rules;
 mod shell;
 pub mod snapshot;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::Quoted;
+use logmesh_query::{Masks, Quoted, Texts};
 use serde::{Deserialize, Serialize};
 
 /// Labels or annotations.
@@ -90,6 +90,49 @@ pub struct Samples {
     /// The labels include `__name__`.
     pub(crate) series: Vec<(Pairs, f64)>,
 }
+
+impl Alert {
+    /// Blanks deleted texts, and returns whether the alert had any.
+    pub(crate) fn blank(&mut self, texts: &Texts) -> bool {
+        let mut has_changed = self.link.take_if(|link| texts.are_in(link)).is_some();
+        self.lines.iter_mut().for_each(|line| has_changed |= texts.blank(line));
+        has_changed |= blank_quoted(texts, &mut self.quoted);
+        has_changed | blank_pairs(texts, &mut self.labels) | blank_pairs(texts, &mut self.annotations)
+    }
+
+    /// Removes all that the alert may have from logs, if `is_erased` holds for its source.
+    pub(crate) fn strip_if(&mut self, is_erased: impl FnOnce(&Quoted) -> bool) {
+        if self.quoted.take_if(|quoted| is_erased(quoted)).is_some() {
+            self.labels.retain(|name, _| name == "alertname");
+            self.annotations = [(ERASED.to_owned(), "The alert may have quoted deleted lines.".to_owned())].into();
+        }
+    }
+}
+
+impl Notice {
+    /// Removes the alerts that may quote erased records, and blanks deleted texts in the others.
+    pub(crate) fn erase(&mut self, masks: &Masks) {
+        self.alerts.retain(|alert| !alert.quoted.as_ref().is_some_and(|quoted| masks.outdates(quoted)));
+        self.alerts.iter_mut().for_each(|alert| _ = alert.blank(&masks.texts));
+    }
+}
+
+/// Blanks deleted texts in values, and removes the pairs with one in their name. Returns whether there were any.
+pub(crate) fn blank_pairs(texts: &Texts, pairs: &mut Pairs) -> bool {
+    let mut has_changed = pairs.extract_if(.., |name, _| texts.are_in(name)).count() > 0;
+    pairs.values_mut().for_each(|value| has_changed |= texts.blank(value));
+    has_changed
+}
+
+/// Removes the labels with deleted texts from a source, which then stands for more streams. Returns whether there were any.
+pub(crate) fn blank_quoted(texts: &Texts, quoted: &mut Option<Quoted>) -> bool {
+    let streams = quoted.iter_mut().flat_map(|quoted| &mut quoted.streams);
+    let removed = streams.map(|labels| labels.extract_if(.., |it| texts.are_in(&it.0) || texts.are_in(&it.1)).count());
+    removed.sum::<usize>() > 0
+}
+
+/// The annotation of an alert that has lost its labels and annotations.
+const ERASED: &str = "logmesh_erased";
 
 /// Stores a value as text, because JSON has no numbers for NaN and infinity.
 mod value_as_text {

@@ -43,10 +43,8 @@ impl History {
     pub(super) fn record(&self, group: &StoredGroup, rule: &str, at: Timestamp, changes: Vec<Change>) {
         let masks = self.deleted.borrow().masks.clone();
         for Change { phase, mut alert } in changes.into_iter().take(CHANGES_MAX) {
-            if alert.quoted.take_if(|quoted| masks.erases(quoted)).is_some() {
-                alert.labels.retain(|name, _| name == "alertname");
-                alert.annotations = [(ERASED.to_owned(), "The alert may have quoted deleted lines.".to_owned())].into();
-            }
+            alert.strip_if(|quoted| masks.erases(quoted));
+            alert.blank(&masks.texts);
             let mut bytes = 0;
             alert.annotations.retain(|_, text| {
                 bytes += text.len();
@@ -108,8 +106,6 @@ fn tenant_name(tenant: &str) -> &str {
     if tenant.is_empty() { "logmesh:mesh" } else { tenant }
 }
 
-/// The annotation of an event that has lost its labels and annotations.
-const ERASED: &str = "logmesh_erased";
 /// Maximum recorded changes of one evaluation of a rule, so that it cannot displace those of other rules.
 const CHANGES_MAX: usize = 1000;
 /// Maximum size of the annotations of an event. Further ones are left out.

@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::{Deleted, Masks};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs;
 use logmesh_runtime::metrics::Metrics;
@@ -29,7 +30,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use self::outbox::{Outbox, Ticket};
 use self::sending::Content;
 pub(crate) use self::sent::Sent;
-use super::alert::{GroupKey, Notice, Samples};
+use super::alert::{GroupKey, Notice, Samples, blank_pairs};
 use super::message::outgoing;
 use super::receivers::client::Outcome;
 use super::receivers::{self, Receiver};
@@ -38,6 +39,7 @@ use super::silences::Silences;
 /// Sends alerts and samples.
 pub struct Notifier {
     policies: watch::Receiver<Arc<PolicyTable>>,
+    deleted: watch::Receiver<Deleted>,
     metrics: Arc<Metrics>,
     /// The address of the page.
     external_url: String,
@@ -56,6 +58,8 @@ struct State {
     /// By the name of the receiver.
     outboxes: BTreeMap<String, Outbox>,
     silences: Silences,
+    /// The deletions whose records and texts no outbox has.
+    masks: Arc<Masks>,
     next_sweep: Instant,
 }
 
@@ -68,17 +72,24 @@ struct Delivery {
 
 impl Notifier {
     /// Returns a notifier, which sends nothing until [`Notifier::run`].
-    pub fn new(policies: watch::Receiver<Arc<PolicyTable>>, metrics: Arc<Metrics>, external_url: String) -> Self {
-        let (table, silences) = (Arc::default(), Silences::default());
-        let state = Mutex::new(State { table, outboxes: BTreeMap::new(), silences, next_sweep: Instant::now() });
+    pub fn new(
+        policies: watch::Receiver<Arc<PolicyTable>>,
+        deleted: watch::Receiver<Deleted>,
+        metrics: Arc<Metrics>,
+        external_url: String,
+    ) -> Self {
+        let (table, silences, masks) = (Arc::default(), Silences::default(), Arc::default());
+        let state = Mutex::new(State { table, outboxes: BTreeMap::new(), silences, masks, next_sweep: Instant::now() });
         let (has_work, has_progress) = (Notify::new(), Notify::new());
-        Self { policies, metrics, external_url, state, has_work, has_progress, trial_turn: Default::default() }
+        Self { policies, deleted, metrics, external_url, state, has_work, has_progress, trial_turn: Default::default() }
     }
 
     /// Takes the alerts of a rule after an evaluation, and sends those that are new, resolved or due again.
     pub(crate) fn notify(&self, notice: Notice) {
-        let notice = Arc::new(outgoing::prepare(notice));
-        let State { outboxes, silences, .. } = &mut *self.lock();
+        let mut notice = outgoing::prepare(notice);
+        let State { outboxes, silences, masks, .. } = &mut *self.lock();
+        notice.erase(masks);
+        let notice = Arc::new(notice);
         for outbox in outboxes.values_mut().filter(|outbox| outbox.takes_alerts(&notice.group.tenant)) {
             if outbox.alerts.offer(&outbox.receiver, &notice, silences) {
                 self.has_work.notify_one();
@@ -99,7 +110,8 @@ impl Notifier {
     pub(crate) fn write(&self, samples: Samples) {
         let Samples { group, at, series } = samples;
         let series = series.into_iter().map(|(labels, value)| (outgoing::labels(labels, &group.tenant), value));
-        let series: Vec<_> = series.collect();
+        let (mut series, masks) = (Vec::from_iter(series), self.deleted.borrow().masks.clone());
+        series.iter_mut().for_each(|(labels, _)| _ = blank_pairs(&masks.texts, labels));
         for outbox in self.lock().outboxes.values_mut().filter(|outbox| outbox.takes_samples(&group.tenant)) {
             let taken = series.iter().filter(|(labels, _)| outbox.receiver.takes_labels(labels));
             outbox.samples.add(&group, at, &Arc::new(taken.cloned().collect()));
@@ -169,12 +181,16 @@ impl Notifier {
         self.has_progress.notify_waiters();
     }
 
-    /// Returns the state, with the present receivers and silences.
+    /// Returns the state, with the present receivers, silences and deletions.
     fn lock(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         let table = self.policies.borrow().clone();
         if !Arc::ptr_eq(&table, &state.table) {
             state.follow(table, &self.metrics);
+        }
+        let masks = self.deleted.borrow().masks.clone();
+        if !Arc::ptr_eq(&masks, &state.masks) {
+            state.erase(masks);
         }
         if Instant::now() >= state.next_sweep {
             state.next_sweep = Instant::now() + SWEEP_PAUSE;
@@ -202,6 +218,16 @@ impl State {
         before.keys().for_each(|name| metrics.receivers.remove(name));
         self.silences = self.silences.updated(&table, Clock::timestamp());
         self.table = table;
+    }
+
+    /// Takes over new deletions, and removes what they may cover from the work that waits.
+    fn erase(&mut self, masks: Arc<Masks>) {
+        let before = std::mem::replace(&mut self.masks, masks.clone());
+        let has_changed = |group: &GroupKey| before.version(&group.tenant) != masks.version(&group.tenant);
+        for outbox in self.outboxes.values_mut() {
+            outbox.alerts.erase(&masks, has_changed);
+            outbox.samples.discard(has_changed);
+        }
     }
 
     /// Returns the deliveries that can begin now, and the time at which others can.

@@ -119,7 +119,7 @@ impl Rule {
         let ahead = ranges.iter().map(|range| range.offset.0).fold(0, i64::min);
         let before = |nanos: i64| Timestamp::from_nanos(at.as_nanos().saturating_sub(nanos));
         let first = starts.max().filter(|_| !is_unbounded).map_or(Timestamp::default(), before);
-        Some(Quoted { tenant: tenant.to_owned(), streams, first, last: before(ahead) })
+        Some(Quoted { tenant: tenant.to_owned(), streams, first, last: before(ahead), deletions: None })
     }
 
     /// Returns whether missing records can hide a series of this rule.

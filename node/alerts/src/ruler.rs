@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use logmesh_api::alerts::states::GroupStatus;
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::CancelOnDrop;
+use logmesh_query::{CancelOnDrop, Masks};
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::AlertSettings;
@@ -165,8 +165,9 @@ impl Ruler {
         };
         let found = futures::future::join_all(catalog::SOURCES.map(of_source)).await;
         let states: BTreeMap<_, _> = found.into_iter().flatten().collect();
+        let masks = self.masks();
         let status = move |group: Arc<Loaded>| {
-            let state = states.get(&group.id).map(|(_, bytes)| GroupState::decode(bytes));
+            let state = states.get(&group.id).map(|(_, bytes)| GroupState::decode(bytes).shown(&masks));
             status::of_group(&group, state.unwrap_or_default())
         };
         blocking(move || groups.into_iter().map(status).collect()).await
@@ -177,20 +178,27 @@ impl Ruler {
         let Some(group) = self.compile(&turn.key).await else { return turn.state };
         let (key, receivers) = (group.stored.key(), &self.parts.receivers);
         let mut state = self.recall(&group, &turn);
+        let deletions = self.masks().version(&group.stored.tenant);
+        let has_new_deletions = self.remembered.lock().get(&turn.key).is_none_or(|own| own.deletions != deletions);
+        if has_new_deletions {
+            state.rules.iter_mut().for_each(|rule| rule.alerts.forget_lines());
+        }
         for rule in state.align(&group.stored.spec) {
             self.end_rule(&group, rule, turn.at);
         }
-        let deletions = self.parts.history.deleted.borrow().masks.version(&group.stored.tenant);
-        let has_new_deletions = self.remembered.lock().get(&turn.key).is_none_or(|own| own.deletions != deletions);
         match group.compiled().await {
             Ok(compiled) => {
                 if has_new_deletions {
                     compiled.rules.iter().filter_map(|rule| rule.condition.as_ref()).for_each(|it| it.forget());
-                    state.rules.iter_mut().for_each(|rule| rule.alerts.forget_lines());
                 }
-                Evaluation::new(&self, &group, &compiled, turn.at).run(&mut state).await;
+                Evaluation::new(&self, &group, &compiled, turn.at, deletions).run(&mut state).await;
             }
             Err(error) => state.fail(turn.at, &error),
+        }
+        // After a deletion during this turn, the next one finds out which alerts remain.
+        let masks = self.masks();
+        if masks.version(&group.stored.tenant) == deletions {
+            state.remove(|quoted| masks.outdates(quoted));
         }
         (state.sent, state.node) = (receivers.sent(&key).await, Some(self.parts.history.node.clone()));
         let (state, bytes) = if state.has_alerts() { blocking(|| encoded(state)).await } else { encoded(state) };
@@ -264,7 +272,10 @@ impl Ruler {
     /// Resolves the alerts of the groups that are gone, if this node has evaluated them last.
     fn end_removed_groups(&self, catalog: &Catalog, now: Timestamp) {
         let removed: Vec<_> = self.remembered.lock().extract_if(.., |id, _| catalog.get(id).is_none()).collect();
-        for (_, Remembered { group, state, .. }) in removed {
+        for (_, Remembered { group, mut state, deletions, .. }) in removed {
+            if deletions != self.masks().version(&group.stored.tenant) {
+                state.rules.iter_mut().for_each(|rule| rule.alerts.forget_lines());
+            }
             if state.at.is_some_and(|at| is_recent(at, group.interval(), now)) {
                 state.rules.into_iter().for_each(|rule| self.end_rule(&group, rule, now));
             }
@@ -290,6 +301,10 @@ impl Ruler {
             at,
             alerts,
         });
+    }
+
+    fn masks(&self) -> Arc<Masks> {
+        self.parts.history.deleted.borrow().masks.clone()
     }
 
     /// Returns the groups of the present policies.

@@ -45,6 +45,40 @@ pub struct ErasureStatus {
     pub requests: Vec<RequestProgress>,
     /// The nodes that may have records of requests whose erasure is ordered.
     pub remains: Vec<NodeRemains>,
+    /// The places that these erasures do not reach.
+    pub untouched: Vec<Untouched>,
+}
+
+/// A place that erasures do not reach.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Untouched {
+    /// The kind of place.
+    pub place: Place,
+    /// A sentence for people.
+    pub message: String,
+    /// Whether the node has found something there, or has failed to look. If not, it never looks there.
+    pub found: bool,
+    /// The first of the old versions, each as `NAME VERSION`.
+    pub versions: Vec<String>,
+}
+
+open_enum! {
+    /// A kind of place that erasures do not reach.
+    Place {
+        /// Copies outside the mesh, and below the files of a node.
+        Outside = "outside",
+        /// The entries that a request does not cover.
+        OtherEntries = "other_entries",
+        /// The audit trail, and what people have saved.
+        Saved = "saved",
+        /// A rule, a receiver or another policy that has the text.
+        Policy = "policy",
+        /// The query of another delete request.
+        Deletion = "deletion",
+        /// Old versions of objects in the bucket of the archive.
+        Versions = "versions",
+    }
 }
 
 /// A delete request, and how far it has come. `POST` on [`STATUS_PATH`] and on [`ERASE_PATH`] answers with one.
@@ -56,6 +90,8 @@ pub struct RequestProgress {
     pub request: DeleteRequest,
     /// Whether the nodes have only hashes of the texts in its query.
     pub secret: bool,
+    /// Whether it deletes a text wherever that is, instead of the entries of a query.
+    pub text: bool,
     /// The stage.
     pub stage: ErasureStage,
     /// For how long the request can be cancelled.
@@ -106,7 +142,7 @@ open_enum! {
         Away = "away",
         /// The node has been away for so long that the others have given it up.
         GivenUp = "given_up",
-        /// The node runs a release that cannot erase.
+        /// The node runs a release that cannot erase, or not in all places.
         OlderRelease = "older_release",
     }
 }
@@ -139,8 +175,8 @@ fn whole_if_possible<S: Serializer>(seconds: &f64, serializer: S) -> Result<S::O
 
 /// The route that lists, creates and cancels delete requests.
 pub const PATH: &str = "/loki/api/v1/delete";
-/// The route that shows the progress of requests. It also creates them, with the further parameters `secret` and `now`, which
-/// older nodes would ignore on [`PATH`].
+/// The route that shows the progress of requests. It also creates them, with the further parameters `secret`, `text` and `now`,
+/// which older nodes would ignore on [`PATH`].
 pub const STATUS_PATH: &str = "/logmesh/v1/deletions";
 /// The route that erases the records of a request at once.
 pub const ERASE_PATH: &str = "/logmesh/v1/deletions/erase";

@@ -221,7 +221,9 @@ impl Bucket {
     /// Lists the old versions of the objects below a directory. Only S3 can have any.
     pub async fn old_versions(&self, prefix: &str) -> Result<OldVersions, BucketError> {
         let Backend::S3(s3) = &self.backend else { return Ok(OldVersions::default()) };
-        s3.old_versions(self.patience, checked_prefix(prefix)?).await.map_err(self.failed("list the versions in", prefix))
+        s3.old_versions(self.patience, checked_prefix(prefix)?)
+            .await
+            .map_err(self.failed("list the versions in", prefix))
     }
 
     /// Deletes an object. An object that does not exist is no error.

@@ -9,13 +9,14 @@ use crate::entries::local_time;
 use crate::output::{human_duration, printable, table};
 
 /// Returns the text for people.
-pub(super) fn show(ErasureStatus { requests, remains }: &ErasureStatus) -> String {
+pub(super) fn show(ErasureStatus { requests, remains, untouched }: &ErasureStatus) -> String {
     if requests.is_empty() {
         return "no deletions\n".to_owned();
     }
+    let is_clean = remains.is_empty() && !untouched.iter().any(|place| place.found);
     let mut rows = vec![["id", "created", "state", "query"].map(str::to_owned).to_vec()];
     rows.extend(requests.iter().map(|progress| {
-        let (request, state) = (&progress.request, state(progress, remains.is_empty()));
+        let (request, state) = (&progress.request, state(progress, is_clean));
         vec![
             printable(&request.request_id),
             local_time((request.created_at * 1e9) as i64),
@@ -48,7 +49,12 @@ pub(super) fn show(ErasureStatus { requests, remains }: &ErasureStatus) -> Strin
     if requests.iter().any(|progress| !progress.secret) {
         lines.push("The query of a deletion stays on the disks, unless it was made with --secret.".to_owned());
     }
-    lines.push(UNTOUCHED.to_owned());
+    // What the node has found comes first.
+    for place in untouched.iter().filter(|it| it.found).chain(untouched.iter().filter(|it| !it.found)) {
+        lines.push(printable(&place.message));
+        lines.extend(place.versions.iter().map(|version| printable(&format!("  {version}"))));
+    }
+    lines.extend(untouched.is_empty().then(|| UNTOUCHED.to_owned()));
     lines.join("\n") + "\n"
 }
 

@@ -17,6 +17,8 @@ use logmesh_runtime::policies::{Policies, PolicyError, PolicyTable};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::mask::{Masks, Texts};
+
 /// A version of a baseline.
 #[derive(Clone, Debug)]
 pub struct Version {
@@ -96,18 +98,30 @@ impl Version {
 
     /// Returns the version at `key`, unless its row is missing or malformed.
     pub fn read(table: &PolicyTable, key: &str) -> Option<Self> {
-        let (header, packed) = table.get(key)?.split_once('\n')?;
+        Self::parse(table.get(key)?)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (header, packed) = text.split_once('\n')?;
         Some(Self { header: serde_json::from_str(header).ok()?, packed: packed.to_owned() })
     }
 
     /// Returns `None` if only a later release can read the profile.
     pub(crate) fn profile(&self) -> Option<Profile> {
-        let packed = BASE64.decode(self.packed.as_bytes()).ok()?;
-        serde_json::from_slice(&zstd::bulk::decompress(&packed, PROFILE_BYTES_MAX).ok()?).ok()
+        serde_json::from_slice(&self.json()?).ok()
+    }
+
+    /// Returns whether the profile has any of these texts.
+    pub(crate) fn has(&self, texts: &Texts) -> bool {
+        !texts.is_empty() && self.json().is_some_and(|json| texts.are_in(json))
+    }
+
+    fn json(&self) -> Option<Vec<u8>> {
+        zstd::bulk::decompress(&BASE64.decode(self.packed.as_bytes()).ok()?, PROFILE_BYTES_MAX).ok()
     }
 
     /// Returns the version with hashes in place of its texts.
-    pub fn concealed(self) -> Self {
+    fn concealed(self) -> Self {
         let header = Header { is_concealed: true, ..self.header.clone() };
         let Some(mut profile) = self.profile() else { return Self { header, packed: String::new() } };
         profile.conceal();
@@ -119,6 +133,20 @@ impl Version {
     fn text(&self) -> String {
         format!("{}\n{}", serde_json::json!(self.header), self.packed)
     }
+}
+
+/// Returns the value of a row without what the erasures cover, or `None` if it has nothing of that.
+pub fn without_erased(masks: &Masks, value: &str) -> Option<String> {
+    let (mut version, texts) = (Version::parse(value)?, &masks.erased_texts);
+    let mut is_reached = masks.erases_from(&version.header) || version.has(texts);
+    let Baseline { query, file, each, .. } = &mut version.header.about;
+    [query, file, each].into_iter().flatten().for_each(|text| is_reached |= texts.blank(text));
+    let mut concealed = is_reached.then(|| version.concealed())?;
+    // The text is the name of a field, or a number.
+    if concealed.has(texts) {
+        concealed.packed.clear();
+    }
+    Some(concealed.text())
 }
 
 /// Stores a retired version on all nodes. [`choose`] then makes it the present one.
@@ -160,7 +188,7 @@ pub async fn choose(policies: &Policies, tenant: &str, name: &str, wanted: Optio
 }
 
 /// Replaces the version that has `key`, unless another one has taken its place.
-pub async fn edit(
+async fn edit(
     policies: &Policies,
     key: &str,
     header: &Header,
@@ -206,7 +234,7 @@ pub enum BaselineError {
 }
 
 /// The beginning of the keys of baselines.
-pub(crate) const PREFIX: &str = "baseline/";
+pub const PREFIX: &str = "baseline/";
 /// The number of keys. Together, their rows take at most a quarter of the bytes that the policies can have.
 const SLOTS: usize = 256;
 /// Maximum baselines of all tenants. The other keys are for retired versions.

@@ -108,7 +108,8 @@ impl QueryService {
         })?;
         let unreadable = || QueryError::Invalid(format!("this node cannot read the baseline {name:?}; save it again"));
         let mut profile = version.profile().ok_or_else(unreadable)?;
-        if !self.coordinator.local.deleted.borrow().masks.deletions_of(&version.header).is_empty() {
+        let masks = self.coordinator.local.deleted.borrow().masks.clone();
+        if !masks.deletions_of(&version.header).is_empty() || version.has(&masks.texts) {
             profile.conceal();
         }
         Ok((version.header.about, Box::new(profile)))
@@ -138,5 +139,5 @@ fn quoted(about: &Baseline) -> Option<Quoted> {
     let equal = matchers.into_iter().filter(|matcher| matcher.op == MatchOp::Equal);
     let streams = vec![equal.map(|matcher| (matcher.name, matcher.value)).collect()];
     let [first, last] = [&about.start, &about.end].map(|time| parse_timestamp(time.as_ref()?).ok());
-    Some(Quoted { tenant: about.tenant.clone(), streams, first: first?, last: last? })
+    Some(Quoted { tenant: about.tenant.clone(), streams, first: first?, last: last?, deletions: None })
 }

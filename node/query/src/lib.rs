@@ -48,7 +48,7 @@ pub use fields::{Field, FieldTable};
 pub use largest::Largest;
 pub use line::{Around, Line, time_of_address};
 pub use local::{CancelOnDrop, Local};
-pub use mask::{Deleted, Masks, Quoted, conceal, read_query};
+pub use mask::{Deleted, Masks, Quoted, Texts, conceal, read_query};
 pub use overview::StreamSet;
 pub use service::{Cost, Evaluated, QueryService};
 pub use slices::{Progress, Slice, Sliced, Slices};

@@ -27,7 +27,7 @@ use self::eraser::Eraser;
 pub use self::quoted::Quoted;
 pub use self::rule::read_query;
 use self::rule::{Filters, Rule};
-pub use self::secret::conceal;
+pub use self::secret::{Texts, conceal};
 
 /// The deletions that this node applies. Replaced when the table of deletions changes.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +44,10 @@ pub struct Masks {
     erasures: BTreeMap<DeletionId, (String, Arc<Rule>, Arc<Rule>)>,
     /// All deletions in the table, and whether each was cancelled.
     known: BTreeMap<DeletionId, bool>,
+    /// The texts of the deletions of all tenants that have one instead of a query.
+    pub texts: Texts,
+    /// Those of them whose erasure is ordered.
+    pub erased_texts: Texts,
 }
 
 impl Masks {
@@ -52,6 +56,7 @@ impl Masks {
     pub fn new(table: &DeletionTable) -> Self {
         let (mut tenants, mut erasures, mut seen) =
             (BTreeMap::<String, Vec<_>>::new(), BTreeMap::new(), BTreeSet::new());
+        let (mut texts, mut erased_texts) = (Texts::default(), Texts::default());
         // A request and its erasure cover the same records.
         for deletion in table.rows().filter(|deletion| deletion.applies() && seen.insert(deletion.erasure().id())) {
             let warn =
@@ -60,13 +65,15 @@ impl Masks {
             let quotes = Arc::new(Rule::of_quotes(deletion, rule.clone()));
             tenants.entry(deletion.tenant.clone()).or_default().push(rule.clone());
             tenants.entry(ALERTS_TENANT.to_owned()).or_default().push(quotes.clone());
+            rule.text().into_iter().for_each(|text| texts.add(text));
             if table.row(rule.id).is_some() {
+                rule.text().into_iter().for_each(|text| erased_texts.add(text));
                 erasures.insert(rule.id, (deletion.tenant.clone(), rule, quotes));
             }
         }
         let known = table.entries().map(|(id, deletion)| (id, deletion.is_cancelled)).collect();
         let tenants = tenants.into_iter().map(|(tenant, rules)| (tenant, Arc::new(rules))).collect();
-        Self { tenants, erasures, known }
+        Self { tenants, erasures, known, texts, erased_texts }
     }
 
     /// Identifies the deletions of `tenant` that overlap with `time`.
@@ -93,14 +100,18 @@ impl Masks {
 
     /// Returns the records of these erasures. Fails if one is unknown, or only a later release can read it.
     pub fn eraser(&self, erasures: &[DeletionId]) -> Result<Eraser, String> {
-        let mut tenants = BTreeMap::<String, Vec<_>>::new();
+        let (mut tenants, mut texts) = (BTreeMap::<String, Vec<_>>::new(), Vec::new());
         for id in erasures {
             let (tenant, rule, quotes) =
                 self.erasures.get(id).ok_or_else(|| format!("cannot read the erasure {id}"))?;
             tenants.entry(tenant.clone()).or_default().push(rule.clone());
-            tenants.entry(ALERTS_TENANT.to_owned()).or_default().push(quotes.clone());
+            match quotes.text() {
+                Some(_) => texts.push(quotes.clone()),
+                None => tenants.entry(ALERTS_TENANT.to_owned()).or_default().push(quotes.clone()),
+            }
         }
-        Ok(Eraser(tenants.into_iter().map(|(tenant, rules)| (tenant, Mask::new(Arc::new(rules)))).collect()))
+        let removed = tenants.into_iter().map(|(tenant, rules)| (tenant, Mask::new(Arc::new(rules)))).collect();
+        Ok(Eraser { removed, blanked: Mask::new(Arc::new(texts)) })
     }
 
     /// Returns whether there is any erasure.
@@ -119,6 +130,11 @@ impl Masks {
     /// Returns whether text from these records may be that of an erased one.
     pub fn erases(&self, quoted: &Quoted) -> bool {
         self.erasures.values().any(|(_, _, quotes)| quotes.covers_quote(quoted))
+    }
+
+    /// Like [`Masks::erases`], but false if the records were read without those that are deleted now.
+    pub fn outdates(&self, quoted: &Quoted) -> bool {
+        self.erases(quoted) && quoted.deletions != self.version(&quoted.tenant)
     }
 }
 

@@ -11,6 +11,11 @@ pub fn keeps_history(facts: &Facts) -> bool {
     facts.contains_key(TENANTS)
 }
 
+/// Tells whether the release of the node with these facts deletes texts, and erases quotes from the alerts in its memory.
+pub fn erases_texts(facts: &Facts) -> bool {
+    facts.contains_key(ERASES_TEXTS)
+}
+
 /// Returns the tenants that have recently used a node.
 pub fn tenants(facts: &Facts) -> Vec<String> {
     facts.get(TENANTS).into_iter().flat_map(|names| names.split_whitespace()).map(str::to_owned).collect()
@@ -47,6 +52,8 @@ pub const FAILING_RECEIVERS: &str = "failing_receivers";
 pub const TENANTS: &str = "tenants";
 /// The fact with the members that are away. Gossip forgets them, but a node that replaces one must find it before it joins.
 pub const ABSENT: &str = "absent";
+/// The fact that [`erases_texts`] asks for.
+pub const ERASES_TEXTS: &str = "erases_texts";
 /// Maximum size of [`TENANTS`]. Further tenants are left out.
 const TENANTS_BYTES_MAX: usize = 1 << 10;
 /// Maximum size of [`ABSENT`], which is enough for about 30 members.

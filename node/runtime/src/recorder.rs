@@ -132,7 +132,11 @@ pub struct RecordWriter {
     pub policies: Policies,
     /// The lifecycle of the node.
     pub state: watch::Receiver<NodeState>,
+    /// Removes deleted texts from each line before it is stored.
+    pub blank: Option<Box<Blank>>,
 }
+
+type Blank = dyn Fn(&mut String) + Send + Sync;
 
 impl RecordWriter {
     /// Runs until it is told to end, or the last recorder is gone.
@@ -164,9 +168,11 @@ impl RecordWriter {
     /// records that have expired or lie in the future, as for any client.
     async fn store(&self, records: &[(Timestamp, OwnRecord)]) -> bool {
         let Some(retention) = self.mesh.ask(|replica, _| replica.retention_status()).await else { return false };
-        let values = records
-            .iter()
-            .map(|(at, record)| json!([at.as_nanos().to_string(), record.stored_line(), record.metadata]));
+        let values = records.iter().map(|(at, record)| {
+            let mut line = record.stored_line();
+            self.blank.iter().for_each(|blank| blank(&mut line));
+            json!([at.as_nanos().to_string(), line, record.metadata])
+        });
         let labels = json!({ "service_name": "logmesh", "node": self.name });
         let body = json!({ "streams": [{ "stream": labels, "values": values.collect::<Value>() }] }).to_string();
         let classifier = self.policies.retention().classifier(self.tenant, retention.retention);

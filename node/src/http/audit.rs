@@ -110,9 +110,11 @@ pub(super) fn check_length(params: &Params) -> Result<(), Refused> {
 
 /// Returns the parameters of a secret delete request that may be recorded, or `None` for any other request.
 fn without_secret(path: &str, params: &Params) -> Option<Params> {
-    let is_asked = [deletions::PATH, deletions::STATUS_PATH].contains(&path) && params.flag("secret").unwrap_or(true);
+    let is_secret = params.flag("secret").unwrap_or(true) || params.contains("text");
+    let is_asked = [deletions::PATH, deletions::STATUS_PATH].contains(&path) && is_secret;
     let kept = params.iter().filter(|(name, _)| ["start", "end", "now", "request_id"].contains(name));
-    let recorded = Params::default().with("query", deletions::SECRET_QUERY);
+    let recorded =
+        Params::default().with(if params.contains("text") { "text" } else { "query" }, deletions::SECRET_QUERY);
     (is_asked || path == deletions::PREVIEW_PATH)
         .then(|| kept.fold(recorded, |all, (name, value)| all.with(name, value)))
 }

@@ -5,6 +5,7 @@
 //! the nodes erase its records.
 
 pub(super) mod erasure;
+mod untouched;
 
 use std::time::Duration;
 
@@ -12,12 +13,13 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use logmesh_analysis::words::all_streams;
 use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
-use logmesh_logql::{LogExpr, parse_timestamp};
+use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_timestamp};
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::{conceal, read_query};
+use logmesh_query::{Texts, conceal, read_query};
 use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,6 +29,7 @@ use super::params::Params;
 use super::refusal::Refused;
 use super::sorted_json::SortedJson;
 use crate::app::{App, SharedApp};
+use crate::auth::Right;
 
 type Request = axum::http::Request<Body>;
 
@@ -47,7 +50,8 @@ pub(super) async fn list(
 ) -> Result<SortedJson<Vec<DeleteRequest>>, Refused> {
     let tenant = caller.tenant()?;
     let requests = app.mesh.ask(move |replica, _| replica.delete_requests(&tenant)).await.ok_or_else(stopping)?;
-    Ok(SortedJson(requests.iter().map(show).collect()))
+    let masks = app.deleted.borrow().masks.clone();
+    Ok(SortedJson(requests.iter().map(|request| show(request, &masks.texts)).collect()))
 }
 
 /// `DELETE /loki/api/v1/delete`
@@ -64,24 +68,12 @@ pub(super) async fn cancel(State(app): State<SharedApp>, request: Request) -> Re
 
 /// Returns the deletion that a request asks for, and its plain query.
 fn read_deletion(app: &App, caller: &Caller, params: &Params) -> Result<(Deletion, LogExpr), Refused> {
-    let (tenant, query) = (caller.writable_tenant()?, params.required("query")?);
-    let bad = |error: String| Refused::bad_request(format!("parameter query: {error}"));
-    let too_long = format!("longer than the maximum of {} bytes", deletion::QUERY_BYTES_MAX);
-    if query.len() > deletion::QUERY_BYTES_MAX {
-        return Err(bad(too_long));
+    let (tenant, text, created) = (caller.writable_tenant()?, params.first("text"), Clock::timestamp());
+    let (query, log) = text.map_or_else(|| read_selection(params), |text| read_text(caller, params, text))?;
+    if text.is_none() {
+        params.required("start")?;
     }
-    let log = read_query(query).map_err(bad)?.log;
-    // Older releases could not apply the deletion, and later ones may read more formats.
-    if log.stages.iter().any(logmesh_logql::Stage::is_addition) {
-        return Err(bad("a deletion cannot use |*, !* or fields; use |= or |~, and a parser such as json".to_owned()));
-    }
-    let query = if params.flag("secret")? { conceal(log.clone()).map_err(bad)? } else { query.to_owned() };
-    if query.len() > deletion::QUERY_BYTES_MAX {
-        return Err(bad(format!("with hashes in place of its texts, it is {too_long}; divide it")));
-    }
-    let created = Clock::timestamp();
-    params.required("start")?;
-    let start = time(params, "start")?.unwrap_or(created);
+    let start = time(params, "start")?.unwrap_or_default();
     // Records that are newer than the request must not be deleted.
     let end = time(params, "end")?.unwrap_or(created).min(created);
     params.duration("max_interval")?;
@@ -89,6 +81,44 @@ fn read_deletion(app: &App, caller: &Caller, params: &Params) -> Result<(Deletio
         return Err(Refused::bad_request("parameter start: must not be after the end or in the future"));
     }
     Ok((Deletion { tenant, query, start, end, created, node: app.node, is_cancelled: false }, log))
+}
+
+/// Returns the stored form of a text, and a query for the lines that have it.
+fn read_text(caller: &Caller, params: &Params, text: &str) -> Result<(String, LogExpr), Refused> {
+    if !caller.grant().has(Right::Admin) {
+        let message = "parameter text: only an admin can delete a text, because this also changes the audit trail";
+        return Err(Refused::new(StatusCode::FORBIDDEN, message));
+    }
+    let bad = |error: String| Refused::bad_request(format!("parameter text: {error}"));
+    // The erasure reaches the audit trail only within its time range.
+    if params.contains("query") || params.contains("end") {
+        return Err(bad("it covers all streams until now; leave out query and end".to_owned()));
+    }
+    if text.len() > TEXT_BYTES_MAX {
+        return Err(bad(format!("longer than the maximum of {TEXT_BYTES_MAX} bytes; delete a part of it")));
+    }
+    let filter = LineFilter { op: LineOp::Contains, alternatives: vec![LinePattern::Text(text.to_owned())] };
+    Ok((Texts::conceal(text).map_err(bad)?, LogExpr { stages: vec![Stage::LineFilter(filter)], ..all_streams() }))
+}
+
+/// Returns the stored form of the parameter `query`, and the plain query.
+fn read_selection(params: &Params) -> Result<(String, LogExpr), Refused> {
+    let query = params.required("query")?;
+    let bad = |error: String| Refused::bad_request(format!("parameter query: {error}"));
+    let too_long = format!("longer than the maximum of {} bytes", deletion::QUERY_BYTES_MAX);
+    if query.len() > deletion::QUERY_BYTES_MAX {
+        return Err(bad(too_long));
+    }
+    let log = read_query(query).map_err(bad)?.log;
+    // Older releases could not apply the deletion, and later ones may read more formats.
+    if log.stages.iter().any(Stage::is_addition) {
+        return Err(bad("a deletion cannot use |*, !* or fields; use |= or |~, and a parser such as json".to_owned()));
+    }
+    let query = if params.flag("secret")? { conceal(log.clone()).map_err(bad)? } else { query.to_owned() };
+    if query.len() > deletion::QUERY_BYTES_MAX {
+        return Err(bad(format!("with hashes in place of its texts, it is {too_long}; divide it")));
+    }
+    Ok((query, log))
 }
 
 async fn find(app: &App, tenant: String, id: DeletionId) -> Result<RequestStatus, Refused> {
@@ -102,6 +132,9 @@ impl App {
         let (deletion, _) = read_deletion(self, caller, params)?;
         if deletion.is_secret() {
             self.check_erasable().await?;
+        }
+        if Texts::is_of(&deletion) {
+            self.check_texts_erasable().await?;
         }
         let tenant = deletion.tenant.clone();
         let admitted =
@@ -180,13 +213,15 @@ fn seconds(text: &str) -> Option<Timestamp> {
     Some(Timestamp::from_nanos(whole.checked_mul(1_000_000_000)?.checked_add(nanos)?))
 }
 
-fn show(RequestStatus { id, row, stage, .. }: &RequestStatus) -> DeleteRequest {
+fn show(RequestStatus { id, row, stage, .. }: &RequestStatus, texts: &Texts) -> DeleteRequest {
+    let mut query = if row.is_secret() { SECRET_QUERY.to_owned() } else { row.query.clone() };
+    texts.blank(&mut query);
     DeleteRequest {
         request_id: id.to_string(),
         start_time: to_seconds(row.start),
         end_time: to_seconds(row.end),
         created_at: to_seconds(row.created),
-        query: if row.is_secret() { SECRET_QUERY.to_owned() } else { row.query.clone() },
+        query,
         status: if matches!(stage, RequestStage::Cancellable(_)) {
             DeleteStatus::Received
         } else {
@@ -217,6 +252,8 @@ const SPREAD_WAIT: Duration = Duration::from_secs(1);
 const SPREAD_POLL: Duration = Duration::from_millis(10);
 const HOUR: Duration = Duration::from_secs(3600);
 const FORM_BYTES_MAX: usize = 64 << 10;
+/// Maximum length of a text.
+const TEXT_BYTES_MAX: usize = 2 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -260,10 +297,13 @@ mod tests {
             in_archive: false,
             lacking: None,
         };
-        let listed = json!(show(&request));
+        let listed = json!(show(&request, &Texts::default()));
         assert_eq!((&listed["start_time"], &listed["end_time"]), (&json!(1.5), &json!(7)));
         assert_eq!((&listed["status"], &listed["query"]), (&json!("received"), &json!("{app=\"web\"}")));
         assert_eq!(listed["request_id"], deletion.id().to_string());
-        assert_eq!(json!(show(&RequestStatus { stage: RequestStage::Erasing, ..request }))["status"], "processed");
+        assert_eq!(
+            json!(show(&RequestStatus { stage: RequestStage::Erasing, ..request }, &Texts::default()))["status"],
+            "processed"
+        );
     }
 }

@@ -32,7 +32,8 @@ pub(super) fn assemble(
 ) -> Alerts {
     let duties = Arc::new(Duties::default());
 
-    let notifier = Arc::new(Notifier::new(policies.watch(), metrics.clone(), external_url(config)));
+    let deleted = history.deleted.clone();
+    let notifier = Arc::new(Notifier::new(policies.watch(), deleted, metrics.clone(), external_url(config)));
 
     let ruler = Arc::new(Ruler::new(Parts {
         settings: AlertSettings { external_url: external_url(config), ..config.alerts.clone() },
@@ -71,6 +72,7 @@ pub(super) fn start_history(
         mesh: mesh.clone(),
         policies: policies.clone(),
         state,
+        blank: None,
     };
     jobs.spawn("alert-history", (writer, queue), |(writer, queue)| writer.run(queue).map(Ok).boxed());
     History { recorder, node, deleted }

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use logmesh_bucket::{Bucket, Patience};
@@ -12,13 +12,17 @@ use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::Window;
 use logmesh_query::archive::{Archive, ArchiveError};
+use logmesh_runtime::clock::Clock;
 use logmesh_runtime::jobs;
 use logmesh_store::object::{ExtentCopy, Object, Summary};
+use tokio::time::sleep;
 use tracing::warn;
 
 use super::catch_up;
 use crate::app::{App, SharedApp};
+use crate::archive::erased_states;
 use crate::archive::keep::{Erase, Keeper};
+use crate::archive::late::{Uninformed, is_informed};
 use crate::archive::objects::{Objects, StepError};
 use crate::archive::states;
 use crate::archive::upkeep::{self, Clean, Erasure};
@@ -40,15 +44,28 @@ struct Performer<'a> {
     keeper: Keeper,
     /// The erasures of the last such step, and the objects without their records.
     clean: (Vec<DeletionId>, Clean),
+    uninformed: Option<Uninformed>,
+    /// When the last upload began, or the job.
+    uploaded_at: Instant,
 }
 
 /// A step stays in its channel until it has ended, so it is repeated after a panic.
 async fn run(app: &App, archive: &Archive) -> jobs::Outcome {
     let keeper = Keeper::new(app.store.clone(), app.mesh.clone());
-    let mut performer = Performer { app, archive, keeper, clean: Default::default() };
-    let (mut steps, mut logged) = (app.mesh.archive_step.subscribe(), String::new());
+    let (uninformed, uploaded_at) = (Uninformed::read(&app.store), Instant::now());
+    let mut performer = Performer { app, archive, keeper, clean: Default::default(), uninformed, uploaded_at };
+    let (mut steps, mut logged, mut logged_search) = (app.mesh.archive_step.subscribe(), String::new(), String::new());
     loop {
-        let step = steps.wait_for(Option::is_some).await?.clone().expect("it is some");
+        if let Err(error) = performer.search_own_uploads().await
+            && std::mem::replace(&mut logged_search, error.to_string()) != logged_search
+        {
+            warn!(%error, "cannot erase from the objects that this node has uploaded");
+        }
+        let next = async { steps.wait_for(Option::is_some).await.map(|step| step.clone().expect("it is some")) };
+        let step = tokio::select! {
+            step = next => step?,
+            () = sleep(SEARCH_PAUSE), if performer.uninformed.is_some() => continue,
+        };
         let outcome = performer.perform(step).await.unwrap_or_else(|error| {
             let is_foreign = matches!(
                 error,
@@ -69,6 +86,7 @@ async fn run(app: &App, archive: &Archive) -> jobs::Outcome {
 impl Performer<'_> {
     async fn perform(&mut self, step: Step) -> Result<Outcome, StepError> {
         let bucket = self.open(&step).await?;
+        self.note_upload(&step).await?;
         let (objects, catalog) = (Objects { bucket: &bucket, metrics: &self.app.metrics }, &self.archive.catalog);
         match step {
             Step::Check => Ok(Outcome::Done),
@@ -94,9 +112,60 @@ impl Performer<'_> {
                 let erasure = erasure(self.app, from..=to, &erasures)?;
                 let expected =
                     self.app.mesh.ask(|replica, _| replica.expected_in_archive()).await.ok_or_else(stopping)?;
-                upkeep::erase(objects, catalog, &erasure, &mut self.clean.1, expected).await
+                let outcome = upkeep::erase(objects, catalog, &erasure, &mut self.clean.1, expected).await?;
+                let is_last = matches!(outcome, Outcome::Done | Outcome::ErasedExcept { next: None, .. });
+                let unreadable = if is_last { erase_states(self.app, &bucket).await? } else { None };
+                unreadable.map_or(Ok(outcome), Err)
             }
-            Step::Save => save_state(self.app, &bucket).await.map(|()| Outcome::Done),
+            Step::Save => {
+                save_state(self.app, &bucket).await?;
+                erase_states(self.app, &bucket).await.map(|_| Outcome::Done)
+            }
+        }
+    }
+
+    /// Remembers the hour of a step that uploads, unless the mesh has no other node. A node notices only later that it is cut off.
+    async fn note_upload(&mut self, step: &Step) -> Result<(), StepError> {
+        let window = match step {
+            Step::Keep(keep) => keep.hour.window,
+            Step::Save => Window::of(Clock::timestamp()),
+            Step::Check | Step::Expire(_) | Step::Erase { .. } => return Ok(()),
+        };
+        let own = self.app.node;
+        let asked = self.app.mesh.ask(move |it, _| {
+            (it.members_table().rows().any(|row| row.node != own), it.deletions().digest_of_erasures())
+        });
+        if let (true, erasures) = asked.await.ok_or_else(stopping)? {
+            self.uploaded_at = Instant::now();
+            let known = self.uninformed.unwrap_or(Uninformed { erasures, first: window, last: window });
+            self.remember(Some(Uninformed { first: known.first.min(window), last: known.last.max(window), ..known }))
+                .await;
+        }
+        Ok(())
+    }
+
+    /// Applies new erasures to these hours. Forgets the hours when this node is in touch with the others, well after its last upload.
+    async fn search_own_uploads(&mut self) -> Result<(), StepError> {
+        let (Some(uploads), app, own) = (self.uninformed, self.app, self.app.node) else { return Ok(()) };
+        let asked = app.mesh.ask(move |it, _| (is_informed(it, own), it.has_archive(), it.deletions().clone()));
+        let (is_informed, has_archive, table) = asked.await.ok_or_else(stopping)?;
+        let erasures = table.digest_of_erasures();
+        if has_archive && erasures != uploads.erasures {
+            let bucket = self.archive.open_to_change().await?.with_patience(PATIENCE);
+            let rows = Vec::from_iter(table.rows().filter(|row| row.is_erasure()).cloned());
+            let erasure = erasure(app, uploads.first..=uploads.last, &rows)?;
+            upkeep::erase_intact(Objects { bucket: &bucket, metrics: &app.metrics }, &self.archive.catalog, &erasure)
+                .await?;
+            erase_states(app, &bucket).await?;
+        }
+        let is_sure = is_informed && self.uploaded_at.elapsed() >= DETECTION_MAX;
+        self.remember((has_archive && !is_sure).then_some(Uninformed { erasures, ..uploads })).await;
+        Ok(())
+    }
+
+    async fn remember(&mut self, uploads: Option<Uninformed>) {
+        if std::mem::replace(&mut self.uninformed, uploads) != uploads {
+            Uninformed::save(&self.app.store, uploads).await;
         }
     }
 
@@ -124,9 +193,16 @@ fn erasure(app: &App, windows: RangeInclusive<Window>, rows: &[Deletion]) -> Res
     let eraser = app.deleted.borrow().masks.eraser(&ids).map_err(StepError::Other)?;
     let rewrite = move |object: &Object| {
         let may_cover = |it: &Summary| it.tenants.iter().any(|tenant| eraser.may_cover(tenant, it.first, it.last));
-        object.erase(&may_cover, &|tenant, labels, record| eraser.covers(tenant, labels, record))
+        object.erase(&may_cover, &|tenant, labels, record| eraser.covers(tenant, labels, record), &|tenant, record| {
+            eraser.blanks(tenant, record)
+        })
     };
     Ok(Erasure { windows, ranges: rows.iter().map(Deletion::reach).collect(), rewrite: Arc::new(rewrite) })
+}
+
+async fn erase_states(app: &App, bucket: &Bucket) -> Result<Option<StepError>, StepError> {
+    let masks = app.deleted.borrow().masks.clone();
+    erased_states::rewrite(bucket, masks, app.policies.table()).await
 }
 
 async fn erasures_within(app: &App, window: Window) -> Result<Vec<Deletion>, StepError> {
@@ -144,7 +220,9 @@ fn erase_extents(app: &App, rows: &[Deletion]) -> Result<Box<Erase>, StepError> 
     Ok(Box::new(move |extent: &ExtentCopy| {
         let may_cover = |it: Summary| it.tenants.iter().any(|tenant| eraser.may_cover(tenant, it.first, it.last));
         match !ids.is_empty() && may_cover(extent.summary()?) {
-            true => extent.erase(&|tenant, labels, record| eraser.covers(tenant, labels, record)),
+            true => extent.erase(&|tenant, labels, record| eraser.covers(tenant, labels, record), &|tenant, record| {
+                eraser.blanks(tenant, record)
+            }),
             false => Ok(None),
         }
     }))
@@ -156,3 +234,7 @@ fn stopping() -> StepError {
 
 /// The state machine repeats a step that has failed, and shows the failure meanwhile. So requests are not retried for long.
 const PATIENCE: Patience = Patience { retry_for: Duration::from_secs(5), ..Patience::PATIENT };
+/// The time within which a node notices that it is cut off. A guess.
+const DETECTION_MAX: Duration = Duration::from_secs(60);
+/// Time between two looks for new erasures, while this node remembers uploads.
+const SEARCH_PAUSE: Duration = Duration::from_secs(2);

@@ -87,7 +87,8 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
     let intake =
         Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, first_join), &metrics);
-    let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), state.subscribe());
+    let watched = (state.subscribe(), deleted.clone());
+    let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched.clone());
     let join = JoinWatcher {
         node,
         replace: config.replace.clone(),
@@ -98,7 +99,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         join,
     };
     let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, config.query.timeout));
-    let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, (state.subscribe(), deleted.clone()));
+    let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched);
     let app = Arc::new(App {
         auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
         trends: Trends::new(config.alerts.watch_after),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt;
+use logmesh_query::Deleted;
 use logmesh_runtime::jobs::Jobs;
 use logmesh_runtime::mesh::{Mesh, NodeState};
 use logmesh_runtime::policies::Policies;
@@ -26,10 +27,16 @@ impl AuditTrail {
         name: String,
         mesh: Mesh,
         policies: Policies,
-        state: watch::Receiver<NodeState>,
+        (state, deleted): (watch::Receiver<NodeState>, watch::Receiver<Deleted>),
     ) -> Self {
         let ((recorder, queue), end) = (Recorder::new(QUEUED_MAX), CancellationToken::new());
-        let writer = RecordWriter { tenant: AUDIT_TENANT, name, pause, end: end.clone(), mesh, policies, state };
+        // People search for a deleted text to see that it is gone.
+        let blank = move |line: &mut String| {
+            let masks = deleted.borrow().masks.clone();
+            masks.texts.blank_own(AUDIT_TENANT, line);
+        };
+        let (tenant, blank) = (AUDIT_TENANT, Box::new(blank));
+        let writer = RecordWriter { tenant, name, pause, end: end.clone(), mesh, policies, state, blank: Some(blank) };
         let writer = jobs.spawn("audit", (writer, queue), |(writer, queue)| writer.run(queue).map(Ok).boxed());
         Self { recorder, end, writer }
     }

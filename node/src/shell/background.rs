@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::join::JoinWatcher;
-use super::{alerts, archive, baselines, collect, contacts, events, facts, retention, tasks, usage, watchdog};
+use super::{alerts, archive, collect, contacts, events, facts, quotes, retention, tasks, usage, watchdog};
 use crate::app::SharedApp;
 
 /// What only one job may own, or only jobs need.
@@ -37,7 +37,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());
     jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
-    jobs.spawn("baselines", app.clone(), |app| baselines::conceal_erased(app).boxed());
+    jobs.spawn("baselines", app.clone(), |app| quotes::remove(app).boxed());
     archive::start(app);
     alerts::start(app);
     jobs.spawn("watchdog", app.clone(), |app| watchdog::run(app).boxed());

@@ -1,7 +1,5 @@
 //! Performs the state machine's orders to erase records. The functions block, and only one runs at a time.
 
-use logmesh_alerts::duties::clean_saved;
-use logmesh_alerts::ruler::without_erased;
 use logmesh_protocol::deletion::{DeletionId, ErasureRows};
 use logmesh_protocol::query::overlaps;
 use logmesh_protocol::replica::Input;
@@ -10,10 +8,10 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_query::Masks;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_store::{Erased, Erasure, PurgeError, Reach, Store};
-use tokio::runtime::Handle;
 use tracing::{info, warn};
 
-use super::baselines::wait_until_concealed;
+use super::quotes::clean_settings;
+use crate::archive::late::Uninformed;
 
 /// The parts of the node that an erasure needs.
 pub(super) struct Erasing<'a> {
@@ -51,11 +49,13 @@ impl Erasing<'_> {
             key: *hash.as_bytes().first_chunk().expect("a hash has 32 bytes"),
             may_cover: &|seqs| eraser.finds(self.store, segment, seqs),
             covers: &|tenant, labels, record| eraser.covers(tenant, labels, record),
+            blanks: &|tenant, record| eraser.blanks(tenant, record),
         };
         self.store.erase(segment, seqs, &erasure).map_err(|error| error.to_string())
     }
 
-    /// Removes the quotes of erased records from the saved states of alerts and from baselines, and then all files with old bytes.
+    /// Removes the quotes of erased records from the saved states of alerts and from policies, and then all files with old bytes. Fails
+    /// while this node must search its own uploads to the archive.
     pub(super) fn purge(&self, erasures: &ErasureRows) -> Input {
         let reach = erasures.iter().map(|(id, row)| (*id, Window::of(row.start)..=Window::of(row.reach().end)));
         let purged = self.clean_and_purge(&reach.collect::<Vec<_>>());
@@ -65,15 +65,13 @@ impl Erasing<'_> {
         if let Err(PurgeError::Damaged(segment, damaged)) = purged.clone() {
             self.mesh.tell_blocking(Input::Verified { segment, damaged, whole: false });
         }
-        Input::Purged { is_done: purged.is_ok() }
+        let has_uploads = Uninformed::read(self.store).is_some_and(|uploads| uploads.predates(erasures.values()));
+        Input::Purged { is_done: purged.is_ok() && !has_uploads }
     }
 
     fn clean_and_purge(&self, erasures: &[Reach]) -> Result<(), PurgeError> {
         if !self.store.has_purged(erasures)? {
-            if !Handle::current().block_on(wait_until_concealed(self.mesh, self.masks)) {
-                return Err(PurgeError::InUse);
-            }
-            clean_saved(self.store, &|state| without_erased(self.masks, state))?;
+            clean_settings(self.store, self.mesh, self.masks)?;
         }
         self.store.purge(erasures)
     }

@@ -34,6 +34,7 @@ pub(super) fn start(app: &SharedApp) {
         mesh: app.mesh.clone(),
         policies: app.policies.clone(),
         state: app.state.subscribe(),
+        blank: None,
     };
     app.jobs.spawn("event-writer", (writer, queue), |(writer, queue)| writer.run(queue).map(Ok).boxed());
     let kept = (app.clone(), recorder, Observer::default());

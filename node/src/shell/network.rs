@@ -51,6 +51,7 @@ impl Network {
     pub(super) fn state_facts(&self, config: &Config, http: SocketAddr) {
         let facts = [
             (announce::VERSIONS, Versions::PRESENT.to_string()),
+            (logmesh_runtime::facts::ERASES_TEXTS, "1".to_owned()),
             (announce::NAME, config.own.name.clone()),
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
             ("http", http.to_string()),

@@ -1,5 +1,7 @@
 //! Compression and validation of batches, as peers send them and as the tail stores them.
 
+pub(crate) mod blank;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;

@@ -5,7 +5,7 @@
 
 pub(crate) mod purge;
 
-use logmesh_base::batch::{self, Covers};
+use logmesh_base::batch::Covers;
 use logmesh_base::format::DiskFormat;
 use logmesh_base::id::DeletionId;
 use logmesh_base::record::RecordRef;
@@ -14,6 +14,7 @@ use logmesh_base::seq_set::SeqSet;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;
+use crate::batch::blank::{Blanks, erase_and_blank};
 use crate::cores;
 use crate::db::Db;
 use crate::error::SealError;
@@ -29,6 +30,8 @@ pub struct Erasure<'a> {
     pub may_cover: &'a dyn Fn(&SeqSet) -> bool,
     /// Selects the records.
     pub covers: &'a SharedCovers<'a>,
+    /// Changes records that stay.
+    pub blanks: &'a Blanks<'a>,
 }
 
 /// Like [`Covers`], for use on another thread.
@@ -95,11 +98,11 @@ impl Pass<'_> {
 
     /// Removes the covered records from a batch of the tail, or from all batches of an extent.
     fn erase_held(&mut self, held: &Held) -> Result<(), SealError> {
-        let (db, covers) = (self.db, self.erasure.covers);
+        let (db, covers, blanks) = (self.db, self.erasure.covers, self.erasure.blanks);
         let id = ExtentId { segment: *self.segment, from: held.range().start, to: held.range().end };
         let work = || {
             let mut source = Source::read(&db.view(), &id, true)?;
-            Ok::<_, SealError>((remove(&mut source, &id, covers)?, source))
+            Ok::<_, SealError>((remove(&mut source, &id, covers, blanks)?, source))
         };
         let (changed, source) = if matches!(held, Held::Batch(..)) { work() } else { cores::at_low_priority(work) }?;
         let Some(packed) = changed else { return Ok(()) };
@@ -132,10 +135,16 @@ impl Pass<'_> {
 }
 
 /// Removes the covered records from `source`. Returns the last batch that has changed.
-fn remove(source: &mut Source, id: &ExtentId, covers: &Covers<'_>) -> Result<Option<Packed>, SealError> {
+fn remove(
+    source: &mut Source,
+    id: &ExtentId,
+    covers: &Covers<'_>,
+    blanks: &Blanks<'_>,
+) -> Result<Option<Packed>, SealError> {
     let mut changed = None;
     for ((seq, bytes), entry) in (id.from..).zip(&mut source.batches).zip(&mut source.entries) {
-        let Some(erased) = batch::erase(bytes, covers).map_err(|_| SealError::Unsealable(seq))? else { continue };
+        let erased = erase_and_blank(bytes, covers, blanks);
+        let Some(erased) = erased.map_err(|_| SealError::Unsealable(seq))? else { continue };
         let packed = Packed::from_canonical(id.segment, seq, &erased).map_err(|_| SealError::Unsealable(seq))?;
         (*bytes, *entry, changed) = (erased, packed.entry, Some(packed));
     }

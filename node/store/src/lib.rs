@@ -76,6 +76,7 @@ mod vital;
 mod writer;
 
 pub use adopt::AdoptError;
+pub use batch::blank::{Blanked, Blanks};
 pub use batch::{Append, InvalidBatch};
 pub use commit::{Commit, CommitError, Committed, Done, RefusalReason, Refused, SettingChanges, Stored};
 pub use disk::{Disk, DiskState};

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use logmesh_base::batch::Covers;
 use thiserror::Error;
 
+use crate::batch::blank::Blanks;
 use crate::columns::ColumnError;
 use crate::extent::join;
 use crate::ledger::decode_entries;
@@ -89,11 +90,12 @@ impl Object {
         &self,
         may_cover: &dyn Fn(&Summary) -> bool,
         covers: &Covers<'_>,
+        blanks: &Blanks<'_>,
     ) -> Result<Option<Self>, ObjectError> {
         let mut erased = Vec::new();
         for extent in self.extents() {
             let extent = extent?;
-            erased.push(if may_cover(&extent.summary()?) { extent.erase(covers)? } else { None });
+            erased.push(if may_cover(&extent.summary()?) { extent.erase(covers, blanks)? } else { None });
         }
         if erased.iter().all(Option::is_none) {
             return Ok(None);

@@ -24,7 +24,7 @@ use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored, bytes_of};
 use crate::db::{Db, SETTING_VERSION, View, put_setting};
 use crate::directory::{LOSS, remove_mark};
 use crate::disk::Disk;
-use crate::erase::purge::{PurgeError, purge};
+use crate::erase::purge::{PurgeError, purge, purge_settings};
 use crate::erase::{Erased, Erasure, erase};
 use crate::error::{OpenError, ReadError, SealError, WriteError};
 use crate::extent::{Extent, Filed, decoder};
@@ -152,6 +152,11 @@ impl Store {
     /// once if it has done so before, and nothing has changed since. Waits for older scans.
     pub fn purge(&self, erasures: &[Reach]) -> Result<(), PurgeError> {
         purge(self.db(), erasures)
+    }
+
+    /// Removes the files that still have old values of settings. Waits for older scans.
+    pub fn purge_settings(&self) -> Result<(), PurgeError> {
+        purge_settings(self.db())
     }
 
     /// Returns whether each of these erasures has been purged once.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_protocol::time::Timestamp;
+use logmesh_query::Masks;
 use logmesh_runtime::clock::Clock;
 use prometheus_client::metrics::counter::Counter;
 use serde::{Deserialize, Serialize};
@@ -154,6 +155,17 @@ impl AlertQueue {
         let entry = self.rules.entry((group.clone(), rule)).or_insert_with(Entry::new);
         if told.seen_at > entry.told.seen_at {
             (entry.told, entry.used) = (told.clone(), Instant::now());
+        }
+    }
+
+    /// Applies deletions to the waiting notices. Those of groups with new deletions also lose their lines.
+    pub(super) fn erase(&mut self, masks: &Masks, has_new_deletions: impl Fn(&GroupKey) -> bool) {
+        for waiting in self.rules.values_mut().filter_map(|entry| entry.waiting.as_mut()) {
+            let notice = Arc::make_mut(&mut waiting.notice);
+            notice.erase(masks);
+            if has_new_deletions(&notice.group) {
+                notice.alerts.iter_mut().for_each(|alert| alert.lines.clear());
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! The samples that wait for one receiver. Each group has a cursor, so samples that do not fit into the queue, or that
 //! were lost with a node, are evaluated again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -180,6 +180,21 @@ impl SampleQueue {
         track.delivered = track.delivered.max(cursor);
         if cursor > track.queued {
             (track.queued, track.last, track.is_ended) = (cursor, None, false);
+        }
+    }
+
+    /// Forgets the series of some groups. The next turns evaluate the times again that were not delivered.
+    pub(super) fn discard(&mut self, is_outdated: impl Fn(&GroupKey) -> bool) {
+        let waiting = BTreeSet::from_iter(self.ready.iter().cloned());
+        self.ready.retain(|group| !is_outdated(group));
+        for (group, track) in self.groups.iter_mut().filter(|(group, _)| is_outdated(group)) {
+            // The end of a running delivery needs its batch.
+            let running = usize::from(!track.batches.is_empty() && !waiting.contains(group));
+            self.bytes -= track.batches.drain(running..).map(|queued| queued.bytes).sum::<usize>();
+            (track.queued, track.last, track.wanted) = (track.delivered, None, VecDeque::new());
+            if let Some(Queued { batch, .. }) = track.batches.front_mut() {
+                (track.queued, batch.series, batch.before) = (batch.at, Series::default(), Series::default());
+            }
         }
     }
 

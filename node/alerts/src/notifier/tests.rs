@@ -2,7 +2,10 @@
 
 use logmesh_api::alerts::receivers::{Kind, NewReceiver};
 use logmesh_api::alerts::silences::{NewSilence, Silence};
+use logmesh_protocol::deletion::{Deletion, DeletionTable};
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::policy::PolicyRow;
+use logmesh_query::{Quoted, Texts};
 use logmesh_runtime::policies::slots::Rank;
 
 use super::*;
@@ -157,15 +160,39 @@ async fn a_full_queue_loses_no_sample_and_delays_no_other_receiver() {
     assert_eq!(minutes.collect::<Vec<i64>>(), Vec::from_iter(1..=16), "{all}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_erasure_reaches_the_alerts_and_samples_that_wait() {
+    let node = Node::new([receiver("hook", Kind::Webhook), receiver("p", Kind::RemoteWrite)]);
+    let mut waiting = notice("default", 2, "quoting hunter2 other");
+    let (tenant, streams) = ("default".to_owned(), vec![Vec::new()]);
+    waiting.alerts[0].quoted = Some(Quoted { tenant, streams, first: time(0), last: time(2), deletions: None });
+    assert_eq!(node.record(1, Verdict::Delivered), "p: 1 s1");
+    node.notifier.notify(waiting);
+    assert_eq!(node.record(2, FAILED), "hook: quoting hunter2 other, p: 2 s2 -s1");
+
+    let mut table = DeletionTable::new();
+    table.merge([r#"{app="a"}"#.to_owned(), Texts::conceal("hunter2").unwrap()].map(|query| {
+        let (tenant, node, end) = ("default".to_owned(), NodeId::from_bytes([1; 32]), time(2));
+        Deletion { tenant, query, start: time(0), end, created: end, node, is_cancelled: false }.erasure()
+    }));
+    node.deleted.send_replace(Deleted { masks: Arc::new(Masks::new(&table)) });
+    tokio::time::advance(5 * SECOND).await;
+    assert_eq!(node.deliver(Verdict::Delivered), "hook: ****** other");
+    assert_eq!(node.record(3, Verdict::Delivered), "p: 2 s2 -s1, p: 3 s3 -s2", "the samples are evaluated again");
+}
+
 struct Node {
     notifier: Notifier,
     table: watch::Sender<Arc<PolicyTable>>,
+    deleted: watch::Sender<Deleted>,
 }
 
 impl Node {
     fn new<const N: usize>(definitions: [NewReceiver; N]) -> Self {
         let table = watch::Sender::default();
-        let node = Self { notifier: Notifier::new(table.subscribe(), Arc::new(Metrics::new()), String::new()), table };
+        let deleted = watch::Sender::default();
+        let notifier = Notifier::new(table.subscribe(), deleted.subscribe(), Arc::new(Metrics::new()), String::new());
+        let node = Self { notifier, table, deleted };
         for definition in definitions {
             node.change(|table| receivers::put(table, definition, false, time(0)).unwrap());
         }

@@ -46,10 +46,7 @@ async fn evaluate_rule(
     // While a node stays away, waiting would only delay every alert.
     let may_wait = memory.alerts.incomplete_since.is_none();
     let observed = turn.observe(index, query_at, may_wait).await;
-    let quoted = |observation| {
-        let tenant = turn.loaded.built_in.is_none().then_some(&turn.loaded.stored.tenant)?;
-        turn.group.rules[index].quoted(tenant, query_at, observation)
-    };
+    let quoted = |observation| turn.quoted(index, query_at, observation);
     let (by_alerts, by_error) = (observed.as_ref().ok().and_then(|it| quoted(Some(it))), quoted(None));
     let outcome = match observed {
         Ok(observation) => step(turn, (index, at), usage.clone(), observation, &mut memory.alerts)
@@ -64,6 +61,9 @@ async fn evaluate_rule(
         memory.alerts.note_quoted(&mut changes, by_alerts.as_ref());
         turn.ruler.parts.history.record(&turn.loaded.stored, &memory.name, at, changes);
         lines::attach(turn, index, query_at, &mut memory.alerts).await;
+    }
+    if turn.ruler.masks().version(&turn.loaded.stored.tenant) != turn.deletions {
+        memory.alerts.forget_lines();
     }
     // Alertmanager resolves alerts that are not repeated. A failed query is no reason for that, within the same limit as
     // an incomplete answer.

@@ -7,7 +7,7 @@ use futures::StreamExt;
 use logmesh_logql::{Expr, QueryParams, QueryResult};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::{QueryError, Scope};
+use logmesh_query::{QueryError, Quoted, Scope};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::recorder::ALERTS_TENANT;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -24,6 +24,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) group: &'a Arc<Group>,
     /// The newest time that is due.
     pub(super) at: Timestamp,
+    /// The version of the tenant's deletions when the turn began.
+    pub(super) deletions: Option<u64>,
     scope: Scope,
     began: Instant,
     /// The end of the wait for complete answers. The time that a takeover has taken counts towards it.
@@ -41,13 +43,19 @@ pub(super) enum Failure {
 }
 
 impl<'a> Evaluation<'a> {
-    pub(super) fn new(ruler: &'a Ruler, loaded: &'a Loaded, group: &'a Arc<Group>, at: Timestamp) -> Self {
+    pub(super) fn new(
+        ruler: &'a Ruler,
+        loaded: &'a Loaded,
+        group: &'a Arc<Group>,
+        at: Timestamp,
+        deletions: Option<u64>,
+    ) -> Self {
         let mut scope = Scope::new(vec![loaded.stored.tenant.clone()], loaded.stored.selector.clone());
         // Rules take their turns as one tenant, and use none of the queries that their own tenant may run at a time.
         scope.charged = vec![ALERTS_TENANT.to_owned()];
         let (began, overdue) = (Instant::now(), between(at, Clock::timestamp()));
         let patient_until = began + ruler.parts.settings.wait_max.saturating_sub(overdue);
-        Self { ruler, loaded, group, at, scope, began, patient_until }
+        Self { ruler, loaded, group, at, deletions, scope, began, patient_until }
     }
 
     /// Evaluates the alerting rules, and then the recording rules.
@@ -120,6 +128,12 @@ impl<'a> Evaluation<'a> {
             observation.completeness = Completeness::default();
         }
         Ok(observation)
+    }
+
+    /// Returns the records that the alerts of a rule may quote, or its error if there is no `observation`.
+    pub(super) fn quoted(&self, index: usize, at: Timestamp, observation: Option<&Observation>) -> Option<Quoted> {
+        let tenant = self.loaded.built_in.is_none().then_some(&self.loaded.stored.tenant)?;
+        Some(Quoted { deletions: self.deletions, ..self.group.rules[index].quoted(tenant, at, observation)? })
     }
 
     /// Runs a further query within the scope of the group.

@@ -5,9 +5,10 @@
 
 use logmesh_api::alerts::groups::{GroupSpec, RuleSpec};
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::{Masks, Quoted};
+use logmesh_query::{Masks, Quoted, Texts};
 use serde::{Deserialize, Serialize};
 
+use crate::alert::blank_quoted;
 use crate::duties::STATE_BYTES_MAX;
 use crate::notifier::Sent;
 use crate::state::RuleState;
@@ -53,22 +54,45 @@ pub(super) struct RuleMemory {
 /// Returns an encoded state without the alerts and errors that may quote erased records, or `None` if it has none. Only such
 /// a state may reach the disk.
 pub fn without_erased(masks: &Masks, bytes: &[u8]) -> Option<Vec<u8>> {
-    let (mut state, mut is_changed) = (masks.has_erasures().then(|| GroupState::decode(bytes))?, false);
-    let mut is_erased = |quoted: &Option<Quoted>| {
-        let is_erased = quoted.as_ref().is_some_and(|quoted| masks.erases(quoted));
-        is_changed |= is_erased;
-        is_erased
-    };
-    for rule in &mut state.rules {
-        rule.alerts.tracked.retain(|tracked| !is_erased(&tracked.alert.quoted));
-        if is_erased(&rule.quoted) {
-            (rule.error, rule.quoted) = (rule.error.take().map(|(_, since)| (ERASED.to_owned(), since)), None);
-        }
-    }
-    is_changed.then(|| state.encode())
+    let mut state = masks.has_erasures().then(|| GroupState::decode(bytes))?;
+    (state.remove(|quoted| masks.erases(quoted)) | state.blank(&masks.erased_texts)).then(|| state.encode())
 }
 
 impl GroupState {
+    /// Removes the alerts and errors for whose source `is_erased` holds. Returns whether there were any.
+    pub(super) fn remove(&mut self, is_erased: impl Fn(&Quoted) -> bool) -> bool {
+        let mut has_changed = false;
+        for rule in &mut self.rules {
+            let erased = rule.alerts.tracked.extract_if(.., |it| it.alert.quoted.as_ref().is_some_and(&is_erased));
+            has_changed |= erased.count() > 0;
+            if rule.quoted.take_if(|quoted| is_erased(quoted)).is_some() {
+                (rule.error, has_changed) = (rule.error.take().map(|(_, since)| (ERASED.to_owned(), since)), true);
+            }
+        }
+        has_changed
+    }
+
+    /// Blanks deleted texts, and returns whether there were any.
+    fn blank(&mut self, texts: &Texts) -> bool {
+        let mut has_changed = false;
+        for RuleMemory { alerts, error, quoted, .. } in &mut self.rules {
+            alerts.tracked.iter_mut().for_each(|tracked| has_changed |= tracked.alert.blank(texts));
+            alerts.tracked.sort_by(|one, other| one.alert.labels.cmp(&other.alert.labels));
+            has_changed |= blank_quoted(texts, quoted) | error.as_mut().is_some_and(|(error, _)| texts.blank(error));
+        }
+        has_changed
+    }
+
+    /// Returns the state as people may see it. An alert that may quote erased records shows only its name, until the next
+    /// evaluation confirms or removes it.
+    pub(super) fn shown(mut self, masks: &Masks) -> Self {
+        let tracked = self.rules.iter_mut().flat_map(|rule| &mut rule.alerts.tracked);
+        tracked.for_each(|tracked| tracked.alert.strip_if(|quoted| masks.outdates(quoted)));
+        self.remove(|quoted| masks.outdates(quoted));
+        self.blank(&masks.texts);
+        self
+    }
+
     pub(super) fn decode(bytes: &[u8]) -> Self {
         if bytes.first().is_none_or(|first| *first == b'{') {
             return serde_json::from_slice(bytes).unwrap_or_default();

@@ -66,6 +66,7 @@ async fn samples_at(
             Err(Failure::Lasting(error)) => Err(error),
         };
         memory.finish(turn.at, took.as_secs_f32(), outcome.as_ref().err().map(String::as_str));
+        memory.quoted = outcome.err().and_then(|_| turn.quoted(index, at, None));
     }
     (!must_wait).then(|| samples.into_iter().collect())
 }

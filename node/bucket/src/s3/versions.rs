@@ -32,7 +32,9 @@ impl S3 {
             if !page.contains("<ListVersionsResult") && !page.contains("<ListObjectVersions") {
                 return Err(BucketError::Other("the answer is not a listing of versions".into()));
             }
-            for version in page.split("<Version>").skip(1).filter(|it| field(it, "IsLatest").is_none_or(|it| it != "true")) {
+            for version in
+                page.split("<Version>").skip(1).filter(|it| field(it, "IsLatest").is_none_or(|it| it != "true"))
+            {
                 let [key, id] = ["Key", "VersionId"].map(|name| field(version, name).unwrap_or_default());
                 found.push((key.strip_prefix(&self.prefix).unwrap_or(&key).to_owned(), id));
             }
@@ -54,9 +56,11 @@ impl S3 {
             let credential = self.store.credentials().get_credential().await?;
             AwsAuthorizer::new(&credential, "s3", &self.address.region).try_authorize(&mut request, None)?;
             let response = HttpClient::new(self.transport.clone()).execute(request).await;
-            let response = response.map_err(|error| object_store::Error::Generic { store: "S3", source: Box::new(error) })?;
+            let response =
+                response.map_err(|error| object_store::Error::Generic { store: "S3", source: Box::new(error) })?;
             let body = Limited::new(response.into_body(), PAGE_BYTES_MAX).collect().await;
-            let body = body.map_err(|_| wrap(BucketError::Unreachable("the listing breaks off, or is too long".into())))?;
+            let body =
+                body.map_err(|_| wrap(BucketError::Unreachable("the listing breaks off, or is too long".into())))?;
             Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
         };
         self.retry(patience, attempt).await

@@ -1,4 +1,4 @@
-//! Selects the records to erase. They are exactly those that queries hide.
+//! Selects the records to erase. They are exactly those that queries hide. The nodes' own records lose only a deleted text.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -6,30 +6,36 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use logmesh_protocol::deletion::DeletionId;
-use logmesh_protocol::record::{Labels, RecordRef};
+use logmesh_protocol::record::{Labels, RecordRef, put_metadata};
 use logmesh_protocol::rows::{LinePattern, LineTest, Literal, Rows, StreamRows};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_store::{Hiding, ScanRequest, Store};
+use logmesh_runtime::recorder::{AUDIT_TENANT, RESERVED_TENANTS};
+use logmesh_store::{Blanked, Hiding, ScanRequest, Store};
 
 use super::Mask;
 
-/// Some erasures, by the tenants of their records. Threads can share it.
+/// Some erasures. Threads can share it.
 #[derive(Debug)]
-pub struct Eraser(pub(super) BTreeMap<String, Mask>);
+pub struct Eraser {
+    /// The records to remove, by their tenants.
+    pub(super) removed: BTreeMap<String, Mask>,
+    /// The texts to blank in the reserved tenants.
+    pub(super) blanked: Mask,
+}
 
 impl Eraser {
     /// Returns whether any records of a tenant from `first` to `last` may be covered.
     pub fn may_cover(&self, tenant: &str, first: Timestamp, last: Timestamp) -> bool {
-        self.0.get(tenant).is_some_and(|mask| mask.version(first, last).is_some())
+        let blanked = RESERVED_TENANTS.contains(&tenant).then_some(&self.blanked);
+        self.removed.get(tenant).into_iter().chain(blanked).any(|mask| mask.version(first, last).is_some())
     }
 
     /// Returns an erasure that covers a record. See [`logmesh_protocol::batch::Covers`].
     pub fn covers(&self, tenant: &str, labels: &[u8], record: &RecordRef<'_>) -> Option<DeletionId> {
-        if !self.may_cover(tenant, record.timestamp, record.timestamp) {
-            return None;
-        }
+        let mask =
+            self.removed.get(tenant).filter(|mask| mask.version(record.timestamp, record.timestamp).is_some())?;
         let rows = Rows {
             streams: vec![StreamRows { labels: Arc::new(Labels::from_bytes(labels).ok()?), rows: 0..1 }],
             timestamps: vec![record.timestamp],
@@ -40,14 +46,36 @@ impl Eraser {
             ..Rows::default()
         };
         let mut found = None;
-        self.0[tenant].each_deleted(&rows, |id, _| found = found.or(Some(id)));
+        mask.each_deleted(&rows, |id, _| found = found.or(Some(id)));
         found
+    }
+
+    /// Returns one of the nodes' own records without the erased texts, if it has any. See [`logmesh_store::Blanks`].
+    pub fn blanks(&self, tenant: &str, record: &RecordRef<'_>) -> Option<Blanked> {
+        if self.blanked.rules.is_empty() || !RESERVED_TENANTS.contains(&tenant) {
+            return None;
+        }
+        let (mut line, mut by) = (String::from_utf8_lossy(record.line).into_owned(), None);
+        let mut pairs = Vec::from_iter(record.metadata().into_iter().map(|(name, value)| (name, value.to_owned())));
+        for rule in self.blanked.covering(record.timestamp, record.timestamp) {
+            let text = rule.text()?;
+            let mut has_changed = text.blank_own(tenant, &mut line);
+            for (_, value) in pairs.iter_mut().filter(|(name, _)| tenant != AUDIT_TENANT || !AUDITED.contains(name)) {
+                has_changed |= text.blank(value);
+            }
+            by = by.or(has_changed.then_some(rule.id));
+        }
+        let mut blanked = Blanked { by: by?, metadata: Vec::new(), line };
+        pairs.iter().for_each(|(name, value)| put_metadata(&mut blanked.metadata, name, value));
+        Some(blanked)
     }
 
     /// Returns whether these batches may have covered records. Like a query, reads only the blocks that can have them.
     pub fn finds(&self, store: &Store, segment: &SegmentId, seqs: &SeqSet) -> bool {
         let only = BTreeMap::from([(*segment, seqs.clone())]);
-        self.0.iter().any(|(tenant, mask)| {
+        let removed = self.removed.iter().map(|(tenant, mask)| (tenant.as_str(), mask));
+        let blanked = RESERVED_TENANTS.iter().map(|tenant| (*tenant, &self.blanked));
+        removed.chain(blanked).filter(|(_, mask)| !mask.rules.is_empty()).any(|(tenant, mask)| {
             let (tests, time) = (Vec::from_iter(line_test(mask)), time_of(mask));
             let request = ScanRequest {
                 only: Some(&only),
@@ -81,5 +109,7 @@ fn time_of(mask: &Mask) -> TimeRange {
     times.reduce(widest).expect("a mask has a rule")
 }
 
+/// The metadata of the audit trail that says who has asked, and with which result. No erasure changes it.
+const AUDITED: [&str; 5] = ["user", "token", "address", "event", "status"];
 /// Maximum texts that are looked up in the index. With more, all blocks of the matching streams are read.
 const LITERALS_MAX: usize = 64;

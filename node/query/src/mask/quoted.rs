@@ -14,6 +14,9 @@ pub struct Quoted {
     pub first: Timestamp,
     /// The latest time of a record.
     pub last: Timestamp,
+    /// The [version](super::Masks::version) of the tenant's deletions before the records were read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletions: Option<u64>,
 }
 
 impl Quoted {

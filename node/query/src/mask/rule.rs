@@ -9,7 +9,7 @@ use logmesh_protocol::rows::{Rows, StreamRows};
 use logmesh_protocol::time::TimeRange;
 
 use super::quoted::Quoted;
-use super::secret::Secret;
+use super::secret::{Secret, Texts};
 
 /// Selects records of one tenant.
 #[derive(Debug)]
@@ -24,6 +24,8 @@ pub(super) struct Rule {
 enum Test {
     Plain(Arc<Compiled>),
     Secret(Secret),
+    /// Selects the records that have a text in their line, their metadata or their labels.
+    Text(Texts),
     /// Selects the nodes' own records that quote those which a rule covers in a tenant.
     Quotes(String, Arc<Rule>),
 }
@@ -42,6 +44,7 @@ impl Rule {
     /// Fails for a query that only a later release can read.
     pub(super) fn of(deletion: &Deletion) -> Result<Self, String> {
         let test = match deletion.is_secret() {
+            true if Texts::is_of(deletion) => Test::Text(Texts::read(&deletion.query).ok_or("malformed text")?),
             true => Test::Secret(Secret::read(&deletion.query)?),
             false => Test::Plain(Arc::new(read_query(&deletion.query)?)),
         };
@@ -50,7 +53,13 @@ impl Rule {
 
     /// Returns the rule for the quotes of the records that `rule` covers.
     pub(super) fn of_quotes(deletion: &Deletion, rule: Arc<Self>) -> Self {
-        Self { id: rule.id, time: deletion.reach(), test: Test::Quotes(deletion.tenant.clone(), rule) }
+        let test = rule.text().cloned().map_or_else(|| Test::Quotes(deletion.tenant.clone(), rule.clone()), Test::Text);
+        Self { id: rule.id, time: deletion.reach(), test }
+    }
+
+    /// Returns the text, if the rule has one instead of a query.
+    pub(super) fn text(&self) -> Option<&Texts> {
+        if let Test::Text(text) = &self.test { Some(text) } else { None }
     }
 
     /// Returns whether the rule may cover records of this stream.
@@ -58,7 +67,7 @@ impl Rule {
         match &self.test {
             Test::Plain(compiled) => compiled.matcher.matches(labels),
             Test::Secret(secret) => secret.for_values(labels.iter().map(|(_, value)| value)).matcher.matches(labels),
-            Test::Quotes(..) => true,
+            Test::Text(_) | Test::Quotes(..) => true,
         }
     }
 
@@ -67,7 +76,7 @@ impl Rule {
         match &self.test {
             Test::Plain(compiled) => !compiled.log.stages.is_empty(),
             Test::Secret(secret) => secret.has_stages(),
-            Test::Quotes(..) => true,
+            Test::Text(_) | Test::Quotes(..) => true,
         }
     }
 
@@ -87,6 +96,7 @@ impl Rule {
         let compiled = match &self.test {
             Test::Plain(compiled) => compiled.clone(),
             Test::Secret(secret) => secret.for_rows(rows, stream),
+            Test::Text(text) => return self.with_text(text, rows, stream),
             Test::Quotes(..) => return stream.rows.clone().filter(|row| self.is_quote(rows, *row)).collect(),
         };
         filters.take_if(|(known, _)| !Arc::ptr_eq(known, &compiled));
@@ -95,6 +105,13 @@ impl Rule {
             (compiled, predicate)
         });
         predicate.passing(rows, stream, self.time)
+    }
+
+    fn with_text(&self, text: &Texts, rows: &Rows, stream: &StreamRows) -> Vec<usize> {
+        let is_in_labels = text.are_in_labels(&stream.labels);
+        let then = stream.rows.clone().filter(|row| self.time.overlaps(rows.timestamps[*row], rows.timestamps[*row]));
+        then.filter(|row| is_in_labels || text.are_in(rows.line(*row)) || text.are_in_metadata(rows.metadata_of(*row)))
+            .collect()
     }
 
     fn is_quote(&self, rows: &Rows, row: usize) -> bool {
@@ -114,12 +131,13 @@ impl Rule {
         is_then && *tenant == quoted.tenant && quoted.streams.iter().any(|labels| rule.may_match(labels))
     }
 
-    /// Returns whether a stream with these labels, and any others, may match.
+    /// Returns whether a stream with these labels, and any others, may match. The quotes of a text are found by the text.
     pub(super) fn may_match(&self, labels: &[(String, String)]) -> bool {
         let value_of = |name: &str| labels.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
         let compiled = match &self.test {
             Test::Plain(compiled) => compiled.clone(),
             Test::Secret(secret) => secret.for_values(labels.iter().map(|(_, value)| value.as_str())),
+            Test::Text(_) => return false,
             Test::Quotes(..) => return true,
         };
         compiled.matcher.decide(value_of) != Some(false)

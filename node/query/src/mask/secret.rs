@@ -4,6 +4,7 @@
 //! stands for it. That gives the same answer, because these records have neither.
 
 mod conceal;
+mod texts;
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 
 pub use self::conceal::conceal;
 use self::conceal::{CLOSE, OPEN, Place, escaped, visit};
+pub use self::texts::Texts;
 use super::rule::{Compiled, read_query};
 
 /// A secret query, and the texts of it that are recovered.

@@ -166,7 +166,13 @@ fn only_quotes_of_the_tenant_time_and_streams_of_an_erasure_are_erased() {
         let streams = vec![Vec::from_iter(app.map(|app| ("app".to_owned(), app.to_owned())))];
         let mut table = DeletionTable::new();
         table.merge([row]);
-        Masks::new(&table).erases(&Quoted { tenant: tenant.to_owned(), streams, first: at(first), last: at(last) })
+        Masks::new(&table).erases(&Quoted {
+            tenant: tenant.to_owned(),
+            streams,
+            first: at(first),
+            last: at(last),
+            deletions: None,
+        })
     };
     for (tenant, app, time, expected) in [
         ("t", Some("a"), (20, 40), true),

@@ -9,13 +9,16 @@ use axum::response::{IntoResponse, Response};
 use logmesh_api::deletions::{
     EXAMPLES_MAX, ErasureStage, ErasureStatus, NodeRemains, Preview, RemainsReason, RequestProgress, count_query,
 };
-use logmesh_logql::{Encoding, Expr, QueryParams, QueryResult, parse, write_streams};
+use logmesh_logql::{Encoding, Expr, LogExpr, QueryParams, QueryResult, Stage, parse, write_streams};
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{ErasureError, Remains, Replica, RequestStage, RequestStatus};
+use logmesh_protocol::time::Timestamp;
+use logmesh_query::{Scope, Texts};
 use logmesh_runtime::clock::rfc3339;
+use logmesh_runtime::facts::erases_texts;
 
-use super::{Request, find, read, read_deletion, show, stopping};
+use super::{Request, find, read, read_deletion, show, stopping, untouched};
 use crate::app::{App, SharedApp};
 use crate::auth::Right;
 use crate::http::caller::Caller;
@@ -60,7 +63,17 @@ pub(in crate::http) async fn status(
 ) -> Result<Json<ErasureStatus>, Refused> {
     let tenant = caller.tenant()?;
     let known = move |replica: &Replica, _| (replica.delete_requests(&tenant), replica.remains());
-    let (requests, mut remains) = app.mesh.ask(known).await.ok_or_else(stopping)?;
+    let (mut requests, mut remains) = app.mesh.ask(known).await.ok_or_else(stopping)?;
+    // An older release cannot read a text, and keeps showing and sending the alerts that quote erased records.
+    for node in app.members_without_texts().await? {
+        if !remains.iter().any(|(other, why)| *other == node && matches!(why, Remains::Away | Remains::GivenUp)) {
+            remains.retain(|(other, _)| *other != node);
+            remains.push((node, Remains::OlderRelease));
+        }
+        let erased = requests.iter_mut().filter(|it| it.stage == RequestStage::Erased && Texts::is_of(&it.row));
+        erased.for_each(|request| request.stage = RequestStage::Erasing);
+    }
+    let untouched = untouched::places(&app, &requests).await?;
     let has = |stage| requests.iter().any(|request| request.stage == stage);
     // A node that has erased everything does not count again just because it is away.
     remains.retain(|(_, why)| match why {
@@ -82,22 +95,39 @@ pub(in crate::http) async fn status(
     });
     let (remains, requests) =
         (remains.collect(), requests.into_iter().map(|request| progress(request, &app)).collect());
-    Ok(Json(ErasureStatus { requests, remains }))
+    Ok(Json(ErasureStatus { requests, remains, untouched }))
 }
 
 /// `POST /logmesh/v1/deletions/preview`. The audit trail does not get the query, so this returns only a few lines.
 pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Request) -> Result<Json<Preview>, Refused> {
     let (caller, params) = read(request).await?;
-    let (Deletion { start, end, .. }, log) = read_deletion(&app, &caller, &params.with("secret", "true"))?;
+    let (deletion, log) = read_deletion(&app, &caller, &params.with("secret", "true"))?;
     if !caller.grant().has(Right::Read) {
         return Ok(Json(Preview::default()));
     }
-    let (scope, nanosecond) = (caller.scope()?, Duration::from_nanos(1));
+    let (scope, Deletion { start, end, .. }) = (caller.scope()?, &deletion);
     app.limiter.readers(&scope.charged).start_request()?;
     caller.audit_in_full();
-    let count =
-        parse(&count_query(log.clone(), start, end)).map_err(|error| Refused::bad_request(error.to_string()))?;
-    let (counted, completeness) = app.queries.evaluate(&scope, &count, &QueryParams::instant(end)).await?;
+    if !Texts::is_of(&deletion) {
+        return Ok(Json(search(&app, &scope, [log.clone(), log], (*start, *end)).await?));
+    }
+    let mut counted = log.clone();
+    counted.stages.insert(0, Stage::LineFormat(WHOLE_ENTRY.to_owned()));
+    let start = end.saturating_sub(PREVIEWED_MAX).max(*start);
+    // A search that exceeds a limit must not prevent the deletion.
+    Ok(Json(search(&app, &scope, [counted, log], (start, *end)).await.unwrap_or_default()))
+}
+
+/// Counts the entries of one query, and returns the newest of another.
+async fn search(
+    app: &App,
+    scope: &Scope,
+    [counted, log]: [LogExpr; 2],
+    (start, end): (Timestamp, Timestamp),
+) -> Result<Preview, Refused> {
+    let nanosecond = Duration::from_nanos(1);
+    let count = parse(&count_query(counted, start, end)).map_err(|error| Refused::bad_request(error.to_string()))?;
+    let (counted, completeness) = app.queries.evaluate(scope, &count, &QueryParams::instant(end)).await?;
     let count = match counted {
         QueryResult::Vector(samples) => samples.first().map_or(0, |sample| sample.value as u64),
         QueryResult::Streams(_) | QueryResult::Matrix(_) | QueryResult::Scalar { .. } => 0,
@@ -105,11 +135,11 @@ pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Requ
     let newest =
         QueryParams { limit: EXAMPLES_MAX, ..QueryParams::range(start, end.saturating_add(nanosecond), nanosecond) };
     let mut examples = String::new();
-    if let (QueryResult::Streams(streams), _) = app.queries.evaluate(&scope, &Expr::Log(log), &newest).await? {
+    if let (QueryResult::Streams(streams), _) = app.queries.evaluate(scope, &Expr::Log(log), &newest).await? {
         write_streams(&mut examples, &streams, Encoding::default());
     }
     let examples = serde_json::from_str(&examples).unwrap_or_default();
-    Ok(Json(Preview { count: Some(count), complete: completeness.complete, examples }))
+    Ok(Preview { count: Some(count), complete: completeness.complete, examples })
 }
 
 impl App {
@@ -117,6 +147,27 @@ impl App {
     pub(super) async fn check_erasable(&self) -> Result<(), Refused> {
         let checked = self.mesh.ask(|replica, _| replica.check_erasable()).await.ok_or_else(stopping)?;
         checked.map_err(|error| Refused::new(StatusCode::CONFLICT, explain(self, error)))
+    }
+
+    /// Fails if a member would ignore the deletion of a text.
+    pub(super) async fn check_texts_erasable(&self) -> Result<(), Refused> {
+        let Some(node) = self.members_without_texts().await?.pop() else { return Ok(()) };
+        let (name, advice) = (name_of(self, node), "upgrade it first, or delete the entries with a secret query");
+        Err(Refused::new(
+            StatusCode::CONFLICT,
+            format!("the node {name} runs a release that cannot delete a text; {advice}"),
+        ))
+    }
+
+    /// Returns the members that are known to run a release without the deletion of texts.
+    async fn members_without_texts(&self) -> Result<Vec<NodeId>, Refused> {
+        let expected = |replica: &Replica, _| {
+            Vec::from_iter(replica.members_table().rows().filter(|row| row.is_expected()).map(|row| row.node))
+        };
+        let mut nodes = self.mesh.ask(expected).await.ok_or_else(stopping)?;
+        let seen = self.seen.borrow().clone();
+        nodes.retain(|node| seen.facts.get(node).is_some_and(|facts| !erases_texts(facts)));
+        Ok(nodes)
     }
 }
 
@@ -127,9 +178,11 @@ fn progress(status: RequestStatus, app: &App) -> RequestProgress {
         RequestStage::Erasing => (ErasureStage::Erasing, None, None),
         RequestStage::Erased => (ErasureStage::Erased, None, None),
     };
+    let masks = app.deleted.borrow().masks.clone();
     RequestProgress {
-        request: show(&status),
+        request: show(&status, &masks.texts),
         secret: status.row.is_secret(),
+        text: Texts::is_of(&status.row),
         stage,
         seconds_left,
         obstacle,
@@ -154,3 +207,8 @@ fn name_of(app: &App, node: NodeId) -> String {
         false => app.seen.borrow().names.get(&node).cloned().unwrap_or_default(),
     }
 }
+
+/// The template for a line with its labels and metadata.
+const WHOLE_ENTRY: &str = "{{ __line__ }}{{ range $name, $value := . }} {{ $name }} {{ $value }}{{ end }}";
+/// Maximum time range of the preview of a text. By default, a query can cover ten years.
+const PREVIEWED_MAX: Duration = Duration::from_hours(3_600 * 24);

@@ -31,6 +31,17 @@ pub(crate) fn purge(db: &Db, erasures: &[Reach]) -> Result<(), PurgeError> {
     Ok(db.finish_purge(&unpurged)?)
 }
 
+/// Removes the old values of settings.
+pub(crate) fn purge_settings(db: &Db) -> Result<(), PurgeError> {
+    let purge = Purge { db, windows: &[] };
+    let logs = purge.files("log")?;
+    purge.write_anyway(WriteBatch::default())?;
+    purge.await_snapshots()?;
+    db.flush()?;
+    purge.compact(Family::Settings, |_, _| true)?;
+    purge.await_deletion(&logs)
+}
+
 struct Purge<'a> {
     db: &'a Db,
     windows: &'a [RangeInclusive<Window>],
@@ -140,7 +151,11 @@ impl Purge<'_> {
                 batch.delete_cf(family, key);
             }
         }
-        // After any write, the next flush begins a new log.
+        self.write_anyway(batch)
+    }
+
+    /// Writes a batch, even an empty one. After any write, the next flush begins a new log.
+    fn write_anyway(&self, mut batch: WriteBatch) -> Result<(), WriteError> {
         batch.delete_cf(self.db.family(Family::Settings), "check");
         self.db.write(batch)
     }

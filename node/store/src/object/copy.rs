@@ -1,7 +1,7 @@
 //! An extent outside a store, with its ledger entries.
 
 use bytes::Bytes;
-use logmesh_base::batch::{self, Covers, id_of};
+use logmesh_base::batch::{Covers, id_of};
 use logmesh_base::format::DiskFormat;
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::{ExtentId, SegmentId};
@@ -9,6 +9,7 @@ use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::Timestamp;
 
 use crate::batch::Packed;
+use crate::batch::blank::{Blanks, erase_and_blank};
 use crate::columns::Decoder;
 use crate::extent::{BlockFormat, Sealed, encode_checked, hash_of_ids, split};
 use crate::header::Header;
@@ -98,11 +99,11 @@ impl ExtentCopy {
         if batches.len() == self.ledger.len() { Ok(batches) } else { Err(ObjectError::Damaged) }
     }
 
-    /// Returns the extent without the covered records, in the present format, or `None` if it has none.
-    pub fn erase(&self, covers: &Covers<'_>) -> Result<Option<Self>, ObjectError> {
+    /// Returns the extent without the covered records and the blanked texts, in the present format, or `None` if it has neither.
+    pub fn erase(&self, covers: &Covers<'_>, blanks: &Blanks<'_>) -> Result<Option<Self>, ObjectError> {
         let (mut batches, mut is_changed) = (self.batches()?, false);
         for batch in &mut batches {
-            if let Some(erased) = batch::erase(batch, covers).map_err(|_| ObjectError::Damaged)? {
+            if let Some(erased) = erase_and_blank(batch, covers, blanks).map_err(|_| ObjectError::Damaged)? {
                 (*batch, is_changed) = (erased, true);
             }
         }

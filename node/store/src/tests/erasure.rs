@@ -129,7 +129,8 @@ fn filled() -> World {
 fn erase(world: &World, word: &str) -> SeqSet {
     let covers = |line: &[u8]| str::from_utf8(line).unwrap().contains(word).then(|| id_of(word));
     let key = *id_of(word).as_bytes();
-    let erasure = Erasure { key, may_cover: &|_| true, covers: &|_, _, record| covers(record.line) };
+    let erasure =
+        Erasure { key, may_cover: &|_| true, covers: &|_, _, record| covers(record.line), blanks: &|_, _| None };
     world.store.erase(&segment(0), &SeqSet::from_range(0..100), &erasure).unwrap().damaged
 }
 

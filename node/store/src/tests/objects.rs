@@ -114,7 +114,7 @@ fn an_erased_object_keeps_its_ids_and_its_other_records() {
     let object = object_of(&[plain(segment(0)), plain(segment(1))]);
     let erase = |object: &Object| {
         let id: DeletionId = "03".repeat(16).parse().unwrap();
-        object.erase(&|_| true, &|_, _, record| record.line.starts_with(b"line 1").then_some(id)).unwrap()
+        object.erase(&|_| true, &|_, _, record| record.line.starts_with(b"line 1").then_some(id), &|_, _| None).unwrap()
     };
     let erased = erase(&object).unwrap();
     for (before, after) in object.extents().flatten().zip(erased.extents().flatten()) {

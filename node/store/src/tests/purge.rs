@@ -163,7 +163,7 @@ fn erase(world: &World, part: u32, reads: &Cell<u32>) -> Erased {
     let may_cover = |_: &SeqSet| reads.replace(reads.get() + 1) < u32::MAX;
     let covers =
         |_: &str, _: &[u8], record: &RecordRef<'_>| str::from_utf8(record.line).unwrap().contains(MARKER).then(id);
-    let erasure = Erasure { key: [1; 16], may_cover: &may_cover, covers: &covers };
+    let erasure = Erasure { key: [1; 16], may_cover: &may_cover, covers: &covers, blanks: &|_, _| None };
     world.store.erase(&segment(part), &SeqSet::from_range(0..100), &erasure).unwrap()
 }
 

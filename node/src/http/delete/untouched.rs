@@ -1,0 +1,120 @@
+//! Names the places that erasures do not reach. "Erased" holds for everything else.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use logmesh_api::deletions::{Place, Untouched};
+use logmesh_bucket::{OldVersions, Patience};
+use logmesh_protocol::deletion::Deletion;
+use logmesh_protocol::query::overlaps;
+use logmesh_protocol::replica::{RequestStage, RequestStatus};
+use logmesh_protocol::time::Timestamp;
+use logmesh_query::Texts;
+use logmesh_runtime::clock::rfc3339;
+use logmesh_store::object::{Name, PREFIX};
+use tokio::time::timeout;
+
+use super::stopping;
+use crate::app::App;
+use crate::http::refusal::Refused;
+use crate::quotes;
+
+/// Returns the places for those requests whose erasure is ordered.
+pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<Untouched>, Refused> {
+    let ordered = requests.iter().filter(|it| matches!(it.stage, RequestStage::Erasing | RequestStage::Erased));
+    let rows = Vec::from_iter(ordered.map(|request| &request.row));
+    if rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut places = vec![named(Place::Outside, OUTSIDE), named(Place::Outside, BELOW)];
+    if !rows.iter().all(|row| Texts::is_of(row)) {
+        places.extend([named(Place::OtherEntries, UNMATCHED), named(Place::Saved, SAVED)]);
+    }
+    if let Some(start) = rows.iter().filter(|row| Texts::is_of(row)).map(|row| row.start).max() {
+        places.extend([named(Place::OtherEntries, UNCOVERED), named(Place::Saved, AUDITED)]);
+        let earlier = format!("Entries and audit records before {} are not searched for a text.", rfc3339(start));
+        places.extend((start > Timestamp::default()).then(|| named(Place::OtherEntries, &earlier)));
+        places.extend(with_texts(app).await?);
+    }
+    places.extend(versions(app, &rows).await);
+    Ok(places)
+}
+
+/// Searches the policies and the queries of deletions.
+async fn with_texts(app: &App) -> Result<Vec<Untouched>, Refused> {
+    let deletions = app.mesh.ask(|replica, _| replica.deletions().clone()).await.ok_or_else(stopping)?;
+    let (table, masks) = (app.policies.table(), app.deleted.borrow().masks.clone());
+    let search = move || {
+        let quoting = table.rows().filter(|row| quotes::examine(&masks, row).is_some());
+        let kinds =
+            BTreeSet::from_iter(quoting.map(|row| (quotes::kind(&row.key), masks.erased_texts.are_in(&row.key))));
+        let policies = kinds.into_iter().map(|(kind, is_in_key)| match is_in_key {
+            false => found(Place::Policy, format!("An erased text is in {kind}. Change or remove that.")),
+            true => {
+                found(Place::Policy, format!("An erased text is in the name of {kind}, which stays after its removal."))
+            }
+        });
+        let is_quoted = deletions.rows().any(|row| !row.is_secret() && masks.erased_texts.are_in(&row.query));
+        Vec::from_iter(policies.chain(is_quoted.then(|| found(Place::Deletion, IN_DELETION.to_owned()))))
+    };
+    tokio::task::spawn_blocking(search).await.map_err(|_| stopping())
+}
+
+/// Asks the bucket of the archive for old versions of the objects in the hours of `rows`, and of the saved states.
+async fn versions(app: &App, rows: &[&Deletion]) -> Option<Untouched> {
+    let is_used = app.mesh.ask(|replica, _| replica.has_archive()).await?;
+    let list = async {
+        let bucket = app.archive.as_ref().ok_or("this node lacks archive.location")?.bucket();
+        let bucket = bucket.map_err(|error| error.to_string())?.with_patience(Patience::QUICK);
+        bucket.old_versions(PREFIX).await.map_err(|error| error.to_string())
+    };
+    if !is_used && app.archive.is_none() {
+        return None;
+    }
+    let listed = timeout(LISTING_MAX, list).await.unwrap_or_else(|_| Err("the listing takes too long".to_owned()));
+    let unchecked = |why: &str| {
+        found(Place::Versions, format!("The bucket of the archive may keep old versions of objects: {why}."))
+    };
+    let OldVersions { found: mut versions, is_cut } = match listed {
+        Ok(listed) => listed,
+        Err(why) => return Some(unchecked(&why)),
+    };
+    let is_reached = |name: Name| rows.iter().any(|row| overlaps(name.window, &row.reach()));
+    versions.retain(|(name, _)| Name::parse(name).is_none_or(is_reached));
+    if versions.is_empty() {
+        return is_cut.then(|| unchecked("it has versioning, and too many objects to list"));
+    }
+    let message = format!(
+        "The bucket of the archive keeps old versions of objects, and {}{} may have erased entries. Delete them in the bucket.",
+        if is_cut { "at least " } else { "" },
+        versions.len()
+    );
+    let versions = versions.iter().take(VERSIONS_MAX).map(|(name, id)| format!("{name} {id}")).collect();
+    Some(Untouched { versions, ..found(Place::Versions, message) })
+}
+
+fn named(place: Place, message: &str) -> Untouched {
+    Untouched { place, message: message.to_owned(), ..Untouched::default() }
+}
+
+fn found(place: Place, message: String) -> Untouched {
+    Untouched { place, message, found: true, ..Untouched::default() }
+}
+
+const OUTSIDE: &str = "Backups, exports, sent notifications and samples, the sources of the entries, and the disks and \
+                       uploads of nodes that have left or were forgotten are not touched.";
+const BELOW: &str = "Neither are the memory and the own log of a node, or the free blocks and snapshots of its disk.";
+const UNMATCHED: &str = "A query erases only the entries that it matches. The same text can be in other streams, times, \
+                         labels or metadata.";
+const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, silences and the queries of baselines. \
+                     `logmesh delete --text` also searches these.";
+const UNCOVERED: &str = "A text stays in the entries of other tenants, in those with a later time than its request, and in \
+                         other spellings or encodings, such as Base64.";
+const AUDITED: &str = "The audit trail keeps a text that is the name or address of a client, and what a node has recorded \
+                       while it was cut off, from an hour after the request.";
+const IN_DELETION: &str =
+    "An erased text is in the query of a deletion without --secret. It stays on the disks until that request expires.";
+/// Maximum time to wait for the bucket.
+const LISTING_MAX: Duration = Duration::from_secs(5);
+/// Maximum old versions that are named.
+const VERSIONS_MAX: usize = 20;

@@ -1,0 +1,207 @@
+//! The places besides the lines that can have an erased text: each loses it, or the status names it.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use logmesh::snapshot::{self, Snapshot};
+use logmesh_store::damage::{Form, search};
+use logmesh_store::object::Name;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{HOUR_NANOS, MARKER, delete, forms, is_erased, secret_query, wait_status};
+use crate::harness::webhook::Webhook;
+use crate::harness::{
+    Client, LONG_TIMEOUT, Mesh, Node, S3, SHORT_TIMEOUT, Weight, count, eventually, now_nanos, run_logmesh,
+};
+
+#[test]
+fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_archive() {
+    let (_turn, archive) = (Weight::Light.turn(), TempDir::new().unwrap());
+    let mesh = start_with_archive(2, archive.path(), &[("LOGMESH_HTTP_AUTH", "tokens")]);
+    let (node, client) = (&mesh.nodes[0], mesh.client(0));
+    let escaped = MARKER.replace('-', "%2D");
+    push(&client, 100, json!({ "filename": "/a.log" }), &[json!([format!("pw={MARKER}")]), json!([escaped])]);
+    push(&client, 1, json!({ "job": "a" }), &[json!(["one", { "typed": MARKER }]), json!(["harmless"])]);
+    push(&client, 0, json!({ "app": "shop", "user": MARKER }), &[json!(["two"])]);
+    push(&client, 0, json!({ "app": "shop" }), &vec![json!(["user=someone"]); 200]);
+    fire(&client);
+    let find = || client.get_with("/loki/api/v1/query_range", &[("query", &secret_query())]).unwrap();
+    find();
+    let view = form_urlencoded::Serializer::new(String::new()).append_pair("query", &secret_query()).finish();
+    let view = format!("name=leak&parameters={}", String::from_iter(form_urlencoded::byte_serialize(view.as_bytes())));
+    assert_eq!(client.post("/logmesh/v1/view", &[], view.as_bytes()).unwrap().status, 200);
+    run(node, &format!("alerts silence add user={MARKER}"));
+    run(node, &format!("baseline save good {{app=\"shop\"}}!=\"{MARKER}\""));
+    run(node, &format!("rules add leak --redact --regex {MARKER}"));
+    eventually(LONG_TIMEOUT, "the archive has the text in records and in a state", || {
+        let has_rule = states(archive.path()).iter().any(|state| state.policies.get("rule/leak").is_some());
+        (has_rule && forms(archive.path()).contains(&Form::Object)).then_some(())
+    });
+
+    let token = mesh.token("read,delete");
+    assert!(delete(node, &format!("--text - --yes --token {token}"), MARKER).unwrap_err().contains("only an admin"));
+    assert!(delete(node, "--text short --yes", "").unwrap_err().contains("at least 6 bytes"));
+    let said = delete(node, "--text - --now --yes", MARKER).unwrap();
+    assert!(said.contains("3 entries"), "{said}");
+    let status = wait_status(node, |status| status.contains("erased; see below"));
+    assert!(status.contains("An erased text is in a rule of `logmesh rules`"), "{status}");
+    find();
+    run(node, "rules remove leak --yes");
+    wait_status(&mesh.nodes[1], is_erased);
+    let trail = eventually(SHORT_TIMEOUT, "both searches are recorded", || {
+        Some(audit_trail(&client)).filter(|trail| trail.matches(r#"|= \\\"******\\\""#).count() >= 2)
+    });
+    assert!(
+        trail.contains("admin.token from 127.0.0.1: 200 GET /loki/api/v1/query_range") && !trail.contains(MARKER),
+        "{trail}"
+    );
+    assert!(trail.contains(r#"text=\"(secret)\" now=\"true\""#), "{trail}");
+    for path in ["views", "alerts/silences", "baselines"] {
+        assert!(client.json(&format!("/logmesh/v1/{path}")).to_string().contains("******"), "{path}");
+    }
+    assert!(alerts(&client).contains("******") && !alerts(&client).contains(MARKER));
+    assert_eq!([count(&client, "{job=\"a\"}"), count(&client, "{app=\"shop\"}")], [1, 200]);
+    let places = || [mesh.directory(), archive.path()].map(|it| [search(it, MARKER), search(it, &escaped)]);
+    eventually(LONG_TIMEOUT, "the removed rule leaves all files", || {
+        let places = places();
+        println!("{places:?}");
+        places.as_flattened().iter().all(|found| found.is_empty()).then_some(())
+    });
+}
+
+#[test]
+fn an_alert_that_quotes_erased_lines_is_neither_shown_nor_sent() {
+    let _turn = Weight::Light.turn();
+    let (mesh, webhook) = (Mesh::start(1, &[]), Webhook::start());
+    let (node, client) = (&mesh.nodes[0], mesh.client(0));
+    push(&client, 0, json!({ "app": "shop" }), &[json!([format!("user={MARKER}")]), json!(["user=someone"])]);
+    fire(&client);
+    delete(node, "- --now --secret --yes", &secret_query()).unwrap();
+    let status = wait_status(node, is_erased);
+    assert!(!alerts(&client).contains(MARKER), "{}", alerts(&client));
+    run(node, &format!("alerts receiver add hook --webhook {}", webhook.url()));
+    webhook.wait_for(|request| request.text().contains("someone"));
+    assert!(webhook.requests().iter().all(|request| !request.text().contains(MARKER)));
+    assert!(status.contains("A query leaves its text in the audit trail"), "{status}");
+}
+
+#[test]
+fn older_states_in_the_archive_lose_the_values_of_a_baseline() {
+    let (_turn, archive) = (Weight::Light.turn(), TempDir::new().unwrap());
+    let mesh = start_with_archive(1, archive.path(), &[]);
+    let node = &mesh.nodes[0];
+    push(&node.client(), 0, json!({ "app": "shop" }), &vec![json!([format!("user={MARKER}")]); 200]);
+    run(node, "baseline save good {app=\"shop\"}");
+    let has = |mark: &str| {
+        let has_mark = |state: &Snapshot| state.policies.with_prefix("baseline/").any(|(_, it)| it.contains(mark));
+        states(archive.path()).iter().any(has_mark)
+    };
+    eventually(LONG_TIMEOUT, "a state has the baseline", || has(r#""is_concealed":false"#).then_some(()));
+    delete(node, "- --now --secret --yes", &secret_query()).unwrap();
+    wait_status(node, is_erased);
+    assert!(!has(r#""is_concealed":false"#) && has(r#""is_concealed":true"#));
+}
+
+#[test]
+fn a_forgotten_node_erases_its_late_uploads_when_it_returns() {
+    let (_turn, archive) = (Weight::Light.turn(), TempDir::new().unwrap());
+    let mut mesh = start_with_archive(2, archive.path(), &[]);
+    let leak = |client: &Client| push(client, 3, json!({ "app": "shop" }), &[json!([format!("user={MARKER}")])]);
+    eventually(SHORT_TIMEOUT, "node b knows the archive", || {
+        (mesh.client(1).json("/logmesh/v1/status")["archive"]["used"] == true).then_some(())
+    });
+    let signal = |node: &Node, name: &str| Command::new("kill").args([name, &node.pid().to_string()]).status().unwrap();
+    assert!(signal(&mesh.nodes[1], "-STOP").success());
+    mesh.wait_member(0, "b", "away");
+    run(&mesh.nodes[0], "forget b");
+    leak(&mesh.client(0));
+    delete(&mesh.nodes[0], "- --since 1d --now --secret --yes", &secret_query()).unwrap();
+    wait_status(&mesh.nodes[0], is_erased);
+    mesh.nodes[0].kill9();
+
+    assert!(signal(&mesh.nodes[1], "-CONT").success());
+    leak(&mesh.client(1));
+    eventually(LONG_TIMEOUT, "node b uploads", || (!forms(archive.path()).is_empty()).then_some(()));
+    mesh.nodes[0].restart();
+    eventually(SHORT_TIMEOUT, "the upload is erased", || forms(archive.path()).is_empty().then_some(()));
+    wait_status(&mesh.nodes[0], is_erased);
+}
+
+#[test]
+fn the_status_names_the_old_versions_in_a_bucket() {
+    let (_turn, s3) = (Weight::Light.turn(), S3::start());
+    let [(_, id), (_, secret), _] = s3.variables();
+    let mut curl = Command::new("curl");
+    curl.args(["--silent", "--fail", "--noproxy", "*", "--request", "PUT", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+    curl.args(["--user", &format!("{id}:{secret}"), "--header", "content-type: application/xml", "--data", VERSIONING]);
+    let bucket = s3.location("").replace("s3:/", s3.endpoint());
+    assert!(curl.arg(format!("{}?versioning=", bucket.trim_end_matches('/'))).status().unwrap().success());
+    let mesh = start_with_archive(1, Path::new(&s3.location("logs")), &s3.variables());
+    let node = &mesh.nodes[0];
+    push(&node.client(), 100, json!({ "app": "shop" }), &[json!([MARKER]), json!(["harmless"])]);
+    let object = eventually(LONG_TIMEOUT, "the upload", || {
+        let is_old = |name: Name| u64::from(name.window.0) + 9 < now_nanos() / HOUR_NANOS;
+        let mut names = s3.keys("logs").into_iter().map(|key| key.replacen("logs/", "", 1));
+        names.find(|name| Name::parse(name).is_some_and(is_old))
+    });
+    delete(node, "- --since 30d --now --secret --yes", &secret_query()).unwrap();
+    let status = wait_status(node, |status| !status.contains("being erased"));
+    assert!(status.contains("erased; see below") && status.contains(&format!("\n  {object} ")), "{status}");
+}
+
+/// Starts nodes that keep records for a day, and upload at once.
+fn start_with_archive(nodes: usize, location: &Path, more: &[(&str, &str)]) -> Mesh {
+    let usual = [
+        ("LOGMESH_RETENTION", "1d"),
+        ("LOGMESH_ARCHIVE_UPLOAD_AFTER", "1s"),
+        ("LOGMESH_ARCHIVE_LOCATION", location.to_str().unwrap()),
+    ];
+    let mesh = Mesh::start(nodes, &[&usual[..], more].concat());
+    run(&mesh.nodes[0], "retention set default --archive 1y");
+    mesh
+}
+
+/// Runs a command as an admin, which must succeed.
+fn run(node: &Node, words: &str) {
+    let token = fs::read_to_string(node.plan.data.join("admin.token")).unwrap_or("none".to_owned());
+    let words = format!("{words} --node {} --token {}", node.plan.http, token.trim());
+    let (status, output, errors) = run_logmesh(&Vec::from_iter(words.split(' ')));
+    assert!(status.success(), "logmesh {words}: {output}{errors}");
+}
+
+/// Pushes entries, each of which is a line and perhaps its metadata.
+fn push(client: &Client, hours_ago: u64, labels: Value, entries: &[Value]) {
+    let timed = (now_nanos() - hours_ago * HOUR_NANOS - 1_000..).zip(entries);
+    let values = timed.map(|(at, entry)| [&[json!(at.to_string())], &entry.as_array().unwrap()[..]].concat());
+    let body = json!({ "streams": [{ "stream": labels, "values": Vec::from_iter(values) }] }).to_string();
+    let reply = client.post("/loki/api/v1/push", &[("content-type", "application/json")], body.as_bytes()).unwrap();
+    assert_eq!(reply.status, 204, "{}", reply.text());
+}
+
+/// Fires an alert for each user, which outlasts the lines.
+fn fire(client: &Client) {
+    let expr = "sum by (user) (count_over_time({app=`shop`} | logfmt [5m]))";
+    let rules = json!([{ "alert": "Logins", "expr": expr, "keep_firing_for": "1h" }]);
+    let group = json!({ "name": "g", "interval": "1s", "query_offset": "0s", "rules": rules });
+    assert_eq!(client.post("/loki/api/v1/rules/n", &[], group.to_string().as_bytes()).unwrap().status, 202);
+    eventually(SHORT_TIMEOUT, "the alert has the text", || alerts(client).contains(MARKER).then_some(()));
+}
+
+fn alerts(client: &Client) -> String {
+    client.json("/prometheus/api/v1/alerts").to_string()
+}
+
+fn audit_trail(client: &Client) -> String {
+    let request = client.agent().get(client.url("/loki/api/v1/query_range")).header("X-Scope-OrgID", "logmesh:audit");
+    let request = request.header("Authorization", client.authorization().unwrap()).query("limit", "5000");
+    request.query("query", "{service_name=\"logmesh\"}").call().unwrap().body_mut().read_to_string().unwrap()
+}
+
+fn states(archive: &Path) -> Vec<Snapshot> {
+    let files = fs::read_dir(archive.join(snapshot::PREFIX)).into_iter().flatten().flatten();
+    files.filter_map(|file| Snapshot::decode(&fs::read(file.path()).ok()?).ok()).collect()
+}
+
+const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
