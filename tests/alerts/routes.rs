@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
 
 #[test]
 fn grafana_and_lokitool_get_the_answers_of_loki() {
@@ -182,6 +182,41 @@ fn a_token_with_a_selector_has_its_own_rules_and_changes_are_audited() {
         eventually(SHORT_TIMEOUT, "the audit trail", || read_trail().filter(|trail| trail.contains("404 DELETE")));
     assert!(trail.contains("202 POST /api/prom/rules/n query=\\\"sum by (team)"), "{trail}");
     assert_eq!(trail.matches("sum by (team)").count(), 3, "evaluations are not recorded: {trail}");
+}
+
+#[test]
+fn a_token_with_a_selector_inherits_nothing_from_a_removed_group() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start(2, &[("LOGMESH_HTTP_AUTH", "tokens")]);
+    let token = crate::tokens::create(&mesh.nodes[0], "--right read,alert --selector {team=`cart`}");
+    let (admin, cart) = (mesh.client(0), mesh.client(0).with_token(&token));
+    for team in ["cart", "bank"] {
+        push(&admin, "default", json!({ "team": team }), "a line");
+    }
+    let rules = json!([{ "alert": "Lines", "expr": "sum by (team) (count_over_time({team=~`.+`}[5m]))" }]);
+    let load_all = |client: &Client| {
+        (0..6)
+            .for_each(|name| load(client, "n", &json!({ "name": name.to_string(), "interval": "1s", "rules": rules })));
+    };
+    load_all(&admin);
+    eventually(SHORT_TIMEOUT, "all alerts", || (history(&admin, "Lines").len() >= 12).then_some(()));
+    mesh.nodes[1].terminate();
+    assert_eq!(send(&admin, "DELETE", "/api/prom/rules/n", "default", "").status, 202);
+    load_all(&cart);
+    mesh.nodes[1].restart();
+    mesh.wait_met();
+    // The old states are those of a stopped node. They reach the leaders as rivals, and their alerts would end there.
+    let met = now_nanos();
+    eventually(LONG_TIMEOUT, "each group has had further turns", || {
+        let states = cart.json("/prometheus/api/v1/rules");
+        assert!(!states.to_string().contains("bank"), "{states}");
+        let is_later = |group: &Value| {
+            group["rules"][0]["state"] == "firing" && nanos(&group["lastEvaluation"]) > met + 4_000_000_000
+        };
+        states["data"]["groups"].as_array()?.iter().all(is_later).then_some(())
+    });
+    let events = json!(history(&cart, "Lines")).to_string();
+    assert!(events.contains("cart") && !events.contains("bank"), "{events}");
 }
 
 /// Saves a group.

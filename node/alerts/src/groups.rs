@@ -18,7 +18,7 @@ use thiserror::Error;
 use super::alert::GroupKey;
 
 /// A group and its place.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredGroup {
     /// The tenant whose records the rules read.
     pub tenant: String,
@@ -26,6 +26,10 @@ pub struct StoredGroup {
     pub namespace: String,
     /// The selector of the token that has saved the group. Its rules read only these streams.
     pub selector: Option<String>,
+    /// A random number that tells a group with a selector from the removed ones of its name. An edit keeps it. Older
+    /// releases save none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<u64>,
     /// The rules as they were written.
     pub spec: GroupSpec,
 }
@@ -54,6 +58,17 @@ impl StoredGroup {
     /// only the groups that were saved with the same selector.
     pub fn is_visible(&self, tenants: &[String], selector: Option<&str>) -> bool {
         tenants.contains(&self.tenant) && (selector.is_none() || self.selector.as_deref() == selector)
+    }
+
+    /// Returns a mark for the states of the group, which only its edits share.
+    pub(crate) fn lineage(&self) -> String {
+        id_of(&self.tenant, self.selector.as_deref(), &json!(self.incarnation).to_string())
+    }
+
+    /// Returns whether the group may continue a state with this [`StoredGroup::lineage`]. States are kept by the name of
+    /// the group, so one can quote lines that the present selector hides. Older releases mark no state.
+    pub(crate) fn continues(&self, lineage: Option<&str>) -> bool {
+        self.selector.is_none() || lineage.map_or(self.incarnation.is_none(), |lineage| lineage == self.lineage())
     }
 
     /// Returns the row that adds the group, or that replaces the one with the same id.
@@ -136,7 +151,7 @@ mod tests {
         bytes: usize,
     ) -> Result<(), GroupError> {
         let spec = GroupSpec { name: name.to_string(), interval: Some("x".repeat(bytes)), ..GroupSpec::default() };
-        let group = StoredGroup { tenant: tenant.to_owned(), namespace: String::new(), selector: None, spec };
+        let group = StoredGroup { tenant: tenant.to_owned(), spec, ..StoredGroup::default() };
         let row = group.put(table, Rank { position, members: 2 }, Timestamp::from_nanos(position as i64))?;
         table.merge([row]);
         Ok(())

@@ -167,7 +167,7 @@ impl Ruler {
         let states: BTreeMap<_, _> = found.into_iter().flatten().collect();
         let masks = self.masks();
         let status = move |group: Arc<Loaded>| {
-            let state = states.get(&group.id).map(|(_, bytes)| GroupState::decode(bytes).shown(&masks));
+            let state = states.get(&group.id).map(|(_, bytes)| GroupState::of(&group.stored, bytes).shown(&masks));
             status::of_group(&group, state.unwrap_or_default())
         };
         blocking(move || groups.into_iter().map(status).collect()).await
@@ -177,7 +177,11 @@ impl Ruler {
     async fn take_turn(self: Arc<Self>, turn: Turn) -> Vec<u8> {
         let Some(group) = self.compile(&turn.key).await else { return turn.state };
         let (key, receivers) = (group.stored.key(), &self.parts.receivers);
+        if self.remembered.lock().get(&turn.key).is_some_and(|own| !group.continues(&own.group)) {
+            self.end_removed_groups(&self.catalog(), turn.at);
+        }
         let mut state = self.recall(&group, &turn);
+        state.lineage = Some(group.stored.lineage());
         let deletions = self.masks().version(&group.stored.tenant);
         let has_new_deletions = self.remembered.lock().get(&turn.key).is_none_or(|own| own.deletions != deletions);
         if has_new_deletions {
@@ -202,9 +206,9 @@ impl Ruler {
         }
         (state.sent, state.node) = (receivers.sent(&key).await, Some(self.parts.history.node.clone()));
         let (state, bytes) = if state.has_alerts() { blocking(|| encoded(state)).await } else { encoded(state) };
-        let remembered = Remembered { group, state, hash: blake3::hash(&bytes), deletions };
+        let remembered = Remembered { group: group.clone(), state, hash: blake3::hash(&bytes), deletions };
         self.remembered.lock().insert(turn.key.clone(), remembered);
-        if self.catalog().get(&turn.key).is_none() {
+        if !self.catalog().continues(&group) {
             self.end_removed_groups(&self.catalog(), turn.at);
         }
         bytes
@@ -235,10 +239,11 @@ impl Ruler {
     /// Returns the state with which a turn begins, and tells the receivers what was already sent.
     fn recall(&self, group: &Loaded, turn: &Turn) -> GroupState {
         let (hash, key) = (blake3::hash(&turn.state), group.stored.key());
-        let own = self.remembered.lock().get(&turn.key).filter(|own| own.hash == hash).map(|own| own.state.clone());
-        let mut state = own.unwrap_or_else(|| GroupState::decode(&turn.state));
+        let is_same = |own: &&Remembered| own.hash == hash && group.continues(&own.group);
+        let own = self.remembered.lock().get(&turn.key).filter(is_same).map(|own| own.state.clone());
+        let mut state = own.unwrap_or_else(|| GroupState::of(&group.stored, &turn.state));
         self.parts.receivers.restore(&key, std::mem::take(&mut state.sent));
-        for mut rival in turn.rivals.iter().map(|bytes| GroupState::decode(bytes)) {
+        for mut rival in turn.rivals.iter().map(|bytes| GroupState::of(&group.stored, bytes)) {
             self.parts.receivers.restore(&key, std::mem::take(&mut rival.sent));
             let is_recent = rival.at.is_some_and(|at| is_recent(at, group.interval(), turn.at));
             state.absorb(rival, is_recent);
@@ -260,7 +265,7 @@ impl Ruler {
             for (id, (node, bytes)) in duties.states(source, removed).await {
                 let is_live_peer = self.parts.seen.borrow().view.peers.get(&node).is_some_and(|peer| peer.live);
                 let Some(group) = before.get(&id).filter(|_| !is_live_peer) else { continue };
-                let mut state = GroupState::decode(&bytes);
+                let mut state = GroupState::of(&group.stored, &bytes);
                 self.parts.receivers.restore(&group.stored.key(), std::mem::take(&mut state.sent));
                 self.remembered
                     .lock()
@@ -271,7 +276,7 @@ impl Ruler {
 
     /// Resolves the alerts of the groups that are gone, if this node has evaluated them last.
     fn end_removed_groups(&self, catalog: &Catalog, now: Timestamp) {
-        let removed: Vec<_> = self.remembered.lock().extract_if(.., |id, _| catalog.get(id).is_none()).collect();
+        let removed: Vec<_> = self.remembered.lock().extract_if(.., |_, own| !catalog.continues(&own.group)).collect();
         for (_, Remembered { group, mut state, deletions, .. }) in removed {
             if deletions != self.masks().version(&group.stored.tenant) {
                 state.rules.iter_mut().for_each(|rule| rule.alerts.forget_lines());
@@ -286,7 +291,7 @@ impl Ruler {
         if rule.is_alert {
             self.parts.history.record(&group.stored, &rule.name, at, rule.alerts.end(at));
             self.notify(group, &rule, at, rule.alerts.to_send());
-        } else if self.catalog().get(&group.id).is_none() || !group.records() {
+        } else if !self.catalog().continues(group) || !group.records() {
             self.parts.receivers.end_series(&group.stored.key());
         }
     }

@@ -95,7 +95,9 @@ async fn save(
     let parsed = app.queries.run_blocking(move || Group::parse(&bytes).map(|group| group.spec)).await?;
     let spec = parsed.map_err(|errors| Refused::bad_request(errors.to_string()))?;
     audit(&caller, &spec);
-    let group = StoredGroup { tenant, namespace, selector: caller.grant().selector.clone(), spec };
+    let selector = caller.grant().selector.clone();
+    let incarnation = selector.as_ref().map(|_| rand::random());
+    let mut group = StoredGroup { tenant, namespace, selector, incarnation, spec };
     let (_turn, id) = (app.policies.operator_turn().await, group.id());
     let tenants = [group.tenant.clone()];
     if let Some(known) = app.alerts.ruler.groups(&tenants, None).into_iter().find(|known| known.id == id) {
@@ -106,6 +108,7 @@ async fn save(
         if headers.get(IF_NONE_MATCH).is_some_and(|value| value == "*") {
             return Err(Refused::new(StatusCode::PRECONDITION_FAILED, "a group with this name exists"));
         }
+        group.incarnation = group.incarnation.and(known.stored.incarnation);
     }
     put(&app, group).await?;
     Ok(accepted())

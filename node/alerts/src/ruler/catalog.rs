@@ -58,8 +58,7 @@ impl Catalog {
     pub(super) fn with_built_in(&self, built_in: Option<(Group, BuiltIn)>) -> Self {
         let load = |(group, observe): (Group, BuiltIn)| {
             let (namespace, spec) = (BUILT_IN_NAMESPACE.to_owned(), group.spec.clone());
-            let loaded =
-                Loaded::new(StoredGroup { tenant: String::new(), namespace, selector: None, spec }, String::new());
+            let loaded = Loaded::new(StoredGroup { namespace, spec, ..StoredGroup::default() }, String::new());
             Arc::new(Loaded { compiled: Ok(Arc::new(group)).into(), built_in: Some(observe), ..loaded })
         };
         Self { table: self.table.clone(), stored: self.stored.clone(), built_in: Some(built_in.map(load)) }
@@ -67,6 +66,11 @@ impl Catalog {
 
     pub(super) fn get(&self, id: &str) -> Option<Arc<Loaded>> {
         self.stored.get(id).or_else(|| self.built_in.iter().flatten().find(|group| group.id == id)).cloned()
+    }
+
+    /// Returns whether the catalog has this group, or an edit of it.
+    pub(super) fn continues(&self, group: &Loaded) -> bool {
+        self.get(&group.id).is_some_and(|present| present.continues(group))
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Loaded>> {
@@ -83,6 +87,11 @@ impl Catalog {
 impl Loaded {
     fn new(stored: StoredGroup, json: String) -> Self {
         Self { id: stored.id(), stored, json, compiled: OnceLock::new(), built_in: None }
+    }
+
+    /// Returns whether this group may continue the state of an earlier one with its name.
+    pub(super) fn continues(&self, earlier: &Self) -> bool {
+        std::ptr::eq(self, earlier) || self.stored.continues(Some(&earlier.stored.lineage()))
     }
 
     pub(super) fn interval(&self) -> Duration {

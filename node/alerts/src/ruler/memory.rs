@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::alert::blank_quoted;
 use crate::duties::STATE_BYTES_MAX;
+use crate::groups::StoredGroup;
 use crate::notifier::Sent;
 use crate::state::RuleState;
 
@@ -23,6 +24,8 @@ pub(super) struct GroupState {
     pub(super) seconds: f32,
     /// The name of the node that has done it.
     pub(super) node: Option<String>,
+    /// The [`StoredGroup::lineage`] of the group that was evaluated.
+    pub(super) lineage: Option<String>,
     /// After [`GroupState::align`], one for each rule of the group.
     pub(super) rules: Vec<RuleMemory>,
     pub(super) sent: Sent,
@@ -91,6 +94,11 @@ impl GroupState {
         self.remove(|quoted| masks.outdates(quoted));
         self.blank(&masks.texts);
         self
+    }
+
+    /// Decodes the state of a group. That of a removed group with the same name counts as empty.
+    pub(super) fn of(group: &StoredGroup, bytes: &[u8]) -> Self {
+        Some(Self::decode(bytes)).filter(|state| group.continues(state.lineage.as_deref())).unwrap_or_default()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Self {

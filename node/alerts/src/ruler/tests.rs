@@ -130,16 +130,21 @@ impl Node {
     }
 
     fn load(&mut self, rules: &str) {
-        let rules = rules.replace('N', "'sum by (host) (count_over_time({app=`web`} |= `error` [1m]))'");
-        let spec = Group::parse(format!("{{name: g, interval: 10s, rules: [{rules}]}}").as_bytes()).unwrap().spec;
-        self.save(spec);
+        self.load_as(rules, Some(SELECTOR), None);
     }
 
-    fn save(&mut self, spec: logmesh_api::alerts::groups::GroupSpec) {
+    fn load_as(&mut self, rules: &str, selector: Option<&str>, incarnation: Option<u64>) {
+        let rules = rules.replace('N', "'sum by (host) (count_over_time({app=`web`} |= `error` [1m]))'");
+        let spec = Group::parse(format!("{{name: g, interval: 10s, rules: [{rules}]}}").as_bytes()).unwrap().spec;
+        self.save(spec, selector, incarnation);
+    }
+
+    fn save(&mut self, spec: logmesh_api::alerts::groups::GroupSpec, selector: Option<&str>, incarnation: Option<u64>) {
         let group = StoredGroup {
             tenant: "t".to_owned(),
             namespace: "n".to_owned(),
-            selector: Some(SELECTOR.to_owned()),
+            selector: selector.map(str::to_owned),
+            incarnation,
             spec,
         };
         let mut table = PolicyTable::clone(&self.policies.borrow());
@@ -161,7 +166,8 @@ impl Node {
     }
 
     fn status(&self, state: &[u8]) -> GroupStatus {
-        status::of_group(&self.ruler.catalog().get(&self.id).unwrap(), GroupState::decode(state))
+        let group = self.ruler.catalog().get(&self.id).unwrap();
+        status::of_group(&group, GroupState::of(&group.stored, state))
     }
 }
 
@@ -228,6 +234,35 @@ async fn an_edit_keeps_alerts_and_a_removal_resolves_them() {
     assert_eq!([world.told("A"), world.told("B")], ["ffff", "fr"]);
     node.ruler.end_removed_groups(&Catalog::default(), time(2));
     assert_eq!(world.told("A"), "rr");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_a_selector_continues_only_its_own_state() {
+    let (rule, own, other) = ("{alert: A, expr: N}", Some(SELECTOR), Some("{a=`b`}"));
+    // The selector and the incarnation before and afterwards, and whether an older release has saved the state.
+    for (before, after, is_old, continues) in [
+        ((own, Some(1)), (own, Some(1)), false, true),
+        ((own, Some(1)), (None, None), false, true),
+        ((own, None), (own, None), true, true),
+        ((None, None), (None, None), true, true),
+        ((own, Some(1)), (own, Some(2)), false, false),
+        ((None, None), (own, Some(1)), true, false),
+        ((None, None), (own, None), false, false),
+        ((other, None), (own, None), false, false),
+    ] {
+        let world = World::new(&[("A", "X")]);
+        let mut node = Node::new(&world, rule);
+        node.load_as(rule, before.0, before.1);
+        let mut state = GroupState::decode(&node.turn(0, Vec::new()).await);
+        state.lineage.take_if(|_| is_old);
+        let state = state.encode();
+        node.load_as(rule, after.0, after.1);
+        assert_eq!(node.status(&state).rules[0].health == "ok", continues, "{before:?} {after:?}");
+        let turn = Turn { key: node.id.clone(), at: time(1), rivals: vec![state.clone()], state };
+        let next = GroupState::decode(&node.ruler.clone().take_turn(turn).await);
+        assert_eq!(next.rules[0].alerts.to_send()[0].active_at == time(0), continues, "{before:?} {after:?}");
+        assert_eq!(world.told("A"), if continues { "ff" } else { "frf" }, "{before:?} {after:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -298,7 +333,7 @@ async fn the_rules_of_a_group_share_the_limits_of_templates() {
         let spec =
             Group::parse(format!("{{name: g, labels: {{{labels}}}, rules: [{rules}]}}").as_bytes()).unwrap().spec;
         let mut node = Node::new(&World::new(&[("A", "X")]), "");
-        node.save(spec);
+        node.save(spec, Some(SELECTOR), None);
         let status = node.status(&node.turn(0, Vec::new()).await);
         let errors = Vec::from_iter(status.rules.iter().map(|rule| &rule.last_error));
         assert!(errors.iter().any(|it| it.is_empty()) && errors[39].contains(&format!("{error}; s")), "{errors:?}");
