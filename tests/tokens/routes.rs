@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use serde_json::{Value, json};
 
 use super::{TOKENS, command, create};
-use crate::harness::{Client, Mesh, Weight, now_nanos};
+use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos};
 use crate::references::assert_current;
 
 #[test]
@@ -82,6 +82,51 @@ fn hidden_streams_change_no_answer() {
         assert_eq!(before[at], after[at], "{path}");
         assert_eq!(all_before[at], after[at], "{path}: the other streams stay visible");
     }
+}
+
+/// Sends each read a query that names its route and method, where the route expects it.
+#[test]
+fn every_read_is_audited_with_its_query() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, TOKENS);
+    let (sample, admin) = (Sample::push(&mesh), mesh.client(0));
+    let reader =
+        |name: &str| admin.with_token(&create(&mesh.nodes[0], &format!("--right read --tenant shop --name {name}")));
+    let mut expected = Vec::new();
+    for (at, (path, right)) in routes(&admin).into_iter().enumerate() {
+        let query = |method: &str| format!("{{team=`cart`}} != `{at} {method}`");
+        let target = sample.target(&path, &query("GET"));
+        let is_exempt = WITHOUT_LINES.iter().any(|name| path.ends_with(name)) && !path.starts_with("/prometheus");
+        if right != "read" || is_exempt {
+            let request = ureq::http::Request::get(admin.url(&target)).header(SHOP.0, SHOP.1);
+            let request = request.header("authorization", admin.authorization().unwrap()).body(()).unwrap();
+            let text = Reply::read(admin.agent().run(request).unwrap()).unwrap().text();
+            assert!(!text.contains("n=1"), "{path} returns lines, and the audit trail would lack the request");
+            continue;
+        }
+        // Refusals are limited for each token.
+        let (client, form) = (reader(&at.to_string()), sample.target(&path, &query("POST")));
+        let (route, form) = form.split_once('?').unwrap();
+        let template = format!("{{{{ query \"count_over_time({}[1h])\" }}}}", query("template"));
+        let expr = format!("count_over_time({}[1h])", query("POST"));
+        let rule = json!({ "alert": "A", "expr": expr, "annotations": { "a": template } });
+        let group = json!({ "name": "g", "rules": [rule] }).to_string();
+        let (route, body) =
+            if path.ends_with("/test") { (format!("{route}?since=1m"), &*group) } else { (route.into(), form) };
+        expected.extend(path.ends_with("/test").then(|| (path.clone(), query("template"))));
+        for (method, reply) in [("GET", client.get(&target)), ("POST", client.post(&route, &[], body.as_bytes()))] {
+            expected.extend((reply.unwrap().status != 405).then(|| (path.clone(), query(method))));
+        }
+    }
+    let form = format!("query={{team=`cart`}}&start={}", sample.time / 1_000_000_000);
+    assert!(admin.post("/logmesh/v1/deletions/preview", &[SHOP], form.as_bytes()).unwrap().text().contains("n=1"));
+    let trail = eventually(SHORT_TIMEOUT, "the last request is recorded", || {
+        let words = "query --tenant logmesh:audit --limit 1000 --output raw {service_name=`logmesh`}";
+        Some(command(&mesh.nodes[0], words)).filter(|trail| trail.contains("POST /logmesh/v1/deletions/preview"))
+    });
+    expected.push(("the preview of a deletion".to_owned(), format!("shown=\"{}\"", sample.time + 39)));
+    expected.retain(|(_, query)| !trail.contains(query));
+    assert!(expected.is_empty(), "the audit trail lacks {expected:?}");
 }
 
 /// Stored lines that the restricted tokens may read.
@@ -176,6 +221,19 @@ const WITHOUT_STORED_LOGS: &[&str] = &[
     "/test",
     "/words",
     "/why",
+];
+/// Routes for readers that return nothing from records, so that the audit trail leaves them out.
+const WITHOUT_LINES: &[&str] = &[
+    "/drilldown-limits",
+    "/status",
+    "/members",
+    "/delivery",
+    "/silences",
+    "/baselines",
+    "/views",
+    "/rules",
+    "/{namespace}",
+    "/{group}",
 ];
 const QUERIES: [&str; 8] = [
     "",

@@ -5,8 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use axum::body::Bytes;
+use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
+use axum::middleware::Next;
+use axum::response::Response;
+use logmesh_api::alerts::groups::GroupSpec;
 use logmesh_api::deletions;
 use logmesh_runtime::recorder::{Level, OwnRecord};
 
@@ -14,6 +18,7 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use super::tail;
+use crate::app::App;
 use crate::auth::{Auth, Right, Rule};
 
 /// A request in progress. It is recorded when this is dropped, so a client cannot avoid its record by disconnecting.
@@ -37,12 +42,12 @@ impl<'a> Entry<'a> {
         self.status = status.as_u16();
     }
 
-    /// Returns the kind of the record. Pushes and requests for the node's state get one only if they are forbidden.
+    /// Returns the kind of the record. Pushes and [exempt] reads get one only if they are forbidden.
     fn event(&self) -> Option<&'static str> {
         match self.rule {
             _ if self.status == StatusCode::FORBIDDEN => Some("forbidden"),
             Rule::Needs(Right::Read) if self.uri.path() == tail::PATH => Some("tail"),
-            Rule::Needs(Right::Read) => self.caller.audited.get().map(|_| "query"),
+            Rule::Needs(Right::Read) => (!self.caller.is_exempt.load(Ordering::Relaxed)).then_some("query"),
             Rule::Needs(Right::Admin) if self.uri.path().starts_with("/logmesh/v1/backup/") => Some("backup"),
             Rule::Needs(Right::Admin) if self.uri.path().starts_with("/logmesh/v1/restore/") => Some("restore"),
             Rule::Needs(Right::Delete) => (!self.method.is_safe()).then_some("delete"),
@@ -62,7 +67,7 @@ impl<'a> Entry<'a> {
         let (grant, path) = (caller.grant(), shortened(uri.path(), PATH_BYTES_MAX));
         let show =
             |params: &Params| show(without_secret(uri.path(), params).as_ref().unwrap_or(params), queries_bytes_max);
-        let params = caller.audited.get().map_or_else(|| show(&Params::read(uri, &Bytes::new())), show);
+        let params = caller.audited.lock().as_ref().map_or_else(|| show(&Params::read(uri, &Bytes::new())), show);
         let line = format!("{} from {address}: {status} {method} {path}", grant.name);
         let mut record = OwnRecord::new(if *status < 400 { Level::Info } else { Level::Warn }, event, line);
         if let Some(id) = &grant.id {
@@ -89,6 +94,23 @@ impl Drop for Entry<'_> {
     }
 }
 
+/// Leaves a read out of the audit trail. Only for routes that return nothing from records.
+pub(super) async fn exempt(caller: Caller, request: Request, next: Next) -> Response {
+    caller.is_exempt.store(true, Ordering::Relaxed);
+    next.run(request).await
+}
+
+/// Adds everything by which a group of rules selects records: its queries, and the templates that can run further ones.
+pub(super) fn with_group(mut params: Params, group: &GroupSpec) -> Params {
+    params = params.with("group", &group.name);
+    for rule in &group.rules {
+        params = params.with("query", &rule.expr).with("rule", rule.name());
+    }
+    let of_rules = group.rules.iter().flat_map(|rule| rule.labels.values().chain(rule.annotations.values()));
+    let templates = group.labels.values().chain(of_rules).filter(|text| text.contains("{{") && text.contains("query"));
+    templates.fold(params, |params, template| params.with("template", template))
+}
+
 /// Returns the record for a request with a bad credential. `id` is the public part of the token, or empty.
 pub(super) fn failure(request: &Parts, id: &str, address: IpAddr, refused: &Refused) -> OwnRecord {
     let (status, path) = (refused.status().as_u16(), shortened(request.uri.path(), PATH_BYTES_MAX));
@@ -98,9 +120,10 @@ pub(super) fn failure(request: &Parts, id: &str, address: IpAddr, refused: &Refu
     if id.is_empty() { record } else { record.with("token", id) }
 }
 
-/// Refuses a request whose queries cannot be recorded in full.
-pub(super) fn check_length(params: &Params) -> Result<(), Refused> {
-    if show_queries(params).len() <= QUERIES_BYTES_MAX {
+/// Records the parameters of a request. Refuses it if its queries cannot be recorded in full.
+pub(super) fn record_queries(app: &App, caller: &Caller, params: &Params) -> Result<(), Refused> {
+    caller.audit(params);
+    if app.auth.is_none() || show_queries(params).len() <= QUERIES_BYTES_MAX {
         return Ok(());
     }
     Err(Refused::bad_request(format!(
@@ -112,7 +135,7 @@ pub(super) fn check_length(params: &Params) -> Result<(), Refused> {
 fn without_secret(path: &str, params: &Params) -> Option<Params> {
     let is_secret = params.flag("secret").unwrap_or(true) || params.contains("text");
     let is_asked = [deletions::PATH, deletions::STATUS_PATH].contains(&path) && is_secret;
-    let kept = params.iter().filter(|(name, _)| ["start", "end", "now", "request_id"].contains(name));
+    let kept = params.iter().filter(|(name, _)| ["start", "end", "now", "request_id", "shown"].contains(name));
     let recorded =
         Params::default().with(if params.contains("text") { "text" } else { "query" }, deletions::SECRET_QUERY);
     (is_asked || path == deletions::PREVIEW_PATH)
@@ -144,7 +167,7 @@ fn shortened(text: &str, bytes_max: usize) -> String {
 }
 
 /// The parameters that select records.
-const QUERIES: [&str; 7] = ["query", "words", "baseline_query", "exposure", "outcome", "match[]", "match"];
+const QUERIES: [&str; 8] = ["query", "words", "baseline_query", "exposure", "outcome", "match[]", "match", "template"];
 const FIRST: [&str; 2] = ["start", "end"];
 /// Maximum length of the quoted [`QUERIES`] of a request. The record must fit the default of `limits.line_bytes_max`.
 const QUERIES_BYTES_MAX: usize = 240 << 10;

@@ -128,6 +128,7 @@ async fn profile_of_query(
     let range = params.range(Clock::timestamp(), readers.range_within(HOUR))?;
     readers.check(Limit::Range, range.nanos() / 1_000_000, "the time range is longer than the maximum")?;
     readers.start_request()?;
+    caller.audit_in_full();
     let about = &mut header.about;
     (about.query, about.start, about.end) =
         (Some(log.to_string()), Some(rfc3339(range.start)), Some(rfc3339(range.end)));

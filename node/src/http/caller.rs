@@ -1,8 +1,8 @@
 //! The sender of a request, and the tenants that the request may use. Handlers must never read `X-Scope-OrgID` themselves.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use axum::body::Bytes;
 use axum::extract::FromRequestParts;
@@ -11,6 +11,7 @@ use axum::http::request::Parts;
 use logmesh_query::Scope;
 use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
+use parking_lot::Mutex;
 
 use super::params::Params;
 use super::refusal::Refused;
@@ -24,7 +25,9 @@ pub(super) struct Caller {
     /// The values of `X-Scope-OrgID`.
     requested: Vec<String>,
     /// The parameters for the audit trail, if the URL does not contain all of them.
-    pub(super) audited: Arc<OnceLock<Params>>,
+    pub(super) audited: Arc<Mutex<Option<Params>>>,
+    /// Whether the route returns nothing from records, so that the audit trail leaves the request out.
+    pub(super) is_exempt: Arc<AtomicBool>,
     /// Whether the request is a query that has passed the checks of its token and its rate.
     pub(super) is_accepted: Arc<AtomicBool>,
 }
@@ -38,7 +41,7 @@ impl Caller {
         if requested.is_empty() && request.uri.path() == tail::PATH {
             requested.extend(Params::read(&request.uri, &Bytes::new()).first("tenant").map(str::to_owned));
         }
-        Self { grant, requested, audited: Arc::default(), is_accepted: Arc::default() }
+        Self { grant, requested, audited: Arc::default(), is_exempt: Arc::default(), is_accepted: Arc::default() }
     }
 
     /// Returns the caller of a request. Fails on a route that is open to all clients.
@@ -56,9 +59,9 @@ impl Caller {
         &self.grant
     }
 
-    /// Records `params` in the audit trail, instead of the parameters in the URL.
+    /// Records `params` in the audit trail, instead of the parameters in the URL or those of an earlier call.
     pub(super) fn audit(&self, params: &Params) {
-        self.audited.get_or_init(|| params.clone());
+        *self.audited.lock() = Some(params.clone());
     }
 
     /// Records the request in full even if it fails, because the error of a query can contain data.

@@ -1,4 +1,5 @@
 //! The table of routes. Every route belongs to a group, and the group's [`Rule`] says which clients may use it.
+//! The audit trail has every read, unless its group is [`unaudited`].
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use serde_json::{Value, json};
 use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
-    admin, auth, baselines, changes, delete, latency, limits, login, page, push, read, receivers, retention, ruler,
-    rules, settings, silences, tail, tokens, transfer, views,
+    admin, audit, auth, baselines, changes, delete, latency, limits, login, page, push, read, receivers, retention,
+    ruler, rules, settings, silences, tail, tokens, transfer, views,
 };
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
@@ -55,7 +56,9 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
         (Rule::Needs(Right::Push), pushes()),
         (Rule::Needs(Right::Push), elasticsearch::pushes()),
         (Rule::Needs(Right::Read), reads()),
-        (Rule::Needs(Right::Read), ruler::reads()),
+        (Rule::Needs(Right::Read), unaudited(descriptions())),
+        (Rule::Needs(Right::Read), ruler::alerts()),
+        (Rule::Needs(Right::Read), unaudited(ruler::groups())),
         (Rule::Needs(Right::Alert), ruler::changes()),
         (Rule::Needs(Right::Save), vec![("/logmesh/v1/view", post(views::save).delete(views::remove))]),
         (
@@ -135,6 +138,12 @@ fn reads() -> Routes {
         ("/logmesh/v1/addresses", get_or_form(read::addresses)),
         ("/logmesh/v1/line/{address}", get_or_form(read::line)),
         (tail::PATH, get(tail::tail)),
+    ]
+}
+
+/// Returns the routes that describe the mesh and what people have saved, and return nothing from records.
+fn descriptions() -> Routes {
+    vec![
         ("/loki/api/v1/drilldown-limits", get(read::drilldown_limits)),
         ("/logmesh/v1/status", get(admin::status)),
         ("/logmesh/v1/members", get(admin::members)),
@@ -180,6 +189,10 @@ fn administration() -> Routes {
         (OBJECT_PATH, post(transfer::restore_object)),
         (ARCHIVE_PATH, get(transfer::offer_archive).post(transfer::end_restore)),
     ]
+}
+
+fn unaudited(routes: Routes) -> Routes {
+    routes.into_iter().map(|(path, handlers)| (path, handlers.route_layer(from_fn(audit::exempt)))).collect()
 }
 
 fn get_or_form<T: 'static>(handler: impl Handler<T, SharedApp>) -> MethodRouter<SharedApp> {

@@ -25,25 +25,29 @@ use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::slots::Rank;
 use serde_json::json;
 
-use super::body;
 use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
+use super::{audit, body};
 use crate::app::{App, SharedApp};
 
 type Routes = Vec<(&'static str, MethodRouter<SharedApp>)>;
 
-/// Returns the routes for readers.
-pub(super) fn reads() -> Routes {
-    let mut routes = vec![
+/// Returns the routes with alerts, which can quote lines.
+pub(super) fn alerts() -> Routes {
+    vec![
         (RULES_PATH, get(states::rules)),
         ("/prometheus/api/v1/alerts", get(states::alerts)),
         ("/logmesh/v1/alerts/history", get(states::history)),
-    ];
-    for [all, namespace, group] in PATHS {
-        routes.extend([(all, get(list_all)), (namespace, get(list_namespace)), (group, get(show_group))]);
-    }
-    routes
+    ]
+}
+
+/// Returns the routes that show groups as they were saved.
+pub(super) fn groups() -> Routes {
+    let routes = |[all, namespace, group]: [&'static str; 3]| {
+        [(all, get(list_all)), (namespace, get(list_namespace)), (group, get(show_group))]
+    };
+    PATHS.into_iter().flat_map(routes).collect()
 }
 
 /// Returns the routes that change groups.
@@ -94,7 +98,7 @@ async fn save(
     check_name(&namespace).map_err(|why| Refused::bad_request(format!("namespace: {why}")))?;
     let parsed = app.queries.run_blocking(move || Group::parse(&bytes).map(|group| group.spec)).await?;
     let spec = parsed.map_err(|errors| Refused::bad_request(errors.to_string()))?;
-    audit(&caller, &spec);
+    audit::record_queries(&app, &caller, &audit::with_group(Params::default(), &spec))?;
     let selector = caller.grant().selector.clone();
     let incarnation = selector.as_ref().map(|_| rand::random());
     let mut group = StoredGroup { tenant, namespace, selector, incarnation, spec };
@@ -200,14 +204,6 @@ async fn has_logs(app: &App, tenants: Vec<String>) -> Result<bool, Refused> {
 
 fn named(groups: Vec<Arc<Loaded>>, name: &str) -> Result<Arc<Loaded>, Refused> {
     groups.into_iter().find(|group| group.stored.spec.name == name).ok_or_else(|| not_found(NO_GROUP))
-}
-
-/// Records the queries of a group in the audit trail. Its evaluations are not recorded.
-fn audit(caller: &Caller, spec: &GroupSpec) {
-    let params = Params::default().with("group", &spec.name);
-    caller.audit(
-        &spec.rules.iter().fold(params, |params, rule| params.with("query", &rule.expr).with("rule", rule.name())),
-    );
 }
 
 fn by_namespace(groups: &[Arc<Loaded>]) -> Response {

@@ -22,6 +22,7 @@ use super::{Request, find, read, read_deletion, show, stopping, untouched};
 use crate::app::{App, SharedApp};
 use crate::auth::Right;
 use crate::http::caller::Caller;
+use crate::http::params::Params;
 use crate::http::refusal::Refused;
 
 /// `POST /logmesh/v1/deletions`
@@ -98,7 +99,8 @@ pub(in crate::http) async fn status(
     Ok(Json(ErasureStatus { requests, remains, untouched }))
 }
 
-/// `POST /logmesh/v1/deletions/preview`. The audit trail does not get the query, so this returns only a few lines.
+/// `POST /logmesh/v1/deletions/preview`. The audit trail does not get the query, so this returns only a few lines, and
+/// the trail gets their times.
 pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Request) -> Result<Json<Preview>, Refused> {
     let (caller, params) = read(request).await?;
     let (deletion, log) = read_deletion(&app, &caller, &params.with("secret", "true"))?;
@@ -109,19 +111,19 @@ pub(in crate::http) async fn preview(State(app): State<SharedApp>, request: Requ
     app.limiter.readers(&scope.charged).start_request()?;
     caller.audit_in_full();
     if !Texts::is_of(&deletion) {
-        return Ok(Json(search(&app, &scope, [log.clone(), log], (*start, *end)).await?));
+        return Ok(Json(search(&app, (&caller, &scope), [log.clone(), log], (*start, *end)).await?));
     }
     let mut counted = log.clone();
     counted.stages.insert(0, Stage::LineFormat(WHOLE_ENTRY.to_owned()));
     let start = end.saturating_sub(PREVIEWED_MAX).max(*start);
     // A search that exceeds a limit must not prevent the deletion.
-    Ok(Json(search(&app, &scope, [counted, log], (start, *end)).await.unwrap_or_default()))
+    Ok(Json(search(&app, (&caller, &scope), [counted, log], (start, *end)).await.unwrap_or_default()))
 }
 
 /// Counts the entries of one query, and returns the newest of another.
 async fn search(
     app: &App,
-    scope: &Scope,
+    (caller, scope): (&Caller, &Scope),
     [counted, log]: [LogExpr; 2],
     (start, end): (Timestamp, Timestamp),
 ) -> Result<Preview, Refused> {
@@ -136,6 +138,9 @@ async fn search(
         QueryParams { limit: EXAMPLES_MAX, ..QueryParams::range(start, end.saturating_add(nanosecond), nanosecond) };
     let mut examples = String::new();
     if let (QueryResult::Streams(streams), _) = app.queries.evaluate(scope, &Expr::Log(log), &newest).await? {
+        let range = Params::default().with("start", &rfc3339(start)).with("end", &rfc3339(end));
+        let shown = streams.iter().flat_map(|stream| &stream.entries).map(|entry| entry.timestamp.as_nanos());
+        caller.audit(&shown.fold(range, |params, nanos| params.with("shown", &nanos.to_string())));
         write_streams(&mut examples, &streams, Encoding::default());
     }
     let examples = serde_json::from_str(&examples).unwrap_or_default();

@@ -11,6 +11,7 @@ use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::clock::Clock;
 use serde_json::json;
 
+use super::super::audit;
 use super::super::body::read_form;
 use super::super::refusal::Refused;
 use super::request::{HttpRequest, ReadRequest, bad_request};
@@ -22,6 +23,7 @@ pub(in super::super) async fn preview(State(app): State<SharedApp>, request: Htt
     let body = read_form(body, GROUP_BYTES_MAX).await?;
     let request = ReadRequest::read(&app, HttpRequest::from_parts(parts, Body::empty())).await?;
     let group = app.queries.run_blocking(move || Group::parse(&body)).await?.map_err(bad_request)?;
+    audit::record_queries(&app, &request.caller, &audit::with_group(request.params.clone(), &group.spec))?;
     app.queries.refuse_while_looking()?;
     // Every source is silent in the future.
     let (range, now) = (request.range(SINCE)?, Clock::timestamp());

@@ -28,6 +28,7 @@ pub(super) type HttpRequest = axum::http::Request<Body>;
 /// A request to a query route.
 pub(super) struct ReadRequest {
     headers: HeaderMap,
+    pub(super) caller: Caller,
     pub(super) client: Client,
     pub(super) params: Params,
     pub(super) scope: Scope,
@@ -46,17 +47,15 @@ impl ReadRequest {
         let form = read_form(body, FORM_BYTES_MAX).await?;
         let params = Params::read(&parts.uri, &form);
         let caller = Caller::of(&parts)?;
-        caller.audit(&params);
+        let recorded = audit::record_queries(app, &caller, &params);
         let (scope, strict) = (caller.scope()?, params.flag("strict")?);
-        if app.auth.is_some() {
-            audit::check_length(&params)?;
-        }
+        recorded?;
         let readers = app.limiter.readers(&scope.tenants);
         app.limiter.readers(&scope.charged).start_request()?;
         caller.audit_in_full();
         let client = Client::of(&parts.headers, &params);
         let range_max = range_max(app, client, &scope.tenants, &readers);
-        Ok(Self { headers: parts.headers, client, params, scope, readers, strict, range_max })
+        Ok(Self { headers: parts.headers, caller, client, params, scope, readers, strict, range_max })
     }
 
     /// Returns the requested time range. `default` is its length if the request does not specify one.
