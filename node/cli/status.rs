@@ -93,7 +93,9 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
     text.push_str(&show_members(mesh, paint));
     let under = show_copies(mesh, paint);
     let SegmentTotals { count, batches, .. } = mesh.segments;
-    text.push_str(&format!("\nsegments  {} with {} batches, {under}\n", human_count(count), human_count(batches)));
+    let batches = if mesh.restricted { String::new() } else { format!(" with {} batches", human_count(batches)) };
+    text.push_str(&format!("\nsegments  {}{batches}, {under}\n", human_count(count)));
+    text.extend(mesh.restricted.then_some("volume    hidden or shown as 0, because this token cannot read all logs\n"));
     text.push_str(&format!("repair    {}\n", show_repair(&mesh.repair, paint)));
     text.push_str(&balance::show(mesh));
     text.extend(mesh.archive.iter().map(archive::show));

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use serde_json::{Value, json};
 
 use super::{TOKENS, command, create};
-use crate::harness::{Client, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos};
+use crate::harness::{Client, LONG_TIMEOUT, Mesh, Reply, SHORT_TIMEOUT, Weight, eventually, now_nanos};
 use crate::references::assert_current;
 
 #[test]
@@ -81,6 +81,61 @@ fn hidden_streams_change_no_answer() {
         assert_ne!(all_before[at], all_after[at], "{path}: no query of this test finds the hidden streams");
         assert_eq!(before[at], after[at], "{path}");
         assert_eq!(all_before[at], after[at], "{path}: the other streams stay visible");
+    }
+}
+
+/// Compares the answers before and after another tenant sends lines, and again when these are sealed.
+#[test]
+fn other_tenants_change_no_answer() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[TOKENS[0], ("LOGMESH_STORE_SEAL_AFTER_QUIET", "2s")]);
+    let (sample, admin) = (Sample::push(&mesh), mesh.client(0));
+    let [shop, idle] = ["shop", "idle"]
+        .map(|tenant| admin.with_token(&create(&mesh.nodes[0], &format!("--right read --tenant {tenant}"))));
+    let mut reads = routes(&admin);
+    let has_times = |path: &str| ["/status", "/members", "/export/hours"].iter().any(|name| path.ends_with(name));
+    reads.retain(|(path, right)| right == "read" && !has_times(path));
+    let ask = |client, path: &str, more: &str| answer(client, &(sample.target(path, "{app=`a`}") + more));
+    let answers = || Vec::from_iter(reads.iter().map(|(path, _)| (path, ask(&shop, path, "&tenant=shop"))));
+    let portions = |client, tenant: &str| {
+        let hours = ask(client, "/logmesh/v1/export/hours", &format!("&tenant={tenant}"))["hours"].take();
+        Vec::from_iter(hours.as_array().unwrap().iter().flat_map(|hour| hour["portions"].as_array().unwrap().clone()))
+    };
+    let (before, own) = (answers(), portions(&shop, "shop")[0]["batches"].take());
+    let values = json!([[sample.time.to_string(), "x".repeat(100_000)]]);
+    let body = json!({ "streams": [{ "stream": { "app": "a" }, "values": values }] }).to_string();
+    let headers = [("x-scope-orgid", "bank"), ("content-type", "application/json")];
+    (0..3).for_each(|_| assert_eq!(admin.post("/loki/api/v1/push", &headers, body.as_bytes()).unwrap().status, 204));
+    for sealed_bytes in [0, 300_000] {
+        eventually(LONG_TIMEOUT, "the lines are sealed", || {
+            (admin.json("/logmesh/v1/status")["store"]["sealed_raw_bytes"].as_u64() >= Some(sealed_bytes)).then_some(())
+        });
+        let listed = portions(&shop, "shop");
+        assert!(
+            listed.len() == 1 && listed[0]["batches"] == own && listed[0]["bytes"].as_u64() < Some(9999),
+            "{listed:?}"
+        );
+        assert_eq!(portions(&idle, "idle"), Vec::<Value>::new());
+        let segment = own.as_str().unwrap().split(':').next().unwrap();
+        let rest = format!("start={}&end={}&seed=1&batches={segment}:0-999", sample.time, sample.time + 1);
+        let form = format!("query={{app=`a`}}&tenant=shop&{rest}");
+        let page = shop.post("/logmesh/v1/export/rows", &[], form.as_bytes()).unwrap().text();
+        assert!(page.contains(&format!("\"found\":{own}")), "{page}");
+    }
+    answers().iter().zip(before).for_each(|(after, before)| assert_eq!(*after, before));
+    let status = shop.json("/logmesh/v1/status");
+    assert_eq!([&status["store"]["raw_bytes"], &status["segments"]["bytes"], &status["segments"]["batches"]], [0; 3]);
+    assert!(status["members"][0]["usage"].is_null() && shop.json("/logmesh/v1/members")[0]["usage"].is_null());
+}
+
+#[test]
+fn tenants_share_no_silences_through_the_events() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, TOKENS);
+    let shop = mesh.client(0).with_token(&create(&mesh.nodes[0], "--right read,alert --tenant shop"));
+    for (tenant, status) in [("shop", 200), ("logmesh:events", 403)] {
+        let reply = shop.post("/logmesh/v1/alerts/silences", &[("x-scope-orgid", tenant)], br#"{"matchers":"A"}"#);
+        assert_eq!(reply.unwrap().status, status, "{tenant}");
     }
 }
 

@@ -17,6 +17,8 @@ pub struct Status {
     pub name: String,
     /// The release of the node.
     pub version: String,
+    /// Whether the figures of volume are 0 or `None`, because the client may not read all tenants and streams.
+    pub restricted: bool,
     /// Whether clients should use this node.
     pub ready: bool,
     /// Why the node is not ready.
@@ -242,7 +244,7 @@ pub struct Member {
     pub disk: DiskState,
     /// Whether rules drop nearly all recent records of a tenant on the member.
     pub drops_nearly_all: bool,
-    /// `None` if the member has not announced it.
+    /// `None` if the member has not announced it, or if the client may not read all tenants and streams.
     pub usage: Option<Usage>,
 }
 

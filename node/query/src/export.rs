@@ -61,24 +61,27 @@ pub(crate) struct Exported {
     pub(super) deletions: BTreeMap<Window, BTreeSet<String>>,
     /// The first hour that a list leaves out.
     pub(super) next: Option<Window>,
-    /// The batches and the marks that are left for the next page.
+    /// The batches and the marks that are left for the next page. In a list, the portions that only other tenants have.
     pub(super) unread: (BTreeMap<SegmentId, SeqSet>, BTreeMap<u64, u32>),
     pub(super) rows: Bytes,
 }
 
 impl QueryService {
-    /// Lists the batches of the hours that `range` touches, or of the first ones.
+    /// Lists the batches of the hours that `range` touches, or of the first ones. Only `with_others` lists those after the
+    /// tenant's last one. The states of exports by older releases can name them, and would take them for expired.
     pub async fn export_hours(
         &self,
         (scope, tenant): (&Scope, &str),
         log: LogExpr,
         range: TimeRange,
+        with_others: bool,
     ) -> Result<Hours, QueryError> {
         let [first, last] = [range.start, range.end.saturating_sub(Duration::from_nanos(1))].map(Window::of);
         let range = TimeRange { start: range_of_hour(first.0).start, end: last.max(first).end() };
         let (answers, completeness) = self.export((scope, tenant), log, range, None).await?.into_parts();
         let (next, mut hours) = (answers.iter().filter_map(|answer| answer.next).min(), BTreeMap::<_, Hour>::new());
-        for Exported { portions, deletions, .. } in answers {
+        for Exported { mut portions, deletions, unread: (of_others, _), .. } in answers {
+            portions.retain(|(segment, seqs, _)| with_others || of_others.get(segment) != Some(seqs));
             for (window, ids) in deletions {
                 let deletions = Deletions { ids, is_unsettled: false };
                 let hour = hours.entry(window).or_insert_with(|| Hour {

@@ -79,6 +79,11 @@ impl Grant {
         self.has(Right::Admin) || tenant == EVENTS_TENANT || (is_granted && !RESERVED_TENANTS.contains(&tenant))
     }
 
+    /// Returns whether the client may know the volume of all tenants and streams.
+    pub(crate) fn covers_all(&self) -> bool {
+        self.has(Right::Admin) || (self.tenants == Tenants::All && self.selector.is_none())
+    }
+
     /// Refuses a client that does not meet `rule`.
     pub(crate) fn check(&self, rule: Rule) -> Result<(), Denied> {
         match rule {

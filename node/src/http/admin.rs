@@ -66,8 +66,10 @@ pub(super) async fn status(State(app): State<SharedApp>, caller: Caller) -> Resu
 }
 
 /// `/logmesh/v1/members`
-pub(super) async fn members(State(app): State<SharedApp>) -> Result<Json<Vec<Member>>, Refused> {
-    Ok(Json(app.members().await.ok_or_else(stopping)?))
+pub(super) async fn members(State(app): State<SharedApp>, caller: Caller) -> Result<Json<Vec<Member>>, Refused> {
+    let mut members = app.members().await.ok_or_else(stopping)?;
+    members.iter_mut().filter(|_| !caller.grant().covers_all()).for_each(|member| member.usage = None);
+    Ok(Json(members))
 }
 
 /// `/logmesh/v1/segments`

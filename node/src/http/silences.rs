@@ -9,6 +9,7 @@ use logmesh_protocol::replica::Replica;
 use logmesh_protocol::time::Now;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::policies::slots::Rank;
+use logmesh_runtime::recorder::RESERVED_TENANTS;
 
 use super::body;
 use super::caller::Caller;
@@ -31,7 +32,7 @@ pub(super) async fn add(
 ) -> Result<SortedJson<Silence>, Refused> {
     let new: NewSilence = serde_json::from_slice(&body::read_form(body, BODY_BYTES_MAX).await?)
         .map_err(|error| Refused::bad_request(format!("send JSON with matchers, duration and comment: {error}")))?;
-    let (tenant, grant) = (caller.tenant()?, caller.grant());
+    let (tenant, grant) = (caller.writable_tenant()?, caller.grant());
     let owner = Silence {
         covers_mesh: tenant == "default" && grant.has(Right::Admin),
         tenant,
@@ -80,7 +81,9 @@ pub(super) async fn remove(State(app): State<SharedApp>, caller: Caller, uri: Ur
 
 /// Returns the silences that the client may see. Matchers can quote labels, so they are as visible as views.
 fn visible(app: &App, caller: &Caller) -> Result<Vec<Silence>, Refused> {
-    let (tenants, selector) = (caller.scope()?.tenants, &caller.grant().selector);
+    let (mut tenants, selector) = (caller.scope()?.tenants, &caller.grant().selector);
+    // All tokens can name the tenant of the events, and older releases have accepted silences there.
+    tenants.retain(|tenant| caller.grant().has(Right::Admin) || !RESERVED_TENANTS.contains(&tenant.as_str()));
     let mut all = silences::in_force(&app.policies.table(), Clock::timestamp());
     all.retain(|silence| tenants.contains(&silence.tenant) && (selector.is_none() || silence.selector == *selector));
     Ok(all)

@@ -52,10 +52,11 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     let (mut drop_rules, mut drops) = app.intake.drops();
     drop_rules.retain(|rule| rule.definition.tenant.as_ref().is_none_or(|tenant| grant.covers(tenant)));
     drops.retain(|drops| grant.covers(&drops.tenant));
-    Some(Status {
+    let status = Status {
         node: app.node.to_string(),
         name: app.config.own.name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        restricted: false,
         ready: unready_reason.is_none(),
         unready_reason,
         no_peer_answers: join.cause().map(str::to_owned),
@@ -82,7 +83,18 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         store: store(&app.store.stats()),
         repair: repair(&repair_status),
         jobs: jobs(app),
-    })
+    };
+    Some(if grant.covers_all() { status } else { without_volume(status) })
+}
+
+/// Removes the sums over all tenants, from which a client could subtract its own records. Problems and backlogs stay.
+fn without_volume(mut status: Status) -> Status {
+    let SegmentTotals { count, under_copied, .. } = status.segments;
+    status.segments = SegmentTotals { count, under_copied, ..SegmentTotals::default() };
+    (status.repair.batches_received, status.repair.bytes_received) = (0, 0);
+    status.members.iter_mut().for_each(|member| member.usage = None);
+    status.exceeded_budgets.iter_mut().for_each(|class| (class.used_bytes, class.pending) = (0, None));
+    Status { restricted: true, store: Store::default(), doubtful_times: Vec::new(), ..status }
 }
 
 /// Returns the state of the archive. Only admins learn where it is, which its errors also say.
@@ -110,13 +122,15 @@ pub(super) async fn overview(app: &App) -> Option<Overview> {
     Some(Overview { members, segments, repair })
 }
 
-/// Returns the state of collection. Its messages quote labels and paths, so only readers of all collected logs get them.
+/// Returns the state of collection. Only readers of all collected logs get its counts, and its messages, which quote labels
+/// and paths.
 fn collection(app: &App, grant: &Grant) -> Option<logmesh_collect::Status> {
     let mut status = app.metrics.collection.status()?;
     let is_reader = grant.covers(&app.config.collect.tenant) && grant.selector.is_none();
     if !is_reader {
         let warnings = status.sources.iter_mut().flat_map(|source| &mut source.warnings);
-        warnings.for_each(|warning| "a file".clone_into(&mut warning.file));
+        warnings.for_each(|warning| (warning.file, warning.lines) = ("a file".to_owned(), 0));
+        status.sources.iter_mut().for_each(|source| (source.records, source.dropped) = (0, 0));
         let problems = status.sources.iter_mut().map(|source| &mut source.problem);
         for message in problems.chain([&mut status.last_rejection, &mut status.blocked]).flatten() {
             "the details need a token that can read all collected logs".clone_into(message);

@@ -41,6 +41,11 @@ impl RowOrder {
         Self { shapes: sorted.shapes.clone(), tenants }
     }
 
+    /// Returns the number of batches up to the last one of a tenant.
+    pub(crate) fn batches_until_last(&self, tenant: usize) -> u32 {
+        self.shapes.iter().rposition(|shape| shape.tenant as usize == tenant).map_or(0, |last| last as u32 + 1)
+    }
+
     /// Returns the stored form.
     pub(crate) fn encode(&self, encoder: &mut Encoder) -> Result<Vec<u8>, ColumnError> {
         let (mut shapes, mut streams, mut lengths, mut orders) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());

@@ -14,6 +14,7 @@ import { type Collection, Sources } from "./sources";
 /** The parts of `/logmesh/v1/status` that the page shows. */
 interface Status {
   unready_reason: string | null;
+  restricted?: boolean;
   collect: Collection | null;
   copies: number;
   expiry: { retention_seconds: number; clock_in_doubt: boolean };
@@ -52,6 +53,7 @@ export function Mesh(): VNode {
       {silentSince.value > 0 && <p class="answer bad">This node does not answer. Below is what it last said.</p>}
       {shown?.unready_reason && <p class="answer warn">This node is not ready: {shown.unready_reason}</p>}
       {shown && <Figures status={shown} />}
+      {shown?.restricted && <p class="note">Volumes are hidden or shown as 0, because you cannot read all logs.</p>}
       {shown && <Away members={shown.members} />}
       {shown && <GivenUp members={shown.members} />}
       {shown && <Nodes members={shown.members} refused={shown.refused} />}
@@ -121,7 +123,7 @@ function disks(members: Member[]): [figure: string, note: string] {
   const unable = members.filter(({ disk }) => disk === "full" || disk === "failed");
   if (unable.length) return [`${count(unable.length)} not writable`, `full or failed on ${namesOf(unable)}`];
   const [fullest] = [...members].sort((a, b) => (used(b) ?? -1) - (used(a) ?? -1));
-  if (!fullest?.usage) return ["–", "not known yet"];
+  if (!fullest?.usage) return ["–", "not known"];
   const { free_bytes: free, disk_bytes: size } = fullest.usage;
   return [
     `${bytes(free)} free`,

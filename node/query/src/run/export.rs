@@ -49,8 +49,10 @@ impl Run<'_> {
         };
         let ((portions, outcome), mut read) = (self.with_request(tenant, wanted, list), ReadStats::default());
         read.add_missing(outcome);
+        let of_others = portions.iter().filter(|portion| portion.is_of_others);
+        let unread = (of_others.map(|portion| (portion.segment, portion.seqs.clone())).collect(), BTreeMap::new());
         let portions = portions.into_iter().map(|portion| (portion.segment, portion.seqs, portion.bytes)).collect();
-        (Exported { portions, deletions: self.deletions(tenant, windows), next, ..Exported::default() }, read)
+        (Exported { portions, unread, deletions: self.deletions(tenant, windows), next, ..Exported::default() }, read)
     }
 
     fn export_page(

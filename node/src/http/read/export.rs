@@ -38,7 +38,8 @@ pub(in super::super) async fn export_hours(
 ) -> Result<Json<Hours>, Refused> {
     let request = ReadRequest::read(&app, request).await?;
     let tenant = (&request.scope, request.params.required("tenant")?);
-    Ok(Json(app.queries.export_hours(tenant, request.log_query()?, request.range(HOUR)?).await?))
+    let with_others = request.caller.grant().covers_all();
+    Ok(Json(app.queries.export_hours(tenant, request.log_query()?, request.range(HOUR)?, with_others).await?))
 }
 
 /// `/logmesh/v1/export/rows`

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use logmesh_base::batch::Notes;
+use logmesh_base::batch::{Batch, Notes};
+use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::rows::Rows;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
-use logmesh_base::time::Timestamp;
+use logmesh_base::time::{TimeRange, Timestamp};
 use twox_hash::XxHash3_64;
 
 use crate::catalog::Listed;
@@ -16,6 +17,7 @@ use crate::columns::Decoder;
 use crate::cores::on_core;
 use crate::db::View;
 use crate::error::ReadError;
+use crate::header::Header;
 use crate::notes;
 use crate::row_order::RowOrder;
 use crate::scan::filter::LineFilter;
@@ -38,7 +40,7 @@ pub struct Unread {
 /// The result of a page.
 #[derive(Debug)]
 pub struct Page {
-    /// The wanted batches that the store has, without those that it could not read.
+    /// The wanted batches that the store has, without those that it could not read, and those after the tenant's last.
     pub found: BTreeMap<SegmentId, SeqSet>,
     /// The work that is left of these.
     pub unread: Unread,
@@ -55,6 +57,8 @@ pub struct Portion {
     pub seqs: SeqSet,
     /// The estimated size of their matching rows. 0 if they have none.
     pub bytes: u64,
+    /// Whether the batches follow the last one of the tenant, and so show only the volume of other tenants.
+    pub is_of_others: bool,
 }
 
 /// Receives the rows of a block or a batch, when each was accepted, and the number of them that earlier pages have taken. It
@@ -65,15 +69,21 @@ pub type AcceptedSink<'a> = dyn FnMut(Rows, &[Option<Timestamp>], usize) -> Cont
 pub(crate) fn portions(view: &View<'_>, caches: &ScanCaches, request: &ScanRequest<'_>) -> (Vec<Portion>, ScanOutcome) {
     let (filter, mut portions, mut findings) = (LineFilter::new(&[]), Vec::new(), Findings::default());
     let planner = Planner { view, caches, request, filter: &filter, skipper: Skipper::new(request) };
+    let reader = Reader::new(&planner);
     for segment in ordered(request.segments, &request.range, false) {
         let (held, units) = plan(&planner, &segment, &SeqSet::from_range(0..u32::MAX), &mut findings);
-        let mut others = held.clone();
+        let mut rest = held.intersection(&until_last_of(view, request.tenant, &segment));
+        let of_others = held.difference(&rest);
         for same in units.chunk_by(|one, other| seqs_of(view, one) == seqs_of(view, other)) {
-            let seqs = seqs_of(view, &same[0]).intersection(&held);
-            others = others.difference(&seqs);
-            portions.push(Portion { segment, seqs, bytes: same.iter().map(estimate).sum::<u64>().max(1) });
+            let seqs = seqs_of(view, &same[0]).intersection(&rest);
+            let bytes = same.iter().filter_map(|unit| estimate(view, &reader, unit)).reduce(u64::saturating_add);
+            let Some(bytes) = bytes.filter(|_| !seqs.is_empty()) else { continue };
+            rest = rest.difference(&seqs);
+            portions.push(Portion { segment, seqs, bytes: bytes.max(1), is_of_others: false });
         }
-        portions.extend((!others.is_empty()).then_some(Portion { segment, seqs: others, bytes: 0 }));
+        for (seqs, is_of_others) in [(rest, false), (of_others, true)] {
+            portions.extend((!seqs.is_empty()).then_some(Portion { segment, seqs, bytes: 0, is_of_others }));
+        }
     }
     (portions, findings.finish())
 }
@@ -94,7 +104,8 @@ pub(crate) fn scan_accepted(
     let mut found = BTreeMap::new();
     for segment in ordered(request.segments, &request.range, false) {
         let Some(seqs) = wanted.batches.get(&segment) else { continue };
-        let (held, mut units) = plan(&planner, &segment, seqs, &mut scan.findings);
+        let seqs = seqs.intersection(&until_last_of(view, request.tenant, &segment));
+        let (held, mut units) = plan(&planner, &segment, &seqs, &mut scan.findings);
         planner.skip_blocks(&mut units, &mut scan.findings);
         found.insert(segment, held.clone());
         for same in units.chunk_by(|one, other| seqs_of(view, one) == seqs_of(view, other)) {
@@ -237,16 +248,61 @@ impl Scan<'_, '_> {
 
     fn read_order(&mut self, id: &ExtentId, tenant: u32) -> Result<(), ReadError> {
         if self.order.as_ref().is_none_or(|(known, ..)| known != id) {
-            // The header in the catalog lacks the streams and the notes.
-            let filed = self.view.extent(id)?;
-            let (header, bytes) = (&filed.header, self.view.part(&filed, 0)?.ok_or(ReadError::Damaged)?);
-            let decoder = &mut Decoder::new().map_err(|_| ReadError::OutOfMemory)?;
-            let order = RowOrder::decode(&bytes, header, decoder).map_err(|_| ReadError::Damaged)?;
-            let notes = notes::decode(header).map_err(|_| ReadError::Damaged)?;
-            self.order = Some((header.id, order.batches_of(header, tenant), notes));
+            let (batches, notes) =
+                with_order(self.view, id, |header, order| (order.batches_of(header, tenant), notes::decode(header)))?;
+            self.order = Some((*id, batches, notes.map_err(|_| ReadError::Damaged)?));
         }
         Ok(())
     }
+}
+
+/// Calls `read` with the whole header and the row order of an extent.
+fn with_order<T>(view: &View<'_>, id: &ExtentId, read: impl FnOnce(&Header, RowOrder) -> T) -> Result<T, ReadError> {
+    // The header in the catalog lacks the streams and the notes.
+    let filed = view.extent(id)?;
+    let (header, bytes) = (&filed.header, view.part(&filed, 0)?.ok_or(ReadError::Damaged)?);
+    let decoder = &mut Decoder::new().map_err(|_| ReadError::OutOfMemory)?;
+    Ok(read(header, RowOrder::decode(&bytes, header, decoder).map_err(|_| ReadError::Damaged)?))
+}
+
+/// Returns the numbers of a segment without those at its end that are known to be of other tenants. The earlier ones of other
+/// tenants stay: their numbers follow from the tenant's own, and gaps would make requests long.
+fn until_last_of(view: &View<'_>, tenant: &str, segment: &SegmentId) -> SeqSet {
+    let all = SeqSet::from_range(0..u32::MAX);
+    let Ok(mut contents) = view.contents(segment, &TimeRange { start: Timestamp::MIN, end: Timestamp::MAX }) else {
+        return all;
+    };
+    let (end, mut own) = (contents.held.end(), contents.held);
+    for (seq, entry) in contents.tail.iter().rev() {
+        if may_be(view, segment, (*seq, entry), |batch| batch.tenant == tenant) {
+            break;
+        }
+        own.remove(*seq);
+    }
+    contents.headers.sort_by_key(|listed| listed.filed.header.id.to);
+    for listed in contents.headers.iter().rev() {
+        let Header { id, tenants, .. } = &listed.filed.header;
+        let count = match listed.tenant(tenant) {
+            _ if own.end() > id.to => break,
+            None => 0,
+            Some(_) if tenants.len() == 1 => break,
+            Some(at) => with_order(view, id, |_, order| order.batches_until_last(at)).unwrap_or(id.to - id.from),
+        };
+        own = own.difference(&SeqSet::from_range(id.from + count..id.to));
+    }
+    // The store may lack later batches that the request selects, which a scan must report.
+    all.difference(&SeqSet::from_range(own.end()..end))
+}
+
+/// Returns whether a batch of the tail passes a test, or cannot be read.
+fn may_be(
+    view: &View<'_>,
+    segment: &SegmentId,
+    (seq, entry): (u32, &LedgerEntry),
+    passes: impl FnOnce(&Batch<'_>) -> bool,
+) -> bool {
+    let Ok(Some(bytes)) = view.tail_canonical(segment, seq, entry) else { return true };
+    Batch::decode(&bytes).ok().is_none_or(|batch| passes(&batch))
 }
 
 /// Returns the batches of `wanted` that the request selects and the store has, and the units of their tail and of the whole
@@ -279,19 +335,23 @@ fn seqs_of(view: &View<'_>, unit: &Unit) -> SeqSet {
     }
 }
 
-/// Returns roughly the size of the rows of the matching streams. It says nothing exact about other streams.
-fn estimate(unit: &Unit) -> u64 {
+/// Returns roughly the size of the rows of the matching streams, or `None` if the unit has none. It says nothing exact about
+/// other streams.
+fn estimate(view: &View<'_>, reader: &Reader<'_>, unit: &Unit) -> Option<u64> {
     match &unit.source {
         Source::Block(chosen, at) => {
             let entry = &chosen.listed.filed.header.blocks[*at];
             let matching = chosen.matching(entry).zip(&entry.stream_rows).filter(|(labels, _)| labels.is_some());
             let line_bytes = u64::from(entry.lines_bytes) / entry.row_count().max(1) as u64;
-            matching.map(|(_, rows)| u64::from(*rows)).sum::<u64>() * (line_bytes + ROW_BYTES).next_power_of_two()
+            Some(matching.map(|(_, rows)| u64::from(*rows)).sum::<u64>() * (line_bytes + ROW_BYTES).next_power_of_two())
         }
-        Source::Tail(_, batches) => {
-            batches.iter().map(|(_, entry)| u64::from(entry.raw_bytes) + ROW_BYTES).sum::<u64>().next_power_of_two()
+        Source::Tail(segment, batches) => {
+            let selected =
+                batches.iter().filter(|(seq, entry)| may_be(view, segment, (*seq, entry), |it| reader.selects(it)));
+            let sizes = selected.map(|(_, entry)| u64::from(entry.raw_bytes) + ROW_BYTES);
+            sizes.reduce(u64::saturating_add).map(u64::next_power_of_two)
         }
-        Source::Rebuilt(..) => 0,
+        Source::Rebuilt(..) => Some(0),
     }
 }
 

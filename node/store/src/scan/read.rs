@@ -171,7 +171,7 @@ impl<'a> Reader<'a> {
         let mut decoded = Vec::with_capacity(canonical.len());
         for (seq, bytes) in canonical {
             match Batch::decode(bytes) {
-                Ok(batch) if batch.tenant == self.request.tenant && self.streams.any_in(&batch) => decoded.push(batch),
+                Ok(batch) if self.selects(&batch) => decoded.push(batch),
                 Ok(_) => {}
                 Err(_) => findings.damaged.add_range(segment, *seq..*seq + 1),
             }
@@ -183,6 +183,11 @@ impl<'a> Reader<'a> {
         let tenant = sorted.tenants.first()?;
         findings.outcome.bytes_scanned += tenant.rows.iter().map(|row| row.line.len() as u64).sum::<u64>();
         self.passing(tenant, findings)
+    }
+
+    /// Returns whether a batch has a requested stream.
+    pub(super) fn selects(&self, batch: &Batch<'_>) -> bool {
+        batch.tenant == self.request.tenant && self.streams.any_in(batch)
     }
 
     /// Returns the rows that match the request.
