@@ -3,6 +3,7 @@
 mod host;
 mod journal;
 mod kubernetes;
+mod leaving;
 mod load;
 mod pods;
 mod promtail;

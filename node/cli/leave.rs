@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::ProgressBar;
@@ -30,6 +30,7 @@ impl Leave {
         client.post(LEAVE_PATH, &[], &[], b"")?.accepted(&client)?;
         let said = if self.wait {
             wait_until_left(&client)?;
+            wait_until_collected(&client)?;
             "the node has left; it can be stopped and its data deleted"
         } else {
             "the node is copying its data to the others; do not stop it before `logmesh status` says that it has left"
@@ -70,6 +71,29 @@ fn wait_until_left(client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Waits until the node has caught up with the logs of its host. Fails if it makes no progress.
+fn wait_until_collected(client: &Client) -> Result<(), Failure> {
+    let (mut read, mut since) = (0, Instant::now());
+    loop {
+        let logmesh_collect::Status { sources, blocked, .. } = status::ask(client)?.0.collect.unwrap_or_default();
+        if blocked.is_none() && sources.iter().all(|source| source.lag_seconds == 0 && source.lag_bytes <= Some(0)) {
+            return Ok(());
+        }
+        let records: u64 = sources.iter().map(|source| source.records).sum();
+        if records != read {
+            (read, since) = (records, Instant::now());
+        } else if since.elapsed() >= STALL_MAX {
+            let why = printable(blocked.as_deref().unwrap_or("`logmesh status` shows the lag"));
+            return Err(Failure::NotDone(format!(
+                "the node has left and has handed over its data, but some logs of its host are not collected: {why}"
+            )));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Maximum time that collection may be behind without reading a record.
+const STALL_MAX: Duration = Duration::from_secs(15);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -56,6 +56,8 @@ pub(crate) struct Delivery {
     pub(crate) copies: u8,
     /// Whether the reasons for rejections go only to the sender, and not to the log or the status of the node.
     pub(crate) is_answered: bool,
+    /// Whether a node that is leaving or has left passes the records on, because no sender could turn to another node.
+    pub(crate) is_relayed: bool,
 }
 
 /// A delivery that may be read and decoded.
@@ -89,7 +91,7 @@ pub(crate) struct Stored {
 impl Delivery {
     /// Returns a delivery that waits for the default number of copies.
     pub(crate) fn new(protocol: &'static str, tenant: String) -> Self {
-        Self { protocol, tenant, copies: DEFAULT_COPIES, is_answered: false }
+        Self { protocol, tenant, copies: DEFAULT_COPIES, is_answered: false, is_relayed: false }
     }
 }
 
@@ -151,7 +153,7 @@ impl Intake {
 
     /// Makes the checks that need no records. Callers use it before they read a body.
     pub(crate) fn admit(&self, delivery: Delivery) -> Result<Admitted, IntakeError> {
-        if *self.state.borrow() == NodeState::Left {
+        if *self.state.borrow() == NodeState::Left && !delivery.is_relayed {
             return Err(IntakeError::Left);
         }
         let tenant = self.limiter.tenant(&delivery.tenant);
@@ -217,6 +219,17 @@ impl Intake {
     async fn push(&self, admitted: Admitted, groups: Groups) -> Result<u8, IntakeError> {
         let Admitted { delivery, positions, share, .. } = admitted;
         let copies = delivery.copies.min(self.settings.current().copies);
+        if delivery.is_relayed && matches!(*self.state.borrow(), NodeState::Leaving | NodeState::Left) {
+            if let Some(copies) = self.mesh.relay(&delivery.tenant, &groups).await {
+                // A full disk may be the reason to leave. Without the positions, only a restart repeats these records.
+                let _ = self.store_positions(positions).await;
+                return Ok(copies);
+            }
+            if *self.state.borrow() == NodeState::Left {
+                return Err(IntakeError::NotRelayed);
+            }
+            tokio::time::sleep(HANDOVER_PAUSE).await;
+        }
         if groups.is_empty() {
             // There are no records to store, so report the requested number of copies.
             return self.store_positions(positions).await.map(|()| copies);
@@ -227,7 +240,7 @@ impl Intake {
         outcome.map_err(|refusal| IntakeError::of_refusal(refusal, &self.store.disk()))
     }
 
-    /// Stores the positions of a delivery whose records were all dropped or rejected.
+    /// Stores the positions of a delivery whose records were all dropped, rejected or relayed.
     async fn store_positions(&self, positions: SettingChanges) -> Result<(), IntakeError> {
         if positions.is_empty() {
             return Ok(());
@@ -272,5 +285,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
 /// Maximum pause between two attempts, so that a raised limit takes effect soon.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The pause before a leaving node stores records that no other node has taken. Its handover ends only in such a pause.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(3);
 /// Default number of copies that a delivery waits for: this node's and one more.
 const DEFAULT_COPIES: u8 = 2;

@@ -27,6 +27,7 @@ mod perform;
 mod probe;
 mod quotes;
 mod recent;
+mod relay;
 mod remembered;
 mod replace;
 mod replication;
@@ -86,7 +87,7 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
     info!("stopping; sending the other nodes what they lack");
     // The handover needs the jobs.
     app.jobs.restart_now();
-    tokio::join!(node.listeners.drain(), app.alerts.duties.stop());
+    tokio::join!(node.listeners.drain(), app.alerts.duties.stop(), node.collection.finish(&app));
     node.audit.finish().await;
     app.state.send_replace(NodeState::Stopping);
     app.mesh.tell(Input::Stop).await;

@@ -63,6 +63,11 @@ impl Collector {
         self.files.handle_blocked(now);
     }
 
+    /// Notes that no run will follow. The next poll looks at all files, and does not wait for the ends of lines and records.
+    pub fn handle_ending(&mut self) {
+        self.files.handle_ending();
+    }
+
     /// Returns the state of each source.
     pub fn status(&self, now: Timestamp) -> Vec<SourceStatus> {
         self.journal.iter().map(|journal| journal.status(now)).chain(self.files.status(now)).collect()

@@ -58,6 +58,8 @@ pub(crate) struct Files {
     checked_at: Timestamp,
     /// The file with which the next poll begins.
     turn: u64,
+    /// Whether no run will follow.
+    is_ending: bool,
 }
 
 /// A file with a position. It may be open, closed or gone.
@@ -119,6 +121,7 @@ impl Files {
             scanned_at: Timestamp::MIN,
             checked_at: Timestamp::MIN,
             turn: 0,
+            is_ending: false,
         }
     }
 
@@ -153,6 +156,12 @@ impl Files {
         for file in self.known.values_mut() {
             file.storing_bytes = 0;
             file.behind_since = file.behind_since.filter(|_| file.lag_bytes() > 0);
+        }
+    }
+
+    pub(crate) fn handle_ending(&mut self) {
+        if !std::mem::replace(&mut self.is_ending, true) {
+            (self.must_scan, self.checked_at) = (true, Timestamp::MIN);
         }
     }
 
@@ -223,7 +232,8 @@ impl Files {
         let (position, status) = (&mut file.position, &mut self.statuses[job]);
         let (offsets, unread_bytes) = (position.offsets, position.unread_bytes);
         let (job, access, pods) = (&self.jobs[job], &self.access, self.pods.as_ref());
-        let mut context = Context { now, job, access, pods, own: &mut self.own, status, collected };
+        let mut context =
+            Context { now, is_ending: self.is_ending, job, access, pods, own: &mut self.own, status, collected };
         let outcome = reader.read(&mut context, position, file.kind);
         file.storing_bytes = unread_bytes.saturating_sub(position.unread_bytes);
         if (offsets, unread_bytes) != (position.offsets, position.unread_bytes) {

@@ -4,6 +4,8 @@ mod join;
 mod ledgers;
 mod push;
 
+use std::sync::{Arc, OnceLock};
+
 use logmesh_protocol::archive::Step;
 use logmesh_protocol::replica::{Input, Replica};
 use logmesh_protocol::time::Now;
@@ -11,7 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 pub use self::join::Join;
 pub use self::ledgers::Ledgers;
-pub use self::push::{Groups, Push, Refusal};
+pub use self::push::{Groups, Push, Refusal, Relay};
 
 /// The lifecycle of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,13 +50,26 @@ pub struct Mesh {
     pub ledgers: Ledgers,
     /// The work on the archive that the state machine waits for.
     pub archive_step: watch::Sender<Option<Step>>,
+    relay: Arc<OnceLock<Relay>>,
 }
 
 impl Mesh {
     /// Returns a handle to the mesh task, and the receiver of its commands, which must be passed to the task.
     pub fn new() -> (Self, mpsc::Receiver<Command>) {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
-        (Self { commands, ledgers: Ledgers::default(), archive_step: watch::Sender::default() }, receiver)
+        let (ledgers, archive_step, relay) = Default::default();
+        (Self { commands, ledgers, archive_step, relay }, receiver)
+    }
+
+    /// Sets the [`Relay`]. Later calls have no effect.
+    pub fn set_relay(&self, relay: Relay) {
+        let _ = self.relay.set(relay);
+    }
+
+    /// Calls the [`Relay`], for records that arise on a node that is leaving or has left. Here they would delay its handover,
+    /// or be refused.
+    pub async fn relay(&self, tenant: &str, groups: &Groups) -> Option<u8> {
+        self.relay.get()?(tenant.to_owned(), groups.clone()).await
     }
 
     /// Passes an input to the state machine. Waits while the task's queue is full.

@@ -151,10 +151,15 @@ impl RecordWriter {
         }
     }
 
-    /// Retries until the node stops or leaves. New records would then delay its handover.
+    /// Retries until the node stops or leaves. New records would then delay its handover. It still answers queries, so it
+    /// offers the audit trail to other nodes.
     async fn write(&self, records: &[(Timestamp, OwnRecord)]) {
+        let is_leaving = matches!(*self.state.borrow(), NodeState::Leaving | NodeState::Left);
+        if is_leaving && self.tenant == AUDIT_TENANT && self.store(records, true).await {
+            return;
+        }
         while *self.state.borrow() == NodeState::Running {
-            if self.store(records).await {
+            if self.store(records, false).await {
                 return;
             }
             if self.end.run_until_cancelled(sleep(RETRY_PAUSE)).await.is_none() {
@@ -166,7 +171,7 @@ impl RecordWriter {
 
     /// Returns false if the records cannot be stored now, because the disk refuses them. Drops
     /// records that have expired or lie in the future, as for any client.
-    async fn store(&self, records: &[(Timestamp, OwnRecord)]) -> bool {
+    async fn store(&self, records: &[(Timestamp, OwnRecord)], is_relayed: bool) -> bool {
         let Some(retention) = self.mesh.ask(|replica, _| replica.retention_status()).await else { return false };
         let values = records.iter().map(|(at, record)| {
             let mut line = record.stored_line();
@@ -179,6 +184,9 @@ impl RecordWriter {
         let (limits, now) = (Limits { past_max: classifier.longest(), ..Limits::default() }, Clock::timestamp());
         let mut accepted = loki_push::decode_json(body.as_bytes(), &limits, now).unwrap_or_default();
         let groups = classifier.divide(&mut accepted, now);
+        if is_relayed {
+            return self.mesh.relay(self.tenant, &groups).await.is_some();
+        }
         // The queue limits the memory, so these records do not compete with clients for it.
         let ((reply, answer), share) = (oneshot::channel(), Budget::new(0).share());
         let push = Push { tenant: self.tenant.to_owned(), groups, positions: Arc::default(), copies: 1, share, reply };

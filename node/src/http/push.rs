@@ -283,6 +283,7 @@ impl From<IntakeError> for Refused {
             | IntakeError::Stopping
             | IntakeError::DiskFailed(_)
             | IntakeError::Store
+            | IntakeError::NotRelayed
             | IntakeError::Clock { .. } => StatusCode::SERVICE_UNAVAILABLE,
         };
         let refused = Self::new(status, error.to_string());

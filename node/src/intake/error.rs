@@ -25,6 +25,11 @@ pub(crate) enum IntakeError {
     /// The node has left the mesh.
     #[error("this node has left the mesh; send this to another node")]
     Left,
+    /// The node has left the mesh, and no other node has taken the records.
+    #[error(
+        "this node has left the mesh, and no other node takes its lines; they are away, full or of an older release"
+    )]
+    NotRelayed,
     /// The node is stopping or leaving.
     #[error("this node is stopping; send this to another node")]
     Stopping,
@@ -58,7 +63,7 @@ impl IntakeError {
         let seconds = match self {
             Self::Body(_) | Self::Bug => return None,
             Self::Limit(exceeded) => return exceeded.retry_after,
-            Self::Memory | Self::Store => 1,
+            Self::Memory | Self::Store | Self::NotRelayed => 1,
             Self::Stopping | Self::DiskFailed(_) => 5,
             // Peers confirm a clock within 30 seconds.
             Self::DiskFull { .. } | Self::Clock { .. } => 30,

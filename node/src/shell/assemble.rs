@@ -65,6 +65,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         Machine::start(&jobs, replica, clock, Outside { store: &store, network: &network, metrics: &metrics });
     let Network { net, incoming, gossip, .. } = network;
     let (seen_sender, seen) = watch::channel(Arc::new(seen));
+    mesh.set_relay(super::relay::sender(net.clone(), seen.clone()));
     let settings = Arc::new(SharedSettings::new(settings, (store.clone(), gossip.clone(), mesh.clone())));
     let limiter = Arc::new(Limiter::new(&config, policies.watch(), metrics.clone()));
     let archive = Archive::new(&config.archive, &policies).map(Arc::new);

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::join::JoinWatcher;
-use super::{alerts, archive, collect, contacts, events, facts, quotes, retention, tasks, usage, watchdog};
+use super::{alerts, archive, contacts, events, facts, quotes, retention, tasks, usage, watchdog};
 use crate::app::SharedApp;
 
 /// What only one job may own, or only jobs need.
@@ -41,6 +41,5 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     archive::start(app);
     alerts::start(app);
     jobs.spawn("watchdog", app.clone(), |app| watchdog::run(app).boxed());
-    collect::start(app);
     events::start(app);
 }

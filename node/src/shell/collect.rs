@@ -13,12 +13,22 @@ use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::NodeState;
 use logmesh_runtime::stages;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 use crate::app::App;
 use crate::intake::{Delivery, IntakeError, Stored};
+
+/// The handle to the job.
+#[derive(Clone, Default)]
+pub(super) struct Collection {
+    /// Tells the job to read its sources to their ends, and then to end.
+    ending: CancellationToken,
+    /// Cancelled when it has done so.
+    done: CancellationToken,
+}
 
 struct Driver {
     app: Arc<App>,
@@ -29,18 +39,37 @@ struct Driver {
     collector: Collector,
 }
 
-/// Starts the job, if collection is enabled.
-pub(super) fn start(app: &Arc<App>) {
-    let settings = &app.config.collect;
-    if settings.enabled {
-        app.jobs.spawn("collect", (app.clone(), TaskTracker::new()), |(app, tasks)| run(app, tasks).boxed());
-    } else if !settings.paths.is_empty() || !settings.jobs.is_empty() {
-        warn!("collect.paths and collect.jobs have no effect without --collect");
+impl Collection {
+    /// Starts the job, if collection is enabled.
+    pub(super) fn start(app: &Arc<App>) -> Self {
+        let (settings, handle) = (&app.config.collect, Self::default());
+        if settings.enabled {
+            let kept = (app.clone(), TaskTracker::new(), handle.clone());
+            app.jobs.spawn("collect", kept, |(app, tasks, handle)| run(app, tasks, handle.clone()).boxed());
+        } else if !settings.paths.is_empty() || !settings.jobs.is_empty() {
+            warn!("collect.paths and collect.jobs have no effect without --collect");
+        }
+        handle
+    }
+
+    /// Stores the last lines of a node that leaves the mesh, because no later start continues at its positions.
+    pub(super) async fn finish(&self, app: &App) {
+        let stays = *app.state.borrow() == NodeState::Running && app.config.own.weight > 0;
+        if stays || !app.config.collect.enabled {
+            return;
+        }
+        self.ending.cancel();
+        let is_late = timeout(FINISH_MAX, self.done.cancelled()).await.is_err();
+        let status = app.metrics.collection.status().unwrap_or_default();
+        let unread_bytes: u64 = status.sources.iter().filter_map(|source| source.lag_bytes).sum();
+        if is_late || unread_bytes > 0 {
+            warn!(unread_bytes, reason = status.blocked, "stopping before all logs of this host are collected");
+        }
     }
 }
 
-/// Collects until the node stops or leaves. Each run continues at the stored positions.
-async fn run(app: &Arc<App>, tasks: &TaskTracker) -> Outcome {
+/// Collects until the node stops. Each run continues at the stored positions.
+async fn run(app: &Arc<App>, tasks: &TaskTracker, handle: Collection) -> Outcome {
     // The last run may still be storing records. Its positions must be read after that, or the records are repeated.
     tasks.close();
     tasks.wait().await;
@@ -48,7 +77,8 @@ async fn run(app: &Arc<App>, tasks: &TaskTracker) -> Outcome {
     let _end_with_this_run = ended.clone().drop_guard();
     collection.set_active(Some(Instant::now()));
     let (app, tracker) = (app.clone(), tasks.clone());
-    let driven = tasks.spawn_blocking(|| Driver::new(app, tracker, ended).map(Driver::run).map_err(Failure::new)).await;
+    let drive = move || Driver::new(app, tracker, ended).map(|driver| driver.run(&handle)).map_err(Failure::new);
+    let driven = tasks.spawn_blocking(drive).await;
     collection.set_active(None);
     let outcome = driven.unwrap_or_else(|panic| Err(panic.into()));
     outcome.inspect_err(|failure| collection.update(|status| status.blocked = Some(failure.to_string())))
@@ -66,29 +96,39 @@ impl Driver {
         Ok(Self { app, runtime: Handle::current(), tasks, ended, collector })
     }
 
-    fn run(mut self) {
+    fn run(mut self, handle: &Collection) {
         while self.is_running() {
+            let is_ending = handle.ending.is_cancelled();
+            if is_ending {
+                self.collector.handle_ending();
+            }
             let collected = Arc::new(self.collector.poll(Clock::timestamp()));
-            if !collected.positions.is_empty() {
-                self.store(&collected);
+            if !collected.positions.is_empty() && !self.store(&collected) {
+                return;
             }
             self.collector.handle_stored();
             self.report(None);
             if !collected.has_more {
+                if is_ending {
+                    return handle.done.cancel();
+                }
                 thread::sleep(POLL_INTERVAL);
             }
         }
     }
 
     fn is_running(&self) -> bool {
-        *self.app.state.borrow() == NodeState::Running && !self.ended.is_cancelled()
+        *self.app.state.borrow() != NodeState::Stopping && !self.ended.is_cancelled()
     }
 
-    /// Returns when the records are stored, or when the node stops.
-    fn store(&mut self, collected: &Arc<Collected>) {
+    /// Returns true when the records are stored, or false when the node stops.
+    fn store(&mut self, collected: &Arc<Collected>) -> bool {
         while self.is_running() {
             let error = match self.attempt(collected) {
-                Ok(stored) => return self.count(collected, &stored.accepted.rejected),
+                Ok(stored) => {
+                    self.count(collected, &stored.accepted.rejected);
+                    return true;
+                }
                 Err(error) => error,
             };
             let pause = error.retry_after().map_or(RETRY_PAUSE_MAX, |pause| pause.min(RETRY_PAUSE_MAX));
@@ -97,12 +137,13 @@ impl Driver {
                 self.app.store.setting(key).is_ok_and(|stored| stored.unwrap_or_default() == *value)
             };
             if collected.positions.iter().all(is_stored) {
-                return;
+                return true;
             }
             self.collector.handle_blocked(Clock::timestamp());
             self.report(Some(error.to_string()));
             thread::sleep(pause);
         }
+        false
     }
 
     fn attempt(&mut self, collected: &Arc<Collected>) -> Result<Stored, IntakeError> {
@@ -159,7 +200,7 @@ impl Driver {
 async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeError> {
     // Waiting for copies would only slow down the reader, because the position advances with the local write.
     let delivery = Delivery::new("collect", app.config.collect.tenant.clone());
-    let mut admitted = app.intake.admit(Delivery { copies: 1, ..delivery })?;
+    let mut admitted = app.intake.admit(Delivery { copies: 1, is_relayed: true, ..delivery })?;
     admitted.positions = collected.positions.clone().into();
     admitted.share.grow(2 * collected.bytes()).await?;
     app.intake.store(admitted, move |limits, now| collected.encode(limits, now)).await
@@ -172,5 +213,7 @@ fn kubernetes_url() -> Option<String> {
     Some(if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") })
 }
 
+/// Maximum time by which the last lines delay the stop of the node.
+const FINISH_MAX: Duration = Duration::from_secs(5);
 /// Maximum time between two attempts to store the same records, and between two looks for new files meanwhile.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);

@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use super::assemble::{Assembled, Components, assemble};
 use super::audit::AuditTrail;
+use super::collect::Collection;
 use super::descriptors::{self, Descriptors};
 use super::exposure::Exposure;
 use super::network::Network;
@@ -34,6 +35,7 @@ pub(super) struct Running {
     pub(super) reopen: CancellationToken,
     pub(super) audit: AuditTrail,
     pub(super) listeners: listen::Stop,
+    pub(super) collection: Collection,
     http: Serving,
 }
 
@@ -128,9 +130,10 @@ fn launch(assembled: Assembled, sockets: Sockets, port: Port) -> Running {
     let Assembled { app, stopped, audit, inputs } = assembled;
     let reopen = inputs.reopen.clone();
     background::start(&app, inputs);
+    let collection = Collection::start(&app);
     let listeners = sockets.serve(&app.intake, &app.metrics, app.state.subscribe(), &app.jobs);
     let http = port.serve(&app);
-    Running { app, stopped, reopen, audit, listeners, http }
+    Running { app, stopped, reopen, audit, listeners, collection, http }
 }
 
 const LAST_WORD_ROUNDS: u32 = 4;

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
+use super::relay;
 use crate::app::{App, SharedApp};
 use crate::transfer;
 
@@ -152,7 +153,7 @@ async fn take_frame(app: &App, from: NodeId, frame: Frame) -> Result<(), Envelop
     Ok(())
 }
 
-/// Answers requests from nodes that coordinate a query, a backup or a restore. Runs at most [`ANSWERS_MAX`] scans at a time; further ones
+/// Answers requests from nodes that coordinate a query, a backup or a restore, or that leave. Runs at most [`ANSWERS_MAX`] scans at a time; further ones
 /// wait. Surveys, which ask for the list of batches, do not wait for scans, because a node that answers them too late
 /// counts as away.
 pub(super) struct Requests {
@@ -174,6 +175,9 @@ impl Requests {
             tokio::spawn(async move {
                 if transfer::is_request(&request.body) {
                     return transfer::answer(&app, request).await;
+                }
+                if relay::is_request(&request.body) {
+                    return relay::answer(&app, request).await;
                 }
                 match decode_ask(&request.body) {
                     // Live tails run until their clients end them. They have a limit of their own, so they need no permit.

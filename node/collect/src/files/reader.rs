@@ -58,6 +58,8 @@ pub(super) enum State {
 /// The surroundings of a read.
 pub(super) struct Context<'a> {
     pub(super) now: Timestamp,
+    /// Whether no run will follow, so that nothing may wait.
+    pub(super) is_ending: bool,
     pub(super) job: &'a Job,
     pub(super) access: &'a Access,
     pub(super) pods: Option<&'a Pods>,
@@ -150,7 +152,7 @@ impl Reader {
             None if !self.is_deleted => quiet >= MOVED_WAIT,
             None | Some(Kind::Rotated | Kind::Compressed) => quiet >= ROTATED_WAIT,
         };
-        let is_final = is_over || quiet >= LINE_TIMEOUT;
+        let is_final = is_over || quiet >= LINE_TIMEOUT || context.is_ending;
         let mut outcome = Ok(());
         if self.state == State::Behind || (self.state == State::AtEnd && is_final && position.unread_bytes > 0) {
             if !self.find_labels(context, &position.log) {
@@ -161,7 +163,8 @@ impl Reader {
         self.lines.finish_inherited(context.job);
         let is_complete = is_over && !self.is_being_compressed(context.now, position);
         if self.state != State::Behind {
-            self.lines.expire(context.job, context.now, is_complete || self.state == State::Truncated);
+            let is_last = is_complete || self.state == State::Truncated || context.is_ending;
+            self.lines.expire(context.job, context.now, is_last);
         }
         self.emit(context, position);
         self.dating.report(&position.log, context.status);
@@ -267,7 +270,8 @@ impl Reader {
             }
         };
         self.lacks_labels = further.is_none();
-        if self.lacks_labels && self.labels.is_none() && between(self.opened_at, context.now) < LABELS_WAIT {
+        let may_wait = between(self.opened_at, context.now) < LABELS_WAIT && !context.is_ending;
+        if self.lacks_labels && self.labels.is_none() && may_wait {
             return false;
         }
         let further = further.or_else(|| match job.format {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use logmesh_protocol::segment::{Class, Window};
 use logmesh_store::SettingChanges;
 use tokio::sync::oneshot;
@@ -28,6 +29,9 @@ pub struct Push {
 
 /// The encoded records of each retention class and window, in chunks.
 pub type Groups = BTreeMap<(Class, Window), Vec<Bytes>>;
+
+/// Lets another node store the records of a tenant. Returns the number of durable copies, or `None` if no node has taken all.
+pub type Relay = Box<dyn Fn(String, Groups) -> BoxFuture<'static, Option<u8>> + Send + Sync>;
 
 /// Why records were not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
