@@ -1,6 +1,7 @@
 // Lines that try to run scripts, to change how the page looks, or to be too large for it.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { eventually, finds, look, nodes, push, run } from "./browser.mjs";
 
 const LINES = {
@@ -19,6 +20,18 @@ const LINES = {
   pairs: `constructor=1 __proto__=2 toString="3" a="unclosed b=\\`,
   long: "x".repeat(256 * 1024 - 1),
 };
+
+/** Lines, and their cells in CSV. */
+const CELLS = [
+  ["=1+1", "'=1+1"],
+  [" =1", `"' =1"`],
+  ["\u0001=1", "'\u0001=1"],
+  ["\uff1d1", "'\uff1d1"],
+  ["'=1", "''=1"],
+  ["-5", "'-5"],
+  ["a;=1", '"a;=1"'],
+  ["a\t=1", '"a\t=1"'],
+];
 
 /** Lines of which there are screenshots. */
 const SHOWN = ["html", "fields", "long", "many_lines"];
@@ -76,4 +89,14 @@ await run(async open => {
     assert.deepEqual(page.problems, []);
     await page.context().close();
   }
+  await push(CELLS.map(([line], at) => ({ time: now + at, labels: { service_name: "cells" }, line })));
+  const page = await open(`${nodes[0]}/?query={service_name="cells"}`);
+  await finds(page, CELLS.length);
+  await page.locator("#list").press("s");
+  const [file] = await Promise.all([
+    page.waitForEvent("download"),
+    page.getByRole("button", { name: "CSV" }).press("Enter"),
+  ]);
+  const csv = readFileSync(await file.path(), "utf8");
+  for (const [, cell] of CELLS) assert(csv.includes(`,${cell}\n`), `${JSON.stringify(cell)} is in ${csv}`);
 });

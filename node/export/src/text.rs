@@ -145,7 +145,7 @@ fn put_member(object: &mut Vec<u8>, name: &[u8], value: &[u8]) {
 }
 
 /// Adds a text, after an apostrophe if a spreadsheet could run it. A text that begins with an apostrophe gets another one, so
-/// that a reader can always remove the first.
+/// that a reader can always remove the first. `node/web/src/download.ts` does the same.
 fn put_without_formula(out: &mut Vec<u8>, text: &[u8]) {
     let text = as_text(text);
     let visible = text.trim_start_matches(|c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}');

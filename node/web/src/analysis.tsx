@@ -225,10 +225,7 @@ const QUERY_SHOWN = 400;
 /** Saves the values as the nodes have given them: durations in seconds, and sizes in bytes. */
 function saveTable({ asked: { by, of, range }, measures, rows, chart }: Measured): void {
   const titles = measures.map(measure => (measure === "count" ? "lines" : `${measure}_${of}`));
-  const cells = (labels: Labels, values: Curve["values"]) => [
-    ...by.map(name => labels[name]),
-    ...values.map(n => n?.toString()),
-  ];
+  const cells = (labels: Labels, values: Curve["values"]) => [...by.map(name => labels[name]), ...values];
   const overTime = chart?.points.flatMap(({ window }, at) =>
     chart.curves.map(({ labels, values }) => [new Date(window[0]).toISOString(), ...cells(labels, [values[at]])]),
   );

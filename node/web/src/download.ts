@@ -70,13 +70,16 @@ function toCsv(rows: readonly Line[]): string[] {
   ];
 }
 
-export function csvRow(cells: (string | undefined)[]): string {
-  // Spreadsheets run a cell that begins with one of these characters as a formula.
-  const cell = (text = "") => {
-    const safe = /^[=+\-@\t\r]/.test(text) && Number.isNaN(+text) ? `'${text}` : text;
-    return /[",\n\r]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
+export function csvRow(cells: (string | number | null | undefined)[]): string {
+  const cell = (value: (typeof cells)[number]) => {
+    if (typeof value !== "string") return value ?? "";
+    const safe = FORMULA.test(value) ? `'${value}` : value;
+    // Some spreadsheets also split at semicolons and white space, unless the text is quoted.
+    return /[",;\s]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
   };
   return `${cells.map(cell).join(",")}\n`;
 }
 
+/** The texts that get an apostrophe, so that no spreadsheet runs them. The same as in `node/export/src/text.rs`. */
+const FORMULA = /^(?:['\t\r\n]|[\p{White_Space}\p{Cc}\uFEFF]*[=+\-@\uFF1D\uFF0B\uFF0D\uFF20])/u;
 const COLUMNS_MAX = 200;
