@@ -111,6 +111,16 @@ fn background_jobs_are_supervised() {
     }
 }
 
+/// `node/cli/output.rs` keeps control characters from terminals.
+#[test]
+fn commands_print_only_through_their_streams() {
+    for file in sources(&root().join("node/cli")).iter().filter(|file| !file.ends_with("output.rs")) {
+        let text = read_path(file).replace("().is_terminal()", "");
+        let direct = ["io::stdout()", "io::stderr()"].into_iter().find(|call| text.contains(call));
+        assert_eq!(direct, None, "{}: use output::stdout or output::stderr", file.display());
+    }
+}
+
 #[test]
 fn protocol_does_no_io() {
     let files = ["protocol/src", "protocol/base/src"].map(|path| sources(&root().join(path))).concat();

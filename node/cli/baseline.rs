@@ -16,7 +16,7 @@ use logmesh_logql::label_of;
 use self::file::{Contents, Dialect, Wanted};
 use super::client::{Client, Target};
 use super::consent::user;
-use super::output::{counted, human_count, printable, table, warn};
+use super::output::{counted, human_count, printable, stdout, table, warn};
 use super::period::Period;
 use super::query::ANSWER_TIMEOUT;
 use super::{Exit, Failure};
@@ -102,7 +102,7 @@ impl Baseline {
             Action::List { json, place } => list(&place, json)?,
             Action::Remove { name, forever, place } => remove(&place, &name, forever)?,
         };
-        writeln!(io::stdout(), "{}", text.trim_end())?;
+        writeln!(stdout(), "{}", text.trim_end())?;
         Ok(Exit::Done)
     }
 }

@@ -1,6 +1,6 @@
 //! `logmesh compare`: prints the fields in which two sets of log entries differ.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::client::{Answer, Client, Target};
 use super::consent::say;
 use super::node_names::warn_with_names;
-use super::output::{human_count, printable, table, warn};
+use super::output::{human_count, printable, stdout, table, warn};
 use super::period::{Period, now};
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, Waiting};
@@ -99,7 +99,7 @@ impl Compare {
         }
         let reply: Reply<Report> = answer.json(&client)?;
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { self.show(&reply.data) };
-        writeln!(io::stdout(), "{}", text.trim_end())?;
+        writeln!(stdout(), "{}", text.trim_end())?;
         reply.data.unmatched.iter().for_each(|name| warn(&printable(&name.to_string())));
         warn_with_names(&client, self.tenant.as_deref(), &reply.warnings);
         Ok(Exit::Done)

@@ -1,11 +1,11 @@
 //! `logmesh config`: prints and checks the settings that `logmesh run` would use.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use logmesh::config::{Loaded, reference};
 
-use super::output::warn;
+use super::output::{stdout, warn};
 use super::run::Flags;
 use super::{Exit, Failure};
 
@@ -25,7 +25,7 @@ pub(super) struct ShowConfig {
 impl ShowConfig {
     /// Prints the settings. Fails if they are not valid.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         if self.reference {
             out.write_all(reference().as_bytes())?;
             return Ok(Exit::Done);

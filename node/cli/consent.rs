@@ -9,7 +9,7 @@ use ureq::http::StatusCode;
 
 use super::Failure;
 use super::client::{Answer, Client, ClientError};
-use super::output::{human_bytes, human_count, printable, warn};
+use super::output::{human_bytes, human_count, printable, stderr, stdout, warn};
 
 /// The flags that decide whether a command goes on after it has shown its effect.
 #[derive(Clone, Copy, Debug, Args)]
@@ -154,7 +154,7 @@ pub(super) fn show_impact(Impact { scope, outcome, tenants }: &Impact) -> Vec<St
 
 /// Asks the user at the terminal. The question goes to the standard error, which a pipe does not hide.
 pub(super) fn ask(question: &str) -> io::Result<bool> {
-    let _ = write!(io::stderr(), "{question} [y/N] ");
+    let _ = write!(stderr(), "{question} [y/N] ");
     let mut reply = String::new();
     io::stdin().lock().read_line(&mut reply)?;
     Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
@@ -163,7 +163,7 @@ pub(super) fn ask(question: &str) -> io::Result<bool> {
 /// Prints text before a command has done its work. Ignores errors, because a closed pipe would end the command with
 /// success.
 pub(super) fn say(text: &str) {
-    let _ = io::stdout().lock().write_all(text.as_bytes());
+    let _ = stdout().write_all(text.as_bytes());
 }
 
 /// Maximum time to wait for an answer. A node examines logs for up to 20 seconds, and waits for its disk for up to 30.

@@ -22,7 +22,7 @@ use ureq::http::StatusCode;
 use super::client::{Answer, Client, ClientError, Target};
 use super::consent::ask;
 use super::entries::{self, Direction, Output, StreamEntries, local_time};
-use super::output::{Paint, human_count, printable, table, warn};
+use super::output::{Paint, human_count, printable, stderr, stdout, table, warn};
 use super::period::{Period, now};
 use super::query::error::located;
 use super::{Exit, Failure};
@@ -94,7 +94,7 @@ impl Delete {
             (None, None, None) if self.status => status::show(&node.status()?),
             (None, None, None) => listed(&node.deletions()?),
         };
-        write!(io::stdout().lock(), "{text}")?;
+        write!(stdout(), "{text}")?;
         Ok(Exit::Done)
     }
 
@@ -104,7 +104,7 @@ impl Delete {
         let read = match (&self.query_file, self.logql.as_deref().or(self.text.as_deref())) {
             (Some(path), _) => File::open(path).and_then(|file| file.take(INPUT_BYTES_MAX).read_to_string(&mut text)),
             (None, Some("-")) if stdin.is_terminal() => {
-                let _ = write!(io::stderr(), "{noun}: ");
+                let _ = write!(stderr(), "{noun}: ");
                 stdin.lock().read_line(&mut text)
             }
             (None, Some("-")) => stdin.take(INPUT_BYTES_MAX).read_to_string(&mut text),
@@ -132,7 +132,7 @@ impl Delete {
         if !self.show_entries(node, &range, &parameters)? {
             return Ok(Exit::Done);
         }
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         let question = if self.now { ERASE_QUESTION } else { "Delete them on all nodes?" };
         if self.dry_run || (!self.yes && !confirmed(question)?) {
             writeln!(out, "nothing was deleted")?;
@@ -159,7 +159,7 @@ impl Delete {
 
     /// Prints the number of entries that a request would delete, and some of them. Returns false if there are none.
     fn show_entries(&self, node: &Node<'_>, range: &TimeRange, request: &[(&str, &str); 3]) -> Result<bool, Failure> {
-        let (logql, mut out) = (request[0].1, io::stdout().lock());
+        let (logql, mut out) = (request[0].1, stdout().with_colours(true));
         if range.end < range.start {
             return Err(Failure::Usage("the time range is empty: --from is later than --to".to_owned()));
         }
@@ -202,7 +202,7 @@ impl Delete {
     }
 
     fn erase(&self, node: &Node<'_>, id: &str) -> Result<Exit, Failure> {
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         let Some(deletion) = node.deletions()?.into_iter().find(|deletion| deletion.request_id == id) else {
             return Err(Failure::NotDone("no deletion has this id; see `logmesh delete --list`".to_owned()));
         };

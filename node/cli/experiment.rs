@@ -3,7 +3,7 @@
 mod outcomes;
 mod show;
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use logmesh_experiment::{Report, Verdict};
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use self::outcomes::Outcomes;
 use super::client::Target;
 use super::node_names::warn_with_names;
-use super::output::{printable, warn};
+use super::output::{printable, stdout, warn};
 use super::period::Period;
 use super::query::{ANSWER_TIMEOUT, Waiting};
 use super::{Exit, Failure};
@@ -86,7 +86,7 @@ impl Experiment {
         let answer = answer.accepted(&client).map_err(Failure::of_arguments)?;
         let Reply { data: report, warnings } = answer.json(&client)?;
         let text = if self.json { String::from_utf8_lossy(&answer.body).into_owned() } else { show::report(&report) };
-        let written = writeln!(io::stdout(), "{}", text.trim_end());
+        let written = writeln!(stdout(), "{}", text.trim_end());
         report.notes.iter().for_each(|note| warn(&printable(&note.text)));
         warn_with_names(&client, self.tenant.as_deref(), &warnings);
         // A closed pipe counts as success, which must not replace a verdict.

@@ -25,7 +25,7 @@ use self::state::Manifest;
 use super::client::{Client, Target};
 use super::location::{BucketFlags, LocationParser};
 use super::node_names::warn_with_names;
-use super::output::{human_count, warn};
+use super::output::{human_count, stdout, warn};
 use super::period::Period;
 use super::query::ANSWER_TIMEOUT;
 use super::words::{Searching, is_words};
@@ -145,7 +145,7 @@ impl Export {
         let [records, files, written, unchanged] = [records, files, written, unchanged].map(human_count);
         let verdict = if manifest.complete { "complete" } else { "INCOMPLETE" };
         writeln!(
-            io::stdout(),
+            stdout(),
             "The export in {} is {verdict} from {} to {}.\nRecords: {records}. Files: {files}. Hours written: {written}, \
              unchanged: {unchanged}.",
             self.out,

@@ -1,13 +1,13 @@
 //! `logmesh forget`: declares a node lost, so that the other nodes restore the copies that it had.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
 use logmesh::api::members::FORGET_PATH;
 
 use super::client::Target;
-use super::output::printable;
+use super::output::{printable, stdout};
 use super::{Exit, Failure};
 
 /// Declares a node lost, so that the other nodes replace the copies that it had.
@@ -33,7 +33,7 @@ impl Forget {
         let mut parameters = vec![("node", self.lost.as_str())];
         parameters.extend(self.force.then_some(("force", "true")));
         let answer = client.post(FORGET_PATH, &parameters, &[], b"")?.accepted(&client)?;
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         if self.json {
             out.write_all(&answer.body)?;
             writeln!(out)?;

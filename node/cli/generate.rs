@@ -24,7 +24,7 @@ use self::load::Load;
 use self::rate::{Rate, parse_rate};
 use self::report::Report;
 use super::client::{ClientError, Credentials};
-use super::output::warn;
+use super::output::{stdout, warn};
 use super::period::{now, parse_time};
 use super::{Exit, Failure};
 
@@ -80,9 +80,9 @@ impl Generate {
     /// Prints or sends the logs.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         match (self.to.clone(), self.pushes.clone()) {
-            (Some(url), _) => self.send(&url, &mut io::stdout()),
+            (Some(url), _) => self.send(&url, &mut stdout()),
             (None, Some(directory)) => self.write_pushes(&directory),
-            (None, None) => self.print(&mut io::stdout().lock()),
+            (None, None) => self.print(&mut stdout()),
         }
     }
 

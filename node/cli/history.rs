@@ -1,6 +1,6 @@
 //! `logmesh history`: lists the latest changes of rules, limits, retention classes and mesh-wide settings.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,7 +10,7 @@ use ureq::http::StatusCode;
 
 use super::client::Target;
 use super::consent::show_difference;
-use super::output::{printable, table, warn};
+use super::output::{printable, stdout, table, warn};
 use super::{Exit, Failure};
 
 /// Lists the latest changes.
@@ -41,7 +41,7 @@ impl History {
             true => "no changes\n".to_owned(),
             false => show(&history.changes),
         };
-        io::stdout().lock().write_all(text.as_bytes())?;
+        stdout().write_all(text.as_bytes())?;
         Ok(Exit::Done)
     }
 }

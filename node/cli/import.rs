@@ -12,7 +12,7 @@ mod stages;
 mod yaml;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -22,7 +22,7 @@ use yaml_rust2::Yaml;
 use self::loki::FromLoki;
 use self::notes::Notes;
 use self::yaml::{entries, items, scalar};
-use super::output::{printable, warn};
+use super::output::{printable, stdout, warn};
 use super::{Exit, Failure};
 
 /// Prints the settings that correspond to a configuration of Promtail, or copies logs from Loki.
@@ -51,7 +51,7 @@ impl Import {
         let unreadable = |source| Failure::File { what: format!("cannot read {file}"), source };
         let bytes = logmesh::config::read_bytes(&path).map_err(unreadable)?;
         let translation = Translation::of(&bytes).map_err(|why| Failure::Usage(format!("{file} {why}")))?;
-        io::stdout().write_all(print::to_toml(&translation.settings, &translation.notes).as_bytes())?;
+        stdout().write_all(print::to_toml(&translation.settings, &translation.notes).as_bytes())?;
         translation.notes.warnings.iter().for_each(|warning| warn(&printable(warning)));
         let invalid = |error| Failure::NotDone(format!("correct the result by hand: {error}"));
         translation.settings.check(logmesh::stages::compile).map(|()| Exit::Done).map_err(invalid)

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::consent::say;
 use super::invitation::{self, Address, Channel, Host, HostFlags, JoinToken, Offer, Reply, listen, live_peers};
-use super::output::printable;
+use super::output::{printable, stdout};
 use super::{Exit, Failure};
 
 /// Lets one host join the mesh of this host.
@@ -65,7 +65,7 @@ impl Invite {
             (listen(own, self.address.as_ref(), self.port).await?, JoinToken::generate());
         let port = listener.local_addr()?.port();
         writeln!(
-            io::stdout(),
+            stdout(),
             "Run this on the new host within {}. The token works once.\n\n  sudo logmesh join {address} {}\n\n\
              Firewalls must allow port {port} (TCP) for this, and port {} (TCP and UDP) between all nodes.\n\
              Waiting; Ctrl-C cancels the token.",

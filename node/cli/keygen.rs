@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use logmesh_gossip::Secret;
 
+use super::output::stdout;
 use super::{Exit, Failure};
 
 /// Creates the secret for a new mesh (a group of connected nodes), or a certificate.
@@ -42,7 +43,7 @@ impl Keygen {
         match self.out {
             Some(path) if self.if_missing && path.exists() => Ok(()),
             Some(path) => create(&path, 0o600, &line),
-            None => Ok(io::stdout().lock().write_all(line.as_bytes())?),
+            None => Ok(stdout().write_all(line.as_bytes())?),
         }
     }
 
@@ -60,7 +61,7 @@ impl Keygen {
         std::fs::create_dir_all(&directory).map_err(|source| not_created(&directory, source))?;
         create(&key, 0o600, &pair.key)?;
         create(&cert, 0o644, &pair.cert)?;
-        let (cert, key, mut out) = (cert.display(), key.display(), io::stdout().lock());
+        let (cert, key, mut out) = (cert.display(), key.display(), stdout());
         writeln!(out, "Created {cert} and {key}, valid until {} for {}.", pair.expires, names.join(", "))?;
         writeln!(out, "Start the node with:  --tls-cert {cert} --tls-key {key}")?;
         Ok(writeln!(out, "Give clients a copy of the certificate, but not the key:  --ca {cert}")?)

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::client::{Client, Target};
 use super::node_names::warn_with_names;
-use super::output::{printable, warn};
+use super::output::{printable, stdout, warn};
 use super::period::Period;
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, get_when_ready};
@@ -45,7 +45,7 @@ impl Labels {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let Reply { data, warnings } = self.list(&client, self.name.as_deref())?;
-        let mut out = io::BufWriter::new(io::stdout().lock());
+        let mut out = io::BufWriter::new(stdout());
         data.iter().try_for_each(|text| writeln!(out, "{}", printable(text)))?;
         out.flush()?;
         match &self.name {

@@ -10,7 +10,7 @@ use logmesh::api::members::LEAVE_PATH;
 use logmesh::api::status::NodeState;
 
 use super::client::{Client, Target};
-use super::output::printable;
+use super::output::{printable, stderr, stdout};
 use super::{Exit, Failure, status};
 
 /// Removes a running node from the mesh after copying its data to the others.
@@ -35,7 +35,7 @@ impl Leave {
         } else {
             "the node is copying its data to the others; do not stop it before `logmesh status` says that it has left"
         };
-        writeln!(io::stdout().lock(), "{said}")?;
+        writeln!(stdout(), "{said}")?;
         Ok(Exit::Done)
     }
 }
@@ -52,7 +52,7 @@ fn wait_until_left(client: &Client) -> Result<(), Failure> {
             NodeState::Leaving => {
                 let progress = status::leaving_progress(&mesh);
                 if !is_terminal && progress != told {
-                    writeln!(io::stderr().lock(), "{progress}")?;
+                    writeln!(stderr(), "{progress}")?;
                 }
                 bar.set_message(progress.clone());
                 told = progress;

@@ -7,7 +7,7 @@ use logmesh::api::limits::{self, LimitValue, Override, PATH};
 
 use super::client::Target;
 use super::consent::{ANSWER_TIMEOUT, Consent, Request};
-use super::output::{printable, table, warn};
+use super::output::{printable, stdout, table, warn};
 use super::{Exit, Failure};
 
 /// Shows or changes the limits of tenants.
@@ -84,7 +84,7 @@ impl Limits {
 }
 
 fn print_all(answer: &limits::Limits, scope: &Scope) -> io::Result<()> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     let limits = answer.limits.iter().map(|LimitValue { name, value, source, meaning }| [name, value, source, meaning]);
     write!(out, "{}", columns(["NAME", "VALUE", "SOURCE", "MEANING"], limits))?;
     if scope.tenant.is_none() && !answer.overrides.is_empty() {
@@ -101,7 +101,7 @@ fn print_changed(answer: &limits::Limits, scope: &Scope, typed: &str) -> io::Res
     };
     let mut limits = answer.limits.iter().map(|limit| (printable(&limit.name), printable(&limit.value)));
     let changed = limits.find(|(name, _)| name == typed || name.ends_with(&format!(".{typed}")));
-    changed.map_or(Ok(()), |(name, value)| writeln!(io::stdout().lock(), "{name} is now {value} for {subject}"))
+    changed.map_or(Ok(()), |(name, value)| writeln!(stdout(), "{name} is now {value} for {subject}"))
 }
 
 fn columns<'a, const N: usize>(head: [&str; N], items: impl Iterator<Item = [&'a String; N]>) -> String {

@@ -1,11 +1,12 @@
 //! `logmesh completions` and `logmesh manual`: generate shell completions and manual pages from the help texts.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
 
+use super::output::stdout;
 use super::{Cli, Exit, Failure};
 
 /// Prints the completions for a shell.
@@ -28,7 +29,7 @@ impl Completions {
         // The generator panics if a write fails, so it gets a buffer.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Cli::command(), "logmesh", &mut script);
-        io::stdout().lock().write_all(&script)?;
+        stdout().write_all(&script)?;
         Ok(Exit::Done)
     }
 }

@@ -50,6 +50,51 @@ impl Paint {
     }
 }
 
+/// A standard stream. On a terminal, it replaces the control characters other than tabs and line feeds, so that no text from
+/// logs or from other users can command the terminal. A pipe or a file gets all bytes.
+pub(super) struct Stream<W> {
+    out: W,
+    is_terminal: bool,
+    has_colours: bool,
+}
+
+/// Returns the standard output.
+pub(super) fn stdout() -> Stream<io::Stdout> {
+    Stream { out: io::stdout(), is_terminal: io::stdout().is_terminal(), has_colours: false }
+}
+
+/// Returns the standard error.
+pub(super) fn stderr() -> Stream<io::Stderr> {
+    Stream { out: io::stderr(), is_terminal: io::stderr().is_terminal(), has_colours: false }
+}
+
+impl<W> Stream<W> {
+    /// Lets the sequences of [`Paint`] pass. Foreign text should then be [`printable`], or it can have colours, too.
+    pub(super) fn with_colours(self, has_colours: bool) -> Self {
+        Self { has_colours, ..self }
+    }
+}
+
+impl<W: Write> Write for Stream<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if !self.is_terminal {
+            return self.out.write(bytes);
+        }
+        let text = String::from_utf8_lossy(bytes);
+        let is_colour = |at: usize| {
+            let code = text[at..].strip_prefix("\x1b[").filter(|_| self.has_colours);
+            code.is_some_and(|code| code.trim_start_matches(|c: char| c.is_ascii_digit()).starts_with('m'))
+        };
+        let passes = |at, c: char| !c.is_control() || matches!(c, '\t' | '\n') || is_colour(at);
+        let shown = text.char_indices().map(|(at, c)| if passes(at, c) { c } else { char::REPLACEMENT_CHARACTER });
+        self.out.write_all(shown.collect::<String>().as_bytes()).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
 fn colours_wanted() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
@@ -71,13 +116,17 @@ pub(super) fn complain(error: &dyn Error) {
     if text.contains("No space left on device") {
         text.push_str(". The disk is full: free some space");
     }
-    let _ = writeln!(io::stderr(), "{label} {text}");
+    tell(&label, &text);
 }
 
 /// Prints a warning to the standard error.
 pub(super) fn warn(text: &str) {
-    let label = Paint::stderr().paint(Colour::Yellow, "warning:");
-    let _ = writeln!(io::stderr(), "{label} {text}");
+    tell(&Paint::stderr().paint(Colour::Yellow, "warning:"), text);
+}
+
+fn tell(label: &str, text: &str) {
+    let mut locked = io::stderr().lock();
+    let _ = write!(locked, "{label} ").and_then(|()| writeln!(stderr(), "{text}"));
 }
 
 /// Returns a bar that shows how many of `whole` bytes are done. Without a terminal, it is invisible.

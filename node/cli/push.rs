@@ -23,7 +23,7 @@ use self::sending::{Sending, Tally, sentence};
 use self::times::now_nanos;
 use super::client::{Credentials, DEFAULT_URL, Target};
 use super::entries::local_time;
-use super::output::{human_bytes, human_count, human_duration, printable, progress_bar, warn};
+use super::output::{human_bytes, human_count, human_duration, printable, progress_bar, stdout, warn};
 use super::{Exit, Failure};
 
 /// Sends the lines of files to a node.
@@ -92,7 +92,7 @@ struct Joining(Option<Multiline>);
 impl Push {
     /// Sends everything and prints the result.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        self.run_to(&mut io::stdout())
+        self.run_to(&mut stdout())
     }
 
     fn run_to(self, out: &mut impl Write) -> Result<Exit, Failure> {

@@ -24,7 +24,7 @@ use self::replies::{Found, Replies, Reply, Request, Route, Summary};
 use super::client::{Client, ClientError, Target};
 use super::entries::{self, Direction, Output};
 use super::node_names::{NodeNames, warn_with_names};
-use super::output::{Colour, Paint, human_bytes, human_count, human_duration, warn};
+use super::output::{Colour, Paint, human_bytes, human_count, human_duration, stderr, stdout, warn};
 use super::period::{Period, now};
 use super::samples;
 use super::tail::Follow;
@@ -121,7 +121,7 @@ impl Query {
         }
         if self.explain {
             let names = NodeNames::of(&client, tenant.as_deref());
-            write!(io::stderr(), "{}", explain::show(last.data.stats.explain.as_ref(), &names))?;
+            write!(stderr(), "{}", explain::show(last.data.stats.explain.as_ref(), &names))?;
         } else {
             tell_work(took, &last.data.stats.summary);
         }
@@ -188,7 +188,8 @@ impl Query {
                 }
             }
             if !self.strict || reply.state.done {
-                let (mut out, text) = (io::stdout().lock(), std::mem::take(&mut text));
+                let (mut out, text) =
+                    (stdout().with_colours(self.output == Output::Default && !self.json), std::mem::take(&mut text));
                 waiting.suspend(|| out.write_all(&text).and_then(|()| out.flush()))?;
             }
             count += reply.data.found.len();
@@ -312,7 +313,7 @@ fn tell_work(took: Duration, summary: &Summary) {
     }
     let (bytes, lines) = (human_bytes(summary.total_bytes_processed), human_count(summary.total_lines_processed));
     let text = format!("{bytes} in {lines} lines scanned in {}", human_duration(took));
-    let _ = writeln!(io::stderr(), "{}", Paint::stderr().paint(Colour::Dim, &text));
+    let _ = writeln!(stderr().with_colours(true), "{}", Paint::stderr().paint(Colour::Dim, &text));
 }
 
 const EXAMPLES: &str = "\

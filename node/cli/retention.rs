@@ -10,7 +10,7 @@ use logmesh::api::retention::{
 
 use super::client::{Client, Target};
 use super::consent::{self, ANSWER_TIMEOUT, Consent, Request};
-use super::output::{human_bytes, human_duration, printable, table};
+use super::output::{human_bytes, human_duration, printable, stdout, table};
 use super::{Exit, Failure};
 
 /// Manages retention classes.
@@ -95,7 +95,7 @@ impl Retention {
             }
         };
         if let Some(answer) = answer {
-            print(&answer.json(&client)?, &mut io::stdout().lock())?;
+            print(&answer.json(&client)?, &mut stdout())?;
         }
         Ok(Exit::Done)
     }

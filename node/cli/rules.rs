@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::client::Target;
 use super::consent::{ANSWER_TIMEOUT, Consent, Request};
-use super::output::{printable, table, warn};
+use super::output::{printable, stderr, stdout, table, warn};
 use super::push::parse_label;
 use super::{Exit, Failure};
 
@@ -131,7 +131,7 @@ fn add(target: &Target, consent: Consent, name: &str, definition: &Definition) -
     if consent.submit(&client, Request::Post(PATH, &parameters(name, &rule)))?.is_none() {
         return Ok(());
     }
-    Ok(writeln!(io::stdout().lock(), "rule {name} applies to new records; the other nodes follow within seconds")?)
+    Ok(writeln!(stdout(), "rule {name} applies to new records; the other nodes follow within seconds")?)
 }
 
 fn list(target: &Target) -> Result<(), Failure> {
@@ -141,14 +141,14 @@ fn list(target: &Target) -> Result<(), Failure> {
         let cells = FIELDS.map(|field| printable(rule[field].as_str().unwrap_or("-")));
         rows.push([printable(&name), records.to_string()].into_iter().chain(cells).collect());
     }
-    Ok(write!(io::stdout().lock(), "{}", table(&rows))?)
+    Ok(write!(stdout(), "{}", table(&rows))?)
 }
 
 fn remove(target: &Target, consent: Consent, name: &str) -> Result<(), Failure> {
     if consent.submit(&target.client(ANSWER_TIMEOUT)?, Request::Delete(PATH, &[("name", name)]))?.is_none() {
         return Ok(());
     }
-    Ok(writeln!(io::stdout().lock(), "rule {name} is removed; the other nodes follow within seconds")?)
+    Ok(writeln!(stdout(), "rule {name} is removed; the other nodes follow within seconds")?)
 }
 
 fn fetch(target: &Target) -> Result<Vec<ListedRule>, Failure> {
@@ -193,7 +193,7 @@ fn try_lines(
     lines: impl Iterator<Item = io::Result<Vec<u8>>>,
 ) -> io::Result<()> {
     let (labels, rules) = filter.stream(sent);
-    let (mut out, mut notes, mut total) = (io::stdout().lock(), io::stderr().lock(), 0_u64);
+    let (mut out, mut notes, mut total) = (stdout(), stderr(), 0_u64);
     if labels != *sent {
         writeln!(notes, "the labels become {labels}")?;
     }

@@ -132,7 +132,8 @@ fn start_log(config: &Config) -> Result<(), Failure> {
         let (origin, why) = (config.own.log.clone(), error.to_string());
         Failure::Config(ConfigError::Invalid { key: "node.log", origin, why })
     })?;
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let log =
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| super::output::stderr().with_colours(true));
     match config.own.log_format {
         LogFormat::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),
         LogFormat::Json => log.json().init(),

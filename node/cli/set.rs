@@ -1,13 +1,13 @@
 //! `logmesh set`: changes a mesh-wide setting on all nodes while they run.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use logmesh::api::settings;
 
 use super::client::Target;
 use super::consent::{ANSWER_TIMEOUT, Consent, Request};
-use super::output::printable;
+use super::output::{printable, stdout};
 use super::{Exit, Failure};
 
 /// Changes a mesh-wide setting on all nodes while they run.
@@ -34,7 +34,7 @@ impl Set {
         }
         let (name, value) = (printable(&self.name), printable(&self.value));
         writeln!(
-            io::stdout().lock(),
+            stdout(),
             "{name} is {value} now; the other nodes follow within seconds, and those that are away when they return"
         )?;
         Ok(Exit::Done)

@@ -9,7 +9,7 @@ mod problems;
 mod rules;
 mod times;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use logmesh::api::problems::short;
 use logmesh::api::status::{self, Member, MemberState, Repair, SegmentTotals, Status as Mesh};
 
 use super::client::{Answer, Client, ClientError, Target};
-use super::output::{Colour, Paint, human_bytes, human_count, human_duration, printable, table, warn};
+use super::output::{Colour, Paint, human_bytes, human_count, human_duration, printable, stdout, table, warn};
 use super::{Exit, Failure};
 
 /// Shows the nodes of the mesh and any problems, as one node sees them.
@@ -47,7 +47,7 @@ impl Status {
             thread::sleep(CHECK_PAUSE);
             (mesh, answer) = ask(&client)?;
         }
-        let mut out = io::stdout().lock();
+        let mut out = stdout().with_colours(!self.json);
         let problems = problems::problems(&mesh);
         if self.json {
             out.write_all(&answer.body)?;

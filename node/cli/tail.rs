@@ -16,7 +16,7 @@ use self::position::Position;
 use super::client::{Client, ClientError, Target, WebSocket};
 use super::entries::{self, Direction, Output, StreamEntries};
 use super::node_names::NodeNames;
-use super::output::{Paint, human_count, warn};
+use super::output::{Paint, human_count, stdout, warn};
 use super::query::ANSWER_TIMEOUT;
 use super::query::error::located;
 use super::words::{Searching, is_words};
@@ -145,7 +145,7 @@ impl Follow<'_> {
 
     /// Prints entries until the connection is lost. Returns the reason.
     fn show(&self, client: &Client, socket: &mut WebSocket, position: &mut Position) -> Result<String, Failure> {
-        let mut out = io::BufWriter::new(io::stdout().lock());
+        let mut out = io::BufWriter::new(stdout().with_colours(self.output == Output::Default));
         let mut warned = Vec::new();
         loop {
             let text = match socket.read() {

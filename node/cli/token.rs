@@ -1,6 +1,6 @@
 //! `logmesh token`: creates, lists and revokes the tokens of clients.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use logmesh::api::tokens::{Grant, NewToken, PATH};
 
 use super::client::Target;
-use super::output::{printable, table};
+use super::output::{printable, stderr, stdout, table};
 use super::{Exit, Failure};
 
 /// Creates, lists and revokes tokens.
@@ -89,9 +89,9 @@ impl Create {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         let answer = client.post(PATH, &parameters, &[], b"")?.accepted(&client).map_err(Failure::of_arguments)?;
         let created: NewToken = answer.json(&client)?;
-        writeln!(io::stdout().lock(), "{}", printable(&created.token))?;
+        writeln!(stdout(), "{}", printable(&created.token))?;
         let expires = printable(&expiry(&created.grant));
-        writeln!(io::stderr().lock(), "Save this token now; it cannot be shown again. It expires on {expires}.")?;
+        writeln!(stderr(), "Save this token now; it cannot be shown again. It expires on {expires}.")?;
         Ok(Exit::Done)
     }
 }
@@ -103,7 +103,7 @@ impl Revoke {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         client.delete(PATH, &[("id", id)], &[])?.accepted(&client)?;
         let note = "a node that is away accepts it until it reaches another node";
-        writeln!(io::stdout().lock(), "token {} is revoked; {note}", printable(id))?;
+        writeln!(stdout(), "token {} is revoked; {note}", printable(id))?;
         Ok(Exit::Done)
     }
 }
@@ -113,7 +113,7 @@ fn list(target: &Target) -> Result<Exit, Failure> {
     let tokens: Vec<Grant> = client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?;
     let mut rows = vec![["ID", "NAME", "RIGHTS", "TENANTS", "EXPIRES", "SELECTOR"].map(str::to_owned).to_vec()];
     rows.extend(tokens.into_iter().map(row));
-    write!(io::stdout().lock(), "{}", table(&rows))?;
+    write!(stdout(), "{}", table(&rows))?;
     Ok(Exit::Done)
 }
 

@@ -1,6 +1,6 @@
 //! `logmesh top`: lists the most frequent values of a label, of metadata or of a field in the lines.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use logmesh::api::slices::SliceState;
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::client::{Client, Target};
 use super::labels::label_name;
 use super::node_names::warn_with_names;
-use super::output::{Colour, Paint, human_count, printable, table, warn};
+use super::output::{Colour, Paint, human_count, printable, stdout, table, warn};
 use super::period::Period;
 use super::query::error::located;
 use super::query::{ANSWER_TIMEOUT, Waiting};
@@ -79,7 +79,7 @@ impl Top {
         let is_refused = self.strict && !reply.state.complete;
         if !is_refused {
             let text = if self.json { serde_json::json!(reply.data).to_string() } else { self.show(&reply.data) };
-            write!(io::stdout(), "{text}{}", if self.json { "\n" } else { "" })?;
+            write!(stdout().with_colours(!self.json), "{text}{}", if self.json { "\n" } else { "" })?;
         }
         if reply.data.values.is_empty() && !is_refused {
             let why = self.is_words().then(|| searching.why(&self.typed).ok()).flatten().filter(|why| !why.is_empty());

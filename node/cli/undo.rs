@@ -1,6 +1,6 @@
 //! `logmesh undo`: takes back the last change of a rule, a limit, a retention class or a mesh-wide setting.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use logmesh::api::changes::UNDO_PATH;
@@ -8,7 +8,7 @@ use logmesh::api::changes::UNDO_PATH;
 use super::client::Target;
 use super::consent::{self, ANSWER_TIMEOUT, Consent, Request, say};
 use super::history::{no_history, time_of};
-use super::output::printable;
+use super::output::{printable, stdout};
 use super::{Exit, Failure};
 
 /// Takes the last change back.
@@ -33,7 +33,7 @@ impl Undo {
         if self.consent.is_given(Some("Undo this change on all nodes?"))? {
             // With the id, a change that arrives during the question is not undone in its place.
             Request::Post(UNDO_PATH, &[("id", &last.id)]).send(&client)?;
-            writeln!(io::stdout().lock(), "the change of {subject} is undone; the other nodes follow within seconds")?;
+            writeln!(stdout(), "the change of {subject} is undone; the other nodes follow within seconds")?;
         }
         Ok(Exit::Done)
     }

@@ -8,7 +8,7 @@ use logmesh_logql::parse;
 
 use super::Failure;
 use super::client::{Client, ClientError};
-use super::output::{Colour, Paint, human_count, printable, warn};
+use super::output::{Colour, Paint, human_count, printable, stderr, warn};
 use super::query::error::located;
 use super::query::get_when_ready;
 
@@ -50,7 +50,7 @@ impl Searching<'_> {
     pub(super) fn translate_aloud(&self, words: &str) -> Result<String, Failure> {
         let logql = self.translate(words, "")?;
         if io::stderr().is_terminal() {
-            writeln!(io::stderr(), "{}", Paint::stderr().paint(Colour::Dim, &printable(&logql)))?;
+            writeln!(stderr().with_colours(true), "{}", Paint::stderr().paint(Colour::Dim, &printable(&logql)))?;
         }
         Ok(logql)
     }

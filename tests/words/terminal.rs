@@ -55,6 +55,35 @@ fn commands_take_words_and_keep_logql() {
 }
 
 #[test]
+fn no_text_commands_a_terminal_and_pipes_get_all_bytes() {
+    let _turn = Weight::Light.turn();
+    let (mesh, text) = (Mesh::start(1, &[]), "a\x1b]0;title\x07\x1b[31m\u{9b}2J\x08b");
+    let (client, line) = (mesh.client(0), format!("{text}\n\tat main"));
+    push(&client, "odd", &[json!([line, { "note": text }])]);
+    let rule = json!({ "alert": "A", "expr": "vector(1)", "annotations": { "note": text } });
+    let group = json!({ "name": "g", "rules": [rule] }).to_string().replace('\u{9b}', "\\u009b");
+    assert_eq!(client.post("/loki/api/v1/rules/n", &[], group.as_bytes()).unwrap().status, 202);
+    let on_terminal = |words: &str| {
+        let command = format!("{} {words} --node {}", binary().display(), client.url(""));
+        let mut script = Command::new("script");
+        let output = script.args(["--quiet", "--command", &command, "/dev/null"]).env_remove("NO_COLOR").output();
+        String::from_utf8(output.unwrap().stdout).unwrap().replace("\r\n", "\n")
+    };
+    let query = "query '{service_name=`odd`}'";
+    for flags in ["--output raw", "--output jsonl", "--json"] {
+        let shown = on_terminal(&format!("{query} {flags}"));
+        assert!(shown.contains("title") && !shown.contains(['\x07', '\x08', '\u{9b}']), "{flags}: {shown:?}");
+        assert!(!shown.contains("\x1b[31m") && (flags != "--output raw" || shown.contains("b\n\tat")), "{shown:?}");
+    }
+    for words in ["top note --json", "alerts list --json"] {
+        let shown = on_terminal(words);
+        assert!(shown.contains("title") && !shown.contains('\u{9b}'), "{words}: {shown:?}");
+    }
+    assert!(on_terminal(query).contains("\x1b[34m{"), "the command's own colours stay");
+    assert_eq!(run(&mesh, &["query", "{service_name=`odd`}", "--output", "raw"]).1, line + "\n");
+}
+
+#[test]
 fn pages_lose_and_double_nothing_at_equal_times() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[("LOGMESH_QUERY_ENTRIES_MAX", "10")]);

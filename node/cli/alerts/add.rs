@@ -1,6 +1,6 @@
 //! `logmesh alerts add`: writes a common kind of rule, and saves it as a group of its own.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
@@ -10,7 +10,7 @@ use logmesh::read_rule_file;
 use logmesh_logql::{Expr, parse};
 use serde_json::{Value, json};
 
-use super::super::output::{printable, warn};
+use super::super::output::{printable, stdout, warn};
 use super::super::query::ANSWER_TIMEOUT;
 use super::super::words::{Searching, is_words};
 use super::super::{Exit, Failure};
@@ -93,7 +93,7 @@ impl Add {
         let query = if is_words(&self.query) { searching.translate_aloud(&self.query)? } else { self.query.clone() };
         let group = self.group(&query).map_err(|why| Failure::Usage(printable(&why)))?;
         if self.print {
-            write!(io::stdout(), "{}", to_yaml(&[("groups", vec![&group])].into()))?;
+            write!(stdout(), "{}", to_yaml(&[("groups", vec![&group])].into()))?;
             return Ok(Exit::Done);
         }
         self.warn_of_no_lines(&ruler, &query);
@@ -110,7 +110,7 @@ impl Add {
         }
         answer.accepted(client)?;
         writeln!(
-            io::stdout(),
+            stdout(),
             "saved {name} in the namespace {NAMESPACE}; `logmesh alerts test` shows when it would have fired"
         )?;
         Ok(Exit::Done)

@@ -10,7 +10,7 @@ use logmesh::api::alerts::groups::GroupSpec;
 use logmesh::{Namespaced, RuleError, RuleErrors, read_rule_file};
 
 use super::place::{Place, Ruler, path_of, undelivered};
-use crate::output::{counted, printable, warn};
+use crate::output::{counted, printable, stderr, stdout, warn};
 use crate::{Exit, Failure};
 
 /// Checks rule files.
@@ -48,7 +48,7 @@ impl Files {
                 warn(&format!("{} has no group of rules", path.display()));
                 continue;
             }
-            writeln!(io::stdout(), "{}: {} valid", printable(&path.to_string_lossy()), describe(own))?;
+            writeln!(stdout(), "{}: {} valid", printable(&path.to_string_lossy()), describe(own))?;
         }
         Ok(Exit::Done)
     }
@@ -75,7 +75,7 @@ impl Files {
                 }
             }
         }
-        mistakes.iter().try_for_each(|mistake| writeln!(io::stderr(), "{}", printable(mistake)))?;
+        mistakes.iter().try_for_each(|mistake| writeln!(stderr(), "{}", printable(mistake)))?;
         match mistakes.len() {
             0 => Ok(groups),
             count => Err(Failure::NotDone(format!("found {}{consequence}", counted(count, "mistake")))),
@@ -96,7 +96,7 @@ impl Load {
             let answer = ruler.client.post(&path_of(namespace, None), &[], &headers, group.to_yaml().as_bytes())?;
             answer.accepted(&ruler.client)?;
             let rules = counted(group.rules.len(), "rule");
-            writeln!(io::stdout(), "loaded the group {name:?} with {rules} into the namespace {namespace:?}")?;
+            writeln!(stdout(), "loaded the group {name:?} with {rules} into the namespace {namespace:?}")?;
         }
         // A token without the right to read can load rules, but cannot see other groups or receivers.
         match others(&ruler, &groups) {
@@ -121,7 +121,7 @@ fn others(ruler: &Ruler, loaded: &Groups) -> Result<Vec<(String, String)>, Failu
 fn leave_or_remove(ruler: &Ruler, namespace: &str, name: &str, prunes: bool) -> Result<(), Failure> {
     if prunes {
         ruler.client.delete(&path_of(namespace, Some(name)), &[], &ruler.headers())?.accepted(&ruler.client)?;
-        writeln!(io::stdout(), "removed the group {name:?} from the namespace {namespace:?}")?;
+        writeln!(stdout(), "removed the group {name:?} from the namespace {namespace:?}")?;
     } else {
         warn(&format!(
             "the namespace {namespace:?} also has the group {name:?}, which keeps running; --prune removes it"

@@ -1,6 +1,6 @@
 //! `logmesh alerts list`: shows the rules, their alerts, and whether these reach a receiver.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use logmesh_logql::parse_selector;
 use logmesh_protocol::record::Labels;
 
 use super::place::{Place, undelivered};
-use crate::output::{counted, human_duration, printable, table, warn};
+use crate::output::{counted, human_duration, printable, stdout, table, warn};
 use crate::{Exit, Failure};
 
 /// Lists rules and alerts.
@@ -33,19 +33,19 @@ impl List {
         let (ruler, with_mesh) = (self.place.connect()?, [("mesh", "true")]);
         if self.json || self.yaml {
             let answer = if self.json { ruler.get(RULES_PATH, &with_mesh)? } else { ruler.get(GROUPS_PATH, &[])? };
-            writeln!(io::stdout(), "{}", String::from_utf8_lossy(&answer.body).trim_end())?;
+            writeln!(stdout(), "{}", String::from_utf8_lossy(&answer.body).trim_end())?;
             return Ok(Exit::Done);
         }
         let (groups, delivery) = (ruler.groups(&with_mesh)?, ruler.delivery()?);
         if groups.is_empty() {
-            writeln!(io::stdout(), "0 rules loaded; add some with `logmesh alerts load FILE`, or on the page")?;
+            writeln!(stdout(), "0 rules loaded; add some with `logmesh alerts load FILE`, or on the page")?;
             return Ok(Exit::Done);
         }
         let silences: Vec<Silence> = ruler.get(silences::PATH, &[])?.json(&ruler.client)?;
         let summary = summary(&groups, &delivery) + &silences.iter().map(show_silence).collect::<String>();
         let sections = [rule_table(&groups), alert_table(&groups, &silences), errors(&groups), summary];
         let sections: Vec<_> = sections.into_iter().filter(|section| !section.is_empty()).collect();
-        write!(io::stdout(), "{}", sections.join("\n"))?;
+        write!(stdout(), "{}", sections.join("\n"))?;
         undelivered(&delivery).into_iter().for_each(warn);
         Ok(Exit::Done)
     }

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use logmesh::api::alerts::receivers::{Kind, ListedReceiver, NewReceiver, PATH};
 
 use crate::client::Target;
-use crate::output::{printable, table};
+use crate::output::{printable, stdout, table};
 use crate::{Exit, Failure};
 
 /// Manages receivers.
@@ -131,7 +131,7 @@ impl Add {
         let answer = client.post(PATH, &replace, &[("content-type", "application/json")], &body)?;
         let added: ListedReceiver = answer.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
         let name = printable(&added.name);
-        writeln!(io::stdout().lock(), "receiver {name} is added; `logmesh alerts trial {name}` tries it")?;
+        writeln!(stdout(), "receiver {name} is added; `logmesh alerts trial {name}` tries it")?;
         Ok(Exit::Done)
     }
 }
@@ -153,7 +153,7 @@ impl Remove {
     fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
         client.delete(PATH, &[("name", &self.name)], &[])?.accepted(&client).map_err(Failure::of_arguments)?;
-        writeln!(io::stdout().lock(), "receiver {} is removed", printable(&self.name))?;
+        writeln!(stdout(), "receiver {} is removed", printable(&self.name))?;
         Ok(Exit::Done)
     }
 }
@@ -163,7 +163,7 @@ fn list(target: &Target) -> Result<Exit, Failure> {
     let receivers: Vec<ListedReceiver> = client.get(PATH, &[], &[])?.accepted(&client)?.json(&client)?;
     let mut rows = vec![["NAME", "KIND", "HOST", "TENANTS", "MATCH", "REPEAT", "STATE"].map(str::to_owned).to_vec()];
     rows.extend(receivers.into_iter().map(row));
-    write!(io::stdout().lock(), "{}", table(&rows))?;
+    write!(stdout(), "{}", table(&rows))?;
     Ok(Exit::Done)
 }
 

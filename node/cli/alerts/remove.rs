@@ -1,6 +1,6 @@
 //! `logmesh alerts remove`: removes a namespace, a group or a rule.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use logmesh::api::alerts::states::GroupStatus;
@@ -8,7 +8,7 @@ use logmesh::api::alerts::states::GroupStatus;
 use super::place::{Place, path_of};
 use crate::client::ClientError;
 use crate::consent::Consent;
-use crate::output::{counted, printable};
+use crate::output::{counted, printable, stdout};
 use crate::{Exit, Failure};
 
 /// Removes rules.
@@ -50,7 +50,7 @@ impl Remove {
             Err(failure) => return Err(failure),
         };
         if !consent.is_given(Some(&format!("Remove {what}, on all nodes?")))? {
-            writeln!(io::stdout(), "would remove {what}")?;
+            writeln!(stdout(), "would remove {what}")?;
             return Ok(Exit::Done);
         }
         let parameters = Vec::from_iter(rule.as_deref().map(|rule| ("rule", rule)));
@@ -59,7 +59,7 @@ impl Remove {
             let answer = ruler.client.delete(&path_of(&namespace, group.as_deref()), &parameters, &ruler.headers())?;
             answer.accepted(&ruler.client)?;
         }
-        writeln!(io::stdout(), "removed {what}")?;
+        writeln!(stdout(), "removed {what}")?;
         Ok(Exit::Done)
     }
 }

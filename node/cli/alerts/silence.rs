@@ -1,6 +1,6 @@
 //! `logmesh alerts silence`: adds, lists and removes silences.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -11,7 +11,7 @@ use logmesh_logql::parse_selector;
 
 use super::place::Ruler;
 use crate::client::{Client, Target};
-use crate::output::{printable, table, warn};
+use crate::output::{printable, stdout, table, warn};
 use crate::{Exit, Failure};
 
 /// Manages silences.
@@ -84,7 +84,7 @@ impl Add {
         let answer = client.post(PATH, &[], &headers, &body)?.accepted(&client).map_err(Failure::of_arguments)?;
         let silences::Silence { id, matchers, until, .. } = answer.json(&client)?;
         let said = format!("silence {id} covers {matchers} until {}", show_time(&until));
-        writeln!(io::stdout().lock(), "{}", printable(&said))?;
+        writeln!(stdout(), "{}", printable(&said))?;
         // The silence is in force even if this fails, as it does for a token that cannot read.
         let delivery = client.get(DELIVERY_PATH, &[], &headers).and_then(|answer| answer.json::<Delivery>(&client));
         for receiver in delivery.unwrap_or_default().receivers.iter().filter(|one| one.kind == Kind::Alertmanager) {
@@ -112,7 +112,7 @@ impl Remove {
     fn run(self) -> Result<Exit, Failure> {
         let (client, headers) = self.place.connect()?;
         client.delete(PATH, &[("id", &self.id)], &headers)?.accepted(&client)?;
-        writeln!(io::stdout().lock(), "silence {} has ended", printable(&self.id))?;
+        writeln!(stdout(), "silence {} has ended", printable(&self.id))?;
         Ok(Exit::Done)
     }
 }
@@ -133,7 +133,7 @@ impl Place {
             let cells = [id, tenant, matchers, show_time(&until), author.unwrap_or("-".to_owned()), comment];
             rows.push(cells.iter().map(|cell| printable(cell)).collect());
         }
-        write!(io::stdout().lock(), "{}", table(&rows))?;
+        write!(stdout(), "{}", table(&rows))?;
         Ok(Exit::Done)
     }
 }

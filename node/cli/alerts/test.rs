@@ -1,6 +1,6 @@
 //! `logmesh alerts test`: shows when rules would have fired.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use logmesh::config::{parse_duration, show_duration};
 use logmesh::{read_rule_file, read_saved_rules};
 
 use super::super::node_names::warn_with_names;
-use super::super::output::{human_count, human_duration, printable, table, warn};
+use super::super::output::{human_count, human_duration, printable, stdout, table, warn};
 use super::super::query::{ANSWER_TIMEOUT, Waiting};
 use super::super::{Exit, Failure};
 use super::files::read_bytes;
@@ -96,7 +96,7 @@ impl Past {
             let Preview { rules, interval, completeness, .. } = answer.json(client)?;
             let shown: Vec<String> = rules.iter().map(|rule| show(rule, &since)).collect();
             let text = if json { String::from_utf8_lossy(&answer.body).into_owned() } else { shown.join("\n") };
-            writeln!(io::stdout(), "{}", text.trim_end())?;
+            writeln!(stdout(), "{}", text.trim_end())?;
             for rule in rules {
                 if rule.step > interval {
                     let [step, interval] = [rule.step, interval].map(|time| show_duration(seconds(time)));

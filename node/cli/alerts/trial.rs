@@ -1,13 +1,13 @@
 //! `logmesh alerts trial`: sends a trial to receivers, and shows what each has answered.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
 use logmesh::api::alerts::receivers::{self, TRIAL_PATH};
 
 use crate::client::Target;
-use crate::output::{printable, table};
+use crate::output::{printable, stdout, table};
 use crate::{Exit, Failure};
 
 /// Sends a trial.
@@ -28,7 +28,7 @@ impl Trial {
         let trials: Vec<receivers::Trial> = answer.accepted(&client).map_err(Failure::of_arguments)?.json(&client)?;
         let mut rows = vec![["NAME", "KIND", "TRIAL", "RESULT"].map(str::to_owned).to_vec()];
         rows.extend(trials.iter().map(row));
-        write!(io::stdout().lock(), "{}", table(&rows))?;
+        write!(stdout(), "{}", table(&rows))?;
         Ok(if trials.iter().all(|trial| trial.delivered) { Exit::Done } else { Exit::Failed })
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 
-use crate::output::{human_bytes, warn};
+use crate::output::{human_bytes, stderr, warn};
 
 /// Passes the jobs to `work` in order, [`WORKERS`] at a time. Starts no job after an error, and returns the first one.
 pub(crate) fn in_parallel<J: Send, E: Send>(
@@ -71,7 +71,7 @@ impl Progress {
         let message = format!("{} at {}/s", human_bytes(state.bytes), human_bytes(speed));
         if self.writes_lines && self.began.elapsed() >= LINE_EVERY * (state.lines + 1) {
             state.lines = (self.began.elapsed().as_secs() / LINE_EVERY.as_secs()) as u32;
-            let _ = writeln!(io::stderr(), "{} %, {message}", (state.done * 100 / state.whole.max(1)).min(100));
+            let _ = writeln!(stderr(), "{} %, {message}", (state.done * 100 / state.whole.max(1)).min(100));
         }
         self.bar.set_position(state.done);
         self.bar.set_message(message);

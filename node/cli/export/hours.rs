@@ -13,7 +13,7 @@ use super::destination::{Destination, HourNames};
 use super::source::{Page, Source, Values, Wanted, groups, part_of, rfc3339};
 use super::state::{HourState, Manifest};
 use crate::Failure;
-use crate::output::{human_bytes, human_count};
+use crate::output::{human_bytes, human_count, stderr};
 
 /// One run of an export.
 pub(super) struct Exporter<'a> {
@@ -175,7 +175,7 @@ impl<'a> Exporter<'a> {
         self.totals.written += 1;
         let state = self.save(task, state)?;
         if !io::stderr().is_terminal() {
-            _ = writeln!(io::stderr(), "{}: records: {}, files: {}", task.names.file(0), state.records, state.files);
+            _ = writeln!(stderr(), "{}: records: {}, files: {}", task.names.file(0), state.records, state.files);
         }
         Ok(state)
     }

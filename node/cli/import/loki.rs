@@ -11,7 +11,7 @@ mod pages;
 mod reader;
 mod state;
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use self::copy::Copier;
 use self::reader::{Reader, Server, Span, show_time};
 use self::state::{Progress, StateFile};
 use crate::client::{Client, Target};
-use crate::output::{human_count, warn};
+use crate::output::{human_count, stderr, stdout, warn};
 use crate::period::{now, parse_time};
 use crate::{Exit, Failure};
 
@@ -99,7 +99,7 @@ impl FromLoki {
             let what = job.describe();
             if self.dry_run {
                 let count = job.source.count(&job.progress.queries, job.progress.range)?;
-                writeln!(io::stdout(), "Loki has {} entries {what}. Nothing was copied.", human_count(count))?;
+                writeln!(stdout(), "Loki has {} entries {what}. Nothing was copied.", human_count(count))?;
             } else if !self.copy(job, query.as_ref()).inspect_err(|_| warn("the same command continues from here"))? {
                 exit = Exit::Failed;
             }
@@ -148,11 +148,11 @@ impl FromLoki {
     /// Copies what is left, and compares the counts. Returns whether the mesh has all entries.
     fn copy(&self, job: &mut Job, query: Option<&LogExpr>) -> Result<bool, Failure> {
         let verb = if job.progress.is_begun() { "Continuing to copy" } else { "Copying" };
-        let _ = writeln!(io::stderr(), "{verb} the entries {}.", job.describe());
+        let _ = writeln!(stderr(), "{verb} the entries {}.", job.describe());
         let copier =
             Copier { mesh: &job.mesh, file: &job.file, allows_loss: self.allow_loss, retry_for: self.retry_for };
         copier.run(job.source.clone(), &mut job.progress)?;
-        let _ = writeln!(io::stderr(), "Comparing the counts.");
+        let _ = writeln!(stderr(), "Comparing the counts.");
         let ours = job.target.queries(query.map(ToString::to_string), job.progress.range)?;
         let mut days = Vec::new();
         for span in job.progress.range.days() {
@@ -160,8 +160,8 @@ impl FromLoki {
             days.push(counts::Day { span, loki, mesh });
         }
         let report = counts::report(&job.progress.tally, &days);
-        writeln!(io::stdout(), "Copied {} entries {}.", human_count(job.progress.tally.stored), job.describe())?;
-        report.lines.iter().try_for_each(|line| writeln!(io::stdout(), "{line}"))?;
+        writeln!(stdout(), "Copied {} entries {}.", human_count(job.progress.tally.stored), job.describe())?;
+        report.lines.iter().try_for_each(|line| writeln!(stdout(), "{line}"))?;
         Ok(report.is_complete)
     }
 

@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use super::files;
 use crate::client::{Client, ClientError, Target};
 use crate::consent::say;
-use crate::output::printable;
+use crate::output::{printable, stdout};
 use crate::{Exit, Failure};
 
 /// The flags that find the installation.
@@ -165,7 +165,7 @@ impl Host {
     /// Restarts the service if its configuration has changed, and waits until its node sees the other one. Without a
     /// service, tells the user what to do.
     pub(crate) fn meet(&self, name: &str, address: SocketAddr) -> Result<Exit, Failure> {
-        let (mut out, name) = (io::stdout().lock(), printable(name));
+        let (mut out, name) = (stdout(), printable(name));
         if !self.is_service() {
             if !self.changes.is_empty() {
                 writeln!(out, "Now start or restart the node: logmesh run --config {}", self.path.display())?;

@@ -16,7 +16,7 @@ use super::reader::{Reader, show_time};
 use super::state::{Progress, StateFile, Tally};
 use crate::Failure;
 use crate::loki_push::{self, Rejections, StreamBody};
-use crate::output::{human_count, warn};
+use crate::output::{human_count, stderr, warn};
 use crate::retry::{self, Retry};
 
 /// Copies the entries of one tenant.
@@ -107,7 +107,7 @@ impl Display {
             bar.set_message(text);
         } else if self.shown.elapsed() >= LINE_INTERVAL {
             self.shown = Instant::now();
-            let _ = writeln!(io::stderr(), "{text}");
+            let _ = writeln!(stderr(), "{text}");
         }
     }
 }
