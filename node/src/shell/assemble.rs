@@ -88,19 +88,10 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
     let intake =
         Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, first_join), &metrics);
-    let watched = (state.subscribe(), deleted.clone());
-    let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched.clone());
-    let join = JoinWatcher {
-        node,
-        replace: config.replace.clone(),
-        expects_others: components.expects_others,
-        gossip: gossip.clone(),
-        mesh: mesh.clone(),
-        seen: seen.clone(),
-        join,
-    };
+    let watched = || (state.subscribe(), deleted.clone());
+    let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());
     let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, config.query.timeout));
-    let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched);
+    let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched());
     let app = Arc::new(App {
         auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
         trends: Trends::new(config.alerts.watch_after),
@@ -129,6 +120,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         transfers: Transfers::default(),
         usage: watch::Sender::default(),
     });
+    let join = JoinWatcher::of(&app, components.expects_others, join);
     let inputs = Inputs { incoming, local, seen: seen_sender, join, reopen: CancellationToken::new() };
     Assembled { app, stopped, audit, inputs }
 }

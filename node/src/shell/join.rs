@@ -19,23 +19,29 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::probe::{PROBE_TIMEOUT, Probe, probe};
+use crate::app::App;
 use crate::shell::replace::lost::find_lost;
 
 /// The job that keeps a [`Join`] up to date.
 pub(super) struct JoinWatcher {
-    pub(super) node: NodeId,
+    node: NodeId,
     /// The name or id of the lost node that this one should replace. Empty if there is none.
-    pub(super) replace: String,
+    replace: String,
     /// Whether this node has seeds, has seen other nodes, or has no saved state. A node that has lost its disk learns of
     /// its mesh only when the other nodes call it.
-    pub(super) expects_others: bool,
-    pub(super) gossip: Arc<Gossip>,
-    pub(super) mesh: Mesh,
-    pub(super) seen: watch::Receiver<Arc<Seen>>,
-    pub(super) join: watch::Sender<Join>,
+    expects_others: bool,
+    gossip: Arc<Gossip>,
+    mesh: Mesh,
+    seen: watch::Receiver<Arc<Seen>>,
+    join: watch::Sender<Join>,
 }
 
 impl JoinWatcher {
+    pub(super) fn of(app: &App, expects_others: bool, join: watch::Sender<Join>) -> Self {
+        let (gossip, mesh, seen) = (app.gossip.clone(), app.mesh.clone(), app.seen.clone());
+        Self { node: app.node, replace: app.config.replace.clone(), expects_others, gossip, mesh, seen, join }
+    }
+
     /// Runs as long as the node. A restart does not repeat a search that has ended.
     pub(super) async fn run(&self) -> Outcome {
         if *self.join.borrow() == Join::Looking {
