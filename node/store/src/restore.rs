@@ -209,7 +209,7 @@ impl Db {
     }
 
     /// Writes the headers of new extents, unless some of their batches have arrived meanwhile.
-    fn publish(&self, extents: &[Verified], batch: WriteBatch) -> Result<(), RestoreError> {
+    fn publish(&self, extents: &[Verified], mut batch: WriteBatch) -> Result<(), RestoreError> {
         let _changing = self.changing.lock();
         let segments: BTreeSet<SegmentId> = extents.iter().map(|extent| extent.id().segment).collect();
         segments.iter().try_for_each(|segment| self.finish_drop(segment))?;
@@ -220,6 +220,7 @@ impl Db {
             }
         }
         drop(view);
+        segments.iter().for_each(|segment| _ = self.forget_check(segment, &mut batch));
         Ok(self.known_extents.change(Change::Rewrite, segments.iter().copied(), || self.write(batch))?)
     }
 }

@@ -10,6 +10,7 @@ use logmesh_base::record::{ChunkWriter, Labels, RecordRef};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::Timestamp;
 
+use super::restores::packaged;
 use super::world::{ALWAYS, World, at, segment};
 use crate::damage::{Form, Target, flip, search};
 use crate::{Append, Commit, DiskFormat, Erased, Erasure, PurgeError, Settings};
@@ -89,6 +90,17 @@ fn a_start_repeats_nothing_and_extents_without_such_records_stay() {
     write(&world, 2, 1, MARKER);
     world.store.seal(&segment(2), 1..2).unwrap();
     assert!(erase(&world, 2, &reads).has_changed, "a new extent is checked");
+}
+
+#[test]
+fn a_restored_extent_is_checked_although_its_segment_was_clean() {
+    let (source, world) = (World::searchable(), World::searchable());
+    for (seq, word) in [(0, "harmless"), (1, MARKER)] {
+        write(&source, 0, seq, word);
+        source.store.seal(&segment(0), seq..seq + 1).unwrap();
+        world.store.restore(&packaged(&source, seq..seq + 1), &[]).unwrap();
+        assert_eq!(erase(&world, 0, &Cell::new(0)).has_changed, word == MARKER);
+    }
 }
 
 #[test]

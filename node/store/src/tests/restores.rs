@@ -63,7 +63,7 @@ fn rows(seq: usize) -> BatchRows {
     BatchRows { tenant: ["default", "other"][seq % 2], ..BatchRows::plain(0, 0, 3) }
 }
 
-fn packaged(source: &World, seqs: std::ops::Range<u32>) -> Vec<Packaged> {
+pub(super) fn packaged(source: &World, seqs: std::ops::Range<u32>) -> Vec<Packaged> {
     let mut builder = Builder::new();
     let gathered = source.store.extents_for_object(&segment(0), &SeqSet::from_range(seqs), u64::MAX).unwrap();
     gathered.extents.iter().for_each(|extent| builder.add(extent).unwrap());
