@@ -65,9 +65,7 @@ fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_arc
     assert_eq!([count(&client, "{job=\"a\"}"), count(&client, "{app=\"shop\"}")], [1, 200]);
     let places = || [mesh.directory(), archive.path()].map(|it| [search(it, MARKER), search(it, &escaped)]);
     eventually(LONG_TIMEOUT, "the removed rule leaves all files", || {
-        let places = places();
-        println!("{places:?}");
-        places.as_flattened().iter().all(|found| found.is_empty()).then_some(())
+        places().as_flattened().iter().all(|found| found.is_empty()).then_some(())
     });
 }
 
@@ -112,8 +110,7 @@ fn a_forgotten_node_erases_its_late_uploads_when_it_returns() {
     eventually(SHORT_TIMEOUT, "node b knows the archive", || {
         (mesh.client(1).json("/logmesh/v1/status")["archive"]["used"] == true).then_some(())
     });
-    let signal = |node: &Node, name: &str| Command::new("kill").args([name, &node.pid().to_string()]).status().unwrap();
-    assert!(signal(&mesh.nodes[1], "-STOP").success());
+    mesh.nodes[1].kill9();
     mesh.wait_member(0, "b", "away");
     run(&mesh.nodes[0], "forget b");
     leak(&mesh.client(0));
@@ -121,7 +118,9 @@ fn a_forgotten_node_erases_its_late_uploads_when_it_returns() {
     wait_status(&mesh.nodes[0], is_erased);
     mesh.nodes[0].kill9();
 
-    assert!(signal(&mesh.nodes[1], "-CONT").success());
+    // The saved states would tell node b of the erasure.
+    fs::remove_dir_all(archive.path().join(snapshot::PREFIX)).unwrap();
+    mesh.nodes[1].restart();
     leak(&mesh.client(1));
     eventually(LONG_TIMEOUT, "node b uploads", || (!forms(archive.path()).is_empty()).then_some(()));
     mesh.nodes[0].restart();

@@ -101,8 +101,9 @@ impl Survey {
         let mut replacements = Vec::new();
         for row in table.rows().take_while(|_| masks.has_erasures()) {
             let (has_changed, was_quoting) = (self.table.row(&row.key) != Some(row), quoting.contains(&row.key));
-            // A peer can send a row and its blanked successor between two looks.
-            let is_blanked = || row.value.as_ref().is_some_and(|value| value.contains(Texts::BLANK));
+            // A row and its blanked or removed successor can both arrive between two looks.
+            let is_blanked =
+                || !masks.erased_texts.is_empty() && row.value.as_ref().is_none_or(|it| it.contains(Texts::BLANK));
             self.has_residue |= has_changed && (was_quoting || is_blanked());
             let is_open = has_new_masks || has_changed || was_quoting;
             let Some(quote) = is_open.then(|| examine(&masks, row)).flatten() else { continue };
