@@ -41,8 +41,12 @@ fn aliases_and_regular_expressions_that_stand_for_much_are_refused() {
             assert_small_growth(&mesh.nodes[0], before);
         }
     }
-    let reply = client.get_with("/loki/api/v1/query", &[("query", &query)]).unwrap();
-    assert!(reply.status == 400 && reply.text().contains(COMPILED), "{}", reply.text());
+    let selectors = Vec::from_iter((0..64).map(|at| format!("{{a=~`(?i)[{}]{at}`}}", r"\p{Ogham}".repeat(9))));
+    let matches = Vec::from_iter(selectors.iter().map(|selector| ("match[]", selector.as_str())));
+    for (path, parameters) in [("/loki/api/v1/query", &[("query", &*query)][..]), ("/loki/api/v1/series", &matches)] {
+        let reply = client.get_with(path, parameters).unwrap();
+        assert!(reply.status == 400 && reply.text().contains(COMPILED), "{path}: {}", reply.text());
+    }
 }
 
 #[test]

@@ -138,8 +138,9 @@ impl QueryService {
 
     async fn list(&self, scope: &Scope, set: StreamSet, list: Listing) -> Result<ScanResults, QueryError> {
         let StreamSet { range, selectors } = set;
+        let mut regexes = logql::RegexAllowance::default();
         for selector in &selectors {
-            logql::parse_selector(selector).map_err(QueryError::invalid)?;
+            regexes.parse_selector(selector).map_err(QueryError::invalid)?;
         }
         self.scan_counted(scope, Work::Streams { range, selectors, list }).await
     }

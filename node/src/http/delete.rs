@@ -15,7 +15,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use logmesh_analysis::words::all_streams;
 use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
-use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_timestamp};
+use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_request, parse_timestamp};
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
@@ -109,6 +109,7 @@ fn read_selection(params: &Params) -> Result<(String, LogExpr), Refused> {
     if query.len() > deletion::QUERY_BYTES_MAX {
         return Err(bad(too_long));
     }
+    parse_request(query).map_err(|error| bad(error.to_string()))?;
     let log = read_query(query).map_err(bad)?.log;
     // Older releases could not apply the deletion, and later ones may read more formats.
     if log.stages.iter().any(Stage::is_addition) {

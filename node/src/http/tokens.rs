@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use logmesh_api::tokens::{self, Identity, NewToken};
-use logmesh_logql::{Selector, StreamMatcher, parse_selector};
+use logmesh_logql::{RegexAllowance, Selector, StreamMatcher};
 use logmesh_protocol::record::Labels;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::clock::{Clock, rfc3339};
@@ -120,7 +120,9 @@ fn read_selector(text: &str, rights: &BTreeSet<Right>) -> Result<String, Refused
             "a selector restricts only reading, views and alerts; create another token for the other rights",
         ));
     }
-    let selector = parse_selector(text).map_err(|error| Refused::bad_request(format!("selector: {error}")))?;
+    let selector = RegexAllowance::default()
+        .parse_selector(text)
+        .map_err(|error| Refused::bad_request(format!("selector: {error}")))?;
     // A limit can turn a label into metadata. `{team!="a"}` would then match the records of that team.
     let matchers = &selector.selector().matchers;
     for name in matchers.iter().map(|matcher| &matcher.name) {

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use logmesh_logql::{ParseError, parse};
+use logmesh_logql::{ParseError, RegexAllowance, parse_request};
 use strsim::osa_distance;
 
 use super::{STAGE_NAMES, function_names, is_word, spans};
@@ -21,7 +21,7 @@ pub struct Diagnosis {
 
 /// Returns the first error in a query, or `None` if the query is valid.
 pub fn diagnose(text: &str) -> Option<Diagnosis> {
-    let error = parse(text).err()?;
+    let error = parse_request(text).err()?;
     let suggestion = (text.len() <= CORRECTED_BYTES_MAX).then(|| correct(text, &error)).flatten();
     Some(Diagnosis { message: in_plain_words(&error.message), span: span_of(text, &error), suggestion })
 }
@@ -48,11 +48,14 @@ fn span_of(text: &str, error: &ParseError) -> Range<usize> {
 
 /// Corrects one mistake after the other. Each correction must move the error towards the end.
 fn correct(text: &str, error: &ParseError) -> Option<String> {
-    let (mut text, mut span) = (text.to_owned(), span_of(text, error));
+    let (mut text, mut span, mut regexes) = (text.to_owned(), span_of(text, error), RegexAllowance::default());
     for _ in 0..MISTAKES_MAX {
         let mut improved = None;
         for candidate in candidates(&text, &span).into_iter().filter(|candidate| *candidate != text) {
-            let Err(error) = parse(&candidate) else { return Some(candidate) };
+            let Err(error) = regexes.parse(&candidate) else { return Some(candidate) };
+            if regexes.is_used_up() {
+                return None;
+            }
             let next = span_of(&candidate, &error);
             if candidate.len() - next.start < text.len() - span.start {
                 improved.get_or_insert((candidate, next));

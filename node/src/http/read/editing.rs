@@ -87,7 +87,8 @@ async fn candidates(
     request: &ReadRequest,
     cursor: &Cursor<'_>,
 ) -> Result<(Vec<(Kind, String)>, Completeness), Refused> {
-    let selectors = logql::parse_selector(&cursor.scope).iter().map(ToString::to_string).collect();
+    let selectors = logql::RegexAllowance::default().parse_selector(&cursor.scope);
+    let selectors = selectors.iter().map(ToString::to_string).collect();
     let (kind, (texts, completeness)) = match cursor.expected {
         Expected::Other => return Ok(Default::default()),
         Expected::Function => return Ok((Kind::Function.items(function_names()), Completeness::default())),
