@@ -62,7 +62,7 @@ pub(super) async fn search_and_scan(
         let found = repeated(service, scope, part).await;
         let mut results = service.scan(&found.scope, work.clone()).await?;
         if !results.reading.has_moved() || attempts == ATTEMPTS_MAX {
-            results.completeness.notices.extend(found.warning(&results.sharing).map(str::to_owned));
+            found.warning(&results.sharing).into_iter().for_each(|why| results.completeness.note_unsure(why));
             return Ok((found.rows, results));
         }
         attempts += 1;
@@ -78,7 +78,7 @@ pub(super) async fn search_and_scan(
 /// Call this before the scan of `part`. In the opposite order, the search could find entries that arrived after the scan,
 /// and their number would be subtracted from a result that does not include them.
 async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
-    let mut found = Found { scope: scope.clone(), rows: None, searched: Searched::All };
+    let mut found = Found { scope: scope.clone(), rows: None, searched: Searched::All, has_failed: false };
     if part.sources().is_empty() {
         return found;
     }
@@ -95,7 +95,7 @@ async fn repeated(service: &QueryService, scope: &Scope, part: &Part) -> Found {
     let shares_streams = has_released || reads_archive;
     found.scope.reading = Reading::steady(false);
     found.search(service, part, shares_streams).await;
-    if found.searched > Searched::Failed && (has_released && is_mirrored || reads_archive) {
+    if found.searched > Searched::All && (has_released && is_mirrored || reads_archive) {
         found.scope.reading = Reading::steady(true);
         found.search(service, part, shares_streams).await;
     }
@@ -108,14 +108,14 @@ struct Found {
     scope: Scope,
     rows: Option<Rows>,
     searched: Searched,
+    /// Whether a scan of the search has failed.
+    has_failed: bool,
 }
 
 /// How far a search has come. Later values are worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Searched {
     All,
-    /// A scan has failed.
-    Failed,
     /// Some entries were not compared.
     TooManyEntries,
     /// Some entries are known to be counted twice.
@@ -125,19 +125,21 @@ enum Searched {
 impl Found {
     fn warning(&self, sharing: &Sharing) -> Option<&'static str> {
         match self.searched {
-            Searched::All | Searched::TooManyEntries => None,
-            Searched::Failed => sharing.is_possible().then_some(NOT_COMPARED),
+            Searched::All | Searched::TooManyEntries => {
+                (self.has_failed && sharing.is_possible()).then_some(NOT_COMPARED)
+            }
             Searched::TooManyRepeated => Some(TOO_MANY_REPEATED),
         }
     }
 
     async fn search(&mut self, service: &QueryService, part: &Part, shares_streams: bool) {
         let mut repeated = Repeated::default();
-        self.searched = Searched::All;
+        (self.searched, self.has_failed) = (Searched::All, false);
         for source in part.sources() {
             let searched = add(service, (&self.scope, shares_streams), &source, &mut repeated).await;
             let searched = searched.inspect_err(|reason| debug!(%reason, "search for duplicates failed"));
-            self.searched = self.searched.max(searched.unwrap_or(Searched::Failed));
+            self.has_failed |= searched.is_err();
+            self.searched = self.searched.max(searched.unwrap_or(Searched::All));
         }
         self.rows = repeated.into_rows();
     }
