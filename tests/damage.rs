@@ -7,6 +7,7 @@ use std::fmt::Write;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all, records,
@@ -30,6 +31,49 @@ fn a_wiped_store_is_filled_again() {
     for at in 0..3 {
         assert_whole(&mesh.client(at), &all);
     }
+}
+
+#[test]
+fn answers_have_the_records_that_a_rolled_back_node_has_lost() {
+    let _turn = Weight::Light.turn();
+    let (mut mesh, all) = (Mesh::start(3, &[]), records(100));
+    let (data, image) = (mesh.nodes[2].plan.data.clone(), mesh.directory().join("image"));
+    Protocol::LokiJson.push_well(&mesh.client(2), "kept", &all[..4]);
+    mesh.nodes[2].kill9();
+    assert!(Command::new("cp").arg("-a").args([&data, &image]).status().unwrap().success());
+    mesh.nodes[2].restart();
+    mesh.wait_met();
+    Protocol::LokiJson.push_well(&mesh.client(2), "kept", &all[4..]);
+    mesh.wait_converged(LONG_TIMEOUT);
+    mesh.nodes[2].kill9();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&image, &data).unwrap();
+    // A full disk keeps repair from ending the state.
+    mesh.nodes[2].plan.settings.push(("LOGMESH_STORE_DISK_RESERVE".to_owned(), "99%".to_owned()));
+    mesh.nodes[2].start();
+    mesh.wait_member(0, "c", "live");
+    for at in [0, 1, 0, 1, 0] {
+        let complete = || Some(find_all(&mesh.client(at), KEPT)).filter(|found| found.complete);
+        assert_eq!(eventually(LONG_TIMEOUT, "a complete answer", complete).lines.len(), all.len());
+    }
+}
+
+#[test]
+fn a_node_leaves_only_after_damaged_copies_are_repaired() {
+    let _turn = Weight::Heavy.turn();
+    let mut mesh = Mesh::start(2, SEAL_SOON);
+    let all = noisy_records();
+    all.chunks(4_000).for_each(|some| _ = Protocol::LokiProtobuf.push_well(&mesh.client(0), "kept", some));
+    mesh.wait_converged(LONG_TIMEOUT);
+    wait_sealed(&mesh.client(1));
+    mesh.nodes[1].terminate();
+    assert_ne!(flip_all(&mesh.nodes[1].plan.data.join("store")).len(), 0);
+    mesh.nodes[1].restart();
+    mesh.wait_met();
+    let (status, _, log) = run_logmesh(&["leave", "--wait", "--node", &mesh.client(0).url("")]);
+    assert!(status.success(), "{log}");
+    mesh.nodes[0].kill9();
+    assert_whole(&mesh.client(1), &all);
 }
 
 #[test]

@@ -158,13 +158,15 @@ pub enum Bug {
     UncheckedUploaded,
     /// Calls the archive clean before all nodes have confirmed an erasure.
     ErasurePassFinal,
-    /// Discards the row of a lost disk, although it shows that its node vouches for a lost start.
-    LostStartVouched,
+    /// Leaves the earlier journals to a restarted origin, without comparing them.
+    RollbackVouched,
+    /// Lets a peer drop its copy without reading the own one.
+    DamagedCopyConfirmed,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 77] = [
+    pub const ALL: [Bug; 78] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -241,7 +243,8 @@ impl Bug {
         Bug::ArchiveExpiredByOneClock,
         Bug::UncheckedUploaded,
         Bug::ErasurePassFinal,
-        Bug::LostStartVouched,
+        Bug::RollbackVouched,
+        Bug::DamagedCopyConfirmed,
     ];
 }
 

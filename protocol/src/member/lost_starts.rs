@@ -10,7 +10,7 @@ impl MemberTable {
     /// Returns the rows to merge together with `rows`, so that no node keeps vouching for a start on a lost disk.
     pub(crate) fn objections(&self, rows: &[MemberRow]) -> Vec<MemberRow> {
         let pairs = rows.iter().filter(|row| row.is_sound()).filter_map(|row| Some((row, self.row(row.node)?)));
-        let pairs = pairs.filter(|(row, known)| row.disk != known.disk && !planted!(LostStartVouched));
+        let pairs = pairs.filter(|(row, known)| row.disk != known.disk);
         pairs.filter_map(|(row, known)| objection(row.min(known), row.max(known))).collect()
     }
 }

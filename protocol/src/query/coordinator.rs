@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::archived::{Coverage, Remainder};
 use super::completeness::{Completeness, MissingFrom, Reason};
 use super::peers::Peers;
-use super::plan::{self, Known, OwnScan, SurveyAnswer};
+use super::plan::{self, Known, OwnScan, Standing, SurveyAnswer};
 use super::sources::Sources;
-use crate::id::NodeId;
+use crate::id::{JournalId, NodeId};
 use crate::member::{MemberRow, MemberTable};
 use crate::segment::SegmentId;
 use crate::seq_set::SeqSet;
@@ -29,8 +29,8 @@ pub struct Query {
     silent: BTreeSet<NodeId>,
     /// Batches that nodes could not read for this query. Other holders are asked for them.
     unreadable: BTreeMap<NodeId, BTreeMap<SegmentId, SeqSet>>,
-    /// Nodes that cannot read some of the batches that they wrote. In later surveys, the other nodes therefore also
-    /// list their copies of segments from these nodes.
+    /// Nodes that cannot read some of the batches that they wrote, or may lack some. In later surveys, all nodes therefore
+    /// also list their copies of segments from these nodes.
     impaired: BTreeSet<NodeId>,
     is_gathered: bool,
     earlier: Sources,
@@ -111,6 +111,11 @@ impl Query {
         self.is_gathered = true;
     }
 
+    /// Notes that the caller lets the nodes list all their segments, whatever the surveys leave out.
+    pub fn expect_all_rows(&mut self) {
+        self.impaired.extend(self.surveyed());
+    }
+
     /// Reads each segment on the nodes that `earlier` scans have read it on, if they still have it.
     pub fn prefer(&mut self, earlier: Sources) {
         self.earlier = earlier;
@@ -172,6 +177,8 @@ impl Query {
             && let Some(report) = scans.get_mut(&node)
         {
             *report = Report::Unvouched;
+            // In the next survey, the node names its journal, in case gossip has not reported its start yet.
+            self.impaired.insert(node);
         }
     }
 
@@ -206,14 +213,17 @@ impl Query {
         Step::Survey { nodes, except }
     }
 
-    /// Assigns the batches to nodes. If the survey shows for the first time that a node does not answer or cannot read
-    /// some of its own batches, repeats the survey instead, so that the other nodes also list that node's segments.
+    /// Assigns the batches to nodes. If the survey shows for the first time that a node does not answer or may not read
+    /// all its own batches, repeats the survey instead, so that the other nodes also list that node's segments.
     /// They had left them out, because a node normally answers for its own segments.
     fn after_survey(&mut self, answers: BTreeMap<NodeId, SurveyAnswer>) -> Step {
         let mut is_settled = true;
+        let listed = answers.values().flat_map(|answer| &answer.rows).map(|row| row.segment.journal);
+        let is_vouched = |it: &JournalId| self.peers.table.row(it.node).is_some_and(|row| row.vouches_for(it.boot));
+        let doubted = BTreeSet::from_iter(listed.filter(is_vouched).map(|journal| journal.node));
         for node in self.surveyed() {
             is_settled &= match answers.get(&node) {
-                Some(answer) => !answer.is_impaired(node) || !self.impaired.insert(node),
+                Some(answer) => !(answer.is_impaired(node) || doubted.contains(&node)) || !self.impaired.insert(node),
                 None => !self.silent.insert(node),
             };
         }
@@ -233,7 +243,12 @@ impl Query {
             range,
         });
         let mut orders: BTreeMap<NodeId, ScanOrder> = BTreeMap::new();
-        for (node, own) in assignment.own {
+        for (node, mut own) in assignment.own {
+            let named =
+                if let Some(Standing::Answered(answer)) = standings.get(&node) { answer.journal() } else { None };
+            if let Some(journal) = named.or_else(|| self.peers.journal_of(node)) {
+                plan::name_journal(&mut own.except, journal);
+            }
             orders.entry(node).or_default().own = Some(own);
         }
         for (node, assigned) in assignment.scans {
@@ -251,7 +266,7 @@ impl Query {
             let (reason, at_least_batches) = match report {
                 Report::Scanned { unreadable: 0 } => continue,
                 Report::Scanned { unreadable } => (Reason::Unreadable, unreadable),
-                // The node has lost its disk or has left, so its row has changed. The next survey returns the new row.
+                // The node has restarted, lost its disk or left, so its row has changed. The next survey returns the new row.
                 Report::Unvouched => (Reason::OtherMembers, 0),
                 Report::Missing => {
                     self.silent.insert(node);
@@ -275,7 +290,7 @@ const ATTEMPTS_MAX: u32 = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{Boot, JournalId};
+    use crate::id::Boot;
     use crate::merkle::Digest;
     use crate::query::SurveyRow;
     use crate::segment::Window;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::{Heads, Standing, SurveyAnswer};
-use crate::id::NodeId;
+use crate::id::{Boot, JournalId, NodeId};
 use crate::member::{MemberRow, MemberTable};
 use crate::placement::{self, Shed};
 use crate::replica::Replica;
@@ -32,6 +32,7 @@ struct LastHeard {
     /// Since when the node is away, if it is.
     away_since: Option<Timestamp>,
     heads: Heads,
+    boot: Option<Boot>,
 }
 
 impl Peers {
@@ -41,7 +42,10 @@ impl Peers {
         let others = members.iter().filter(|member| member.node != replica.id());
         let last_heard = others.map(|member| {
             let away_since = member.since.filter(|_| !member.live).map(|since| now.wall_time_of(since));
-            (member.node, LastHeard { away_since, heads: replica.heads_of(member.node) })
+            (
+                member.node,
+                LastHeard { away_since, heads: replica.heads_of(member.node), boot: replica.boot_of(member.node) },
+            )
         });
         let table = replica.members_table().clone();
         let live = members.iter().filter(|member| member.live).map(|member| member.node);
@@ -98,6 +102,11 @@ impl Peers {
         }
     }
 
+    /// Returns the journal that another node had when gossip last mentioned it.
+    pub(super) fn journal_of(&self, node: NodeId) -> Option<JournalId> {
+        Some(JournalId { node, boot: self.last_heard.get(&node)?.boot? })
+    }
+
     /// Returns the nodes to ask: those that are up and not `silent`.
     pub(super) fn live_except(&self, silent: &BTreeSet<NodeId>) -> Vec<NodeId> {
         self.live.difference(silent).copied().collect()
@@ -121,7 +130,7 @@ impl Peers {
         for node in &self.unreconciled {
             standings.entry(*node).or_insert_with(|| Standing::Unreconciled(heads(node)));
         }
-        for (node, LastHeard { away_since, heads }) in &self.last_heard {
+        for (node, LastHeard { away_since, heads, .. }) in &self.last_heard {
             let away = || Standing::Away { since: *away_since, heads: heads.clone() };
             standings.entry(*node).or_insert_with(away);
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::completeness::{self, Completeness};
 use super::sharing::Sharing;
 use super::sources::Sources;
-use crate::id::NodeId;
+use crate::id::{JournalId, NodeId};
 use crate::member::{MemberDisk, MemberTable};
 use crate::merkle::Digest;
 use crate::placement::Shed;
@@ -33,14 +33,24 @@ pub struct SurveyAnswer {
     /// The digest of its member table.
     pub members: [u8; 16],
     /// The segments that the node holds within the range of the query, without those that their live origin scans
-    /// itself.
+    /// itself and has shown that it still has.
     pub rows: Vec<SurveyRow>,
     /// The batches that the node should hold but cannot read now, because they are damaged, quarantined or not verified
-    /// since the start.
+    /// since the start. An entry without batches [names the present journal](SurveyAnswer::name_journal).
     pub damaged: BTreeMap<SegmentId, SeqSet>,
 }
 
 impl SurveyAnswer {
+    /// Names the node's present journal, the only one that an old copy of its disk cannot have shortened. To coordinators of
+    /// all releases, the node is then impaired.
+    pub(crate) fn name_journal(&mut self, journal: JournalId) {
+        name_journal(&mut self.damaged, journal);
+    }
+
+    pub(super) fn journal(&self) -> Option<JournalId> {
+        named_journal(&self.damaged)
+    }
+
     /// Returns whether `node`, which gave this answer, cannot read some of its own batches.
     pub(super) fn is_impaired(&self, node: NodeId) -> bool {
         self.damaged.keys().any(|segment| segment.origin() == node)
@@ -137,14 +147,30 @@ pub struct OwnScan {
     /// could be scanned twice.
     pub since: MemberDisk,
     /// Batches that other nodes scan, because the origin reported them as damaged. The origin leaves them out even if
-    /// it has repaired them since.
+    /// it has repaired them since. An entry without batches names the journal that the origin had before the survey.
     pub except: BTreeMap<SegmentId, SeqSet>,
+}
+
+impl OwnScan {
+    /// Tells whether the order may be for the run that writes `journal`. A later run may have an older disk.
+    pub(crate) fn is_for(&self, journal: JournalId) -> bool {
+        named_journal(&self.except).is_none_or(|named| named == journal)
+    }
+}
+
+/// Adds a journal to a list of batches, as an entry that all releases can decode, and that selects nothing.
+pub(super) fn name_journal(batches: &mut BTreeMap<SegmentId, SeqSet>, journal: JournalId) {
+    batches.entry(SegmentId { window: Window(u32::MAX), journal, part: u32::MAX }).or_default();
+}
+
+fn named_journal(batches: &BTreeMap<SegmentId, SeqSet>) -> Option<JournalId> {
+    batches.iter().rev().find(|(_, seqs)| seqs.is_empty()).map(|(segment, _)| segment.journal)
 }
 
 /// Plans a query.
 ///
 /// Every node that answered scans its own segments, unless it has released them. The batches of all other segments, and the batches that a live
-/// origin reports as damaged, are assigned to holders: each batch to one holder, each segment to as few holders as
+/// origin reports as damaged or lacks, are assigned to holders: each batch to one holder, each segment to as few holders as
 /// possible.
 ///
 /// The answer is called complete if and only if
@@ -157,7 +183,7 @@ pub struct OwnScan {
 /// [expected](crate::member::MemberRow::is_expected). Take an acknowledged batch with at least one holder that is not lost.
 ///
 /// Among the expected nodes that hold the batch, let N be one that is running or, if none is, the one that stopped last.
-/// If N answers, it scans the batch as its origin, lists it, or reports it as damaged.
+/// If N answers, it scans the batch as its origin, lists it, reports it as damaged, or knows that the origin scans it.
 /// If N does not answer, it has stopped cleanly, and at that moment another running node M had the batch. There are
 /// three cases, and all are impossible:
 /// - M still has the batch. Then M is running or stopped later than N, which contradicts the choice of N.
@@ -183,6 +209,9 @@ pub struct OwnScan {
 ///   holders have it. Otherwise, the holders could answer before they get it, and the node after it has dropped it.
 /// - A node that scans its own segments checks after the scan that it still has everything that it wrote since
 ///   [`OwnScan::since`].
+/// - An origin may have started from an old copy of its disk. So others list the segments of its earlier journals until it has
+///   shown them since that start that it has their batches. Its new row tells them of the start. It refuses a scan that was planned
+///   before that start.
 /// - Quarantined batches are reported as damaged, also after restarts, until they are repaired or expire.
 /// - Operators forget only nodes that are down. A node that is merely cut off continues to acknowledge records, so one that
 ///   the mesh gives up by itself stays expected.
@@ -235,6 +264,7 @@ impl Known<'_> {
     /// Returns all segments of the range that appear in answers or heads, with their holders and the batches to assign.
     fn segments(&self) -> BTreeMap<SegmentId, Found> {
         let mut segments: BTreeMap<SegmentId, Found> = BTreeMap::new();
+        let journals = BTreeMap::from_iter(self.answers().filter_map(|(node, answer)| Some((node, answer.journal()?))));
         for (node, answer) in self.answers() {
             for row in answer.rows.iter().filter(|row| overlaps(row.segment.window, &self.range)) {
                 let found = segments.entry(row.segment).or_default();
@@ -248,6 +278,12 @@ impl Known<'_> {
                 if segment.origin() == node || !self.is_scanned_by_origin(segment) {
                     segments.entry(*segment).or_default().want(damaged);
                 }
+            }
+        }
+        // An origin that names its journal has listed its own segments.
+        for (segment, found) in &mut segments {
+            if journals.get(&segment.origin()).is_some_and(|present| *present != segment.journal) {
+                found.want_beyond(segment.origin());
             }
         }
         for standing in self.standings.values() {
@@ -278,6 +314,13 @@ impl Found {
         if !self.wanted.is_superset(seqs) {
             self.wanted = self.wanted.union(seqs);
         }
+    }
+
+    /// Wants the batches that `origin` lacks and others have.
+    fn want_beyond(&mut self, origin: NodeId) {
+        let all = self.sources.iter().fold(SeqSet::new(), |all, source| all.union(&source.held));
+        let own = self.sources.iter().filter(|source| source.node == origin);
+        self.want(&own.fold(all, |rest, source| rest.difference(&source.held)));
     }
 }
 

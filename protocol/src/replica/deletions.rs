@@ -246,14 +246,11 @@ impl Deletions {
         let is_late = |node: &NodeId| self.asked.get(node).is_some_and(|at| context.ago(*at) >= ANSWER_WAIT);
         self.reconciled.retain(|node| members.is_live(*node) && !(is_late(node) && self.exchange.differs(*node)));
         self.asked.retain(|_, at| context.ago(*at) < ANSWER_WAIT);
-        // A node that has left still coordinates queries, so it is asked until it is reconciled.
-        let is_due = |node: &NodeId| {
-            (members.is_member(*node) || !self.reconciled.contains(node)) && !self.known_by.contains_key(node)
-        };
         // A node that has lost its deletions asks all live members, because gossip may not have told it yet whose
         // tables differ.
         let mut peers = if self.is_lost { members.live().collect() } else { self.exchange.differing() };
-        peers.retain(is_due);
+        // Nodes that have left are included, because they still coordinate queries and scan for others.
+        peers.retain(|node| !self.known_by.contains_key(node));
         for node in self.exchange.choose(context, peers) {
             self.send_rows(context, node, true);
         }

@@ -1,6 +1,6 @@
 //! Handover: a node that has a segment without being one of its holders offers it to the holders. Such a node is a
 //! stand-in, a former holder, an origin that has released its segments, or a leaving member. It may drop its copy only when all holders are up and have just
-//! confirmed that they have every batch.
+//! confirmed that they have every batch. They read their copies first.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

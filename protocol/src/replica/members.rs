@@ -232,6 +232,7 @@ impl Members {
                 PeerState::unseen(now)
             });
         }
+        self.peers.iter_mut().for_each(|(node, peer)| peer.note_agreement(*node, &self.table));
         self.exchange.on_changed(&self.table, self.peers.iter().map(|(node, peer)| (*node, peer)));
         self.tables_sent = 0;
         self.forget_heads_after_losses(context);

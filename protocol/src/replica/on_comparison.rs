@@ -91,8 +91,10 @@ impl Replica {
             // A peer that wants to drop its copy may rely only on holders, because other nodes may drop theirs too. If
             // the peer is a holder itself, it does not know the newest members yet and must keep its copy.
             let is_holder = |node| self.facts().is_holder(&id, node);
-            let is_kept = intent != Intent::Drop || (is_holder(self.context.id) && !is_holder(from));
-            confirmed.extend(compared.confirmed.filter(|_| is_kept).map(|root| (id, root)));
+            let is_kept = intent == Intent::Drop && is_holder(self.context.id) && !is_holder(from);
+            let mut may_drop = || is_kept && self.scrub.has_checked(&mut self.context, &mut self.segments, id);
+            confirmed
+                .extend(compared.confirmed.filter(|_| intent != Intent::Drop || may_drop()).map(|root| (id, root)));
         }
         show(scope!(self), from, more, Intent::Answer);
         // A stopping node does not confirm that it has a segment. Otherwise, two stopping nodes could rely on each
@@ -248,8 +250,9 @@ impl Replica {
     }
 }
 
-/// How long to wait for batches from their live origin before they are requested from a stopping node.
-const HANDOFF_PATIENCE: Duration = Duration::from_secs(2);
+/// How long to wait for batches from their live origin before they are requested from a stopping node. It ends well before
+/// the node's second question, or the third one, which gets the confirmation, would go to another node.
+const HANDOFF_PATIENCE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -282,6 +285,7 @@ mod tests {
             let root = Tree::build([(0, id)]).root().salted(u64::from_le_bytes(SALT));
             let has = Has { segment, held: SeqSet::from_range(0..1), root: Some(root) };
             let shown = Message::Have { salt: SALT, intent, segments: vec![has] };
+            replica.handle_input(now(), Input::Verified { segment, damaged: SeqSet::new(), whole: true });
             replica.handle_input(now(), Input::Message { from: other, message: shown });
             let is_confirmation =
                 |output| matches!(output, Output::Send { to, message: Message::Confirm { .. } } if to == other);

@@ -200,7 +200,8 @@ impl Replica {
     /// Tells whether all nodes have performed the erasures that this node knows.
     pub(super) fn is_erased_everywhere(&self) -> bool {
         // A new node can get the deletions before the members.
-        let knows_peers = self.members.live().next().is_some() || self.members.reachable().next().is_none();
+        let is_listed = |node| self.members.table().row(node).is_some();
+        let knows_peers = self.members.reachable().any(is_listed) || self.members.reachable().next().is_none();
         knows_peers && self.remains().is_empty()
     }
 

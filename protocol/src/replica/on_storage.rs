@@ -178,7 +178,7 @@ impl Replica {
 
     pub(super) fn on_verified(&mut self, id: SegmentId, damaged: &SeqSet, is_whole: bool) {
         if is_whole {
-            self.scrub.on_verified(id);
+            self.scrub.on_verified(&mut self.context, &self.segments, id);
         }
         let Some(segment) = self.segments.find_mut(&id) else { return };
         if is_whole {

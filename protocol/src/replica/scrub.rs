@@ -39,6 +39,23 @@ impl Scrub {
         }
     }
 
+    /// Tells whether a segment was read since peers began to ask whether they may drop their copies. If not, schedules it,
+    /// because the ledger also lists batches whose damage nobody has noticed.
+    pub(super) fn has_checked(&mut self, context: &mut Context, segments: &mut Segments, id: SegmentId) -> bool {
+        let (now, Some(segment)) = (context.now.instant, segments.find_mut(&id)) else { return false };
+        let since =
+            segment.relied_on.filter(|(_, last)| context.ago(*last) < HANDOVER_PAUSE_MAX).map_or(now, |it| it.0);
+        segment.relied_on = Some((since, now));
+        if segment.verified_at >= Some(since) || planted!(DamagedCopyConfirmed) {
+            return true;
+        }
+        if self.verifying.is_none_or(|(verifying, _)| verifying != id) {
+            self.verify_soon(id);
+            self.tick(context, segments);
+        }
+        false
+    }
+
     /// Starts the next read if it is due.
     pub(super) fn tick(&mut self, context: &mut Context, segments: &Segments) {
         self.verifying.take_if(|(_, at)| context.ago(*at) >= VERIFY_PATIENCE);
@@ -78,9 +95,12 @@ impl Scrub {
         due.min_by_key(|(id, segment)| (segment.verified_at, **id)).map(|(id, _)| *id)
     }
 
-    /// Notes that a whole segment was read.
-    pub(super) fn on_verified(&mut self, id: SegmentId) {
+    /// Notes that a whole segment was read. Urgent reads follow each other without a pause.
+    pub(super) fn on_verified(&mut self, context: &mut Context, segments: &Segments, id: SegmentId) {
         self.verifying.take_if(|(verifying, _)| *verifying == id);
+        if !self.soon.is_empty() {
+            self.tick(context, segments);
+        }
     }
 
     /// Notes that the disk could not read a segment. Its batches may be intact, so they are not quarantined, and the
@@ -103,6 +123,8 @@ const VERIFY_PATIENCE: Duration = Duration::from_secs(600);
 /// The scrub period divided by this number is the time after which an unreadable segment is read again: 5 hours by
 /// default.
 const UNREADABLE_SHARE: u32 = 64;
+/// After such a pause, a question counts as a new handover. A leaving node asks every 30 seconds.
+const HANDOVER_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Minimum time between two reads.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Maximum time between two reads while a segment is due.

@@ -10,7 +10,7 @@ use super::policies::Durability;
 use super::segments::Segment;
 use crate::deletion::DeletionTable;
 use crate::duty;
-use crate::id::NodeId;
+use crate::id::{Boot, NodeId};
 use crate::member::{MemberRow, MemberState, MemberTable};
 use crate::merkle::Digest;
 use crate::policy::PolicyTable;
@@ -356,14 +356,18 @@ impl Replica {
         self.segments.find(id).is_some()
     }
 
+    pub(crate) fn boot_of(&self, node: NodeId) -> Option<Boot> {
+        self.members.boot(node)
+    }
+
     /// Returns the last known heads of `node`.
     pub fn heads_of(&self, node: NodeId) -> Heads {
         self.members.heads(&self.context, node)
     }
 
     /// Answers the survey at the start of a query: returns what this node holds within `range`, and what it should hold
-    /// but cannot read. Leaves out the segments that a node in `except` has written and still has, because that node
-    /// scans them itself.
+    /// but cannot read. Leaves out the segments that a node in `except` has written and is known to have, because that
+    /// node scans them itself.
     pub fn survey(&self, range: &TimeRange, except: &[NodeId]) -> SurveyAnswer {
         self.survey_without(range, |node| except.contains(&node))
     }
@@ -377,10 +381,12 @@ impl Replica {
         // Quiet hosts have thousands of segments, but few journals.
         let mut journals = BTreeMap::new();
         for (id, segment) in self.segments.iter().filter(|(id, _)| query::overlaps(id.window, range)) {
-            let answers_itself = *journals.entry(id.journal).or_insert_with(|| {
+            let (is_vouched, start) = *journals.entry(id.journal).or_insert_with(|| {
                 let row = self.members.table().row(id.origin());
-                is_excepted(id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot))
+                let is_vouched = is_excepted(id.origin()) && row.is_some_and(|row| row.vouches_for(id.journal.boot));
+                (is_vouched, self.members.latest_boot(id.origin()))
             });
+            let answers_itself = is_vouched && self.is_kept_by_origin((id, segment), start);
             if answers_itself && are_deletions_known && segment.is_known() && segment.quarantined.is_empty() {
                 continue;
             }
@@ -397,19 +403,31 @@ impl Replica {
                 answer.damaged.insert(*id, damaged);
             }
         }
+        // Until the table has this node's new row, the others may not know of its start.
+        if !is_excepted(self.context.id) || !self.members.is_mine_published() {
+            answer.name_journal(self.context.journal());
+        }
         answer
+    }
+
+    /// Tells whether the origin cannot have lost batches of this copy by going back to an old state of its disk. `start` is its
+    /// latest start, if known.
+    fn is_kept_by_origin(&self, (id, segment): (&SegmentId, &Segment), start: Option<Boot>) -> bool {
+        id.origin() == self.context.id
+            || start.is_some_and(|start| start == id.journal.boot || segment.is_equal_at(&self.members, id.origin()))
+            || planted!(RollbackVouched)
     }
 
     /// Returns the segments that `scan` selects within `range`, each with its readable and its damaged batches. Some
     /// batches may have been found damaged only after the survey. They are missing in the result of the scan, which
     /// must say so.
     ///
-    /// Returns none if this node may lack something that it wrote since `scan.since`, because it has lost its disk or
-    /// has left since the survey. The query must then be planned again.
+    /// Returns none if this node may lack something that it wrote since `scan.since`, because it has restarted, lost its disk or
+    /// left since the survey. The query must then be planned again.
     pub fn own_segments(&self, range: &TimeRange, scan: &OwnScan) -> Option<Vec<OwnSegment>> {
         let mine = self.members.mine();
         // Compare for equality, not for order: after a clock was set back, a later start can have a smaller value.
-        if mine.disk != scan.since || !mine.state.is_member() {
+        if mine.disk != scan.since || !mine.state.is_member() || !scan.is_for(self.context.journal()) {
             return None;
         }
         let nothing = SeqSet::new();

@@ -21,6 +21,7 @@ impl Coordinator {
     pub async fn inventory(&self) -> Result<(Sources, Completeness), QueryError> {
         let locked_out = self.locked_out().await?;
         let (mut query, mut step) = Query::new(ALWAYS, self.settings.current().copies, self.peers().await?);
+        query.expect_all_rows();
         let mut sources = Sources::new();
         loop {
             match step {

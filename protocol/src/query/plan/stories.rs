@@ -1,7 +1,7 @@
 //! Tests of query plans in small meshes: which nodes scan which batches, and which warnings the answer has.
 
 use super::*;
-use crate::id::{Boot, JournalId};
+use crate::id::Boot;
 use crate::member::{MemberRow, MemberState};
 
 const HOUR: i64 = 3_600_000_000_000;
@@ -219,6 +219,19 @@ fn other_holders_scan_the_damaged_batches_of_a_live_origin() {
     story.says(&[]);
     assert_eq!(story.assign().scans, [(id(1), vec![(segment(0, 0), seqs(2, 4))])].into());
     assert_eq!(story.assign().own[&id(0)].except, [(segment(0, 0), seqs(2, 4))].into());
+}
+
+#[test]
+fn other_holders_scan_what_an_origin_lacks_of_its_earlier_journals() {
+    let (earlier, journal) = (segment(0, 0), JournalId { node: id(0), boot: Boot::from_bytes([9; 16]) });
+    let mut story = Story::new();
+    for segment in [earlier, SegmentId { journal, ..earlier }] {
+        story = story.holds(0, segment, seqs(0, 4), 1).holds(1, segment, seqs(0, 9), 2);
+    }
+    story.answer(0).name_journal(journal);
+    story.says(&[]);
+    assert_eq!(story.assign().scans, [(id(1), vec![(earlier, seqs(4, 9))])].into());
+    assert_eq!(story.assign().own[&id(0)].except, [(earlier, seqs(4, 9))].into());
 }
 
 #[test]

@@ -6,7 +6,7 @@ use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop_assert, prop_a
 use proptest::test_runner::TestCaseError;
 
 use super::*;
-use crate::id::{Boot, JournalId};
+use crate::id::Boot;
 use crate::member::MemberRow;
 use crate::placement;
 

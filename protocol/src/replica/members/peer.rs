@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Members, set_membership};
 use crate::id::{Boot, NodeId};
+use crate::member::MemberTable;
 use crate::query::Heads;
 use crate::replica::context::Context;
 use crate::replica::interface::{Announcement, DiskState, Event, Peer};
@@ -19,6 +20,8 @@ pub(in crate::replica) struct PeerState {
     pub(in crate::replica) unable_since: Option<Instant>,
     /// Identifies the node's last known start.
     pub(in crate::replica) boot: Option<Boot>,
+    /// The incarnation of the node's row when the node last announced the same member table as this one has.
+    pub(super) agreed_incarnation: Option<u64>,
     pub(in crate::replica) said: Arc<Announcement>,
     /// When the node's last announcement arrived.
     pub(in crate::replica) told_at: Instant,
@@ -57,10 +60,18 @@ impl PeerState {
             since: now,
             unable_since: Some(now),
             boot: None,
+            agreed_incarnation: None,
             said: Arc::default(),
             told_at: Instant::default(),
             heads: Heads::default(),
             stopping: None,
+        }
+    }
+
+    /// Notes whether the announcement of `node` is as recent as its row in `table`.
+    pub(super) fn note_agreement(&mut self, node: NodeId, table: &MemberTable) {
+        if self.said.members == table.digest() {
+            self.agreed_incarnation = table.row(node).map(|row| row.incarnation);
         }
     }
 
@@ -96,6 +107,7 @@ impl Members {
         let is_restarted = old_boot != Some(seen.boot);
         let before = (peer.boot.replace(seen.boot), std::mem::replace(&mut peer.said, seen.said));
         peer.hear_heads(node, before, context, digest);
+        peer.note_agreement(node, &self.table);
         self.exchange.hear(&self.table, node, Some(peer));
         let change = match (was_live, live) {
             _ if is_restarted && old_boot.is_some() => Some(Change::Restarted),
@@ -105,6 +117,12 @@ impl Members {
             (false, false) | (true, true) => None,
         };
         Heard { change, is_ability_changed: was_able != is_able || is_restarted || was_live != live }
+    }
+
+    /// Returns the last known start of a peer, unless its row is newer than its announcement, and may be of a later start.
+    pub(in crate::replica) fn latest_boot(&self, node: NodeId) -> Option<Boot> {
+        let (peer, row) = (self.peer(node)?, self.table.row(node)?);
+        peer.boot.filter(|_| peer.agreed_incarnation == Some(row.incarnation))
     }
 
     /// Notes that a member is stopping. `boot` identifies the run that ends. After a restart, the member is no longer

@@ -43,6 +43,8 @@ pub(in crate::replica) struct Segment {
     pub(in crate::replica) quarantined: SeqSet,
     /// When the whole segment was last read and hashed.
     pub(in crate::replica) verified_at: Option<Instant>,
+    /// When peers first and last asked whether they may drop their copies, without a long pause in between.
+    pub(in crate::replica) relied_on: Option<(Instant, Instant)>,
     pub(in crate::replica) evidence: Evidence,
     pub(in crate::replica) archived: Archived,
     /// Since when this node has known that it lacks batches that another node has. If their origin is live, this node
