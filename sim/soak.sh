@@ -4,9 +4,9 @@
 set -euo pipefail
 
 simulator=$1 directory=$2 chunks=$3 size=$4
-# Seeds from 4000000000000 on have all kinds of faults. The tests and .ci/run use those below 5000000000000.
+# Seeds from 10000000000000 on have all kinds of faults. The tests and .ci/run use those below 20000000000000.
 checksum=$(cksum <"$simulator")
-first=$((5000000000000 + ${checksum%% *} * 1000000))
+first=$((20000000000000 + ${checksum%% *} * 1000000))
 mkdir -p "$directory"
 
 failed=0

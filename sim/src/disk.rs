@@ -123,6 +123,11 @@ impl Disk {
         (self.is_full, self.fails_reads, self.is_read_only) = (false, false, false);
     }
 
+    /// Returns a working disk with the same contents.
+    pub fn image(&self) -> Self {
+        Self { is_full: false, fails_reads: false, is_read_only: false, has_failed: false, ..self.clone() }
+    }
+
     /// Returns an error if the disk refuses all writes.
     pub fn check_writable(&self) -> Result<(), StoreFailure> {
         if self.has_failed || self.is_read_only { Err(StoreFailure::Failed) } else { Ok(()) }

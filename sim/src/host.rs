@@ -28,6 +28,8 @@ pub struct Host {
     pub config: Config,
     /// Durable data.
     pub disk: Disk,
+    /// Another state of the disk, from which the host can start instead.
+    pub(crate) image: Option<Disk>,
     /// Performance of the disk.
     pub quality: DiskQuality,
     /// The state machine, while the host runs.
@@ -182,6 +184,7 @@ impl Host {
             id,
             config,
             disk: Disk::default(),
+            image: None,
             quality: spec.disk,
             replica: None,
             boot: Boot::from_bytes([0; 16]),
@@ -484,7 +487,8 @@ impl Host {
         let Message::Members { rows, .. } = message else { return None };
         let own_row = rows.iter().find(|row| row.node == self.id)?;
         let is_own = self.replica.as_ref().is_some_and(|replica| replica.row() == own_row);
-        let is_kept = !is_own || own_row.incarnation <= self.disk.incarnation;
+        // After a rollback, a peer can return an equal row that the other disk has saved.
+        let is_kept = !is_own || self.image.iter().chain([&self.disk]).any(|it| own_row.incarnation <= it.incarnation);
         (!is_kept).then(|| Action::Broken(format!("persisted before sent: {:?} sends {own_row:?}", self.id)))
     }
 

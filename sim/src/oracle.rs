@@ -3,22 +3,27 @@
 //!
 //! Query results are checked as in Jepsen's set-full checker: for each acknowledged batch, the oracle remembers when
 //! queries first returned it and last missed it.
+//!
+//! Where a safety check of the simulator makes an exception, a comment quotes the sentence of `guarantees.md` that allows it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_protocol::id::{BatchId, NodeId};
 use logmesh_protocol::replica::Ticket;
 use logmesh_protocol::segment::{Class, SegmentId, Window};
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_protocol::time::Timestamp;
 
+pub use self::answers::{Answer, Missing};
 use self::deletions::Deletions;
 use self::quarantines::Quarantines;
+use crate::disk::Disk;
 use crate::hosts::{Hosts, node, slot};
-use crate::network::nanos;
 
+mod answers;
 mod deletions;
+mod handovers;
 mod quarantines;
 
 /// Position of a batch: its segment and sequence number.
@@ -47,8 +52,8 @@ pub struct Oracle {
     pub acknowledged_count: u64,
     /// Number of refused appends.
     pub refused_count: u64,
-    /// When a disk was last erased, and whose it was.
-    erased: Option<(u64, NodeId)>,
+    /// When each holder was first asked whether a peer may drop a segment.
+    relied_on: BTreeMap<(NodeId, SegmentId), u64>,
 }
 
 /// The batches of a segment.
@@ -67,10 +72,11 @@ struct Batch {
     acknowledged: Option<u64>,
     /// What the origin's wall clock showed at the acknowledgement.
     shown: Timestamp,
-    /// Whether the origin was not established when it acknowledged the batch (see
-    /// [`crate::host::Host::is_established`]). Such a node accepts writes although no other node may know that it is
-    /// running, so queries may miss the batch.
-    is_unseen: bool,
+    /// Simulation time from which other nodes know of the start in which the origin acknowledged the batch (see
+    /// [`crate::host::Host::is_established`]).
+    heard_at: u64,
+    /// Whether a rollback has ever taken one of its copies.
+    was_rolled_back: bool,
     /// Disks on which the batch became durable.
     disks: Vec<DiskCopy>,
     /// When a query last missed the batch after its acknowledgement.
@@ -84,10 +90,24 @@ struct Batch {
 struct DiskCopy {
     /// Slot of the host.
     disk: u16,
-    /// Whether the copy is still intact.
-    is_whole: bool,
-    /// Simulation time at which the copy became intact.
+    state: CopyState,
+    /// Simulation time at which the copy got this state.
     since: u64,
+}
+
+/// What has become of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyState {
+    /// It is intact.
+    Whole,
+    /// It is corrupt, or was removed for that reason.
+    Damaged,
+    /// Its host has handed it over.
+    Dropped,
+    /// Its disk was erased.
+    Wiped,
+    /// Its disk was replaced by an image without it.
+    RolledBack,
 }
 
 impl Batch {
@@ -96,7 +116,7 @@ impl Batch {
     }
 
     fn whole(&self) -> impl Iterator<Item = &DiskCopy> {
-        self.disks.iter().filter(|copy| copy.is_whole)
+        self.disks.iter().filter(|copy| copy.state == CopyState::Whole)
     }
 
     fn is_on(&self, host: &NodeId) -> bool {
@@ -104,45 +124,9 @@ impl Batch {
     }
 
     fn is_expected(&self) -> bool {
+        // Excuse: "No acknowledged record is lost as long as one disk that stored it survives."
         self.acknowledged.is_some() && self.whole().next().is_some()
     }
-
-    /// Returns whether the answering nodes knew a holder of this batch. Copies that arrived after the query began do not
-    /// count, because the survey of the query may have missed them.
-    fn was_known(&self, answer: &Answer<'_>) -> bool {
-        self.known_copies(answer).next().is_some()
-    }
-
-    fn known_copies(&self, answer: &Answer<'_>) -> impl Iterator<Item = &DiskCopy> {
-        self.whole().filter(|copy| answer.remembered.get(&node(copy.disk)).is_some_and(|until| copy.since <= *until))
-    }
-}
-
-/// The result of a query.
-#[derive(Clone, Copy, Debug)]
-pub struct Answer<'a> {
-    /// Simulation time at which the query began.
-    pub began: u64,
-    /// Simulation time at which the query ended.
-    pub ended: u64,
-    /// Time range of the query.
-    pub range: TimeRange,
-    /// The scanned batches.
-    pub found: &'a BTreeMap<SegmentId, SeqSet>,
-    /// Whether the answer is marked complete.
-    pub claims_complete: bool,
-    /// All members known to the nodes that answered.
-    /// Each has the simulation time up to which the answer can know of its copies.
-    pub remembered: &'a BTreeMap<NodeId, u64>,
-}
-
-/// What an answer lacks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Missing {
-    /// Number of missing batches.
-    pub batches: u64,
-    /// Time since the oldest missing batch was acknowledged.
-    pub staleness: Duration,
 }
 
 /// Numbers of acknowledged batches, by whether queries returned them.
@@ -180,7 +164,8 @@ impl Oracle {
                     id,
                     acknowledged: None,
                     shown: Timestamp::MIN,
-                    is_unseen: false,
+                    heard_at: 0,
+                    was_rolled_back: false,
                     disks,
                     absent: None,
                     present: None,
@@ -201,26 +186,43 @@ impl Oracle {
     /// Records that batches became durable on a disk.
     pub fn on_durable(&mut self, now: u64, node: NodeId, positions: impl IntoIterator<Item = BatchPosition>) {
         for position in positions {
-            self.change(position, node, Some(now));
+            self.change(now, (node, position), CopyState::Whole);
         }
     }
 
-    /// Records that a fault destroyed a copy of a batch.
-    pub fn on_copy_lost(&mut self, node: NodeId, position: BatchPosition) {
-        self.change(position, node, None);
+    /// Records that a host has got another disk. The copies that this lacks get the state `lost`.
+    pub fn on_disk_replaced(&mut self, now: u64, (node, disk): (NodeId, &Disk), lost: CopyState) {
+        let all = self.segments.iter().flat_map(|(id, record)| (0..).zip(&record.batches).map(|(seq, _)| (*id, seq)));
+        for (segment, seq) in all.collect::<Vec<_>>() {
+            let state = match (disk.has_intact(segment, seq), disk.contains(segment, seq)) {
+                (true, _) => CopyState::Whole,
+                (false, true) => CopyState::Damaged,
+                (false, false) => lost,
+            };
+            self.change(now, (node, (segment, seq)), state);
+        }
     }
 
-    /// Records that a copy became intact at `whole_at`, or that it was lost if `whole_at` is `None`.
-    fn change(&mut self, position: BatchPosition, node: NodeId, whole_at: Option<u64>) {
+    /// Records that other nodes know of a host's present start.
+    pub fn on_heard(&mut self, now: u64, node: NodeId) {
+        let own = self.segments.iter_mut().filter(|(segment, _)| segment.origin() == node);
+        let batches = own.flat_map(|(_, record)| record.batches.iter_mut().flatten());
+        batches.for_each(|batch| batch.heard_at = batch.heard_at.min(now));
+    }
+
+    /// Records what has become of a host's copy of a batch.
+    pub fn change(&mut self, now: u64, (node, position): (NodeId, BatchPosition), state: CopyState) {
         let Some(disk) = slot(&node).and_then(|slot| u16::try_from(slot).ok()) else { return };
         let Some(batch) = self.find_mut(position) else { return };
-        let before = batch.copies();
-        match (batch.disks.iter_mut().find(|copy| copy.disk == disk), whole_at) {
-            (Some(copy), None) => copy.is_whole = false,
-            (Some(copy), Some(_)) if copy.is_whole => {}
-            (Some(copy), Some(since)) => (copy.is_whole, copy.since) = (true, since),
-            (None, Some(since)) => batch.disks.push(DiskCopy { disk, is_whole: true, since }),
-            (None, None) => {}
+        let (before, is_stored) = (batch.copies(), matches!(state, CopyState::Whole | CopyState::Damaged));
+        match batch.disks.iter_mut().find(|copy| copy.disk == disk) {
+            Some(copy) if copy.state == state => {}
+            Some(copy) if is_stored || matches!(copy.state, CopyState::Whole | CopyState::Damaged) => {
+                (copy.state, copy.since) = (state, now);
+                batch.was_rolled_back |= state == CopyState::RolledBack;
+            }
+            None if is_stored => batch.disks.push(DiskCopy { disk, state, since: now }),
+            Some(_) | None => {}
         }
         let (after, is_counted) = (batch.copies(), batch.acknowledged.is_some());
         if is_counted && !self.segments[&position.0].is_expired {
@@ -242,18 +244,6 @@ impl Oracle {
 
     fn uncount(&mut self, copies: usize) {
         self.copies[copies] -= 1;
-    }
-
-    /// Records that a disk was erased.
-    pub fn on_disk_wiped(&mut self, now: u64, node: NodeId) {
-        self.erased = Some((now, node));
-        let all = self
-            .segments
-            .iter()
-            .flat_map(|(segment, record)| (0..).zip(&record.batches).map(|(seq, _)| (*segment, seq)));
-        for position in all.collect::<Vec<_>>() {
-            self.on_copy_lost(node, position);
-        }
     }
 
     /// Marks all segments of a class before the window `first` as expired.
@@ -298,12 +288,12 @@ impl Oracle {
             return;
         };
         self.acknowledged_count += 1;
-        let is_unseen = hosts.get(&node).is_none_or(|host| !host.is_established);
+        let is_heard = hosts.get(&node).is_some_and(|host| host.is_established);
         let shown = hosts.get(&node).map_or(Timestamp::MIN, |host| host.now(now).timestamp);
         let is_expired = self.is_expired(&position.0);
         let Some(batch) = self.find_mut(position) else { return };
         let was_counted = batch.acknowledged.replace(now).is_some();
-        batch.is_unseen |= is_unseen;
+        batch.heard_at = if is_heard { batch.heard_at } else { u64::MAX };
         batch.shown = shown;
         let (whole, is_here, disks) = (batch.copies(), batch.is_on(&node), batch.disks.clone());
         if !was_counted && !is_expired {
@@ -317,58 +307,6 @@ impl Oracle {
                 "reported copies exist: {position:?} was reported to be on {copies} disks but is on {disks:?}"
             ));
         }
-    }
-
-    /// Checks that other nodes have all batches of a segment that a node drops before the segment expires.
-    pub fn on_dropped(&mut self, (now, copies): (u64, u8), node: NodeId, segment: SegmentId, hosts: &Hosts) {
-        for position in self.check_handed_over((now, copies), node, segment, hosts) {
-            self.on_copy_lost(node, position);
-        }
-    }
-
-    /// Checks that other nodes have all batches that a node holds when it leaves.
-    pub fn on_left(&mut self, (now, copies): (u64, u8), node: NodeId, hosts: &Hosts) {
-        let held: BTreeSet<SegmentId> = hosts[&node].disk.ids().map(|(segment, ..)| segment).collect();
-        for segment in held.into_iter().filter(|segment| !self.is_expired(segment)).collect::<Vec<_>>() {
-            self.check_handed_over((now, copies), node, segment, hosts);
-        }
-    }
-
-    /// Checks that enough other nodes have each batch of `segment` that is on the disk of `node`. Returns the positions
-    /// of these batches.
-    fn check_handed_over(
-        &mut self,
-        (now, copies): (u64, u8),
-        node: NodeId,
-        segment: SegmentId,
-        hosts: &Hosts,
-    ) -> Vec<BatchPosition> {
-        // The node cannot know yet that another disk was erased a moment ago.
-        let is_unnoticed = |(at, other): (u64, NodeId)| other != node && now < at + nanos(NOTICE_TIME);
-        let unnoticed = usize::from(self.erased.is_some_and(is_unnoticed));
-        // If fewer than `copies` joined members have a weight, all of them are holders.
-        let places = hosts[&node].replica.iter().flat_map(|replica| replica.members_table().placed());
-        let joined = places.filter(|place| place.weight > 0).count();
-        let holders = usize::from(copies).min(joined);
-        let positions: Vec<BatchPosition> =
-            hosts[&node].disk.ledger(segment).into_iter().map(|(seq, _)| (segment, seq)).collect();
-        for position in positions.iter().filter(|position| !is_in(&self.archived, position)) {
-            // Corrupt copies count, too, because the holder may have confirmed the copy before the damage was found.
-            // For the same reason, a copy counts while the news of its removal is on its way.
-            let named = self.find(*position).into_iter().flat_map(|batch| &batch.disks);
-            let others = named.map(|copy| crate::hosts::node(copy.disk)).filter(|other| *other != node);
-            let seems_held = |other: &NodeId| {
-                hosts[other].disk.contains(position.0, position.1)
-                    || self.quarantines.is_unnoticed(now, node, (*other, *position))
-            };
-            let others = others.filter(seems_held).count();
-            if others + unnoticed < holders.saturating_sub(1).max(1) {
-                self.broken.push(format!(
-                    "nothing is dropped too early: {node:?} drops {position:?}, and {others} other nodes have it"
-                ));
-            }
-        }
-        positions
     }
 
     /// Records that an append was refused.
@@ -407,6 +345,7 @@ impl Oracle {
     }
 
     fn expected_batches(&self) -> impl Iterator<Item = (BatchPosition, &Batch)> {
+        // Excuse: "Records are removed when they are older than `mesh.retention`"
         let living = self.segments.iter().filter(|(_, record)| !record.is_expired);
         let batches = living.flat_map(|(segment, record)| {
             (0..).zip(&record.batches).filter_map(|(seq, batch)| Some(((*segment, seq), batch.as_ref()?)))
@@ -436,75 +375,6 @@ impl Oracle {
     /// Returns the number of acknowledged batches, indexed by the number of disks with an intact copy.
     pub fn copies(&self) -> &[u64] {
         &self.copies
-    }
-
-    /// Checks "sound completeness": an answer marked complete contains all batches that were acknowledged before the
-    /// query began. A batch is exempt if the answering nodes know none of its holders. This happens if every node that
-    /// knew the holders has lost its disk.
-    pub fn check_answer(&mut self, answer: &Answer<'_>) -> Missing {
-        let mut missing = Missing::default();
-        let mut unsound = None;
-        for (segment, record) in self.segments.iter_mut().filter(|(_, record)| !record.is_expired) {
-            if !segment.window.overlaps(&answer.range) {
-                continue;
-            }
-            let nothing = SeqSet::new();
-            let found = answer.found.get(segment).unwrap_or(&nothing);
-            for (seq, batch) in (0..).zip(&mut record.batches) {
-                let Some(batch) = batch.as_mut().filter(|batch| batch.is_expected()) else { continue };
-                if found.contains(seq) {
-                    batch.present.get_or_insert(answer.ended);
-                    continue;
-                }
-                let Some(acknowledged) = batch.acknowledged.filter(|at| *at <= answer.began) else { continue };
-                batch.absent = Some(answer.ended);
-                missing.batches += 1;
-                missing.staleness = missing.staleness.max(Duration::from_nanos(answer.ended - acknowledged));
-                if !batch.is_unseen && unsound.is_none() && batch.was_known(answer) {
-                    unsound = Some(((*segment, seq), batch.disks.clone()));
-                }
-            }
-        }
-        match answer.claims_complete {
-            true => self.claims.0 += 1,
-            false => self.claims.1 += 1,
-        }
-        if let Some((position, disks)) = unsound.filter(|_| answer.claims_complete) {
-            self.broken.push(format!(
-                "sound completeness: {position:?} is missing in an answer marked complete; it is on {disks:?}"
-            ));
-        }
-        missing
-    }
-
-    /// Checks "sound completeness" for an answer that claims to include everything that `origin` acknowledged before
-    /// its clock showed `until`, at simulation time `said`. A batch is exempt if it has a damaged copy, or if the answering
-    /// nodes know none of its holders. They cannot know of a copy that the origin has fetched again after `said`.
-    pub fn check_included(&mut self, origin: NodeId, (until, said): (Timestamp, u64), answer: &Answer<'_>) {
-        let nothing = SeqSet::new();
-        let living = self.segments.iter().filter(|(id, record)| id.origin() == origin && !record.is_expired);
-        for (segment, record) in living.filter(|(id, _)| id.window.overlaps(&answer.range)) {
-            let found = answer.found.get(segment).unwrap_or(&nothing);
-            let batches = (0..).zip(&record.batches).filter_map(|(seq, batch)| Some((seq, batch.as_ref()?)));
-            let mut missing = batches.filter(|(seq, batch)| {
-                let is_meant = batch.acknowledged.is_some() && batch.shown < until && !batch.is_unseen;
-                let is_fetched_later = |copy: &DiskCopy| {
-                    node(copy.disk) == origin && copy.since > said && batch.acknowledged < Some(copy.since)
-                };
-                is_meant
-                    && batch.disks.iter().all(|copy| copy.is_whole)
-                    && batch.known_copies(answer).any(|copy| !is_fetched_later(copy))
-                    && !found.contains(*seq)
-            });
-            if let Some((seq, batch)) = missing.next() {
-                self.broken.push(format!(
-                    "sound completeness: {:?} is missing in an answer that claims to include all that {origin:?} acknowledged until {until}; it is on {:?}",
-                    (*segment, seq),
-                    batch.disks
-                ));
-                return;
-            }
-        }
     }
 
     /// Checks whether the origin of a segment has announced its batches. Returns a batch that was acknowledged before
@@ -551,7 +421,5 @@ fn is_in(batches: &BTreeMap<SegmentId, SeqSet>, (segment, seq): &BatchPosition) 
     batches.get(segment).is_some_and(|seqs| seqs.contains(*seq))
 }
 
-/// Time after which the other nodes have noticed that a node has lost its disk or a copy.
-const NOTICE_TIME: Duration = Duration::from_secs(5);
 /// Number of batches at the end of each segment that `unannounced` checks.
 const UNANNOUNCED_CHECKED: usize = 8;

@@ -127,7 +127,9 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
             !nodes.is_empty()
         }
         Fault::HealAll | Fault::Loss { .. } | Fault::SetCopies { .. } => true,
-        Fault::Replace { node, lost } => *node < count && *lost < count,
+        Fault::Replace { node, lost: other } | Fault::CloneDisk { node, from: other } => {
+            *node < count && *other < count
+        }
         Fault::SlowNode { node, .. }
         | Fault::Pause { node, .. }
         | Fault::SlowDisk { node, .. }
@@ -138,6 +140,8 @@ fn is_within(fault: &mut Fault, count: u16) -> bool {
         | Fault::RestoreDisk { node }
         | Fault::SlowDrops { node, .. }
         | Fault::WipeDisk { node }
+        | Fault::TakeImage { node }
+        | Fault::SwapImage { node }
         | Fault::FlipBits { node, .. }
         | Fault::Crash { node }
         | Fault::CrashAt { node, .. }

@@ -348,6 +348,24 @@ pub enum Fault {
         /// The node.
         node: u16,
     },
+    /// Makes an image of a node's disk, like a snapshot of its virtual machine.
+    TakeImage {
+        /// The node.
+        node: u16,
+    },
+    /// Crashes a node, and exchanges its disk with its image. This is a rollback. A second exchange ends the run of a clone
+    /// under the node's identity, and brings back the original. The node stays down.
+    SwapImage {
+        /// The node.
+        node: u16,
+    },
+    /// Gives a node that has never started a copy of another node's disk. It keeps its own identity.
+    CloneDisk {
+        /// The node that gets the copy.
+        node: u16,
+        /// The original.
+        from: u16,
+    },
     /// Corrupts batches on a node's disk, but only batches that are intact on another disk.
     FlipBits {
         /// The node.

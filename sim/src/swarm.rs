@@ -19,12 +19,14 @@ pub use self::archive::archive_twin;
 pub use self::balance::BALANCE_SEEDS_FROM;
 pub use self::ranges::{
     ARCHIVE_SEEDS_FROM, ERASURE_SEEDS_FROM, FLEET_SEEDS_FROM, POLICY_SEEDS_FROM, REQUEST_SEEDS, SHORT_LIVED_SEEDS_FROM,
+    USUAL_SEEDS_FROM,
 };
 
 mod archive;
 mod balance;
 mod erasures;
 mod fleet;
+mod images;
 mod policies;
 mod ranges;
 mod requests;
@@ -90,7 +92,7 @@ pub fn draw(seed: u64) -> Plan {
     let hours_kept = u16::try_from(config.retention.as_secs() / 3_600).unwrap_or(u16::MAX);
     let loads = draw.loads(count, healed_at, hours_kept);
     let stays_disabled = disabled == Disabled::Repair;
-    let features = draw.features(stays_disabled, usize::from(count) <= SMALL_MESH);
+    let features = draw.features(stays_disabled);
     let mut plan = Plan {
         spec: Spec {
             seed,
@@ -122,7 +124,7 @@ pub fn draw(seed: u64) -> Plan {
     if seed >= ERASURE_SEEDS_FROM {
         erasures::add(&mut plan);
     }
-    if REQUEST_SEEDS.contains(&seed) {
+    if REQUEST_SEEDS.contains(&seed) || (seed >= USUAL_SEEDS_FROM && seed.is_multiple_of(3)) {
         requests::add(&mut plan);
     }
     if seed >= SHORT_LIVED_SEEDS_FROM {
@@ -132,6 +134,7 @@ pub fn draw(seed: u64) -> Plan {
         balance::add(&mut plan);
     }
     archive::add(&mut plan);
+    images::add(&mut plan);
     plan
 }
 
@@ -282,7 +285,7 @@ impl Draw {
         loads
     }
 
-    fn features(&mut self, push_only: bool, is_small: bool) -> Vec<Feature> {
+    fn features(&mut self, push_only: bool) -> Vec<Feature> {
         let all = [
             Feature::Partition,
             Feature::OneWay,
@@ -308,14 +311,7 @@ impl Draw {
         ];
         let most = if push_only { PUSH_ONLY_FEATURES } else { all.len() };
         let likely = [0.15, 0.3, 0.5][self.faults.random_range(0..3)];
-        let mut chosen: Vec<_> = all[..most].iter().filter(|_| self.faults.random_bool(likely)).copied().collect();
-        // A leaving node drops a batch when the other holders have listed it in their ledgers. If their copies are
-        // corrupt and the damage is not known yet, the last intact copy is lost (seed 424450). No guarantee covers this
-        // case, so nodes of a small mesh do not leave if batches are corrupted.
-        if is_small && chosen.contains(&Feature::Rot) {
-            chosen.retain(|feature| *feature != Feature::Leave);
-        }
-        chosen
+        all[..most].iter().filter(|_| self.faults.random_bool(likely)).copied().collect()
     }
 
     fn timeline(&mut self, plan: &mut Plan, features: &[Feature]) {
@@ -589,8 +585,6 @@ fn incompatible() -> Versions {
 
 /// Time until the first hour ends in a simulation without a start offset.
 const FIRST_HOUR_END: Duration = Duration::from_secs(50 * 60);
-/// Maximum number of nodes in a small mesh, where all holders of a batch may leave one after the other.
-const SMALL_MESH: usize = 6;
 /// Number of fault types that do not need the repair mechanism. They come first in the list in `features`.
 const PUSH_ONLY_FEATURES: usize = 11;
 /// Minimum time between two erased disks, so that the other nodes notice the first loss.

@@ -33,6 +33,7 @@ mod checks;
 mod clients;
 mod converge;
 mod deletions;
+mod disks;
 mod duties;
 mod erasures;
 mod faults;
@@ -93,6 +94,8 @@ pub struct World {
     removal_requested: BTreeSet<NodeId>,
     /// Stopped hosts that had the last copy of a batch when they departed. Answers need them until they start again.
     indispensable: BTreeSet<NodeId>,
+    /// When a host last got another disk.
+    disk_replaced_at: u64,
     /// Whether any running host is not established (see [`Host::is_established`]).
     has_unestablished: bool,
     /// Buffer, reused to avoid allocations.
@@ -202,6 +205,7 @@ impl World {
             budgets: budgets::Shares::of(spec),
             removal_requested: BTreeSet::new(),
             indispensable: BTreeSet::new(),
+            disk_replaced_at: 0,
             has_unestablished: false,
             actions: Vec::new(),
         };
@@ -347,6 +351,7 @@ impl World {
         self.has_unestablished |= !is_established;
         self.gossip.start(index, boot, !is_empty, nanos);
         self.drive(node(index));
+        self.catch_up(node(index));
         let replica = self.hosts[&node(index)].replica.as_ref();
         self.hosts[&node(index)].start_incarnation = replica.map_or(0, |replica| replica.row().incarnation);
     }
@@ -366,32 +371,6 @@ impl World {
         for (load, at, tries) in self.clients.forget(id) {
             self.retry_later(load, at, tries);
         }
-    }
-
-    /// Erases a host's disk. The host must be down, and keeps its identity.
-    pub fn wipe(&mut self, index: u16) {
-        assert!(!self.is_up(index), "the host must be down");
-        self.host(index).disk = crate::disk::Disk::default();
-        self.oracle.on_disk_wiped(self.nanos, node(index));
-        self.oracle.deletions.wiped(index);
-        self.policies.on_wiped(index);
-        self.wipe_duties(index);
-    }
-
-    /// Corrupts a random batch on a host's disk. Chooses only among batches that are intact on another disk, because
-    /// nodes need an intact copy to repair a batch.
-    pub fn corrupt(&mut self, index: u16) -> Option<BatchPosition> {
-        let is_elsewhere = |position: &BatchPosition| {
-            let mut others = self.hosts.values().filter(|host| host.id != node(index));
-            others.any(|host| host.disk.has_intact(position.0, position.1))
-        };
-        let positions = self.hosts[&node(index)].disk.ids().map(|(segment, seq, _)| (segment, seq));
-        let positions: Vec<BatchPosition> = positions.filter(is_elsewhere).collect();
-        let position = *positions.get(self.random.faults.random_range(0..positions.len().max(1)))?;
-        self.host(index).disk.corrupt(position.0, position.1);
-        self.oracle.on_copy_lost(node(index), position);
-        self.note(|| format!("corrupt {:?} {position:?}", node(index)));
-        Some(position)
     }
 
     /// Makes a host crash when it next reaches `crash_point`.
@@ -569,7 +548,10 @@ impl World {
         let unestablished: Vec<_> =
             self.hosts.values().filter(|host| !host.is_established).filter_map(is_known).collect();
         self.has_unestablished = unestablished.iter().any(|(_, is_known)| !is_known);
-        unestablished.into_iter().for_each(|(id, is_known)| self.hosts[&id].is_established = is_known);
+        for (id, _) in unestablished.into_iter().filter(|(_, is_known)| *is_known) {
+            self.hosts[&id].is_established = true;
+            self.oracle.on_heard(self.nanos, id);
+        }
     }
 
     fn mark(&mut self, words: &[u64]) {

@@ -13,7 +13,7 @@ use logmesh_sim::swarm::{
 };
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 76] = [
+const FROM: [(Bug, u64); 72] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -27,7 +27,6 @@ const FROM: [(Bug, u64); 76] = [
     (Bug::DroppedTooEarly, 10),
     (Bug::ViewIgnored, 1),
     (Bug::CleanForEver, 1_092),
-    (Bug::QuarantineForgotten, 39),
     (Bug::ExpiredEarly, 1),
     (Bug::ExpiredByOneClock, 23),
     (Bug::DigestOfTheFirst, 7),
@@ -84,12 +83,9 @@ const FROM: [(Bug, u64); 76] = [
     (Bug::LateBatchOffloaded, ARCHIVE_SEEDS_FROM + 3),
     (Bug::OnlyOriginUploads, ARCHIVE_SEEDS_FROM + 2),
     (Bug::RegisterSkipped, ARCHIVE_SEEDS_FROM + 2),
-    (Bug::ExpiryUnannounced, 5_000_226_203_703),
     (Bug::ArchiveExpiredEarly, ARCHIVE_SEEDS_FROM + 2),
     (Bug::ArchiveExpiredByOneClock, ARCHIVE_SEEDS_FROM + 7),
-    (Bug::UncheckedUploaded, ARCHIVE_SEEDS_FROM + 17),
     (Bug::ErasurePassFinal, ARCHIVE_SEEDS_FROM + 4),
-    (Bug::LostStartVouched, 5_200_000_936_902),
 ];
 
 #[test]
@@ -108,7 +104,15 @@ fn every_planted_bug_is_detected() {
 fn stories_detect_the_rare_bugs() {
     let told = Bug::ALL.into_iter().filter_map(|bug| Some((bug, story_of(bug)?.catch())));
     let promises = told.map(|(bug, broken)| (bug, broken.and_then(|text| Some(text.split_once(':')?.0.to_owned()))));
-    assert_eq!(Vec::from_iter(promises), [(Bug::OffloadsUntold, Some("sound completeness".to_owned()))]);
+    let expected = [
+        (Bug::QuarantineForgotten, "sound completeness"),
+        (Bug::OffloadsUntold, "sound completeness"),
+        (Bug::ExpiryUnannounced, "a healthy mesh gives complete answers"),
+        (Bug::UncheckedUploaded, "a clean archive has no erased records"),
+        (Bug::RollbackVouched, "sound completeness"),
+        (Bug::DamagedCopyConfirmed, "nothing is dropped too early"),
+    ];
+    assert_eq!(Vec::from_iter(promises), expected.map(|(bug, promise)| (bug, Some(promise.to_owned()))));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Runs random simulations and checks that they violate no guarantee and are deterministic.
 
+use logmesh_sim::spec::Fault;
 use logmesh_sim::{swarm, trial};
 
 #[test]
@@ -79,6 +80,19 @@ fn simulations_with_an_archive_keep_all_promises() {
 }
 
 #[test]
+fn usual_simulations_keep_all_promises() {
+    let (mut rollbacks, mut periods) = (0, 0);
+    for seed in (swarm::USUAL_SEEDS_FROM + 1_000..).take(20) {
+        let plan = swarm::draw(seed);
+        let outcome = trial::run(&plan, false);
+        assert_eq!(outcome.broken, Vec::<String>::new(), "repeat: logmesh-sim fuzz --seeds 1 --from {seed} --log");
+        rollbacks += u32::from(plan.spec.timeline.iter().any(|(_, fault)| matches!(fault, Fault::SwapImage { .. })));
+        periods += u32::from(plan.spec.config.cancel_period < plan.healed_at && outcome.erased > 0);
+    }
+    assert!(rollbacks >= 5 && periods >= 1, "{rollbacks} have rollbacks, and {periods} erase after a period");
+}
+
+#[test]
 fn seeds_that_found_a_bug_keep_all_promises() {
     for (seed, bug) in FIXED {
         assert_eq!(trial::run(&swarm::draw(*seed), false).broken, Vec::<String>::new(), "{seed}: {bug}");
@@ -98,14 +112,14 @@ fn equal_seeds_give_equal_traces_everywhere() {
 
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
-    (1, 0xfbb3_48cf_ec43_f6f9),
-    (2, 0x37c6_4947_563e_e95f),
+    (1, 0x6f5d_fffa_d556_4ebb),
+    (2, 0x587e_4579_f073_3086),
     (3, 0x9a7e_39d5_be2a_6322),
-    (5, 0x6ed7_8878_38e7_e6c5),
-    (8, 0xb219_c83e_76c4_8cd5),
-    (13, 0x7dd4_5227_734e_e63c),
-    (21, 0xed86_772f_668b_c5b5),
-    (34, 0xeab1_ebd0_cfc0_7e17),
+    (5, 0x0bfe_4649_ec5b_6618),
+    (8, 0x0234_a6fd_dc60_7a1f),
+    (13, 0x15f4_c8a0_e67f_8db9),
+    (21, 0xd605_2f9a_024a_21c7),
+    (34, 0x2418_ba05_7f66_beb0),
 ];
 
 /// Seeds that found a bug, with its description.
@@ -246,4 +260,12 @@ const FIXED: &[(u64, &str)] = &[
     (5_200_000_873_197, "simulator: it counted the messages of the last handover as idle traffic"),
     (5_200_000_875_349, "simulator: it expected a new node with an unproven clock to abandon an expired segment"),
     (5_200_000_936_902, "a node whose clock was behind vouched for a start on its lost disk"),
+    (10_000_000_000_865, "a rolled-back origin answered alone for late batches of an offloaded hour"),
+    (10_000_000_011_330, "simulator: it overlooked a rollback whose copy had been repaired during the query"),
+    (10_000_000_011_488, "an origin was rolled back between the survey and its scan"),
+    (10_000_000_012_965, "simulator: it took a row that the other disk of a host had saved for an unsaved one"),
+    (10_000_000_031_730, "two nodes that had left stayed reconciled, although one lacked a later deletion"),
+    (10_000_000_101_177, "the last member finished no erasure while nodes that had left were running"),
+    (10_000_000_101_355, "simulator: it counted a start as known although its only witness was rolled back"),
+    (10_000_000_103_289, "simulator: it expected heads to cover a copy that a rollback had taken"),
 ];

@@ -71,6 +71,22 @@ fn every_row_of_evidence_names_a_test_that_exists() {
 }
 
 #[test]
+fn the_excuses_of_the_simulator_quote_the_guarantees() {
+    let plain = |text: &str| {
+        let text = Regex::new(r"\]\([^)]*\)|[\[*]").expect("it is valid").replace_all(text, "").into_owned();
+        Vec::from_iter(text.split_whitespace()).join(" ")
+    };
+    let (guarantees, mut count) = (plain(&read("deploy/manual/guarantees.md")), 0);
+    for (path, text) in sources().filter(|(path, _)| path.starts_with("sim/")) {
+        for quote in text.split("Excuse: \"").skip(1).filter_map(|rest| rest.split('"').next()) {
+            assert!(guarantees.contains(&plain(quote)), "{path} quotes what guarantees.md does not say: {quote}");
+            count += 1;
+        }
+    }
+    assert!(count > 10, "only {count} excuses were found");
+}
+
+#[test]
 fn planted_faults_are_found() {
     for (sound, faulty, expected) in PLANTED {
         let faults = |text: &str| {

@@ -92,10 +92,7 @@ fn first_seed(bug: Bug) -> u64 {
         | Bug::RegisterSkipped
         | Bug::ArchiveExpiredEarly
         | Bug::ArchiveExpiredByOneClock
-        | Bug::UncheckedUploaded
         | Bug::ErasurePassFinal => swarm::ARCHIVE_SEEDS_FROM,
-        Bug::ExpiryUnannounced => 5_000_226_203_703,
-        Bug::LostStartVouched => 5_200_000_936_902,
         _ => 0,
     }
 }

@@ -68,6 +68,7 @@ impl Deletions {
         let config = &host.config;
         let is_over = |row: &Deletion| row.expires(config.retention, config.clock_skew_max) <= latest;
         for (id, was_cancelled) in self.known.remove(&slot).unwrap_or_default() {
+            // Excuse: "The number of requests is limited, and so is the number of erased ones that still hide late records."
             let is_over = self.asked.get(&id).is_some_and(|asked| asked.is_forgotten || is_over(&asked.row));
             match table.row(id) {
                 None if !is_over => {
@@ -93,11 +94,12 @@ impl Deletions {
         None
     }
 
-    /// Returns a request that a running host lacks, although one of the disks `others` had it before the host started.
-    pub(crate) fn missed_by(&self, host: &Host, others: &[u16], latest: Timestamp) -> Option<DeletionId> {
+    /// Returns a request that a running host lacks, although one of the disks `others` had it before the time next to that disk.
+    pub(crate) fn missed_by(&self, host: &Host, others: &[(u16, u64)], latest: Timestamp) -> Option<DeletionId> {
         let (table, config) = (host.replica.as_ref()?.deletions(), &host.config);
         let is_earlier = |asked: &Asked| {
-            others.iter().filter_map(|slot| asked.disks.get(slot)).any(|at| at + nanos(SPREAD_TIME) < host.started_at)
+            // Excuse: "It applies at once, in all queries, tails and lists, as soon as a node knows it."
+            others.iter().any(|(slot, due)| asked.disks.get(slot).is_some_and(|at| at + nanos(SPREAD_TIME) < *due))
         };
         let applies = |asked: &Asked| {
             asked.cancelled_on.is_empty() && asked.row.expires(config.retention, config.clock_skew_max) > latest

@@ -7,7 +7,8 @@ use logmesh_protocol::message::Has;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
 
-use super::{BatchPosition, NOTICE_TIME};
+use super::BatchPosition;
+use super::handovers::NOTICE_TIME;
 use crate::network::nanos;
 
 /// The damaged copies that were removed a moment ago, by holder and batch.

@@ -7,7 +7,7 @@ use logmesh_protocol::segment::Window;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{ARCHIVE_SEEDS_FROM, Plan, SHORT_LIVED_SEEDS_FROM};
+use super::{ARCHIVE_SEEDS_FROM, Plan, SHORT_LIVED_SEEDS_FROM, USUAL_SEEDS_FROM};
 use crate::spec::{BucketFault, Fault};
 
 /// Returns the seed with an archive that `fuzz` runs together with an earlier one, which thus stays the same simulation.
@@ -17,13 +17,16 @@ pub fn archive_twin(seed: u64) -> Option<u64> {
 }
 
 pub(super) fn add(plan: &mut Plan) {
+    let is_usual = plan.spec.seed >= USUAL_SEEDS_FROM;
+    let is_drawn = if is_usual { plan.spec.seed % 5 < 2 } else { plan.spec.seed >= ARCHIVE_SEEDS_FROM };
     // Older releases refuse an archive, and repair is needed as for all classes.
-    if plan.spec.seed < ARCHIVE_SEEDS_FROM || plan.has_several_releases() || plan.stays_disabled {
+    if !is_drawn || plan.has_several_releases() || plan.stays_disabled {
         return;
     }
     let (spec, until) = (&mut plan.spec, plan.healed_at.as_millis() as u64);
     let (mut rng, count) = (ChaCha8Rng::seed_from_u64(spec.seed.rotate_left(48)), spec.nodes.len() as u16);
     spec.config.archive_after = Some(Duration::from_secs(rng.random_range(1..20)));
+    spec.config.reads_archive = is_usual;
     for change in 0..rng.random_range(1..4) {
         let at = Duration::from_millis(rng.random_range(1_500..if change == 0 { 3_000 } else { until }));
         let (retention, hours) = (Window::LENGTH * rng.random_range(1..3), rng.random_range(4..14));

@@ -12,3 +12,5 @@ pub const REQUEST_SEEDS: std::ops::Range<u64> = 3_500_000_000_000..SHORT_LIVED_S
 pub const SHORT_LIVED_SEEDS_FROM: u64 = 4_000_000_000_000;
 /// The first seed whose simulation also has an archive.
 pub const ARCHIVE_SEEDS_FROM: u64 = 5_000_000_000_000;
+/// The first seed of the range for new runs. Its simulations draw from all kinds of faults, including rollbacks and clones.
+pub const USUAL_SEEDS_FROM: u64 = 10_000_000_000_000;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use logmesh_protocol::archive::{Batches, Hour, ID_KEY, Keep, Outcome, Step};
+use logmesh_protocol::archive::{Batches, Hour, ID_KEY, Keep, Outcome, Reading, Step};
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::policy::PolicyRow;
@@ -48,6 +48,8 @@ pub(super) struct Object {
 
 /// The part of a step that happens next.
 pub(super) enum Phase {
+    /// The host catches up with the archive. This is no step of its state machine.
+    Read,
     Begin(Step),
     /// An upload arrives.
     Put(Keep, Object, Batches),
@@ -113,6 +115,13 @@ impl World {
         self.send_input(index, Input::Policy(PolicyRow::new(ID_KEY, "simulated")));
     }
 
+    /// Lets a host read the archive, if it has not done so since its start or since the mesh has got one.
+    pub(super) fn catch_up(&mut self, id: NodeId) {
+        if self.hosts[&id].replica.as_ref().is_some_and(|replica| replica.archive_reading() < Reading::Hours) {
+            self.continue_step(id, Phase::Read);
+        }
+    }
+
     /// Lets the next phase of a host's step happen after the time of a request.
     pub(super) fn continue_step(&mut self, id: NodeId, phase: Phase) {
         let slowness = if let Some(BucketFault::Slow(by)) = self.bucket.faults.get(&id) { *by } else { Duration::ZERO };
@@ -123,10 +132,13 @@ impl World {
 
     pub(super) fn on_archive_phase(&mut self, id: NodeId, boot: Boot, phase: Phase) {
         self.mark(&[9]);
-        if self.hosts[&id].replica.is_none() || self.hosts[&id].boot != boot {
-            return;
-        }
+        let Some(replica) = self.hosts[&id].replica.as_ref().filter(|_| self.hosts[&id].boot == boot) else { return };
         let next = match phase {
+            Phase::Read if !self.bucket.is_reachable(id) => return self.catch_up(id),
+            Phase::Read => {
+                let archive = replica.policies().get(ID_KEY).unwrap_or_default().to_owned();
+                return self.deliver(id, Input::ArchiveRead { id: archive, reading: Reading::Hours });
+            }
             Phase::Answer(outcome) => return self.deliver(id, Input::Archived(outcome)),
             Phase::Begin(_) if !self.bucket.is_reachable(id) => self.failed(id),
             Phase::Begin(Step::Check) => Phase::Answer(Outcome::Done),

@@ -1,12 +1,16 @@
 //! Creates and cancels delete requests, and checks that no node forgets them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use logmesh_protocol::deletion::{Deletion, DeletionId};
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberState;
-use logmesh_protocol::replica::Input;
+use logmesh_protocol::replica::{Input, Replica};
 
 use super::{World, node};
+use crate::host::Host;
+use crate::network::nanos;
 
 impl World {
     /// Sends a new delete request to a host, if it is running. The request covers the last ten minutes.
@@ -43,6 +47,14 @@ impl World {
     pub(super) fn send_deletion(&mut self, index: u16, row: Deletion) {
         self.oracle.deletions.ask(&row, self.nanos);
         self.send_input(index, Input::Delete(row));
+    }
+
+    /// Returns when a host has last seen each of its live peers come back. Empty if there are no delete requests.
+    pub(super) fn returns_to(&self, host: &Host) -> BTreeMap<NodeId, u64> {
+        let members = host.replica.iter().filter(|_| !self.oracle.deletions.is_empty()).flat_map(Replica::members);
+        let time = |since| self.nanos.saturating_sub(nanos(host.now(self.nanos).instant.since(since)));
+        let peers = members.filter(|member| member.live && member.node != host.id);
+        peers.filter_map(|member| Some((member.node, time(member.since?)))).collect()
     }
 
     /// Checks that no host has forgotten or invented a delete request, or restored a cancelled one.

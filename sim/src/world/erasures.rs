@@ -107,4 +107,5 @@ fn known_erasures(host: &Host) -> Vec<Deletion> {
 }
 
 /// How long a host may have records that it announces as erased: ten seconds after their write, and the time to announce.
+/// Excuse: "Records that return after their erasure, as with an old disk or a restore, are erased again within seconds."
 const REMAINING_MAX: Duration = Duration::from_secs(13);

@@ -71,6 +71,9 @@ impl World {
                 }
                 self.wipe(node);
             }
+            Fault::TakeImage { node } => self.take_image(node),
+            Fault::SwapImage { node } => self.swap_image(node),
+            Fault::CloneDisk { node, from } => self.clone_disk(from, node),
             Fault::FlipBits { node, batches } => (0..batches).for_each(|_| _ = self.corrupt(node)),
             Fault::Leave { node: index } => {
                 self.removal_requested.insert(node(index));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use logmesh_protocol::codec::DecodeError;
 use logmesh_protocol::id::{Boot, NodeId};
-use logmesh_protocol::message::{self, Message};
+use logmesh_protocol::message::{self, Intent, Message};
 use logmesh_protocol::replica::{Event, Input, Output, Persistent, Replica};
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::time::Instant;
@@ -36,8 +36,9 @@ impl World {
             Packet::Batches(frames) => Input::Batches { from, frames },
             Packet::Extent(extent) => Input::Extent { from, extent: extent.id, bytes: extent.content },
         };
-        if let Input::Message { message: Message::Have { segments, .. }, .. } = &input {
+        if let Input::Message { message: Message::Have { segments, intent, .. }, .. } = &input {
             self.oracle.quarantines.on_shown(from, to, segments);
+            self.oracle.on_relied_on(self.nanos, to, if *intent == Intent::Drop { segments } else { &[] });
         }
         self.deliver(to, input);
     }
@@ -198,6 +199,7 @@ impl World {
         self.expire();
         let retention = self.retention(segment.class());
         let kept_since = self.nanos.saturating_sub(nanos(retention));
+        // Excuse: "Records that a wrong clock has dated into the future are kept for one retention after they were written."
         let is_misdated = segment.window.start() > self.latest().saturating_add(DAY);
         let has_ended = |origin: &Host| segment.is_expired(origin.now(self.nanos).timestamp, retention);
         let is_old =
@@ -210,9 +212,9 @@ impl World {
         }
     }
 
-    /// Tells whether a segment that a fast clock has dated has expired on the fast clock of a new host. A new node that meets
-    /// no confirmed clock relies on its own once it has run for a whole retention.
+    /// Tells whether a segment that a fast clock has dated has expired on the fast clock of a new host.
     fn has_expired_by_first_clock(&self, id: NodeId, segment: &SegmentId) -> bool {
+        // Excuse: "A new node that meets no confirmed clock relies on its own once it has run for a whole retention"
         let (host, retention) = (&self.hosts[&id], self.retention(segment.class()));
         let Some(since) = host.new_since.filter(|_| host.announced.clock_unconfirmed) else { return false };
         // Clocks drift by less than one percent.
@@ -261,7 +263,10 @@ impl World {
                     self.oracle.on_dropped((self.nanos, self.spec.config.copies), id, segment, &self.hosts);
                 }
             }
-            Action::Classes(definitions) => self.check_evictions(id, &definitions),
+            Action::Classes(definitions) => {
+                self.check_evictions(id, &definitions);
+                self.catch_up(id);
+            }
             Action::Archive(step) => self.continue_step(id, Phase::Begin(step)),
             Action::Deletions => self.check_requests(id),
             Action::Broken(what) => self.oracle.broken.push(what),

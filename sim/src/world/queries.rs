@@ -17,6 +17,8 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use rand::Rng;
 
 use super::{ScheduledEvent, World, node, slot_of};
+use crate::host::Host;
+use crate::network::nanos;
 use crate::oracle::Answer;
 use crate::sample::QuerySample;
 
@@ -28,6 +30,8 @@ pub(super) struct PendingQuery {
     /// Identifies the coordinator's process. If the process ends, its queries end, too.
     boot: Boot,
     began: u64,
+    /// When the coordinator last saw each node come back, if there are delete requests.
+    returns: BTreeMap<NodeId, u64>,
     range: TimeRange,
     query: Query,
     /// The number of the current step. Events of earlier steps are ignored.
@@ -116,7 +120,8 @@ impl World {
         self.ask(index, range);
     }
 
-    fn begin_query(&self, coordinator: NodeId, range: TimeRange) -> Option<(PendingQuery, Step)> {
+    fn begin_query(&mut self, coordinator: NodeId, range: TimeRange) -> Option<(PendingQuery, Step)> {
+        self.update_established();
         let host = self.hosts.get(&coordinator)?;
         if !self.has_met_a_seed(host.replica.as_ref()?) {
             return None;
@@ -126,6 +131,7 @@ impl World {
             coordinator,
             boot: host.boot,
             began: self.nanos,
+            returns: self.returns_to(host),
             range,
             query,
             step: 0,
@@ -239,7 +245,7 @@ impl World {
         if host.replica.is_none() || host.boot != pending.boot {
             return;
         }
-        let deadline = pending.step_began + crate::network::nanos(PATIENCE);
+        let deadline = pending.step_began + nanos(PATIENCE);
         if pending.query.is_waiting() && self.nanos < deadline {
             self.queue.push(deadline, ScheduledEvent::Collect { query: number, step });
             self.queries.insert(number, pending);
@@ -299,7 +305,10 @@ impl World {
             found.insert(segment, read);
         }
         if !self.oracle.deletions.is_empty() && found.values().any(|seqs| !seqs.is_empty()) {
-            let surveyed: Vec<u16> = pending.surveyed.keys().map(|node| slot_of(*node)).collect();
+            let returned = |node: &NodeId| pending.returns.get(node).copied().unwrap_or(0);
+            // Excuse: "A complete answer can still have the deleted records until the nodes next compare their requests."
+            let due = pending.began.saturating_sub(nanos(UNNOTICED_MAX)).max(host.started_at).max(returned(&other));
+            let surveyed = Vec::from_iter(pending.surveyed.keys().map(|it| (slot_of(*it), due.max(returned(it)))));
             let missed = self.oracle.deletions.missed_by(host, &surveyed, self.latest());
             pending.missed = pending.missed.or(missed.map(|id| (other, id)));
         }
@@ -326,15 +335,17 @@ impl World {
     }
 
     fn judge(&mut self, pending: &mut PendingQuery, mut completeness: Completeness) -> Completeness {
-        // Only an operator or a clean stop excuses a node. One that the mesh has given up may still accept records.
+        // Excuse: "has left, or was forgotten | none". One that the mesh has given up may still accept records.
         let has_handed_over = |row: &MemberRow| self.has_stopped_as(row) && !self.indispensable.contains(&row.node);
         let is_excused = |row: &MemberRow| {
             !row.state.is_member() && (self.removal_requested.contains(&row.node) || has_handed_over(row))
         };
         let remembered = pending.query.table().rows().filter(|row| !is_excused(row));
-        // Nobody can know which copies a host has received since a start that is still unheard.
+        // Excuse: "Their answers lack the records and copies that it has accepted since."
+        // Excuse: "The same holds if all nodes that had heard of this start have lost their disks, or were rolled back."
+        let is_unheard = |host: &Host| !host.is_established || self.disk_replaced_at > host.started_at;
         let known_until = |row: &MemberRow| match self.hosts.get(&row.node) {
-            Some(host) if row.mark.is_some() && row.incarnation < host.start_incarnation && !host.is_established => {
+            Some(host) if row.mark.is_some() && row.incarnation < host.start_incarnation && is_unheard(host) => {
                 host.established_until.min(pending.began)
             }
             Some(_) | None => pending.began,
@@ -346,20 +357,18 @@ impl World {
         let mut found = pending.all_found(&mut self.oracle.broken);
         let remainder = pending.query.take_remainder();
         self.read_archive((pending.coordinator, &pending.range), remainder, &mut found, &mut completeness);
-        let has_archive = completeness.archive.is_empty();
-        if has_archive {
-            self.check_surveyed(pending, &found, &completeness);
-        }
         let claims_complete = completeness.complete;
         if let Some((node, id)) = pending.missed.filter(|_| claims_complete) {
             self.oracle.broken.push(format!("deleted records stay hidden: {node:?} has scanned without knowing {id}"));
         }
         let (began, ended, range) = (pending.began, self.nanos, pending.range);
-        let answer = Answer { began, ended, range, found: &found, claims_complete, remembered: &remembered };
+        let (remembered, surveyed) = (&remembered, &Vec::from_iter(pending.surveyed.keys().copied()));
+        let answer = Answer { began, ended, range, found: &found, claims_complete, remembered, surveyed };
         let lacking = self.oracle.check_answer(&answer);
-        if has_archive {
-            self.check_included(&answer, &completeness);
-        }
+        // Excuse: "or if they are in the archive and another warning concerns it."
+        let found = &if completeness.archive.is_empty() { found.clone() } else { self.with_uploaded(found.clone()) };
+        self.check_surveyed(pending, found, &completeness);
+        self.check_included(&Answer { found, ..answer }, &completeness);
         self.mark(&[7, u64::from(claims_complete), lacking.batches]);
         let coordinator = pending.coordinator;
         self.note(|| format!("{coordinator:?} answers {completeness} {:?}", completeness.missing));
@@ -382,6 +391,7 @@ impl World {
     fn check_surveyed(&mut self, pending: &PendingQuery, found: &Batches, completeness: &Completeness) {
         // If two nodes know different members, each may rely on the other to scan the same segment. The answer then
         // reports `OtherMembers`.
+        // Excuse: "`false`: records may be missing."
         let has_other_members = completeness.missing.iter().any(|missing| missing.reason == Reason::OtherMembers);
         let Request::Scan(orders) = &pending.request else { return };
         if has_other_members || pending.is_unvouched || orders.keys().any(|node| !pending.found.contains_key(node)) {
@@ -408,7 +418,7 @@ impl World {
     fn check_included(&mut self, answer: &Answer<'_>, completeness: &Completeness) {
         for missing in &completeness.missing {
             let Some(until) = missing.included_until else { continue };
-            // A clock that was set back showed the same time twice, so the claim is ambiguous.
+            // Excuse: "If that clock was set back, a warning can show a later time than the true one."
             let clock = &self.hosts[&missing.node].clock;
             if !clock.was_put_back() {
                 let ago = clock.now(self.nanos).timestamp.as_nanos() - until.as_nanos();
@@ -436,6 +446,8 @@ impl PendingQuery {
 
 /// How long a coordinator waits for answers. Real nodes wait equally long for surveys.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// Time after which nodes have noticed a partition, or have compared their delete requests.
+const UNNOTICED_MAX: Duration = Duration::from_secs(20);
 /// Returns how long each scan of a query takes. Every fourth query is slow, so that other events occur during its
 /// scans.
 fn scan_time(query: u64) -> Duration {

@@ -55,6 +55,7 @@ impl World {
             |host: &Host| DeletionTable::decode(&host.disk.deletions).is_ok_and(|table| table.row(id).is_some());
         let mut unaware = expected.filter(|host| !knows(host));
         // A host that runs may have just joined.
+        // Excuse: "and so is the number of erased ones that still hide late records."
         let host = unaware.find(|host| {
             host.replica.is_none() && !self.remaining(host, std::slice::from_ref(&asked.row)).is_empty()
         })?;
@@ -110,6 +111,7 @@ impl World {
 }
 
 /// Time after which a host must know of a cancellation, or that it is cut off.
+/// Excuse: "A cancellation in the last seconds can lose against a node that has not heard of it."
 const NOTICED_AFTER: Duration = Duration::from_secs(25);
 /// The longest cancellation period whose end a simulation awaits.
 const SHORT_PERIOD_MAX: Duration = Duration::from_secs(60);

@@ -12,13 +12,19 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::TimeRange;
 
 use super::super::World;
-use super::{Object, batches_of};
+use super::{Object, add_batches, batches_of};
 use crate::disk::Records;
 
 impl World {
     /// Returns the batches in all intact objects.
     pub fn archived(&self) -> Batches {
         batches_of(self.intact_objects())
+    }
+
+    /// Adds the batches in all objects, intact or not.
+    pub(in crate::world) fn with_uploaded(&self, mut batches: Batches) -> Batches {
+        self.bucket.objects.values().for_each(|object| add_batches(&mut batches, object));
+        batches
     }
 
     /// Tells whether a damaged object has a batch that has expired on some hosts, so that none may upload it again. Hosts with
@@ -102,6 +108,7 @@ impl World {
 
     /// Tells whether a host has uploaded a batch while neither it knew of an erasure, nor the erasure of it.
     fn has_escaped(&self, batch: &Records, erasure: DeletionId) -> bool {
+        // Excuse: "A node that is cut off, and was forgotten or is still unknown, can upload erased records."
         let mut uploads = self.bucket.uploads.get(&(batch.segment, batch.seq)).into_iter().flatten();
         uploads.any(|(id, known)| !known.contains(&erasure) && self.bucket.unawaited.contains(&(erasure, *id)))
     }
