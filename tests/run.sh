@@ -52,5 +52,6 @@ fi
 start 19 "Scripts of the benchmark" python3 -B -m unittest discover --start-directory node/benches/peers
 step "Unit tests" run_group unit
 step "Models" make test-models BINARY="$logmesh"
+step "The operator" python3 -B tests/operator/run.py "$logmesh" --seed 1 --seed 2 --shorten 0
 step "End-to-end tests" run_end_to_end
 finish

@@ -4,8 +4,6 @@
 
 # Each target in this file whose name begins with `soak-`, and the benchmarks that fail if they miss their target.
 SOAKS := $(shell sed -n 's/^\(soak-[a-z0-9-]*\):.*/\1/p' tests/soak.mk) bench-archive bench-backup bench-entry bench-rules
-# The product does not pass it yet.
-SOAKS := $(filter-out soak-operator,$(SOAKS))
 
 soak: $(SOAKS) ## run all of this group and four benchmarks, which takes hours
 
@@ -50,7 +48,7 @@ soak-identity: setup-tests ## check 300 random sequences of pushes over all prot
 soak-neighbours: setup-tests ## overload a node, and check its memory
 	$(E2E) neighbours:: -- --ignored --nocapture
 
-soak-operator: setup-tests $(BUILD_TESTED) ## play an operator with 100 new seeds; not part of `make soak` (needs root; ARGS=--help)
+soak-operator: setup-tests $(BUILD_TESTED) ## play an operator with 100 new seeds (needs root; ARGS=--help)
 	python3 -B tests/operator/run.py "$(TESTED)" --seeds 100 $(ARGS)
 
 soak-packages: $(if $(BINARY),,build) ## install and run the packages (needs root)
@@ -63,9 +61,9 @@ soak-page: setup-tests ## measure the page for 10 minutes
 soak-queries: setup-tests ## run millions of random queries
 	PROPTEST_CASES=50000 cargo test --workspace --lib queries_over_plain_lines
 
-# Seeds from 4000000000000 on have all kinds of faults. The other tests draw their own seeds, unless .ci/run sets them.
+# Seeds from 10000000000000 on have all kinds of faults. The other tests draw their own seeds, unless .ci/run sets them.
 soak-random: test ## run all tests and 300 simulations with new seeds
-	$(TARGET)/debug/logmesh-sim fuzz --seeds 300 --from $$((4002000000000 + $$(date +%s) * 300))
+	$(TARGET)/debug/logmesh-sim fuzz --seeds 300 --from $$((10002000000000 + $$(date +%s) * 300))
 
 soak-ranking: example-ranking ## run the example at its full size
 
