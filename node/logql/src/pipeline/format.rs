@@ -64,8 +64,14 @@ impl Formats {
         for (label, format) in before {
             format.apply(label, None, row);
         }
-        let seen = Labelled { labels: row, line, now };
-        let values: Vec<_> = others.iter().map(|(_, format)| format.render(&seen)).collect();
+        let (mut bytes, seen) = (row.fields.formatted_bytes, Labelled { labels: row, line, now });
+        let render = |(_, format): &(String, Format)| {
+            let rendered = (bytes <= FORMATTED_BYTES_MAX).then(|| format.render(&seen)).flatten();
+            bytes += rendered.iter().flatten().map(|rendered| rendered.value.len()).sum::<usize>();
+            rendered
+        };
+        let values: Vec<_> = others.iter().map(render).collect();
+        row.fields.formatted_bytes = bytes;
         for ((label, format), value) in others.iter().zip(values) {
             format.apply(label, value, row);
         }
@@ -82,6 +88,10 @@ impl Format {
     }
 
     fn apply(&self, label: &str, rendered: Option<Result<Rendered, TemplateFailure>>, row: &mut RowLabels<'_>) {
+        if row.fields.formatted_bytes > FORMATTED_BYTES_MAX {
+            let details = format!("label_format has written more than {FORMATTED_BYTES_MAX} bytes for this line");
+            return row.fields.set_error(TEMPLATE_ERROR, details);
+        }
         match (self, rendered) {
             (Format::Rename(from), _) => row.rename(from, label),
             (Format::Template(_), Some(Ok(Rendered { value, origin }))) => {
@@ -130,3 +140,5 @@ impl TemplateRow for Labelled<'_, '_> {
 }
 
 const TEMPLATE_ERROR: &str = "TemplateFormatErr";
+/// Maximum bytes of all values that the stages `label_format` compute or rename for one line.
+const FORMATTED_BYTES_MAX: usize = 4 << 20;

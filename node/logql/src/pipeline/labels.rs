@@ -125,6 +125,8 @@ pub(crate) struct Fields {
     changes: Changes,
     /// Number of fields found in the line, whether needed or not.
     seen: usize,
+    /// The bytes that `label_format` has computed or moved for this line.
+    pub(super) formatted_bytes: usize,
     /// The values of `__error__` and `__error_details__`.
     error: Option<(&'static str, String)>,
 }
@@ -134,7 +136,7 @@ impl Fields {
     pub(crate) fn clear(&mut self) {
         self.pairs.clear();
         self.changes.clear();
-        self.seen = 0;
+        (self.seen, self.formatted_bytes) = (0, 0);
         self.error = None;
     }
 
@@ -303,6 +305,7 @@ impl RowLabels<'_> {
             return;
         }
         let Some((kind, value)) = self.find(from).map(|(kind, value)| (kind, value.to_owned())) else { return };
+        self.fields.formatted_bytes += value.len();
         self.set_origin(to, self.owned_origin(from));
         self.set_kind(kind, to, &value);
         self.remove(from);
