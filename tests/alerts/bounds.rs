@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use serde_json::{Map, Value, json};
 
 use super::routes::load;
-use crate::harness::{Client, Mesh, Node, SHORT_TIMEOUT, Weight, eventually, now_nanos, run_logmesh};
+use crate::harness::{
+    Client, Mesh, Node, Protocol, SHORT_TIMEOUT, Weight, eventually, now_nanos, records, run_logmesh,
+};
 
 #[test]
 fn the_memory_of_a_group_follows_its_size() {
@@ -50,6 +52,33 @@ fn aliases_and_regular_expressions_that_stand_for_much_are_refused() {
 }
 
 #[test]
+fn the_labels_that_a_query_computes_for_a_line_are_limited() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let (client, before) = (mesh.client(0), mesh.nodes[0].memory("VmHWM"));
+    Protocol::LokiJson.push_well(&client, "one", &records(1));
+    let large = |at| format!("l{at}=`{{{{ repeat 900000 \"x\" }}}}`");
+    let renames: String = (0..300).map(|at| format!(" | label_format l{}=l{at}", at + 1)).collect();
+    for stages in [Vec::from_iter((0..300).map(large)).join(","), large(0) + &renames] {
+        let query = format!("{{app=`one`}} | label_format {stages}");
+        let reply = client.get_with("/loki/api/v1/query_range", &[("query", &query), ("since", "1h")]).unwrap();
+        assert!(reply.text().contains("label_format has written more than"), "{:.200}", reply.text());
+        assert_small_growth(&mesh.nodes[0], before);
+    }
+}
+
+#[test]
+fn a_rule_file_is_refused_if_its_aliases_repeat_large_regular_expressions() {
+    let _turn = Weight::Light.turn();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let expr = format!("count_over_time({{a=~`(?i)[{}]`}}[1m])", r"\p{Ogham}".repeat(100));
+    let groups: String = (0..20).map(|at| format!(", {{name: g{at}, rules: *r}}")).collect();
+    std::fs::write(&file, format!("groups: [{{name: g, rules: &r [{{alert: A, expr: '{expr}'}}]}}{groups}]")).unwrap();
+    let (status, output, errors) = run_logmesh(&["alerts", "check", file.path().to_str().unwrap()]);
+    assert!(!status.success() && (output + &errors).contains("regular expressions of this file"), "{errors}");
+}
+
+#[test]
 fn import_refuses_files_that_stand_for_much_and_reads_ordinary_anchors() {
     let _turn = Weight::Light.turn();
     let directory = tempfile::tempdir().unwrap();
@@ -73,6 +102,7 @@ fn import_refuses_files_that_stand_for_much_and_reads_ordinary_anchors() {
             false,
             "64 MiB",
         ),
+        (format!("scrape_configs: [&j {}{}]", job(&"{a,b}x".repeat(600)), ", *j".repeat(99)), false, "4000 jobs"),
         (format!("scrape_configs: [{stars}, {name}]"), true, "promtail-2"),
         (format!("{shared}\nscrape_configs:\n{jobs}"), true, r#"{ static_labels = { a = "b", c = "d" } }"#),
     ] {

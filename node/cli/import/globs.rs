@@ -11,7 +11,7 @@ pub(super) fn translate(glob: &str) -> Result<Vec<String>, String> {
         return Err(format!("it has more than {GLOB_BYTES_MAX} bytes"));
     }
     let (mut waiting, mut done) = (vec![tokens(glob)?], Vec::new());
-    for _ in 0..STEPS_MAX {
+    for _ in 0..STEPS_MAX.min(COPIED_BYTES_MAX / glob.len().max(1)) {
         let Some(tokens) = waiting.pop() else { return Ok(done) };
         match alternatives(&tokens)? {
             Some(alternatives) => waiting.extend(alternatives.into_iter().rev()),
@@ -148,5 +148,7 @@ impl Token {
 
 /// Maximum globs that one can become, including the intermediate ones.
 const STEPS_MAX: usize = 2000;
+/// Maximum total length of these globs.
+const COPIED_BYTES_MAX: usize = 200_000;
 /// Maximum length of a glob, as of a path in Linux. Each alternative is a copy of it.
 const GLOB_BYTES_MAX: usize = 4096;

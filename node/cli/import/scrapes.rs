@@ -20,7 +20,10 @@ pub(super) fn check_size(all: &Yaml) -> Result<(), String> {
             items(&scrape["static_configs"]).chain(items(&scrape["static_configs"]).next().is_none().then_some(scrape))
         {
             let texts = ["__path__", "__path_exclude__"].into_iter().filter_map(|key| scalar(&target["labels"][key]));
-            count += texts.map(|glob| globs::translate(glob).map_or(1, |globs| globs.len())).sum::<usize>().max(1);
+            count += texts
+                .map(|glob| globs::translate(glob).map_or(FAILED_GLOB_COUNT, |all| all.len()))
+                .sum::<usize>()
+                .max(1);
             if count > GLOBS_MAX {
                 return Err(format!("has more than {GLOBS_MAX} jobs or globs; split it"));
             }
@@ -224,6 +227,8 @@ fn name_jobs(settings: &mut Settings) {
 const GLOBS_MAX: usize = 4000;
 /// Maximum cost of the stages of all targets: about the bytes that they take when they are compiled.
 const COST_MAX: usize = 64 << 20;
+/// What a glob counts that cannot be translated, because the attempt can take as long as many others.
+const FAILED_GLOB_COUNT: usize = 50;
 /// The cost of a part of a stage.
 const VALUE_COST: usize = 128;
 /// The cost of a regular expression that is too large for a query.

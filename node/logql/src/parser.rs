@@ -29,8 +29,10 @@ const REGEXES_COST_MAX: usize = 16 << 20;
 /// Limits the regular expressions of all queries that are parsed with it. The default is for new input from a client.
 #[derive(Clone, Copy, Debug)]
 pub struct RegexAllowance {
-    cost_max: usize,
-    spent: usize,
+    /// The cost beyond which parsing fails.
+    pub cost_max: usize,
+    /// The cost so far.
+    pub spent: usize,
 }
 
 impl RegexAllowance {

@@ -100,6 +100,7 @@ fn read_with<T>(
 /// Each group gets the whole `allowance`. The first one that exceeds it ends the reading, because each takes long to refuse.
 fn read_documents(source: &str, documents: &[Node], allowance: RegexAllowance) -> Result<Vec<Namespaced>, RuleErrors> {
     let (mut groups, mut errors, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut cost_left = allowance.cost_max.saturating_mul(2).saturating_add(COST_PER_BYTE_MAX * source.len());
     for document in documents {
         for (namespace, node) in groups_of(document)? {
             let mut regexes = allowance;
@@ -113,6 +114,8 @@ fn read_documents(source: &str, documents: &[Node], allowance: RegexAllowance) -
             if errors.len() >= ERRORS_MAX || regexes.is_used_up() {
                 return Err(RuleErrors(errors));
             }
+            let why = "the regular expressions of this file take too much memory when they are compiled; split it";
+            cost_left = cost_left.checked_sub(regexes.spent).ok_or_else(|| node.error(why.to_owned()))?;
         }
     }
     if errors.is_empty() { Ok(groups) } else { Err(RuleErrors(errors)) }
@@ -321,3 +324,5 @@ const FILE_ALIASED_BYTES_MAX: usize = 16 << 20;
 const GROUP_ALIASED_BYTES_MAX: usize = 2 << 20;
 /// Maximum length of a name in a message.
 const SHOWN_BYTES_MAX: usize = 100;
+/// How much the regular expressions of a file may cost for each of its bytes, beyond the allowance of two groups.
+const COST_PER_BYTE_MAX: usize = 1 << 10;
