@@ -58,6 +58,8 @@ pub struct Host {
     /// Incarnation (version number) of the host's member row at its last start. A node that has this row or a newer one
     /// knows that the host is running.
     pub start_incarnation: u64,
+    /// The simulation time of each start, by its incarnation.
+    pub(crate) start_times: BTreeMap<u64, u64>,
     /// When the host last started without a saved time, and thus believed its wall clock.
     pub(crate) new_since: Option<u64>,
     /// Whether the host was told to shut down.
@@ -198,6 +200,7 @@ impl Host {
             is_established: false,
             established_until: 0,
             start_incarnation: 0,
+            start_times: BTreeMap::new(),
             new_since: None,
             is_stopping: false,
             clean_incarnations: BTreeSet::new(),

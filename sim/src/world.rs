@@ -352,8 +352,9 @@ impl World {
         self.gossip.start(index, boot, !is_empty, nanos);
         self.drive(node(index));
         self.catch_up(node(index));
-        let replica = self.hosts[&node(index)].replica.as_ref();
-        self.hosts[&node(index)].start_incarnation = replica.map_or(0, |replica| replica.row().incarnation);
+        let host = self.host(index);
+        host.start_incarnation = host.replica.as_ref().map_or(0, |replica| replica.row().incarnation);
+        host.start_times.insert(host.start_incarnation, nanos);
     }
 
     /// Crashes a host. Writes in progress may or may not reach the disk.

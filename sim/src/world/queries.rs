@@ -17,7 +17,6 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use rand::Rng;
 
 use super::{ScheduledEvent, World, node, slot_of};
-use crate::host::Host;
 use crate::network::nanos;
 use crate::oracle::Answer;
 use crate::sample::QuerySample;
@@ -341,16 +340,8 @@ impl World {
             !row.state.is_member() && (self.removal_requested.contains(&row.node) || has_handed_over(row))
         };
         let remembered = pending.query.table().rows().filter(|row| !is_excused(row));
-        // Excuse: "Their answers lack the records and copies that it has accepted since."
-        // Excuse: "The same holds if all nodes that had heard of this start have lost their disks, or were rolled back."
-        let is_unheard = |host: &Host| !host.is_established || self.disk_replaced_at > host.started_at;
-        let known_until = |row: &MemberRow| match self.hosts.get(&row.node) {
-            Some(host) if row.mark.is_some() && row.incarnation < host.start_incarnation && is_unheard(host) => {
-                host.established_until.min(pending.began)
-            }
-            Some(_) | None => pending.began,
-        };
-        let remembered: BTreeMap<NodeId, u64> = remembered.map(|row| (row.node, known_until(row))).collect();
+        let remembered: BTreeMap<NodeId, u64> =
+            remembered.map(|row| (row.node, self.known_until(row).min(pending.began))).collect();
         // Batches that expired since the survey need not be in the answer.
         self.expire();
         let before = self.oracle.broken.len();
@@ -384,6 +375,18 @@ impl World {
             took: Duration::from_nanos(ended - began),
         });
         completeness
+    }
+
+    /// Returns the time up to which an answer with this row can know of the copies of its host.
+    fn known_until(&self, row: &MemberRow) -> u64 {
+        let Some(host) = self.hosts.get(&row.node).filter(|_| row.mark.is_some()) else { return u64::MAX };
+        match host.start_times.range(row.incarnation + 1..).next() {
+            // Excuse: "The same holds if all nodes that had heard of this start have lost their disks, or were rolled back."
+            Some((_, started)) if *started < self.disk_replaced_at => *started,
+            // Excuse: "Their answers lack the records and copies that it has accepted since."
+            Some(_) if !host.is_established => host.established_until,
+            Some(_) | None => u64::MAX,
+        }
     }
 
     /// Checks that the answer contains every batch that a node listed in the survey, unless a node failed to complete
