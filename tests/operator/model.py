@@ -82,8 +82,10 @@ class Model:
         return {word for deletion in self.deletions.values() if deletion.state in states for word in deletion.words}
 
     def offloaded(self, words, now):
-        """Returns those of the archived words that may have left the nodes."""
-        return {it for it in words if self.lines[it].is_inherited or now - self.lines[it].seconds > KEEP_MIN}
+        """Returns those of the archived words that may have left the nodes, such as those of inherited hours."""
+        inherited = {line.seconds // 3600 for line in self.lines.values() if line.is_inherited}
+        lines = (self.lines[word] for word in words)
+        return {line.word for line in lines if line.seconds // 3600 in inherited or now - line.seconds > KEEP_MIN}
 
     def excuse(self, words, sentence):
         for line in (self.lines[word] for word in words):
