@@ -109,7 +109,7 @@ const UNMATCHED: &str = "A query erases only the entries that it matches. The sa
 const SAVED: &str = "A query leaves its text in the audit trail, and in rules, views, silences and the queries of baselines. \
                      `logmesh delete --text` also searches these.";
 const UNCOVERED: &str = "A text stays in the entries of other tenants, in those with a later time than its request, and in \
-                         other spellings or encodings, such as Base64.";
+                         other spellings or encodings, such as Base64 or a search for a part of it.";
 const AUDITED: &str = "The audit trail keeps a text that is the name or address of a client, and what a node has recorded \
                        while it was cut off, from an hour after the request.";
 const IN_DELETION: &str =

@@ -90,7 +90,9 @@ impl Texts {
 
     /// Searches `bytes`, and what they stand for in up to `depth` levels of quotes.
     fn are_escaped_in(&self, bytes: &[u8], depth: usize) -> bool {
-        if self.0.iter().any(|(salt, hashed)| hashed.find(salt, bytes).is_some()) {
+        let has = |bytes: &[u8]| self.0.iter().any(|(salt, hashed)| hashed.find(salt, bytes).is_some());
+        let has_words = || has(String::from_utf8_lossy(bytes).replace(BETWEEN_WORDS, " ").as_bytes());
+        if has(bytes) || bytes.contains(&b'*') && has_words() {
             return true;
         }
         if depth == 0 || !bytes.contains(&b'\\') {
@@ -110,6 +112,8 @@ impl Texts {
 
 /// The start of the query. It begins with [`logmesh_protocol::deletion::SECRET`], so that no release shows the rest.
 const PREFIX: &str = "secret:text ";
+/// What a search for several words has in place of a space.
+const BETWEEN_WORDS: &str = r#"" |* ""#;
 /// Maximum levels of escapes, as in a regular expression in a query in JSON in the audit trail.
 const ESCAPES_MAX: usize = 4;
 
@@ -126,6 +130,7 @@ mod tests {
             (r#"p@ss"w.rd"#, r#"query="{} |~ \"p@ss\\\"w\\\\.rd\"" b"#, r#"query="{} |~ ****** b"#),
             ("p@ss w\"rd", "GET /?q=p%40ss+w%5C%22rd 200", "GET ****** 200"),
             ("p@ss w\"rd", r#"a "p@ss w\"rd""#, "******"),
+            ("Correct Horse9", r#"query="{} |* \"Correct\" |* \"Horse9\"""#, "******"),
             ("******", "a ******", "******"),
         ] {
             let query = Texts::conceal(text).unwrap();
