@@ -125,7 +125,7 @@ fn main() {
     }
     for (name, text) in [("template, simple", "{{.app}} {{.env}}: {{__line__}}"), ("template, functions", FUNCTIONS)] {
         let template = Template::parse("line", text).expect("a template");
-        let speed = megabytes_per_second(&json, |rows| render(&mut template, rows));
+        let speed = megabytes_per_second(&json, |rows| render(&template, rows));
         println!("{name:<26} {speed:>10.0}");
     }
 }
@@ -159,7 +159,7 @@ fn mine(rows: &Rows) {
     black_box(miner.finish());
 }
 
-fn render(template: &mut Template, rows: &Rows) {
+fn render(template: &Template, rows: &Rows) {
     let mut out = String::new();
     for stream in &rows.streams {
         for row in stream.rows.clone() {
