@@ -39,7 +39,7 @@ fn check_faults(faults: &[(Fault, &str)]) {
         s3.assert_no_keys(&wait_status(&origin, said).to_string());
     }
     assert!(run(&origin, "status --check").unwrap_err().contains("the archive has failed on this node"));
-    assert!(origin.metric("logmesh_archive_lag_seconds") > Some(0.0));
+    eventually(LONG_TIMEOUT, "a lag", || origin.metric("logmesh_archive_lag_seconds").filter(|lag| *lag > 0.0));
     wait_event(&origin, "archive_failing", "It keeps");
     let is_alert = |alert: &serde_json::Value| alert["labels"]["alertname"] == "LogmeshArchiveFailing";
     eventually(LONG_TIMEOUT, "the alert fires", || hook.alerts().into_iter().find(is_alert));
