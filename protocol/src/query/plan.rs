@@ -36,7 +36,7 @@ pub struct SurveyAnswer {
     /// itself and has shown that it still has.
     pub rows: Vec<SurveyRow>,
     /// The batches that the node should hold but cannot read now, because they are damaged, quarantined or not verified
-    /// since the start. An entry without batches [names the present journal](SurveyAnswer::name_journal).
+    /// since the start. An entry without batches names the present journal.
     pub damaged: BTreeMap<SegmentId, SeqSet>,
 }
 
