@@ -46,13 +46,13 @@ impl<'a> Replay<'a> {
     /// Returns when each alerting rule would have fired. `late_max` is the setting `alerts.late_max`. A rule that fails
     /// has the error in its result.
     pub async fn run(mut self, mut group: Group, late_max: Duration) -> (Preview, Completeness) {
-        let (mut rules, bytes) = (Vec::new(), Arc::default());
+        let (mut rules, budget) = (Vec::new(), Arc::default());
         for mut rule in std::mem::take(&mut group.rules).into_iter().filter(|rule| rule.is_alert) {
             // Annotations do not decide when an alert fires, and their templates can make queries.
             rule.annotations.clear();
             let (name, offset) = (rule.name.clone(), group.offset_of(&rule, late_max));
             let step = self.step(&rule, group.interval);
-            let periods = Periods::new(rule, group.limit, Arc::clone(&bytes));
+            let periods = Periods::new(rule, group.limit, Arc::clone(&budget));
             let error = self.replay(&periods, step, offset).await.err();
             let (periods, step) = (periods.take(), step.as_secs_f64());
             rules.push(RulePreview { name, step, periods, truncated: error.is_some(), error });

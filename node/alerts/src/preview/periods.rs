@@ -21,9 +21,17 @@ pub(super) struct Periods {
     rule: Arc<Rule>,
     /// The `limit` of the group.
     limit: usize,
-    /// Counts the labels in the periods of all rules of the group.
-    bytes: Arc<GroupBytes>,
+    budget: Arc<Budget>,
     found: Arc<Mutex<Found>>,
+}
+
+/// What all rules of the group have taken.
+#[derive(Default)]
+pub(super) struct Budget {
+    /// Counts the labels in the periods.
+    bytes: GroupBytes,
+    /// Counts the steps of templates.
+    usage: Usage,
 }
 
 #[derive(Default)]
@@ -35,8 +43,8 @@ struct Found {
 }
 
 impl Periods {
-    pub(super) fn new(rule: Rule, limit: usize, bytes: Arc<GroupBytes>) -> Self {
-        Self { rule: Arc::new(rule), limit, bytes, found: Arc::default() }
+    pub(super) fn new(rule: Rule, limit: usize, budget: Arc<Budget>) -> Self {
+        Self { rule: Arc::new(rule), limit, budget, found: Arc::default() }
     }
 
     pub(super) fn rule(&self) -> &Rule {
@@ -46,7 +54,7 @@ impl Periods {
     /// Applies the series of successive times, at least one. Returns the last time, or why the rule cannot go on.
     pub(super) fn add(&self, results: impl Iterator<Item = (Timestamp, Vec<Observed>)>) -> Result<Timestamp, String> {
         let (found, answers, names) = (&mut *self.found.lock(), &Answers::default(), &BTreeMap::new());
-        let (mut last, mut usage) = (Timestamp::MIN, Usage::default());
+        let mut last = Timestamp::MIN;
         for (at, series) in results {
             // Records that are missing now were probably there at that time, so nothing waits for them.
             let observation = self.rule.observation_of(series, Completeness::default());
@@ -57,13 +65,13 @@ impl Periods {
                 external_url: "",
                 answers,
                 names,
-                usage: &usage,
+                usage: &self.budget.usage.next(),
             };
             let stopped = |why: String| format!("the test has stopped at {}: {why}", to_the_second(at));
             let changes =
                 found.state.step(&self.rule, &observation, &context).map_err(|error| stopped(error.to_string()))?;
-            changes.into_iter().try_for_each(|change| found.note(change, at, &self.bytes)).map_err(stopped)?;
-            (last, usage) = (at, usage.next());
+            changes.into_iter().try_for_each(|change| found.note(change, at, &self.budget.bytes)).map_err(stopped)?;
+            last = at;
         }
         Ok(last)
     }
@@ -106,3 +114,21 @@ impl Found {
 
 /// Maximum periods of a rule. The evaluation ends at the next one.
 const PERIODS_MAX: usize = 1000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rule::Group;
+
+    #[test]
+    fn the_rules_of_a_test_share_the_steps_of_templates() {
+        let group = "{name: g, rules: [{alert: A, expr: 'vector(1)', labels: {a: '{{ range 9999 }}{{ end }}'}}]}";
+        let budget = Arc::default();
+        let series = || vec![Observed { labels: Pairs::new(), value: 1.0, annotations: Pairs::new() }];
+        let error = (0..500).find_map(|_| {
+            let rule = Group::parse(group.as_bytes()).unwrap().rules.remove(0);
+            Periods::new(rule, 0, Arc::clone(&budget)).add([(Timestamp::from_nanos(0), series())].into_iter()).err()
+        });
+        assert!(error.expect("a limit").contains("steps; simplify them"));
+    }
+}

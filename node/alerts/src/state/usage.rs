@@ -1,6 +1,7 @@
 //! Limits what the rules of a group take together. Limits for each rule are not enough, because the labels of a group apply
 //! to each of its hundreds of rules.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use super::StepError;
@@ -9,7 +10,7 @@ use super::StepError;
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     /// The steps of templates.
-    pub(super) steps: AtomicU64,
+    pub(super) steps: Arc<AtomicU64>,
     /// The alerts whose series are present.
     pub(super) present: GroupBytes,
     /// The alerts that are kept without a series.
@@ -22,8 +23,8 @@ pub(crate) struct GroupBytes(AtomicUsize);
 
 impl Usage {
     /// Returns the usage for a later time, whose alerts replace the present ones. The steps add up.
-    pub(crate) fn next(self) -> Self {
-        Self { steps: self.steps, ..Self::default() }
+    pub(crate) fn next(&self) -> Self {
+        Self { steps: Arc::clone(&self.steps), ..Self::default() }
     }
 
     pub(super) fn check_steps(&self) -> Result<(), StepError> {
