@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::auth::TOKEN_ROWS;
 use crate::{rules, views};
 
-/// What becomes of a policy with a quote.
+/// How a quote is removed from a policy.
 pub(crate) enum Quote {
     /// This row replaces it. All nodes derive the same one, and any later change wins against it.
     Replaced(PolicyRow),

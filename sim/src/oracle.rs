@@ -95,7 +95,7 @@ struct DiskCopy {
     since: u64,
 }
 
-/// What has become of a copy.
+/// The state of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyState {
     /// It is intact.

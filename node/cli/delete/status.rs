@@ -49,7 +49,7 @@ pub(super) fn show(ErasureStatus { requests, remains, untouched }: &ErasureStatu
     if requests.iter().any(|progress| !progress.secret) {
         lines.push("The query of a deletion stays on the disks, unless it was made with --secret.".to_owned());
     }
-    // What the node has found comes first.
+    // Places with findings come first.
     for place in untouched.iter().filter(|it| it.found).chain(untouched.iter().filter(|it| !it.found)) {
         lines.push(printable(&place.message));
         lines.extend(place.versions.iter().map(|version| printable(&format!("  {version}"))));

@@ -227,7 +227,7 @@ fn name_jobs(settings: &mut Settings) {
 const GLOBS_MAX: usize = 4000;
 /// Maximum cost of the stages of all targets: about the bytes that they take when they are compiled.
 const COST_MAX: usize = 64 << 20;
-/// What a glob counts that cannot be translated, because the attempt can take as long as many others.
+/// A glob that cannot be translated counts as this many, because the attempt can take that long.
 const FAILED_GLOB_COUNT: usize = 50;
 /// The cost of a part of a stage.
 const VALUE_COST: usize = 128;

@@ -12,7 +12,7 @@ use logmesh_query::archive::catalog::{self, Catalog, Fault, ListedObject, Traffi
 use super::objects::{StepError, add_batches};
 use super::upkeep::{classes, days};
 
-/// What the objects of one hour have.
+/// The contents of the objects of one hour.
 #[derive(Default)]
 pub(crate) struct Archived {
     batches: Batches,

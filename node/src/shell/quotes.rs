@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use crate::app::App;
 use crate::quotes::{Quote, examine, kind};
 
-/// What the last look at the policies has found.
+/// The result of the last check of the policies.
 #[derive(Default)]
 struct Survey {
     table: Arc<PolicyTable>,

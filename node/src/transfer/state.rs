@@ -35,7 +35,7 @@ pub(crate) struct Operator {
     pub(crate) token: Option<String>,
     /// Whether the client wants to see only the effect.
     pub(crate) is_dry_run: bool,
-    /// What the mesh may do with the archive of the backup.
+    /// The role that the mesh gets for the archive of the backup.
     pub(crate) role: Role,
 }
 

@@ -15,7 +15,7 @@ use crate::archive::objects::StepError;
 use crate::archive::{hours, states};
 use crate::snapshot::Snapshot;
 
-/// What the location of the archive means for a restore.
+/// The changes to a restore that follow from the archive in `archive.location`.
 #[derive(Default)]
 pub(super) struct Takeover {
     /// The state to restore instead of that of the backup.

@@ -3,7 +3,7 @@
 //! A restore gives the new mesh another id with the same beginning. A takeover also writes it into the marker, which locks out
 //! the old mesh, whatever its release.
 
-/// What a mesh may do with the archive whose id it has.
+/// The rights of a mesh to its archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// It changes the archive, until another mesh takes it over.

@@ -152,7 +152,7 @@ impl Replica {
     }
 
     /// Returns a step if the archive lacks the present deletions, policies or settings. The archive's own rows count only
-    /// once for each day that is offloaded. All releases must compute the same digest, or they would save in turns for ever.
+    /// once for each day that is offloaded. All releases must compute the same digest, or they would keep saving new states.
     fn state_chore(&mut self) -> Option<Chore> {
         let (context, table) = (&self.context, self.policies.table());
         let tables = [table.digest(), self.deletions.table().digest()];

@@ -67,7 +67,7 @@ fn an_origin_is_rolled_back() -> World {
     world
 }
 
-/// A host leaves while the copies on both other hosts have damage that nobody has noticed.
+/// A host leaves while the copies on both other hosts have undetected damage.
 fn a_host_with_the_last_intact_copy_leaves() -> World {
     let mut world = World::new(1, 3, &Config { scrub_period: Duration::from_hours(24), ..World::fast_config() });
     world.run_for(Duration::from_secs(3));

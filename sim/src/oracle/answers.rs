@@ -31,7 +31,7 @@ pub struct Answer<'a> {
     pub surveyed: &'a [NodeId],
 }
 
-/// What an answer lacks.
+/// The gaps in an answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
     /// Number of missing batches.

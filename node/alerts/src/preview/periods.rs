@@ -25,7 +25,7 @@ pub(super) struct Periods {
     found: Arc<Mutex<Found>>,
 }
 
-/// What all rules of the group have taken.
+/// The limits that all rules of the group share.
 #[derive(Default)]
 pub(super) struct Budget {
     /// Counts the labels in the periods.

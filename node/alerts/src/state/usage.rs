@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use super::StepError;
 
-/// What the rules of a group have taken in one evaluation.
+/// The steps and bytes that the rules of a group have used in one evaluation.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     /// The steps of templates.

@@ -12,7 +12,7 @@ pub(super) struct Scope<'a, 'p> {
     /// The cache of regular expressions.
     pub(super) patterns: &'p mut Patterns,
     steps: u64,
-    /// What the cache had spent before this execution.
+    /// The value of [`Patterns::spent`] when this execution began.
     spent_before: u64,
 }
 

@@ -112,7 +112,7 @@ impl Texts {
 
 /// The start of the query. It begins with [`logmesh_protocol::deletion::SECRET`], so that no release shows the rest.
 const PREFIX: &str = "secret:text ";
-/// What a search for several words has in place of a space.
+/// Replaces each space in the query of a search for several words.
 const BETWEEN_WORDS: &str = r#"" |* ""#;
 /// Maximum levels of escapes, as in a regular expression in a query in JSON in the audit trail.
 const ESCAPES_MAX: usize = 4;
