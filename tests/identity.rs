@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod any_pushes;
+mod balancer;
 mod senders;
 
 use std::collections::BTreeSet;

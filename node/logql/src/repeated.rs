@@ -120,13 +120,14 @@ impl Source {
     }
 }
 
-/// The entries of a stream. For each entry, the metadata of each copy, because their detected levels can differ.
-type StreamEntries = BTreeMap<(Timestamp, String, Fingerprint), Vec<Vec<u8>>>;
+/// The entries of a stream. For each entry, the metadata of each copy, because their detected levels can differ. The
+/// copies are sorted, so that the one that stays does not depend on the order in which nodes answer.
+type StreamEntries = BTreeMap<(Timestamp, Arc<str>, Fingerprint), Arc<[Bytes]>>;
 
 /// Entries that several results contain, by stream.
 #[derive(Debug, Default)]
 pub struct Repeated {
-    entries: BTreeMap<Labels, StreamEntries>,
+    entries: BTreeMap<Arc<Labels>, StreamEntries>,
 }
 
 impl Repeated {
@@ -152,7 +153,7 @@ impl Repeated {
 
     /// Adds the results of one query, one per node. Entries that an earlier query found are not counted again.
     pub fn add(&mut self, results: Vec<Partial>) {
-        let mut found: BTreeMap<Labels, StreamEntries> = BTreeMap::new();
+        let mut found: BTreeMap<Labels, BTreeMap<_, Vec<Bytes>>> = BTreeMap::new();
         for result in results {
             let Partial::Log { streams, entries } = result else { continue };
             for entry in entries {
@@ -162,13 +163,16 @@ impl Repeated {
                 let fingerprint = entry.fingerprint(labels);
                 let line = entry.stored.unwrap_or(entry.line);
                 let times = found.entry(labels.clone()).or_default();
-                times.entry((entry.timestamp, line, fingerprint)).or_default().push(metadata);
+                times.entry((entry.timestamp, line, fingerprint)).or_default().push(metadata.into());
             }
         }
         for (labels, mut entries) in found {
             entries.retain(|_, copies| copies.len() > 1);
+            entries.values_mut().for_each(|copies| copies.sort_unstable());
             if !entries.is_empty() {
-                self.entries.entry(labels).or_default().extend(entries);
+                let entries =
+                    entries.into_iter().map(|((time, line, it), copies)| ((time, line.into(), it), copies.into()));
+                self.entries.entry(Arc::new(labels)).or_default().extend(entries);
             }
         }
     }
@@ -176,8 +180,16 @@ impl Repeated {
     /// Adds the entries of another search.
     pub fn extend(&mut self, other: &Self) {
         for (labels, entries) in &other.entries {
-            self.entries.entry(labels.clone()).or_default().extend(entries.clone());
+            self.entries.entry(labels.clone()).or_default().append(&mut entries.clone());
         }
+    }
+
+    /// Returns the entries whose times pass a test.
+    pub fn filtered(&self, keeps: impl Fn(Timestamp) -> bool) -> Self {
+        let mut entries = self.entries.clone();
+        entries.values_mut().for_each(|entries| entries.retain(|(time, ..), _| keeps(*time)));
+        entries.retain(|_, entries| !entries.is_empty());
+        Self { entries }
     }
 
     /// Divides the entries by a function of their times.
@@ -195,8 +207,9 @@ impl Repeated {
     /// Returns the approximate size in memory.
     pub fn size_bytes(&self) -> usize {
         let entries = self.entries.values().flatten();
-        let entries = entries.map(|((_, line, _), copies)| ENTRY_BYTES + line.len() + copies.concat().len());
-        entries.sum::<usize>() + self.entries.keys().map(Labels::size_bytes).sum::<usize>()
+        let copies_bytes = |copies: &[Bytes]| copies.iter().map(Bytes::len).sum::<usize>();
+        let entries = entries.map(|((_, line, _), copies)| ENTRY_BYTES + line.len() + copies_bytes(copies));
+        entries.sum::<usize>() + self.entries.keys().map(|labels| labels.size_bytes()).sum::<usize>()
     }
 
     /// Returns all copies of each entry except one, or `None` if there is only one copy of each.
@@ -205,18 +218,16 @@ impl Repeated {
         let mut lines = Vec::new();
         for (labels, entries) in self.entries {
             let first = rows.timestamps.len();
-            for ((time, line, _), mut copies) in entries {
-                // The copy that stays must not depend on the order in which nodes answer.
-                copies.sort_unstable();
-                for metadata in copies.into_iter().skip(1) {
+            for ((time, line, _), copies) in entries {
+                for metadata in copies.iter().skip(1) {
                     lines.extend_from_slice(line.as_bytes());
                     rows.timestamps.push(time);
                     rows.line_ends.push(u32::try_from(lines.len()).ok()?);
                     rows.metadata_at.push(u32::try_from(rows.metadata.len()).expect("the entries are limited"));
-                    rows.metadata.push(Bytes::from(metadata));
+                    rows.metadata.push(metadata.clone());
                 }
             }
-            rows.streams.push(StreamRows { labels: Arc::new(labels), rows: first..rows.timestamps.len() });
+            rows.streams.push(StreamRows { labels, rows: first..rows.timestamps.len() });
         }
         rows.lines = Bytes::from(lines);
         (!rows.is_empty()).then_some(rows)

@@ -235,7 +235,7 @@ fn take_round(listed: &mut VecDeque<WindowObjects>) -> Vec<WindowObjects> {
 }
 
 fn compares_scans(work: &Work) -> bool {
-    matches!(work, Work::Spans(..) | Work::Slots(_))
+    matches!(work, Work::Spans(..) | Work::Slots(_) | Work::News(_) | Work::Suspects(_))
 }
 
 /// Returns the number of entries after which a query needs no more, and whether the newest come first.

@@ -82,6 +82,7 @@ impl QueryService {
             | Outcome::Volume(_)
             | Outcome::Slots(_)
             | Outcome::Spans(_)
+            | Outcome::Surveyed(_)
             | Outcome::Export(_)
             | Outcome::Experiment(_)
             | Outcome::Samples(_) => Vec::new(),

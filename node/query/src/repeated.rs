@@ -1,5 +1,13 @@
 //! Finds entries that several nodes have received, so that metric queries count them only once.
+//!
+//! Nodes compare footprints (`compare.rs`). While the mesh has a node of 393e3fe, they compare slots of time (`search.rs`), and
+//! with older ones the results of LogQL (`old.rs`).
 
+mod compare;
+mod comparison;
+mod comparisons;
+mod footprints;
+mod messages;
 mod old;
 mod search;
 mod slots;
@@ -12,8 +20,12 @@ use logmesh_logql::{Part, Partial, Repeated, Source};
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_runtime::announce::FOOTPRINTS;
 use tracing::debug;
 
+pub(super) use self::comparisons::Comparisons;
+pub(super) use self::footprints::Footprints;
+pub(super) use self::messages::{FOOTPRINTS_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
 pub(super) use self::search::KnownSlots;
 use self::search::Search;
 pub(super) use self::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
@@ -151,6 +163,9 @@ async fn add(
     source: &Source,
     repeated: &mut Repeated,
 ) -> Result<Searched, QueryError> {
+    if compares_footprints(service) {
+        return compare::compare(service, scope, source, repeated).await;
+    }
     // While only origins scan their segments, few streams are in several scans, so their times are not worth asking for.
     let shared = match shares_streams && !has_old_nodes(service) {
         true => shared_spans(service, scope, source).await?,
@@ -191,6 +206,13 @@ fn shared_streams(results: ScanResults) -> Vec<u64> {
     shared.into_iter().collect()
 }
 
+/// Returns whether all live nodes can decode a [`NewsQuery`].
+fn compares_footprints(service: &QueryService) -> bool {
+    let seen = service.coordinator.seen.borrow();
+    let has_fact = |node| seen.facts.get(node).is_some_and(|facts| facts.contains_key(FOOTPRINTS));
+    seen.view.peers.iter().all(|(node, peer)| !peer.live || seen.version_with(*node).is_none() || has_fact(node))
+}
+
 /// Returns whether a live node cannot decode a [`SlotQuery`].
 fn has_old_nodes(service: &QueryService) -> bool {
     let seen = service.coordinator.seen.borrow();
@@ -209,3 +231,5 @@ const NOT_COMPARED: &str = "the nodes could not compare their entries, so those 
 const ATTEMPTS_MAX: u32 = 3;
 /// Maximum entries to fetch with one scan. A guess: about 20 MB of lines.
 const ENTRIES_MAX: u32 = 100_000;
+/// Size of the repeated entries of an aggregation above which no further ones are fetched.
+const REPEATED_BYTES_MAX: usize = 32 << 20;

@@ -2,6 +2,7 @@
 
 mod experiment;
 mod export;
+mod footprints;
 mod slots;
 mod spans;
 
@@ -187,6 +188,8 @@ impl Run<'_> {
             Work::Pass(..) => unreachable!("a pass runs as a part with the memory of this node"),
             Work::Slots(query) => self.slots(&query),
             Work::Spans(range, selector) => self.spans(range, &selector),
+            Work::News(query) => self.news(&query),
+            Work::Suspects(query) => self.suspects(&query),
             Work::Export(query) => self.export(&query),
             Work::Experiment(scan) => self.experiment(&scan),
         }
@@ -280,16 +283,22 @@ impl Run<'_> {
         let mut read = ReadStats::default();
         for tenant in self.tenants {
             let scanned = self.scan_tenant(tenant, wanted, &mut receiver)?;
-            if self.cancelled.is_raised() {
-                return Err(interrupted());
-            }
-            read.bytes += scanned.bytes_scanned;
-            self.readers.check_scanned(read.bytes).map_err(|exceeded| exceeded.to_string())?;
-            read.rows += scanned.rows_scanned;
-            read.blocks += scanned.blocks_read;
-            read.add_missing(scanned);
+            self.account(&mut read, scanned)?;
         }
         Ok(read)
+    }
+
+    /// Adds the outcome of a tenant's scan to `read`. Fails if the scan was cancelled or has exceeded its limit.
+    fn account(&self, read: &mut ReadStats, scanned: ScanOutcome) -> Result<(), String> {
+        if self.cancelled.is_raised() {
+            return Err(interrupted());
+        }
+        read.bytes += scanned.bytes_scanned;
+        self.readers.check_scanned(read.bytes).map_err(|exceeded| exceeded.to_string())?;
+        read.rows += scanned.rows_scanned;
+        read.blocks += scanned.blocks_read;
+        read.add_missing(scanned);
+        Ok(())
     }
 
     fn scan_tenant(

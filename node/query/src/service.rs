@@ -17,7 +17,7 @@ use super::admit::Admitted;
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
 use super::local::CancelOnDrop;
-use super::repeated::{KnownSlots, Unshared};
+use super::repeated::{Comparisons, KnownSlots, Unshared};
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
 use super::workers;
@@ -36,6 +36,7 @@ pub struct QueryService {
     pub(super) metrics: Arc<Metrics>,
     /// Maximum time for each stage of a query: the wait for admission, a scan, and the merge.
     pub(super) timeout: Duration,
+    pub(super) comparisons: Comparisons,
     pub(super) known_slots: KnownSlots,
     pub(super) unshared: Unshared,
 }
@@ -86,6 +87,7 @@ impl QueryService {
             join: join.clone(),
             metrics: metrics.clone(),
             timeout,
+            comparisons: Comparisons::default(),
             known_slots: KnownSlots::default(),
             unshared: Unshared::default(),
         }

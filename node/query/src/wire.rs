@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::experiment::{Piece, UnitScan};
 use super::explain::Report;
 use super::export::{ExportQuery, Exported};
-use super::repeated::{Slot, SlotQuery, Span};
+use super::repeated::{NewsQuery, Slot, SlotQuery, Span, Surveyed, SuspectQuery};
 use super::tail::Follow;
 use super::volume::{VolumeQuery, VolumeSeries};
 use crate::archive::catalog::Fault;
@@ -137,6 +137,10 @@ pub(crate) enum Work {
     Export(Box<ExportQuery>),
     /// Reads the exposures and outcomes of an experiment. Needs message version 6.
     Experiment(Box<UnitScan>),
+    /// Returns the footprints of new entries. Release 393e3fe cannot decode this.
+    News(Box<NewsQuery>),
+    /// Returns footprints or entries where other scans have footprints, too. Release 393e3fe cannot decode this.
+    Suspects(Box<SuspectQuery>),
 }
 
 /// A request for patterns.
@@ -186,6 +190,8 @@ impl Work {
             Self::Slots(query) => query.part.range(),
             Self::Export(query) => query.part.range(),
             Self::Experiment(scan) => scan.range,
+            Self::News(query) => query.range,
+            Self::Suspects(query) => query.part.range(),
         }
     }
 }
@@ -286,6 +292,8 @@ pub(crate) enum Outcome {
     Export(Exported),
     /// The result of [`Work::Experiment`].
     Experiment(Vec<Piece>),
+    /// The footprints of [`Work::News`] or [`Work::Suspects`].
+    Surveyed(Surveyed),
 }
 
 impl Outcome {
@@ -303,6 +311,7 @@ impl Outcome {
             Self::Spans(list) => size_of_val(&list[..]),
             Self::Export(exported) => exported.size_bytes(),
             Self::Experiment(list) => list.iter().map(Piece::size_bytes).sum(),
+            Self::Surveyed(surveyed) => surveyed.size_bytes(),
         }
     }
 }

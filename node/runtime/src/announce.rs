@@ -280,6 +280,8 @@ pub const VERSIONS: &str = "message_versions";
 pub const MESH_SETTINGS: &str = "mesh_settings";
 /// The fact with the id of the archive with which a node has caught up. Empty while the node has not.
 pub const ARCHIVE_READ: &str = "archive_read";
+/// The fact of a node that answers requests for footprints, with which metric queries find repeated entries.
+pub const FOOTPRINTS: &str = "footprints";
 const MEMBERS: &str = "members";
 const DELETIONS: &str = "deletions";
 const ERASED: &str = "erased";

@@ -80,6 +80,9 @@ pub struct Metrics {
     pub queries: Counter,
     pub queries_incomplete: Counter,
     pub queries_refused: Counter,
+    pub compared_timestamps: Counter,
+    pub compared_hashes: Counter,
+    pub compared_lines: Counter,
     pub connections_closed: Counter,
     pub scans_running: Gauge,
     pub malformed_frames: Counter,
@@ -163,6 +166,9 @@ impl Metrics {
             queries: Counter::default(),
             queries_incomplete: Counter::default(),
             queries_refused: Counter::default(),
+            compared_timestamps: Counter::default(),
+            compared_hashes: Counter::default(),
+            compared_lines: Counter::default(),
             connections_closed: Counter::default(),
             scans_running: Gauge::default(),
             malformed_frames: Counter::default(),
@@ -231,6 +237,14 @@ impl Metrics {
         );
         let refused = "Queries refused because of query.concurrency or query.memory_max";
         registry.register("queries_refused", refused, self.queries_refused.clone());
+        let hashes =
+            "Hashes of new entries that metric queries have compared between nodes, without reading sealed data";
+        registry.register("query_compared_hashes", hashes, self.compared_hashes.clone());
+        let timestamps =
+            "Timestamps that metric queries have read, because other nodes have the stream at about that time";
+        registry.register("query_compared_timestamps", timestamps, self.compared_timestamps.clone());
+        let lines = "Lines that metric queries have read, because other nodes have the same stream and timestamp";
+        registry.register("query_compared_lines", lines, self.compared_lines.clone());
         let closed = "Idle client connections closed in favour of new ones";
         registry.register("http_connections_closed", closed, self.connections_closed.clone());
         registry.register("scans_running", "Scans of this node's data in progress", self.scans_running.clone());

@@ -23,6 +23,7 @@ use crate::directory::{CURRENT, DAMAGED, DATABASE, mark};
 use crate::disk::DiskGauge;
 use crate::error::{ReadError, WriteError, is_damage};
 use crate::extent::{BlockFormat, place_of};
+use crate::footprints::Summaries;
 use crate::foreign::Foreign;
 use crate::format::Format;
 use crate::keys::{Contents, EXTENT_KEY_BYTES, Family, Home, LedgerKey, Pack, Place, extent_key, in_pack};
@@ -48,6 +49,7 @@ pub(crate) struct Db {
     pub(crate) foreign_catalog: Catalog,
     pub(crate) known_extents: KnownExtents,
     pub(crate) tail_cache: TailCache,
+    pub(crate) summaries: Summaries,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
     /// Locked by every change from its first read to its write, so that only one change runs at a time.

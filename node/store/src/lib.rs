@@ -22,6 +22,7 @@ mod erase;
 mod error;
 mod extent;
 mod files;
+mod footprints;
 mod foreign;
 mod format;
 mod frames;
@@ -84,6 +85,7 @@ pub use erase::purge::PurgeError;
 pub use erase::{Erased, Erasure};
 pub use error::{OpenError, ReadError, SealError, WriteError};
 pub use extent::Extent;
+pub use footprints::{Footprint, Precision};
 pub use foreign::{Foreign, Located, ObjectReader};
 pub use frames::Frames;
 pub use logmesh_base::format::DiskFormat;
@@ -92,7 +94,8 @@ pub use marks::Reach;
 pub use recover::{Recovered, RecoveredSegment};
 pub use restore::{Packaged, RestoreError, Restored};
 pub use scan::{
-    AcceptedSink, Hiding, Needed, Page, Portion, ScanDetails, ScanOutcome, ScanRequest, Scanned, StreamRequest, Unread,
+    AcceptedSink, Hiding, Needed, News, NewsRequest, Page, Portion, ScanDetails, ScanOutcome, ScanRequest, Scanned,
+    StreamRequest, Suspects, Unread,
 };
 pub use seal::Priority;
 pub use settings::{Compression, FreeSpace, Settings};

@@ -94,6 +94,7 @@ fn open_database(
         foreign_catalog: Catalog::new(settings.foreign_header_cache_bytes),
         known_extents: Default::default(),
         tail_cache: Default::default(),
+        summaries: Default::default(),
         counters: Counters::default(),
         changing: Mutex::new(()),
         dropping: Mutex::default(),

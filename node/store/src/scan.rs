@@ -12,6 +12,7 @@ mod filter;
 mod hidden;
 mod in_order;
 mod list;
+mod news;
 mod old;
 mod outcome;
 mod overlaps;
@@ -24,6 +25,7 @@ mod select;
 mod sieve;
 mod skip;
 mod sums;
+mod suspects;
 mod totals;
 
 use std::cmp::Reverse;
@@ -51,6 +53,8 @@ pub use crate::scan::hidden::{Hiding, Needed};
 use crate::scan::in_order::{ALONE, ALONE_FOR_FEW, Pace, in_order};
 pub use crate::scan::list::StreamRequest;
 pub(crate) use crate::scan::list::{spans, streams};
+pub(crate) use crate::scan::news::news;
+pub use crate::scan::news::{News, NewsRequest};
 use crate::scan::outcome::Findings;
 pub use crate::scan::outcome::ScanOutcome;
 use crate::scan::overlaps::Overlaps;
@@ -59,6 +63,7 @@ use crate::scan::read::Reader;
 use crate::scan::repeats::{Read, Repeats};
 use crate::scan::skip::Skipper;
 use crate::scan::sums::{Summed, sum_up};
+pub use crate::scan::suspects::Suspects;
 
 /// What to scan for.
 #[derive(Clone)]
@@ -94,6 +99,9 @@ pub struct ScanRequest<'a> {
     /// such metadata. It may ignore only the order of the pairs, and names that begin with `detected_level`. Only scans
     /// that count entries use it.
     pub metadata_key: fn(&[u8]) -> u64,
+    /// The scan may leave out the rows at other times than those of these footprints. With [`LineText::Lengths`], it may also
+    /// leave out lengths and metadata.
+    pub suspects: Option<&'a dyn Suspects>,
     /// The deletions of the tenant. The scan leaves their records out.
     pub hiding: Option<&'a dyn Hiding>,
     /// Returns whether to end the scan. Its rows are incomplete then.
@@ -121,6 +129,7 @@ impl<'a> ScanRequest<'a> {
             lines: LineText::Lines,
             counting: None,
             metadata_key: |metadata| if metadata.is_empty() { 0 } else { XxHash3_64::oneshot(metadata) },
+            suspects: None,
             hiding: None,
             is_cancelled: &|| false,
             bytes_max: u64::MAX,
@@ -197,6 +206,7 @@ struct Scan<'a> {
 impl Scan<'_> {
     /// Reads the units of some windows. `next` is the window after them.
     fn round(&mut self, mut units: Vec<Unit>, next: Option<Window>) -> ControlFlow<()> {
+        units.retain(|unit| self.request.suspects.is_none_or(|suspects| unit.may_have(suspects)));
         order(&mut units, self.request);
         if self.request.counting.is_some() {
             return self.count(units, next);

@@ -81,7 +81,12 @@ impl Source {
         }
         let Self { batches, entries } = self;
         let format = db.block_format();
-        let work = || encode_checked(format, &id, batches, &entries);
+        let work = || {
+            let summary = db.summaries.summarise(&batches);
+            let sealed = encode_checked(format, &id, batches, &entries);
+            summary.filter(|_| sealed.is_ok()).into_iter().for_each(|summary| db.summaries.keep(id, summary));
+            sealed
+        };
         // The write keeps the caller's priority, because commits wait for it.
         let sealed = match priority {
             Priority::Normal => cores::on_core(work),

@@ -37,8 +37,8 @@ use crate::open::open;
 use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{
-    AcceptedSink, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, StreamRequest, Unread, portions, scan,
-    scan_accepted, spans, streams,
+    AcceptedSink, News, NewsRequest, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, StreamRequest,
+    Unread, news, portions, scan, scan_accepted, spans, streams,
 };
 use crate::seal::{Priority, seal};
 use crate::settings::{SETTING_BYTES_MAX, Settings};
@@ -266,6 +266,11 @@ impl Store {
         spans(&self.scan_view(), request, segment)
     }
 
+    /// Returns the footprints of the entries that the caller does not know yet. Reads no block.
+    pub fn news(&self, request: NewsRequest<'_>) -> News {
+        news(&self.scan_view(), request)
+    }
+
     /// Stores a small value durably, such as the node's saved state. An empty value removes the key.
     pub fn put_setting(&self, key: &str, value: &[u8]) -> Result<(), WriteError> {
         let db = self.db();
@@ -331,6 +336,7 @@ impl Store {
         self.db().foreign_catalog.tidy();
         self.db().known_extents.tidy();
         self.db().tail_cache.tidy();
+        self.db().summaries.tidy();
         self.db().shrink_if_idle()?;
         // Format 2 has no packs.
         if self.format() >= DiskFormat::Five {

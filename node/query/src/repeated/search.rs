@@ -1,5 +1,5 @@
-//! Compares the entries of nodes by their hashes, and remembers the result for each slot of time. A later query only asks
-//! for the numbers of entries, which headers have, and compares the slots whose numbers have changed.
+//! Finds repeated entries in a mesh with nodes of 393e3fe. Compares hashes, and remembers the result for each slot of time. A later
+//! query only asks for the numbers of entries, which headers have, and compares the slots whose numbers have changed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};

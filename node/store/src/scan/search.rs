@@ -92,6 +92,9 @@ impl Search<'_> {
             }
             selected = RowSet::Some(rows);
         }
+        if let Some(suspects) = self.request.suspects {
+            selected = selected.intersection(self.suspect_rows(block, suspects)?);
+        }
         if self.request.counting.is_some() {
             selected = selected.intersection(self.distinct_rows(block)?);
         }
@@ -145,6 +148,9 @@ impl Search<'_> {
             return Ok(rows);
         }
         rows.streams = self.streams(selected);
+        if self.request.suspects.is_some() && matches!(self.request.lines, LineText::Lengths) {
+            return Ok(rows);
+        }
         self.add_metadata(block, selected, self.metadata_needs(), &mut rows)?;
         match self.request.lines {
             LineText::Lines | LineText::Picked(_) => {

@@ -1,0 +1,169 @@
+//! The result of comparing the batches of several scans. Batches do not change, so the next query continues it with the batches
+//! and times that are new. It holds for as long as the same scans read its batches, with the same deletions.
+
+use std::collections::BTreeSet;
+
+use logmesh_logql::Repeated;
+use logmesh_protocol::segment::Window;
+use logmesh_protocol::time::{TimeRange, Timestamp};
+use logmesh_store::Footprint;
+
+use super::Searched;
+use super::footprints::Footprints;
+use super::messages::{Batches, SEGMENT_BYTES, SegmentKey, Stage};
+
+/// All entries in `range` that the batches of `shares` have are compared, apart from the skipped ones.
+#[derive(Debug)]
+pub(super) struct Comparison {
+    /// The times that the query has read.
+    pub(super) asked: TimeRange,
+    /// Includes `asked`.
+    pub(super) range: TimeRange,
+    shares: Vec<Share>,
+    /// The entries that several shares have.
+    pub(super) repeated: Repeated,
+    /// The times at which a limit has prevented the comparison, and the limit.
+    pub(super) skipped: Option<(TimeRange, Searched)>,
+}
+
+/// The part of the data that one scan reads.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Share {
+    pub(super) batches: Batches,
+    /// A hash of the deletions that the scan applies.
+    pub(super) deletions: u64,
+    pub(super) footprints: Footprints,
+}
+
+/// The outcome of [`Comparison::continued`].
+pub(super) enum Continued {
+    /// The comparison is finished when these suspects have passed this stage and the later ones.
+    Suspects(Comparison, Stage, Footprints),
+    /// Some of the comparison does not hold any more. This is the rest, for which the nodes must be asked again.
+    Outdated(Comparison),
+}
+
+impl Comparison {
+    /// Returns a comparison of nothing.
+    pub(super) fn empty() -> Self {
+        let range = TimeRange { start: Timestamp::MIN, end: Timestamp::MIN };
+        Self { asked: range, range, shares: Vec::new(), repeated: Repeated::default(), skipped: None }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.shares.is_empty()
+    }
+
+    /// Returns the compared batches of the windows that overlap with `range`.
+    pub(super) fn known(&self, range: TimeRange) -> Batches {
+        let mut known = Batches::new();
+        for (segment, seqs) in self.shares.iter().flat_map(|share| &share.batches) {
+            if is_read(segment, range) {
+                known.entry(*segment).and_modify(|known| *known = known.union(seqs)).or_insert_with(|| seqs.clone());
+            }
+        }
+        known
+    }
+
+    /// Continues the comparison for other times. `news` has all batches of each scan, but only the footprints that are new.
+    pub(super) fn continued(&self, (asked, range): (TimeRange, TimeRange), mut news: Vec<Share>) -> Continued {
+        if !self.is_empty() && !self.align(&mut news) {
+            return Continued::Outdated(Self::empty());
+        }
+        let moved = self.shares.iter().zip(&news).flat_map(|(old, new)| old.lacking_in(new));
+        let moved: BTreeSet<Window> = moved.filter(|it| is_read(it, range)).map(|segment| segment.window).collect();
+        if !moved.is_empty() {
+            return Continued::Outdated(self.without(&moved));
+        }
+        let (new, _) = Footprints::union_and_overlaps(&Vec::from_iter(news.iter().map(|share| &share.footprints)));
+        for (old, share) in self.shares.iter().zip(&mut news) {
+            share.footprints = old.footprints.within(range).union(&share.footprints);
+        }
+        let (_, overlaps) = Footprints::union_and_overlaps(&Vec::from_iter(news.iter().map(|share| &share.footprints)));
+        let suspects = overlaps.intersection(&new);
+        let stage = news.iter().flat_map(|share| share.footprints.touching(&suspects)).map(next_stage).min();
+        let next = Self {
+            asked,
+            range,
+            shares: news,
+            repeated: self.repeated.filtered(|time| range.contains(time)),
+            skipped: self.skipped.filter(|(skipped, _)| common_nanos(*skipped, range) > 0),
+        };
+        Continued::Suspects(next, stage.unwrap_or(Stage::Entries), suspects)
+    }
+
+    /// Notes that a limit prevents the comparison of these suspects.
+    pub(super) fn skip(&mut self, suspects: &Footprints, why: Searched) {
+        let Some(range) = suspects.range() else { return };
+        let (known, known_why) = self.skipped.unwrap_or((range, why));
+        let range = TimeRange { start: known.start.min(range.start), end: known.end.max(range.end) };
+        self.skipped = Some((range, why.max(known_why)));
+    }
+
+    /// Joins all footprints but about `count` of the latest. New entries are usually later than the joined ones.
+    pub(super) fn keep_latest(&mut self, count: usize) {
+        let count = count / self.shares.len().max(1);
+        self.shares.iter_mut().for_each(|share| share.footprints = share.footprints.with_latest(count));
+    }
+
+    /// Returns the number of segments of all shares.
+    pub(super) fn segment_count(&self) -> usize {
+        self.shares.iter().map(|share| share.batches.len()).sum()
+    }
+
+    /// Returns the approximate size in memory.
+    pub(super) fn size_bytes(&self) -> usize {
+        let footprints: usize = self.shares.iter().map(|share| share.footprints.len()).sum();
+        let shares = footprints * size_of::<Footprint>() + size_of_val(&self.shares[..]);
+        size_of::<Self>() + shares + self.segment_count() * SEGMENT_BYTES + self.repeated.size_bytes()
+    }
+
+    /// Sorts `news` like the shares that they continue. Returns false if the number of scans or their deletions differ.
+    fn align(&self, news: &mut Vec<Share>) -> bool {
+        if news.len() != self.shares.len() {
+            return false;
+        }
+        let successor = |old: &Share| {
+            let at = news.iter().position(|new| old.lacking_in(new).count() < old.batches.len())?;
+            Some(news.swap_remove(at))
+        };
+        let found: Vec<Option<Share>> = self.shares.iter().map(successor).collect();
+        *news = found.into_iter().filter_map(|found| found.or_else(|| news.pop())).collect();
+        self.shares.iter().zip(news).all(|(old, new)| old.deletions == new.deletions)
+    }
+
+    fn without(&self, windows: &BTreeSet<Window>) -> Self {
+        let mut shares = self.shares.clone();
+        shares.iter_mut().for_each(|share| share.batches.retain(|segment, _| !windows.contains(&segment.window)));
+        Self { shares, repeated: self.repeated.filtered(|time| !windows.contains(&Window::of(time))), ..*self }
+    }
+}
+
+impl Share {
+    /// Returns the segments of which `other` lacks some of these batches.
+    fn lacking_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a SegmentKey> {
+        let batches = self.batches.iter();
+        let lacking = batches.filter(|(key, seqs)| !other.batches.get(key).is_some_and(|held| held.is_superset(seqs)));
+        lacking.map(|(segment, _)| segment)
+    }
+}
+
+/// Returns the length of the time that two ranges have in common.
+pub(super) fn common_nanos(one: TimeRange, other: TimeRange) -> u64 {
+    TimeRange { start: one.start.max(other.start), end: one.end.min(other.end) }.nanos()
+}
+
+/// Whether a scan of `range` reads the segment.
+fn is_read(segment: &SegmentKey, range: TimeRange) -> bool {
+    let last = Timestamp::from_nanos(range.end.as_nanos().saturating_sub(1));
+    (Window::of(range.start)..=Window::of(last)).contains(&segment.window)
+}
+
+/// Returns the first stage that tells more about the entries of a footprint.
+fn next_stage(footprint: &Footprint) -> Stage {
+    match footprint.hash {
+        0 if footprint.first < footprint.last => Stage::Times,
+        0 => Stage::Hashes,
+        _ => Stage::Entries,
+    }
+}

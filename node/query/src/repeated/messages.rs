@@ -1,0 +1,92 @@
+//! The messages with which a coordinator compares footprints. Only nodes with the fact
+//! [`FOOTPRINTS`](logmesh_runtime::announce::FOOTPRINTS) can decode them.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use bytes::Bytes;
+use logmesh_logql::Part;
+use logmesh_protocol::segment::{SegmentId, Window};
+use logmesh_protocol::seq_set::SeqSet;
+use logmesh_protocol::time::TimeRange;
+use logmesh_store::Precision;
+use serde::{Deserialize, Serialize};
+
+/// Asks for the footprints of the entries that the coordinator has not compared yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NewsQuery {
+    pub(crate) range: TimeRange,
+    pub(crate) selector: String,
+    /// The batches whose entries in `known_range` are compared.
+    pub(crate) known: Batches,
+    pub(crate) known_range: TimeRange,
+    pub(crate) precision: Precision,
+    /// See [`logmesh_store::NewsRequest::footprints_max`].
+    pub(crate) footprints_max: u64,
+}
+
+/// Asks about the entries that several scans may have.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SuspectQuery {
+    /// A log query for the entries.
+    pub(crate) part: Part,
+    /// The encoded footprints of the entries.
+    pub(crate) suspects: Bytes,
+    pub(crate) stage: Stage,
+    /// With more entries, the node returns no footprints.
+    pub(crate) entries_max: u64,
+}
+
+/// The stages of a comparison. Each costs more for an entry, and leaves fewer suspects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// Nodes return a footprint for each timestamp.
+    Times,
+    /// Nodes return a footprint with a hash for each entry.
+    Hashes,
+    /// Nodes return the entries, as the result of the log query.
+    Entries,
+}
+
+/// The footprints that a scan has found.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Surveyed {
+    /// The encoded footprints.
+    pub(crate) footprints: Bytes,
+    /// For a [`NewsQuery`]: all batches of the scan.
+    pub(crate) batches: Batches,
+    /// For a [`NewsQuery`]: a hash of the deletions that the node applies.
+    pub(crate) deletions: u64,
+    /// For a [`SuspectQuery`]: the number of entries. If there are too many, it can be less than the true number.
+    pub(crate) entries: u64,
+}
+
+/// Batches by their segment.
+pub(crate) type Batches = BTreeMap<SegmentKey, SeqSet>;
+
+/// A short name of a segment. If releases compute different ones, they only compare more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct SegmentKey {
+    pub(super) window: Window,
+    hash: u64,
+}
+
+impl SegmentKey {
+    pub(crate) fn of(segment: &SegmentId) -> Self {
+        let mut hasher = DefaultHasher::new();
+        segment.to_bytes().hash(&mut hasher);
+        Self { window: segment.window, hash: hasher.finish() }
+    }
+}
+
+impl Surveyed {
+    /// Returns the approximate size in memory.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.footprints.len() + self.batches.len() * SEGMENT_BYTES
+    }
+}
+
+/// Estimated memory for each segment of [`Batches`].
+pub(super) const SEGMENT_BYTES: usize = 80;
+/// Maximum footprints that all nodes together return for one request. They take 32 MB.
+pub(crate) const FOOTPRINTS_MAX: u64 = 1_000_000;

@@ -1,0 +1,179 @@
+//! The part of a node in the comparison of footprints, which finds the entries that several nodes have received.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::ControlFlow;
+
+use logmesh_logql::{Repeated, parse_selector};
+use logmesh_protocol::record::Labels;
+use logmesh_protocol::rows::{Counting, LineText, Rows};
+use logmesh_protocol::segment::SegmentId;
+use logmesh_protocol::seq_set::SeqSet;
+use logmesh_store::{Footprint, NewsRequest, ScanRequest, StreamRequest, Suspects};
+
+use super::{EachEntry, ReadStats, RowRequest, Run, STREAMS_MAX, interrupted};
+use crate::repeated::{FOOTPRINTS_MAX, Footprints, HASHES_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
+use crate::tenants::Tagger;
+use crate::wire::{Outcome, Scanned, unreadable};
+
+/// The suspects among the streams of a tenant.
+struct TenantSuspects<'a> {
+    all: &'a Footprints,
+    tagger: &'a Tagger<'a>,
+}
+
+impl Run<'_> {
+    /// Returns the batches of the scan, and the footprints that the coordinator does not know.
+    pub(super) fn news(&self, query: &NewsQuery) -> Result<Scanned, String> {
+        let selector = parse_selector(&query.selector).map_err(|error| error.to_string())?;
+        let known = self.ids.iter().filter_map(|id| Some((*id, query.known.get(&SegmentKey::of(id))?.clone())));
+        let (known, mut deletions) = (&known.collect(), DefaultHasher::new());
+        let (mut read, mut lists, mut batches) = (ReadStats::default(), Vec::new(), None);
+        for tenant in self.tenants {
+            self.masks.version(tenant).hash(&mut deletions);
+            let tagger = Tagger::new(tenant, self.tenants);
+            let hash = |tagged: &Labels| selector.matches(tagged).then(|| Repeated::hash_of_stream(tagged));
+            let news = self.store.news(NewsRequest {
+                streams: StreamRequest { tenant, range: query.range, required: &tagger.stored(&selector.required()) },
+                select: &|labels| tagger.with(labels, hash).filter(|_| self.may_read(labels)),
+                segments: self.ids,
+                only: self.only,
+                known,
+                known_range: query.known_range,
+                precision: query.precision,
+                footprints_max: query.footprints_max.min(FOOTPRINTS_MAX) as usize / self.tenants.len(),
+                is_cancelled: &|| self.cancelled.is_raised(),
+            });
+            if self.cancelled.is_raised() {
+                return Err(interrupted());
+            }
+            lists.extend(news.footprints);
+            if lists.len() > STREAMS_MAX {
+                return Err(format!("more than {STREAMS_MAX} streams match"));
+            }
+            batches = Some(common(batches, news.batches));
+            read.add_missing(news.outcome);
+        }
+        let batches = batches.into_iter().flatten().filter(|(_, seqs)| !seqs.is_empty());
+        let batches = batches.map(|(id, seqs)| (SegmentKey::of(&id), seqs)).collect();
+        let footprints = Footprints::of(lists).encode();
+        Ok(read.with(Outcome::Surveyed(Surveyed { footprints, batches, deletions: deletions.finish(), entries: 0 })))
+    }
+
+    /// Returns the footprints of the suspects, or their entries.
+    pub(super) fn suspects(&self, query: &SuspectQuery) -> Result<Scanned, String> {
+        let suspects = &Footprints::decode(&query.suspects).ok_or("malformed footprints")?;
+        let scan = query.part.scan().map_err(|error| error.to_string())?;
+        let is_suspect = |labels: &Labels| !suspects.of_stream(Repeated::hash_of_stream(labels)).is_empty();
+        let each_entry: &dyn Counting = &EachEntry { reads_metadata: true };
+        let wanted = RowRequest {
+            range: query.part.range(),
+            matches: &|labels| query.part.matches(labels) && is_suspect(labels),
+            required: &query.part.required(),
+            tests: &scan.line_tests(self.cancelled),
+            condition: Some(scan.condition()),
+            newest_first: false,
+            lines: if query.stage == Stage::Times { LineText::Lengths } else { LineText::Lines },
+            counting: Some(each_entry).filter(|_| query.stage == Stage::Entries),
+        };
+        if query.stage < Stage::Entries {
+            return self.footprints(query, &wanted, suspects);
+        }
+        let mut runner = self.runner(&scan)?;
+        let read = self.suspect_rows(&wanted, suspects, &mut |rows| {
+            let mut others = BTreeSet::from_iter(0..rows.len());
+            visit(rows, suspects, Stage::Entries, |row, _| _ = others.remove(&row));
+            if others.len() < rows.len() {
+                _ = runner.add_rows(&rows.without(&others)).map_err(|error| error.to_string())?;
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(read.with(Outcome::Partial(runner.finish().map_err(|error| error.to_string())?)))
+    }
+
+    /// Returns the footprints of the suspects, unless they are too many. Counting timestamps is cheap, so it continues until it
+    /// is clear whether the coordinator can compare them in parts.
+    fn footprints(&self, query: &SuspectQuery, wanted: &RowRequest<'_>, all: &Footprints) -> Result<Scanned, String> {
+        let (mut found, mut entries) = (BTreeMap::<u64, Vec<Footprint>>::new(), 0);
+        let entries_max = query.entries_max.min(FOOTPRINTS_MAX);
+        let counted_max = if query.stage == Stage::Times { HASHES_MAX } else { entries_max };
+        let read = self.suspect_rows(wanted, all, &mut |rows| {
+            let mut more = Vec::with_capacity(rows.len());
+            visit(rows, all, query.stage, |_, footprint| more.push(footprint));
+            entries += more.len() as u64;
+            if entries > entries_max {
+                found.clear();
+                return Ok(if entries > counted_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) });
+            }
+            more.dedup();
+            for stream in more.chunk_by(|one, other| one.stream == other.stream) {
+                found.entry(stream[0].stream).or_default().extend(stream);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let footprints = Footprints::of(found.into_values().collect()).encode();
+        Ok(read.with(Outcome::Surveyed(Surveyed { footprints, entries, ..Surveyed::default() })))
+    }
+
+    /// Passes the wanted rows at the times of `all` to `sink`, and possibly others.
+    fn suspect_rows(
+        &self,
+        wanted: &RowRequest<'_>,
+        all: &Footprints,
+        sink: &mut dyn FnMut(&Rows) -> Result<ControlFlow<()>, String>,
+    ) -> Result<ReadStats, String> {
+        let mut read = ReadStats::default();
+        for tenant in self.tenants {
+            let mut flow = Ok(ControlFlow::Continue(()));
+            let scanned = self.with_request(tenant, wanted, |request, tagger| {
+                let request = ScanRequest { suspects: Some(&TenantSuspects { all, tagger }), ..request.clone() };
+                self.store.scan(&request, &mut |mut scanned| {
+                    tagger.tag(&mut scanned.rows);
+                    flow = sink(&scanned.rows);
+                    flow.clone().unwrap_or(ControlFlow::Break(()))
+                })
+            });
+            self.account(&mut read, scanned.map_err(unreadable)?)?;
+            if flow?.is_break() {
+                break;
+            }
+        }
+        Ok(read)
+    }
+}
+
+impl Suspects for TenantSuspects<'_> {
+    fn of(&self, labels: &Labels) -> &[Footprint] {
+        self.all.of_stream(self.tagger.with(labels, Repeated::hash_of_stream))
+    }
+}
+
+/// Calls `found` with the index and the footprint of each row that `suspects` cover.
+fn visit(rows: &Rows, suspects: &Footprints, stage: Stage, mut found: impl FnMut(usize, Footprint)) {
+    for stream in &rows.streams {
+        let hash = Repeated::hash_of_stream(&stream.labels);
+        let suspects = suspects.of_stream(hash);
+        for row in stream.rows.clone() {
+            let time = rows.timestamps[row].as_nanos();
+            let mut footprint = Footprint::of_times(hash, time, time);
+            if !Footprints::overlap(suspects, &footprint) {
+                continue;
+            }
+            if stage > Stage::Times {
+                footprint = Footprint::of_entry(hash, time, rows.metadata_of(row), rows.line(row));
+            }
+            if stage < Stage::Entries || Footprints::overlap(suspects, &footprint) {
+                found(row, footprint);
+            }
+        }
+    }
+}
+
+/// Returns the batches that the scans of all tenants have seen. Further ones can arrive between these scans.
+fn common(
+    earlier: Option<BTreeMap<SegmentId, SeqSet>>,
+    batches: BTreeMap<SegmentId, SeqSet>,
+) -> BTreeMap<SegmentId, SeqSet> {
+    let Some(earlier) = earlier else { return batches };
+    batches.into_iter().filter_map(|(id, seqs)| Some((id, earlier.get(&id)?.intersection(&seqs)))).collect()
+}
