@@ -113,7 +113,8 @@ fn settle(mesh: &Mesh, title: &str) -> Vec<f64> {
 /// Runs a search that reads all lines, and returns the MB of blocks that each node has read.
 fn search(mesh: &Mesh) -> Vec<f64> {
     let query = format!(r#"sum(count_over_time({ALL} |~ "[0-9][a-f]{{3}}[0-9].*e" [3h]))"#);
-    let reply = mesh.client(1).get_with("/loki/api/v1/query", &[("query", &query)]).expect("the node answers");
+    let reply =
+        mesh.client(1).uncached().get_with("/loki/api/v1/query", &[("query", &query)]).expect("the node answers");
     assert!(reply.status == 200 && reply.is_complete(), "{}", reply.text());
     let answer = reply.json();
     let scans = answer["data"]["stats"]["explain"]["nodes"].as_array().expect("the answer explains itself");
@@ -125,7 +126,7 @@ fn search(mesh: &Mesh) -> Vec<f64> {
     let read: Vec<f64> = mesh.nodes.iter().map(read).collect();
     print_row("searched, MB", &read);
     let began = Instant::now();
-    count(&mesh.client(2), ALL);
+    count(&mesh.client(2).uncached(), ALL);
     println!("a count of all lines took {:.0?}", began.elapsed());
     read
 }

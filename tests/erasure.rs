@@ -152,7 +152,7 @@ fn pack_and_quarantine(data: &Path) {
 }
 
 /// Runs `logmesh delete` as an admin, unless the arguments have a token. Returns its output, or its errors if it fails.
-fn delete(node: &Node, arguments: &str, input: &str) -> Result<String, String> {
+pub(crate) fn delete(node: &Node, arguments: &str, input: &str) -> Result<String, String> {
     let mut command = Command::new(binary());
     command.args(["delete", "--node", &node.client().url("")]).args(arguments.split(' '));
     if let (Ok(token), false) = (fs::read_to_string(node.plan.data.join("admin.token")), arguments.contains("--token"))

@@ -137,7 +137,7 @@ fn idle_cost(nodes: &[Node]) -> (f64, f64) {
 /// Returns the CPU time of one count, summed over the nodes of its mesh, without their cost when idle. `nodes` has one or more
 /// meshes of `size` nodes.
 fn query_cpu_seconds(nodes: &[Node], size: usize, idle_cpu: f64) -> f64 {
-    let clients: Vec<_> = nodes.chunks(size).map(|mesh| mesh[1].client()).collect();
+    let clients: Vec<_> = nodes.chunks(size).map(|mesh| mesh[1].client().uncached()).collect();
     let selector = Protocol::LokiJson.selector("fleet");
     let ask = || {
         std::thread::scope(|scope| {

@@ -91,7 +91,7 @@ fn five_million_groups_stay_within_the_memory_limit() {
         mesh.nodes[0].wait_ready();
         let (node, begun) = (&mesh.nodes[0], std::time::Instant::now());
         let (before, client) = (node.memory("VmRSS"), Client::with_timeout(node.plan.http, Duration::from_secs(300)));
-        let (result, lines) = instant(&client, &query, start + 10 * SECOND);
+        let (result, lines) = instant(&client.uncached(), &query, start + 10 * SECOND);
         let more = node.memory("VmHWM").saturating_sub(before) >> 20;
         println!("{query}: {:?}, {} passes, {more} MiB more at the peak", begun.elapsed(), lines / values);
         assert_eq!(result, expected, "{query}");

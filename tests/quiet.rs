@@ -57,7 +57,7 @@ fn measure(since: &str) -> Figures {
     mesh.nodes.iter().for_each(|node| wait_sealed(&node.client()));
     // The time in which an idle node frees its buffers is part of the measurement.
     std::thread::sleep(REST);
-    let client = mesh.client(0);
+    let client = mesh.client(0).uncached();
     let (lines, first_count) = count(&client);
     let mut times = Vec::from_iter((0..COUNTS).map(|_| count(&client).1));
     times.sort_by(f64::total_cmp);

@@ -143,7 +143,7 @@ fn filled(settings: &[(&str, &str)]) -> Mesh {
 fn sealed(mesh: Mesh) -> Mesh {
     let query = format!(r#"sum(count_over_time({ALL} |~ "." [1h]))"#);
     eventually(SHORT_TIMEOUT, "all records are sealed", || {
-        let answer = ask(&mesh.client(0), "/loki/api/v1/query", &[("query", &query)]);
+        let answer = ask(&mesh.client(0).uncached(), "/loki/api/v1/query", &[("query", &query)]);
         let scans = answer["data"]["stats"]["explain"]["nodes"].as_array()?;
         scans.iter().all(|scan| scan["report"]["unsealed_bytes"] == 0).then_some(())
     });

@@ -96,7 +96,8 @@ fn measure(kind: Kind, protocol: Protocol, nodes: usize, bytes: u64) -> Measured
     };
     let selector = protocol.selector("bench").replace("=\"bench\"", "=~\"bench-.*\"");
     let needle = query(&|| find_needle(&mesh.client(0), &selector));
-    let counted = query(&|| assert_eq!(count(&mesh.client(0), &selector), pushed.records, "records are missing"));
+    let counted =
+        query(&|| assert_eq!(count(&mesh.client(0).uncached(), &selector), pushed.records, "records are missing"));
     Measured {
         line_bytes: pushed.line_bytes,
         push_wall,

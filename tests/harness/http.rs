@@ -18,6 +18,7 @@ pub(crate) struct Client {
     tls: Option<Certificate>,
     /// The value of the header `Authorization`.
     pub(super) authorization: Option<String>,
+    uses_cache: bool,
 }
 
 /// A response.
@@ -35,7 +36,7 @@ impl Client {
 
     /// Returns a client with this timeout per request.
     pub(crate) fn with_timeout(http: SocketAddr, timeout: Duration) -> Self {
-        Self { http, timeout, tls: None, authorization: None }
+        Self { http, timeout, tls: None, authorization: None, uses_cache: true }
     }
 
     /// Returns a client that uses TLS and trusts this certificate.
@@ -53,6 +54,11 @@ impl Client {
         Self { authorization: None, ..self.clone() }
     }
 
+    /// Returns a client whose queries read all their records each time, as a measurement needs.
+    pub(crate) fn uncached(&self) -> Self {
+        Self { uses_cache: false, ..self.clone() }
+    }
+
     /// Opens a connection, with TLS if the client uses it.
     pub(crate) fn connect(&self) -> Box<dyn Stream> {
         let socket = TcpStream::connect(self.http).expect("the node listens");
@@ -64,6 +70,7 @@ impl Client {
     }
 
     fn authorize<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        let request = if self.uses_cache { request } else { request.header("cache-control", "no-cache") };
         match &self.authorization {
             Some(value) => request.header("authorization", value),
             None => request,

@@ -59,7 +59,7 @@ fn fill(clients: &[Client]) {
     }
     for client in clients {
         eventually(SHORT_TIMEOUT, "all records are sealed", || {
-            let explained = explain(client, r#"sum(count_over_time({team=~".+"} |= "checkout" [9h]))"#);
+            let explained = explain(&client.uncached(), r#"sum(count_over_time({team=~".+"} |= "checkout" [9h]))"#);
             (sum(&explained, "/unsealed_bytes") == 0).then_some(())
         });
     }

@@ -68,8 +68,20 @@ pub struct ScanReport {
     pub unsealed_bytes: u64,
     /// The requests to the archive.
     pub archive: ArchiveTraffic,
+    /// The use of the aggregates of earlier queries.
+    pub cache: CacheUse,
     /// The time of each stage.
     pub seconds: ScanStages,
+}
+
+/// How much of the time range of a metric query a node has taken from its cache. Both are 0 for a scan without the cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CacheUse {
+    /// The length of the times whose aggregates the cache had.
+    pub reused_seconds: u64,
+    /// The length of the times whose records were read.
+    pub scanned_seconds: u64,
 }
 
 /// The requests of a node to the archive, for one query.
@@ -156,6 +168,8 @@ impl ScanReport {
             (&mut self.unsealed_bytes, other.unsealed_bytes),
             (&mut self.archive.requests, other.archive.requests),
             (&mut self.archive.bytes, other.archive.bytes),
+            (&mut self.cache.reused_seconds, other.cache.reused_seconds),
+            (&mut self.cache.scanned_seconds, other.cache.scanned_seconds),
         ];
         counts.into_iter().for_each(|(count, more)| *count = count.saturating_add(more));
         let room = COLUMNS_MAX.saturating_sub(self.columns.len());

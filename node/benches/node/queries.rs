@@ -94,7 +94,7 @@ fn run(mesh: &Mesh, query: &Query) -> Run {
 
 /// Sends a query to the first node. Panics unless the answer is complete.
 pub(super) fn timed(mesh: &Mesh, path: &str, params: &[(&str, &str)]) -> Run {
-    let client = Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(120));
+    let client = Client::with_timeout(mesh.nodes[0].plan.http, Duration::from_secs(120)).uncached();
     client.get("/ready").expect("the connection is opened before the time is taken");
     let (before, begun) = (processes(mesh), Instant::now());
     let reply = client.get_with(path, params).unwrap_or_else(|error| panic!("{params:?}: {error}"));

@@ -92,7 +92,7 @@ class Server(System):
             self.local.connection = HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_SECONDS)
         connection: HTTPConnection = self.local.connection
         try:
-            headers = {"Content-Type": "application/x-protobuf"} if body else {}
+            headers = {"Content-Type": "application/x-protobuf"} if body else {"Cache-Control": "no-cache"}
             connection.request("POST" if body else "GET", path, body, headers)
             response = connection.getresponse()
             return response, response.read()

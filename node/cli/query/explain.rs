@@ -27,7 +27,10 @@ fn summary(total: &ScanReport, QueryStages { queue, survey, scan, merge }: Query
     let (read, size) = (human_bytes(total.block_bytes_read), human_bytes(total.block_bytes));
     let columns = total.columns.iter().map(|name| printable(name));
     let stages = [(queue, "queue"), (survey, "survey"), (scan, "scan"), (merge, "merge")];
+    let (reused, scanned) = (total.cache.reused_seconds as f64, total.cache.scanned_seconds as f64);
+    let cached = (1_000.0 * reused / (reused + scanned).max(1.0)).floor() / 10.0;
     let rows = [
+        ("from the cache", format!("{cached} % of the time range")),
         (
             "blocks skipped",
             list(reasons.iter().filter(|(count, _)| *count > 0).map(|(count, why)| counted(*count, why))),

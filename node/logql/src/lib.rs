@@ -60,8 +60,8 @@ pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
 pub use pipeline::{ERROR, ERROR_DETAILS, FIELDS_MAX, LineTest, RowLabels, push_sanitized};
 pub use plan::{
-    CELLS_MAX, Direction, ENTRIES_BYTES_MAX, INNER_SERIES_MAX, PANES_MAX, POINTS_MAX, Part, PartScan, Plan,
-    QueryParams, VALUES_MAX, dynamic_step, plan,
+    CELLS_MAX, CUTS_MAX, Cuts, Direction, ENTRIES_BYTES_MAX, INNER_SERIES_MAX, PANES_MAX, POINTS_MAX, Part, PartScan,
+    Piece, Plan, QueryParams, VALUES_MAX, dynamic_step, plan,
 };
 pub use predicate::Predicate;
 pub use repeated::{Repeated, Source};
@@ -69,8 +69,8 @@ pub use result::{Encoding, QueryResult, Sample, SeriesPoints, Stream, StreamEntr
 pub use root::{Merge, MergedEntry, Scanner};
 pub use row_pipeline::RowPipeline;
 pub use runner::{
-    Counter, EntryReader, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Picker, ReadEntry, ReadField,
-    Runner, Stats, label_of, lines_bytes, rows_within, unwrapped,
+    Counter, EntryReader, FieldEntry, FieldReader, FieldSample, FieldScan, Implied, Layer, Picker, ReadEntry,
+    ReadField, Runner, Stats, label_of, lines_bytes, rows_within, unwrapped,
 };
 pub use selector::StreamMatcher;
 pub use series_labels::SeriesLabels;

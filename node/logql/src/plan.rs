@@ -3,6 +3,7 @@
 //! Nodes send a part as text with parameters, and the receiver parses it again. The language can therefore grow without
 //! changes to the wire format.
 
+mod cuts;
 mod excerpt;
 mod grid;
 mod lower;
@@ -22,6 +23,7 @@ use crate::groups::Pass;
 use crate::parser::parse;
 use crate::runner::{Allowance, Runner};
 use crate::selector::StreamMatcher;
+pub use cuts::{CUTS_MAX, Cuts, Piece};
 pub(crate) use excerpt::{NeededFields, Origins};
 pub(crate) use grid::Grid;
 pub(crate) use lower::{Leaf, Root};
@@ -135,6 +137,7 @@ pub struct Part {
     matchers: Vec<StreamMatcher>,
     /// The state that the runners share, if the part runs for a pass.
     allowance: Option<Arc<Allowance>>,
+    cuts: Option<Arc<Cuts>>,
 }
 
 /// The encoding of a part between nodes.
@@ -175,7 +178,7 @@ impl Part {
             Work::Metric { leaves, .. } => leaves.iter().map(|leaf| &leaf.aggregation.log.selector).collect(),
         };
         let matchers = selectors.into_iter().map(StreamMatcher::new).collect::<Result<_, _>>()?;
-        Ok((Self { text: expr.to_string(), params: params.clone(), work, matchers, allowance: None }, root))
+        Ok((Self { text: expr.to_string(), params: params.clone(), work, matchers, allowance: None, cuts: None }, root))
     }
 
     /// Returns whether the part belongs to a metric query.
@@ -197,6 +200,9 @@ impl Part {
 
     /// Returns the time range of the records that the part needs. Empty if it needs none.
     pub fn range(&self) -> TimeRange {
+        if let Some(cuts) = &self.cuts {
+            return cuts.hull();
+        }
         match &self.work {
             Work::Log(_) => TimeRange { start: self.params.start, end: self.params.end },
             Work::Metric { leaves, grid } => {
@@ -289,7 +295,8 @@ impl TryFrom<PartWire> for Part {
     type Error = PlanError;
 
     fn try_from(wire: PartWire) -> Result<Self, PlanError> {
-        Ok(Part::new(&parse(&wire.text)?, &wire.params)?.0)
+        let (part, _) = Part::new(&parse(&wire.text)?, &wire.params)?;
+        Ok(if wire.text.starts_with(cuts::UNCACHED) { part.uncached() } else { part })
     }
 }
 

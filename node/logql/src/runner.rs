@@ -1,10 +1,12 @@
 //! Runs a part of a query over blocks of rows and returns a partial result. A runner belongs to one thread. Several
 //! runners can process different blocks, and their results are merged.
 
+mod cells;
 mod counter;
 mod entries;
 mod fields;
 mod keyed;
+mod layer;
 mod limits;
 mod log;
 mod metric;
@@ -12,6 +14,7 @@ mod outcomes;
 mod picker;
 mod sample;
 mod series;
+mod steps;
 mod top;
 
 use std::ops::{ControlFlow, Range};
@@ -27,6 +30,7 @@ use crate::selector::StreamMatcher;
 pub use counter::Counter;
 pub use entries::{EntryReader, Implied, ReadEntry, ReadField, unwrapped};
 pub use fields::{FieldEntry, FieldReader, FieldSample, FieldScan, label_of};
+pub use layer::Layer;
 pub(crate) use limits::Allowance;
 use limits::Limits;
 use log::LogRunner;
@@ -79,6 +83,7 @@ impl Runner {
                 let mut leaves = leaf_runners(leaves, *grid, part.matchers())?;
                 let of_pass = |allowance| Limits::of_pass(allowance, &mut tables(&mut leaves));
                 let limits = part.allowance().map_or(Limits::Fixed, of_pass);
+                part.cuts().iter().for_each(|cuts| leaves.iter_mut().for_each(|leaf| leaf.begin_cells(cuts)));
                 Kind::Metric(leaves, limits)
             }
         };
@@ -119,7 +124,7 @@ impl Runner {
                     let before = leaves[at].series().size_bytes();
                     leaves[at].add_rows(rows)?;
                     if at + 1 == leaves.len() || leaves[at].series().size_bytes() > before + UNCHECKED_BYTES_MAX {
-                        limits.apply(&mut tables(leaves))?;
+                        cells::limit(leaves, limits)?;
                     }
                 }
                 let is_done = leaves.is_empty() || leaves.iter().any(LeafRunner::needs_text);
@@ -147,19 +152,24 @@ impl Runner {
 
     /// Adds the results of another runner of the same metric query.
     pub fn merge(&mut self, other: Self) -> Result<(), EvalError> {
-        let (Kind::Metric(leaves, limits), Kind::Metric(others, other_limits)) = (&mut self.kind, other.kind) else {
+        let (Kind::Metric(leaves, limits), Kind::Metric(mut others, other_limits)) = (&mut self.kind, other.kind)
+        else {
             unreachable!("a log query has only one runner");
         };
+        cells::align(leaves, &mut others)?;
         leaves.iter_mut().zip(others).for_each(|(leaf, other)| leaf.merge(other));
         drop(other_limits);
-        limits.apply(&mut tables(leaves))
+        cells::limit(leaves, limits)
     }
 
     /// Returns the partial result.
     pub fn finish(self) -> Result<Partial, EvalError> {
         match self.kind {
             Kind::Log(log) => log.finish(),
-            Kind::Metric(leaves, limits) => Ok(limits.finish(leaves.into_iter().map(LeafRunner::finish).collect())),
+            Kind::Metric(mut leaves, mut limits) => {
+                cells::finish(&mut leaves, &mut limits)?;
+                Ok(limits.finish(leaves.into_iter().map(LeafRunner::finish).collect()))
+            }
         }
     }
 }

@@ -52,7 +52,12 @@ pub struct Totals {
 impl QueryService {
     /// Adds the lines of `log` in `range` to `tally`, slice by slice. The range must not be empty.
     pub fn count(self: &Arc<Self>, scope: Scope, log: LogExpr, range: TimeRange, tally: Tally) -> Slices<Count> {
-        let step_nanos = if let Tally::Levels { step_nanos, .. } = tally { step_nanos } else { 1 };
+        let step_nanos = match tally {
+            Tally::Levels { step_nanos, .. } => step_nanos,
+            // The borders of the slices then stay in their places while the end moves, so the caches have whole slices.
+            Tally::Values { .. } if range.nanos() >= 24 * HOUR_NANOS => HOUR_NANOS,
+            Tally::Values { .. } | Tally::Percentiles { .. } => 1,
+        };
         Slices::new(
             self.clone(),
             scope,
@@ -233,6 +238,7 @@ impl Histogram {
 }
 
 const TOO_MANY: &str = "the field has too many different values; select fewer lines";
+const HOUR_NANOS: u64 = 3_600_000_000_000;
 const DISTINCT: &str = "distinct";
 const LEVEL: &str = "detected_level";
 /// Maximum different levels, because clients can invent their own. Further ones count as unknown.

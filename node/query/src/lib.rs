@@ -7,6 +7,7 @@ pub mod locked_out;
 
 mod admit;
 mod archived;
+mod cache;
 mod completeness;
 mod coordinate;
 mod counts;
@@ -36,6 +37,7 @@ mod words;
 mod workers;
 
 pub use admit::Admission;
+pub use cache::Cache;
 pub use completeness::{combine, require_complete};
 pub use coordinate::Coordinator;
 pub use counts::{Count, Histogram, Tally, Totals};

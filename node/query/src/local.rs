@@ -13,6 +13,7 @@ use logmesh_protocol::query::{LocalScan, ScanOrder, Selection};
 use logmesh_protocol::replica::Input;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
+use logmesh_runtime::clock::Clock;
 use logmesh_runtime::limits::Limiter;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_store::{Foreign, Store};
@@ -22,8 +23,8 @@ use tracing::warn;
 
 use super::admit::{Admitted, NoMemory};
 use super::archived::{Outage, RangeReader};
+use super::cache::{Cache, Context};
 use super::mask::Deleted;
-use super::run::run;
 use super::tail::Feed;
 use super::tenants::Scope;
 use super::turns::Turns;
@@ -43,6 +44,7 @@ pub struct Local {
     pub(super) archive: Option<Arc<Archive>>,
     pub(super) outage: Arc<Outage>,
     counts: Arc<Counts>,
+    cache: Arc<Cache>,
     /// The memory of a scan for its groups.
     budget: Budget,
     /// The limits of tenants.
@@ -109,13 +111,23 @@ impl Local {
     ) -> Self {
         let (stored, archived) =
             (Lane::new(SCANS_MAX, LONG_SCANS_MAX), Lane::new(ARCHIVE_SCANS_MAX, LONG_ARCHIVE_SCANS_MAX));
-        let (outage, (archive, counts, budget)) = (Arc::new(Outage::new()), Default::default());
-        Self { mesh, store, stored, archived, archive, outage, counts, budget, limiter, feed, deleted }
+        let (outage, (archive, counts, cache, budget)) = (Arc::new(Outage::new()), Default::default());
+        Self { mesh, store, stored, archived, archive, outage, counts, cache, budget, limiter, feed, deleted }
     }
 
     /// Lets queries read the archive.
     pub fn with_archive(self, archive: Option<Arc<Archive>>) -> Self {
         Self { archive, ..self }
+    }
+
+    /// Lets scans of the store use a cache. [`Local::keep_cache_tidy`] must run.
+    pub fn with_cache(self, cache: Cache) -> Self {
+        Self { cache: Arc::new(cache), ..self }
+    }
+
+    /// Empties the cache at each erasure, and frees its unused memory. Ends when the node stops.
+    pub async fn keep_cache_tidy(&self) {
+        self.cache.keep_tidy(self.deleted.clone()).await;
     }
 
     /// Sets the memory that each scan may use for groups.
@@ -255,9 +267,12 @@ impl Local {
         let counts = self.counts.clone();
         let masks = self.deleted.borrow().masks.clone();
         let readers = self.limiter.readers(&scope.tenants);
+        let cache = if store.is_foreign() { Arc::default() } else { self.cache.clone() };
         counts.running.fetch_add(1, Ordering::Relaxed);
         let run = workers::spawn(move || {
-            let run = || run(&store, (&scope, work), selection, (&masks, &cancelled), &readers);
+            let (store, scope, masks, readers) = (&store, &scope, &*masks, &readers);
+            let context = Context { store, scope, masks, cancelled: &cancelled, readers, now: Clock::timestamp() };
+            let run = || cache.run(&context, work, selection);
             let answer = std::panic::catch_unwind(AssertUnwindSafe(run));
             counts.running.fetch_sub(1, Ordering::Relaxed);
             counts.cancelled.fetch_add(u64::from(cancelled.is_raised() && !postponed.is_raised()), Ordering::Relaxed);

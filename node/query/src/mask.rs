@@ -114,6 +114,11 @@ impl Masks {
         Ok(Eraser { removed, blanked: Mask::new(Arc::new(texts)) })
     }
 
+    /// Identifies all erasures.
+    pub(crate) fn erasures(&self) -> Vec<DeletionId> {
+        self.erasures.keys().copied().collect()
+    }
+
     /// Returns whether there is any erasure.
     pub fn has_erasures(&self) -> bool {
         !self.erasures.is_empty()

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use logmesh_api::explain::Explanation;
 use logmesh_protocol::query::Completeness;
-use logmesh_runtime::limits::Limiter;
+use logmesh_runtime::limits::{Limit, Limiter};
 use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
@@ -147,6 +147,9 @@ impl QueryService {
     ) -> Result<ScanResults, QueryError> {
         self.refuse_while_looking()?;
         let (join, range) = (self.join.borrow().clone(), work.range());
+        // Whether a query exceeds its limit must not depend on earlier queries.
+        let is_limited = self.limiter.readers(&scope.tenants).max(Limit::ScannedBytes) < u64::MAX;
+        let work = if scope.uses_cache && !is_limited { work } else { work.uncached() };
         let results = self.admit_and_run(scope, work, admitted).await;
         if let Err(QueryError::Busy(_)) = results {
             self.metrics.queries_refused.inc();

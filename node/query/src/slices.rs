@@ -199,7 +199,7 @@ impl<Q: Sliced> Slices<Q> {
         convert: impl FnOnce(Slice<'_, Q>) -> T,
     ) -> (T, Option<Self>) {
         if self.query.needs_whole_range() {
-            (self.cursor.left_nanos, self.cursor.slice_nanos) = (self.cursor.range.nanos(), u64::MAX);
+            self.cursor = Cursor::new(self.cursor.range, self.cursor.direction, self.cursor.range.nanos());
         }
         let is_done = self.cursor.is_at_end() || self.query.is_satisfied();
         self.progress.is_done = is_done;

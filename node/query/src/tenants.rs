@@ -20,6 +20,8 @@ pub struct Scope {
     pub selector: Option<String>,
     /// The tenants for whose rate and concurrency the coordinator counts the query.
     pub charged: Vec<String>,
+    /// Whether nodes may use the aggregates of earlier queries, and keep those of this one.
+    pub uses_cache: bool,
     pub(super) reading: Reading,
     /// Clones share it, so that the scans of a query do not all wait for a bucket that has failed.
     pub(super) archive_failure: LastFailure,
@@ -53,6 +55,7 @@ impl Scope {
             charged: tenants.clone(),
             tenants,
             selector,
+            uses_cache: true,
             reading: Reading::default(),
             archive_failure: LastFailure::default(),
         }

@@ -179,6 +179,15 @@ pub(crate) enum Listing {
 }
 
 impl Work {
+    /// Makes the nodes do the work without their caches.
+    pub(crate) fn uncached(self) -> Self {
+        match self {
+            Self::Part(part) => Self::Part(part.uncached()),
+            Self::Pass(part, pass) => Self::Pass(part.uncached(), pass),
+            other => other,
+        }
+    }
+
     /// Returns the time range of the records that the scan needs.
     pub(crate) fn range(&self) -> TimeRange {
         match self {

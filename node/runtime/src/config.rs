@@ -169,6 +169,8 @@ pub struct QueryLimits {
     pub concurrency: u64,
     /// Maximum bytes of the results of all coordinated queries.
     pub memory_max: u64,
+    /// Maximum bytes of the aggregates that the node keeps for later metric queries.
+    pub cache_max: u64,
     /// Maximum number of clients that follow new entries (`logmesh tail`) on this node. Further clients get a 429.
     pub tails_max: u64,
 }
@@ -314,7 +316,7 @@ impl QueryLimits {
 }
 
 impl Default for QueryLimits {
-    /// Loki's documented defaults, except for `range_max`; `concurrency`, `memory_max` and `tails_max` are guesses.
+    /// Loki's documented defaults, except for `range_max`; `concurrency`, `memory_max`, `cache_max` and `tails_max` are guesses.
     fn default() -> Self {
         Self {
             range_max: Self::RANGE_DEFAULT,
@@ -326,6 +328,7 @@ impl Default for QueryLimits {
             silent_after: Duration::from_secs(5),
             concurrency: 16,
             memory_max: 512 << 20,
+            cache_max: 128 << 20,
             tails_max: 32,
         }
     }

@@ -2,6 +2,7 @@
 
 mod archive;
 mod auth;
+mod cache;
 mod collection;
 mod doubts;
 mod health;
@@ -27,6 +28,7 @@ use tracing::{info, warn};
 
 use self::archive::ArchiveMetrics;
 use self::auth::AuthMetrics;
+pub use self::cache::CacheMetrics;
 use self::doubts::DoubtCounters;
 use self::health::Health;
 use self::latencies::Latencies;
@@ -41,6 +43,7 @@ use self::retention::RetentionMetrics;
 pub struct Metrics {
     registry: Registry,
     pub auth: AuthMetrics,
+    pub cache: CacheMetrics,
     pub collection: collection::Collection,
     pub receivers: receivers::ReceiverMetrics,
     pub retention: RetentionMetrics,
@@ -130,6 +133,7 @@ impl Metrics {
         let mut registry = Registry::with_prefix("logmesh");
         let mut metrics = Self {
             auth: AuthMetrics::register(&mut registry),
+            cache: CacheMetrics::register(&mut registry),
             collection: collection::Collection::register(&mut registry),
             receivers: receivers::ReceiverMetrics::register(&mut registry),
             retention: RetentionMetrics::register(&mut registry),

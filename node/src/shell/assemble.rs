@@ -7,7 +7,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::replica::Replica;
 use logmesh_query::archive::Archive;
-use logmesh_query::{Admission, Coordinator, Local, QueryService};
+use logmesh_query::{Admission, Cache, Coordinator, Local, QueryService};
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::Config;
@@ -71,7 +71,8 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let archive = Archive::new(&config.archive, &policies).map(Arc::new);
     let admission = Admission::new(config.query.concurrency as usize, config.query.memory_max);
     let local = Local::new(mesh.clone(), store.clone(), limiter.clone(), feed.clone(), deleted.clone());
-    let local = local.with_archive(archive.clone()).within(admission.budget());
+    let cache = Cache::new(config.query.cache_max, &deleted.borrow().masks, metrics.cache.clone());
+    let local = local.with_archive(archive.clone()).with_cache(cache).within(admission.budget());
     let coordinator = Coordinator {
         node,
         mesh: mesh.clone(),

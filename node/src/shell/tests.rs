@@ -95,6 +95,7 @@ const JOBS: &[&str] = &[
     "alert-history",
     "audit",
     "baselines",
+    "cache",
     "close-listeners",
     "collect",
     "contacts",

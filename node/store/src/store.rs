@@ -15,7 +15,7 @@ use logmesh_base::record::Labels;
 use logmesh_base::rows::Rows;
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
-use logmesh_base::time::Timestamp;
+use logmesh_base::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
@@ -38,7 +38,7 @@ use crate::quarantine;
 use crate::recover::Recovered;
 use crate::scan::{
     AcceptedSink, News, NewsRequest, Page, Portion, ScanCaches, ScanOutcome, ScanRequest, Scanned, StreamRequest,
-    Unread, news, portions, scan, scan_accepted, spans, streams,
+    Unread, batches, news, portions, scan, scan_accepted, spans, spans_of_batches, streams,
 };
 use crate::seal::{Priority, seal};
 use crate::settings::{SETTING_BYTES_MAX, Settings};
@@ -216,6 +216,11 @@ impl Store {
         Self { inner: self.inner.clone(), foreign: Some(Arc::new(foreign)) }
     }
 
+    /// Returns whether this is a result of [`Store::scanning`].
+    pub fn is_foreign(&self) -> bool {
+        self.foreign.is_some()
+    }
+
     /// Passes the rows that match `request` to `sink`, each once, from a snapshot of sealed blocks and tail.
     pub fn scan(
         &self,
@@ -269,6 +274,21 @@ impl Store {
     /// Returns the footprints of the entries that the caller does not know yet. Reads no block.
     pub fn news(&self, request: NewsRequest<'_>) -> News {
         news(&self.scan_view(), request)
+    }
+
+    /// Like [`Store::spans`], for some batches and the others of their extents. Returns `None` if any cannot be read.
+    pub fn spans_of_batches(
+        &self,
+        request: StreamRequest<'_>,
+        batches: (&SegmentId, &SeqSet),
+    ) -> Option<impl Iterator<Item = (Arc<Labels>, (Timestamp, Timestamp))> + use<>> {
+        spans_of_batches(&self.scan_view(), request, batches)
+    }
+
+    /// Returns the batches of each segment, before a scan of `range`. Returns `None` if the scan would report some as
+    /// damaged or unreadable without reading them.
+    pub fn batches(&self, segments: &[SegmentId], range: &TimeRange) -> Option<Vec<SeqSet>> {
+        batches(&self.scan_view(), segments, range)
     }
 
     /// Stores a small value durably, such as the node's saved state. An empty value removes the key.

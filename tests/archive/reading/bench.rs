@@ -37,7 +37,7 @@ fn an_id_reads_a_small_part_of_the_archive() {
         sample.mesh.wait_met();
         let is_whole = || sample.mesh.client(0).get("/loki/api/v1/labels?since=1h").unwrap().is_complete();
         eventually(LONG_TIMEOUT, "the mesh is whole", || is_whole().then_some(()));
-        let client = Client::with_timeout(sample.mesh.nodes[0].plan.http, Duration::from_secs(600));
+        let client = Client::with_timeout(sample.mesh.nodes[0].plan.http, Duration::from_secs(600)).uncached();
         let path = if query.starts_with("sum") { "/loki/api/v1/query" } else { "/loki/api/v1/query_range" };
         let [(reply, first), (_, again)] = [(); 2].map(|()| {
             let began = Instant::now();

@@ -31,6 +31,11 @@ impl Grid {
         }
     }
 
+    /// Returns steps whose times have no meaning, for a table by cell.
+    pub(crate) fn of_len(count: usize) -> Self {
+        Self { first: 0, step: 1, count: count.max(1) }
+    }
+
     /// Returns the number of steps, at least one.
     pub(crate) fn len(&self) -> usize {
         self.count

@@ -77,7 +77,7 @@ impl<'a> PartScan<'a> {
 
     /// Returns how a metric query counts entries, or `None` for a log query. `interrupt` cancels its filters.
     pub fn counter(&self, interrupt: &Interrupt) -> Result<Option<Counter>, PlanError> {
-        Counter::new(&self.work, &self.part.matchers, self.fields.clone(), interrupt)
+        Counter::new(&self.work, self.part, self.fields.clone(), interrupt)
     }
 
     /// Returns how a log query picks its lines, or `None` for a metric query. `interrupt` cancels its filters.

@@ -11,8 +11,7 @@ use super::leaf_runners;
 use super::metric::LeafRunner;
 use super::picker::Picker;
 use crate::error::PlanError;
-use crate::plan::{NeededFields, Work};
-use crate::selector::StreamMatcher;
+use crate::plan::{Cuts, NeededFields, Part, Work};
 
 /// How a metric query counts entries. If it has several aggregations, each statement applies to all of them.
 #[derive(Debug)]
@@ -22,21 +21,25 @@ pub struct Counter {
     /// The filters with which all aggregations begin.
     picker: Option<Picker>,
     needs_each_entry: bool,
+    cuts: Option<Arc<Cuts>>,
 }
 
 impl Counter {
     /// Returns how a metric query counts entries, or `None` for a log query.
     pub(crate) fn new(
         work: &Work,
-        matchers: &[StreamMatcher],
+        part: &Part,
         fields: Option<Arc<NeededFields>>,
         interrupt: &Interrupt,
     ) -> Result<Option<Self>, PlanError> {
         let Work::Metric { leaves, grid } = work else { return Ok(None) };
-        let counted = leaves.iter().cloned().zip(matchers.iter().cloned()).filter(|(leaf, _)| !leaf.is_left_out);
+        let counted = leaves.iter().cloned().zip(part.matchers().iter().cloned()).filter(|(leaf, _)| !leaf.is_left_out);
         let (leaves, matchers): (Vec<_>, Vec<_>) = counted.unzip();
         let picker = Picker::before(&leaves, fields.as_deref(), grid.time(grid.len() - 1), interrupt);
-        Ok(Some(Self { leaves: leaf_runners(&leaves, *grid, &matchers)?, fields, picker, needs_each_entry: false }))
+        let (mut leaves, cuts) = (leaf_runners(&leaves, *grid, &matchers)?, part.cuts().cloned());
+        leaves.iter_mut().for_each(|leaf| leaf.steps.cuts.clone_from(&cuts));
+        let needs_each_entry = cuts.as_ref().is_some_and(|cuts| cuts.is_timed);
+        Ok(Some(Self { leaves, fields, picker, needs_each_entry, cuts }))
     }
 
     /// Asks for each entry as a row of its own, with its time.
@@ -48,6 +51,10 @@ impl Counter {
 impl Counting for Counter {
     fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
         self.leaves.iter().map(|leaf| leaf.alike_until(time)).min().flatten().filter(|_| !self.needs_each_entry)
+    }
+
+    fn needs_any(&self, first: Timestamp, last: Timestamp) -> bool {
+        self.cuts.as_ref().is_none_or(|cuts| cuts.scans(first, last))
     }
 
     fn is_settled(&self, labels: &Labels) -> bool {

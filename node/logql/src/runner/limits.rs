@@ -50,6 +50,11 @@ impl Allowance {
         Self { pass, budget, ends, used_bytes: AtomicUsize::new(0), runners: AtomicUsize::new(0) }
     }
 
+    /// Returns whether the pass asks for all groups.
+    pub(crate) fn is_first(&self) -> bool {
+        self.pass.only.is_none()
+    }
+
     /// Leaves out the last quarter of the groups of the largest table. Returns false if it has only one.
     fn narrow_largest(&self, tables: &mut [&mut SeriesTable]) -> bool {
         let largest = tables.iter_mut().zip(&self.ends).max_by_key(|(table, _)| table.size_bytes());
@@ -82,6 +87,14 @@ impl Limits {
         match self {
             Self::Fixed => check_fixed(tables),
             Self::Memory(account) => account.fit(tables),
+        }
+    }
+
+    /// Returns whether tables that have grown are within the limits. Leaves out no group.
+    pub(super) fn allow(&mut self, tables: &mut [&mut SeriesTable]) -> bool {
+        match self {
+            Self::Fixed => check_fixed(tables).is_ok(),
+            Self::Memory(account) => account.record(size_bytes(tables)),
         }
     }
 

@@ -11,12 +11,12 @@ use logmesh_base::record::Labels;
 use logmesh_base::rows::{Rows, StreamRows};
 use logmesh_base::time::Timestamp;
 use logmesh_template::Interrupt;
-use logmesh_template::units::Nanoseconds;
 
 use super::keyed::{Keyed, Target};
 use super::outcomes::Outcomes;
 use super::sample::Sampler;
 use super::series::SeriesTable;
+use super::steps::Steps;
 use super::{Stats, line_of, lines_bytes, rows_within};
 use crate::ast::{Grouping, RangeOp, Stage};
 use crate::error::{EvalError, PlanError};
@@ -35,10 +35,10 @@ pub(super) struct LeafRunner {
     sampler: Option<Sampler>,
     /// Whether the values of samples are needed, and not only their number.
     keeps_samples: bool,
-    range: Nanoseconds,
-    offset: Nanoseconds,
-    grid: Grid,
+    pub(super) steps: Steps,
     series: SeriesTable,
+    /// The empty table for the steps of the query, while `series` is by cell.
+    pub(super) by_step: Option<SeriesTable>,
     origins: Origins,
     keyed: Keyed<Amount>,
     metadata: Pairs,
@@ -67,10 +67,9 @@ impl LeafRunner {
             pipeline: Pipeline::new(&stages, &output)?.at(grid.time(grid.len() - 1)),
             sampler: aggregation.unwrap.as_ref().map(Sampler::new).transpose()?,
             keeps_samples: matches!(Kept::by(aggregation), Kept::Sample(_)),
-            range: aggregation.range,
-            offset: aggregation.offset,
-            grid,
+            steps: Steps::new(grid, aggregation),
             series: SeriesTable::new(leaf.key.clone(), Kept::by(aggregation), grid),
+            by_step: None,
             origins: leaf.origins.clone(),
             keyed: Keyed::new(),
             metadata: Pairs::default(),
@@ -93,7 +92,7 @@ impl LeafRunner {
 
     /// Returns the latest time at which an entry counts like one at `time`, or `None` if each entry is needed.
     pub(super) fn alike_until(&self, time: Timestamp) -> Option<Timestamp> {
-        self.ignores_time.then(|| self.grid.same_steps_until(time, self.range, self.offset))
+        self.ignores_time.then(|| self.steps.same_until(time))
     }
 
     /// Whether the labels of a stream determine the series of its entries, without their metadata.
@@ -114,7 +113,7 @@ impl LeafRunner {
     }
 
     pub(super) fn add_rows(&mut self, rows: &Rows) -> Result<(), EvalError> {
-        let time = self.grid.record_range(self.range, self.offset);
+        let time = self.steps.record_range();
         self.needs_metadata = self.pipeline.needs_metadata(rows);
         if self.keeps_samples {
             let first = |end: &mut usize, count: &u32| Some(std::mem::replace(end, *end + *count as usize));
@@ -138,7 +137,7 @@ impl LeafRunner {
             let runs_stages = self.pipeline.has_steps() || self.sampler.is_some();
             if runs_stages && self.reads_lines && rows.excerpts.is_none() {
                 self.add_parsed(rows, stream, rows_of(selection, range))?;
-            } else if runs_stages || self.metadata_matters(&stream.labels) {
+            } else if runs_stages || self.steps.is_timed() || self.metadata_matters(&stream.labels) {
                 outcomes.begin(&stream.labels, &self.pipeline);
                 match selection {
                     Selection::All if has_keys => self.add_keyed(rows, stream, range, &mut outcomes)?,
@@ -229,28 +228,18 @@ impl LeafRunner {
         if !rows.counts.is_empty() {
             return range.for_each(|row| self.add_row(at, rows, row));
         }
-        let timestamps = &rows.timestamps[range.clone()];
-        let (Some(first), Some(last)) = (timestamps.first(), timestamps.last()) else { return };
-        let from = self.grid.steps_over(*first, self.range, self.offset).0;
-        let to = self.grid.steps_over(*last, self.range, self.offset).1;
-        // The binary searches for a step cost about as much as counting four rows one by one.
-        if to.saturating_sub(from) * 4 > range.len() {
-            for row in range {
-                self.add_row(at, rows, row);
-            }
-            return;
-        }
-        let wants_bytes = self.series.counts_bytes();
-        for step in from..to {
-            let time = self.grid.step_range(step, self.range, self.offset);
-            let covered = rows_within(rows, &range, time);
-            let bytes = if wants_bytes { lines_bytes(rows, &covered) } else { 0 };
-            self.series.add(at, (step, step + 1), covered.len() as u64, bytes);
+        let (wants_bytes, mut rest) = (self.series.counts_bytes(), range);
+        while !rest.is_empty() {
+            let (times, start) = (&rows.timestamps[rest.clone()], rest.start);
+            let until = self.steps.same_until(times[0]);
+            rest.start += times.partition_point(|time| *time <= until).max(1);
+            let bytes = if wants_bytes { lines_bytes(rows, &(start..rest.start)) } else { 0 };
+            self.series.add(at, self.steps.over(times[0]), (rest.start - start) as u64, bytes);
         }
     }
 
     fn add_row(&mut self, at: usize, rows: &Rows, row: usize) {
-        let steps = self.grid.steps_over(rows.timestamps[row], self.range, self.offset);
+        let steps = self.steps.over(rows.timestamps[row]);
         self.series.add(at, steps, rows.count_of(row), rows.line_len(row) as u64);
     }
 
@@ -266,8 +255,8 @@ impl LeafRunner {
         for row in found {
             let time = rows.timestamps[row];
             if Some(time) > until {
-                steps = self.grid.steps_over(time, self.range, self.offset);
-                until = Some(self.grid.same_steps_until(time, self.range, self.offset));
+                steps = self.steps.over(time);
+                until = Some(self.steps.same_until(time));
             }
             if steps.0 >= steps.1 {
                 continue;
@@ -297,8 +286,8 @@ impl LeafRunner {
             let row = rest.start;
             if row == steps_end {
                 let time = rows.timestamps[row];
-                let until = self.grid.same_steps_until(time, self.range, self.offset);
-                steps = self.grid.steps_over(time, self.range, self.offset);
+                let until = self.steps.same_until(time);
+                steps = self.steps.over(time);
                 steps_end += rows.timestamps[rest.clone()].partition_point(|time| *time <= until).max(1);
             }
             if steps.0 >= steps.1 {
@@ -330,7 +319,7 @@ impl LeafRunner {
         found: impl Iterator<Item = usize>,
     ) -> Result<(), EvalError> {
         for row in found {
-            let steps = self.grid.steps_over(rows.timestamps[row], self.range, self.offset);
+            let steps = self.steps.over(rows.timestamps[row]);
             // If the range is shorter than the step, some rows are in no range. Ignore them, even if they would cause
             // an error.
             if steps.0 >= steps.1 {
@@ -381,6 +370,7 @@ impl LeafRunner {
         }
         let amount = match sample {
             Some(value) if self.keeps_samples => Amount::Sample { value, column: samples },
+            Some(_) | None if self.steps.is_timed() => Amount::Sample { value: 0.0, column: None },
             Some(_) | None => Amount::Line { changed_len: self.pipeline.changed_len() },
         };
         let target = self.keyed.target(&mut self.series, (&rows.detached, row), (&self.origins, &labels), amount)?;

@@ -109,6 +109,12 @@ impl SeriesTable {
         self.check_keys().map(|()| at)
     }
 
+    /// Like [`SeriesTable::place`], for the key of a group.
+    pub(super) fn place_key(&mut self, key: &[u8]) -> Result<usize, EvalError> {
+        let at = if self.sieve.keeps(key) { self.groups.table.keys.place(key) } else { NO_GROUP as usize };
+        self.check_keys().map(|()| at)
+    }
+
     /// Like [`SeriesTable::place`] for several keys, but faster. Appends their indexes to `places`, and empties `keys`.
     pub(super) fn place_all(&mut self, keys: &mut KeyList, places: &mut Vec<u32>) -> Result<(), EvalError> {
         if self.sieve.keeps_all() {
@@ -159,6 +165,15 @@ impl SeriesTable {
                 summary.iter_mut().for_each(|summary| summary.add_all(time, &values[1..]));
             }
         });
+    }
+
+    /// Like [`SeriesTable::add_samples`], for a summary.
+    pub(super) fn add_summary(&mut self, at: usize, steps: (usize, usize), summary: Summary) {
+        if at != NO_GROUP as usize {
+            let span = self.span(steps);
+            self.values += summary.values();
+            self.groups.table.add_summary(at, span, summary);
+        }
     }
 
     /// Adds the series of another table of the same aggregation and partition.
@@ -239,6 +254,11 @@ impl SeriesTable {
     /// Frees the memory that is only needed to add rows.
     pub(super) fn drop_index(&mut self) {
         self.groups.table.keys.drop_index();
+    }
+
+    /// Returns the series of a table that has never spilled.
+    pub(super) fn into_table(self) -> Table {
+        self.groups.table
     }
 
     /// Returns the series as the result of a pass.

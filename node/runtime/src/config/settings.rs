@@ -353,6 +353,9 @@ settings! {
     /// Memory for the results and groups of all running queries. New queries wait if it is used up. A metric query with
     /// more groups reads the logs several times. Other queries that need more than this alone are refused with status 400.
     "query.memory_max": query.memory_max as size in "8MiB"..="1TiB";
+    /// Memory for the aggregates of recent metric queries, with which a refreshed chart or a rule reads only what is new.
+    /// 0 turns this cache off. A request turns it off with the header `Cache-Control: no-cache`.
+    "query.cache_max": query.cache_max as size in "0B"..="1TiB";
     /// Maximum number of clients that can follow new log entries (`logmesh tail`) on this node. Others are refused
     /// with status 429. From each other node, at most 128 are accepted.
     "query.tails_max": query.tails_max as count in 1..=1024;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use logmesh_logql::{Encoding, Expr, LogExpr};
@@ -48,7 +48,8 @@ impl ReadRequest {
         let params = Params::read(&parts.uri, &form);
         let caller = Caller::of(&parts)?;
         let recorded = audit::record_queries(app, &caller, &params);
-        let (scope, strict) = (caller.scope()?, params.flag("strict")?);
+        let (mut scope, strict) = (caller.scope()?, params.flag("strict")?);
+        scope.uses_cache = allows_cache(&parts.headers);
         recorded?;
         let readers = app.limiter.readers(&scope.tenants);
         app.limiter.readers(&scope.charged).start_request()?;
@@ -146,6 +147,13 @@ impl ReadRequest {
         response.headers_mut().insert(COMPLETE, complete);
         Ok(response)
     }
+}
+
+/// Returns false if the header `Cache-Control` has the directive `no-cache` or `no-store`.
+fn allows_cache(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(CACHE_CONTROL).iter().filter_map(|value| value.to_str().ok());
+    let mut directives = values.flat_map(|value| value.split(',')).map(str::trim);
+    !directives.any(|directive| ["no-cache", "no-store"].iter().any(|name| directive.eq_ignore_ascii_case(name)))
 }
 
 /// Returns a 400 with the message of `error`.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use logmesh_base::record::Labels;
 use logmesh_base::segment::SegmentId;
+use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 
 use crate::catalog::{ByStream, Contents, Listed, Times, address};
@@ -68,6 +69,37 @@ pub(crate) fn spans(
     listing.add_segment(view, segment, &view.contents(segment, &request.range)?);
     let span = |Times { first, last }| (Timestamp::from_nanos(first), Timestamp::from_nanos(last));
     Ok(listing.streams.into_iter().map(move |(labels, times)| (labels, span(times))))
+}
+
+/// Returns the batches of each segment, or `None` if any is known to be damaged or cannot be listed. A scan of `range` follows.
+pub(crate) fn batches(view: &View<'_>, segments: &[SegmentId], range: &TimeRange) -> Option<Vec<SeqSet>> {
+    let (never, mut all) = (TimeRange { start: Timestamp::MIN, end: Timestamp::MIN }, Vec::new());
+    let find = |segment: &SegmentId| {
+        let contents = view.sealed_contents(segment, &never).or_else(|| view.contents(segment, range).ok())?;
+        contents.damaged.is_empty().then_some(contents.held)
+    };
+    let mut add = |_, held: Option<SeqSet>| {
+        let Some(held) = held else { return ControlFlow::Break(()) };
+        all.push(held);
+        ControlFlow::Continue(())
+    };
+    in_order(Pace::of_indexes(view), segments, &find, &mut add).is_continue().then_some(all)
+}
+
+/// Like [`spans`], for some batches and the others of their extents. Returns `None` if any of them cannot be read.
+pub(crate) fn spans_of_batches(
+    view: &View<'_>,
+    request: StreamRequest<'_>,
+    (segment, seqs): (&SegmentId, &SeqSet),
+) -> Option<impl Iterator<Item = (Arc<Labels>, (Timestamp, Timestamp))> + use<>> {
+    let mut contents = view.contents(segment, &request.range).ok().filter(|all| all.held.is_superset(seqs))?;
+    contents.headers.retain(|listed| !listed.filed.header.id.seqs().intersection(seqs).is_empty());
+    contents.tail.retain(|(seq, _)| seqs.contains(*seq));
+    let mut listing = Listing::new(request);
+    listing.add_segment(view, segment, &contents);
+    let span = |Times { first, last }| (Timestamp::from_nanos(first), Timestamp::from_nanos(last));
+    let spans = listing.streams.into_iter().map(move |(labels, times)| (labels, span(times)));
+    (listing.findings.finish() == ScanOutcome::default()).then_some(spans)
 }
 
 /// Collects streams, segment by segment.

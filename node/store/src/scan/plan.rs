@@ -161,6 +161,11 @@ impl Planner<'_> {
         plan
     }
 
+    fn needs_any(&self, (first, last): (i64, i64)) -> bool {
+        let (first, last) = (Timestamp::from_nanos(first), Timestamp::from_nanos(last));
+        self.request.counting.is_none_or(|counting| counting.needs_any(first, last))
+    }
+
     /// Returns the requested batches of a segment, unless all are requested.
     fn only(&self, segment: &SegmentId) -> Option<&SeqSet> {
         self.request.only?.get(segment)
@@ -221,7 +226,7 @@ impl Planner<'_> {
         let chosen = Arc::new(Chosen { listed, matches, matched, may_pass: OnceLock::new() });
         let blocks = chosen.listed.filed.header.blocks.iter().enumerate();
         for (at, block) in blocks.filter(|(_, block)| block.tenant as usize == tenant) {
-            match chosen.times(block, &self.request.range) {
+            match chosen.times(block, &self.request.range).filter(|times| self.needs_any(*times)) {
                 Some((first, last)) => plan.units.push(Unit::new(first, last, Source::Block(Arc::clone(&chosen), at))),
                 None => plan.findings.add_unselected(chosen.matched_in(block).next().is_some()),
             }

@@ -54,6 +54,11 @@ pub trait Counting: Sync {
     /// each entry at `time` separately.
     fn alike_until(&self, time: Timestamp) -> Option<Timestamp>;
 
+    /// Returns whether the query needs any entries from `first` to `last`. If not, the scan may leave them out.
+    fn needs_any(&self, _first: Timestamp, _last: Timestamp) -> bool {
+        true
+    }
+
     /// Returns whether the labels of a stream determine how its entries count, without their metadata.
     fn is_settled(&self, labels: &Labels) -> bool;
 
