@@ -27,6 +27,7 @@ mod skip;
 mod sums;
 mod suspects;
 mod totals;
+mod unsealed;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -64,6 +65,7 @@ use crate::scan::repeats::{Read, Repeats};
 use crate::scan::skip::Skipper;
 use crate::scan::sums::{Summed, sum_up};
 pub use crate::scan::suspects::Suspects;
+use crate::scan::unsealed::KnownKeys;
 
 /// What to scan for.
 #[derive(Clone)]
@@ -97,7 +99,7 @@ pub struct ScanRequest<'a> {
     pub counting: Option<&'a dyn Counting>,
     /// Returns a hash of the metadata that distinguishes entries with the same stream, time and line, or 0 if there is no
     /// such metadata. It may ignore only the order of the pairs, and names that begin with `detected_level`. Only scans
-    /// that count entries use it.
+    /// that count entries use it. The store remembers its results, so these scans must all have the same.
     pub metadata_key: fn(&[u8]) -> u64,
     /// The scan may leave out the rows at other times than those of these footprints. With [`LineText::Lengths`], it may also
     /// leave out lengths and metadata.
@@ -158,6 +160,7 @@ pub struct Scanned {
 #[derive(Default)]
 pub(crate) struct ScanCaches {
     overlaps: Overlaps,
+    keys: KnownKeys,
     hidden: KnownHidden,
 }
 
@@ -230,7 +233,7 @@ impl Scan<'_> {
         self.read(&units[..first_block], &rests(units.iter(), next, newest_first), &mut repeats)?;
         units.drain(..first_block);
         repeats.find_shared(&mut units);
-        self.planner.caches.overlaps.narrow(self.planner.view, self.request, &repeats, &mut units);
+        self.planner.caches.overlaps.narrow(self.planner, &repeats, &mut units);
         if self.planner.filter.is_empty() {
             self.sum_up(&mut units)?;
         }

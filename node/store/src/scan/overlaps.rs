@@ -11,13 +11,13 @@ use logmesh_base::segment::Window;
 use logmesh_blocks::{Block, BlockError, RowSet};
 use parking_lot::Mutex;
 
-use crate::catalog::{Listed, address};
+use crate::catalog::address;
 use crate::db::View;
 use crate::header::BlockEntry;
 use crate::pieces::StoredPart;
 use crate::scan::ScanRequest;
 use crate::scan::in_order::{ALONE, Pace, in_order};
-use crate::scan::plan::{BlockKey, Shared, Source, Unit};
+use crate::scan::plan::{BlockKey, Chosen, Planner, Shared, Source, Unit};
 use crate::scan::repeats::Repeats;
 use crate::searchable;
 
@@ -41,27 +41,30 @@ type Compared = HashMap<BlockKey, Vec<Shared>, RandomState>;
 #[derive(Clone, Copy)]
 struct Suspect<'a> {
     key: BlockKey,
-    listed: &'a Listed,
+    chosen: &'a Chosen,
     at: usize,
 }
 
 impl Overlaps {
-    /// Narrows [`Unit::shared`] to the times at which entries are equal, or at which `repeats` has seen rows of the stream.
-    pub(super) fn narrow(&self, view: &View<'_>, request: &ScanRequest<'_>, repeats: &Repeats, units: &mut [Unit]) {
+    /// Narrows [`Unit::shared`] to the times at which another block has an equal line, or `repeats` an equal entry.
+    pub(super) fn narrow(&self, planner: &Planner<'_>, repeats: &Repeats, units: &mut [Unit]) {
+        let Planner { view, request, .. } = *planner;
         let mut windows: BTreeMap<Window, Vec<(&mut Vec<Shared>, Suspect<'_>)>> = BTreeMap::new();
         for Unit { source, shared, .. } in units.iter_mut().filter(|unit| !unit.shared.is_empty()) {
             let Source::Block(chosen, at) = &*source else { continue };
-            let suspect = Suspect { key: BlockKey::of(&chosen.listed, *at), listed: &chosen.listed, at: *at };
+            let suspect = Suspect { key: BlockKey::of(&chosen.listed, *at), chosen, at: *at };
             windows.entry(chosen.listed.filed.header.id.segment.window).or_default().push((shared, suspect));
         }
         for (window, blocks) in windows {
             let suspects: Vec<Suspect<'_>> = blocks.iter().map(|(_, suspect)| *suspect).collect();
             let Some(compared) = self.compared(view, request, window, suspects) else { continue };
             for (shared, suspect) in blocks {
-                let (equal, streams) = (&compared[&suspect.key], suspect.listed.streams(suspect.entry()));
+                let (equal, streams) = (&compared[&suspect.key], suspect.chosen.listed.streams(suspect.entry()));
+                let unsealed = planner.shared_with_tail((suspect.chosen, suspect.at), shared, repeats);
                 shared.retain_mut(|Shared { stream, times }| {
-                    let equal = equal.iter().find(|equal| equal.stream == *stream).map(|equal| equal.times.clone());
-                    let others = equal.into_iter().chain(repeats.times_of(&streams[*stream]));
+                    let find = |all: &[Shared]| all.iter().find(|it| it.stream == *stream).map(|it| it.times.clone());
+                    let unsealed = unsealed.as_deref().map_or_else(|| repeats.times_of(&streams[*stream]), find);
+                    let others = find(equal).into_iter().chain(unsealed);
                     let common = others.map(|other| *other.start().max(times.start())..=*other.end().min(times.end()));
                     let narrowed = common.filter(|common| !common.is_empty()).reduce(|one, other| hull(&one, &other));
                     narrowed.map(|narrowed| *times = narrowed).is_some()
@@ -138,7 +141,7 @@ impl State {
 
 impl Suspect<'_> {
     fn entry(&self) -> &BlockEntry {
-        &self.listed.filed.header.blocks[self.at]
+        &self.chosen.listed.filed.header.blocks[self.at]
     }
 }
 
@@ -179,7 +182,7 @@ impl Comparison<'_> {
     ) -> Option<Vec<Entry<T>>> {
         let work = |item: &I| {
             let block = &self.blocks[block_of(item) as usize];
-            let part = StoredPart::new(self.view, &block.listed.filed, block.at + 1);
+            let part = StoredPart::new(self.view, &block.chosen.listed.filed, block.at + 1);
             searchable::open(&part, block.entry()).and_then(|opened| hash(item, &opened)).ok()
         };
         let mut entries = Vec::new();
@@ -202,7 +205,8 @@ impl Comparison<'_> {
         let suspect = &self.blocks[block as usize];
         let (times, lengths) = (opened.timestamps()?, opened.lengths(&RowSet::All)?);
         let mut entries = Vec::with_capacity(times.len());
-        for (labels, rows) in suspect.listed.streams(suspect.entry()).iter().zip(suspect.entry().stream_ranges()) {
+        for (labels, rows) in suspect.chosen.listed.streams(suspect.entry()).iter().zip(suspect.entry().stream_ranges())
+        {
             let hash = |row: usize| self.hasher.hash_one((address(labels), times[row], lengths[row]));
             entries.extend(rows.map(|row| Entry { hash: hash(row), block, place: row as u32 }));
         }

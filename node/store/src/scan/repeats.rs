@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use logmesh_base::record::Labels;
 use logmesh_base::rows::Rows;
@@ -34,8 +34,9 @@ pub(crate) struct StreamKeys(u64);
 
 impl Keys {
     pub(crate) fn new() -> Self {
-        // Random, so that clients cannot choose lines with equal keys.
-        Self(RandomState::new().hash_one(0))
+        // Random, so that clients cannot choose lines with equal keys. Scans share it, because the store remembers keys.
+        static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0));
+        Self(*SEED)
     }
 
     /// `labels` are the canonical bytes of the stream's labels.
@@ -61,24 +62,43 @@ pub(crate) struct Repeats {
     /// The keys of all rows so far that other units may contain.
     keys: HashSet<u64, foldhash::fast::RandomState>,
     /// The times of the rows from [`Repeats::add_times`], by stream.
-    spans: HashMap<Arc<Labels>, Span>,
+    spans: HashMap<Arc<Labels>, (Span, Vec<i64>), foldhash::fast::RandomState>,
+    /// The number of these rows. Beyond [`KEYS_MAX`], only their spans are complete.
+    time_count: usize,
 }
 
 impl Repeats {
     /// Remembers the times of rows, before [`Repeats::find_shared`] compares them with those of blocks.
     pub(crate) fn add_times(&mut self, rows: &Rows) {
+        self.time_count += rows.len();
         for stream in &rows.streams {
             let times = &rows.timestamps[stream.rows.clone()];
             let (Some(first), Some(last)) = (times.first(), times.last()) else { continue };
             let (first, last) = (first.as_nanos(), last.as_nanos());
-            let known = self.spans.entry(stream.labels.clone()).or_insert(Span::unknown(first, last));
+            let (known, all) =
+                self.spans.entry(stream.labels.clone()).or_insert((Span::unknown(first, last), Vec::new()));
             *known = Span::unknown(known.first.min(first), known.last.max(last));
+            if self.time_count <= KEYS_MAX {
+                all.extend(times.iter().map(|time| time.as_nanos()));
+            }
         }
     }
 
     /// Returns the times of a stream's rows from [`Repeats::add_times`].
     pub(crate) fn times_of(&self, labels: &Labels) -> Option<RangeInclusive<i64>> {
-        self.spans.get(labels).map(|span| span.first..=span.last)
+        self.spans.get(labels).map(|(span, _)| span.first..=span.last)
+    }
+
+    /// Returns each of these times that is in `range`, unless the rows were too many. Call [`Repeats::find_shared`] first.
+    pub(crate) fn times_within(&self, labels: &Labels, range: &RangeInclusive<i64>) -> Option<&[i64]> {
+        let times = self.spans.get(labels).map_or(&[][..], |(_, times)| times);
+        let times = &times[times.partition_point(|time| time < range.start())..];
+        (self.time_count <= KEYS_MAX).then(|| &times[..times.partition_point(|time| time <= range.end())])
+    }
+
+    /// Returns whether a row with this key was read.
+    pub(crate) fn has_seen(&self, key: u64) -> bool {
+        self.keys.contains(&key)
     }
 
     /// Removes the rows that were read before. Returns `None` if none is left.
@@ -99,11 +119,12 @@ impl Repeats {
     }
 
     /// Finds the times at which these blocks may have the same entries as each other or as earlier rows.
-    pub(crate) fn find_shared(&self, blocks: &mut [Unit]) {
+    pub(crate) fn find_shared(&mut self, blocks: &mut [Unit]) {
         let mut streams = self.overlapping(blocks);
         if streams.is_empty() {
             return;
         }
+        self.spans.values_mut().for_each(|(_, times)| times.sort());
         for_each_span(blocks, |labels, span, place| {
             streams.entry(address(labels)).and_modify(|spans| spans.push((span, Some(place))));
         });
@@ -125,7 +146,9 @@ impl Repeats {
     fn overlapping(&self, blocks: &[Unit]) -> ByStream<Vec<PlacedSpan>> {
         let (mut ends, mut overlapping) = (ByStream::default(), ByStream::default());
         for_each_span(blocks, |labels, span, _| match ends.insert(address(labels), span.last) {
-            None => overlapping.extend(self.spans.get(labels).map(|earlier| (address(labels), vec![(*earlier, None)]))),
+            None => {
+                overlapping.extend(self.spans.get(labels).map(|(earlier, _)| (address(labels), vec![(*earlier, None)])))
+            }
             Some(end) if end >= span.first => _ = overlapping.entry(address(labels)).or_default(),
             Some(_) => {}
         });

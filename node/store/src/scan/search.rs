@@ -102,7 +102,7 @@ impl Search<'_> {
     }
 
     /// Returns the keys of the selected rows that other blocks may contain, too. `timestamps` has their times.
-    fn keys(
+    pub(super) fn keys(
         &self,
         block: &Block<'_>,
         selected: &RowSet,

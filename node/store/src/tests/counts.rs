@@ -1,6 +1,7 @@
 //! Tests that counts come from headers although blocks overlap or have deleted rows, and that they stay exact.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Counting, LineText, Rows};
@@ -11,7 +12,7 @@ use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::world::{ALWAYS, BatchRows, World, at, segment};
 use crate::damage::{Target, flip};
-use crate::{Hiding, Needed, ScanRequest, Scanned};
+use crate::{Hiding, Needed, ScanDetails, ScanRequest, Scanned};
 
 /// A query that counts all entries.
 struct Total;
@@ -85,6 +86,25 @@ fn overlapping_blocks_with_deleted_rows_are_read_only_once() {
     assert_eq!([None, Some(&Ending(b'7') as &dyn Hiding)].map(|hiding| total(&world, ALWAYS, hiding)), [300, 270]);
     extents.into_iter().for_each(|extent| flip(&world.store, Target::Block(extent, 0), 20).unwrap());
     assert_eq!([None, Some(&Ending(b'7') as &dyn Hiding)].map(|hiding| total(&world, ALWAYS, hiding)), [300, 270]);
+}
+
+#[test]
+fn blocks_that_overlap_with_the_tail_are_counted_from_their_headers_unless_an_entry_is_equal() {
+    let world = World::searchable();
+    let rows =
+        |client: &str, seconds: &[i64]| Vec::from_iter(seconds.iter().map(|second| (*second, client.to_owned())));
+    world.append(&segment(0), 0, &[batch(0, &rows("a", &[2, 4, 6]))]);
+    world.store.seal(&segment(0), 0..1).unwrap();
+    for (seq, (client, seconds, expected)) in
+        (1..).zip([("a", [1, 5], (5, 0)), ("b", [4, 6], (7, 0)), ("a", [4, 7], (8, 1))])
+    {
+        world.append(&segment(0), seq, &[batch(0, &rows(client, &seconds))]);
+        let (segments, blocks_read) = ([segment(0)], AtomicU64::new(0));
+        let explain = &|details: ScanDetails| blocks_read.store(details.blocks_read, Ordering::Relaxed);
+        let all = ScanRequest::new("default", ALWAYS, &segments);
+        world.scan(&ScanRequest { lines: LineText::Lengths, counting: Some(&Total), explain, ..all });
+        assert_eq!((total(&world, ALWAYS, None), blocks_read.into_inner()), expected, "{client} {seconds:?}");
+    }
 }
 
 proptest! {
