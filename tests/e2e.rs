@@ -51,6 +51,7 @@ mod restarts;
 mod retention;
 mod senders;
 mod setup;
+mod slow_host;
 mod tail;
 mod tenants;
 mod three_hosts;

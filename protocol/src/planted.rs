@@ -162,11 +162,13 @@ pub enum Bug {
     RollbackVouched,
     /// Lets a peer drop its copy without reading the own one.
     DamagedCopyConfirmed,
+    /// Accepts the finished parts of a moved scan together with the result of that scan.
+    MovedPartKept,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 78] = [
+    pub const ALL: [Bug; 79] = [
         Bug::AcknowledgedBeforeDurable,
         Bug::HeldBeforeDurable,
         Bug::NeverSentAgain,
@@ -245,6 +247,7 @@ impl Bug {
         Bug::ErasurePassFinal,
         Bug::RollbackVouched,
         Bug::DamagedCopyConfirmed,
+        Bug::MovedPartKept,
     ];
 }
 

@@ -24,6 +24,8 @@ pub struct Spec {
     pub loads: Vec<Load>,
     /// Interval between queries, each sent to a random node. `None` disables them.
     pub query_every: Option<Duration>,
+    /// Whether further queries run in which a host scans slowly.
+    pub has_slow_scans: bool,
     /// Faults and the times at which they are injected, in any order.
     pub timeline: Vec<(Duration, Fault)>,
     /// Interval between [`Sample`](crate::sample::Sample)s. `None` disables them.
@@ -509,6 +511,7 @@ impl Spec {
             links: Links::default(),
             loads: Vec::new(),
             query_every: None,
+            has_slow_scans: false,
             timeline: Vec::new(),
             sample_every: None,
         }

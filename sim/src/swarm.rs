@@ -102,6 +102,7 @@ pub fn draw(seed: u64) -> Plan {
             links,
             loads,
             query_every: Some(Duration::from_millis(draw.shape.random_range(400..6_000))),
+            has_slow_scans: true,
             timeline: Vec::new(),
             sample_every: None,
         },

@@ -15,7 +15,7 @@ use rand_chacha::ChaCha8Rng;
 
 use self::clients::Clients;
 pub(crate) use self::duties::TurnRecord;
-use self::queries::PendingQuery;
+use self::queries::{PendingQuery, Races};
 use crate::clock::Clock;
 use crate::gossip::{self, Exchange, Gossip};
 use crate::host::{Action, CrashPoint, DiskTask, Host};
@@ -68,6 +68,7 @@ pub struct World {
     gossip: Gossip,
     clients: Clients,
     queries: BTreeMap<u64, PendingQuery>,
+    races: Races,
     random: RandomStreams,
     queue: crate::queue::Queue<ScheduledEvent>,
     tickets: u64,
@@ -156,6 +157,8 @@ enum ScheduledEvent {
     ScanEnds { query: u64, step: u32, slot: u16 },
     /// The coordinator of a query evaluates the responses.
     Collect { query: u64, step: u32 },
+    /// A query with a slow host goes on.
+    RaceTick(u64),
     /// A step on the archive goes on. Ignored if the host has restarted since.
     Archive { slot: u16, boot: Boot, phase: Box<archive::Phase> },
     /// A sample is due.
@@ -187,6 +190,7 @@ impl World {
             gossip: Gossip::default(),
             clients: Clients::default(),
             queries: BTreeMap::new(),
+            races: Races::new(spec.seed),
             random: RandomStreams::new(spec.seed),
             queue: crate::queue::Queue::default(),
             tickets: 0,
@@ -456,6 +460,7 @@ impl World {
             ScheduledEvent::Asked { query, step, slot } => self.on_asked(query, step, node(slot)),
             ScheduledEvent::ScanEnds { query, step, slot } => self.on_scan_ends(query, step, node(slot)),
             ScheduledEvent::Collect { query, step } => self.on_collect(query, step),
+            ScheduledEvent::RaceTick(query) => self.on_race_tick(query),
             ScheduledEvent::Duty(event) => self.on_duty_event(*event),
             ScheduledEvent::Archive { slot, boot, phase } => self.on_archive_phase(node(slot), boot, *phase),
             ScheduledEvent::Sample => self.on_sample(),

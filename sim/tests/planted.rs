@@ -13,7 +13,7 @@ use logmesh_sim::swarm::{
 };
 
 /// First seed to try for each bug.
-const FROM: [(Bug, u64); 72] = [
+const FROM: [(Bug, u64); 73] = [
     (Bug::AcknowledgedBeforeDurable, 0),
     (Bug::HeldBeforeDurable, 0),
     (Bug::NeverSentAgain, 1),
@@ -86,6 +86,7 @@ const FROM: [(Bug, u64); 72] = [
     (Bug::ArchiveExpiredEarly, ARCHIVE_SEEDS_FROM + 2),
     (Bug::ArchiveExpiredByOneClock, ARCHIVE_SEEDS_FROM + 7),
     (Bug::ErasurePassFinal, ARCHIVE_SEEDS_FROM + 4),
+    (Bug::MovedPartKept, 0),
 ];
 
 #[test]

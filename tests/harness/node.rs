@@ -191,6 +191,12 @@ impl Node {
         child.wait().expect("a child can be waited for");
     }
 
+    /// Sends a signal, such as `STOP`.
+    pub(crate) fn signal(&self, name: &str) {
+        let sent = Command::new("kill").args([format!("-{name}"), self.pid().to_string()]).status();
+        assert!(sent.expect("kill is there").success(), "{} gets SIG{name}", self.plan.name);
+    }
+
     /// Sends SIGTERM and waits until the process exits.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
         let pid = self.pid().to_string();

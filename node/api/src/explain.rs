@@ -14,6 +14,9 @@ pub struct Explanation {
     pub seconds: QueryStages,
     /// The nodes that have scanned their data.
     pub nodes: Vec<NodeScan>,
+    /// The ids of the nodes that were much slower than the others, or just before. Other nodes may have scanned for them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub slow: BTreeSet<String>,
     /// Advice on how to make the query faster.
     pub hints: BTreeSet<String>,
 }
@@ -129,6 +132,7 @@ impl Explanation {
         self.seconds.scan += other.seconds.scan;
         self.seconds.merge += other.seconds.merge;
         other.nodes.iter().for_each(|scan| self.add_node(scan.clone()));
+        self.slow.extend(other.slow.iter().cloned());
         self.hints.extend(other.hints.iter().cloned());
     }
 

@@ -12,6 +12,10 @@ pub(super) fn show(explanation: Option<&Explanation>, names: &NodeNames) -> Stri
         true => "the figures are not shown, because this token may read only some streams\n".to_owned(),
         false => [summary(&explanation.total(), explanation.seconds), nodes(&explanation.nodes, names)].join("\n"),
     };
+    let slow = explanation.slow.iter().map(|node| names.name(node));
+    text.extend(
+        slow.map(|name| format!("slow host: {name}; other nodes scan their copies of its records if they can\n")),
+    );
     text.extend(explanation.hints.iter().map(|hint| format!("hint: {}\n", printable(hint))));
     text
 }

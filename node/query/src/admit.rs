@@ -137,6 +137,19 @@ impl Admitted {
         self.memory.shrink(FIRST_KIBIBYTES as usize);
     }
 
+    /// Releases the memory of one result that the query has dropped.
+    pub(super) fn give_back(&self, kibibytes: usize) {
+        drop(take_part(&mut self.memory.held.lock(), kibibytes));
+    }
+
+    /// Returns the permission for a further scan of this query, which reserves its own memory.
+    pub(super) fn beside(&self) -> Self {
+        let Memory { kibibytes, kibibytes_max, held, .. } = &self.memory;
+        let (kibibytes, held) = (kibibytes.clone(), Mutex::new(take_part(&mut held.lock(), 0)));
+        let memory = Memory { kibibytes, kibibytes_max: *kibibytes_max, held, _slots: Vec::new() };
+        Self { query: Mutex::new(take_part(&mut self.query.lock(), 0)), memory }
+    }
+
     /// Ends the query, and keeps only the memory for its answer of `bytes`.
     pub fn into_memory(self, bytes: usize) -> Memory {
         self.memory.shrink(bytes.div_ceil(1 << 10));

@@ -2,36 +2,39 @@
 //! results.
 
 mod inventory;
+mod steps;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
 use logmesh_api::explain::{Explanation, NodeScan};
 use logmesh_gossip::Gossip;
 use logmesh_net::{Net, RequestError};
 use logmesh_protocol::id::NodeId;
-use logmesh_protocol::query::{BriefSurvey, Completeness, Peers, Query, ScanOrder, Step};
+use logmesh_protocol::query::{Completeness, Effort, Peers, Query, ScanOrder, Split, Step};
+use logmesh_protocol::rows::Rows;
 use logmesh_protocol::segment::SegmentId;
 use logmesh_protocol::seq_set::SeqSet;
-use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::shared_settings::SharedSettings;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
+use self::steps::{Accepted, Steps, Watch};
 use super::admit::{Admission, Admitted, NoMemory};
 use super::archived::Rest;
+use super::effort::{Gauge, decode_effort};
 use super::error::QueryError;
 use super::explain::{decode_report, for_client};
 use super::local::Local;
+use super::pacing::{Moving, Pacer};
 use super::repeated::Sharing;
 use super::tenants::{Reading, Scope};
 use super::wire::{
-    Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scan, Scanned, Work, encode_ask, is_fault_of_node,
+    Answer, AnswerDecoder, AnswerError, ArchiveNote, Ask, Outcome, Scanned, Work, encode_ask, is_fault_of_node,
 };
 use crate::locked_out::LockedOut;
 
@@ -58,6 +61,8 @@ pub struct Coordinator {
     /// Time after which a scanning node that sends neither results nor progress counts as silent. The total time of a
     /// scan is limited only by the timeout of the query.
     pub silent_after: Duration,
+    /// Knows which nodes are slow.
+    pub pacer: Pacer,
 }
 
 /// The results of all scans of a query.
@@ -81,6 +86,10 @@ pub(super) struct ScanResults {
     pub(super) explanation: Explanation,
     /// Whether several nodes may have read the same stream.
     pub(super) sharing: Sharing,
+    /// The parts of the scans that have just moved, if the caller must compare their entries.
+    pub(super) moved: BTreeMap<NodeId, Split>,
+    /// The entries that this comparison has found.
+    pub(super) repeated_in_parts: Vec<Rows>,
     /// How further passes must read.
     pub(super) reading: Reading,
     /// The nodes that can scan the archive. `None` if no node knows of one.
@@ -99,35 +108,44 @@ impl Coordinator {
         time_max: Duration,
     ) -> Result<ScanResults, QueryError> {
         let deadline = tokio::time::Instant::now() + time_max;
+        let kept = scope.pacing.kept.clone().unwrap_or_default();
+        let steps = Steps { coordinator: self, scope, work: &work, admitted: &admitted, kept: &kept };
+        if let Some(only) = &scope.pacing.only {
+            let results = Box::pin(steps.scan_only(only)).await?;
+            return Ok(ScanResults { reading: scope.reading.clone(), admitted: Some(admitted), ..results });
+        }
         let behind = self.await_archive(work.range()).await;
         let locked_out = self.locked_out().await?;
-        let (mut query, mut step) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
-        let reading = scope.reading.clone();
-        if reading.is_gathered {
+        let (mut query, _) = Query::new(work.range(), self.settings.current().copies, self.peers().await?);
+        if scope.reading.is_gathered {
             query.gather();
         }
-        reading.sources.iter().for_each(|sources| query.prefer(sources.lock().clone()));
+        scope.reading.sources.iter().for_each(|sources| query.prefer(sources.lock().clone()));
+        let mut step = self.pacer.with(|speeds, now| query.relieve(scope.moves(&work), speeds, now));
         let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());
         loop {
             let began = Instant::now();
             step = match step {
                 Step::Survey { nodes, except } => {
-                    self.survey(&mut query, (work.range(), nodes, except)).await;
+                    let step = steps.survey(&mut query, nodes, except).await;
                     results.explanation.seconds.survey += began.elapsed().as_secs_f64();
-                    query.next_step()
+                    step
                 }
                 Step::Scan(orders) => {
-                    if reading.sources.is_some() {
+                    if scope.reading.sources.is_some() || scope.pacing.moving == Moving::Compares {
                         last_orders = orders.clone();
                     }
-                    let scans = self.scan_all((scope, &work), orders, &admitted).await;
+                    let (scans, slow) = steps.race(&mut query, orders).await;
+                    kept.lock().retain(|node| query.splits().contains_key(&node));
                     results.explanation.seconds.scan += began.elapsed().as_secs_f64();
-                    results.add_all(&mut query, scans)?;
+                    results.add_all(&mut query, scans, scope.pacing.moving)?;
+                    results.avoid(&slow, self.local.archive.is_some().then_some(self.node));
                     query.next_step()
                 }
                 Step::Restart => {
                     results = ScanResults::default();
                     admitted.release();
+                    kept.lock().retain(|_| false);
                     query.restart(self.peers().await?)
                 }
                 Step::Done(completeness) => {
@@ -140,14 +158,9 @@ impl Coordinator {
                     }
                     behind.into_iter().for_each(|missing| results.completeness.note_archive(missing));
                     locked_out.note_in(&mut results.completeness);
-                    if let Some(sources) = &reading.sources {
-                        sources.lock().add(last_orders);
-                    }
-                    if reading.has_moved() {
-                        results.completeness.note_unsure(MOVED);
-                    }
+                    results.note_sources(scope, &query, last_orders);
                     let explanation = for_client(results.explanation, scope, &work);
-                    return Ok(ScanResults { explanation, reading, admitted: Some(admitted), ..results });
+                    return Ok(ScanResults { explanation, admitted: Some(admitted), ..results });
                 }
             };
         }
@@ -175,51 +188,14 @@ impl Coordinator {
         Ok(peers)
     }
 
-    async fn survey(&self, query: &mut Query, (range, nodes, except): (TimeRange, Vec<NodeId>, Vec<NodeId>)) {
-        let (brief, except) = (&BriefSurvey::new(query.table(), range, &except), &except);
-        let surveys = nodes.into_iter().map(|node| async move {
-            if node == self.node || self.seen.borrow().version_with(node) >= Some(6) {
-                let answers = self.ask(node, Ask::Brief(brief.clone()), self.survey_timeout, None).await;
-                if !matches!(answers.as_deref(), Ok([Answer::OtherMembers])) {
-                    return (node, answers);
-                }
-            }
-            (node, self.ask(node, Ask::Survey { range, except: except.clone() }, self.survey_timeout, None).await)
-        });
-        for (node, answers) in join_all(surveys).await {
-            match answers.map(|mut answers| answers.pop()) {
-                Ok(Some(Answer::Survey { members, answer })) => query.on_survey(node, members, answer),
-                Ok(Some(Answer::Scanned(_) | Answer::Failed(_) | Answer::Unvouched | Answer::Report(_)) | None)
-                | Ok(Some(Answer::OtherMembers | Answer::Archive(_)))
-                | Err(Failure::Unvouched) => {}
-                Err(Failure::Silent(reason) | Failure::Work(reason) | Failure::Busy(reason)) => {
-                    debug!(%node, reason, "node did not answer a survey");
-                }
-            }
-        }
-    }
-
-    async fn scan_all(
-        &self,
-        (scope, work): (&Scope, &Work),
-        orders: BTreeMap<NodeId, ScanOrder>,
-        admitted: &Admitted,
-    ) -> Vec<(NodeId, Result<Parts, Failure>)> {
-        let scans = orders.into_iter().map(|(node, ScanOrder { own, assigned })| {
-            let scan = Box::new(Scan { tenants: scope.tenants.clone(), work: work.clone(), own, assigned });
-            let scan = match &scope.selector {
-                None => Ask::Scan(scan),
-                Some(selector) => Ask::ScanWithin(scan, selector.clone()),
-            };
-            async move { (node, self.scan(node, scan, admitted).await) }
-        });
-        join_all(scans).await
-    }
-
     /// Runs a scan on one node, which may split a large result into parts.
     pub(super) async fn scan(&self, node: NodeId, scan: Ask, admitted: &Admitted) -> Result<Parts, Failure> {
+        self.scan_watched(node, scan, &Watch::new(admitted)).await
+    }
+
+    async fn scan_watched(&self, node: NodeId, scan: Ask, watch: &Watch<'_>) -> Result<Parts, Failure> {
         let (mut parts, mut report, mut note, began) = (Vec::new(), None, None, Instant::now());
-        for answer in self.ask(node, scan, self.silent_after, Some(admitted)).await? {
+        for answer in self.ask(node, scan, self.silent_after, Some(watch)).await? {
             match answer {
                 Answer::Scanned(mut scanned) => {
                     report = report.or(scanned.report.take());
@@ -245,17 +221,17 @@ impl Coordinator {
     }
 
     /// Sends a request to a node, which can be this one, and returns all its answers. Fails if the node sends nothing
-    /// for `silent_after`. Reserves memory for the answers if `admitted` is given.
+    /// for `silent_after`. Reserves memory for the answers if `watch` is given.
     async fn ask(
         &self,
         node: NodeId,
         ask: Ask,
         silent_after: Duration,
-        admitted: Option<&Admitted>,
+        watch: Option<&Watch<'_>>,
     ) -> Result<Vec<Answer>, Failure> {
         if node == self.node {
-            let Some(admitted) = admitted else { return Ok(vec![self.local.answer(ask).await]) };
-            return Ok(vec![self.local.answer_reserved(ask, admitted).await?]);
+            let Some(watch) = watch else { return Ok(vec![self.local.answer(ask).await]) };
+            return Ok(vec![self.scan_here(ask, watch).await?]);
         }
         let silent = |_| Failure::Silent(format!("sent nothing for {silent_after:?}"));
         let version = self.seen.borrow().version_with(node);
@@ -264,13 +240,33 @@ impl Coordinator {
         let mut response = request.await.map_err(silent)??;
         let (mut decoder, mut answers) = (AnswerDecoder::default(), Vec::new());
         while let Some(frame) = timeout(silent_after, response.next()).await.map_err(silent)?? {
-            if let Some(admitted) = admitted {
+            if let Some(watch) = watch {
                 // A decoded frame takes about twice its encoded size.
-                admitted.reserve(2 * frame.len()).await?;
+                watch.reserve(2 * frame.len()).await?;
             }
-            answers.extend(decoder.add(&frame)?);
+            let mut effort = Effort::default();
+            match decoder.add(&frame)? {
+                Some(Answer::Report(text)) if answers.is_empty() => effort = decode_effort(&text).unwrap_or_default(),
+                answer => answers.extend(answer),
+            }
+            watch.inspect(|watch| watch.hear(effort));
         }
         if decoder.is_at_end() { Ok(answers) } else { Err(Failure::Silent("incomplete answer".to_owned())) }
+    }
+
+    /// Runs a scan on this node, which can be as slow as any other.
+    async fn scan_here(&self, ask: Ask, watch: &Watch<'_>) -> Result<Answer, NoMemory> {
+        let (mut gauge, mut scan) = (Gauge::start(), Box::pin(self.local.answer_reserved(ask, watch.admitted)));
+        let answer = loop {
+            tokio::select! {
+                answer = &mut scan => break answer?,
+                () = sleep(Gauge::EVERY) => watch.hear(gauge.read()),
+            }
+        };
+        if let Answer::Scanned(scanned) = &answer {
+            watch.on_reserved(scanned.outcome.size_bytes());
+        }
+        Ok(answer)
     }
 }
 
@@ -280,6 +276,22 @@ pub(super) struct Parts {
     pub(super) note: Option<ArchiveNote>,
     scan: NodeScan,
     streams: Option<Vec<u64>>,
+}
+
+impl Parts {
+    /// Returns whether the node has read all its batches.
+    fn is_whole(&self) -> bool {
+        self.parts.iter().all(|part| part.damaged.is_empty())
+    }
+}
+
+/// Lets the parts of a moved scan count as one scan when the streams of the scans are compared.
+fn join_streams(parts: &mut [(NodeId, Result<Parts, Failure>)]) {
+    let mut lists = Vec::from_iter(parts.iter_mut().filter_map(|(_, parts)| Some(&mut parts.as_mut().ok()?.streams)));
+    let all: Option<Vec<Vec<u64>>> = lists.iter_mut().map(|streams| streams.replace(Vec::new())).collect();
+    if let Some(first) = lists.first_mut() {
+        **first = all.map(|all| Vec::from_iter(BTreeSet::from_iter(all.concat())));
+    }
 }
 
 /// Why a node returned no result.
@@ -336,12 +348,18 @@ impl From<AnswerError> for Failure {
 
 impl ScanResults {
     /// Adds the results of all scans, and reports to `query` which nodes failed.
-    fn add_all(&mut self, query: &mut Query, scans: Vec<(NodeId, Result<Parts, Failure>)>) -> Result<(), QueryError> {
-        for (node, scanned) in scans {
+    fn add_all(&mut self, query: &mut Query, mut scans: Accepted, moving: Moving) -> Result<(), QueryError> {
+        if moving == Moving::Compares {
+            self.moved = query.new_splits();
+            scans
+                .iter_mut()
+                .filter(|(node, _)| self.moved.contains_key(node))
+                .for_each(|(_, parts)| join_streams(parts));
+        }
+        for (node, scanned) in scans.into_values().flatten() {
             match scanned {
                 Ok(mut parts) => {
                     let note = parts.note.take();
-                    self.nodes += 1;
                     query.on_scan(node, self.add(parts));
                     if let Some(ArchiveNote::Read { coverage, is_reader }) = note {
                         query.on_read(node, coverage);
@@ -352,7 +370,32 @@ impl ScanResults {
                 Err(failure) => failure.into_error(node).map_or(Ok(()), Err)?,
             }
         }
+        self.nodes = self.explanation.nodes.len() as u64;
         Ok(())
+    }
+
+    /// Names the slow nodes, and leaves the archive to the others. Without any, it is left to `own`, if that is slow.
+    fn avoid(&mut self, slow: &[NodeId], own: Option<NodeId>) {
+        self.explanation.slow.extend(slow.iter().map(NodeId::to_string));
+        if let Some(readers) = &mut self.readers {
+            let all = BTreeSet::from_iter(readers.drain(..).chain(own.filter(|own| slow.contains(own))));
+            let has_fast = all.iter().any(|node| !slow.contains(node));
+            readers.extend(all.into_iter().filter(|node| !has_fast || !slow.contains(node)));
+        }
+    }
+
+    /// Notes which nodes have read which batches, so that further scans can do the same.
+    fn note_sources(&mut self, scope: &Scope, query: &Query, orders: BTreeMap<NodeId, ScanOrder>) {
+        self.reading = scope.reading.clone();
+        if !self.moved.is_empty() {
+            self.reading.sources.get_or_insert_default();
+        }
+        if let Some(sources) = &self.reading.sources {
+            sources.lock().add(orders, query.splits(), scope.pacing.moving == Moving::Compares);
+        }
+        if self.reading.has_moved() {
+            self.completeness.note_unsure(MOVED);
+        }
     }
 
     /// Adds the result of one scan. Returns the batches that the node could not read.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_logql::{self as logql, EvalError, Expr, LogExpr, MergedEntry, Plan, QueryParams, QueryResult, Stream};
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, KeptSurveys};
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::limits::{Limit, Readers};
 
@@ -61,7 +61,7 @@ impl QueryService {
         plan: Plan,
         convert: impl FnOnce(QueryResult, Cost) -> T + Send + 'static,
     ) -> Result<Evaluated<T>, QueryError> {
-        let readers = self.limiter.readers(&scope.tenants);
+        let (readers, scope) = (self.limiter.readers(&scope.tenants), &scope.keeping(KeptSurveys::default()));
         let (repeated, results) = match plan.part() {
             Some(part) => scan_with_repeated(self, scope, part).await?,
             None => (None, ScanResults::default()),

@@ -7,6 +7,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::admit::Admitted;
 use super::coordinate::ScanResults;
 use super::error::QueryError;
+use super::pacing::Moving;
 use super::service::QueryService;
 use super::tenants::Scope;
 use super::wire::{Outcome, Work};
@@ -20,7 +21,7 @@ pub struct Passes {
     /// The cost and the completeness of each further scan.
     pub(super) further: Vec<ScanResults>,
     /// The entries that several nodes have received.
-    repeated: Option<Rows>,
+    repeated: Vec<Rows>,
     budget: Budget,
     requests: mpsc::Sender<Request>,
 }
@@ -45,9 +46,11 @@ impl QueryService {
         (repeated, first): (Option<Rows>, ScanResults),
         merge: impl FnOnce(Passes) -> T + Send + 'static,
     ) -> Result<T, QueryError> {
-        let scope = &Scope { reading: first.reading.clone(), ..scope.clone() };
+        let scope = &Scope { reading: first.reading.clone(), ..scope.moving(Moving::Forbidden) };
         let (requests, mut requested) = mpsc::channel(1);
-        let (ScanResults { outcomes, admitted, mut bytes, .. }, budget) = (first, self.coordinator.admission.budget());
+        let (ScanResults { outcomes, admitted, mut bytes, repeated_in_parts, .. }, budget) =
+            (first, self.coordinator.admission.budget());
+        let repeated = repeated.into_iter().chain(repeated_in_parts).collect();
         let passes = Passes { outcomes, admitted, further: Vec::new(), repeated, budget, requests };
         let mut merged = std::pin::pin!(self.run_blocking(move || merge(passes)));
         loop {
@@ -87,7 +90,7 @@ impl Passes {
     ) -> Result<QueryResult, QueryError> {
         let (mut failed_scan, budget) = (None, self.budget.clone());
         let result = merged(plan, std::mem::take(&mut self.outcomes)).and_then(|mut merge| {
-            self.repeated.take().map_or(Ok(()), |repeated| merge.subtract(&repeated))?;
+            self.repeated.drain(..).try_for_each(|repeated| merge.subtract(&repeated))?;
             merge.finish_in_passes(&budget, &mut |pass| {
                 self.scan(pass).map_err(|error| {
                     failed_scan = Some(error);

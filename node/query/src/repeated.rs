@@ -8,6 +8,7 @@ mod comparison;
 mod comparisons;
 mod footprints;
 mod messages;
+mod moved;
 mod old;
 mod search;
 mod slots;
@@ -26,6 +27,7 @@ use tracing::debug;
 pub(super) use self::comparisons::Comparisons;
 pub(super) use self::footprints::Footprints;
 pub(super) use self::messages::{FOOTPRINTS_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};
+use self::moved::compare_parts;
 pub(super) use self::search::KnownSlots;
 use self::search::Search;
 pub(super) use self::slots::{HASHES_MAX, Slot, SlotQuery, Slots, Wanted};
@@ -34,6 +36,7 @@ pub(super) use self::spans::{SPANS_MAX, Span};
 pub(super) use self::unshared::{ReadStreams, Sharing, Unshared};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
+use super::pacing::Moving;
 use super::service::QueryService;
 use super::tenants::{Reading, Scope};
 use super::wire::{Listing, Outcome, Work};
@@ -49,8 +52,9 @@ pub(super) async fn scan_with_repeated(
 ) -> Result<(Option<Rows>, ScanResults), QueryError> {
     let key = Unshared::key(scope, part);
     if service.unshared.contains(key) {
-        let results = service.scan(scope, service.first_scan(part)).await?;
+        let mut results = service.scan(&scope.moving(Moving::Compares), service.first_scan(part)).await?;
         if !results.sharing.is_possible() {
+            compare_parts(service, scope, part, &mut results).await;
             service.note_query(&results);
             return Ok((None, results));
         }
@@ -69,16 +73,21 @@ pub(super) async fn search_and_scan(
     part: &Part,
     work: Work,
 ) -> Result<(Option<Rows>, ScanResults), QueryError> {
-    let mut attempts = 1;
-    loop {
-        let found = repeated(service, scope, part).await;
-        let mut results = service.scan(&found.scope, work.clone()).await?;
-        if !results.reading.has_moved() || attempts == ATTEMPTS_MAX {
+    for attempt in 1..=ATTEMPTS_MAX {
+        // A slow node may cost one attempt, so that the others remain for records that move.
+        let moving = if attempt == 1 { Moving::Restarts } else { Moving::Forbidden };
+        let found = repeated(service, &scope.moving(moving), part).await;
+        if found.scope.reading.has_moved() && attempt < ATTEMPTS_MAX {
+            continue;
+        }
+        let mut results = service.scan(&found.scope.moving(Moving::Compares), work.clone()).await?;
+        if !results.reading.has_moved() || attempt == ATTEMPTS_MAX {
             found.warning(&results.sharing).into_iter().for_each(|why| results.completeness.note_unsure(why));
+            compare_parts(service, scope, part, &mut results).await;
             return Ok((found.rows, results));
         }
-        attempts += 1;
     }
+    unreachable!("the last attempt returns")
 }
 
 /// Returns the entries that the result of `part` counts too often, because several nodes have received them. Each node

@@ -175,6 +175,7 @@ impl QueryService {
         mut admitted: Option<Admitted>,
     ) -> Result<ScanResults, QueryError> {
         let began = Instant::now();
+        admitted = admitted.or_else(|| scope.pacing.only.as_ref().map(|only| only.admitted.beside()));
         if admitted.is_none() {
             admitted = self.coordinator.admission.admit(&self.limiter.readers(&scope.charged), self.timeout).await?;
         }

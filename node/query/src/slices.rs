@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_logql::{Direction, Plan};
-use logmesh_protocol::query::Completeness;
+use logmesh_protocol::query::{Completeness, KeptSurveys};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::TimeRange;
 use logmesh_runtime::limits::Readers;
@@ -110,7 +110,7 @@ impl<Q: Sliced> Slices<Q> {
             readers: service.limiter.readers(&scope.tenants),
             progress: Progress { share: 0.0, is_done: false, next: cursor.next(), completeness, cost },
             service,
-            scope,
+            scope: scope.keeping(KeptSurveys::of_slices(cursor.range)),
             query,
             cursor,
             is_strict: false,

@@ -10,6 +10,7 @@ use logmesh_protocol::rows::Rows;
 use parking_lot::Mutex;
 
 use super::archived::LastFailure;
+use super::pacing::Pacing;
 
 /// The streams that a query may read.
 #[derive(Clone, Debug)]
@@ -23,6 +24,7 @@ pub struct Scope {
     /// Whether nodes may use the aggregates of earlier queries, and keep those of this one.
     pub uses_cache: bool,
     pub(super) reading: Reading,
+    pub(super) pacing: Pacing,
     /// Clones share it, so that the scans of a query do not all wait for a bucket that has failed.
     pub(super) archive_failure: LastFailure,
 }
@@ -57,6 +59,7 @@ impl Scope {
             selector,
             uses_cache: true,
             reading: Reading::default(),
+            pacing: Pacing::default(),
             archive_failure: LastFailure::default(),
         }
     }

@@ -226,10 +226,12 @@ pub enum Answer {
     /// this answer treats the node as silent.
     Unvouched,
     /// The node's report of a scan (see `super::explain`). It follows [`Answer::Scanned`] from message version 6 on.
+    /// Reports before the result tell the effort of the node (see `super::effort`).
     Report(String),
     /// The node cannot answer [`Ask::Brief`], because its member table differs.
     OtherMembers,
-    /// It follows [`Answer::Scanned`] from message version 6 on, in a mesh with an archive.
+    /// It follows [`Answer::Scanned`] from message version 6 on, in a mesh with an archive. It also precedes the
+    /// [`Answer::Survey`] of a node that lists its own segments.
     Archive(ArchiveNote),
 }
 

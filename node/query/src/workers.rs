@@ -6,9 +6,17 @@ use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
+use super::effort::{add_thread, remove_thread};
+
 /// Runs `work` on a thread with a low priority. The caller limits how much work runs at once.
 pub(super) fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    let start = || Builder::new_current_thread().thread_name("search").on_thread_start(lower_priority).build();
+    let begin = || {
+        add_thread();
+        lower_priority();
+    };
+    let start = || {
+        Builder::new_current_thread().thread_name("search").on_thread_start(begin).on_thread_stop(remove_thread).build()
+    };
     POOL.lock()
         .get_or_insert_with(|| start().expect("a runtime without drivers needs no resources"))
         .spawn_blocking(work)

@@ -164,6 +164,8 @@ pub struct QueryLimits {
     pub timeout: Duration,
     /// How long a scanning node can be silent before the query continues without it.
     pub silent_after: Duration,
+    /// The budget for scans that repeat a late one on other nodes, in percent of the time of all scans.
+    pub extra_scans_percent: u64,
     /// Maximum number of queries that the node coordinates at a time. Further queries wait for up to `timeout` and then
     /// get a 429.
     pub concurrency: u64,
@@ -326,6 +328,7 @@ impl Default for QueryLimits {
             // Nodes send progress messages every 200 ms while they scan, so a node that is silent for 5 s has most
             // likely failed.
             silent_after: Duration::from_secs(5),
+            extra_scans_percent: 5,
             concurrency: 16,
             memory_max: 512 << 20,
             cache_max: 128 << 20,

@@ -7,7 +7,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::mesh_settings::MeshSettings;
 use logmesh_protocol::replica::Replica;
 use logmesh_query::archive::Archive;
-use logmesh_query::{Admission, Cache, Coordinator, Local, QueryService};
+use logmesh_query::{Admission, Cache, Coordinator, Local, Pacer, QueryService};
 use logmesh_runtime::announce::Seen;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::Config;
@@ -84,6 +84,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         settings: settings.clone(),
         survey_timeout: SURVEY_TIMEOUT,
         silent_after: config.query.silent_after,
+        pacer: Pacer::new(config.query.extra_scans_percent),
     };
     let (join, joined) = watch::channel(Join::Looking);
     let first_join = seen.borrow().names.is_empty().then(|| joined.clone());

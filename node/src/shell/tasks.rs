@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use logmesh_gossip::Duplicate;
@@ -12,7 +13,7 @@ use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MEMBERS_MAX;
 use logmesh_protocol::message;
 use logmesh_protocol::replica::{Input, Peer};
-use logmesh_query::{Answer, Ask, Local, decode_ask, encode_answer, progress};
+use logmesh_query::{Answer, Ask, Gauge, Local, decode_ask, encode_answer, progress};
 use logmesh_runtime::announce::{self, PeerRefusal, Seen};
 use logmesh_runtime::jobs::{Failure, Outcome};
 use logmesh_runtime::mesh::Join;
@@ -193,11 +194,13 @@ impl Requests {
 
 async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, local): (&Semaphore, &Local)) {
     // Scans can take long. Progress messages tell the coordinator that this node is still working.
-    let lasts = ask.is_scan();
+    let (lasts, has_scanned) = (ask.is_scan(), AtomicBool::new(false));
+    let mut gauge = lasts.then(Gauge::start);
     let answer = async {
         let _permit = if lasts { Some(answers.acquire().await.ok()?) } else { None };
         let answer =
             if lasts && !local.may_scan_for(request.from).await { Answer::Unvouched } else { local.answer(ask).await };
+        has_scanned.store(true, Ordering::Relaxed);
         if answer.is_short() {
             return Some(encode_answer(version, answer));
         }
@@ -205,8 +208,9 @@ async fn answer((version, ask): (u8, Ask), request: IncomingRequest, (answers, l
     };
     let going_on = async {
         loop {
-            sleep(PROGRESS_EVERY).await;
-            if lasts && request.reply.send(progress()).await.is_err() {
+            sleep(Gauge::EVERY).await;
+            let gauge = gauge.as_mut().filter(|_| !has_scanned.load(Ordering::Relaxed));
+            if lasts && request.reply.send(gauge.map_or_else(progress, |gauge| gauge.frame(version))).await.is_err() {
                 return;
             }
         }
@@ -270,9 +274,6 @@ const DOWNGRADE_TIME: Duration = Duration::from_secs(60 * 60);
 const TIDY_EVERY: Duration = Duration::from_secs(5);
 /// How often a node checks which format all members can read.
 const FORMAT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval of progress messages during a scan. Much shorter than the minimum of `query.silent_after`, so that a
-/// working node never counts as silent.
-const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 /// Maximum number of scans that this node runs for other nodes at the same time. This includes scans that wait for a
 /// thread, and results that are being encoded.
 const ANSWERS_MAX: usize = 64;

@@ -4,15 +4,18 @@
 //! with an archive, each node says exactly which batches it has read, and the archive supplies each other one once. Each
 //! node also names the hours that it knows to be in the archive, because a coordinator that was away may not know them yet.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::completeness::Completeness;
+use super::plan::overlaps;
 use crate::archive::Hours;
 use crate::id::{Boot, JournalId, NodeId};
+use crate::replica::Replica;
 use crate::segment::{ExtentId, SegmentId, Window};
 use crate::seq_set::SeqSet;
+use crate::time::TimeRange;
 
 /// What the scans of the nodes have left to the archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,7 +25,7 @@ pub struct Remainder {
     /// The batches that the plan knows of, and no node can read.
     lacking: BTreeMap<SegmentId, SeqSet>,
     /// The nodes that have scanned without saying what they have read.
-    pub(super) inexact: BTreeSet<NodeId>,
+    pub(super) inexact: Vec<NodeId>,
     offloaded: Hours,
 }
 
@@ -118,6 +121,26 @@ impl Remainder {
     }
 }
 
+impl Coverage {
+    /// Returns the coverage of a node that has read nothing.
+    pub(crate) fn of_register(replica: &Replica, range: &TimeRange) -> Self {
+        let mut offloaded = Hours::new();
+        for (hour, _) in replica.offloaded(range).hours {
+            offloaded.entry(hour.class).or_default().insert(hour.window.0);
+        }
+        Self { batches: Vec::new(), offloaded }
+    }
+
+    /// Removes the hours outside `range`.
+    pub(super) fn within(mut self, range: &TimeRange) -> Self {
+        for windows in self.offloaded.values_mut() {
+            *windows = windows.iter().filter(|window| overlaps(Window(*window), range)).collect();
+        }
+        self.offloaded.retain(|_, windows| !windows.is_empty());
+        self
+    }
+}
+
 impl Division {
     /// Returns the division of a window that has this many objects and bytes in the archive.
     pub fn new(window: Window, objects: usize, bytes: u64) -> Self {
@@ -146,6 +169,8 @@ const PART_OBJECTS: usize = 256;
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::collection::{btree_set, vec};
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 

@@ -1,7 +1,11 @@
 //! The coordinator of one query: surveys the nodes, assigns their batches, and plans again without nodes that fail.
 
+mod relief;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::relief::Moves;
+use self::relief::Relief;
 use super::archived::{Coverage, Remainder};
 use super::completeness::{Completeness, MissingFrom, Reason};
 use super::peers::Peers;
@@ -34,6 +38,7 @@ pub struct Query {
     impaired: BTreeSet<NodeId>,
     is_gathered: bool,
     earlier: Sources,
+    relief: Relief,
     /// What the last scans have left to the archive.
     remainder: Remainder,
     phase: Phase,
@@ -45,8 +50,8 @@ enum Phase {
     Scan {
         /// How complete the answer is if all scans succeed.
         completeness: Completeness,
-        /// The nodes that scan, and what they reported.
-        scans: BTreeMap<NodeId, Report>,
+        /// The node of each scan, and what it reported. A node has several if it also scans for a slow one.
+        scans: Vec<(NodeId, Report)>,
     },
 }
 
@@ -99,6 +104,7 @@ impl Query {
             impaired,
             is_gathered: false,
             earlier: Sources::default(),
+            relief: Relief::default(),
             remainder,
             phase,
         };
@@ -130,22 +136,28 @@ impl Query {
     }
 
     /// Handles a node's answer to a survey. `members` is its member table, and `answer` lists its batches.
-    pub fn on_survey(&mut self, node: NodeId, members: Vec<MemberRow>, mut answer: SurveyAnswer) {
+    pub fn on_survey(&mut self, node: NodeId, members: Vec<MemberRow>, answer: SurveyAnswer) {
+        let answer = self.usable(node, answer);
         let Phase::Survey(answers) = &mut self.phase else { return };
         if self.silent.contains(&node) {
             return;
         }
         self.peers.merge_members(members);
+        answers.insert(node, answer);
+    }
+
+    /// Returns an answer without the batches that are outside the range, or that `node` has failed to read.
+    pub(super) fn usable(&self, node: NodeId, mut answer: SurveyAnswer) -> SurveyAnswer {
+        answer.narrow(&self.range);
         if let Some(unreadable) = self.unreadable.get(&node) {
             answer.withdraw(unreadable);
         }
-        answers.insert(node, answer);
+        answer
     }
 
     /// Notes the result of a scan: the batches that `node` should have read but could not.
     pub fn on_scan(&mut self, node: NodeId, unreadable: impl IntoIterator<Item = (SegmentId, SeqSet)>) {
-        let Phase::Scan { scans, .. } = &mut self.phase else { return };
-        let Some(report) = scans.get_mut(&node) else { return };
+        let Some(report) = self.phase.awaited_report(node) else { return };
         let mut count = 0;
         for (segment, seqs) in unreadable.into_iter().filter(|(_, seqs)| !seqs.is_empty()) {
             count += seqs.len();
@@ -156,12 +168,12 @@ impl Query {
             }
         }
         *report = Report::Scanned { unreadable: count };
-        self.remainder.inexact.insert(node);
+        self.remainder.inexact.push(node);
     }
 
     /// Notes the [coverage](super::LocalScan::coverage) of a scan, after [`Query::on_scan`].
     pub fn on_read(&mut self, node: NodeId, coverage: Coverage) {
-        if self.remainder.inexact.remove(&node) {
+        if self.remainder.inexact.pop_if(|last| *last == node).is_some() {
             self.remainder.add(coverage);
         }
     }
@@ -173,9 +185,7 @@ impl Query {
 
     /// Notes that `node` has not scanned, because it may lack segments that it wrote.
     pub fn on_unvouched(&mut self, node: NodeId) {
-        if let Phase::Scan { scans, .. } = &mut self.phase
-            && let Some(report) = scans.get_mut(&node)
-        {
+        if let Some(report) = self.phase.awaited_report(node) {
             *report = Report::Unvouched;
             // In the next survey, the node names its journal, in case gossip has not reported its start yet.
             self.impaired.insert(node);
@@ -191,7 +201,7 @@ impl Query {
     pub fn is_waiting(&self) -> bool {
         match &self.phase {
             Phase::Survey(answers) => self.surveyed().iter().any(|node| !answers.contains_key(node)),
-            Phase::Scan { scans, .. } => scans.values().any(|report| matches!(report, Report::Missing)),
+            Phase::Scan { scans, .. } => scans.iter().any(|(_, report)| matches!(report, Report::Missing)),
         }
     }
 
@@ -208,8 +218,7 @@ impl Query {
     }
 
     fn survey(&self) -> Step {
-        let nodes = self.surveyed();
-        let except = nodes.iter().filter(|node| !self.impaired.contains(node)).copied().collect();
+        let (nodes, except) = self.survey_for(&BTreeSet::new());
         Step::Survey { nodes, except }
     }
 
@@ -217,6 +226,7 @@ impl Query {
     /// all its own batches, repeats the survey instead, so that the other nodes also list that node's segments.
     /// They had left them out, because a node normally answers for its own segments.
     fn after_survey(&mut self, answers: BTreeMap<NodeId, SurveyAnswer>) -> Step {
+        self.on_survey_ended();
         let mut is_settled = true;
         let listed = answers.values().flat_map(|answer| &answer.rows).map(|row| row.segment.journal);
         let is_vouched = |it: &JournalId| self.peers.table.row(it.node).is_some_and(|row| row.vouches_for(it.boot));
@@ -231,13 +241,13 @@ impl Query {
             return self.survey();
         }
         let (table, lost_copies, copies, range) = (&self.peers.table, self.peers.lost_copies, self.copies, self.range);
-        let standings = &self.peers.standings(answers, &self.silent);
+        let standings = self.peers.standings(answers, &self.silent);
         let assignment = plan::assign(&Known {
             table,
             shed: &self.peers.shed,
             is_gathered: self.is_gathered,
             earlier: &self.earlier,
-            standings,
+            standings: &standings,
             lost_copies,
             copies,
             range,
@@ -255,12 +265,13 @@ impl Query {
             orders.entry(node).or_default().assigned = assigned;
         }
         let scans = orders.keys().map(|node| (*node, Report::Missing)).collect();
+        self.keep_answers(standings);
         self.remainder = Remainder::new(assignment.lacking);
         self.phase = Phase::Scan { completeness: assignment.completeness, scans };
         Step::Scan(orders)
     }
 
-    fn after_scans(&mut self, mut completeness: Completeness, scans: BTreeMap<NodeId, Report>) -> Step {
+    fn after_scans(&mut self, mut completeness: Completeness, scans: Vec<(NodeId, Report)>) -> Step {
         let mut failures = Vec::new();
         for (node, report) in scans {
             let (reason, at_least_batches) = match report {
@@ -280,6 +291,14 @@ impl Query {
         }
         failures.into_iter().for_each(|missing| completeness.note(missing));
         Step::Done(completeness)
+    }
+}
+
+impl Phase {
+    /// Returns the first report that `node` still owes.
+    fn awaited_report(&mut self, node: NodeId) -> Option<&mut Report> {
+        let Self::Scan { scans, .. } = self else { return None };
+        scans.iter_mut().find(|(it, report)| *it == node && matches!(report, Report::Missing)).map(|(_, report)| report)
     }
 }
 
@@ -320,7 +339,7 @@ mod tests {
     fn answer(query: &mut Query, node: NodeId, except: &[NodeId]) {
         let row = SurveyRow { segment: segment(), held: SeqSet::from_range(0..10), root: Digest::default() };
         let rows = if except.contains(&id(1)) { Vec::new() } else { vec![row] };
-        let answer = SurveyAnswer { members: table().digest(), rows, damaged: BTreeMap::new() };
+        let answer = SurveyAnswer { members: table().digest(), rows, ..SurveyAnswer::default() };
         query.on_survey(node, table().rows().cloned().collect(), answer);
     }
 

@@ -43,8 +43,8 @@ impl LocalScan {
     /// Makes the scan read only the batches that the node has now, so that it can tell them. A mesh with an archive needs this.
     pub fn make_exact(&mut self, replica: &Replica) {
         self.is_exact = true;
-        for (hour, _) in replica.offloaded(&self.range).hours.into_iter().filter(|_| !planted!(OffloadsUntold)) {
-            self.offloaded.entry(hour.class).or_default().insert(hour.window.0);
+        if !planted!(OffloadsUntold) {
+            self.offloaded = Coverage::of_register(replica, &self.range).offloaded;
         }
     }
 

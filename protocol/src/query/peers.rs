@@ -17,6 +17,7 @@ pub struct Peers {
     /// The digest of lost copies ([`MemberTable::lost_copies`]) when the heads were received, before the member
     /// tables of other nodes were merged.
     pub(super) lost_copies: [u8; 16],
+    pub(super) has_archive: bool,
     /// Nodes that gossip considers up, this node included, without the `unreconciled` ones.
     live: BTreeSet<NodeId>,
     /// Nodes that are up, but have not exchanged deletions with this node since they were apart.
@@ -52,6 +53,7 @@ impl Peers {
         let (live, unreconciled) = live.partition(|node| replica.is_reconciled_with(*node));
         Self {
             lost_copies: replica.lost_copies(),
+            has_archive: replica.has_archive(),
             table,
             shed: placement::shed_by(replica.policies()),
             live,
@@ -68,6 +70,7 @@ impl Peers {
         let last_heard = live.iter().map(|node| (*node, LastHeard::default())).collect();
         Self {
             lost_copies: table.lost_copies(3),
+            has_archive: false,
             table,
             live,
             shed: Shed::new(),

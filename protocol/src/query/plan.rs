@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::archived::Coverage;
 use super::completeness::{self, Completeness};
 use super::sharing::Sharing;
 use super::sources::Sources;
@@ -38,6 +39,10 @@ pub struct SurveyAnswer {
     /// The batches that the node should hold but cannot read now, because they are damaged, quarantined or not verified
     /// since the start. An entry without batches names the present journal.
     pub damaged: BTreeMap<SegmentId, SeqSet>,
+    /// The hours that the node has left to the archive, if it has listed its own segments. They are sent before the answer,
+    /// and older releases send none.
+    #[serde(skip)]
+    pub register: Option<Coverage>,
 }
 
 impl SurveyAnswer {
@@ -369,7 +374,7 @@ fn cover(
     wanted
 }
 
-fn share(segment: &SegmentId, node: NodeId) -> u64 {
+pub(super) fn share(segment: &SegmentId, node: NodeId) -> u64 {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&segment.to_bytes()).update(node.as_bytes());
     u64::from_le_bytes(*hasher.finalize().as_bytes().first_chunk().expect("a hash has more than 8 bytes"))

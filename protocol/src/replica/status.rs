@@ -406,6 +406,7 @@ impl Replica {
         // Until the table has this node's new row, the others may not know of its start.
         if !is_excepted(self.context.id) || !self.members.is_mine_published() {
             answer.name_journal(self.context.journal());
+            answer.register = Some(query::Coverage::of_register(self, range));
         }
         answer
     }

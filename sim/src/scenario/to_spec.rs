@@ -36,6 +36,7 @@ impl Scenario {
             seed: self.seed,
             config: self.config.clone(),
             loads: self.loads(),
+            has_slow_scans: false,
             query_every: (self.workload.queries > 0.0).then(|| Duration::from_secs_f64(1.0 / self.workload.queries)),
             timeline,
             sample_every: Some(step),

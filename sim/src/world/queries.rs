@@ -1,6 +1,8 @@
 //! Simulates queries. A client sends a query to a node, which coordinates it with the protocol's [`Query`]. Each step
 //! takes time on the network and on the disks, so faults can occur between the steps.
 
+mod races;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,7 +10,8 @@ use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::id::{Boot, NodeId};
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::query::{
-    BriefSurvey, Completeness, LocalScan, Peers, Query, Reason, ScanOrder, Selection, Step, SurveyRow,
+    BriefSurvey, Completeness, Coverage, LocalScan, Peers, Query, Reason, ScanOrder, Selection, Step, SurveyAnswer,
+    SurveyRow,
 };
 use logmesh_protocol::replica::{Input, Replica};
 use logmesh_protocol::segment::{SegmentId, Window};
@@ -16,6 +19,7 @@ use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use rand::Rng;
 
+pub(super) use self::races::Races;
 use super::{ScheduledEvent, World, node, slot_of};
 use crate::network::nanos;
 use crate::oracle::Answer;
@@ -41,14 +45,25 @@ pub(super) struct PendingQuery {
     scans: BTreeMap<NodeId, (Boot, LocalScan)>,
     /// The segments that each node listed in the last survey.
     surveyed: BTreeMap<NodeId, Vec<SurveyRow>>,
-    /// The batches that each node read in the last scan.
-    found: BTreeMap<NodeId, Batches>,
+    /// Number of scans in the last step.
+    scans_count: usize,
+    /// The batches that each of them has read.
+    found: Vec<Batches>,
     /// Batches that at least one node failed to read.
     unreadable: Batches,
     /// Whether a node could not complete the last scan because it has lost its disk or left the mesh since the survey.
     is_unvouched: bool,
     /// A node of the last scan that has missed a delete request, and that request.
     missed: Option<(NodeId, DeletionId)>,
+}
+
+/// The result of a scan.
+struct Scanned {
+    found: Batches,
+    lacking: Batches,
+    coverage: Option<Coverage>,
+    /// A delete request that the node has missed.
+    missed: Option<DeletionId>,
 }
 
 enum Request {
@@ -78,10 +93,7 @@ impl World {
             match self.perform(&mut pending, step) {
                 Next::Ask(nodes) => {
                     for other in nodes {
-                        let me = pending.coordinator;
-                        let both =
-                            self.network.reaches(self.nanos, me, other) && self.network.reaches(self.nanos, other, me);
-                        if other == me || both {
+                        if self.are_connected(pending.coordinator, other) {
                             self.answer_request(&mut pending, other);
                             self.end_scan(&mut pending, other);
                         }
@@ -117,6 +129,13 @@ impl World {
             _ => TimeRange { start: Timestamp::MIN, end: Timestamp::MAX },
         };
         self.ask(index, range);
+        if self.spec.has_slow_scans {
+            self.ask_with_slow_host(index, range);
+        }
+    }
+
+    fn are_connected(&self, one: NodeId, other: NodeId) -> bool {
+        one == other || (self.network.reaches(self.nanos, one, other) && self.network.reaches(self.nanos, other, one))
     }
 
     fn begin_query(&mut self, coordinator: NodeId, range: TimeRange) -> Option<(PendingQuery, Step)> {
@@ -138,7 +157,8 @@ impl World {
             request: Request::Scan(BTreeMap::new()),
             scans: BTreeMap::new(),
             surveyed: BTreeMap::new(),
-            found: BTreeMap::new(),
+            scans_count: 0,
+            found: Vec::new(),
             unreadable: BTreeMap::new(),
             is_unvouched: false,
             missed: None,
@@ -171,7 +191,7 @@ impl World {
             }
             Step::Scan(orders) => {
                 pending.found.clear();
-                (pending.is_unvouched, pending.missed) = (false, None);
+                (pending.is_unvouched, pending.missed, pending.scans_count) = (false, None, orders.len());
                 let nodes = orders.keys().copied().collect();
                 pending.request = Request::Scan(orders);
                 Next::Ask(nodes)
@@ -261,37 +281,61 @@ impl World {
 
     /// Lets a node answer a survey or start a scan, if it is running and not paused.
     fn answer_request(&mut self, pending: &mut PendingQuery, other: NodeId) {
-        let host = &self.hosts[&other];
-        let is_paused = self.hosts.paused_until(slot_of(other)) > self.nanos;
-        let Some(replica) = host.replica.as_ref().filter(|_| !is_paused) else { return };
         match &pending.request {
             Request::Survey { except, brief } => {
-                let plain =
-                    || (replica.members_table().rows().cloned().collect(), replica.survey(&pending.range, except));
-                let (rows, answer) = brief.answer(replica).map_or_else(plain, |answer| (Vec::new(), answer));
+                let Some((rows, answer)) = self.survey_of(other, pending.range, (except, brief)) else { return };
                 pending.surveyed.insert(other, answer.rows.clone());
                 pending.query.on_survey(other, rows, answer);
             }
-            Request::Scan(orders) => match LocalScan::start(replica, pending.range, orders[&other].clone()) {
-                Some(mut scan) if replica.may_scan_for(pending.coordinator) => {
-                    if host.config.archive_after.is_some() {
-                        scan.make_exact(replica);
-                    }
-                    pending.scans.insert(other, (host.boot, scan));
-                }
-                Some(_) | None => {
-                    pending.is_unvouched = true;
-                    pending.query.on_unvouched(other);
-                }
+            Request::Scan(_) if self.replica_of(other).is_none() => {}
+            Request::Scan(orders) => match self.start_scan(pending, other, orders[&other].clone()) {
+                Some(scan) => _ = pending.scans.insert(other, (self.hosts[&other].boot, scan)),
+                None => pending.report(other, None),
             },
         }
     }
 
+    /// Returns the state machine of a node that is running and not paused.
+    fn replica_of(&self, other: NodeId) -> Option<&Replica> {
+        self.hosts[&other].replica.as_ref().filter(|_| self.hosts.paused_until(slot_of(other)) <= self.nanos)
+    }
+
+    fn survey_of(
+        &self,
+        other: NodeId,
+        range: TimeRange,
+        (except, brief): (&[NodeId], &BriefSurvey),
+    ) -> Option<(Vec<MemberRow>, SurveyAnswer)> {
+        let replica = self.replica_of(other)?;
+        let plain = || (replica.members_table().rows().cloned().collect(), replica.survey(&range, except));
+        Some(brief.answer(replica).map_or_else(plain, |answer| (Vec::new(), answer)))
+    }
+
+    fn start_scan(&self, pending: &PendingQuery, other: NodeId, order: ScanOrder) -> Option<LocalScan> {
+        let replica = self.replica_of(other).filter(|replica| replica.may_scan_for(pending.coordinator))?;
+        let mut scan = LocalScan::start(replica, pending.range, order)?;
+        if self.hosts[&other].config.archive_after.is_some() {
+            scan.make_exact(replica);
+        }
+        Some(scan)
+    }
+
     fn end_scan(&mut self, pending: &mut PendingQuery, other: NodeId) {
-        let Some((boot, scan)) = pending.scans.remove(&other) else { return };
+        if let Some(scanned) = pending.scans.remove(&other).and_then(|scan| self.read(pending, other, scan)) {
+            pending.report(other, scanned);
+        }
+    }
+
+    /// Reads the batches of a scan. Returns the node's answer, unless its process has ended.
+    fn read(
+        &mut self,
+        pending: &PendingQuery,
+        other: NodeId,
+        (boot, scan): (Boot, LocalScan),
+    ) -> Option<Option<Scanned>> {
         let host = &self.hosts[&other];
         if host.replica.is_none() || host.boot != boot {
-            return;
+            return None;
         }
         let (mut found, mut unread) = (Batches::new(), Batches::new());
         for (segment, selection) in scan.selection() {
@@ -303,13 +347,13 @@ impl World {
             unread.insert(segment, selected.difference(&read));
             found.insert(segment, read);
         }
+        let mut missed = None;
         if !self.oracle.deletions.is_empty() && found.values().any(|seqs| !seqs.is_empty()) {
             let returned = |node: &NodeId| pending.returns.get(node).copied().unwrap_or(0);
             // Excuse: "A complete answer can still have the deleted records until the nodes next compare their requests."
             let due = pending.began.saturating_sub(nanos(UNNOTICED_MAX)).max(host.started_at).max(returned(&other));
             let surveyed = Vec::from_iter(pending.surveyed.keys().map(|it| (slot_of(*it), due.max(returned(it)))));
-            let missed = self.oracle.deletions.missed_by(host, &surveyed, self.latest());
-            pending.missed = pending.missed.or(missed.map(|id| (other, id)));
+            missed = self.oracle.deletions.missed_by(host, &surveyed, self.latest());
         }
         // If the disk refuses reads, the batches that were not read are not necessarily damaged.
         if !host.disk.fails_reads {
@@ -317,20 +361,8 @@ impl World {
                 self.deliver(other, Input::Verified { segment, damaged, whole: false });
             }
         }
-        let Some(replica) = &self.hosts[&other].replica else { return };
-        let coverage = scan.coverage();
-        let Some(lacking) = scan.finish(replica, unread) else {
-            pending.is_unvouched = true;
-            pending.query.on_unvouched(other);
-            return;
-        };
-        for (segment, seqs) in &lacking {
-            let known = pending.unreadable.entry(*segment).or_default();
-            *known = known.union(seqs);
-        }
-        pending.query.on_scan(other, lacking);
-        coverage.into_iter().for_each(|coverage| pending.query.on_read(other, coverage));
-        pending.found.insert(other, found);
+        let (replica, coverage) = (self.hosts[&other].replica.as_ref()?, scan.coverage());
+        Some(scan.finish(replica, unread).map(|lacking| Scanned { found, lacking, coverage, missed }))
     }
 
     fn judge(&mut self, pending: &mut PendingQuery, mut completeness: Completeness) -> Completeness {
@@ -396,8 +428,7 @@ impl World {
         // reports `OtherMembers`.
         // Excuse: "`false`: records may be missing."
         let has_other_members = completeness.missing.iter().any(|missing| missing.reason == Reason::OtherMembers);
-        let Request::Scan(orders) = &pending.request else { return };
-        if has_other_members || pending.is_unvouched || orders.keys().any(|node| !pending.found.contains_key(node)) {
+        if has_other_members || pending.is_unvouched || pending.found.len() < pending.scans_count {
             return;
         }
         let nothing = SeqSet::new();
@@ -433,10 +464,26 @@ impl World {
 }
 
 impl PendingQuery {
+    /// Passes the result of a scan to the query. None stands for a node that may lack segments that it wrote.
+    fn report(&mut self, node: NodeId, scanned: Option<Scanned>) {
+        let Some(Scanned { found, lacking, coverage, missed }) = scanned else {
+            self.is_unvouched = true;
+            return self.query.on_unvouched(node);
+        };
+        self.missed = self.missed.or(missed.map(|id| (node, id)));
+        for (segment, seqs) in &lacking {
+            let known = self.unreadable.entry(*segment).or_default();
+            *known = known.union(seqs);
+        }
+        self.query.on_scan(node, lacking);
+        coverage.into_iter().for_each(|coverage| self.query.on_read(node, coverage));
+        self.found.push(found);
+    }
+
     /// Returns the batches of the answer, and reports those that were read twice.
     fn all_found(&self, broken: &mut Vec<String>) -> Batches {
         let mut all = Batches::new();
-        for (segment, seqs) in self.found.values().flatten() {
+        for (segment, seqs) in self.found.iter().flatten() {
             let before = all.entry(*segment).or_default();
             if !before.intersection(seqs).is_empty() {
                 broken.push(format!("no duplicates: batches of {segment:?} are scanned twice"));

@@ -28,7 +28,8 @@ pub(super) async fn compare(
     repeated: &mut Repeated,
 ) -> Result<Searched, QueryError> {
     let (memory, streams) = (&service.comparisons, (&scope.tenants, &scope.selector, source.selector()));
-    let name = memory.name((&streams, scope.reading.is_gathered, source.text()));
+    let moved = scope.pacing.only.as_ref().map(|only| only.node);
+    let name = memory.name((&streams, scope.reading.is_gathered, moved, source.text()));
     let (selector, base) = (memory.name(&streams), memory.best(name, source.range()));
     let mut search = Search { service, scope, source, was_complete: false, is_valid: true };
     let (mut comparison, stage, suspects) = search.suspects(selector, base).await?;

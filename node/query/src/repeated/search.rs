@@ -69,6 +69,7 @@ impl<'a> Search<'a> {
             &scope.tenants,
             &scope.selector,
             scope.reading.is_gathered,
+            scope.pacing.only.as_ref().map(|only| only.node),
             source.text(),
             slots,
         ));

@@ -184,6 +184,7 @@ impl Node {
             gossip,
             survey_timeout: TIMEOUT,
             silent_after: TIMEOUT,
+            pacer: crate::Pacer::new(5),
         };
         let service = QueryService::new(coordinator, &policies, &join.subscribe(), &Arc::new(Metrics::new()), TIMEOUT);
         Self { service: Arc::new(service), store, segment, seen, join, incoming, _directory: directory }

@@ -6,7 +6,7 @@ use logmesh_protocol::codec::{self, DecodeError};
 use logmesh_protocol::version::Versions;
 use thiserror::Error;
 
-use super::{Answer, Outcome, Scanned, labels_bytes, text_bytes};
+use super::{Answer, ArchiveNote, Outcome, Scanned, labels_bytes, text_bytes};
 use crate::experiment::Piece;
 use crate::explain::encode_report;
 use crate::repeated::Slot;
@@ -21,7 +21,10 @@ pub fn encode_answer(version: u8, answer: Answer) -> Vec<Bytes> {
     let report = report.filter(|_| version >= 6).map(|report| Answer::Report(encode_report(report)));
     let note = if let Answer::Scanned(scanned) = &mut answer { scanned.note.take() } else { None };
     let note = note.filter(|_| version >= 6).map(Answer::Archive);
-    for part in split(answer).into_iter().chain(report).chain(note) {
+    // Older releases take the last answer to a survey, and ignore this one.
+    let register = if let Answer::Survey { answer, .. } = &mut answer { answer.register.take() } else { None };
+    let register = register.filter(|_| version >= 6).map(|coverage| ArchiveNote::Read { coverage, is_reader: false });
+    for part in register.map(Answer::Archive).into_iter().chain(split(answer)).chain(report).chain(note) {
         let whole = codec::encode(version, &part);
         let mut pieces = whole.chunks(PIECE_BYTES).peekable();
         while let Some(piece) = pieces.next() {

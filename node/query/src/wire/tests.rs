@@ -101,7 +101,7 @@ fn requests_and_answers_of_version_three_do_not_change() {
     check_answer(Answer::Unvouched, "03");
     let brief = Ask::Brief(BriefSurvey::new(&Default::default(), range, &[node]));
     assert_eq!(hex(&encode_ask(6, &brief)), format!("06040104{}01{node_hex}", "00".repeat(16)));
-    let answer = SurveyAnswer { members: [5; 16], rows: Vec::new(), damaged: BTreeMap::new() };
+    let answer = SurveyAnswer { members: [5; 16], rows: Vec::new(), damaged: BTreeMap::new(), register: None };
     let row = MemberRow::joining(node, 6, boot, "z".into(), 1);
     let row_hex = format!("{node_hex} 06 00 017a 01 {node_hex} {boot_hex} 00 01{boot_hex}");
     let survey = Answer::Survey { members: vec![row], answer };

@@ -347,6 +347,9 @@ settings! {
     "query.timeout": query.timeout as duration in "10ms"..="1h";
     /// How long a query waits for a node that no longer responds before it continues without it.
     "query.silent_after": query.silent_after as duration in "1s"..="1h";
+    /// Budget for scans that repeat a late scan on other nodes, in percent of the CPU time of all scans. With 0, queries
+    /// always wait for a slow host.
+    "query.extra_scans_percent": query.extra_scans_percent as count in 0..=100;
     /// Maximum number of queries that clients can run on this node at the same time. Others wait for up to
     /// query.timeout and are then refused with status 429.
     "query.concurrency": query.concurrency as count in 1..=1024;

@@ -309,7 +309,7 @@ impl Node {
             root: Digest::default(),
         };
         let rows = self.disk.held.iter().filter(|(segment, _)| !own(segment)).map(row).collect();
-        SurveyAnswer { members: self.disk.table.digest(), rows, damaged: self.disk.damaged.clone() }
+        SurveyAnswer { members: self.disk.table.digest(), rows, damaged: self.disk.damaged.clone(), register: None }
     }
 }
 

@@ -1,0 +1,88 @@
+//! The state with which queries avoid slow nodes: that of the coordinator, and that which the scans of one query share.
+
+use std::sync::Arc;
+
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::query::{KeptSurveys, Moves, Speeds, Split};
+use logmesh_protocol::time::Instant;
+use logmesh_runtime::clock::Clock;
+use parking_lot::Mutex;
+
+use super::admit::Admitted;
+use super::tenants::Scope;
+use super::wire::Work;
+
+/// How fast the nodes are, and the budget for extra scans.
+pub struct Pacer {
+    clock: Clock,
+    speeds: Mutex<Speeds>,
+}
+
+/// How the scans of a [`Scope`] treat slow nodes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pacing {
+    pub(super) moving: Moving,
+    /// Set for the duration of one query. Clones share it.
+    pub(super) kept: Option<Arc<Mutex<KeptSurveys>>>,
+    /// Set if the scans read only the parts of one scan that has moved.
+    pub(super) only: Option<Arc<Only>>,
+}
+
+/// What follows if a scan moves that has not moved in the earlier steps of a steady [`Reading`](super::tenants::Reading).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Moving {
+    /// The reading has moved, so the caller begins again.
+    #[default]
+    Restarts,
+    /// The caller compares the entries of its parts.
+    Compares,
+    /// It must not move.
+    Forbidden,
+}
+
+/// The parts of a scan that has moved.
+#[derive(Debug)]
+pub(super) struct Only {
+    /// The slow node.
+    pub(super) node: NodeId,
+    pub(super) parts: Split,
+    /// The query holds its permit meanwhile, so these scans must not wait for one.
+    pub(super) admitted: Admitted,
+}
+
+impl Pacer {
+    /// Returns the state of a node that has just started. `extra_percent` is the setting `query.extra_scans_percent`.
+    pub fn new(extra_percent: u64) -> Self {
+        Self { clock: Clock::start(), speeds: Mutex::new(Speeds::new(extra_percent)) }
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.clock.now().instant
+    }
+
+    pub(super) fn with<T>(&self, decide: impl FnOnce(&mut Speeds, Instant) -> T) -> T {
+        decide(&mut self.speeds.lock(), self.now())
+    }
+}
+
+impl Scope {
+    /// Returns the scope for the scans of a query that begins now.
+    pub(super) fn keeping(&self, surveys: KeptSurveys) -> Self {
+        Self { pacing: Pacing { kept: Some(Arc::new(Mutex::new(surveys))), ..self.pacing.clone() }, ..self.clone() }
+    }
+
+    pub(super) fn moving(&self, moving: Moving) -> Self {
+        Self { pacing: Pacing { moving, ..self.pacing.clone() }, ..self.clone() }
+    }
+
+    /// Returns how the next scans may move.
+    pub(super) fn moves(&self, work: &Work) -> Moves {
+        let (moving, sources) = (self.pacing.moving, self.reading.sources.as_ref());
+        let merges_equal_entries = matches!(work, Work::Streams { .. } | Work::Export(_) | Work::Experiment(_))
+            || matches!(work, Work::Part(part) if !part.is_metric());
+        Moves {
+            allows_new: moving != Moving::Forbidden || sources.is_none_or(|sources| sources.lock().is_empty()),
+            divides_windows: merges_equal_entries || sources.is_some() || moving == Moving::Compares,
+        }
+    }
+}
