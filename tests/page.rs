@@ -93,6 +93,12 @@ fn a_node_that_is_away_is_named_until_it_returns() {
 }
 
 #[test]
+fn a_search_that_waits_for_a_node_names_it_and_shows_what_the_others_have() {
+    let _turn = Weight::Alone.turn();
+    run_script("waits", &mut Mesh::start(3, &[]));
+}
+
+#[test]
 fn the_commands_of_an_empty_mesh_work_when_pasted() {
     let _turn = Weight::Alone.turn();
     run_script("first", &mut Mesh::start(1, &[]));
@@ -125,7 +131,7 @@ fn add_provider(plan: &mut NodePlan) {
         .set("LOGMESH_OIDC_GRANTS", "shop=read+delete:shop, web=read:web, operators=admin");
 }
 
-/// Runs a script with the addresses of all nodes. The script can ask to kill or start a node by printing, for example,
+/// Runs a script with the addresses of all nodes. The script can ask to kill, start, freeze or thaw a node by printing, for example,
 /// `kill 2`, and waits for the answer `done`.
 fn run_script(name: &str, mesh: &mut Mesh) {
     let Some(chromium) = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(find_program) else {
@@ -153,6 +159,8 @@ fn run_script(name: &str, mesh: &mut Mesh) {
         let line = line.expect("the script prints text");
         match line.split_once(' ').map(|(verb, at)| (verb, at.parse::<usize>())) {
             Some(("kill", Ok(at))) => mesh.nodes[at].kill9(),
+            Some(("freeze", Ok(at))) => mesh.nodes[at].signal("STOP"),
+            Some(("thaw", Ok(at))) => mesh.nodes[at].signal("CONT"),
             Some(("start", Ok(at))) => mesh.nodes[at].restart(),
             _ => {
                 eprintln!("{name}: {line}");

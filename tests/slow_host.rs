@@ -2,11 +2,15 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::io::{BufRead, BufReader, Read};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use serde_json::{Value, json};
+
 use crate::harness::{
-    FaultyDisk, LONG_TIMEOUT, Mesh, Protocol, Record, SHORT_TIMEOUT, Weight, eventually, now_nanos, records,
+    FaultyDisk, LONG_TIMEOUT, Mesh, Protocol, Record, SHORT_TIMEOUT, Weight, binary, eventually, now_nanos, records,
     run_logmesh,
 };
 
@@ -92,4 +96,44 @@ fn a_scan_that_waits_for_a_slow_disk_moves() {
         eventually(LONG_TIMEOUT, "the scan moves", has_moved);
         count_exactly(&mesh, coordinator, &id);
     }
+}
+
+#[test]
+fn an_answer_in_parts_says_for_whom_it_waits_and_what_the_others_have() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(3, &[]);
+    let (id, client) = (fill(&mesh), mesh.client(0));
+    mesh.nodes[SLOW].signal("STOP");
+    let request = client.agent().get(client.url("/logmesh/v1/search"));
+    let reply =
+        request.query_pairs([("query", &*new_count()), ("instant", "true"), ("interim", "true")]).call().unwrap();
+    let lines = BufReader::new(reply.into_body().into_reader()).lines();
+    let mut lines = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let state = |line: Value| json!([line["data"]["result"][0]["value"][1], line["done"], line["complete"]]);
+    assert_eq!(lines.next().unwrap()["waiting_for"], json!([id]));
+    assert_eq!(state(lines.find(|line| line["interim"] == true).unwrap()), json!([LINES.to_string(), false, false]));
+    mesh.nodes[SLOW].signal("CONT");
+    let last = state(lines.last().unwrap());
+    assert_eq!((&last[0], &last[1]), (&json!(LINES.to_string()), &json!(true)));
+}
+
+#[test]
+fn a_terminal_shows_for_whom_a_query_waits_and_what_the_others_have() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(3, &[]);
+    Protocol::LokiJson.push_well(&mesh.client(0), "slow", &records(1));
+    let line = format!("{} query '{{app=\"slow\"}}' --node {}", binary().display(), mesh.client(0).url(""));
+    let mut terminal = Command::new("script");
+    terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]).env("TERM", "xterm");
+    mesh.nodes[SLOW].signal("STOP");
+    let mut terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let (mut screen, mut said) = (BufReader::new(terminal.stdout.take().unwrap()), String::new());
+    while !said.contains("level=info") {
+        assert!(screen.read_line(&mut said).unwrap() > 0, "{said}");
+    }
+    let host = format!("waiting for {} for", mesh.nodes[SLOW].plan.name);
+    assert!(said.contains(&host) && said.contains("incomplete, so far:"), "{said}");
+    mesh.nodes[SLOW].signal("CONT");
+    screen.read_to_string(&mut said).unwrap();
+    assert!(terminal.wait().unwrap().success(), "{said}");
 }

@@ -32,7 +32,6 @@ impl Paint {
     }
 
     /// Shows no colours.
-    #[cfg(test)]
     pub(super) fn plain() -> Self {
         Self(false)
     }

@@ -5,13 +5,13 @@ mod explain;
 mod hints;
 mod pages;
 mod replies;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use logmesh::config::{parse_duration, show_duration};
 use logmesh_logql::{Expr, MetricExpr, VectorOp, dynamic_step, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -20,7 +20,8 @@ use self::error::located;
 use self::hints::Asked;
 use self::pages::{PAGE_ENTRIES_MAX, Pages};
 pub(super) use self::replies::get_when_ready;
-use self::replies::{Found, Replies, Reply, Request, Route, Summary};
+use self::replies::{Found, Part, Replies, Reply, Request, Route, Summary};
+pub(super) use self::waiting::Waiting;
 use super::client::{Client, ClientError, Target};
 use super::entries::{self, Direction, Output};
 use super::node_names::{NodeNames, warn_with_names};
@@ -143,14 +144,17 @@ impl Query {
         let spare = u64::from(!self.json && self.limit > 0);
         let is_paged = matches!(parse(&self.logql), Ok(Expr::Log(_))) && !self.json && !self.explain;
         // `--strict` and `--json` print all of an answer or nothing. Slices would count a block several times.
+        let is_watched = io::stdout().is_terminal() && io::stderr().is_terminal();
+        let wants_interim = is_watched && !self.strict && !self.json && !self.explain;
         let route = match (self.instant, is_paged && !self.strict) {
             (true, _) => Route::Instant,
             (false, true) => Route::Search,
             (false, false) => Route::Range,
         };
-        let request = Request { client, route, parameters, tenant: self.tenant.as_deref(), limit: self.limit, spare };
+        let (tenant, limit) = (self.tenant.as_deref(), self.limit);
+        let request = Request { client, route, wants_interim, parameters, tenant, limit, spare };
         let pages = || {
-            let request = Request { route: Route::Range, ..request };
+            let request = Request { route: Route::Range, wants_interim: false, ..request };
             Replies::Pages(Pages::new(request, self.direction, self.period.range(now()), self.period.to.is_some()))
         };
         if is_paged && self.limit >= PAGE_ENTRIES_MAX {
@@ -173,7 +177,7 @@ impl Query {
         let (mut replies, mut text, mut count) = (self.send(client, parameters)?, Vec::new(), 0);
         let (mut warnings, mut is_complete) = (Vec::new(), true);
         loop {
-            let mut reply = match replies.next(client) {
+            let mut reply = match self.next_reply(client, &mut replies, waiting) {
                 Err(ClientError::Incomplete { why }) if self.strict => {
                     waiting.suspend(|| warn_with_names(client, self.tenant.as_deref(), &[why]));
                     return Ok(None);
@@ -201,6 +205,33 @@ impl Query {
             }
             if reply.state.done {
                 return Ok(Some((reply, count)));
+            }
+        }
+    }
+
+    /// Waits for the next reply. Meanwhile, shows for whom the node waits, and what the other nodes have.
+    fn next_reply(&self, client: &Client, replies: &mut Replies<'_>, waiting: &Waiting) -> Result<Reply, ClientError> {
+        let (mut names, mut interim) = (None, Vec::new());
+        loop {
+            match replies.next(client)? {
+                Part::Waiting(nodes) => {
+                    let names = names.get_or_insert_with(|| NodeNames::of(client, self.tenant.as_deref()));
+                    waiting.name(&Vec::from_iter(nodes.iter().map(|node| names.name(node))));
+                }
+                Part::Interim(mut found) => {
+                    self.rank(&mut found);
+                    // Writing to memory succeeds.
+                    let _ = self.print(&mut interim, &found, self.limit, Paint::plain());
+                    waiting.preview(&interim);
+                }
+                Part::Reply(reply) => {
+                    waiting.name(&[]);
+                    // Lines that the node has found stay until those of the answer replace them.
+                    if reply.data.found.len() > 0 {
+                        waiting.preview(&[]);
+                    }
+                    return Ok(*reply);
+                }
             }
         }
     }
@@ -278,34 +309,6 @@ impl Query {
     }
 }
 
-/// A spinner at the terminal while a query runs.
-pub(super) struct Waiting {
-    begun: Instant,
-    bar: ProgressBar,
-}
-
-impl Waiting {
-    pub(super) fn begin() -> Self {
-        // The spinner hides itself if the standard error is not a terminal.
-        let bar = ProgressBar::new_spinner().with_message("asking the mesh").with_finish(ProgressFinish::AndClear);
-        let style = ProgressStyle::with_template("{spinner} {msg} for {elapsed}").expect("the template is sound");
-        bar.set_style(style);
-        bar.enable_steady_tick(PROGRESS_AFTER);
-        Self { begun: Instant::now(), bar }
-    }
-
-    /// Hides the spinner while `print` runs.
-    fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
-        self.bar.suspend(print)
-    }
-
-    /// Removes the spinner. Returns the elapsed time.
-    pub(super) fn end(self) -> Duration {
-        self.bar.finish_and_clear();
-        self.begun.elapsed()
-    }
-}
-
 /// Prints how much a slow query has read.
 fn tell_work(took: Duration, summary: &Summary) {
     if took < LONG_QUERY || !io::stderr().is_terminal() {
@@ -332,8 +335,6 @@ Examples:
   logmesh query 'sum by (app) (count_over_time({app=~\".+\"}[5m]))' --step 5m
   # the number of lines in the last day, for each app
   logmesh query 'sum by (app) (count_over_time({app=~\".+\"}[1d]))' --instant";
-/// Duration after which a running query shows a spinner.
-const PROGRESS_AFTER: Duration = Duration::from_millis(300);
 /// Duration above which a query prints how much it has read.
 const LONG_QUERY: Duration = Duration::from_secs(1);
 /// Maximum time to wait for an answer. Longer than any sensible `query.timeout`.

@@ -6,7 +6,7 @@ use logmesh_protocol::time::TimeRange;
 
 use super::super::client::ClientError;
 use super::super::entries::{Direction, StreamEntries};
-use super::replies::{Found, Reply, Request};
+use super::replies::{Found, Part, Reply, Request};
 
 /// The entries of a log query that have not been read yet.
 pub(super) struct Pages<'a> {
@@ -66,7 +66,12 @@ impl<'a> Pages<'a> {
         let others = self.request.parameters.iter().filter(|(name, _)| !matches!(*name, "start" | "since" | "end"));
         let range = [("start", start)].into_iter().chain(end.map(|end| ("end", end)));
         let parameters: Vec<_> = others.cloned().chain(range.map(|(name, time)| (name, time.to_string()))).collect();
-        Request { parameters: &parameters, limit, ..self.request }.send()?.next(self.request.client)
+        let mut replies = Request { parameters: &parameters, limit, ..self.request }.send()?;
+        loop {
+            if let Part::Reply(reply) = replies.next(self.request.client)? {
+                return Ok(*reply);
+            }
+        }
     }
 }
 

@@ -17,6 +17,8 @@ use super::pages::Pages;
 pub(super) struct Request<'a> {
     pub(super) client: &'a Client,
     pub(super) route: Route,
+    /// Whether to ask for interim lines. [`Route::Search`] then answers in place of the other routes.
+    pub(super) wants_interim: bool,
     pub(super) parameters: &'a [(&'static str, String)],
     pub(super) tenant: Option<&'a str>,
     pub(super) limit: u64,
@@ -43,12 +45,31 @@ pub(super) enum Replies<'a> {
     Pages(Pages<'a>),
 }
 
+/// Something that a node has sent.
+pub(super) enum Part {
+    Reply(Box<Reply>),
+    /// The ids of the nodes that the query waits for.
+    Waiting(Vec<String>),
+    /// Further results without these nodes. Later replies have them again.
+    Interim(Found),
+}
+
+/// A line of an answer in parts.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Line {
+    Waiting { waiting_for: Vec<String> },
+    Reply(Box<Reply>),
+}
+
 /// The fields of a reply that are shown. All except the results cover the earlier replies, too.
 #[derive(Debug, Deserialize)]
 pub(super) struct Reply {
     pub(super) data: Data,
     #[serde(default)]
     pub(super) warnings: Vec<String>,
+    #[serde(default)]
+    interim: bool,
     #[serde(flatten)]
     pub(super) state: SliceState,
 }
@@ -94,6 +115,8 @@ impl<'a> Request<'a> {
                 parts @ (Replies::Parts(_) | Replies::Pages(_)) => return Ok(parts),
             };
             match answer.status.as_u16() {
+                // Older releases search only for lines.
+                400 | 404 if self.wants_interim && self.route != Route::Search => self.wants_interim = false,
                 // The previous release lacks this route.
                 404 if self.route == Route::Search => self.route = Route::Range,
                 // The spare entries may exceed the node's maximum.
@@ -107,13 +130,15 @@ impl<'a> Request<'a> {
     fn send_once(self) -> Result<Replies<'a>, ClientError> {
         let limit = self.limit.saturating_add(self.spare).to_string();
         let typed = self.parameters.iter().map(|(name, value)| (*name, value.as_str()));
-        let parameters: Vec<_> = typed.chain([("limit", limit.as_str())]).collect();
+        let mut parameters: Vec<_> = typed.chain([("limit", limit.as_str())]).collect();
+        parameters.extend(self.wants_interim.then_some(("interim", "true")));
+        parameters.extend((self.wants_interim && self.route == Route::Instant).then_some(("instant", "true")));
         let tenant = self.tenant.map(|tenant| ("X-Scope-OrgID", tenant));
         let get = |path| self.client.get(path, &parameters, tenant.as_slice()).map(Replies::Whole);
         match self.route {
-            Route::Instant => get("/loki/api/v1/query"),
-            Route::Range => get("/loki/api/v1/query_range"),
-            Route::Search => {
+            Route::Instant if !self.wants_interim => get("/loki/api/v1/query"),
+            Route::Range if !self.wants_interim => get("/loki/api/v1/query_range"),
+            Route::Instant | Route::Range | Route::Search => {
                 let lines = self.client.get_lines(SEARCH_PATH, &parameters, tenant.as_slice())?;
                 Ok(lines.map_or_else(Replies::Whole, Replies::Parts))
             }
@@ -145,8 +170,8 @@ fn waits_for_start(answer: &Answer, deadline: Instant) -> bool {
 
 impl Replies<'_> {
     /// Waits for the next reply. Call it only until [`SliceState::done`] says that none follows.
-    pub(super) fn next(&mut self, client: &Client) -> Result<Reply, ClientError> {
-        match self {
+    pub(super) fn next(&mut self, client: &Client) -> Result<Part, ClientError> {
+        let reply = match self {
             Self::Whole(answer) if answer.status.is_success() => {
                 let state = SliceState { complete: answer.complete != Some(false), ..SliceState::default() };
                 Ok(Reply { state, ..answer.json(client)? })
@@ -155,9 +180,13 @@ impl Replies<'_> {
                 Err(ClientError::Incomplete { why: answer.text() })
             }
             Self::Whole(answer) => Err(client.refused(answer.status.as_u16(), &answer.text())),
-            Self::Parts(lines) => lines.next(),
+            Self::Parts(lines) => match lines.next()? {
+                Line::Waiting { waiting_for } => return Ok(Part::Waiting(waiting_for)),
+                Line::Reply(reply) => Ok(*reply),
+            },
             Self::Pages(pages) => pages.next(),
-        }
+        }?;
+        Ok(if reply.interim { Part::Interim(reply.data.found) } else { Part::Reply(Box::new(reply)) })
     }
 }
 

@@ -108,8 +108,8 @@ impl Coordinator {
         time_max: Duration,
     ) -> Result<ScanResults, QueryError> {
         let deadline = tokio::time::Instant::now() + time_max;
-        let kept = scope.pacing.kept.clone().unwrap_or_default();
-        let steps = Steps { coordinator: self, scope, work: &work, admitted: &admitted, kept: &kept };
+        let shared = scope.pacing.shared.clone().unwrap_or_default();
+        let steps = Steps { coordinator: self, scope, work: &work, admitted: &admitted, shared: &shared };
         if let Some(only) = &scope.pacing.only {
             let results = Box::pin(steps.scan_only(only)).await?;
             return Ok(ScanResults { reading: scope.reading.clone(), admitted: Some(admitted), ..results });
@@ -120,6 +120,7 @@ impl Coordinator {
         if scope.reading.is_gathered {
             query.gather();
         }
+        query.skip(&scope.pacing.skipped);
         scope.reading.sources.iter().for_each(|sources| query.prefer(sources.lock().clone()));
         let mut step = self.pacer.with(|speeds, now| query.relieve(scope.moves(&work), speeds, now));
         let (mut results, mut last_orders) = (ScanResults::default(), BTreeMap::new());
@@ -136,7 +137,7 @@ impl Coordinator {
                         last_orders = orders.clone();
                     }
                     let (scans, slow) = steps.race(&mut query, orders).await;
-                    kept.lock().retain(|node| query.splits().contains_key(&node));
+                    shared.kept.lock().retain(|node| query.splits().contains_key(&node));
                     results.explanation.seconds.scan += began.elapsed().as_secs_f64();
                     results.add_all(&mut query, scans, scope.pacing.moving)?;
                     results.avoid(&slow, self.local.archive.is_some().then_some(self.node));
@@ -145,7 +146,7 @@ impl Coordinator {
                 Step::Restart => {
                     results = ScanResults::default();
                     admitted.release();
-                    kept.lock().retain(|_| false);
+                    shared.kept.lock().retain(|_| false);
                     query.restart(self.peers().await?)
                 }
                 Step::Done(completeness) => {

@@ -20,6 +20,7 @@ use super::tenants::Scope;
 use super::wire::Outcome;
 
 /// A running count.
+#[derive(Clone)]
 pub struct Count {
     log: LogExpr,
     range: TimeRange,
@@ -30,6 +31,7 @@ pub struct Count {
 
 /// The result so far.
 #[expect(missing_docs, reason = "each variant explains its fields")]
+#[derive(Clone)]
 pub enum Tally {
     /// Lines by level and step.
     Levels { step_nanos: u64, lines: BTreeMap<String, Vec<u64>> },
@@ -197,7 +199,7 @@ fn read_top(field: &str, series: Vec<SeriesPoints>) -> (BTreeMap<String, u64>, O
 }
 
 /// Numbers in buckets that are less than 1 % wide. Each bucket has its count and its greatest number.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Histogram(BTreeMap<i64, (u64, f64)>);
 
 impl Histogram {

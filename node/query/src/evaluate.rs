@@ -129,6 +129,7 @@ impl QueryService {
 }
 
 /// A LogQL query that is evaluated slice by slice.
+#[derive(Clone)]
 pub struct Evaluation {
     readers: Readers,
     expr: Expr,

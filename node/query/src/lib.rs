@@ -55,7 +55,7 @@ pub use line::{Around, Line, time_of_address};
 pub use local::{CancelOnDrop, Local};
 pub use mask::{Deleted, Masks, Quoted, Texts, conceal, read_query};
 pub use overview::StreamSet;
-pub use pacing::Pacer;
+pub use pacing::{Awaited, Pacer};
 pub use service::{Cost, Evaluated, QueryService};
 pub use slices::{Progress, Slice, Sliced, Slices};
 pub use tail::{Dropped, FOLLOWERS_MAX, Feed, Follow, MeshTail, TailEvent};

@@ -1,5 +1,6 @@
 //! The state with which queries avoid slow nodes: that of the coordinator, and that which the scans of one query share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use logmesh_protocol::id::NodeId;
@@ -23,9 +24,33 @@ pub struct Pacer {
 pub(super) struct Pacing {
     pub(super) moving: Moving,
     /// Set for the duration of one query. Clones share it.
-    pub(super) kept: Option<Arc<Mutex<KeptSurveys>>>,
+    pub(super) shared: Option<Arc<Shared>>,
+    /// The nodes that the scans do not ask.
+    pub(super) skipped: BTreeSet<NodeId>,
     /// Set if the scans read only the parts of one scan that has moved.
     pub(super) only: Option<Arc<Only>>,
+}
+
+/// The state that all scans of one query share.
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    pub(super) kept: Mutex<KeptSurveys>,
+    pub(super) awaited: Mutex<Awaited>,
+}
+
+/// The nodes that a query waits for, if most nodes have answered.
+#[derive(Clone, Debug, Default)]
+pub struct Awaited {
+    /// The nodes.
+    pub nodes: BTreeSet<NodeId>,
+    /// Whether there are some, and all of them are slow. The other nodes then have nothing to do for the query.
+    pub are_slow: bool,
+}
+
+impl Shared {
+    pub(super) fn await_nodes(&self, nodes: BTreeSet<NodeId>, slow: &BTreeSet<NodeId>) {
+        *self.awaited.lock() = Awaited { are_slow: !nodes.is_empty() && nodes.is_subset(slow), nodes };
+    }
 }
 
 /// What follows if a scan moves that has not moved in the earlier steps of a steady [`Reading`](super::tenants::Reading).
@@ -68,7 +93,8 @@ impl Pacer {
 impl Scope {
     /// Returns the scope for the scans of a query that begins now.
     pub(super) fn keeping(&self, surveys: KeptSurveys) -> Self {
-        Self { pacing: Pacing { kept: Some(Arc::new(Mutex::new(surveys))), ..self.pacing.clone() }, ..self.clone() }
+        let shared = Some(Arc::new(Shared { kept: Mutex::new(surveys), ..Shared::default() }));
+        Self { pacing: Pacing { shared, ..self.pacing.clone() }, ..self.clone() }
     }
 
     pub(super) fn moving(&self, moving: Moving) -> Self {

@@ -2,10 +2,12 @@
 //!
 //! The caller drives the work, so a query that is dropped does nothing more.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_logql::{Direction, Plan};
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::query::{Completeness, KeptSurveys};
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::TimeRange;
@@ -16,6 +18,7 @@ use super::admit::Admitted;
 use super::completeness::{combine, require_complete};
 use super::coordinate::ScanResults;
 use super::error::QueryError;
+use super::pacing::Awaited;
 use super::passes::Passes;
 use super::repeated::search_and_scan;
 use super::service::{Cost, QueryService};
@@ -23,6 +26,7 @@ use super::tenants::Scope;
 use super::wire::Work;
 
 /// A running query that answers in parts.
+#[derive(Clone)]
 pub struct Slices<Q> {
     service: Arc<QueryService>,
     scope: Scope,
@@ -95,6 +99,8 @@ pub struct Progress {
     pub share: f64,
     /// Whether no slice follows.
     pub is_done: bool,
+    /// Whether the query leaves out slow nodes (see [`Slices::without`]). It is then never done or complete.
+    pub is_interim: bool,
     /// The slice that would be read next. Empty if the whole range is read.
     pub next: TimeRange,
     /// Whether any slice may lack records.
@@ -108,7 +114,14 @@ impl<Q: Sliced> Slices<Q> {
         let (completeness, cost) = Default::default();
         Self {
             readers: service.limiter.readers(&scope.tenants),
-            progress: Progress { share: 0.0, is_done: false, next: cursor.next(), completeness, cost },
+            progress: Progress {
+                share: 0.0,
+                is_done: false,
+                is_interim: false,
+                next: cursor.next(),
+                completeness,
+                cost,
+            },
             service,
             scope: scope.keeping(KeptSurveys::of_slices(cursor.range)),
             query,
@@ -125,9 +138,28 @@ impl<Q: Sliced> Slices<Q> {
         Self { is_strict, ..self }
     }
 
+    /// Reads the whole range as one slice.
+    pub fn undivided(mut self) -> Self {
+        self.cursor.step_nanos = self.cursor.range.nanos().max(1);
+        self
+    }
+
     /// Applies the time limit of queries, from now on, to all slices together. Otherwise it applies to each.
     pub fn within_timeout(self) -> Self {
         Self { deadline: Some(Instant::now() + self.service.timeout), ..self }
+    }
+
+    /// Returns the nodes for which this query, or the one of which it is a clone, waits.
+    pub fn awaited(&self) -> Awaited {
+        self.scope.pacing.shared.as_ref().map(|shared| shared.awaited.lock().clone()).unwrap_or_default()
+    }
+
+    /// Returns a query that reads the remaining slices without asking `nodes`. The metrics do not count it.
+    pub fn without(mut self, nodes: BTreeSet<NodeId>) -> Self {
+        self.scope = self.scope.keeping(KeptSurveys::of_slices(self.cursor.range));
+        self.scope.pacing.skipped = nodes;
+        (self.is_counted, self.progress.is_interim, self.progress.completeness.complete) = (true, true, false);
+        self
     }
 
     /// Reads the next slice, and converts it on the thread that has merged it. Also returns the query, unless it is done.
@@ -202,8 +234,10 @@ impl<Q: Sliced> Slices<Q> {
             self.cursor = Cursor::new(self.cursor.range, self.cursor.direction, self.cursor.range.nanos());
         }
         let is_done = self.cursor.is_at_end() || self.query.is_satisfied();
-        self.progress.is_done = is_done;
-        self.progress.share = if is_done { 1.0 } else { self.cursor.share() };
+        let share = if is_done { 1.0 } else { self.cursor.share() };
+        self.progress.is_done = is_done && !self.progress.is_interim;
+        self.progress.share = if self.progress.is_interim { share.min(INTERIM_SHARE_MAX) } else { share };
+        self.scope.pacing.shared.iter().for_each(|shared| *shared.awaited.lock() = Awaited::default());
         self.progress.next = self.cursor.next();
         let converted = convert(Slice { result, query: &self.query, progress: &self.progress, admitted });
         (converted, (!is_done).then_some(self))
@@ -211,6 +245,7 @@ impl<Q: Sliced> Slices<Q> {
 }
 
 /// The position of a query in its time range.
+#[derive(Clone)]
 pub(super) struct Cursor {
     range: TimeRange,
     direction: Direction,
@@ -271,5 +306,7 @@ fn growth(took: Duration) -> u64 {
     }
 }
 
+/// Maximum share of the work that an interim result claims.
+const INTERIM_SHARE_MAX: f64 = 0.99;
 /// The range is this many times longer than its first slice. A fast query then needs four slices.
 const FIRST_SLICE_DIVISOR: u64 = 64;

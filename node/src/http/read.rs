@@ -8,6 +8,7 @@ mod editing;
 mod experiment;
 mod export;
 mod fields;
+mod interim;
 mod labels;
 mod line;
 mod patterns;

@@ -4,8 +4,8 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { bytes, clock, length, moment, plural, share } from "./format";
 import { dropped, rate } from "./live";
-import { present, self, silentSince } from "./members";
-import { nameOf, type Missing } from "./node";
+import { members, namesOf, present, self, silentSince } from "./members";
+import { awaited, nameOf, type Missing } from "./node";
 import {
   answer,
   bars,
@@ -16,6 +16,7 @@ import {
   live,
   missing,
   place,
+  previewed,
   problem,
   run,
   said,
@@ -31,6 +32,8 @@ export function Answer(): VNode {
   if (problem.value) return <Problem />;
   const progress = bars.value?.run === (busy.value || stopped.value) ? bars.value.progress : 0;
   if (stopped.value) return <Stopped progress={progress} />;
+  if (busy.value && (previewed.value === busy.value || [...awaited.value.values()].some(ids => ids.length)))
+    return <Waiting />;
   if (isSlow)
     return (
       <Bar kind="busy">
@@ -49,9 +52,7 @@ export function Answer(): VNode {
             </>
           )}
         </p>
-        <button type="button" class="btn" onClick={stop}>
-          Stop <kbd>esc</kbd>
-        </button>
+        <Stop />
         <span class="bar" style={{ width: `${100 * progress}%` }} />
       </Bar>
     );
@@ -113,13 +114,40 @@ const Bar = ({ kind, children }: { kind: string; children?: ComponentChildren })
   </div>
 );
 
+const Stop = (): VNode => (
+  <button type="button" class="btn" onClick={stop}>
+    Stop <kbd>esc</kbd>
+  </button>
+);
+
+const INTERIM = "Below is what the other nodes have, so lines may be missing.";
+
+function Waiting(): VNode {
+  const ids = new Set([...awaited.value.values()].flat());
+  const names = namesOf(members.value.filter(({ node }) => ids.has(node)));
+  const isInterim = previewed.value === busy.value;
+  const isOld = answer.value && answer.value.run !== busy.value;
+  return (
+    <Bar kind={isInterim ? "warn" : "busy"}>
+      <p>
+        <b>{names ? `Waiting for ${names}.` : "Searching."}</b>{" "}
+        {isOld ? "Below is still the last answer." : isInterim ? INTERIM : "More may follow."}
+      </p>
+      <Stop />
+    </Bar>
+  );
+}
+
 const Stopped = ({ progress }: { progress: number }): VNode => (
   <Bar kind="warn">
     <p>
       <b>Stopped.</b>{" "}
       {answer.value?.run === stopped.value
         ? [
-            progress < 1 && `The counts cover only the newest ${share(progress, 1)} of the range. `,
+            previewed.value === stopped.value && `${INTERIM} `,
+            answer.value.lines &&
+              progress < 1 &&
+              `The counts cover only the newest ${share(progress, 1)} of the range. `,
             answer.value.lines?.isSearching.value && "More lines may match than the list shows.",
           ]
         : answer.value && "The lines below are still those of the last answer."}
@@ -219,7 +247,7 @@ function Problem(): VNode {
           </>
         )}
         {status === 504 && "Select fewer streams or a shorter range. "}
-        {answer.value && "Below is still the last good answer."}
+        {answer.value && (answer.value.run === previewed.value ? INTERIM : "Below is still the last good answer.")}
       </p>
       {status !== 400 && (
         <button type="button" class="btn" onClick={() => run()}>

@@ -2,7 +2,7 @@
 
 import { batch, signal } from "@preact/signals";
 import { ask, bounds, readParts, sendForParts } from "./node";
-import type { Completeness, Part, QueryData, Reply, Sent, Stream } from "./node";
+import type { Completeness, Interim, Part, QueryData, Reply, Sent, Stream } from "./node";
 import { addNanos, millis, nanos, type Range } from "./time";
 
 export type Labels = Record<string, string>;
@@ -141,24 +141,32 @@ export class Lines {
   /** Sends the request of `search`, unless that has happened. */
   begin(signal: AbortSignal): Sent {
     const direction = this.start === "newest" ? "backward" : "forward";
-    const params = { query: this.query, ...bounds(this.range), limit: PAGE, direction };
+    const params = { query: this.query, ...bounds(this.range), limit: PAGE, direction, interim: "true" };
     return (this.sent ??= sendForParts("search", params, signal));
   }
 
   /** Like `open`, but passes replies to `show` as soon as there are lines, and at the end. */
-  async search(signal: AbortSignal, show: (reply: Reply<QueryData>) => void): Promise<void> {
+  async search(signal: AbortSignal, show: (reply: Interim<Reply<QueryData>>) => void): Promise<void> {
     if (typeof this.start === "object") return show(await this.open(signal));
     const isBackward = this.start === "newest";
     let count = 0;
+    /** The lines of the answer so far, while the list shows more of them from interim parts. */
+    let held: readonly Line[] | null = null;
     this.isSearching.value = true;
     await readParts<Part<QueryData>>(this.begin(signal), {
-      take: ({ data, done }) => {
-        const lines = data.resultType === "streams" ? toLines(data.result, isBackward) : [];
-        count += lines.length;
+      take: ({ data, done, interim }) => {
+        let lines = data.resultType === "streams" ? toLines(data.result, isBackward) : [];
+        if (interim) held ??= this.rows.value;
+        else count += lines.length;
+        if (held && !interim) {
+          held = isBackward ? [...lines, ...held] : [...held, ...lines];
+          if (!done && held.length < this.rows.value.length) return;
+          [this.rows.value, held, lines] = [held, null, []];
+        }
         this.extend(lines, isBackward, !done || count >= PAGE);
         this.isSearching.value = !done;
       },
-      show: part => (part.done || count > 0) && show(part),
+      show: part => (part.done || this.rows.value.length > 0) && show({ ...part, interim: !!held }),
     });
   }
 

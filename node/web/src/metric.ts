@@ -1,7 +1,8 @@
 // Runs metric queries, and chooses their times and steps. People never do that on the page.
 
 import type { Labels } from "./lines";
-import { askInForm, type Completeness, type Reply, type Sample, type Series, type Stats } from "./node";
+import { askInForm, readParts, sendForParts } from "./node";
+import type { Completeness, Part, Reply, Sample, Series, Stats } from "./node";
 import { NodeError } from "./send";
 import { nanos, type Range } from "./time";
 
@@ -32,20 +33,24 @@ type Result = { stats?: Stats } & (
 /** Returns a text that is equal for equal labels. */
 export const keyOf = (labels: Labels): string => JSON.stringify(Object.entries(labels).sort());
 
+/** Receives a result without the nodes that the query waits for. */
+export type Preview<T = Curves> = (result: T) => void;
+
 /** Evaluates a query for the lines before `time`. */
-export async function askOnce(query: string, time: number, signal: AbortSignal): Promise<Curves> {
-  return toCurves(await request("query", { query, time: justBefore(time) }, signal), () => 0);
+export function askOnce(query: string, time: number, signal: AbortSignal, preview?: Preview): Promise<Curves> {
+  return request({ query, time: justBefore(time) }, () => 0, signal, preview);
 }
 
 /** Evaluates a query `count` times, for the lines before `first`, before `first + step`, and so on. */
-export async function askEvery(
+export function askEvery(
   query: string,
   { first, step, count }: Record<"first" | "step" | "count", number>,
   signal: AbortSignal,
+  preview?: Preview,
 ): Promise<Curves> {
   const [start, end] = [first, first + (count - 1) * step].map(justBefore);
-  const reply = await request("query_range", { query, start, end, step: step / 1000, align: "false" }, signal);
-  return toCurves(reply, time => Math.round((time - first) / step));
+  const params = { query, start, end, step: step / 1000, align: "false" };
+  return request(params, time => Math.round((time - first) / step), signal, preview);
 }
 
 /** Adds the curves of a single further point, which has the index `at`. */
@@ -62,9 +67,22 @@ export function withPoint(all: Curves, point: Curves, at: number): Curves {
 /** A point includes its own nanosecond, but a range on the page excludes its end. */
 const justBefore = (time: number): string => String(BigInt(nanos(time)) - 1n);
 
-async function request(path: string, params: Parameters<typeof askInForm>[1], signal: AbortSignal) {
+async function request(
+  params: Parameters<typeof askInForm>[1],
+  indexOf: (time: number) => number,
+  signal: AbortSignal,
+  preview?: Preview,
+): Promise<Curves> {
+  const isInstant = "time" in params;
   try {
-    return await askInForm<Result>(path, params, signal);
+    if (!preview)
+      return toCurves(await askInForm<Result>(isInstant ? "query" : "query_range", params, signal), indexOf);
+    let last!: Part<Result>;
+    const sent = sendForParts("search", { ...params, instant: String(isInstant), interim: "true" }, signal, "POST");
+    await readParts<Part<Result>>(sent, {
+      show: part => (part.done ? (last = part) : preview(toCurves(part, indexOf))),
+    });
+    return toCurves(last, indexOf);
   } catch (error) {
     if (!(error instanceof NodeError)) throw error;
     throw new NodeError(error.message.replace(STEP_ADVICE, "; choose a shorter range or fewer lines"), error.status);

@@ -105,7 +105,11 @@ export async function readReply<T>(response: Response): Promise<Reply<T>> {
 export interface Part<T> extends Reply<T> {
   progress: number;
   done: boolean;
+  /** It continues the answer without the nodes that the query waits for. Later parts replace it. */
+  interim?: boolean;
 }
+
+export type Interim<T> = T & Pick<Part<unknown>, "interim">;
 
 /** The result of a count so far. */
 export interface Growing<T> extends Part<T> {
@@ -124,18 +128,33 @@ export interface Sent {
   due: number;
 }
 
-export function sendForParts(path: string, params: Params, signal: AbortSignal): Sent {
-  const response = request(`logmesh/v1/${path}`, params, { signal });
+/** The ids of the nodes that each running query with the parameter `interim` waits for. */
+export const awaited = signal<ReadonlyMap<Sent, string[]>>(new Map());
+
+function setAwaited(sent: Sent, nodes: string[] | undefined): void {
+  if (!nodes && !awaited.value.has(sent)) return;
+  const others = [...awaited.value].filter(([other]) => other !== sent);
+  awaited.value = new Map(nodes ? [...others, [sent, nodes]] : others);
+}
+
+export function sendForParts(path: string, params: Params, signal: AbortSignal, method?: "POST"): Sent {
+  const response = request(`logmesh/v1/${path}`, params, { signal, method });
   // The answer may never be read.
   response.catch(() => undefined);
   return { response, signal, due: performance.now() + QUIET };
 }
 
 /** Passes every part to `take` at once. Passes the latest part to `show`, but before the end only if the query is slow. */
-export async function readParts<P extends Part<unknown>>(
-  { response, signal, due }: Sent,
-  { take, show }: { take?: (part: P) => void; show: (part: P) => void },
-): Promise<void> {
+export const readParts = <P extends Part<unknown>>(sent: Sent, receiver: Receiver<P>): Promise<void> =>
+  readLines(sent, receiver).finally(() => setAwaited(sent, undefined));
+
+interface Receiver<P> {
+  take?: (part: P) => void;
+  show: (part: P) => void;
+}
+
+async function readLines<P extends Part<unknown>>(sent: Sent, { take, show }: Receiver<P>): Promise<void> {
+  const { response, signal, due } = sent;
   const reader = (await response).body!.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = "", timer = 0; ;) {
     const { value } = await reader.read().catch(() => ({ value: undefined }));
@@ -145,6 +164,8 @@ export async function readParts<P extends Part<unknown>>(
     lines[0] = rest + lines[0];
     rest = lines.pop()!;
     for (const part of lines.map(line => JSON.parse(line))) {
+      if (!part.interim) setAwaited(sent, part.waiting_for);
+      if (part.waiting_for) continue;
       clearTimeout(timer);
       if (part.error) throw new NodeError(part.error, part.status);
       take?.(part);

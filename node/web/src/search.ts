@@ -11,6 +11,7 @@ import {
   bounds,
   type Completeness,
   type Diagnosis,
+  type Interim,
   type Missing,
   type QueryData,
   type Reply,
@@ -111,6 +112,8 @@ export const stopped = signal(0);
 export const target = signal<Target | null>(null);
 export const isTarget = (line: Line): boolean =>
   target.value?.address === place.value.line && isLine(target.value, line);
+/** The run that has shown results without the nodes that it waits for, and has not finished. */
+export const previewed = signal(0);
 /** When the running query was started; 0 if none is running. */
 export const busy = signal(0);
 /** How long the last query took, in milliseconds. */
@@ -285,6 +288,7 @@ export async function run(): Promise<void> {
     if (isLogQuery(query)) await readLogs(current, early ?? new Lines(query, range, startOf(place.value), note));
     else await readSeries(current);
     took.value = performance.now() - begun;
+    previewed.value = 0;
     if (query !== ALL && !place.value.line) recent.add(place.value.words || query);
   } catch (error) {
     if (signal.aborted) return;
@@ -393,13 +397,13 @@ function painted(isThere: () => boolean, most: number): Promise<void> {
 
 /** Reads the first lines, and shows them after `shown`. */
 async function readLines(run: Run, next: Lines, shown: Promise<void>): Promise<void> {
-  const { begun, asked, query, range, signal, replies } = run;
+  const { begun, asked, query, range, signal } = run;
   const { trace } = place.value;
   // All lines of a trace have its id, so marking it would only distract.
   const wanted = trace ? null : finder(query);
   const own: Answer = { run: begun, asked, query, range, lines: next, wanted, trace, bytes: 0 };
-  const show = (reply: Reply<QueryData>) => {
-    accept(reply, replies);
+  const show = (reply: Interim<Reply<QueryData>>) => {
+    acceptPart(run, reply);
     own.bytes = bytesOf(reply);
     // Patterns and comparisons start again for each new answer, so further lines keep the same one.
     if (answer.value === own) return;
@@ -414,15 +418,17 @@ async function readLines(run: Run, next: Lines, shown: Promise<void>): Promise<v
   signal.throwIfAborted();
 }
 
-async function readSeries({ begun, asked, query, range, signal, replies }: Run): Promise<void> {
+async function readSeries(run: Run): Promise<void> {
+  const { begun, asked, query, range, signal } = run;
   const { tab, question } = place.value;
-  const metric = await askMetric(query, range, tab === "chart" ? null : question.show, signal);
-  batch(() => {
-    accept(metric, replies);
-    bars.value = null;
-    lines.value = null;
-    answer.value = { run: begun, asked, query, range, lines: null, metric, bytes: metric.bytes };
-  });
+  const show = (metric: Interim<Metric>) =>
+    batch(() => {
+      acceptPart(run, metric);
+      bars.value = null;
+      lines.value = null;
+      answer.value = { run: begun, asked, query, range, lines: null, metric, bytes: metric.bytes };
+    });
+  show(await askMetric(query, range, tab === "chart" ? null : question.show, signal, show));
 }
 
 const bytesOf = (reply: Reply<QueryData>): number => reply.data.stats?.summary.totalBytesProcessed ?? 0;
@@ -431,6 +437,13 @@ const bytesOf = (reply: Reply<QueryData>): number => reply.data.stats?.summary.t
 function accept(reply: Completeness, replies: Completeness[]): void {
   replies.push({ complete: reply.complete, missing: reply.missing, warnings: reply.warnings });
   said.value = [...replies];
+}
+
+/** Like `accept`, but an interim part makes the answer incomplete only until the next part. */
+function acceptPart({ begun, replies }: Run, part: Interim<Completeness>): void {
+  if (!part.interim) return accept(part, replies);
+  said.value = [...replies, { complete: false }];
+  previewed.value = begun;
 }
 
 /** Adds the completeness of a later request about the answer, such as that for more lines. */
@@ -448,16 +461,18 @@ const VOLUME_DELAY = 400;
 
 /** Lets the nodes count the lines by time and level. The bars appear from right to left. */
 async function count(run: Run): Promise<void> {
-  const { begun, query, range, signal, replies } = run;
+  const { begun, query, range, signal } = run;
   signal.throwIfAborted();
   const step = stepOf(range[1] - range[0]);
   const drafting = untilStopped();
   const timer = setTimeout(() => readVolume(run, step, drafting.signal).catch(() => undefined), VOLUME_DELAY);
   volume.value = [];
-  const params = { query, ...bounds(range), step: step / 1000 };
+  const params = { query, ...bounds(range), step: step / 1000, interim: "true" };
   await askCounts<{ levels: Record<string, number[]> }>("levels", params, signal, result => {
     if (result.progress > 0.2) clearTimeout(timer);
-    accept(result, replies);
+    // Interim bars stay until the count has caught up with them.
+    if (bars.value?.run === begun && result.progress < bars.value.progress && previewed.value === begun) return;
+    acceptPart(run, result);
     bars.value = {
       ...toBars(result.data.levels, range, step),
       run: begun,

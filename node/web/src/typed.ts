@@ -2,7 +2,7 @@
 
 import type { Labels } from "./lines";
 import { lex, quote, type Token, withStage } from "./logql";
-import { askEvery, askOnce, type Curves, type Point } from "./metric";
+import { askEvery, askOnce, type Curves, type Point, type Preview } from "./metric";
 import { isName, type Show } from "./question";
 import { hasStatus } from "./send";
 import { type Range, stepOf } from "./time";
@@ -21,23 +21,34 @@ const CUT_SERIES = 100;
 const POINTS_MAX = 720;
 
 /** Evaluates a query over time. A query that ranks its series is evaluated once, unless `show` says otherwise. */
-export async function askMetric(query: string, range: Range, show: Show | null, signal: AbortSignal): Promise<Metric> {
+export async function askMetric(
+  query: string,
+  range: Range,
+  show: Show | null,
+  signal: AbortSignal,
+  preview: Preview<Metric>,
+): Promise<Metric> {
   const { window, offset } = read(query);
   const [from, to] = range;
   const pointAt = (time: number): Point => ({ time, window: [time - offset - window, time - offset] });
-  const once = async (text: string) => ({ ...(await askOnce(text, to, signal)), points: [pointAt(to)] });
+  const asked = async (points: Point[], isCut: boolean, ask: (preview: Preview) => Promise<Curves>) => ({
+    ...(await ask(curves => preview({ ...curves, points, isCut }))),
+    points,
+    isCut,
+  });
+  const once = (text: string, isCut: boolean) => asked([pointAt(to)], isCut, early => askOnce(text, to, signal, early));
   try {
     const ranks = /^(topk|bottomk|approx_topk|sort|sort_desc)$/.test(tokensOf(query)[0]?.text);
-    if (show ? show !== "time" : ranks) return { ...(await once(query)), isCut: false };
+    if (show ? show !== "time" : ranks) return await once(query, false);
     // A step that is longer than the window would skip lines.
     const step = Math.ceil(Math.min(stepOf(to - from), Math.max(window || Infinity, (to - from) / POINTS_MAX)));
     const count = Math.floor((to - from) / step) + 1;
     const first = to - (count - 1) * step;
     const points = Array.from({ length: count }, (_, at) => pointAt(first + at * step));
-    return { ...(await askEvery(query, { first, step, count }, signal)), points, isCut: false };
+    return await asked(points, false, early => askEvery(query, { first, step, count }, signal, early));
   } catch (error) {
     if (!hasStatus(error, 400) || !/maximum number of series|needs? more/.test(error.message)) throw error;
-    return { ...(await once(`topk(${CUT_SERIES}, ${query}\n)`)), isCut: true };
+    return once(`topk(${CUT_SERIES}, ${query}\n)`, true);
   }
 }
 

@@ -122,6 +122,11 @@ impl Query {
         self.impaired.extend(self.surveyed());
     }
 
+    /// Treats `nodes` as silent without asking them. Their holders are read instead, and the answer is incomplete.
+    pub fn skip(&mut self, nodes: &BTreeSet<NodeId>) {
+        self.silent.extend(nodes);
+    }
+
     /// Reads each segment on the nodes that `earlier` scans have read it on, if they still have it.
     pub fn prefer(&mut self, earlier: Sources) {
         self.earlier = earlier;

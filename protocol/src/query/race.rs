@@ -229,9 +229,10 @@ impl Race {
         &self.slow
     }
 
-    /// Returns the nodes that still scan.
+    /// Returns the nodes that still scan, once half of the nodes have finished.
     pub fn awaited(&self) -> BTreeSet<NodeId> {
-        self.scans.iter().filter(|scan| scan.state == State::Running).map(|scan| scan.node).collect()
+        let running = self.scans.iter().filter(|scan| scan.state == State::Running && self.half_ended.is_some());
+        running.map(|scan| scan.node).collect()
     }
 
     /// Returns the numbers of the accepted scans, by the node to which the plan has given their batches.

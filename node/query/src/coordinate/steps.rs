@@ -11,9 +11,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::member::MemberRow;
-use logmesh_protocol::query::{
-    Action, BriefSurvey, Effort, KeptSurveys, Query, Race, ScanOrder, Step, SurveyAnswer, Surveyed,
-};
+use logmesh_protocol::query::{Action, BriefSurvey, Effort, Query, Race, ScanOrder, Step, SurveyAnswer, Surveyed};
 use logmesh_protocol::time::TimeRange;
 use parking_lot::Mutex;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
@@ -22,7 +20,7 @@ use tracing::debug;
 use super::{Coordinator, Failure, Parts, ScanResults};
 use crate::admit::{Admitted, NoMemory};
 use crate::error::QueryError;
-use crate::pacing::Only;
+use crate::pacing::{Only, Shared};
 use crate::tenants::Scope;
 use crate::wire::{Answer, ArchiveNote, Ask, Scan, Work};
 
@@ -33,7 +31,7 @@ pub(super) struct Steps<'a> {
     pub(super) scope: &'a Scope,
     pub(super) work: &'a Work,
     pub(super) admitted: &'a Admitted,
-    pub(super) kept: &'a Mutex<KeptSurveys>,
+    pub(super) shared: &'a Shared,
 }
 
 /// The accepted scans with their nodes, by the node to which the plan has given their batches.
@@ -67,11 +65,13 @@ impl Steps<'_> {
         for node in nodes {
             let slow =
                 query.slow().contains(&node).then(|| Surveyed { node, range, except: except.clone(), at: pacer.now() });
-            if let Some(answer) = slow.as_ref().and_then(|request| self.kept.lock().recall(request, query.table())) {
+            if let Some(answer) =
+                slow.as_ref().and_then(|request| self.shared.kept.lock().recall(request, query.table()))
+            {
                 query.on_survey(node, Vec::new(), answer);
                 continue;
             }
-            let slow = slow.map(|request| Surveyed { range: self.kept.lock().widen(range), ..request });
+            let slow = slow.map(|request| Surveyed { range: self.shared.kept.lock().widen(range), ..request });
             let wide = slow.as_ref().map(|wide| (wide.range, BriefSurvey::new(query.table(), wide.range, except)));
             surveys.push(async move {
                 let (range, brief) = wide.as_ref().map_or((range, brief), |(range, brief)| (*range, brief));
@@ -84,12 +84,15 @@ impl Steps<'_> {
             tokio::select! {
                 biased;
                 Some((node, listed, slow)) = surveys.next() => if let Some((members, answer)) = listed {
-                    slow.into_iter().for_each(|request| self.kept.lock().keep(request, answer.clone()));
+                    slow.into_iter().for_each(|request| self.shared.kept.lock().keep(request, answer.clone()));
                     query.on_survey(node, members, answer);
                 },
                 _ = ticks.tick() => {
                     waited += Race::TICK;
-                    if let Some(step) = pacer.with(|speeds, now| query.on_waited(waited, speeds, now)) {
+                    let step = pacer.with(|speeds, now| query.on_waited(waited, speeds, now));
+                    let late = query.unanswered().into_iter().filter(|node| query.slow().contains(node));
+                    self.shared.await_nodes(late.collect(), query.slow());
+                    if let Some(step) = step {
                         return step;
                     }
                 }
@@ -142,6 +145,7 @@ impl Steps<'_> {
                     let heard = entrants.iter().enumerate().filter_map(|(at, it)| Some((at, it.watch.heard.lock().take()?)));
                     heard.for_each(|(number, effort)| race.on_progress(number, effort, speeds, now));
                     race.tick(query, speeds, now);
+                    self.shared.await_nodes(race.awaited(), race.slow());
                 }),
             }
         }

@@ -23,20 +23,31 @@ pub(in super::super) async fn query_range(
 ) -> Result<Response, Refused> {
     let begun = Instant::now();
     let request = ReadRequest::read(&app, request).await?;
+    let (expr, params) = read_range(&request)?;
+    run_query(&app, &request, &expr, params, begun).await
+}
+
+/// Returns the query and the parameters of `query_range`.
+pub(super) fn read_range(request: &ReadRequest) -> Result<(Expr, QueryParams), Refused> {
     let range = request.range(HOUR)?;
     let step = request.step(&range)?;
-    let expr = parse(&request)?;
-    let range = if matches!(expr, Expr::Metric(_)) { points_of(&request, range, step)? } else { range };
-    let params = QueryParams { interval: request.interval()?, ..QueryParams::range(range.start, range.end, step) };
-    run_query(&app, &request, &expr, params, begun).await
+    let expr = parse(request)?;
+    let range = if matches!(expr, Expr::Metric(_)) { points_of(request, range, step)? } else { range };
+    Ok((expr, QueryParams { interval: request.interval()?, ..QueryParams::range(range.start, range.end, step) }))
 }
 
 /// `/loki/api/v1/query`
 pub(in super::super) async fn query(State(app): State<SharedApp>, request: HttpRequest) -> Result<Response, Refused> {
     let begun = Instant::now();
     let request = ReadRequest::read(&app, request).await?;
+    let (expr, params) = read_instant(&request)?;
+    run_query(&app, &request, &expr, params, begun).await
+}
+
+/// Returns the query and the parameters of `query`.
+pub(super) fn read_instant(request: &ReadRequest) -> Result<(Expr, QueryParams), Refused> {
     let time = request.params.timestamp("time")?.unwrap_or_else(Clock::timestamp);
-    run_query(&app, &request, &parse(&request)?, QueryParams::instant(time), begun).await
+    Ok((parse(request)?, QueryParams::instant(time)))
 }
 
 fn parse(request: &ReadRequest) -> Result<Expr, Refused> {
