@@ -61,7 +61,8 @@ impl QueryService {
         plan: Plan,
         convert: impl FnOnce(QueryResult, Cost) -> T + Send + 'static,
     ) -> Result<Evaluated<T>, QueryError> {
-        let (readers, scope) = (self.limiter.readers(&scope.tenants), &scope.keeping(KeptSurveys::default()));
+        let surveys = plan.part().map(|part| KeptSurveys::of_slices(part.range())).unwrap_or_default();
+        let (readers, scope) = (self.limiter.readers(&scope.tenants), &scope.keeping(surveys));
         let (repeated, results) = match plan.part() {
             Some(part) => scan_with_repeated(self, scope, part).await?,
             None => (None, ScanResults::default()),

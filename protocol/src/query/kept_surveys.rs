@@ -8,12 +8,13 @@ use std::time::Duration;
 use super::plan::{SurveyAnswer, overlaps};
 use crate::id::NodeId;
 use crate::member::MemberTable;
+use crate::segment::Window;
 use crate::time::{Instant, TimeRange};
 
 /// The answers that slow nodes have given to one query.
 #[derive(Debug, Default)]
 pub struct KeptSurveys {
-    /// The range that the slices of the query divide.
+    /// The range of the whole query.
     whole: Option<TimeRange>,
     kept: Vec<(Surveyed, SurveyAnswer)>,
 }
@@ -32,7 +33,7 @@ pub struct Surveyed {
 }
 
 impl KeptSurveys {
-    /// Returns the state of a query that reads `whole` in slices.
+    /// Returns the state of a query whose scans read parts of `whole`.
     pub fn of_slices(whole: TimeRange) -> Self {
         Self { whole: Some(whole), kept: Vec::new() }
     }
@@ -54,7 +55,7 @@ impl KeptSurveys {
     pub fn recall(&self, request: &Surveyed, table: &MemberTable) -> Option<SurveyAnswer> {
         let serves = |(kept, answer): &&(Surveyed, SurveyAnswer)| {
             (kept.node, &kept.except, answer.members) == (request.node, &request.except, table.digest())
-                && (kept.range.start <= request.range.start && request.range.end <= kept.range.end)
+                && has_windows_of(&kept.range, &request.range)
                 && request.at.since(kept.at) < AGE_MAX
         };
         self.kept.iter().rev().find(serves).map(|(_, answer)| answer.clone())
@@ -75,6 +76,33 @@ impl SurveyAnswer {
     }
 }
 
+/// Returns whether a survey of `kept` lists all segments of `range`. Surveys list whole windows.
+fn has_windows_of(kept: &TimeRange, range: &TimeRange) -> bool {
+    [range.start, range.end.saturating_sub(Duration::from_nanos(1))]
+        .into_iter()
+        .all(|it| overlaps(Window::of(it), kept))
+}
+
 /// Maximum age of an answer. Together with the time for a survey, it is shorter than the time for which a node keeps a
 /// segment that it has handed over. So the segment is listed by that node or by its holders.
 const AGE_MAX: Duration = Duration::from_secs(4);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_serves_the_windows_that_it_lists_while_it_is_young() {
+        let request = |(start, end): (u32, u32), age| {
+            let range = TimeRange { start: Window(start).start(), end: Window(end).end() };
+            Surveyed { node: NodeId::from_bytes([1; 32]), range, except: Vec::new(), at: Instant::default() + age }
+        };
+        let (mut kept, table, mut first) =
+            (KeptSurveys::default(), MemberTable::new(), request((5, 6), Duration::ZERO));
+        first.range.end = first.range.end.saturating_sub(Window::LENGTH / 2);
+        kept.keep(first, SurveyAnswer { members: table.digest(), ..SurveyAnswer::default() });
+        let cases = [((5, 6), AGE_MAX / 2), ((4, 6), AGE_MAX / 2), ((6, 7), AGE_MAX / 2), ((5, 6), AGE_MAX)];
+        let served = cases.map(|(windows, age)| kept.recall(&request(windows, age), &table).is_some());
+        assert_eq!(served, [true, false, false, false]);
+    }
+}
