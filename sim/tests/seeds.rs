@@ -112,14 +112,14 @@ fn equal_seeds_give_equal_traces_everywhere() {
 
 /// Seeds and the hashes of all events in their simulations.
 const TRACES: &[(u64, u64)] = &[
-    (1, 0x6f5d_fffa_d556_4ebb),
-    (2, 0x587e_4579_f073_3086),
-    (3, 0x9a7e_39d5_be2a_6322),
-    (5, 0x0bfe_4649_ec5b_6618),
-    (8, 0x0234_a6fd_dc60_7a1f),
-    (13, 0x15f4_c8a0_e67f_8db9),
-    (21, 0xd605_2f9a_024a_21c7),
-    (34, 0x2418_ba05_7f66_beb0),
+    (1, 0x67e5_45af_1de0_8a96),
+    (2, 0xa5fa_258a_596f_d713),
+    (3, 0x1b4c_84c8_b0c9_9b61),
+    (5, 0xb0e2_d454_3606_0f10),
+    (8, 0xa224_5e69_1e6c_d52c),
+    (13, 0x28b2_dfea_97da_a2c9),
+    (21, 0x95bb_1ec8_b8ca_ed33),
+    (34, 0x0574_b1a9_48c5_3299),
 ];
 
 /// Seeds that found a bug, with its description.
