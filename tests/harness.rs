@@ -34,7 +34,7 @@ pub(crate) use faulty_disk::FaultyDisk;
 pub(crate) use http::{Client, Reply};
 pub(crate) use mesh::Mesh;
 pub(crate) use netns::{Namespaces, is_root};
-pub(crate) use node::{Node, NodePlan, binary, free_address, run_logmesh, write_secret};
+pub(crate) use node::{Node, NodePlan, binary, cpu_seconds_of, free_address, run_logmesh, write_secret};
 pub(crate) use prometheus::{Alertmanager, Prometheus, Series, promtool};
 pub(crate) use push::{Protocol, Record, now_nanos, records};
 pub(crate) use query::{Found, count, find_all, wait_event};

@@ -61,7 +61,11 @@ impl Mesh {
     }
 
     /// Starts nodes. `change` can modify the plan of each.
-    fn start_changed(count: usize, settings: &[(&str, &str)], change: impl Fn(usize, &mut NodePlan)) -> Self {
+    pub(crate) fn start_changed(
+        count: usize,
+        settings: &[(&str, &str)],
+        change: impl Fn(usize, &mut NodePlan),
+    ) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let secret_file = write_secret(directory.path(), "secret");
         let mut plans: Vec<NodePlan> = (0..count).map(|at| NodePlan::new(directory.path(), &name(at))).collect();

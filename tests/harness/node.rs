@@ -27,6 +27,8 @@ pub(crate) struct NodePlan {
     pub(crate) namespace: Option<String>,
     /// The limit of open files. `None` keeps the limit of the test process.
     pub(crate) open_files: Option<u32>,
+    /// The only core on which the node runs.
+    pub(crate) core: Option<usize>,
     /// The binary. `None` means the one under test.
     pub(crate) binary: Option<PathBuf>,
     /// The certificate for HTTPS.
@@ -54,6 +56,7 @@ impl NodePlan {
             arguments: Vec::new(),
             namespace: None,
             open_files: None,
+            core: None,
             binary: None,
             tls: None,
         }
@@ -79,19 +82,24 @@ impl NodePlan {
 
     fn command(&self) -> Command {
         let binary = self.binary.clone().unwrap_or_else(binary);
-        // `ip` and `prlimit` replace themselves with the node, so the process id is that of the node.
-        let mut command = match (&self.namespace, self.open_files) {
-            (Some(namespace), _) => {
+        // These programs replace themselves with the node, so the process id is that of the node.
+        let mut command = match (&self.namespace, self.open_files, self.core) {
+            (Some(namespace), ..) => {
                 let mut command = Command::new("ip");
                 command.args(["netns", "exec", namespace]).arg(binary);
                 command
             }
-            (None, Some(files)) => {
+            (None, Some(files), _) => {
                 let mut command = Command::new("prlimit");
                 command.arg(format!("--nofile={files}:{files}")).arg(binary);
                 command
             }
-            (None, None) => Command::new(binary),
+            (None, None, Some(core)) => {
+                let mut command = Command::new("taskset");
+                command.args(["-c", &core.to_string()]).arg(binary);
+                command
+            }
+            (None, None, None) => Command::new(binary),
         };
         command.arg("run").arg("--data").arg(&self.data).args(["--name", &self.name]);
         command.args(["--http", &self.http.to_string(), "--mesh", &self.mesh.to_string()]);
@@ -244,10 +252,7 @@ impl Node {
 
     /// Returns the CPU time that the process has used.
     pub(crate) fn cpu_seconds(&self) -> f64 {
-        let text = fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("a running process has statistics");
-        let fields = text.rsplit_once(") ").expect("the name is in parentheses").1.split(' ');
-        // Linux counts in hundredths of a second.
-        fields.skip(11).take(2).map(|ticks| ticks.parse::<f64>().expect("times are numbers")).sum::<f64>() / 100.0
+        cpu_seconds_of(self.pid())
     }
 }
 
@@ -263,6 +268,14 @@ impl Drop for Node {
             eprintln!("--- the end of the log of {}:\n{}", self.plan.name, lines[from..].join("\n"));
         }
     }
+}
+
+/// Returns the CPU time that a process has used.
+pub(crate) fn cpu_seconds_of(pid: u32) -> f64 {
+    let text = fs::read_to_string(format!("/proc/{pid}/stat")).expect("a running process has statistics");
+    let fields = text.rsplit_once(") ").expect("the name is in parentheses").1.split(' ');
+    // Linux counts in hundredths of a second.
+    fields.skip(11).take(2).map(|ticks| ticks.parse::<f64>().expect("times are numbers")).sum::<f64>() / 100.0
 }
 
 /// Runs `logmesh` with these arguments. Returns its exit status, standard output and standard error.
