@@ -120,9 +120,10 @@ impl Seals {
         context.ago(*self.waiting.entry(id).or_insert(context.now.instant)) >= EXTENT_WAIT
     }
 
-    /// Notes that this node has stored an extent from a peer.
+    /// Notes that this node has stored an extent from a peer. The origin seals its segments in order, so the others of
+    /// the journal wait anew, too.
     pub(super) fn on_adopted(&mut self, segment: &SegmentId) {
-        self.waiting.remove(segment);
+        self.waiting.retain(|other, _| other.journal != segment.journal);
     }
 
     /// Notes that the store has sealed an extent of `bytes` bytes, and offers it if this node seals for the others.
