@@ -376,6 +376,7 @@ const SPAWNS_TASKS: &[&str] = &[
     "alerts/src/notifier/sending.rs",
     "query/src/tail.rs",
     "query/src/tail/feed.rs",
+    "query/src/workers.rs",
     "src/http",
     "src/shell/perform.rs",
     "src/shell/tasks.rs",

@@ -121,7 +121,7 @@ const LAYERS: &[(&str, &str)] = &[
         "columns sort_rows block spans twins tally sections layout header batch notes row_order searchable old
          value_counts ledger extent object",
     ),
-    ("caches", "footprints label_index catalog known_extents tail_batch tail_cache"),
+    ("caches", "footprints label_index catalog tail_run known_extents tail_cache tail_times"),
     ("database", "format readers foreign db files held tail pieces read_extents index contents marks drop"),
     (
         "operations",

@@ -269,7 +269,7 @@ impl Local {
         let readers = self.limiter.readers(&scope.tenants);
         let cache = if store.is_foreign() { Arc::default() } else { self.cache.clone() };
         counts.running.fetch_add(1, Ordering::Relaxed);
-        let run = workers::spawn(move || {
+        let run = workers::spawn_scan(move || {
             let (store, scope, masks, readers) = (&store, &scope, &*masks, &readers);
             let context = Context { store, scope, masks, cancelled: &cancelled, readers, now: Clock::timestamp() };
             let run = || cache.run(&context, work, selection);

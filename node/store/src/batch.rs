@@ -39,6 +39,8 @@ pub(crate) struct Packed {
     pub(crate) body: Bytes,
     /// Whether only format 6 can store the batch.
     pub(crate) has_notes: bool,
+    /// The earliest and the latest timestamp of its records.
+    pub(crate) times: (i64, i64),
 }
 
 impl Packed {
@@ -60,17 +62,18 @@ impl Packed {
         }
         let body = pack(canonical);
         let entry = entry_of(id_of(canonical).ok_or(InvalidBatch::WrongId)?, &body, canonical);
-        Ok(Self { segment, seq, entry, body, has_notes: has_notes(canonical) })
+        let times = Batch::decode(canonical).ok().and_then(|batch| times_of(&batch).ok()).unwrap_or(ALL_TIMES);
+        Ok(Self { segment, seq, entry, body, has_notes: has_notes(canonical), times })
     }
 
     /// Validates a batch from a peer. Its hash, segment and number must match, and it must be in canonical form,
     /// because only such a batch can be sealed and later rebuilt byte for byte.
     pub(crate) fn from_frame(frame: &BatchFrame) -> Result<Self, InvalidBatch> {
-        let (entry, has_notes) = unpack(&frame.body, &frame.id, |canonical| {
-            check(&frame.segment, frame.seq, canonical)
-                .map(|()| (entry_of(frame.id, &frame.body, canonical), has_notes(canonical)))
-        })??;
-        Ok(Self { segment: frame.segment, seq: frame.seq, entry, body: frame.body.clone(), has_notes })
+        let BatchFrame { segment, seq, id, ref body } = *frame;
+        unpack(body, &id, |canonical| {
+            let (entry, times) = (entry_of(id, body, canonical), times_of(&check_streams(&segment, seq, canonical)?)?);
+            Ok(Self { segment, seq, entry, body: body.clone(), has_notes: has_notes(canonical), times })
+        })?
     }
 }
 
@@ -134,12 +137,14 @@ fn with_scratch<T>(len: usize, work: impl FnOnce(&mut [u8]) -> T) -> T {
 
 /// Checks that `canonical` is batch `seq` of `segment` and that all its records can be decoded.
 pub(crate) fn check(segment: &SegmentId, seq: u32, canonical: &[u8]) -> Result<(), InvalidBatch> {
-    for chunk in &check_streams(segment, seq, canonical)?.chunks {
-        for record in chunk.records() {
-            record?;
-        }
-    }
-    Ok(())
+    Ok(times_of(&check_streams(segment, seq, canonical)?).map(drop)?)
+}
+
+/// Decodes all records, and returns their earliest and latest timestamp.
+pub(crate) fn times_of(batch: &Batch<'_>) -> Result<(i64, i64), ChunkError> {
+    batch.chunks.iter().flat_map(|chunk| chunk.records()).try_fold((i64::MAX, i64::MIN), |(first, last), record| {
+        record.map(|record| (first.min(record.timestamp.as_nanos()), last.max(record.timestamp.as_nanos())))
+    })
 }
 
 /// Checks that `canonical` is batch `seq` of `segment`. Decodes everything except the records.
@@ -201,6 +206,8 @@ impl From<ChunkError> for InvalidBatch {
 /// The buffers of [`with_scratch`] that are not in use.
 static SCRATCH: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
+/// The times of a batch whose records cannot be decoded.
+const ALL_TIMES: (i64, i64) = (i64::MIN, i64::MAX);
 /// Maximum number of unused buffers. Further ones are freed.
 const SCRATCH_BUFFERS_MAX: usize = 2;
 /// Maximum size of an unused buffer. Larger ones are freed.

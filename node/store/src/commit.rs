@@ -152,13 +152,16 @@ impl Job {
     }
 }
 
-/// Returns the number of bytes that a commit takes up in the queue.
-pub(crate) fn bytes_of(commit: &Commit) -> usize {
-    match commit {
-        Commit::Append(appends) => {
-            appends.iter().flat_map(|append| &append.chunks).map(Bytes::len).sum::<usize>() + appends.len() * BATCH_COST
+impl Commit {
+    /// Returns the number of bytes that the commit takes up in the queue.
+    pub fn size_bytes(&self) -> usize {
+        match self {
+            Self::Append(appends) => {
+                appends.iter().flat_map(|append| &append.chunks).map(Bytes::len).sum::<usize>()
+                    + appends.len() * BATCH_COST
+            }
+            Self::Frames(frames) => frames.iter().map(|frame| frame.body.len() + BATCH_COST).sum(),
         }
-        Commit::Frames(frames) => frames.iter().map(|frame| frame.body.len() + BATCH_COST).sum(),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::catalog::Contents;
 use crate::db::View;
 use crate::error::ReadError;
 use crate::held::Held;
-use crate::known_extents::Extents;
+use crate::known_extents::{Extents, KnownTail};
 
 impl View<'_> {
     /// Returns the contents of a segment.
@@ -17,20 +17,41 @@ impl View<'_> {
         if let Some(foreign) = self.foreign() {
             return Ok(foreign.contents(self.catalog(), segment, range));
         }
-        let Some(Extents { headers, sealed, has_tail }) = self.db.known_extents.find(self.version, segment, range)
+        let Some(Extents { headers, sealed, has_tail, tail }) =
+            self.db.known_extents.find(self.version, segment, range)
         else {
             return self.read_contents(segment, range);
         };
         let first_unsealed = sealed.ranges().next().filter(|seqs| seqs.start == 0).map_or(0, |seqs| seqs.end);
         let mut contents = Contents { headers, held: sealed, ..Contents::default() };
         if has_tail {
-            for held in self.held_from(segment, first_unsealed)? {
-                if let Held::Batch(seq, entry) = held {
-                    contents.add_batch(seq, entry);
-                }
-            }
+            self.add_tail(segment, (first_unsealed, tail), &mut contents)?;
         }
         Ok(contents)
+    }
+
+    /// Adds the unsealed batches from `first` on. Reads the ledger only for those that are not `known`.
+    fn add_tail(
+        &self,
+        segment: &SegmentId,
+        (first, known): (u32, KnownTail),
+        to: &mut Contents,
+    ) -> Result<(), ReadError> {
+        let last_write = self.last_write();
+        let known = if known.last_write <= last_write { &known.batches[..] } else { &[] };
+        let next = first + known.len() as u32;
+        (to.tail, to.held) = (known.to_vec(), to.held.union(&SeqSet::from_range(first..next)));
+        for held in self.held_from(segment, next)? {
+            if let Held::Batch(seq, entry) = held {
+                to.add_batch(seq, entry);
+            }
+        }
+        let added = to.tail[known.len()..].iter().zip(next..).take_while(|((seq, _), next)| seq == next).count();
+        if added >= KNOWN_TAIL_STEP {
+            let batches = to.tail[..known.len() + added].into();
+            self.db.known_extents.remember_tail(self.version, segment, KnownTail { batches, last_write });
+        }
+        Ok(())
     }
 
     /// Returns the contents of a segment if this takes no read, because it is known to have no tail.
@@ -99,3 +120,6 @@ impl Contents {
         self.held.insert(seq);
     }
 }
+
+/// Number of new unsealed batches from which their ledger entries are remembered.
+const KNOWN_TAIL_STEP: usize = 64;

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::thread;
+use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -24,8 +25,22 @@ pub fn lower_priority() {
     }
 }
 
+/// Makes the first call of [`on_core`] after `time` lower the priority of the calling thread.
+pub fn lower_priority_at(time: Option<Instant>) {
+    LOWERS_AT.set(time);
+}
+
+/// Returns when the priority of the calling thread will be lowered.
+pub(crate) fn lowers_at() -> Option<Instant> {
+    LOWERS_AT.get()
+}
+
 /// Runs `work` as soon as a core is free. Threads take turns in the order of their calls.
 pub fn on_core<T>(work: impl FnOnce() -> T) -> T {
+    if LOWERS_AT.get().is_some_and(|time| time <= Instant::now()) {
+        LOWERS_AT.set(None);
+        lower_priority();
+    }
     let cores = count();
     // Without a limit, the kernel shares the cores better, because it can interrupt long work.
     if cores >= *OF_HOST || has_core() { work() } else { TURNS.run(cores, work) }
@@ -37,7 +52,7 @@ pub(crate) fn without_core<T>(wait: impl FnOnce() -> T) -> T {
 }
 
 /// Returns the number of cores for searches and sealing.
-pub(crate) fn count() -> usize {
+pub fn count() -> usize {
     Some(CORES.load(Ordering::Relaxed)).filter(|cores| (1..*AVAILABLE).contains(cores)).unwrap_or(*AVAILABLE)
 }
 
@@ -127,6 +142,7 @@ static OF_HOST: LazyLock<usize> = LazyLock::new(|| cores_of_host().unwrap_or(*AV
 
 thread_local! {
     static HAS_CORE: Cell<bool> = const { Cell::new(false) };
+    static LOWERS_AT: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 #[cfg(test)]

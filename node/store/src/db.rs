@@ -34,6 +34,7 @@ use crate::readers::Readers;
 use crate::settings::{BLOCK_BYTES_MAX, Settings};
 use crate::stats::{Counters, Stats};
 use crate::tail_cache::TailCache;
+use crate::tail_times::TailTimes;
 
 /// The open database.
 pub(crate) struct Db {
@@ -50,6 +51,7 @@ pub(crate) struct Db {
     pub(crate) known_extents: KnownExtents,
     pub(crate) tail_cache: TailCache,
     pub(crate) summaries: Summaries,
+    pub(crate) tail_times: TailTimes,
     pub(crate) disk: DiskGauge,
     pub(crate) counters: Counters,
     /// Locked by every change from its first read to its write, so that only one change runs at a time.
@@ -362,6 +364,11 @@ impl<'a> View<'a> {
             Source::Database { snapshot, .. } => Some(snapshot),
             Source::Foreign(_) => None,
         }
+    }
+
+    /// Returns RocksDB's number of the last write that the view has.
+    pub(crate) fn last_write(&self) -> u64 {
+        self.snapshot().map_or(0, Snapshot::sequence_number)
     }
 
     /// Returns one value, or `None` if the key does not exist.

@@ -42,6 +42,7 @@ impl Db {
             self.note_residue(segment.window, &mut batch);
         }
         self.write_segment(segment, batch)?;
+        self.tail_times.forget(segment, 0..u32::MAX);
         self.dropping.lock().remove(segment);
         self.retire(files);
         Ok(())

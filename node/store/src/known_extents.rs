@@ -13,6 +13,7 @@ use logmesh_base::time::TimeRange;
 use parking_lot::Mutex;
 
 use crate::catalog::{Found, Listed, Times, UNUSED_MAX};
+use crate::tail_run::TailEntry;
 
 /// The extents of the segments that scans have read. Every write to a segment must go through [`KnownExtents::change`].
 #[derive(Default)]
@@ -39,6 +40,16 @@ pub(crate) struct Extents {
     pub(crate) sealed: SeqSet,
     /// Whether the segment may have other batches.
     pub(crate) has_tail: bool,
+    /// The first of these, without a gap.
+    pub(crate) tail: KnownTail,
+}
+
+/// The ledger entries of consecutive unsealed batches. Reading those of many small pushes takes longer than searching them.
+#[derive(Clone, Default)]
+pub(crate) struct KnownTail {
+    pub(crate) batches: Arc<[TailEntry]>,
+    /// A view has all these batches if it has this write.
+    pub(crate) last_write: u64,
 }
 
 #[derive(Default)]
@@ -61,6 +72,7 @@ struct Known {
     since: u64,
     sealed: SeqSet,
     has_tail: bool,
+    tail: KnownTail,
     /// The catalog owns the headers, and limits their memory.
     extents: Box<[(Times, Weak<Listed>)]>,
     used: Instant,
@@ -108,7 +120,7 @@ impl KnownExtents {
         let headers: Vec<_> = wanted.map(|(_, header)| header.upgrade()).collect::<Option<_>>()?;
         known.used = Instant::now();
         headers.iter().for_each(|listed| listed.touch());
-        Some(Extents { headers, sealed: known.sealed.clone(), has_tail: known.has_tail })
+        Some(Extents { headers, sealed: known.sealed.clone(), has_tail: known.has_tail, tail: known.tail.clone() })
     }
 
     /// Remembers all extents of a segment without damage, unless it was rewritten since `version`.
@@ -123,9 +135,16 @@ impl KnownExtents {
         let extents = found.iter().map(extent).collect();
         let state = &mut *self.state.lock();
         let Versions { any, rewrite: since } = state.versions(segment);
-        if since <= version && !sealed.is_empty() && state.known.len() < SEGMENTS_MAX {
-            let has_tail = has_tail || any > version;
-            state.known.insert(*segment, Known { since, sealed, has_tail, extents, used: Instant::now() });
+        if since <= version && (has_tail || !sealed.is_empty()) && state.known.len() < SEGMENTS_MAX {
+            let (has_tail, tail) = (has_tail || any > version, KnownTail::default());
+            state.known.insert(*segment, Known { since, sealed, has_tail, tail, extents, used: Instant::now() });
+        }
+    }
+
+    /// Remembers the beginning of a known segment's tail, unless the segment was rewritten since `version`.
+    pub(crate) fn remember_tail(&self, version: u64, segment: &SegmentId, tail: KnownTail) {
+        if let Some(known) = self.state.lock().known.get_mut(segment).filter(|known| known.since <= version) {
+            known.tail = tail;
         }
     }
 

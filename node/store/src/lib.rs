@@ -64,8 +64,9 @@ mod spans;
 mod stats;
 mod store;
 mod tail;
-mod tail_batch;
 mod tail_cache;
+mod tail_run;
+mod tail_times;
 mod tally;
 mod tenants;
 #[cfg(test)]

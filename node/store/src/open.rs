@@ -95,6 +95,7 @@ fn open_database(
         known_extents: Default::default(),
         tail_cache: Default::default(),
         summaries: Default::default(),
+        tail_times: Default::default(),
         counters: Counters::default(),
         changing: Mutex::new(()),
         dropping: Mutex::default(),

@@ -32,7 +32,7 @@ mod unsealed;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use logmesh_base::condition::Condition;
 use logmesh_base::record::Labels;
@@ -274,8 +274,12 @@ impl Scan<'_> {
             }
             ((read, found), _) => (ControlFlow::Continue(read), found),
         };
-        let alone =
-            if request.counting.is_some() && units.iter().all(Unit::has_few_streams) { ALONE_FOR_FEW } else { ALONE };
+        let alone = match request.counting {
+            Some(_) if units.iter().all(Unit::has_few_streams) => ALONE_FOR_FEW,
+            // A tail has few runs, and the first is the largest.
+            Some(_) if units.iter().filter(|unit| unit.is_large_run()).count() > 1 => Duration::ZERO,
+            Some(_) | None => ALONE,
+        };
         in_order(Pace::of_blocks(planner.view, alone), units, &work, &mut |at, (read, found)| {
             findings.add(found);
             request.check(findings)?;

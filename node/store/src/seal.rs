@@ -174,6 +174,7 @@ impl Change {
         batch.put_cf(db.family(Family::Ledger), extent_key(&self.id), encode_entries(&self.entries));
         batch.put_cf(db.family(Family::Extents), extent_key(&self.id), sealed.header_value(place));
         db.write_segment(&self.id.segment, batch)?;
+        db.tail_times.forget(&self.id.segment, self.id.from..self.id.to);
         drop(view);
         db.retire(replaced);
         drop(changing);

@@ -69,22 +69,22 @@ impl<'a> SortedRows<'a> {
 
 /// Collects the records of one tenant.
 #[derive(Default)]
-pub(crate) struct UnsortedRows<'a> {
+struct UnsortedRows<'a> {
     tenant: &'a str,
     stream_at: HashMap<&'a [u8], u32, foldhash::fast::RandomState>,
     streams: Vec<&'a [u8]>,
     /// The records. Those of a stream with equal timestamps must be in order of arrival.
-    pub(crate) rows: Vec<Row<'a>>,
+    rows: Vec<Row<'a>>,
 }
 
 impl<'a> UnsortedRows<'a> {
     /// Returns no records.
-    pub(crate) fn new(tenant: &'a str) -> Self {
+    fn new(tenant: &'a str) -> Self {
         Self { tenant, ..Self::default() }
     }
 
     /// Returns the index of the stream with these canonical labels, and adds the stream if it is new.
-    pub(crate) fn stream(&mut self, labels: &'a [u8]) -> u32 {
+    fn stream(&mut self, labels: &'a [u8]) -> u32 {
         *self.stream_at.entry(labels).or_insert_with(|| {
             self.streams.push(labels);
             u32::try_from(self.streams.len() - 1).expect("at most BATCH_BYTES_MAX")
@@ -112,7 +112,7 @@ impl<'a> UnsortedRows<'a> {
     }
 
     /// Sorts the records.
-    pub(crate) fn sort(mut self) -> TenantRows<'a> {
+    fn sort(mut self) -> TenantRows<'a> {
         let mut by_labels: Vec<u32> =
             (0..u32::try_from(self.streams.len()).expect("at most BATCH_BYTES_MAX each")).collect();
         // The streams of a service have similar lines, which compress better in the same block.

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use rocksdb::WriteBatch;
 
 use crate::adopt::{AdoptError, adopt};
-use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored, bytes_of};
+use crate::commit::{Commit, Done, Job, Queue, SettingChanges, Stored};
 use crate::db::{Db, SETTING_VERSION, View, put_setting};
 use crate::directory::{LOSS, remove_mark};
 use crate::disk::Disk;
@@ -101,7 +101,7 @@ impl Store {
 
     /// Like [`Store::commit`], and stores `settings` in the same atomic write.
     pub fn commit_with(&self, work: Commit, settings: SettingChanges, done: Done) {
-        let bytes = bytes_of(&work) + settings.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+        let bytes = work.size_bytes() + settings.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         match self.inner.queue.reserve(bytes) {
             Ok(()) => {
                 self.inner.queue.push(Job::prepare(&work, settings, bytes, done, self.db().format.allows_notes()))

@@ -3,32 +3,82 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use logmesh_base::batch::id_of;
+use logmesh_base::batch::{Batch, id_of};
 use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::segment::SegmentId;
+use logmesh_base::time::TimeRange;
 use rocksdb::WriteBatch;
 
-use crate::batch::{Packed, unpack_unknown};
+use crate::batch::{Packed, times_of, unpack_unknown};
+use crate::catalog::Times;
 use crate::db::{Db, View};
 use crate::error::ReadError;
 use crate::keys::{Family, batch_key};
 use crate::ledger::encode_entries;
-use crate::tail_batch::TailBatch;
+use crate::tail_run::{TailEntry, TailRun};
 
 impl View<'_> {
-    /// Returns a batch of the tail, or `None` if it is missing or damaged.
-    pub(crate) fn tail_batch(
+    /// Divides batches of the tail into runs. Returns those that may have records in `range`, with their times if these are
+    /// known.
+    pub(crate) fn tail_runs(
         &self,
         segment: &SegmentId,
-        seq: u32,
-        entry: &LedgerEntry,
-    ) -> Result<Option<Arc<TailBatch>>, ReadError> {
-        if let Some(batch) = self.db.tail_cache.find(segment, seq, entry) {
-            return Ok(Some(batch));
+        tail: &[TailEntry],
+        range: &TimeRange,
+    ) -> Vec<(Vec<TailEntry>, Option<Times>)> {
+        let runs = self.db.tail_cache.divide(segment, tail, self.db.settings.block_bytes as u64).into_iter();
+        let timed = runs.map(|batches| (self.db.tail_times.of(segment, &batches), batches));
+        timed
+            .filter(|(times, _)| times.is_none_or(|times| times.overlaps(range)))
+            .map(|(times, run)| (run, times))
+            .collect()
+    }
+
+    /// Returns the records of these batches of the tail. Passes the batches that it leaves out to `on_unread`.
+    pub(crate) fn tail_run(
+        &self,
+        segment: &SegmentId,
+        batches: &[TailEntry],
+        on_unread: &mut dyn FnMut(u32, ReadError),
+    ) -> Arc<TailRun> {
+        if let Some(run) = self.db.tail_cache.find(segment, batches) {
+            return run;
         }
-        let batch = self.tail_canonical(segment, seq, entry)?.and_then(TailBatch::decode).map(Arc::new);
-        let is_current = || self.db.known_extents.is_current(self.version, segment);
-        Ok(batch.inspect(|batch| self.db.tail_cache.keep(segment, (seq, entry), batch, is_current)))
+        let mut canonical = self.tail_in_one_pass(segment, batches);
+        for (seq, entry) in &batches[canonical.len()..] {
+            match self.tail_canonical(segment, *seq, entry).and_then(|bytes| bytes.ok_or(ReadError::Damaged)) {
+                Ok(bytes) => canonical.push((*seq, bytes)),
+                Err(error) => on_unread(*seq, error),
+            }
+        }
+        let mut decoded = Vec::with_capacity(canonical.len());
+        for (seq, bytes) in &canonical {
+            match Batch::decode(bytes).ok().filter(|batch| times_of(batch).is_ok()) {
+                Some(batch) => decoded.push(batch),
+                None => on_unread(*seq, ReadError::Damaged),
+            }
+        }
+        let run = Arc::new(TailRun::new(&decoded).expect("all records can be decoded"));
+        if decoded.len() == batches.len() {
+            self.db.tail_cache.keep(segment, batches, &run, || self.db.known_extents.is_current(self.version, segment));
+        }
+        run
+    }
+
+    /// Returns the canonical bytes of the first of these batches, until one is not the next value or does not match its id.
+    fn tail_in_one_pass(&self, segment: &SegmentId, batches: &[TailEntry]) -> Vec<(u32, Vec<u8>)> {
+        let (Some((first, _)), Some((last, _))) = (batches.first(), batches.last()) else { return Vec::new() };
+        let (mut read, mut batches) = (Vec::with_capacity(batches.len()), batches.iter());
+        let keys = batch_key(segment, *first).to_vec()..batch_key(segment, last + 1).to_vec();
+        // The caller reads the remaining batches one by one, which shows the cause of an error.
+        let _ = self.read_values(Family::Tail, keys, &mut |value| {
+            let (Some((seq, entry)), [TAIL_VERSION, body @ ..]) = (batches.next(), value) else {
+                return Err(ReadError::Damaged);
+            };
+            let canonical = unpack_unknown(body).ok().filter(|canonical| id_of(canonical) == Some(entry.id));
+            canonical.map(|canonical| read.push((*seq, canonical))).ok_or(ReadError::Damaged)
+        });
+        read
     }
 
     /// Returns the unverified body of a batch in the tail, or `None` if it is missing or damaged.

@@ -19,4 +19,5 @@ mod quiet;
 mod restores;
 mod salvage;
 mod scans;
+mod tails;
 mod world;

@@ -12,6 +12,7 @@ use logmesh_base::segment::SegmentId;
 use rocksdb::WriteBatch;
 
 use crate::batch::Packed;
+use crate::catalog::Times;
 use crate::commit::{CommitError, Committed, Job, Queue, RefusalReason, Refused, Stored};
 use crate::db::{Db, View, put_setting};
 use crate::error::{ReadError, WriteError};
@@ -156,6 +157,9 @@ impl<'a> Group<'a> {
             self.settings.iter().for_each(|(key, value)| put_setting(db, &mut batch, key, value));
             batch
         };
+        for Packed { segment, seq, times: (first, last), .. } in &self.new {
+            db.tail_times.note(segment, *seq, Times { first: *first, last: *last });
+        }
         let segments = self.new.iter().map(|packed| packed.segment);
         db.known_extents.change(Change::Append, segments, || db.write_built(&build))?;
         Counters::add(&db.counters.commit_groups, 1);

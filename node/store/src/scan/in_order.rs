@@ -27,7 +27,7 @@ pub(crate) fn in_order<T: Sync, R: Send>(
     let mut sink = |at, result| on_core(|| sink(at, result));
     let (began, mut next) = (Instant::now(), 0);
     let (alone, threads) = match pace {
-        Pace::Cores { alone } => (Some(alone), cores::count()),
+        Pace::Cores { alone } => (Some(alone).filter(|alone| !alone.is_zero()), cores::count()),
         Pace::Waiting { threads } => (None, threads.max(cores::count())),
     };
     let is_alone = |next| next + 1 == items.len() || alone.is_some_and(|alone| next == 0 || began.elapsed() < alone);
@@ -43,10 +43,10 @@ pub(crate) fn in_order<T: Sync, R: Send>(
     let threads = if cores::has_core() { 1 } else { threads };
     pace.calls().fetch_add(1, Ordering::Relaxed);
     thread::scope(|scope| {
-        let _stop = Stop(&queue);
+        let (_stop, queue, lowers_at) = (Stop(&queue), &queue, cores::lowers_at());
         for _ in 1..threads.min(items.len() - next) {
             // If a thread cannot start, the others do its work.
-            let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, || queue.help());
+            let _ = thread::Builder::new().name("scan".to_owned()).spawn_scoped(scope, move || queue.help(lowers_at));
         }
         (next..items.len()).try_for_each(|at| sink(at, queue.take()))
     })
@@ -55,7 +55,7 @@ pub(crate) fn in_order<T: Sync, R: Send>(
 /// How many threads work on items.
 #[derive(Clone, Copy)]
 pub(crate) enum Pace {
-    /// One for each core, after the calling thread has worked alone for this time.
+    /// One for each core, after the calling thread has worked alone for this time, and on one item unless it is zero.
     Cores { alone: Duration },
     /// This many, or fewer if other calls run, because the threads mostly wait for the network.
     Waiting { threads: usize },
@@ -134,8 +134,9 @@ impl<R> Queue<'_, R> {
         }
     }
 
-    /// Works until no item is left.
-    fn help(&self) {
+    /// Works until no item is left. Lowers the priority of its thread when the calling thread does.
+    fn help(&self, lowers_at: Option<Instant>) {
+        cores::lower_priority_at(lowers_at);
         let mut state = self.state.lock();
         while state.first + state.results.len() < state.end {
             self.work_or_wait(&mut state);

@@ -17,7 +17,7 @@ use crate::error::ReadError;
 use crate::scan::in_order::{Pace, in_order};
 use crate::scan::outcome::{Findings, ScanOutcome};
 use crate::scan::plan::ordered;
-use crate::tail_batch::TailBatch;
+use crate::tail_run::TenantRun;
 
 /// Which streams to list.
 #[derive(Clone, Copy, Debug)]
@@ -122,12 +122,10 @@ impl<'a> Listing<'a> {
     fn add_segment(&mut self, view: &View<'_>, segment: &SegmentId, contents: &Contents) {
         self.findings.damaged.add(segment, &contents.damaged);
         contents.headers.iter().for_each(|listed| self.add_extent(listed));
-        for (seq, entry) in &contents.tail {
-            match view.tail_batch(segment, *seq, entry) {
-                Ok(Some(batch)) => self.add_batch(&batch),
-                Ok(None) => self.findings.damaged.add_range(segment, *seq..*seq + 1),
-                Err(_) => self.findings.unreadable.add_range(segment, *seq..*seq + 1),
-            }
+        for (batches, _) in view.tail_runs(segment, &contents.tail, &self.request.range) {
+            let run =
+                view.tail_run(segment, &batches, &mut |seq, error| self.findings.add_unread(segment, seq, &error));
+            run.of(self.request.tenant).into_iter().for_each(|run| self.add_run(run));
         }
     }
 
@@ -159,16 +157,16 @@ impl<'a> Listing<'a> {
         self.streams[at].1.widen(times);
     }
 
-    fn add_batch(&mut self, batch: &TailBatch) {
-        for stream in batch.candidates(self.request.tenant, self.request.required) {
-            let times = stream.times();
+    fn add_run(&mut self, run: &TenantRun) {
+        for (bytes, rows) in run.candidates(self.request.required) {
+            let times = Times { first: run.rows.timestamps[rows.start], last: run.rows.timestamps[rows.end - 1] };
             if !times.overlaps(&self.request.range) {
                 continue;
             }
-            if let Some(at) = self.by_bytes.get(stream.labels) {
+            if let Some(at) = self.by_bytes.get(bytes) {
                 self.streams[*at].1.widen(times);
-            } else if let Ok(labels) = Labels::from_bytes(stream.labels) {
-                self.by_bytes.insert(stream.labels.to_vec(), self.streams.len());
+            } else if let Ok(labels) = Labels::from_bytes(bytes) {
+                self.by_bytes.insert(bytes.to_vec(), self.streams.len());
                 self.streams.push((Arc::new(labels), times));
             }
         }

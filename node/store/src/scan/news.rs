@@ -1,7 +1,7 @@
 //! Returns the footprints of the entries that a caller has not compared yet, without reading a block.
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
@@ -10,7 +10,7 @@ use logmesh_base::segment::SegmentId;
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::TimeRange;
 
-use crate::catalog::{ByStream, Contents, Listed, address};
+use crate::catalog::{ByStream, Contents, Listed, Times, address};
 use crate::db::View;
 use crate::error::ReadError;
 use crate::footprints::{Footprint, Precision, Summary};
@@ -18,7 +18,8 @@ use crate::scan::in_order::{Pace, in_order};
 use crate::scan::list::StreamRequest;
 use crate::scan::outcome::{Findings, ScanOutcome};
 use crate::scan::plan::{bounds_of, ordered};
-use crate::tail_batch::TailBatch;
+use crate::sort_rows::Row;
+use crate::tail_run::TenantRun;
 
 /// Which footprints to return.
 #[derive(Clone, Copy)]
@@ -121,7 +122,6 @@ impl<'a> Collector<'a> {
         self.findings.damaged.add(segment, &only.unwrap_or(&contents.held).difference(&sound));
         let mut examined = only.map_or_else(|| sound.clone(), |only| only.intersection(&sound));
         let known = self.request.known.get(segment).cloned().unwrap_or_default();
-        let is_within_known = self.is_within_known(bounds_of(segment.window));
         for listed in &contents.headers {
             let header = &listed.filed.header;
             let mut wanted = self.view.wanted(&header.id, only);
@@ -132,22 +132,17 @@ impl<'a> Collector<'a> {
                 self.add_extent(listed, &wanted, &known);
             }
         }
-        for (seq, entry) in &contents.tail {
-            let is_known = known.contains(*seq);
-            if !examined.contains(*seq) || is_known && is_within_known {
+        let tail = Vec::from_iter(contents.tail.iter().copied().filter(|(seq, _)| examined.contains(*seq)));
+        for (batches, times) in self.view.tail_runs(segment, &tail, &self.request.streams.range) {
+            let times = times.map_or(bounds_of(segment.window), |times| (times.first, times.last));
+            if self.is_within_known(times) && batches.iter().all(|(seq, _)| known.contains(*seq)) {
                 continue;
             }
-            match self.view.tail_batch(segment, *seq, entry) {
-                Ok(Some(batch)) => self.add_batch(&batch, is_known),
-                Ok(None) => {
-                    self.findings.damaged.add_range(segment, *seq..*seq + 1);
-                    examined.remove(*seq);
-                }
-                Err(_) => {
-                    self.findings.unreadable.add_range(segment, *seq..*seq + 1);
-                    examined.remove(*seq);
-                }
-            }
+            let run = self.view.tail_run(segment, &batches, &mut |seq, error| {
+                self.findings.add_unread(segment, seq, &error);
+                examined.remove(seq);
+            });
+            run.of(self.request.streams.tenant).into_iter().for_each(|run| self.add_run(run, &known));
         }
         self.batches.insert(*segment, examined);
     }
@@ -181,27 +176,32 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn add_batch(&mut self, batch: &TailBatch, is_known: bool) {
-        for stream in batch.candidates(self.request.streams.tenant, self.request.streams.required) {
-            let times = stream.times();
-            if !times.overlaps(&self.request.streams.range)
-                || is_known && self.is_within_known((times.first, times.last))
-            {
-                continue;
+    fn add_run(&mut self, run: &TenantRun, known: &SeqSet) {
+        for (labels, rows) in run.candidates(self.request.streams.required) {
+            let (Some(at), mut start) = (self.stream(labels), rows.start) else { continue };
+            for push in run.seqs[rows].chunk_by(|one, other| one == other) {
+                self.add_push(at, (run, start..start + push.len()), known.contains(push[0]));
+                start += push.len();
             }
-            let Some(at) = self.stream(stream.labels) else { continue };
-            let has_entries = match self.request.precision {
-                Precision::Streams => false,
-                Precision::Pushes => stream.rows(0).nth(1).is_none(),
-                Precision::Entries => !self.is_full(),
-            };
-            if !has_entries {
-                self.add(at, Footprint::of_times(0, times.first, times.last), is_known);
-                continue;
-            }
-            for row in stream.rows(0) {
-                self.add(at, Footprint::of_entry(0, row.timestamp, row.metadata, row.line), is_known);
-            }
+        }
+    }
+
+    /// Adds consecutive rows of one batch to the stream with the index `at`.
+    fn add_push(&mut self, at: usize, (run, rows): (&TenantRun, Range<usize>), is_known: bool) {
+        let times = Times { first: run.rows.timestamps[rows.start], last: run.rows.timestamps[rows.end - 1] };
+        if !times.overlaps(&self.request.streams.range) || is_known && self.is_within_known((times.first, times.last)) {
+            return;
+        }
+        let has_entries = match self.request.precision {
+            Precision::Streams => false,
+            Precision::Pushes => rows.len() == 1,
+            Precision::Entries => !self.is_full(),
+        };
+        if !has_entries {
+            return self.add(at, Footprint::of_times(0, times.first, times.last), is_known);
+        }
+        for Row { timestamp, metadata, line, .. } in rows.map(|row| run.rows.row(row, 0)) {
+            self.add(at, Footprint::of_entry(0, timestamp, metadata, line), is_known);
         }
     }
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 use logmesh_base::segment::SegmentId;
 use logmesh_base::seq_set::SeqSet;
 
+use crate::error::ReadError;
 use crate::scan::ScanDetails;
 use crate::scan::skip::Verdict;
 
@@ -38,6 +39,12 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
+    /// Adds a batch that is damaged, or cannot be read now.
+    pub(crate) fn add_unread(&mut self, segment: &SegmentId, seq: u32, error: &ReadError) {
+        let batches = if *error == ReadError::Damaged { &mut self.damaged } else { &mut self.unreadable };
+        batches.add_range(segment, seq..seq + 1);
+    }
+
     /// Adds what another part of the scan has found.
     pub(crate) fn add(&mut self, other: Self) {
         let Self { outcome, details, damaged, unreadable } = other;

@@ -11,7 +11,7 @@ use logmesh_base::segment::{ExtentId, SegmentId, Window};
 use logmesh_base::seq_set::SeqSet;
 use logmesh_base::time::{TimeRange, Timestamp};
 
-use crate::catalog::{ByStream, Contents, Listed, address};
+use crate::catalog::{ByStream, Contents, Listed, Times, address};
 use crate::db::View;
 use crate::header::BlockEntry;
 use crate::scan::filter::LineFilter;
@@ -174,7 +174,12 @@ impl Planner<'_> {
     /// Returns the units of all these contents, whichever batches the request selects.
     pub(super) fn plan_whole(&self, segment: &SegmentId, contents: Contents, findings: &mut Findings) -> Vec<Unit> {
         let (mut plan, (first, last)) = (Plan::default(), bounds_of(segment.window));
-        let tail = cut(contents.tail, self.view.db.settings.block_bytes as u64).into_iter();
+        let tail = self
+            .view
+            .db
+            .tail_cache
+            .divide(segment, &contents.tail, self.view.db.settings.block_bytes as u64)
+            .into_iter();
         plan.units.extend(tail.map(|batches| Unit::new(first, last, Source::Tail(*segment, batches))));
         contents.headers.into_iter().for_each(|listed| self.plan_extent(listed, &mut plan));
         findings.damaged.add(segment, &contents.damaged);
@@ -190,7 +195,8 @@ impl Planner<'_> {
             damaged = only.difference(&held.difference(&damaged));
         }
         plan.findings.damaged.add(segment, &damaged);
-        for batches in cut(tail, self.view.db.settings.block_bytes as u64) {
+        for (batches, times) in self.view.tail_runs(segment, &tail, &self.request.range) {
+            let Times { first, last } = times.unwrap_or(Times { first, last });
             plan.units.push(Unit::new(first, last, Source::Tail(*segment, batches)));
         }
         for listed in headers {
@@ -261,6 +267,12 @@ impl Unit {
     /// Whether the unit is a block, and the scan reads few streams of its extent.
     pub(crate) fn has_few_streams(&self) -> bool {
         matches!(&self.source, Source::Block(chosen, _) if chosen.matched.len() * STREAMS_PER_FEW_MIN <= chosen.matches.len())
+    }
+
+    /// Whether the unit is a run of the tail that takes longer to search than a thread to start.
+    pub(crate) fn is_large_run(&self) -> bool {
+        let Source::Tail(_, batches) = &self.source else { return false };
+        batches.iter().map(|(_, entry)| u64::from(entry.raw_bytes)).sum::<u64>() >= LARGE_RUN_BYTES
     }
 
     /// Whether the times of each stream are known before the unit is read.
@@ -344,19 +356,6 @@ pub(crate) fn ordered(segments: &[SegmentId], range: &TimeRange, newest_first: b
     segments
 }
 
-/// Splits batches of the tail into groups of about `bytes` uncompressed bytes each.
-fn cut(batches: Vec<(u32, LedgerEntry)>, bytes: u64) -> Vec<Vec<(u32, LedgerEntry)>> {
-    let (mut units, mut filled) = (Vec::<Vec<_>>::new(), u64::MAX);
-    for (seq, entry) in batches {
-        if filled >= bytes {
-            (filled, _) = (0, units.push(Vec::new()));
-        }
-        filled += u64::from(entry.raw_bytes);
-        units.last_mut().expect("a unit was just added").push((seq, entry));
-    }
-    units
-}
-
 /// Returns the earliest and latest timestamp of a window. The first window also contains all earlier records, and the
 /// last window all later ones.
 pub(crate) fn bounds_of(window: Window) -> (i64, i64) {
@@ -375,3 +374,5 @@ const SMALL_RUN: usize = 8;
 const SMALL_BLOCKS_MAX: usize = 16;
 /// Maximum streams in all blocks of a small segment. Larger segments are worth planning on several threads. A guess.
 const SMALL_STREAMS_MAX: usize = 512;
+/// Uncompressed size from which a run is large. A search of it takes about half a millisecond.
+const LARGE_RUN_BYTES: u64 = 1 << 20;

@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use logmesh_base::batch::Batch;
-use logmesh_base::ledger::LedgerEntry;
 use logmesh_base::record::Labels;
 use logmesh_base::rows::{Excerpts, LineText, Rows};
 use logmesh_base::segment::{ExtentId, SegmentId};
 use logmesh_base::seq_set::SeqSet;
-use logmesh_base::time::Timestamp;
 use parking_lot::Mutex;
 
 use crate::block::BlockRows;
@@ -26,7 +24,8 @@ use crate::scan::search::Search;
 use crate::scan::select::{Stretch, select, within};
 use crate::scan::sieve::Sieve;
 use crate::scan::{ScanCaches, ScanDetails, ScanRequest, old};
-use crate::sort_rows::{SortedRows, TenantRows, UnsortedRows};
+use crate::sort_rows::Row;
+use crate::tail_run::{TailEntry, TailRun, TenantRun};
 
 /// Reads the units of a scan. Threads can share it.
 pub(crate) struct Reader<'a> {
@@ -121,27 +120,9 @@ impl<'a> Reader<'a> {
         Ok(if needs_keys { read.map(|read| self.with_keys(read.rows)) } else { read })
     }
 
-    fn read_tail(&self, segment: &SegmentId, batches: &[(u32, LedgerEntry)], findings: &mut Findings) -> Option<Read> {
-        let mut decoded = Vec::with_capacity(batches.len());
-        for (seq, entry) in batches {
-            match self.view.tail_batch(segment, *seq, entry) {
-                Ok(Some(batch)) => decoded.push(batch),
-                Ok(None) => findings.damaged.add_range(segment, *seq..*seq + 1),
-                Err(_) => findings.unreadable.add_range(segment, *seq..*seq + 1),
-            }
-        }
-        let ScanRequest { tenant, required, range, .. } = *self.request;
-        let mut rows = UnsortedRows::new(tenant);
-        for batch in &decoded {
-            let mut has_matches = false;
-            for stream in batch.candidates(tenant, required).filter(|it| self.streams.resolve(it.labels).is_some()) {
-                let at = rows.stream(stream.labels);
-                rows.rows.extend(stream.rows(at).filter(|row| range.contains(Timestamp::from_nanos(row.timestamp))));
-                has_matches = true;
-            }
-            findings.outcome.bytes_scanned += if has_matches { batch.lines_bytes } else { 0 };
-        }
-        self.passing(&rows.sort(), findings)
+    fn read_tail(&self, segment: &SegmentId, batches: &[TailEntry], findings: &mut Findings) -> Option<Read> {
+        let run = self.view.tail_run(segment, batches, &mut |seq, error| findings.add_unread(segment, seq, &error));
+        self.passing(run.of(self.request.tenant)?, findings)
     }
 
     fn read_rebuilt(&self, id: &ExtentId, seqs: &SeqSet, findings: &mut Findings) -> Option<Read> {
@@ -176,13 +157,11 @@ impl<'a> Reader<'a> {
                 Err(_) => findings.damaged.add_range(segment, *seq..*seq + 1),
             }
         }
-        let Ok(sorted) = SortedRows::from_batches(&decoded) else {
+        let Ok(run) = TailRun::new(&decoded) else {
             canonical.iter().for_each(|(seq, _)| findings.damaged.add_range(segment, *seq..*seq + 1));
             return None;
         };
-        let tenant = sorted.tenants.first()?;
-        findings.outcome.bytes_scanned += tenant.rows.iter().map(|row| row.line.len() as u64).sum::<u64>();
-        self.passing(tenant, findings)
+        self.passing(run.of(self.request.tenant)?, findings)
     }
 
     /// Returns whether a batch has a requested stream.
@@ -191,10 +170,38 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the rows that match the request.
-    fn passing(&self, tenant: &TenantRows<'_>, findings: &mut Findings) -> Option<Read> {
-        let (rows, tested) = self.streams.rows_of(tenant, self.request, self.filter);
-        findings.outcome.rows_scanned += tested;
-        self.visible_with_keys(rows?)
+    fn passing(&self, run: &TenantRun, Findings { outcome, .. }: &mut Findings) -> Option<Read> {
+        let (mut stretches, mut wanted, all) = (Vec::new(), Vec::new(), &run.rows);
+        let mut sieve = self.request.condition.and_then(Sieve::new);
+        for (labels, rows) in run.candidates(self.request.required) {
+            let Some(labels) = self.streams.resolve(labels) else { continue };
+            outcome.bytes_scanned += u64::from(all.lines_bytes(&rows));
+            let (rows, at) = (within(&all.timestamps[rows.clone()], rows.start, &self.request.range), wanted.len());
+            outcome.rows_scanned += rows.len() as u64;
+            let mut sieve = sieve.as_mut().and_then(|sieve| sieve.begin(&labels).then_some(sieve));
+            wanted.extend(rows.filter(|at| {
+                let Row { line, metadata, .. } = all.row(*at, 0);
+                self.filter.passes(line, metadata) && sieve.as_mut().is_none_or(|sieve| sieve.keeps(line, metadata))
+            }));
+            if wanted.len() > at {
+                stretches.push(Stretch { labels, rows: at..wanted.len() });
+            }
+        }
+        match wanted.len() {
+            0 => None,
+            count if count == all.timestamps.len() => self.whole(run, select(all.clone(), stretches)),
+            _ => self.visible_with_keys(select(BlockRows::copy(wanted.iter().map(|at| all.row(*at, 0))), stretches)),
+        }
+    }
+
+    /// Like [`Reader::visible_with_keys`], for all rows of a run. Hashes them only once for all counts.
+    fn whole(&self, run: &TenantRun, rows: Rows) -> Option<Read> {
+        let rows = visible_rows(self.request, rows)?;
+        if self.request.counting.is_none() || rows.len() < run.rows.timestamps.len() {
+            return Some(self.with_keys(rows));
+        }
+        let keys = run.keys.get_or_init(|| self.with_keys(rows.clone()).keys.into_iter().map(|(_, key)| key).collect());
+        Some(Read { rows, keys: keys.iter().copied().enumerate().collect(), selected: None })
     }
 
     /// Records which batches of the extent `id` are damaged or unreadable. Called when a block of the extent could not
@@ -239,7 +246,7 @@ fn with_text(mut rows: Rows, wanted: LineText<'_>) -> Rows {
 /// Caches which streams match, by their canonical labels.
 struct Streams<'a> {
     matches: &'a (dyn Fn(&Labels) -> bool + Sync),
-    known: Mutex<HashMap<Vec<u8>, Option<Arc<Labels>>>>,
+    known: Mutex<HashMap<Vec<u8>, Option<Arc<Labels>>, foldhash::fast::RandomState>>,
 }
 
 impl Streams<'_> {
@@ -261,70 +268,7 @@ impl Streams<'_> {
     fn any_in(&self, batch: &Batch<'_>) -> bool {
         batch.chunks.iter().flat_map(|chunk| &chunk.streams).any(|labels| self.resolve(labels).is_some())
     }
-
-    /// Returns the matching rows of a tenant within the range, and the number of rows whose lines were tested.
-    fn rows_of(
-        &self,
-        tenant: &TenantRows<'_>,
-        request: &ScanRequest<'_>,
-        filter: &LineFilter<'_>,
-    ) -> (Option<Rows>, u64) {
-        let (mut stretches, mut wanted, mut tested) = (Vec::new(), Vec::new(), 0);
-        let mut start = 0;
-        for (labels, end) in tenant.streams.iter().zip(&tenant.stream_ends) {
-            let order = &tenant.order[start..*end as usize];
-            start = *end as usize;
-            let Some(labels) = self.resolve(labels) else { continue };
-            let times: Vec<i64> = order.iter().map(|at| tenant.rows[*at as usize].timestamp).collect();
-            let rows = within(&times, 0, &request.range);
-            tested += rows.len() as u64;
-            let at = wanted.len();
-            let condition = request.condition.filter(|_| rows.len() >= SIEVE_ROWS_MIN);
-            let mut sieve = condition.and_then(|condition| Sieve::new(condition, &labels));
-            let passes = |at: &&u32| {
-                let row = &tenant.rows[**at as usize];
-                (filter.is_empty() || filter.passes(row.line, row.metadata))
-                    && sieve.as_mut().is_none_or(|sieve| sieve.keeps(row.line, row.metadata))
-            };
-            wanted.extend(order[rows].iter().filter(passes));
-            if wanted.len() > at {
-                stretches.push(Stretch { labels, rows: at..wanted.len() });
-            }
-        }
-        ((!wanted.is_empty()).then(|| select(copy(tenant, &wanted), stretches)), tested)
-    }
 }
 
-/// Copies the rows at `places` into columns.
-fn copy(tenant: &TenantRows<'_>, places: &[u32]) -> BlockRows {
-    let rows = || places.iter().map(|at| &tenant.rows[*at as usize]);
-    let mut lines = Vec::with_capacity(rows().map(|row| row.line.len()).sum());
-    let mut line_ends = Vec::with_capacity(places.len());
-    for row in rows() {
-        lines.extend_from_slice(row.line);
-        line_ends.push(u32::try_from(lines.len()).expect("units of the tail have a maximum size"));
-    }
-    let mut block = BlockRows {
-        timestamps: rows().map(|row| row.timestamp).collect(),
-        line_ends,
-        lines: Bytes::from(lines),
-        metadata: Vec::new(),
-        metadata_at: Vec::new(),
-    };
-    if rows().any(|row| !row.metadata.is_empty()) {
-        let mut place_of: HashMap<&[u8], u32, foldhash::fast::RandomState> = HashMap::default();
-        for row in rows() {
-            let place = *place_of.entry(row.metadata).or_insert_with(|| {
-                block.metadata.push(Bytes::copy_from_slice(row.metadata));
-                u32::try_from(block.metadata.len() - 1).expect("units of the tail have a maximum size")
-            });
-            block.metadata_at.push(place);
-        }
-    }
-    block
-}
-
-/// Number of rows of a stream from which a [`Sieve`] saves more than it costs to prepare.
-const SIEVE_ROWS_MIN: usize = 8;
 /// Maximum number of cached streams. The cache is cleared when it is full.
 const STREAMS_KNOWN_MAX: usize = 1 << 16;

@@ -110,6 +110,7 @@ impl Repeats {
         if self.keys.len() + keys.len() > KEYS_MAX {
             self.keys.clear();
         }
+        self.keys.reserve(keys.len());
         let repeated: BTreeSet<usize> =
             keys.into_iter().filter(|(_, key)| !self.keys.insert(*key)).map(|(row, _)| row).collect();
         if repeated.is_empty() {

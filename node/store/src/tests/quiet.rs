@@ -88,8 +88,8 @@ fn unsealed_batches_are_decoded_once_until_their_segment_is_rewritten() {
     let world = World::searchable();
     world.append(&segment(0), 0, &[BatchRows::plain(1, 0, 5), BatchRows::plain(1, 10, 5)]);
     let second = |view: &View<'_>| {
-        let (seq, entry) = *view.contents(&segment(0), &ALWAYS).unwrap().tail.last().unwrap();
-        view.tail_batch(&segment(0), seq, &entry).unwrap().unwrap()
+        let last = *view.contents(&segment(0), &ALWAYS).unwrap().tail.last().unwrap();
+        view.tail_run(&segment(0), &[last], &mut |_, error| panic!("{error}"))
     };
     let old = world.store.db().view();
     let first_read = second(&old);
