@@ -13,6 +13,7 @@ mod bad_clients;
 mod balance;
 mod bounds;
 mod buckets;
+mod bursts;
 mod cancel;
 mod changes;
 mod churn;

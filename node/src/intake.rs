@@ -6,6 +6,7 @@ mod enforce;
 mod error;
 mod rewrite;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -167,7 +168,7 @@ impl Intake {
         })
     }
 
-    /// Runs `decode` on a blocking thread, with the tenant's limits and the current time, and stores the result.
+    /// Runs `decode` with the tenant's limits and the current time, and stores the result.
     pub(crate) async fn store(
         &self,
         admitted: Admitted,
@@ -185,7 +186,7 @@ impl Intake {
         let (mut limits, now) = (Self::limits(&tenant, &classifier), Clock::timestamp());
         limits.past_max = limits.past_max.saturating_add(doubt);
         let (past_max, body_bytes) = (limits.past_max, admitted.body_bytes);
-        let decoded = run_blocking(move || {
+        let decoded = run_decoder(body_bytes, move || {
             let _decoder = decoder;
             let decoded = decode(&limits, now);
             charge_waste(&tenant, body_bytes, decoded.as_ref().ok());
@@ -274,13 +275,27 @@ impl Intake {
     }
 }
 
-/// Runs `work` on a blocking thread, because decoding can take long.
+/// Runs `work`, which decodes about `bytes`, or an unknown number if that is 0. This can take long, so it runs on a blocking
+/// thread, unless waking the thread would cost more than the work.
+pub(crate) async fn run_decoder<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, IntakeError> {
+    if (1..=INLINE_BYTES_MAX).contains(&bytes) {
+        return catch_unwind(AssertUnwindSafe(work)).map_err(|_| IntakeError::Bug);
+    }
+    run_blocking(work).await
+}
+
+/// Runs `work` on a blocking thread.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, IntakeError> {
     tokio::task::spawn_blocking(work).await.map_err(|_| IntakeError::Bug)
 }
 
+/// Maximum size of a body that is decoded on the task of its connection, in about a third of a millisecond.
+const INLINE_BYTES_MAX: usize = 64 << 10;
 /// Maximum memory for the bodies and decoded records of all pushes in progress. Only one push at a time may exceed it.
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
 /// Maximum pause between two attempts, so that a raised limit takes effect soon.

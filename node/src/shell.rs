@@ -23,6 +23,7 @@ mod mesh;
 mod network;
 mod open;
 mod original;
+mod pace;
 mod perform;
 mod probe;
 mod quotes;

@@ -143,9 +143,10 @@ impl<'a> Json<'a> {
 
     /// Decodes the rest of a string after its opening quote, and appends it to `out`.
     fn unescape(&mut self, out: &mut String) -> Result<(), JsonError> {
+        let mut start = self.at;
         loop {
-            let start = self.at;
-            let end = start + quote_or_escape(&self.input[start..]).ok_or_else(|| self.error("the end of a string"))?;
+            let rest = &self.input[self.at..];
+            let end = self.at + quote_or_escape(rest).ok_or_else(|| self.error("the end of a string"))?;
             // Quotes and backslashes are never part of a multi-byte character, so each piece between them can be
             // decoded separately.
             out.push_str(&self.piece(start, end));
@@ -153,7 +154,13 @@ impl<'a> Json<'a> {
             if self.input[end] == b'"' {
                 return Ok(());
             }
+            // JSON within a string has a quote every few bytes. It becomes the beginning of the next piece.
+            if self.input.get(self.at) == Some(&b'"') {
+                (start, self.at) = (self.at, self.at + 1);
+                continue;
+            }
             self.escape(out)?;
+            start = self.at;
         }
     }
 

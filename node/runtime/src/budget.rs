@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-/// Maximum memory that all pushes together may hold. At the limit, a push waits up to `BUDGET_WAIT` and is then
-/// refused with a 429.
+/// Maximum memory that all pushes together may hold. At the limit, a push waits up to `BUDGET_WAIT` in all and is
+/// then refused with a 429.
 ///
 /// Pushes reserve memory in steps. They could therefore deadlock: each holds a part and waits for the rest. To prevent
 /// this, one push at a time may exceed the budget. When this push ends, its memory is free for the others.
@@ -21,8 +22,8 @@ pub struct Budget {
     reserve: Arc<Semaphore>,
     /// The permit to exceed the budget.
     excess: Arc<Semaphore>,
-    /// Number of pushes that wait for memory.
-    waiting: Arc<AtomicUsize>,
+    /// When a push last began to wait for memory.
+    short_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Budget {
@@ -34,13 +35,13 @@ impl Budget {
             kibibytes_max,
             reserve: Arc::new(Semaphore::new((kibibytes_max / RESERVE_DIVISOR) as usize)),
             excess: Arc::new(Semaphore::new(1)),
-            waiting: Arc::default(),
+            short_at: Arc::default(),
         }
     }
 
     /// Returns a share that holds nothing yet, and that cannot use the reserve.
     pub fn share(&self) -> Share {
-        Share { budget: self.clone(), permit: None, reserve: None, excess: None, claim: None }
+        Share { budget: self.clone(), permit: None, reserve: None, excess: None, claim: None, waited: Duration::ZERO }
     }
 
     /// Returns a share that holds nothing yet, for the tenant with this demand.
@@ -82,12 +83,18 @@ pub struct Share {
     reserve: Option<OwnedSemaphorePermit>,
     excess: Option<OwnedSemaphorePermit>,
     claim: Option<Claim>,
+    waited: Duration,
 }
 
 impl Share {
-    /// Returns whether other pushes wait for the memory of this share.
+    /// Returns whether other pushes wait for the memory of this share, or were just refused and will come again.
     pub fn is_short(&self) -> bool {
-        self.permit.is_some() && self.budget.waiting.load(Ordering::Relaxed) > 0
+        self.permit.is_some() && self.budget.short_at.lock().is_some_and(|at| at.elapsed() < SHORT_FOR)
+    }
+
+    /// Returns whether pushes hold more than half of the budget, so that they arrive faster than the node stores them.
+    pub fn is_crowded(&self) -> bool {
+        self.budget.kibibytes.available_permits() < self.budget.kibibytes_max as usize / 2
     }
 
     /// Releases the share, then reserves `bytes`. The push therefore holds no memory while it waits.
@@ -118,16 +125,19 @@ impl Share {
 
     /// Waits for memory. Returns `None` if the push need not wait any longer because it may now exceed the budget.
     async fn wait(&mut self, kibibytes: u32) -> Result<Option<OwnedSemaphorePermit>, Exhausted> {
-        let _waiting = Waiting::begin(&self.budget.waiting);
-        tokio::select! {
+        let began = Instant::now();
+        *self.budget.short_at.lock() = Some(began);
+        let outcome = tokio::select! {
             biased;
             Ok(permit) = self.budget.kibibytes.clone().acquire_many_owned(kibibytes) => Ok(Some(permit)),
             Ok(excess) = self.budget.excess.clone().acquire_owned(), if self.permit.is_some() => {
                 self.excess = Some(excess);
                 Ok(None)
             }
-            () = sleep(BUDGET_WAIT) => Err(Exhausted),
-        }
+            () = sleep(BUDGET_WAIT.saturating_sub(self.waited)) => Err(Exhausted),
+        };
+        self.waited += began.elapsed();
+        outcome
     }
 }
 
@@ -138,28 +148,14 @@ fn merge(held: &mut Option<OwnedSemaphorePermit>, permit: OwnedSemaphorePermit) 
     }
 }
 
-/// Counts a push as waiting until dropped.
-struct Waiting(Arc<AtomicUsize>);
-
-impl Waiting {
-    fn begin(count: &Arc<AtomicUsize>) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count.clone())
-    }
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 /// Other pushes hold the memory that a push needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exhausted;
 
-/// How long a push waits for memory.
-const BUDGET_WAIT: Duration = Duration::from_secs(5);
+/// How long a push waits for memory. Its client can then turn to another node within a second.
+const BUDGET_WAIT: Duration = Duration::from_millis(500);
+/// How long memory counts as short after a push began to wait. Covers its wait, and the pause until it is sent again.
+const SHORT_FOR: Duration = Duration::from_secs(2);
 /// The reserve is a quarter of the budget, and so a fifth of the total.
 const RESERVE_DIVISOR: u32 = 4;
 
@@ -177,5 +173,20 @@ mod tests {
             assert_eq!(budget.share_of(quiet.clone()).grow(200 << 10).await, Ok(()));
         }
         assert_eq!(budget.share_of(quiet).grow(300 << 10).await, Err(Exhausted));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_waits_of_a_push_add_up_to_less_than_a_second() {
+        let (budget, began) = (Budget::new(1 << 20), Instant::now());
+        let (mut first, mut second, mut late) = (budget.share(), budget.share(), budget.share());
+        first.grow(100 << 10).await.unwrap();
+        second.grow(900 << 10).await.unwrap();
+        let free = async {
+            sleep(Duration::from_millis(400)).await;
+            drop(first);
+        };
+        assert_eq!(tokio::join!(late.grow(100 << 10), free).0, Ok(()));
+        assert_eq!(late.retake(500 << 10).await, Err(Exhausted));
+        assert!(began.elapsed() < Duration::from_millis(600) && second.is_short() && second.is_crowded());
     }
 }

@@ -43,8 +43,11 @@ pub(crate) async fn read(
             return Err(too_large(bytes_max));
         }
         if read.len() + piece.len() > reserved {
-            reserved = read.len() + piece.len().max(BUDGET_STEP);
-            share.grow(2 * reserved).await?;
+            reserved = read.len() + piece.len().max(read.len().min(BUDGET_STEP));
+            if let Err(exhausted) = share.grow(2 * reserved).await {
+                tokio::spawn(discard_stream(stream));
+                return Err(exhausted.into());
+            }
             // Restart the measurement of speed, because the client could not send while its push waited for memory.
             pace = Pace::begin();
         }
@@ -136,7 +139,7 @@ fn too_large(bytes_max: usize) -> Refused {
     Refused::new(StatusCode::PAYLOAD_TOO_LARGE, sentence)
 }
 
-/// Memory is reserved in steps of this size, since bodies arrive in small pieces.
+/// Memory is reserved in steps that grow to this size, since bodies arrive in small pieces.
 const BUDGET_STEP: usize = 64 << 10;
 /// Minimum bytes per second of a body. A client that stays below this rate for [`SLOW_SECONDS_MAX`] is most likely
 /// gone. A guess.

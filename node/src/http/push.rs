@@ -23,7 +23,7 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::intake::{Admitted, Delivery, IntakeError, run_blocking};
+use crate::intake::{Admitted, Delivery, IntakeError, run_decoder};
 
 /// `POST /loki/api/v1/push`
 pub(super) async fn loki(State(app): State<SharedApp>, request: Request) -> Result<Response, Refused> {
@@ -164,7 +164,7 @@ impl<'a> Push<'a> {
             self.admitted.share.retake(self.body.len() + 2 * bytes).await?;
             let (encoding, body, limits) = (encoding.clone(), self.body.clone(), self.app.config.limits.clone());
             let limits = Limits { body_bytes_max: bytes, ..limits };
-            let unpacked = run_blocking(move || decompress(Some(&encoding), body, &limits)).await?;
+            let unpacked = run_decoder(bytes, move || decompress(Some(&encoding), body, &limits)).await?;
             if bytes == bytes_max || !matches!(unpacked, Err(BodyError::TooLarge { .. })) {
                 // A failure does not tell how much was decompressed, so an unusual ratio counts as the maximum.
                 let wasted = if bytes == usual { self.body.len() } else { bytes };

@@ -2,17 +2,19 @@
 //! anything and never blocks: slow work runs elsewhere, and its result returns as an input.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::message::{self, Message};
 use logmesh_protocol::replica::{Event, Input, Output, Replica, StoreFailure, Ticket};
 use logmesh_runtime::clock::Clock;
-use logmesh_runtime::mesh::{Command, Ledgers, NodeState, Refusal};
+use logmesh_runtime::mesh::{Command, Ledgers, NodeState, Push, Refusal};
 use logmesh_runtime::metrics::Metrics;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant as TokioInstant, sleep_until};
 
 use super::group_commit::GroupCommit;
+use super::pace::Pace;
 use super::perform::Performer;
 use super::replication::Replication;
 
@@ -35,10 +37,11 @@ impl MeshTask {
     pub(crate) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         // The first call makes the state machine ask for its ledgers.
         self.replica.handle_timeout(self.clock.now());
-        self.drain();
+        let mut pace = Pace::new(Instant::now());
         loop {
-            let deadline = self.replica.poll_timeout();
-            let deadline = deadline.map(|deadline| TokioInstant::from_std(self.clock.to_std(deadline)));
+            let next_group = self.drain(&mut pace);
+            let deadline = self.replica.poll_timeout().map(|deadline| self.clock.to_std(deadline));
+            let deadline = deadline.into_iter().chain(next_group).min().map(TokioInstant::from_std);
             tokio::select! {
                 command = commands.recv() => {
                     let Some(command) = command else { return };
@@ -57,7 +60,6 @@ impl MeshTask {
                 self.replica.handle_timeout(now);
                 self.performer.tidy();
             }
-            self.drain();
         }
     }
 
@@ -70,9 +72,16 @@ impl MeshTask {
                 let now = self.clock.now();
                 inputs.into_iter().for_each(|input| self.replica.handle_input(now, input));
             }
-            Command::Push(push) => self.group_commit.add(push),
+            Command::Push(push) => self.on_push(push),
             Command::Ask(question) => question(&self.replica, self.clock.now()),
         }
+    }
+
+    fn on_push(&mut self, push: Push) {
+        if push.share.is_crowded() {
+            self.performer.backlog.on_crowded(Instant::now());
+        }
+        self.group_commit.add(push);
     }
 
     fn on_input(&mut self, input: Input) {
@@ -82,12 +91,15 @@ impl MeshTask {
         self.replica.handle_input(self.clock.now(), input);
     }
 
-    /// Executes all outputs, then begins the next group of appends.
-    fn drain(&mut self) {
+    /// Executes all outputs, then begins the next group of appends. If this waits for more pushes, returns until when.
+    fn drain(&mut self, pace: &mut Pace) -> Option<Instant> {
         self.perform_outputs();
         self.ledgers.on_idle();
         if self.storing || !self.group_commit.is_waiting() {
-            return;
+            return None;
+        }
+        if let Some(end) = self.group_commit.gathered().and_then(|pushes| pace.wait_or_begin(Instant::now(), pushes)) {
+            return Some(end);
         }
         let now = self.clock.now();
         for (append, payload) in self.group_commit.take_group(GROUP_BYTES_MAX, BATCH_BYTES) {
@@ -97,6 +109,7 @@ impl MeshTask {
         }
         self.perform_outputs();
         self.storing = self.performer.commit_group();
+        None
     }
 
     fn perform_outputs(&mut self) {
@@ -116,7 +129,11 @@ impl MeshTask {
                     }
                 }
                 Output::Send { to, message } => self.send(to, &message),
-                other => self.performer.perform(other),
+                other => {
+                    if let Some(input) = self.performer.perform(other) {
+                        self.on_input(input);
+                    }
+                }
             }
         }
     }

@@ -45,7 +45,7 @@ pub(crate) struct Performer {
     reads: Arc<Semaphore>,
     /// Limits how many extents are sealed or received at the same time, because each needs a core.
     seals: Arc<Semaphore>,
-    backlog: Arc<Backlog>,
+    pub(super) backlog: Arc<Backlog>,
     /// Limits concurrent checks for damage and removals of damaged batches, which are not urgent.
     scrubs: Arc<Semaphore>,
     /// Lets one erasure or purge run at a time.
@@ -126,10 +126,15 @@ impl Performer {
         let _ = self.sender.send(to, Envelope::Message(message));
     }
 
-    /// Executes one output. The mesh task itself handles messages and answers to clients.
-    pub(crate) fn perform(&mut self, output: Output) {
+    /// Executes one output. The mesh task itself handles messages and answers to clients. Returns the result if it is known at
+    /// once.
+    pub(crate) fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::SendBatches { to, segment, seqs, purpose, format } => {
+                // Converting frames for an older format takes too long for the mesh task.
+                if let Some(frames) = self.recent.frames(&segment, &seqs).filter(|_| format >= DiskFormat::Six) {
+                    return Some(send_frames(&self.sender, (to, purpose), segment, frames));
+                }
                 self.send_batches((to, purpose), segment, seqs, format)
             }
             Output::SendExtent { to, extent, purpose } => self.send_extent((to, purpose), extent),
@@ -159,6 +164,7 @@ impl Performer {
             | Output::Event(_)
             | Output::Stopped { .. } => unreachable!("performed by the mesh task"),
         }
+        None
     }
 }
 
@@ -223,10 +229,19 @@ impl Performer {
         });
     }
 
-    /// Commits on a blocking thread, because [`Store::commit`] encodes and hashes the batches before it returns.
+    /// Commits on a blocking thread, because [`Store::commit`] encodes and hashes the batches before it returns. For few
+    /// bytes, waking the thread would cost more than that.
     fn commit(&self, work: Commit, settings: SettingChanges, done: Done) {
-        let store = self.store.clone();
-        tokio::task::spawn_blocking(move || store.commit_with(work, settings, done));
+        let (store, runtime) = (self.store.clone(), tokio::runtime::Handle::current());
+        if work.size_bytes() > INLINE_COMMIT_BYTES_MAX {
+            return drop(runtime.spawn_blocking(move || store.commit_with(work, settings, done)));
+        }
+        // The store reports a refusal on this thread, which `done` must not block.
+        let done = move |outcome| match outcome {
+            Err(CommitError::Busy | CommitError::Closed) => drop(runtime.spawn_blocking(move || done(outcome))),
+            Ok(_) | Err(_) => done(outcome),
+        };
+        store.commit_with(work, settings, Box::new(done));
     }
 
     fn store_frames(&self, from: NodeId, frames: Vec<BatchFrame>) {
@@ -436,3 +451,5 @@ const SETTINGS_MAX: usize = 2;
 const SCRUBS_MAX: usize = 1;
 /// Maximum size of the batches in one envelope. The remaining batches are sent later.
 const FRAMES_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of a commit that the mesh task encodes itself, in about a quarter of a millisecond.
+const INLINE_COMMIT_BYTES_MAX: usize = 192 << 10;
