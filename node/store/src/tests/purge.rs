@@ -132,7 +132,8 @@ fn a_damaged_neighbour_in_a_pack_is_reported_until_it_is_quarantined() {
 /// Checks that the marker is in these forms, that nothing has it after an erasure, and that the other lines of this number
 /// of batches stay.
 fn check(world: &World, before: &[Form], batches: usize) {
-    let found = forms(world);
+    // A compaction can replace a file while it is searched.
+    let found: BTreeSet<Form> = (0..3).flat_map(|_| forms(world)).collect();
     assert!(before.iter().all(|form| found.contains(form)), "{found:?}");
     erase_all(world);
     purge(world).unwrap();
