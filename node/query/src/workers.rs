@@ -40,6 +40,7 @@ pub(super) fn spawn_scan<T: Send + 'static>(scan: impl FnOnce() -> T + Send + 's
     let running = OwnThread(now);
     let _ = std::thread::Builder::new().name("search".to_owned()).spawn(move || {
         let _running = running;
+        add_thread();
         lower_priority_at(Some(now + PROMPT_MAX));
         work();
     });
@@ -59,6 +60,7 @@ struct OwnThread(Instant);
 
 impl Drop for OwnThread {
     fn drop(&mut self) {
+        remove_thread();
         let mut begun = OWN_THREADS.lock();
         let at = begun.iter().position(|began| *began == self.0).expect("each running scan is listed");
         begun.swap_remove(at);
