@@ -197,7 +197,9 @@ impl Planner<'_> {
         plan.findings.damaged.add(segment, &damaged);
         for (batches, times) in self.view.tail_runs(segment, &tail, &self.request.range) {
             let Times { first, last } = times.unwrap_or(Times { first, last });
-            plan.units.push(Unit::new(first, last, Source::Tail(*segment, batches)));
+            if self.needs_any((first, last)) {
+                plan.units.push(Unit::new(first, last, Source::Tail(*segment, batches)));
+            }
         }
         for listed in headers {
             let id = listed.filed.header.id;
