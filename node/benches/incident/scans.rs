@@ -51,24 +51,26 @@ pub(crate) fn refresh(lines: &Lines) {
     compare("four charts over a week", &Program::all(3), |program| {
         let system = program.start(3, |_, plan| plan.settings.retain(|(name, _)| name != CACHE));
         fill(&system, lines, 2_400_000, WEEK - Duration::from_secs(6 * 3_600));
-        let (load, mut times) = (Load { streams: STREAMS, ..Load::new((10, 100), 1) }, Vec::new());
+        let (load, mut times) = (Load { streams: STREAMS, ..Load::new((10, 100), 1) }, [[0.0; 2]; CHARTS.len()]);
         for refresh in 0..=REFRESHES {
-            let before = system.cpu_seconds();
             // As in Grafana, the ends are multiples of the step. Each third refresh moves them.
             let end = (now_nanos() / 1_000_000_000 / STEP_SECONDS + 1 + refresh / 3) * STEP_SECONDS;
             let [start, end, step] = [end - WEEK.as_secs(), end, STEP_SECONDS].map(|seconds| seconds.to_string());
-            for chart in CHARTS {
+            for ((_, chart), times) in CHARTS.into_iter().zip(&mut times) {
+                let before = system.cpu_seconds();
                 let parameters = [("query", chart), ("start", &start), ("end", &end), ("step", &step)];
                 let reply = system.mesh().client(0).get_with("/loki/api/v1/query_range", &parameters);
                 let reply = reply.expect("the node answers");
                 assert!(reply.status == 200 && reply.is_complete(), "{chart}: {}", reply.text());
+                times[usize::from(refresh > 0)] += (system.cpu_seconds() - before) * 1e3;
             }
-            times.push((system.cpu_seconds() - before) * 1e3);
             load.send(&system, lines, LONG_TIMEOUT);
         }
-        let again = times[1..].iter().sum::<f64>() / REFRESHES as f64;
-        let figures = [("the first time, ms of CPU time", times[0]), ("a refresh, ms of CPU time", again)];
-        Figures::from_iter(figures.map(|(name, value)| (name.to_owned(), value)))
+        let all = [0, 1].map(|at| times.iter().map(|times| times[at]).sum());
+        let rows = CHARTS.map(|(name, _)| name).into_iter().zip(times).chain([("all four", all)]);
+        Figures::from_iter(rows.flat_map(|(name, [first, later])| {
+            [(format!("{name}, ms of CPU time"), first), ("  a refresh".to_owned(), later / REFRESHES as f64)]
+        }))
     });
 }
 
@@ -111,16 +113,22 @@ const SCAN: Question = Question {
     logql: r#"sum(count_over_time({job="bench"} |~ "[0-9a-f]{3}-4[0-9a-f]{2}7-[a-z0-9]+.[0-9]{4}" [RANGE]))"#,
     logsql: "",
 };
-const CHARTS: [&str; 4] = [
-    r#"sum by (detected_level) (count_over_time({job="bench"}[30m]))"#,
-    r#"sum by (service_name) (count_over_time({job="bench"} |= "timeout" [30m]))"#,
-    r#"quantile_over_time(0.99, {job="bench"} | json | unwrap took | __error__="" [30m]) by (http_request_method)"#,
-    r#"topk(5, sum by (user_plan, http_response_status) (count_over_time({job="bench"} | json | took > 100 [30m])))"#,
+const CHARTS: [(&str, &str); 4] = [
+    ("lines by level", r#"sum by (detected_level) (count_over_time({job="bench"}[30m]))"#),
+    ("a word by service", r#"sum by (service_name) (count_over_time({job="bench"} |= "timeout" [30m]))"#),
+    (
+        "a quantile",
+        r#"quantile_over_time(0.99, {job="bench"} | json | unwrap took | __error__="" [30m]) by (http_request_method)"#,
+    ),
+    (
+        "a top list",
+        r#"topk(5, sum by (user_plan, http_response_status) (count_over_time({job="bench"} | json | took > 100 [30m])))"#,
+    ),
 ];
 /// The index of the slow node.
 const SLOW: usize = 5;
 const SCANS: u32 = 5;
 const STREAMS: u64 = 12;
-const REFRESHES: u64 = 12;
+const REFRESHES: u64 = 15;
 const STEP_SECONDS: u64 = 1_800;
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
