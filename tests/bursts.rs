@@ -15,13 +15,17 @@ fn small_pushes_of_independent_clients_share_fsyncs() {
         let client = mesh.client(0);
         while let push @ ..PUSHES = next.fetch_add(1, Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(3 * push).saturating_sub(began.elapsed()));
-            Protocol::LokiJson.push_well(&client, "small", &[Record { at: now_nanos(), line: push.to_string() }]);
+            Protocol::LokiJson.push_well(
+                &client,
+                &format!("small-{}", push % 200),
+                &[Record { at: now_nanos(), line: push.to_string() }],
+            );
         }
     };
     std::thread::scope(|scope| (0..32).for_each(|_| _ = scope.spawn(send)));
     let fsyncs = fsyncs() - before;
     assert!(fsyncs < PUSHES / 2, "{fsyncs} fsyncs for {PUSHES} pushes");
-    assert_eq!(count(&mesh.client(0), r#"{app="small"}"#), PUSHES);
+    assert_eq!(count(&mesh.client(0), r#"{app=~"small-.*"}"#), PUSHES);
 }
 
 #[test]

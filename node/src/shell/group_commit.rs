@@ -11,8 +11,6 @@ use logmesh_runtime::mesh::{Push, Refusal};
 use logmesh_store::SettingChanges;
 use tokio::sync::oneshot;
 
-use super::pace::Gathered;
-
 /// The records of a future batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload {
@@ -35,8 +33,6 @@ pub(crate) struct GroupCommit {
     indivisible: VecDeque<Indivisible>,
     pushes: BTreeMap<u64, Waiting>,
     tickets: BTreeMap<Ticket, Vec<u64>>,
-    /// The pushes since the last group. `None` if there are none, or if that group has left records behind.
-    gathered: Option<Gathered>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,10 +73,6 @@ impl GroupCommit {
     pub(crate) fn add(&mut self, push: Push) {
         let id = self.draw();
         let mut open = 0;
-        if let Some(before) = self.gathered.or((!self.is_waiting()).then(Gathered::default)) {
-            let bytes: usize = push.groups.values().flatten().map(Bytes::len).sum();
-            self.gathered = Some(Gathered { pushes: before.pushes + 1, bytes: before.bytes + bytes });
-        }
         let mut indivisible = Indivisible { chunks: Vec::new(), positions: push.positions };
         for ((class, window), chunks) in push.groups {
             let key = Key { tenant: push.tenant.clone(), class, window, copies: push.copies };
@@ -112,17 +104,15 @@ impl GroupCommit {
         !self.pending.is_empty() || !self.indivisible.is_empty()
     }
 
-    /// Returns the pushes that could wait for others. Returns `None` if one has positions, because collection reads on only
-    /// when these are stored.
-    pub(crate) fn gathered(&self) -> Option<Gathered> {
-        self.gathered.filter(|_| self.indivisible.is_empty())
+    /// Tells whether a push with positions waits. Collection reads on only when it is stored.
+    pub(crate) fn has_positions(&self) -> bool {
+        !self.indivisible.is_empty()
     }
 
     /// Returns the next group: about `bytes_max` bytes of waiting records, in batches of at most `batch_bytes_max`
     /// bytes. One push with positions comes in addition.
     pub(crate) fn take_group(&mut self, bytes_max: usize, batch_bytes_max: usize) -> Vec<(Append, Payload)> {
         self.drop_abandoned();
-        self.gathered = None;
         let mut group = self.take_indivisible(batch_bytes_max);
         let mut bytes = 0;
         while bytes < bytes_max {

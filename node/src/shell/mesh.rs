@@ -1,12 +1,14 @@
 //! The mesh task. It owns the state machine, passes inputs to it, and executes its outputs in order. It never decides
 //! anything and never blocks: slow work runs elsewhere, and its result returns as an input.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Instant;
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::message::{self, Message};
 use logmesh_protocol::replica::{Event, Input, Output, Replica, StoreFailure, Ticket};
+use logmesh_protocol::varint::{take_bytes, take_u64};
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::mesh::{Command, Ledgers, NodeState, Push, Refusal};
 use logmesh_runtime::metrics::Metrics;
@@ -45,12 +47,12 @@ impl MeshTask {
             tokio::select! {
                 command = commands.recv() => {
                     let Some(command) = command else { return };
-                    self.on_command(command);
+                    self.on_command(command, &mut pace);
                     // Process other waiting commands before the outputs are executed. Their number is limited, so that
                     // they cannot delay timeouts.
                     for _ in 0..COMMANDS_A_ROUND {
                         let Ok(command) = commands.try_recv() else { break };
-                        self.on_command(command);
+                        self.on_command(command, &mut pace);
                     }
                 }
                 () = sleep_until(deadline.unwrap_or_else(TokioInstant::now)), if deadline.is_some() => {}
@@ -63,7 +65,7 @@ impl MeshTask {
         }
     }
 
-    fn on_command(&mut self, command: Command) {
+    fn on_command(&mut self, command: Command, pace: &mut Pace) {
         match command {
             Command::Input(input) => self.on_input(input),
             Command::GroupStored(inputs) => {
@@ -72,14 +74,16 @@ impl MeshTask {
                 let now = self.clock.now();
                 inputs.into_iter().for_each(|input| self.replica.handle_input(now, input));
             }
-            Command::Push(push) => self.on_push(push),
+            Command::Push(push) => self.on_push(push, pace),
             Command::Ask(question) => question(&self.replica, self.clock.now()),
         }
     }
 
-    fn on_push(&mut self, push: Push) {
+    fn on_push(&mut self, push: Push, pace: &mut Pace) {
+        let (now, chunks) = (Instant::now(), push.groups.values().flatten());
+        pace.on_push(now, sender_of(&push), chunks.map(|chunk| chunk.len()).sum());
         if push.share.is_crowded() {
-            self.performer.backlog.on_crowded(Instant::now());
+            self.performer.backlog.on_crowded(now);
         }
         self.group_commit.add(push);
     }
@@ -98,9 +102,10 @@ impl MeshTask {
         if self.storing || !self.group_commit.is_waiting() {
             return None;
         }
-        if let Some(end) = self.group_commit.gathered().and_then(|pushes| pace.wait_or_begin(Instant::now(), pushes)) {
+        if let Some(end) = pace.waits_until(Instant::now()).filter(|_| !self.group_commit.has_positions()) {
             return Some(end);
         }
+        pace.on_group(Instant::now());
         let now = self.clock.now();
         for (append, payload) in self.group_commit.take_group(GROUP_BYTES_MAX, BATCH_BYTES) {
             self.performer.keep_payload(append.ticket, payload);
@@ -164,6 +169,14 @@ impl MeshTask {
         };
         self.group_commit.resolve(ticket, Err(refusal));
     }
+}
+
+/// Returns a hash of the tenant and the first stream of a push, which usually stand for one client.
+fn sender_of(push: &Push) -> u64 {
+    let mut chunk = push.groups.values().flatten().next().map_or(&[][..], |chunk| chunk);
+    // A chunk begins with the number of its streams, and their labels.
+    let labels = take_u64(&mut chunk).and_then(|_| take_bytes(&mut chunk)).ok();
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((&push.tenant, labels))
 }
 
 /// Maximum commands that are processed before the outputs are executed.

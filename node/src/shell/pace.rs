@@ -1,93 +1,170 @@
 //! Decides when a group of pushes is stored. Each group costs an fsync on every holder, a batch, and several messages, so
 //! frequent small pushes wait a moment for each other.
 //!
-//! Waiting must not slow down clients that send their next push only after the answer. So now and then, a group waits for
-//! the whole of [`WAIT_MAX`], which shows how many pushes arrive without an answer. The other groups wait for half as many.
+//! Waiting must not slow down clients that send their next push only after the answer. Their pushes arrive soon after a
+//! group, so groups wait only while pushes also arrive later. One such client among others is recognised by its stream.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// The times and sizes of the latest groups.
+/// The latest groups, and the pushes for the next one.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(super) struct Pace {
     /// When the latest group began.
     began: Instant,
-    /// When a group last showed how many pushes arrive without an answer.
-    measured: Instant,
-    /// The number of pushes for which a group waits.
-    expected: usize,
+    /// When a group last waited to find out whether waiting pays.
+    probed: Instant,
+    /// The number of groups that may still wait without gaining a push.
+    credit: u8,
+    next: Group,
+    /// The senders of the waiting pushes, and of the groups that began within [`SOON`].
+    senders: HashMap<u64, Sender>,
 }
 
-/// The pushes that wait for the next group.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Gathered {
-    pub(crate) pushes: usize,
-    pub(crate) bytes: usize,
+#[derive(Debug, Default)]
+struct Group {
+    pushes: usize,
+    bytes: usize,
+    /// Whether waiting has gained a push that is no reaction to an answer.
+    has_gained: bool,
+    /// Whether a client waits for its answer before it sends more.
+    is_urgent: bool,
+}
+
+#[derive(Debug)]
+struct Sender {
+    /// The number of its pushes in a row that came soon after the group of the previous one.
+    streak: u8,
+    /// When the group of its latest push began. `None` while this push waits.
+    began: Option<Instant>,
 }
 
 impl Pace {
     /// Returns a pace at which the first push does not wait.
-    pub(crate) fn new(now: Instant) -> Self {
-        Self { began: now, measured: now, expected: 1 }
+    pub(super) fn new(now: Instant) -> Self {
+        Self { began: now, probed: now, credit: 0, next: Group::default(), senders: HashMap::new() }
     }
 
-    /// Returns until when the pushes wait for more. `None` means that their group begins now.
-    pub(super) fn wait_or_begin(&mut self, now: Instant, Gathered { pushes, bytes }: Gathered) -> Option<Instant> {
-        let (end, is_measuring) = (self.began + WAIT_MAX, self.began - self.measured >= MEASURE_AFTER);
-        if now < end && bytes < FULL_BYTES && (is_measuring || pushes < self.expected) {
-            return Some(end);
-        }
-        if now >= end || is_measuring {
-            (self.measured, self.expected) = (now, pushes.div_ceil(2));
+    /// Notes a push. `sender` is a hash of its tenant and its first stream.
+    pub(super) fn on_push(&mut self, now: Instant, sender: u64, bytes: usize) {
+        let previous = self.senders.get(&sender).filter(|it| it.began.is_some_and(|began| now - began < SOON));
+        let streak = previous.map_or(0, |it| it.streak.saturating_add(1));
+        self.senders.insert(sender, Sender { streak, began: None });
+        let next = &mut self.next;
+        next.is_urgent |= streak >= STREAK_MIN;
+        next.has_gained |= next.pushes > 0 && now - self.began >= SOON;
+        (next.pushes, next.bytes) = (next.pushes + 1, next.bytes + bytes);
+    }
+
+    /// Returns until when the waiting pushes wait for more, or `None` if their group begins now.
+    pub(super) fn waits_until(&self, now: Instant) -> Option<Instant> {
+        let (end, Group { pushes, bytes, is_urgent, .. }) = (self.began + WAIT_MAX, &self.next);
+        let may_wait = *pushes > 0 && *bytes < FULL_BYTES && !is_urgent;
+        (may_wait && now < end && (self.credit > 0 || self.is_probing())).then_some(end)
+    }
+
+    /// Notes that a group begins.
+    pub(super) fn on_group(&mut self, now: Instant) {
+        let Group { has_gained, is_urgent, .. } = std::mem::take(&mut self.next);
+        self.credit = if has_gained { CREDIT_MAX } else { self.credit.saturating_sub(u8::from(!is_urgent)) };
+        if self.is_probing() {
+            self.probed = now;
         }
         self.began = now;
-        None
+        self.senders.retain(|_, sender| now - *sender.began.get_or_insert(now) < SOON);
+    }
+
+    fn is_probing(&self) -> bool {
+        self.began - self.probed >= PROBE_AFTER
     }
 }
 
 /// Maximum time from the beginning of a group until the next one stops waiting. A push after a longer pause does not wait.
-const WAIT_MAX: Duration = Duration::from_millis(64);
-/// Time between two groups that wait for all of [`WAIT_MAX`]. A single client loses 4 % of its time to them.
-const MEASURE_AFTER: Duration = Duration::from_millis(1_600);
+const WAIT_MAX: Duration = Duration::from_millis(40);
+/// A push within this time after the beginning of a group may be a reaction to its answer.
+const SOON: Duration = Duration::from_millis(20);
+/// Time between two groups that wait without credit. A single client loses at most 4 % of its time to them.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
+/// Number of groups without a gain after which waiting ends. Fewer happen by chance.
+const CREDIT_MAX: u8 = 3;
+/// The streak from which a sender's pushes do not wait.
+const STREAK_MIN: u8 = 2;
 /// Size from which a group does not wait, because its bytes cost far more than the group itself.
 const FULL_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
     use super::*;
 
-    /// Plays ten seconds in which each client sends a push `pause` milliseconds after its previous answer. A group takes a
-    /// millisecond. Returns the numbers of pushes and of groups.
-    fn play(clients: u64, pause: u64, bytes: usize) -> (usize, usize) {
-        let (start, mut totals) = (Instant::now(), (0, 0));
-        let (mut pace, mut due) = (Pace::new(start), Vec::from_iter((0..clients).map(|at| at * pause / clients)));
-        for now in 0..10_000 {
-            let pushes = due.iter().filter(|due| **due <= now).count();
-            let gathered = Gathered { pushes, bytes: pushes * bytes };
-            if pushes > 0 && pace.wait_or_begin(start + Duration::from_millis(now), gathered).is_none() {
-                due.iter_mut().filter(|due| **due <= now).for_each(|due| *due = now + 1 + pause);
-                totals = (totals.0 + pushes, totals.1 + 1);
+    /// Clients that send their next push `pause` milliseconds after the answer.
+    #[derive(Clone, Copy)]
+    struct Clients {
+        count: u64,
+        pause: u64,
+        bytes: usize,
+        keep_their_streams: bool,
+    }
+
+    /// Plays 20 seconds with these clients, and with other pushes that arrive at random, `rate` in a second, in this number
+    /// of streams. A group takes a millisecond. Returns the pushes of the clients, and all pushes for each group.
+    fn play(clients: Clients, (rate, streams): (u32, u64)) -> (u64, f64) {
+        let (start, mut random, mut answered) = (Instant::now(), StdRng::seed_from_u64(1), 0);
+        let (mut pace, mut due) = (Pace::new(start), Vec::from_iter((0..clients.count).map(|at| at % 5)));
+        let (mut pushes, mut groups) = (0, 0);
+        for millis in 0..20_000 {
+            let now = start + Duration::from_millis(millis);
+            for (client, _) in (0..).zip(&due).filter(|(_, due)| **due == millis) {
+                pace.on_push(now, if clients.keep_their_streams { !client } else { random.random() }, clients.bytes);
+            }
+            for _ in 0..(0..10).filter(|_| random.random_ratio(rate, 10_000)).count() {
+                pace.on_push(now, random.random_range(0..streams), 300);
+            }
+            if pace.next.pushes > 0 && pace.waits_until(now).is_none() {
+                (pushes, groups) = (pushes + pace.next.pushes, groups + 1);
+                pace.on_group(now);
+                for due in due.iter_mut().filter(|due| **due <= millis) {
+                    (*due, answered) = (millis + 1 + clients.pause, answered + 1);
+                }
             }
         }
-        totals
+        (answered, pushes as f64 / f64::from(groups))
     }
+
+    fn check_speed(clients: Clients, others: (u32, u64)) {
+        let (pushes, unpaced) = (play(clients, others).0, clients.count * 20_000 / (1 + clients.pause));
+        assert!(
+            pushes * 100 >= unpaced * 95,
+            "{} clients, pause {}: {pushes} of {unpaced}",
+            clients.count,
+            clients.pause
+        );
+    }
+
+    const ONE: Clients = Clients { count: 1, pause: 0, bytes: 300, keep_their_streams: false };
 
     #[test]
     fn clients_that_wait_for_their_answers_are_hardly_slowed_down() {
-        for (clients, pause) in [(1, 0), (1, 4), (2, 0), (8, 0), (8, 3), (64, 1)] {
-            let (pushes, unpaced) = (play(clients, pause, 300).0 as u64, clients * 10_000 / (1 + pause));
-            assert!(pushes * 100 >= unpaced * 95, "{clients} clients with a pause of {pause}: {pushes} of {unpaced}");
+        for (count, pause) in [(1, 0), (1, 4), (1, 30), (2, 0), (8, 0), (8, 3), (64, 1)] {
+            check_speed(Clients { count, pause, ..ONE }, (0, 1));
+        }
+    }
+
+    #[test]
+    fn such_a_client_keeps_its_speed_among_others_if_it_has_its_stream_or_large_pushes() {
+        for rate in [120, 1_500] {
+            check_speed(Clients { pause: 2, keep_their_streams: true, ..ONE }, (rate, 1_000));
+            check_speed(Clients { pause: 2, bytes: FULL_BYTES, ..ONE }, (rate, 1_000));
         }
     }
 
     #[test]
     fn independent_pushes_share_groups() {
-        let (pushes, groups) = play(1_000, 1_000, 300);
-        assert!(pushes > 9_500 && groups < pushes / 4, "{pushes} pushes in {groups} groups");
-    }
-
-    #[test]
-    fn rare_and_large_pushes_never_wait() {
-        assert_eq!(play(1, 99, 300), (100, 100));
-        assert_eq!(play(1, 0, FULL_BYTES), (10_000, 10_000));
+        for (others, pushes_min) in [((120, 300), 4.0), ((1_500, 1_000), 12.0), ((1_500, 1), 12.0)] {
+            let (_, pushes) = play(Clients { count: 0, ..ONE }, others);
+            assert!(pushes >= pushes_min, "{pushes} pushes in a group for {others:?}");
+        }
     }
 }
