@@ -44,12 +44,13 @@ pub(crate) async fn read(
         }
         if read.len() + piece.len() > reserved {
             reserved = read.len() + piece.len().max(read.len().min(BUDGET_STEP));
+            let began = Instant::now();
             if let Err(exhausted) = share.grow(2 * reserved).await {
                 tokio::spawn(discard_stream(stream));
                 return Err(exhausted.into());
             }
-            // Restart the measurement of speed, because the client could not send while its push waited for memory.
-            pace = Pace::begin();
+            // The client could not send while its push waited for memory.
+            pace.second_ends += began.elapsed();
         }
         pace.bytes += piece.len();
         read.extend_from_slice(&piece);
@@ -245,7 +246,10 @@ mod tests {
         let slow = async { status(read(&headers, crawling(400 << 10), 1 << 20, &budget).await.unwrap_err()) };
         let quick = async {
             sleep(SECOND / 2).await;
-            read(&headers, Body::from(vec![0u8; 400 << 10]), 1 << 20, &budget).await.map(drop)
+            let push = || read(&headers, Body::from(vec![0u8; 400 << 10]), 1 << 20, &budget);
+            assert_eq!(status(push().await.unwrap_err()), StatusCode::TOO_MANY_REQUESTS);
+            sleep(SECOND).await;
+            push().await.map(drop)
         };
         assert_eq!(tokio::join!(slow, quick), (StatusCode::TOO_MANY_REQUESTS, Ok(())));
     }
