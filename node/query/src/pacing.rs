@@ -53,7 +53,7 @@ impl Shared {
     }
 }
 
-/// What follows if a scan moves that has not moved in the earlier steps of a steady [`Reading`](super::tenants::Reading).
+/// The consequence if a scan moves that has not moved in the earlier steps of a steady [`Reading`](super::tenants::Reading).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Moving {
     /// The reading has moved, so the caller begins again.

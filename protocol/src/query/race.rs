@@ -35,7 +35,7 @@ pub struct Race {
     actions: Vec<Action>,
 }
 
-/// What the caller of a [`Race`] does.
+/// A task for the caller of a [`Race`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Ask a node to scan. Scans are numbered from 0, in the order of these actions.

@@ -1,4 +1,4 @@
-//! What a coordinator remembers from query to query: how fast the nodes search, which were late, and how much it may
+//! The memory of a coordinator from query to query: how fast the nodes search, which were late, and how much it may
 //! still spend on extra scans.
 //!
 //! A node's *speed* is the share of the time in which its searches had a core. It does not depend on the amount of data, so

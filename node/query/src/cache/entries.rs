@@ -50,7 +50,7 @@ pub(super) struct Shape {
     windows: Vec<(Option<i64>, i64)>,
 }
 
-/// What the previous runs of a query have shown. It decides about the cells, and has no effect on results.
+/// The behaviour of a query in its previous runs. It decides about the cells, and has no effect on results.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Habits {
     /// Whether the borders of its panes move from run to run.

@@ -37,7 +37,7 @@ pub(super) struct Steps<'a> {
 /// The accepted scans with their nodes, by the node to which the plan has given their batches.
 pub(super) type Accepted = BTreeMap<NodeId, Vec<(NodeId, Result<Parts, Failure>)>>;
 
-/// What is known of a scan while it runs.
+/// The state of a running scan.
 pub(super) struct Watch<'a> {
     pub(super) admitted: &'a Admitted,
     /// The memory that the query has reserved for its result.
