@@ -24,6 +24,7 @@ use logmesh_protocol::time::{TimeRange, Timestamp};
 use logmesh_runtime::announce::FOOTPRINTS;
 use tracing::debug;
 
+pub(super) use self::comparison::common_nanos;
 pub(super) use self::comparisons::Comparisons;
 pub(super) use self::footprints::Footprints;
 pub(super) use self::messages::{FOOTPRINTS_MAX, NewsQuery, SegmentKey, Stage, Surveyed, SuspectQuery};

@@ -9,6 +9,7 @@ use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 
 use super::{Batches, Selected};
+use crate::repeated::common_nanos;
 
 /// A hash of the tenants, the selector of the token, and what the query computes from a record.
 pub(super) type Key = [u8; 32];
@@ -177,10 +178,6 @@ impl Habits {
     pub(super) fn groups_max(self) -> usize {
         if self.overflows == 0 { FIRST_GROUPS_MAX } else { usize::MAX }
     }
-}
-
-fn common_nanos(one: TimeRange, other: TimeRange) -> u64 {
-    TimeRange { start: one.start.max(other.start), end: one.end.min(other.end) }.nanos()
 }
 
 /// Maximum entries of a key. Grafana splits a month into a query for each day.

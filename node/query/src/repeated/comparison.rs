@@ -149,7 +149,7 @@ impl Share {
 }
 
 /// Returns the length of the time that two ranges have in common.
-pub(super) fn common_nanos(one: TimeRange, other: TimeRange) -> u64 {
+pub(crate) fn common_nanos(one: TimeRange, other: TimeRange) -> u64 {
     TimeRange { start: one.start.max(other.start), end: one.end.min(other.end) }.nanos()
 }
 
