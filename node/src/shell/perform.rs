@@ -451,5 +451,5 @@ const SETTINGS_MAX: usize = 2;
 const SCRUBS_MAX: usize = 1;
 /// Maximum size of the batches in one envelope. The remaining batches are sent later.
 const FRAMES_BYTES_MAX: usize = 8 << 20;
-/// Maximum size of a commit that the mesh task encodes itself, in about a quarter of a millisecond.
+/// Maximum size of a commit that the mesh task encodes or verifies itself. Batches from peers count with their compressed size.
 const INLINE_COMMIT_BYTES_MAX: usize = 192 << 10;

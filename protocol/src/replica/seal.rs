@@ -120,8 +120,8 @@ impl Seals {
         context.ago(*self.waiting.entry(id).or_insert(context.now.instant)) >= EXTENT_WAIT
     }
 
-    /// Notes that this node has stored an extent from a peer. The origin seals its segments in order, so the others of
-    /// the journal wait anew, too.
+    /// Notes that this node has stored an extent from a peer. The origin seals its segments in order, so this restarts
+    /// the wait for all segments of the journal.
     pub(super) fn on_adopted(&mut self, segment: &SegmentId) {
         self.waiting.retain(|other, _| other.journal != segment.journal);
     }

@@ -85,7 +85,7 @@ fn times_of(
     (part, range): (&Part, TimeRange),
     batches: (&SegmentId, &SeqSet),
 ) -> Option<Vec<TimeRange>> {
-    // What a client reads again must not show when hidden streams get records.
+    // Hidden streams must not cause a new scan, because its cost would show the client that they have got records.
     let selector = scope.selector.as_deref().map(parse_selector).transpose().ok()?;
     let mut found = Vec::new();
     for tenant in &scope.tenants {
