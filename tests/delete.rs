@@ -55,6 +55,20 @@ fn a_deletion_applies_on_all_nodes() {
 }
 
 #[test]
+fn a_deletion_is_stored_in_a_form_that_older_nodes_apply() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let client = mesh.client(0);
+    push(&client, &numbered(4));
+    let reply = delete(&client, r#"{app="secret"} | label_format a=`{{ __timestamp__.Add 1 }}` | a="""#, &[]);
+    assert!(reply.status == 400 && reply.text().contains("calculate with times"), "{}", reply.text());
+    assert_eq!(delete(&client, r#"{app="secret"} |= "even" OR "OR" | LOGFMT | JSON="" AND OR="""#, &[]).status, 204);
+    let stored = client.get("/loki/api/v1/delete").unwrap().json();
+    assert_eq!(stored[0]["query"], r#"{app="secret"} |= "even" or "OR" | logfmt | JSON="" and OR="""#);
+    assert_eq!(count(&client, QUERY), 2);
+}
+
+#[test]
 fn the_command_says_that_a_node_is_away() {
     let _turn = Weight::Light.turn();
     let mut mesh = Mesh::start(2, &[]);

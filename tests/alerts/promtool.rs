@@ -143,13 +143,15 @@ const IDS: [&str; 18] = [
     "+Inf",
     "-Inf",
 ];
-const TEMPLATES: [&str; 13] = [
+const TEMPLATES: [&str; 15] = [
     "{{ $value }} {{ .Value }} {{ $labels }} {{ .Labels.id }}{{ $labels.none }}{{ $externalLabels.none }}",
     "{{ humanize $labels.id }} {{ humanize $value }} {{ humanize 1e30 }}",
     "{{ humanize1024 $labels.id }} {{ humanize1024 $value }}",
     "{{ humanizeDuration $labels.id }}",
     "{{ humanizePercentage $labels.id }}",
     "{{ humanizeTimestamp $labels.id }} {{ (toTime $value).Format \"2006-01-02 15:04\" }}",
+    "{{ with toTime $value }}{{ .Add -36e11 }} {{ .AddDate 1 -2 30 }} {{ .Truncate 60000000000 }} {{ .Location }}{{ end }}",
+    "{{ with (toTime $value).Sub (toTime 0) }}{{ . }} {{ .Hours }} {{ .Round 1e9 }} {{ printf \"%d\" . }}{{ end }}",
     "{{ printf \"%.2f %v %q\" $value $value $labels.id }} {{ range $name, $text := $labels }}{{ $name }}{{ end }}",
     "{{ \"aa bB\" | title }} {{ toUpper $labels.id }} {{ toLower $labels.id }} {{ safeHtml \"<b>\" }}",
     "{{ match \"^[0-9]+$\" $labels.id }} {{ reReplaceAll \"([0-9])\\\\.(.*)\" \"$2,$1\" $labels.id }}",

@@ -54,11 +54,11 @@ pub use groups::{GroupsPart, Pass, limit_threads};
 pub use lexer::{skip_blank, token_len};
 pub use parser::{
     NESTING_MAX, QUERY_BYTES_MAX, REGEXES_MAX, RegexAllowance, TERMS_MAX, parse, parse_quantity, parse_request,
-    parse_selector,
+    parse_selector, with_lower_keywords,
 };
 pub use partial::{Entry, Pane, Partial, SeriesPart};
 pub use phrase::Phrase;
-pub use pipeline::{ERROR, ERROR_DETAILS, FIELDS_MAX, LineTest, RowLabels, push_sanitized};
+pub use pipeline::{ERROR, ERROR_DETAILS, FIELDS_MAX, KeyedValue, LineTest, RowLabels, keyed_values, push_sanitized};
 pub use plan::{
     CELLS_MAX, CUTS_MAX, Cuts, Direction, ENTRIES_BYTES_MAX, INNER_SERIES_MAX, PANES_MAX, POINTS_MAX, Part, PartScan,
     Piece, Plan, QueryParams, VALUES_MAX, dynamic_step, plan,

@@ -87,6 +87,20 @@ pub fn parse(text: &str) -> Result<Expr, ParseError> {
     Parser::new(text)?.query()
 }
 
+/// Returns a valid query with its keywords and functions in lower case, which is the only case that older releases read.
+pub fn with_lower_keywords(text: &str) -> Result<String, ParseError> {
+    let (mut parser, mut lower) = (Parser::new(text)?, text.to_owned());
+    parser.query()?;
+    for Token { kind, at } in &parser.tokens {
+        if let TokenKind::Word(word) = kind
+            && parser.names.binary_search(at).is_err()
+        {
+            lower[*at..at + word.len()].make_ascii_lowercase();
+        }
+    }
+    Ok(lower)
+}
+
 /// Parses the selector in the parameter `match[]` or `query` of the label endpoints. Unlike the selector of a log
 /// query, it may match every stream, so `{}` is valid.
 pub fn parse_selector(text: &str) -> Result<StreamMatcher, ParseError> {
@@ -109,6 +123,8 @@ pub(crate) struct Parser<'t> {
     text: &'t str,
     tokens: Vec<Token>,
     next: usize,
+    /// The positions of the words that were read as labels, in ascending order.
+    names: Vec<usize>,
     depth: usize,
     terms: usize,
     regexes: usize,
@@ -121,7 +137,16 @@ impl<'t> Parser<'t> {
             let message = format!("the query has {} bytes, more than {QUERY_BYTES_MAX}", text.len());
             return Err(ParseError::at(text, 0, message));
         }
-        Ok(Self { text, tokens: lex(text)?, next: 0, depth: 0, terms: 0, regexes: 0, allowance: None })
+        Ok(Self {
+            text,
+            tokens: lex(text)?,
+            next: 0,
+            names: Vec::new(),
+            depth: 0,
+            terms: 0,
+            regexes: 0,
+            allowance: None,
+        })
     }
 
     fn query(&mut self) -> Result<Expr, ParseError> {
@@ -173,6 +198,18 @@ impl<'t> Parser<'t> {
         }
     }
 
+    /// Returns the word after the next `ahead` tokens in lower case. Keywords and functions can be written in any case.
+    fn keyword_at(&self, ahead: usize) -> Option<String> {
+        match self.peek_at(ahead) {
+            TokenKind::Word(word) => Some(word.to_ascii_lowercase()),
+            _ => None,
+        }
+    }
+
+    fn is_keyword_at(&self, ahead: usize, keyword: &str) -> bool {
+        matches!(self.peek_at(ahead), TokenKind::Word(word) if word.eq_ignore_ascii_case(keyword))
+    }
+
     fn take_symbol(&mut self, symbol: Symbol) -> bool {
         let found = self.peek_symbol() == Some(symbol);
         self.next += usize::from(found);
@@ -180,7 +217,7 @@ impl<'t> Parser<'t> {
     }
 
     fn take_word(&mut self, word: &str) -> bool {
-        let found = self.peek_word() == Some(word);
+        let found = self.is_keyword_at(0, word);
         self.next += usize::from(found);
         found
     }
@@ -208,6 +245,7 @@ impl<'t> Parser<'t> {
         match self.peek() {
             TokenKind::Word(name) => {
                 let name = name.clone();
+                self.names.push(self.position());
                 self.next += 1;
                 Ok(name)
             }
@@ -227,16 +265,11 @@ impl<'t> Parser<'t> {
     /// Returns the name of the next token for error messages: the text of a keyword, or IDENTIFIER for any other word.
     /// A function's name counts as a keyword only where the function is called.
     fn found(&self) -> String {
-        let called = || match self.peek_at(1) {
-            TokenKind::Symbol(symbol) => *symbol == Symbol::ParenOpen,
-            TokenKind::Word(word) => matches!(word.as_str(), "by" | "without"),
-            _ => false,
-        };
-        match self.peek() {
-            TokenKind::Word(word) if KEYWORDS.contains(&word.as_str()) => word.clone(),
-            TokenKind::Word(word) if is_function(word) && called() => word.clone(),
-            other => other.to_string(),
-        }
+        let called = *self.peek_at(1) == TokenKind::Symbol(Symbol::ParenOpen)
+            || matches!(self.keyword_at(1).as_deref(), Some("by" | "without"));
+        let keyword =
+            self.keyword_at(0).filter(|word| KEYWORDS.contains(&word.as_str()) || (called && is_function(word)));
+        keyword.unwrap_or_else(|| self.peek().to_string())
     }
 
     /// Returns an error at the position of the next token.

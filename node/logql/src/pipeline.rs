@@ -25,8 +25,8 @@ use crate::ast::{FormatValue, LabelFilter, LabelPick, Stage};
 use crate::error::PlanError;
 pub(crate) use filter::Filter;
 pub(crate) use format::compile as compile_template;
-pub use json::push_sanitized;
 pub(crate) use json::unescape;
+pub use json::{KeyedValue, keyed_values, push_sanitized};
 use labels::Wanted;
 pub use labels::{ERROR, ERROR_DETAILS, FIELDS_MAX, RowLabels};
 pub(crate) use labels::{Fields, Kind, Pairs, bare_name, family};
@@ -119,11 +119,15 @@ impl Pipeline {
         Self { interrupt, ..self }
     }
 
-    /// Makes label filters with `ip()` test lines with an error like all others, instead of keeping them.
-    pub(crate) fn testing_all_addresses(mut self) -> Self {
+    /// Makes label filters with `ip()` test lines with an error like all others, instead of keeping them. Templates treat
+    /// times as in older releases, so that a stored deletion keeps its lines.
+    pub(crate) fn for_deletion(mut self) -> Self {
         for step in &mut self.steps {
-            if let Step::Filter(filter) = step {
-                filter.test_all_addresses();
+            match step {
+                Step::Filter(filter) => filter.test_all_addresses(),
+                Step::LineFormat(format) => format.use_older_times(),
+                Step::LabelFormat(formats) => formats.use_older_times(),
+                _ => {}
             }
         }
         self

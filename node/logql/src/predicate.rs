@@ -27,7 +27,7 @@ impl Predicate {
     pub fn new(log: &LogExpr) -> Result<Self, PlanError> {
         Ok(Self {
             matcher: StreamMatcher::new(&log.selector)?,
-            filters: RowPipeline::of(Pipeline::new(&log.stages, &Output::FilterOnly)?.testing_all_addresses()),
+            filters: RowPipeline::of(Pipeline::new(&log.stages, &Output::FilterOnly)?.for_deletion()),
             reads_lines: log.stages.iter().any(Stage::reads_line),
         })
     }

@@ -15,7 +15,9 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use logmesh_analysis::words::all_streams;
 use logmesh_api::deletions::{DeleteRequest, DeleteStatus, SECRET_QUERY};
-use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_request, parse_timestamp};
+use logmesh_logql::{
+    LineFilter, LineOp, LinePattern, LogExpr, Stage, parse_request, parse_timestamp, with_lower_keywords,
+};
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
@@ -109,8 +111,12 @@ fn read_selection(params: &Params) -> Result<(String, LogExpr), Refused> {
     if query.len() > deletion::QUERY_BYTES_MAX {
         return Err(bad(too_long));
     }
-    parse_request(query).map_err(|error| bad(error.to_string()))?;
+    let query =
+        &parse_request(query).and_then(|_| with_lower_keywords(query)).map_err(|error| bad(error.to_string()))?;
     let log = read_query(query).map_err(bad)?.log;
+    if log.stages.iter().any(Stage::has_newer_times) {
+        return Err(bad("a deletion cannot calculate with times or convert their zones; use start and end".to_owned()));
+    }
     // Older releases could not apply the deletion, and later ones may read more formats.
     if log.stages.iter().any(Stage::is_addition) {
         return Err(bad("a deletion cannot use |*, !* or fields; use |= or |~, and a parser such as json".to_owned()));

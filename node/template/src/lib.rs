@@ -18,5 +18,5 @@ pub use float::parse_float;
 pub use interrupt::{Interrupt, Interrupted};
 pub use template::{
     AlertData, AlertTemplate, Names, OUTPUT_BYTES_MAX, STEPS_MAX, TEMPLATE_BYTES_MAX, TEMPLATE_NESTING_MAX, Template,
-    TemplateError, TemplateFailure, TemplateQueries, TemplateRow, TemplateSample, read_go_time,
+    TemplateError, TemplateFailure, TemplateQueries, TemplateRow, TemplateSample, has_newer_times, read_go_time,
 };

@@ -16,6 +16,7 @@ mod format;
 mod functions;
 mod layout;
 mod lexer;
+mod methods;
 mod names;
 mod number;
 mod parser;
@@ -32,6 +33,7 @@ use logmesh_base::time::Timestamp;
 use thiserror::Error;
 
 pub use alert::{AlertData, AlertTemplate, TemplateQueries, TemplateSample};
+pub use methods::has_newer_times;
 pub use names::Names;
 use tree::{Dialect, Node, Program};
 
@@ -110,6 +112,11 @@ impl Template {
     /// Parses a template. `name` identifies it in messages: `line` or `label`.
     pub fn parse(name: &'static str, text: &str) -> Result<Self, TemplateError> {
         Ok(Self { program: parser::parse(name, text, Dialect::Line)? })
+    }
+
+    /// Gives the template the results of older releases where [`has_newer_times`] holds. Stored deletions depend on them.
+    pub fn use_older_times(&mut self) {
+        self.program.has_older_times = true;
     }
 
     /// Returns the labels that the template may read.

@@ -65,14 +65,16 @@ impl<'t> Cursor<'t> {
 }
 
 fn expected<'t>(before: &[&'t str], is_in_selector: bool) -> Expected<'t> {
-    match (before, is_in_selector) {
+    let lower = Vec::from_iter(before.iter().map(|token| token.to_ascii_lowercase()));
+    let operand = || before[before.len() - 2];
+    match (&Vec::from_iter(lower.iter().map(String::as_str))[..], is_in_selector) {
         ([.., "{" | ","], true) => Expected::Label,
-        ([.., name, "=" | "!=" | "=~" | "!~"], true) => Expected::LabelValue(name),
+        ([.., _, "=" | "!=" | "=~" | "!~"], true) => Expected::LabelValue(operand()),
         (_, true) | ([.., "|", "json" | "logfmt" | "unpack" | "decolorize", _], _) if before.last() != Some(&"|") => {
             Expected::Other
         }
         ([.., "|"], _) => Expected::Stage,
-        ([.., name, "=" | "!=" | "=~" | "!~"], _) if is_word(name) => Expected::FieldValue(name),
+        ([.., name, "=" | "!=" | "=~" | "!~"], _) if is_word(name) => Expected::FieldValue(operand()),
         ([.., ")", "and" | "or" | "unless"], _) => Expected::Function,
         ([.., "unwrap" | "drop" | "keep" | "and" | "or"], _) => Expected::Field,
         ([.., "by" | "without" | "on" | "ignoring" | "duration" | "bytes", "("], _) => Expected::Field,

@@ -15,8 +15,8 @@ pub fn is_meant_as_logql(text: &str) -> bool {
             r#"^(?:\s|\(|#.*\n)*\{\s*(?:$|\}|["']?\w+["']?\s*(?:[=!]|\}?\s*$|\}\s*\|)|\w+\s*:\s*")"#.to_owned(),
             r#"\(\s*\{\s*\w+\s*(?:=~?|![=~])\s*["'`]"#.to_owned(),
             r#"(?:^|\s)\|[=~*]\s*["`]"#.to_owned(),
-            format!(r#"^[\s(]*(?:{functions})\s*(?:(?:by|without)\s*\(|\([^)]*[({{\[="])"#),
-            r"^[\s(]*vector\s*\(".to_owned(),
+            format!(r#"^[\s(]*(?i:{functions})\s*(?:(?i:by|without)\s*\(|\([^)]*[({{\[="])"#),
+            r"^[\s(]*(?i:vector)\s*\(".to_owned(),
         ];
         Regex::new(&marks.join("|")).expect("the expression is a constant")
     });

@@ -99,6 +99,11 @@ impl Stage {
         }))
     }
 
+    /// Returns whether a template of the stage may have another result for times in older releases.
+    pub fn has_newer_times(&self) -> bool {
+        self.templates().any(|template| logmesh_template::has_newer_times(template))
+    }
+
     /// Returns whether a template of the stage may read the line.
     pub(crate) fn prints_line(&self) -> bool {
         self.templates().any(|template| template.contains("__line__"))

@@ -45,10 +45,7 @@ impl Parser<'_> {
                 break;
             }
             self.count_term()?;
-            let Some(name) = self.peek_word().map(str::to_owned) else {
-                return Err(self.unexpected("IDENTIFIER or }"));
-            };
-            self.take();
+            let name = self.expect_name().map_err(|_| self.unexpected("IDENTIFIER or }"))?;
             let Some(op) = self.peek_symbol().and_then(match_op) else {
                 return Err(self.unexpected("= or =~ or !~ or !="));
             };
@@ -98,7 +95,7 @@ impl Parser<'_> {
     pub(super) fn line_filter(&mut self, op: LineOp) -> Result<LineFilter, ParseError> {
         self.take();
         let mut alternatives = vec![self.line_pattern(op)?];
-        while self.peek_word() == Some("or") && (matches!(self.peek_at(1), TokenKind::Text(_)) || self.ip_at(1)) {
+        while self.is_keyword_at(0, "or") && (matches!(self.peek_at(1), TokenKind::Text(_)) || self.ip_at(1)) {
             self.take();
             self.count_term()?;
             alternatives.push(self.line_pattern(op)?);
@@ -128,8 +125,7 @@ impl Parser<'_> {
 
     /// Returns whether `ip(` comes after the next `ahead` tokens.
     fn ip_at(&self, ahead: usize) -> bool {
-        let named = matches!(self.peek_at(ahead), TokenKind::Word(word) if word == "ip");
-        named && *self.peek_at(ahead + 1) == TokenKind::Symbol(Symbol::ParenOpen)
+        self.is_keyword_at(ahead, "ip") && *self.peek_at(ahead + 1) == TokenKind::Symbol(Symbol::ParenOpen)
     }
 
     fn ip(&mut self) -> Result<String, ParseError> {
@@ -160,21 +156,22 @@ impl Parser<'_> {
 
     /// Returns whether `or |*` follows.
     pub(super) fn words_follow(&self) -> bool {
-        self.peek_word() == Some("or") && *self.peek_at(1) == TokenKind::Symbol(Symbol::PipeWords)
+        self.is_keyword_at(0, "or") && *self.peek_at(1) == TokenKind::Symbol(Symbol::PipeWords)
     }
 
     /// Parses label filters that must all match, joined by `and`, a comma or nothing.
     fn label_conjunction(&mut self) -> Result<LabelFilter, ParseError> {
         let mut filter = self.label_predicate()?;
-        while self.take_word("and") || self.take_symbol(Symbol::Comma) || self.label_predicate_follows() {
+        while self.label_predicate_follows() || self.take_word("and") || self.take_symbol(Symbol::Comma) {
             self.count_term()?;
             filter = LabelFilter::And(Box::new(filter), Box::new(self.label_predicate()?));
         }
         Ok(filter)
     }
 
+    /// A word before a comparison is a label, also `OR` and `AND`.
     fn label_predicate_follows(&self) -> bool {
-        let comparison = self.peek_word().is_some_and(|word| word != "or") && self.comparison_at(1);
+        let comparison = self.peek_word().is_some_and(|word| word != "or" && word != "and") && self.comparison_at(1);
         comparison || self.peek_symbol() == Some(Symbol::ParenOpen)
     }
 

@@ -41,7 +41,7 @@ impl Parser<'_> {
     fn peek_binary_op(&self) -> Option<BinaryOp> {
         match self.peek() {
             TokenKind::Symbol(symbol) => binary_op(*symbol),
-            TokenKind::Word(word) => set_op(word),
+            TokenKind::Word(word) => set_op(&word.to_ascii_lowercase()),
             _ => None,
         }
     }
@@ -60,7 +60,7 @@ impl Parser<'_> {
     fn matching(&mut self, op: BinaryOp) -> Result<Option<Matching>, ParseError> {
         let on = self.take_word("on");
         if !on && !self.take_word("ignoring") {
-            return match self.peek_word() {
+            return match self.keyword_at(0).as_deref() {
                 Some("group_left" | "group_right") => Err(self.unexpected("on or ignoring before it")),
                 _ => Ok(None),
             };
@@ -73,7 +73,7 @@ impl Parser<'_> {
 
     fn match_group(&mut self, op: BinaryOp, on: Option<&Vec<String>>) -> Result<Option<MatchGroup>, ParseError> {
         let at = self.position();
-        let many = match self.peek_word() {
+        let many = match self.keyword_at(0).as_deref() {
             Some("group_left") => MatchSide::Left,
             Some("group_right") => MatchSide::Right,
             _ => return Ok(None),
@@ -143,10 +143,11 @@ impl Parser<'_> {
                 Ok(Expr::Metric(MetricExpr::Literal(self.signed_number()?)))
             }
             TokenKind::Word(word) => {
-                if let Some(op) = RangeOp::named(word) {
+                let word = word.to_ascii_lowercase();
+                if let Some(op) = RangeOp::named(&word) {
                     return self.range_aggregation(op);
                 }
-                if let Some(op) = VectorOp::named(word) {
+                if let Some(op) = VectorOp::named(&word) {
                     return self.vector_aggregation(op);
                 }
                 match word.as_str() {

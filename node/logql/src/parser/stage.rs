@@ -18,7 +18,10 @@ impl Parser<'_> {
     /// Parses a stage that begins with `|`.
     pub(super) fn pipe_stage(&mut self) -> Result<Stage, ParseError> {
         self.take();
-        let stage = match self.peek_word() {
+        let keyword = self.keyword_at(0);
+        let stage = match keyword.as_deref() {
+            // Stored queries and older nodes write `| JSON != "x"` for a label.
+            word if word != self.peek_word() && self.comparison_at(1) => Self::label_filter_stage,
             Some("json") => Self::json,
             Some("logfmt") => Self::logfmt,
             // `| unpack != "x"` is the stage `unpack` and a line filter, not a filter for a label named `unpack`. The
@@ -162,7 +165,10 @@ impl Parser<'_> {
             if let FormatValue::Template(template) = &value {
                 self.check(self.position(), compile_template("label", template))?;
             }
-            self.take();
+            match value {
+                FormatValue::Template(_) => self.expect_text()?,
+                FormatValue::Rename(_) => self.expect_name()?,
+            };
             self.count_term()?;
             formats.push(LabelFormat { label, value });
             if !self.take_symbol(Symbol::Comma) {

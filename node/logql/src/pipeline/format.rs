@@ -16,6 +16,10 @@ impl LineFormat {
         Ok(Self(compile("line", template)?))
     }
 
+    pub(super) fn use_older_times(&mut self) {
+        self.0.use_older_times();
+    }
+
     /// Appends the new line to `out`. If the template fails, sets the error of the line and returns false.
     pub(super) fn render(&self, line: &str, now: Timestamp, row: &mut RowLabels<'_>, out: &mut String) -> bool {
         let rendered = self.0.render(&Labelled { labels: row, line, now }, out);
@@ -53,6 +57,14 @@ impl Formats {
             Ok((format.label.clone(), compiled))
         };
         Ok(Self(formats.iter().map(format).collect::<Result<_, PlanError>>()?))
+    }
+
+    pub(super) fn use_older_times(&mut self) {
+        for (_, format) in &mut self.0 {
+            if let Format::Template(template) = format {
+                template.use_older_times();
+            }
+        }
     }
 
     /// Applies the assignments in order. All templates of a stage see the labels as they were before the first

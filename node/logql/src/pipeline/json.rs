@@ -9,6 +9,7 @@
 //! serde_json is not suitable: it rejects these and raw control characters in strings, and its errors do not tell which of
 //! Loki's messages applies.
 
+mod keys;
 mod members;
 mod pick;
 mod text;
@@ -16,6 +17,7 @@ mod text;
 use thiserror::Error;
 
 use super::labels::{FieldSink, TooManyFields, as_text};
+pub use keys::{KeyedValue, keyed_values};
 pub(super) use pick::{Place, push_value};
 use text::escape_len;
 pub use text::push_sanitized;

@@ -129,6 +129,8 @@ pub(crate) struct Fields {
     pub(super) formatted_bytes: usize,
     /// The values of `__error__` and `__error_details__`.
     error: Option<(&'static str, String)>,
+    /// Whether a value was left out because an earlier one has its name.
+    pub(crate) has_equal_names: bool,
 }
 
 impl Fields {
@@ -138,6 +140,7 @@ impl Fields {
         self.changes.clear();
         (self.seen, self.formatted_bytes) = (0, 0);
         self.error = None;
+        self.has_equal_names = false;
     }
 
     /// Returns the extracted labels in the order of extraction.
@@ -472,6 +475,7 @@ impl FieldSink for Extract<'_, '_> {
         let taken = row.is_taken(name);
         let name = [name, if taken { EXTRACTED } else { "" }];
         if row.fields.pairs.has(name) {
+            row.fields.has_equal_names = true;
             return;
         }
         if taken && !row.displace_metadata(&name.concat()) {

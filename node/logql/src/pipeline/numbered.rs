@@ -48,6 +48,8 @@ pub(super) struct Keys {
     values: Vec<Value>,
     /// The values that had escapes.
     decoded: String,
+    /// The last line in which a value was left out because an earlier one has its name.
+    line_with_equal_names: u64,
     /// Count the lines, and the changes of their labels.
     line: u64,
     labels: u64,
@@ -131,6 +133,11 @@ impl NumberedFields {
         read.is_some()
     }
 
+    /// Returns whether a value of the last line was left out because an earlier one has its name.
+    pub(crate) fn has_equal_names(&self) -> bool {
+        self.keys.line_with_equal_names == self.keys.line
+    }
+
     /// Returns the number of the name, the name and the value of each field of `line`, which must have been read last.
     #[inline]
     pub(crate) fn iter<'a>(&'a self, line: &'a [u8]) -> impl Iterator<Item = (usize, &'a str, &'a [u8])> {
@@ -148,9 +155,22 @@ impl Keys {
 
     fn new() -> Self {
         let root = || Key { parent: usize::MAX, ..Key::default() };
-        let (by_text, names, by_name, stream, metadata, values, decoded) = Default::default();
+        let (by_text, names, by_name, stream, metadata, values, decoded, line, line_with_equal_names) =
+            Default::default();
         let keys = vec![root(), root()];
-        let mut keys = Self { keys, by_text, names, by_name, stream, metadata, values, decoded, line: 0, labels: 1 };
+        let mut keys = Self {
+            keys,
+            by_text,
+            names,
+            by_name,
+            stream,
+            metadata,
+            values,
+            decoded,
+            line_with_equal_names,
+            line,
+            labels: 1,
+        };
         keys.name(String::new());
         keys
     }
@@ -227,6 +247,8 @@ impl Keys {
             && std::mem::replace(&mut self.names[name].line, self.line) != self.line
         {
             self.values.push(Value { name, place, is_decoded });
+        } else if label.is_some() {
+            self.line_with_equal_names = self.line;
         }
         Some(())
     }

@@ -160,6 +160,12 @@ impl ReadEntry<'_> {
         self.labels.metadata_labels()
     }
 
+    /// Returns whether the fields lack a value of the line, because an earlier one has its name.
+    #[inline]
+    pub fn has_equal_names(&self) -> bool {
+        self.labels.fields.has_equal_names || self.numbered.is_some_and(NumberedFields::has_equal_names)
+    }
+
     /// Passes the extracted fields and the error to `visit`.
     #[inline(always)]
     pub fn fields(&self, mut visit: impl FnMut(ReadField<'_>)) {

@@ -1,6 +1,6 @@
 //! LogQL rules that existing dashboards and alerts rely on and that are easy to get wrong.
 
-use logmesh_logql::parse;
+use logmesh_logql::{parse, with_lower_keywords};
 
 use crate::check::{Case, answer, check, read_records};
 
@@ -165,4 +165,52 @@ fn a_filter_for_addresses_keeps_lines_with_an_error() {
     let failing = r#"sum(count_over_time({x="1"} | json | addr = ip("10.0.0.1") [1m]))"#;
     let error = answer(failing, "at 10", &read_records(records)).unwrap_err();
     assert!(error.contains("JSONParserErr"), "{error}");
+}
+
+#[test]
+fn keywords_and_functions_are_read_in_any_case() {
+    for query in [
+        r#"SUM(RATE({a="b"} | JSON [5m] OFFSET 1h)) BY (job) OR VECTOR(0)"#,
+        r#"Sum Without (a) (Count_Over_Time({a="b"}[5m])) > BOOL 0 AND vector(1) UNLESS ON (a) vector(2)"#,
+        r#"RATE({a="b"}[5m]) / IGNORING (a) GROUP_LEFT (b) BYTES_RATE({a="b"}[5m]) * ON () GROUP_RIGHT vector(1)"#,
+        r#"SORT_DESC(TOPK(3, QUANTILE_OVER_TIME(0.5, {a="b"} | LOGFMT | UNWRAP DURATION(took) [5m]) BY (a)))"#,
+        r#"LABEL_REPLACE(ABSENT_OVER_TIME({a="b"}[5m]), "a", "b", "c", "d")"#,
+        r#"{a="b"} | has_id="true" OR trace_id="1" AND (c > 1 Or d = IP("::1"))"#,
+        r#"{a="b"} |= "c" OR "d" OR IP("::1") | UNPACK | DECOLORIZE | PATTERN "<e>" | REGEXP "(?<f>.)""#,
+        r#"{a="b"} | Json c="d" | LINE_FORMAT "e" | LABEL_FORMAT f=g | DROP h | KEEP i | FIELDS | j="k" OR |* "l""#,
+    ] {
+        let lower = query.to_lowercase();
+        assert_eq!(parse(query), Ok(parse(&lower).unwrap()), "{query}");
+        assert_eq!(with_lower_keywords(query), Ok(lower));
+    }
+}
+
+#[test]
+fn labels_can_be_named_like_keywords() {
+    for query in [
+        r#"{OR="a", Json="b", BY="c"} | JSON="d" | Unpack!="e" | LOGFMT>1 | UNWRAP=~"f" | IP=ip("::1") | DROP="g""#,
+        r#"{a="b"} | json OR="OR", AND="AND" | AND="c" and OR="d" or Or="e" | label_format SUM=BY | drop KEEP, ON"#,
+        r#"sum by (BY, Offset) (sum_over_time({a="b"} | unwrap BYTES[5m])) / on (ON) group_left (BOOL) vector(1)"#,
+    ] {
+        assert_eq!(with_lower_keywords(query).as_deref(), Ok(query));
+        let names = |text: &str| text.replace(|c: char| !c.is_ascii_uppercase(), "");
+        assert_eq!(names(&parse(query).unwrap().to_string()), names(query));
+    }
+    assert_eq!(parse(r#"{a="b"} | c="d" OR="e" AND="f""#), parse(r#"{a="b"} | c="d", OR="e", AND="f""#));
+}
+
+#[test]
+fn only_templates_that_older_nodes_would_misread_are_printed_in_capitals() {
+    for (template, is_newer) in [
+        ("{{ __timestamp__.Add 1 }}", true),
+        ("{{ with now }}{{ .Location }}{{ end }}", true),
+        ("{{ toDate `15:04 -0700` .a | date `15` }}", true),
+        ("{{ __timestamp__.Unix }} {{ .Location }}", false),
+        ("{{ (fromJson .a).Location }}", false),
+        ("{{ toDate `15:04` .a | date `15` }}", false),
+    ] {
+        let expr = parse(&format!(r#"{{a="b"}} | line_format "{template}""#)).unwrap();
+        assert_eq!(expr.to_string().contains("LINE_FORMAT"), is_newer, "{template}");
+        assert!(logmesh_logql::pretty(&expr).contains("line_format") && parse(&expr.to_string()) == Ok(expr));
+    }
 }

@@ -165,6 +165,9 @@ mod tests {
             (r#"{{ externalURL }}{{ graphLink "{a=`b`}" }}"#, "https://example.com/logs/?query=%7Ba%3D%60b%60%7D"),
             (r#"{{ now }} {{ urlQueryEscape "a b&" }} {{ trunc 1 "ab" }}"#, "1.5 a+b%26 a"),
             ("{{ toDuration 3605.5 }} {{ toDuration 0.25 }} {{ toDuration 0 }}", "1h0m5.5s 250ms 0s"),
+            ("{{ ((toTime now).Add (toDuration -3600)).Format `Jan 2 15:04` }}", "Dec 31 23:00"),
+            ("{{ (toTime 90).Sub (toTime 0) | humanizeDuration }} {{ (toDuration 90).Minutes }}", "1m 30s 1.5"),
+            ("{{ toDuration 90 | toUpper }} {{ (toTime $value).Location }}", "1M30S UTC"),
             ("{{ args (args 1) }}", "error calling args: the result of args cannot be an argument of args"),
         ] {
             let rendered = AlertTemplate::parse("test", text).unwrap().render(&data);

@@ -4,8 +4,8 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use super::OUTPUT_BYTES_MAX;
-use super::time::Time;
-use super::value::Value;
+use super::time::{Time, Zone};
+use super::value::{NamedKind, Value};
 
 /// Why a function call failed.
 #[derive(Debug)]
@@ -59,6 +59,7 @@ impl<'s, 'a> Arguments<'s, 'a> {
     pub(super) fn text(&self, at: usize) -> Result<&'s str, CallError> {
         match &self.0[at] {
             Value::Text(text) => Ok(text),
+            Value::Named(NamedKind::Duration, _, text) => Ok(text),
             _ => self.mistake(at, "string"),
         }
     }
@@ -69,6 +70,36 @@ impl<'s, 'a> Arguments<'s, 'a> {
             // In Go, literals such as `2.0` are valid integers.
             Value::Float(value) if value.fract() == 0.0 && value.abs() < 1e15 => Ok(*value as i64),
             _ => self.mistake(at, "int"),
+        }
+    }
+
+    /// Returns an integer. Refuses all floats, because those of the function `duration` are seconds.
+    pub(super) fn whole(&self, at: usize, expected: &'static str) -> Result<i64, CallError> {
+        match &self.0[at] {
+            Value::Int(value, _) => Ok(*value),
+            _ => self.mistake(at, expected),
+        }
+    }
+
+    /// Returns the nanoseconds of a duration.
+    pub(super) fn duration(&self, at: usize) -> Result<i64, CallError> {
+        match &self.0[at] {
+            Value::Named(NamedKind::Duration, nanos, _) => Ok(*nanos),
+            _ => self.whole(at, "time.Duration"),
+        }
+    }
+
+    pub(super) fn zone(&self, at: usize) -> Result<&'s Zone, CallError> {
+        match &self.0[at] {
+            Value::Zone(zone) => Ok(zone),
+            _ => self.mistake(at, "*time.Location"),
+        }
+    }
+
+    pub(super) fn bytes(&self, at: usize) -> Result<Vec<u8>, CallError> {
+        match &self.0[at] {
+            Value::Nil => Ok(Vec::new()),
+            value => value.to_bytes().map_or_else(|| self.mistake(at, "[]uint8"), Ok),
         }
     }
 

@@ -50,6 +50,7 @@ fn equal(left: &Value<'_>, right: &Value<'_>) -> Result<bool, CallError> {
         (Value::Float(left), Value::Float(right)) => Ok(left == right),
         (Value::Text(left), Value::Text(right)) => Ok(left == right),
         (Value::Time(left), Value::Time(right)) => Ok(left == right),
+        (Value::Zone(left), Value::Zone(right)) => Ok(left == right),
         (list @ (Value::List(_) | Value::Map(_) | Value::Row(_)), Value::List(_) | Value::Map(_) | Value::Row(_)) => {
             Err(CallError::Calling(format!("non-comparable type {}", list.type_name())))
         }
@@ -101,7 +102,12 @@ pub(super) fn len<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> CallR
         Value::Map(map) => map.len(),
         Value::Row(row) => super::value::row_pairs(*row).len(),
         Value::Nil => return Err(CallError::from("len of nil pointer")),
-        other @ (Value::Bool(_) | Value::Int(..) | Value::Float(_) | Value::Time(_) | Value::Named(..)) => {
+        other @ (Value::Bool(_)
+        | Value::Int(..)
+        | Value::Float(_)
+        | Value::Time(_)
+        | Value::Zone(_)
+        | Value::Named(..)) => {
             return Err(CallError::Calling(format!("len of type {}", other.type_name())));
         }
     }))

@@ -21,6 +21,7 @@ pub(super) fn print(value: &Value<'_>, out: &mut String) {
         Value::Float(value) => out.push_str(&shortest(*value)),
         Value::Text(text) => out.push_str(text),
         Value::Time(time) => out.push_str(&time.to_string()),
+        Value::Zone(zone) => out.push_str(zone.name()),
         Value::Named(_, _, name) => out.push_str(name),
         Value::List(list) => {
             out.push('[');

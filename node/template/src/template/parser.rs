@@ -22,7 +22,7 @@ pub(super) fn parse(name: &'static str, text: &str, dialect: Dialect) -> Result<
     if let Some((at, missing)) = parser.undefined_call(&body) {
         return Err(error(at, format!("template {missing:?} not defined")));
     }
-    Ok(Program { name, text: text.to_owned(), body, defined: parser.defined })
+    Ok(Program { name, text: text.to_owned(), body, defined: parser.defined, has_older_times: false })
 }
 
 struct Parser<'t> {

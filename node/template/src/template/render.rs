@@ -11,14 +11,14 @@ use super::scope::Scope;
 use super::tree::{Branch, Command, Node, Operand, OperandKind, Pipe, Program, RenderError, Span};
 use super::value::Value;
 use super::{OUTPUT_BYTES_MAX, TEMPLATE_NESTING_MAX, TemplateRow};
-use super::{alert, format};
+use super::{alert, format, methods};
 
 /// Appends the output of a template to `out`.
 pub(super) fn render(program: &Program, row: &dyn TemplateRow, out: &mut String) -> Result<(), RenderError> {
     PATTERNS.with_borrow_mut(|patterns| {
         let (dot, mut variables) = row.alert().map_or((Value::Row(row), Vec::new()), alert::root);
         variables.push(("$", dot.clone()));
-        let (scope, start) = (Scope::new(row, patterns), out.len());
+        let (scope, start) = (Scope::new(row, patterns, program.has_older_times), out.len());
         let mut render = Render { program, scope, start, out, variables, depth: 0 };
         let rendered = render.nodes(&program.body, &dot).map(drop);
         if let Some(alert) = row.alert() {
@@ -171,7 +171,12 @@ impl<'a> Render<'a, '_> {
             Value::Nil => false,
             // `fromJson` returns an empty text for invalid JSON.
             Value::Text(text) if text.is_empty() => false,
-            other @ (Value::Bool(_) | Value::Float(_) | Value::Text(_) | Value::Time(_) | Value::Named(..)) => {
+            other @ (Value::Bool(_)
+            | Value::Float(_)
+            | Value::Text(_)
+            | Value::Time(_)
+            | Value::Zone(_)
+            | Value::Named(..)) => {
                 return error(span, format!("range can't iterate over {}", printed(other)));
             }
         };
@@ -277,19 +282,28 @@ impl<'a> Render<'a, '_> {
         let receiver = self.fields(first.span, receiver, fields)?;
         let mut values = Vec::with_capacity(others.len() + 1);
         for operand in others {
-            values.push(self.operand(operand, dot)?);
+            values.push(match operand.kind {
+                // In Go, a literal such as `36e11` is a valid integer.
+                OperandKind::Float(value) if value.fract() == 0.0 && value.abs() < i64::MAX as f64 => {
+                    Value::int(value as i64)
+                }
+                _ => self.operand(operand, dot)?,
+            });
         }
         values.extend(last);
         self.method(first.span, &receiver, method, &values)
     }
 
     fn method(&mut self, span: Span, receiver: &Value<'a>, name: &str, values: &[Value<'a>]) -> Rendered<Value<'a>> {
-        let Value::Time(time) = receiver else {
-            return error(span, format!("{name} is not a method but has arguments"));
-        };
-        match time.method(name, values) {
-            Some(called) => called.or_else(|message| error(span, message)),
-            None => error(span, format!("can't evaluate field {name} in type time.Time")),
+        match methods::call(receiver, name, values, self.scope.has_older_times) {
+            // A loop can append to a list of bytes again and again.
+            Some(Ok(list @ Value::List(_))) => self.step(span, list.bytes()).map(|()| list),
+            Some(Ok(value)) => Ok(value),
+            Some(Err(message)) => error(span, message),
+            None if values.is_empty() || matches!(receiver, Value::Time(_)) => {
+                error(span, format!("can't evaluate field {name} in type {}", receiver.type_name()))
+            }
+            None => error(span, format!("{name} is not a method but has arguments")),
         }
     }
 
@@ -343,16 +357,8 @@ impl<'a> Render<'a, '_> {
             value = match &value {
                 Value::Row(row) => Value::text(row.label(name).unwrap_or_default()),
                 Value::Map(map) => map.get(name).cloned().unwrap_or(Value::Nil),
-                Value::Time(time) => match time.method(name, &[]) {
-                    Some(called) => called.or_else(|message| error(span, message))?,
-                    None => return error(span, format!("can't evaluate field {name} in type time.Time")),
-                },
-                Value::Named(_, _, text) if name == "String" => Value::text(*text),
                 Value::Nil => return error(span, format!("nil pointer evaluating interface {{}}.{name}")),
-                other => {
-                    let type_name = other.type_name();
-                    return error(span, format!("can't evaluate field {name} in type {type_name}"));
-                }
+                other => self.method(span, other, name, &[])?,
             };
         }
         Ok(value)

@@ -11,6 +11,8 @@ pub(super) struct Scope<'a, 'p> {
     pub(super) row: &'a dyn TemplateRow,
     /// The cache of regular expressions.
     pub(super) patterns: &'p mut Patterns,
+    /// See [`Template::use_older_times`](super::Template::use_older_times).
+    pub(super) has_older_times: bool,
     steps: u64,
     /// The value of [`Patterns::spent`] when this execution began.
     spent_before: u64,
@@ -18,8 +20,8 @@ pub(super) struct Scope<'a, 'p> {
 
 impl<'a, 'p> Scope<'a, 'p> {
     /// Starts an execution.
-    pub(super) fn new(row: &'a dyn TemplateRow, patterns: &'p mut Patterns) -> Self {
-        Self { row, spent_before: patterns.spent, patterns, steps: 0 }
+    pub(super) fn new(row: &'a dyn TemplateRow, patterns: &'p mut Patterns, has_older_times: bool) -> Self {
+        Self { row, spent_before: patterns.spent, patterns, has_older_times, steps: 0 }
     }
 
     /// Counts a step that reads or writes this many bytes. Fails if the limit is exceeded, or the work was cancelled.

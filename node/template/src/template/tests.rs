@@ -2,6 +2,7 @@
 
 mod cases;
 mod laws;
+mod times;
 
 use logmesh_base::time::Timestamp;
 

@@ -1,4 +1,4 @@
-//! Times with a time zone: the part of Go's `time.Time` that templates can use.
+//! Times with a time zone: Go's `time.Time` and `time.Location`.
 
 use std::sync::OnceLock;
 
@@ -7,7 +7,6 @@ use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
 
 use super::layout;
-use super::value::{IntKind, NamedKind, Value};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Time {
@@ -37,6 +36,19 @@ impl Zone {
         }
         let zone = DATABASE.get_or_init(TimeZoneDatabase::bundled).get(name);
         Zone::Named(zone.unwrap_or(TimeZone::UTC))
+    }
+
+    /// Returns the name of the zone, which is empty for an offset without an abbreviation.
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Zone::Named(zone) => zone.iana_name().unwrap_or("UTC"),
+            Zone::Fixed(_, name) => name,
+        }
+    }
+
+    /// Returns whether the zone has daylight saving time at a time.
+    pub(super) fn is_summer(&self, at: Timestamp) -> bool {
+        matches!(self, Zone::Named(zone) if zone.to_offset_info(at).dst().is_dst())
     }
 
     /// Returns the offset and the abbreviation of the zone at a time.
@@ -88,42 +100,14 @@ impl Time {
         i64::try_from(self.at.as_nanosecond().div_euclid(nanos)).unwrap_or_default()
     }
 
-    /// Calls the method `name`. Returns `None` if there is no such method.
-    pub(super) fn method<'a>(&self, name: &str, arguments: &[Value<'a>]) -> Option<Result<Value<'a>, String>> {
+    /// Returns the time as an expression of Go.
+    pub(super) fn source(&self) -> String {
         let civil = self.civil();
-        let small = |value: i64| Some(Ok(Value::int(value)));
-        if let Some(expected) = expected_arguments(name)
-            && expected != arguments.len()
-        {
-            return Some(Err(format!("wrong number of args for {name}: want {expected} got {}", arguments.len())));
-        }
-        match (name, arguments) {
-            ("Format", [Value::Text(layout)]) => Some(Ok(Value::text(layout::format(self, layout)))),
-            ("Format", [other]) => {
-                Some(Err(format!("wrong type for value; expected string; got {}", other.type_name())))
-            }
-            ("String", []) => Some(Ok(Value::text(self.to_string()))),
-            ("UTC" | "Local", []) => Some(Ok(Value::Time(Time::utc(self.at).into()))),
-            ("IsZero", []) => Some(Ok(Value::Bool(self.unix() == ZERO_SECONDS && civil.subsec_nanosecond() == 0))),
-            ("Before" | "After" | "Equal" | "Compare", [Value::Time(other)]) => Some(Ok(compared(name, self, other))),
-            ("Before" | "After" | "Equal" | "Compare", [other]) => {
-                Some(Err(format!("wrong type for value; expected time.Time; got {}", other.type_name())))
-            }
-            ("Unix", []) => Some(Ok(Value::int64(self.unix()))),
-            ("UnixMilli", []) => Some(Ok(Value::int64(self.unix_units(1_000_000)))),
-            ("UnixMicro", []) => Some(Ok(Value::int64(self.unix_units(1_000)))),
-            ("UnixNano", []) => Some(Ok(Value::Int(self.unix_nanos(), IntKind::Int64))),
-            ("Year", []) => small(civil.year().into()),
-            ("Month", []) => Some(Ok(month(civil))),
-            ("Weekday", []) => Some(Ok(weekday(civil))),
-            ("Day", []) => small(civil.day().into()),
-            ("YearDay", []) => small(civil.date().day_of_year().into()),
-            ("Hour", []) => small(civil.hour().into()),
-            ("Minute", []) => small(civil.minute().into()),
-            ("Second", []) => small(civil.second().into()),
-            ("Nanosecond", []) => small(civil.subsec_nanosecond().into()),
-            _ => None,
-        }
+        let (year, month, day) = (civil.year(), MONTHS[usize::from(civil.month().unsigned_abs()) - 1], civil.day());
+        let clock = format!("{}, {}, {}, {}", civil.hour(), civil.minute(), civil.second(), civil.subsec_nanosecond());
+        let zone =
+            if self.zone == Zone::utc() { "UTC".to_owned() } else { format!("Location({:?})", self.zone.name()) };
+        format!("time.Date({year}, time.{month}, {day}, {clock}, time.{zone})")
     }
 }
 
@@ -133,38 +117,22 @@ impl std::fmt::Display for Time {
     }
 }
 
-/// Returns the number of arguments of a method.
-fn expected_arguments(name: &str) -> Option<usize> {
-    match name {
-        "Format" | "Before" | "After" | "Equal" | "Compare" => Some(1),
-        "String" | "UTC" | "Local" | "IsZero" | "Unix" | "UnixMilli" | "UnixMicro" | "UnixNano" | "Year" | "Month"
-        | "Weekday" | "Day" | "YearDay" | "Hour" | "Minute" | "Second" | "Nanosecond" => Some(0),
-        _ => None,
+/// Prints nanoseconds like a duration of Go: `1h0m5.5s`.
+pub(super) fn duration_text(signed: i64) -> String {
+    let (sign, nanos) = (if signed < 0 { "-" } else { "" }, signed.unsigned_abs());
+    let (minutes, seconds) = (nanos / 60_000_000_000, (nanos % 60_000_000_000) as f64 / 1e9);
+    match (minutes, nanos) {
+        (_, 1..1000) => format!("{sign}{nanos}ns"),
+        (_, 1000..1_000_000) => format!("{sign}{}µs", nanos as f64 / 1e3),
+        (_, 1_000_000..1_000_000_000) => format!("{sign}{}ms", nanos as f64 / 1e6),
+        (0, _) => format!("{sign}{seconds}s"),
+        (1..60, _) => format!("{sign}{minutes}m{seconds}s"),
+        _ => format!("{sign}{}h{}m{seconds}s", minutes / 60, minutes % 60),
     }
-}
-
-fn compared<'a>(name: &str, left: &Time, right: &Time) -> Value<'a> {
-    let order = left.at.cmp(&right.at);
-    match name {
-        "Before" => Value::Bool(order.is_lt()),
-        "After" => Value::Bool(order.is_gt()),
-        "Equal" => Value::Bool(order.is_eq()),
-        _ => Value::int(order as i64),
-    }
-}
-
-fn month<'a>(civil: DateTime) -> Value<'a> {
-    let number = usize::from(civil.month().unsigned_abs());
-    Value::Named(NamedKind::Month, civil.month().into(), MONTHS[number - 1])
-}
-
-fn weekday<'a>(civil: DateTime) -> Value<'a> {
-    let number = civil.weekday().to_sunday_zero_offset();
-    Value::Named(NamedKind::Weekday, number.into(), WEEKDAYS[usize::from(number.unsigned_abs())])
 }
 
 /// January 1 of year 1 in seconds since 1970.
-const ZERO_SECONDS: i64 = -62_135_596_800;
+pub(super) const ZERO_SECONDS: i64 = -62_135_596_800;
 /// The names of the months in Go.
 pub(super) const MONTHS: [&str; 12] = [
     "January",

@@ -12,6 +12,8 @@ pub(super) struct Program {
     pub(super) body: Vec<Node>,
     /// The templates defined within it.
     pub(super) defined: Vec<(String, Vec<Node>)>,
+    /// See [`Template::use_older_times`](super::Template::use_older_times).
+    pub(super) has_older_times: bool,
 }
 
 /// The use of a template, which decides its variables and functions.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::TemplateRow;
-use super::time::Time;
+use super::time::{Time, Zone, duration_text};
 
 /// A value.
 #[derive(Clone, Debug)]
@@ -17,8 +17,9 @@ pub(super) enum Value<'a> {
     Float(f64),
     Text(Cow<'a, str>),
     Time(Rc<Time>),
-    /// A month or weekday: a number that prints as its name.
-    Named(NamedKind, i64, &'static str),
+    Zone(Rc<Zone>),
+    /// A month, weekday or duration: a number that prints as a text.
+    Named(NamedKind, i64, Rc<str>),
     List(Rc<[Value<'a>]>),
     Map(Rc<BTreeMap<String, Value<'a>>>),
     /// The labels of the line.
@@ -38,6 +39,7 @@ pub(super) enum IntKind {
 pub(super) enum NamedKind {
     Month,
     Weekday,
+    Duration,
 }
 
 impl<'a> Value<'a> {
@@ -55,6 +57,28 @@ impl<'a> Value<'a> {
         Value::Int(value, IntKind::Int64)
     }
 
+    pub(super) fn time(at: jiff::Timestamp, zone: Zone) -> Self {
+        Value::Time(Rc::new(Time { at, zone }))
+    }
+
+    pub(super) fn duration(nanos: i64) -> Self {
+        Value::Named(NamedKind::Duration, nanos, duration_text(nanos).into())
+    }
+
+    /// Returns a value of Go's type `[]byte`.
+    pub(super) fn of_bytes(bytes: &[u8]) -> Self {
+        Value::List(bytes.iter().map(|byte| Value::Int(i64::from(*byte), IntKind::Byte)).collect())
+    }
+
+    /// Returns the content of a list of bytes, unless it is empty.
+    pub(super) fn to_bytes(&self) -> Option<Vec<u8>> {
+        let byte = |item: &Value<'_>| if let Value::Int(byte, IntKind::Byte) = item { Some(*byte as u8) } else { None };
+        match self {
+            Value::List(list) if !list.is_empty() => list.iter().map(byte).collect(),
+            _ => None,
+        }
+    }
+
     pub(super) fn count(count: usize) -> Self {
         Value::int(i64::try_from(count).unwrap_or(i64::MAX))
     }
@@ -67,7 +91,7 @@ impl<'a> Value<'a> {
             Value::Int(value, _) | Value::Named(_, value, _) => *value != 0,
             Value::Float(value) => *value != 0.0,
             Value::Text(text) => !text.is_empty(),
-            Value::Time(_) => true,
+            Value::Time(_) | Value::Zone(_) => true,
             Value::List(list) => !list.is_empty(),
             Value::Map(map) => !map.is_empty(),
             Value::Row(row) => !row_pairs(*row).is_empty(),
@@ -87,6 +111,9 @@ impl<'a> Value<'a> {
             Value::Time(_) => "time.Time",
             Value::Named(NamedKind::Month, ..) => "time.Month",
             Value::Named(NamedKind::Weekday, ..) => "time.Weekday",
+            Value::Named(NamedKind::Duration, ..) => "time.Duration",
+            Value::Zone(_) => "*time.Location",
+            Value::List(list) if matches!(list.first(), Some(Value::Int(_, IntKind::Byte))) => "[]uint8",
             Value::List(_) => "[]interface {}",
             Value::Map(_) => "map[string]interface {}",
             Value::Row(_) => "map[string]string",
@@ -101,6 +128,7 @@ impl<'a> Value<'a> {
             | Value::Int(..)
             | Value::Float(_)
             | Value::Time(_)
+            | Value::Zone(_)
             | Value::Named(..)
             // This is only the reference to the row. The bytes of its labels are counted when a function reads them.
             | Value::Row(_) => 8,

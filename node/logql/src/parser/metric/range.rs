@@ -73,7 +73,7 @@ impl Parser<'_> {
 
     /// Returns whether `| unwrap label` follows, as opposed to a filter for a label named `unwrap`.
     pub(in crate::parser) fn unwrap_follows(&self) -> bool {
-        let is_unwrap = matches!(self.peek_at(1), TokenKind::Word(word) if word == "unwrap");
+        let is_unwrap = self.is_keyword_at(1, "unwrap");
         self.peek_symbol() == Some(Symbol::Pipe) && is_unwrap && matches!(self.peek_at(2), TokenKind::Word(_))
     }
 
@@ -85,17 +85,9 @@ impl Parser<'_> {
         self.take();
         self.take();
         self.count_term()?;
-        let at = self.position();
-        let mut label = self.expect_name()?;
-        let mut conversion = None;
-        if self.take_symbol(Symbol::ParenOpen) {
-            conversion = Conversion::named(&label);
-            if conversion.is_none() {
-                let message =
-                    format!("syntax error: unexpected {label}, expecting duration, duration_seconds or bytes");
-                return Err(ParseError::at(self.text, at, message));
-            }
-            label = self.expect_name()?;
+        let conversion = self.conversion()?;
+        let label = self.expect_name()?;
+        if conversion.is_some() {
             self.expect_symbol(Symbol::ParenClose)?;
         }
         let mut filters = Vec::new();
@@ -104,6 +96,21 @@ impl Parser<'_> {
             filters.push(self.label_filter()?);
         }
         Ok(Some(Unwrap { label, conversion, filters }))
+    }
+
+    /// Parses an optional conversion and its opening parenthesis.
+    fn conversion(&mut self) -> Result<Option<Conversion>, ParseError> {
+        let Some(word) = self.peek_word().filter(|_| *self.peek_at(1) == TokenKind::Symbol(Symbol::ParenOpen)) else {
+            return Ok(None);
+        };
+        let Some(conversion) = Conversion::named(&word.to_ascii_lowercase()) else {
+            return Err(
+                self.error(format!("syntax error: unexpected {word}, expecting duration, duration_seconds or bytes"))
+            );
+        };
+        self.take();
+        self.take();
+        Ok(Some(conversion))
     }
 
     /// Parses an optional range such as `[5m] offset 1m`.

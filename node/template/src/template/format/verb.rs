@@ -54,6 +54,9 @@ impl Verb {
             (_, Value::Nil) => out.push_str(if self.spec.source { "interface {}(nil)" } else { "<nil>" }),
             ('t' | 'v', Value::Bool(flag)) => self.pad(if *flag { "true" } else { "false" }, out),
             ('d', Value::Named(_, value, _)) => self.integer(*value, out),
+            ('v' | 's' | 'x' | 'X' | 'q', Value::Zone(zone)) => self.text(zone.name(), out),
+            ('x' | 'X', _) if let Some(bytes) = value.to_bytes() => self.pad(&self.hexadecimal(&bytes), out),
+            ('s' | 'q', _) if let Some(bytes) = value.to_bytes() => self.text(&String::from_utf8_lossy(&bytes), out),
             ('v' | 's' | 'x' | 'X' | 'q', Value::Named(_, _, name)) => self.text(name, out),
             ('v' | 's' | 'x' | 'X' | 'q', Value::Time(time)) => self.text(&time.to_string(), out),
             ('v' | 's' | 'x' | 'X' | 'q', Value::Text(text)) => self.text(text, out),
@@ -71,7 +74,13 @@ impl Verb {
             }
             (
                 verb,
-                Value::Bool(_) | Value::Int(..) | Value::Float(_) | Value::Text(_) | Value::Time(_) | Value::Named(..),
+                Value::Bool(_)
+                | Value::Int(..)
+                | Value::Float(_)
+                | Value::Text(_)
+                | Value::Time(_)
+                | Value::Zone(_)
+                | Value::Named(..),
             ) => {
                 write!(out, "%!{verb}({}=", value.type_name()).expect("writing to a string never fails");
                 Verb { verb: 'v', ..self }.value(value, out);
@@ -117,7 +126,7 @@ impl Verb {
 
     fn text(self, text: &str, out: &mut String) {
         match self.verb {
-            'x' | 'X' => self.pad(&self.hexadecimal(text), out),
+            'x' | 'X' => self.pad(&self.hexadecimal(text.as_bytes()), out),
             'q' => self.pad(&self.quoted(self.cut(text)), out),
             _ if self.spec.source => self.pad(&quote(self.cut(text), '"', false), out),
             _ => self.pad(self.cut(text), out),
@@ -138,8 +147,8 @@ impl Verb {
         quote(text, '"', self.spec.plus)
     }
 
-    fn hexadecimal(self, text: &str) -> String {
-        let bytes = &text.as_bytes()[..self.spec.precision.unwrap_or(text.len()).min(text.len())];
+    fn hexadecimal(self, bytes: &[u8]) -> String {
+        let bytes = &bytes[..self.spec.precision.unwrap_or(bytes.len()).min(bytes.len())];
         let upper = self.verb == 'X';
         let mark = if upper { "0X" } else { "0x" };
         let mut out = String::with_capacity(bytes.len() * 3 + 2);

@@ -8,7 +8,7 @@ use crate::template::arguments::{Arguments, CallError};
 use crate::template::format::{shortest, write_float};
 use crate::template::scope::Scope;
 use crate::template::time::Time;
-use crate::template::value::Value;
+use crate::template::value::{NamedKind, Value};
 
 /// Prints a number with a metric prefix: `1.235M`.
 pub(super) fn decimal<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> CallResult<'a> {
@@ -51,25 +51,15 @@ pub(super) fn to_time<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> C
     Ok(Value::Time(time(number(values)?)?.into()))
 }
 
-/// Prints seconds like a duration of Go: `1h0m5.5s`.
 pub(super) fn to_duration<'a>(_: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> CallResult<'a> {
-    let signed = nanos(number(values)?)?;
-    let (sign, nanos) = (if signed < 0 { "-" } else { "" }, signed.unsigned_abs());
-    let (minutes, seconds) = (nanos / 60_000_000_000, (nanos % 60_000_000_000) as f64 / 1e9);
-    Ok(Value::text(match (minutes, nanos) {
-        (_, 1..1000) => format!("{sign}{nanos}ns"),
-        (_, 1000..1_000_000) => format!("{sign}{}µs", nanos as f64 / 1e3),
-        (_, 1_000_000..1_000_000_000) => format!("{sign}{}ms", nanos as f64 / 1e6),
-        (0, _) => format!("{sign}{seconds}s"),
-        (1..60, _) => format!("{sign}{minutes}m{seconds}s"),
-        _ => format!("{sign}{}h{}m{seconds}s", minutes / 60, minutes % 60),
-    }))
+    Ok(Value::duration(nanos(number(values)?)?))
 }
 
-/// Returns the only argument, which is a number or the text of one.
+/// Returns the only argument, which is a number, the text of one, or a duration.
 fn number(values: Arguments<'_, '_>) -> Result<f64, CallError> {
     match &values[0] {
         Value::Text(text) => Ok(parse_float(text)?),
+        Value::Named(NamedKind::Duration, nanos, _) => Ok(*nanos as f64 / 1e9),
         other => values.float(0).map_err(|_| format!("can't convert {} to float", other.type_name()).into()),
     }
 }

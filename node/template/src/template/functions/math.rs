@@ -23,7 +23,7 @@ pub(super) fn whole(value: &Value<'_>) -> i64 {
             };
             number::integer(text).and_then(|value| i64::try_from(value).ok()).unwrap_or(0)
         }
-        Value::Nil | Value::Time(_) | Value::List(_) | Value::Map(_) | Value::Row(_) => 0,
+        Value::Nil | Value::Time(_) | Value::Zone(_) | Value::List(_) | Value::Map(_) | Value::Row(_) => 0,
     }
 }
 
@@ -34,7 +34,7 @@ fn fraction(value: &Value<'_>) -> f64 {
         Value::Float(value) => *value,
         Value::Bool(flag) => f64::from(u8::from(*flag)),
         Value::Text(text) => text.parse().unwrap_or(0.0),
-        Value::Nil | Value::Time(_) | Value::List(_) | Value::Map(_) | Value::Row(_) => 0.0,
+        Value::Nil | Value::Time(_) | Value::Zone(_) | Value::List(_) | Value::Map(_) | Value::Row(_) => 0.0,
     }
 }
 

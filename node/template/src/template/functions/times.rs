@@ -26,11 +26,12 @@ fn time<'a>(time: Time) -> Value<'a> {
     Value::Time(time.into())
 }
 
-/// Formats a time. An integer means seconds since 1970, and any other value means the current time.
+/// Formats a time in the local zone, which is UTC. An integer means seconds since 1970, and any other value means the current time.
 pub(super) fn date<'a>(scope: &mut Scope<'a, '_>, values: Arguments<'_, 'a>) -> CallResult<'a> {
     let layout = values.text(0)?;
     Ok(Value::text(match &values[1] {
-        Value::Time(time) => layout::format(time, layout),
+        Value::Time(time) if scope.has_older_times => layout::format(time, layout),
+        Value::Time(time) => layout::format(&Time::utc(time.at), layout),
         Value::Int(seconds, _) => {
             layout::format(&Time::utc(Timestamp::from_second(*seconds).unwrap_or_default()), layout)
         }
