@@ -6,6 +6,7 @@ mod delivery;
 mod examples;
 mod gaps;
 mod kills;
+mod kubernetes;
 mod load;
 mod promtool;
 mod receivers;

@@ -38,12 +38,15 @@ pub(super) struct Load {
 
 /// A group and the file that has it, by namespace and name.
 type Groups = BTreeMap<(String, String), (GroupSpec, PathBuf)>;
+/// The groups of each tenant. `None` stands for the tenant of the token, or the default one.
+type Tenants = BTreeMap<Option<String>, Groups>;
 
 impl Files {
     pub(super) fn check(self) -> Result<Exit, Failure> {
-        let groups = self.read("")?;
+        let tenants = self.read(None, "")?;
         for path in &self.files {
-            let mut own = groups.values().filter(|(_, file)| file == path).map(|(group, _)| group).peekable();
+            let groups = tenants.values().flat_map(Groups::values);
+            let mut own = groups.filter(|(_, file)| file == path).map(|(group, _)| group).peekable();
             if own.peek().is_none() {
                 warn(&format!("{} has no group of rules", path.display()));
                 continue;
@@ -53,9 +56,9 @@ impl Files {
         Ok(Exit::Done)
     }
 
-    /// Returns all groups, or prints all mistakes. `consequence` continues the error.
-    fn read(&self, consequence: &str) -> Result<Groups, Failure> {
-        let (mut groups, mut mistakes) = (Groups::new(), Vec::new());
+    /// Returns all groups, or prints all mistakes. `chosen` is the flag `--tenant`, and `consequence` continues the error.
+    fn read(&self, chosen: Option<&str>, consequence: &str) -> Result<Tenants, Failure> {
+        let (mut tenants, mut mistakes) = (Tenants::new(), Vec::new());
         for path in self.files.iter().collect::<BTreeSet<_>>() {
             let file = path.display();
             let read = read_rule_file(&read_bytes(path)?).unwrap_or_else(|RuleErrors(errors)| {
@@ -63,7 +66,8 @@ impl Files {
                 mistakes.extend(errors.into_iter().map(show));
                 Vec::new()
             });
-            for Namespaced { namespace, group } in read {
+            for Namespaced { tenant, namespace, group } in read {
+                let groups = tenants.entry(tenant_of(&group, tenant, chosen)).or_default();
                 let namespace = self.namespace.clone().or(namespace).unwrap_or_else(|| namespace_of(path));
                 if let Some((GroupSpec { name, .. }, other)) =
                     groups.insert((namespace, group.name.clone()), (group, path.clone()))
@@ -77,7 +81,7 @@ impl Files {
         }
         mistakes.iter().try_for_each(|mistake| writeln!(stderr(), "{}", printable(mistake)))?;
         match mistakes.len() {
-            0 => Ok(groups),
+            0 => Ok(tenants),
             count => Err(Failure::NotDone(format!("found {}{consequence}", counted(count, "mistake")))),
         }
     }
@@ -85,30 +89,55 @@ impl Files {
 
 impl Load {
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let groups = self.files.read("; nothing was loaded")?;
-        if groups.is_empty() {
+        let tenants = self.files.read(self.place.tenant.as_deref(), "; nothing was loaded")?;
+        if tenants.is_empty() {
             return Err(Failure::NotDone("found no group of rules; nothing was loaded".to_owned()));
         }
-        let ruler = self.place.connect()?;
-        let mut headers = ruler.headers();
-        headers.push(("content-type", "application/yaml"));
-        for ((namespace, name), (group, _)) in &groups {
-            let answer = ruler.client.post(&path_of(namespace, None), &[], &headers, group.to_yaml().as_bytes())?;
-            answer.accepted(&ruler.client)?;
-            let rules = counted(group.rules.len(), "rule");
-            writeln!(stdout(), "loaded the group {name:?} with {rules} into the namespace {namespace:?}")?;
+        let mut ruler = self.place.connect()?;
+        // The groups without a tenant may belong to one that a file names, so nothing is pruned that any file has.
+        let unnamed = tenants.get(&None).into_iter().flat_map(Groups::keys);
+        for (tenant, groups) in &tenants {
+            ruler.tenant.clone_from(tenant);
+            let named = tenants.values().flat_map(Groups::keys).filter(|_| tenant.is_none());
+            load(&ruler, groups, &named.chain(unnamed.clone()).collect(), self.prune)?;
         }
-        // A token without the right to read can load rules, but cannot see other groups or receivers.
-        match others(&ruler, &groups) {
-            Ok(others) => {
-                others.iter().try_for_each(|(namespace, name)| leave_or_remove(&ruler, namespace, name, self.prune))?
-            }
-            Err(failure) if self.prune => return Err(failure),
-            Err(_) => {}
-        }
-        ruler.delivery().iter().flat_map(undelivered).for_each(warn);
         Ok(Exit::Done)
     }
+}
+
+/// Returns the tenant of a group: that of the flag, or else that of its file. Warns if they differ.
+pub(super) fn tenant_of(group: &GroupSpec, named: Option<String>, chosen: Option<&str>) -> Option<String> {
+    if let Some((named, chosen)) = named.as_deref().zip(chosen).filter(|(named, chosen)| named != chosen) {
+        let name = &group.name;
+        warn(&format!(
+            "the group {name:?} has the tenantID {named:?}, but --tenant or LOGMESH_TENANT chooses {chosen:?}"
+        ));
+    }
+    chosen.map(str::to_owned).or(named)
+}
+
+/// Loads the groups of one tenant. The groups in `kept` are not pruned.
+fn load(ruler: &Ruler, groups: &Groups, kept: &BTreeSet<&(String, String)>, prunes: bool) -> Result<(), Failure> {
+    let of_tenant = ruler.tenant.as_ref().map(|tenant| format!(" of the tenant {tenant:?}")).unwrap_or_default();
+    let mut headers = ruler.headers();
+    headers.push(("content-type", "application/yaml"));
+    for ((namespace, name), (group, _)) in groups {
+        let answer = ruler.client.post(&path_of(namespace, None), &[], &headers, group.to_yaml().as_bytes())?;
+        answer.accepted(&ruler.client)?;
+        let rules = counted(group.rules.len(), "rule");
+        writeln!(stdout(), "loaded the group {name:?} with {rules} into the namespace {namespace:?}{of_tenant}")?;
+    }
+    // A token without the right to read can load rules, but cannot see other groups or receivers.
+    match others(ruler, groups) {
+        Ok(others) => {
+            let mut others = others.iter().filter(|key| !kept.contains(key));
+            others.try_for_each(|(namespace, name)| leave_or_remove(ruler, namespace, name, prunes))?
+        }
+        Err(failure) if prunes => return Err(failure),
+        Err(_) => {}
+    }
+    ruler.delivery().iter().flat_map(undelivered).for_each(warn);
+    Ok(())
 }
 
 /// Returns the groups that share a namespace with those of the files, but are in none of them.

@@ -17,7 +17,7 @@ use crate::client::{Answer, Client, Target};
 pub(super) struct Place {
     /// The tenant of the rules
     #[arg(long, env = "LOGMESH_TENANT")]
-    tenant: Option<String>,
+    pub(super) tenant: Option<String>,
     #[command(flatten)]
     target: Target,
 }

@@ -1,5 +1,6 @@
 //! `logmesh alerts test`: shows when rules would have fired.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -9,13 +10,13 @@ use jiff::tz::TimeZone;
 use logmesh::api::alerts::groups::{GROUPS_PATH, GroupSpec};
 use logmesh::api::alerts::preview::{PREVIEW_PATH, Period, Preview, RulePreview};
 use logmesh::config::{parse_duration, show_duration};
-use logmesh::{read_rule_file, read_saved_rules};
+use logmesh::{Namespaced, read_rule_file, read_saved_rules};
 
 use super::super::node_names::warn_with_names;
 use super::super::output::{human_count, human_duration, printable, stdout, table, warn};
 use super::super::query::{ANSWER_TIMEOUT, Waiting};
 use super::super::{Exit, Failure};
-use super::files::read_bytes;
+use super::files::{read_bytes, tenant_of};
 use super::place::{Place, Ruler};
 
 /// Evaluates rules in the past.
@@ -45,32 +46,38 @@ pub(super) struct Past {
 impl Test {
     /// Tests one group after the other.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let (ruler, wanted) = (self.place.connect_for(ANSWER_TIMEOUT)?, &self.rules);
-        let mut groups = if Path::new(wanted).exists() { self.read_file()? } else { self.find_saved(&ruler)? };
-        groups.retain(|group| group.rules.iter().any(|rule| rule.alert.is_some()));
-        if groups.is_empty() {
+        let (mut ruler, mut tenants) = (self.place.connect_for(ANSWER_TIMEOUT)?, BTreeMap::<_, Vec<_>>::new());
+        let found = if Path::new(&self.rules).exists() { self.read_file()? } else { self.find_saved(&ruler)? };
+        for Namespaced { tenant, group, .. } in found {
+            if group.rules.iter().any(|rule| rule.alert.is_some()) {
+                tenants.entry(tenant_of(&group, tenant, ruler.tenant.as_deref())).or_default().push(group);
+            }
+        }
+        if tenants.is_empty() {
             return Err(Failure::NotDone(format!("{} has no alerting rule", printable(&self.rules))));
         }
-        self.past.test(&ruler, &groups, self.json)
+        for (tenant, groups) in tenants {
+            ruler.tenant = tenant;
+            self.past.test(&ruler, &groups, self.json)?;
+        }
+        Ok(Exit::Done)
     }
 
-    fn read_file(&self) -> Result<Vec<GroupSpec>, Failure> {
+    fn read_file(&self) -> Result<Vec<Namespaced>, Failure> {
         let name = printable(&self.rules);
         let bytes = read_bytes(Path::new(&self.rules))?;
-        let groups = read_rule_file(&bytes).map_err(|errors| Failure::NotDone(format!("{name}: {errors}")))?;
-        Ok(groups.into_iter().map(|found| found.group).collect())
+        read_rule_file(&bytes).map_err(|errors| Failure::NotDone(format!("{name}: {errors}")))
     }
 
     /// Returns the groups with the name, and the other groups with only their rules of that name.
-    fn find_saved(&self, ruler: &Ruler) -> Result<Vec<GroupSpec>, Failure> {
+    fn find_saved(&self, ruler: &Ruler) -> Result<Vec<Namespaced>, Failure> {
         let answer = ruler.get(GROUPS_PATH, &[])?;
-        let saved =
+        let mut groups =
             read_saved_rules(&answer.body).map_err(|errors| Failure::NotDone(format!("the saved rules: {errors}")))?;
-        let mut groups: Vec<GroupSpec> = saved.into_iter().map(|found| found.group).collect();
-        for group in groups.iter_mut().filter(|group| group.name != self.rules) {
+        for group in groups.iter_mut().map(|found| &mut found.group).filter(|group| group.name != self.rules) {
             group.rules.retain(|rule| rule.name() == self.rules);
         }
-        groups.retain(|group| !group.rules.is_empty());
+        groups.retain(|found| !found.group.rules.is_empty());
         if groups.is_empty() {
             let name = printable(&self.rules);
             return Err(Failure::NotDone(format!(

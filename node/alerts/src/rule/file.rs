@@ -1,5 +1,7 @@
 //! Reads rule files and single groups, and reports each mistake with its position.
 
+mod kubernetes;
+
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -17,6 +19,8 @@ use crate::alert::Pairs;
 /// A valid group of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Namespaced {
+    /// The tenant, if the file names one, as the resources of the Loki Operator do.
+    pub tenant: Option<String>,
     /// The namespace, if the file names one.
     pub namespace: Option<String>,
     /// The group.
@@ -31,11 +35,11 @@ type Read<T> = Result<T, RuleError>;
 
 /// Reads and checks a file. Each of its documents is a rule file of Prometheus, perhaps with lokitool's `namespace`; a
 /// Kubernetes resource with such a `spec`, or a ConfigMap with such files; one group or a list of them; or groups by
-/// namespace, as the API lists them. Other Kubernetes resources are skipped.
+/// namespace, as the API lists them. Resources can be in lists, and others are skipped.
 pub fn read_rule_file(bytes: &[u8]) -> Result<Vec<Namespaced>, RuleErrors> {
     read_with(bytes, &mut Reader::new(FILE_ALIASED_BYTES_MAX), |source, documents, reader| {
         let (mut groups, mut errors) = (Vec::new(), Vec::new());
-        let embedded = documents.iter().flat_map(embedded_files);
+        let embedded = documents.iter().flat_map(kubernetes::embedded_files);
         let embedded = embedded
             .map_while(|(name, file)| (!reader.is_used_up()).then(|| read_embedded(source, name, file, reader)));
         for read in [read_documents(source, documents, RegexAllowance::default())].into_iter().chain(embedded) {
@@ -57,13 +61,6 @@ pub fn read_saved_rules(bytes: &[u8]) -> Result<Vec<Namespaced>, RuleErrors> {
     read_with(bytes, &mut Reader::new(FILE_ALIASED_BYTES_MAX), |source, documents, _| {
         read_documents(source, documents, RegexAllowance::UNLIMITED)
     })
-}
-
-/// Returns the names and texts of the rule files in a ConfigMap, as Loki's Helm chart takes them.
-fn embedded_files(document: &Node) -> impl Iterator<Item = &(Node, Node)> {
-    let data = document.field("data").filter(|_| document.field("kind").and_then(Node::text) == Some("ConfigMap"));
-    let files = data.and_then(|data| entries(data, "").ok()).unwrap_or_default();
-    files.iter().filter(|(_, file)| file.text().is_some_and(|text| text.contains("groups") && text.contains("rules")))
 }
 
 /// Reads a file of a ConfigMap. Its name is the default namespace, and mistakes get their position in `source`.
@@ -89,8 +86,9 @@ fn read_with<T>(
     read: fn(&str, &[Node], &mut Reader) -> Result<T, RuleErrors>,
 ) -> Result<T, RuleErrors> {
     let mut source = yaml::decode(bytes)?;
-    let mut result =
-        reader.load(&mut source).map_err(RuleErrors::from).and_then(|documents| read(&source, &documents, reader));
+    kubernetes::repair(&mut source);
+    let documents = reader.load(&mut source).map(|documents| kubernetes::unpack(&documents));
+    let mut result = documents.map_err(RuleErrors::from).and_then(|documents| read(&source, &documents, reader));
     if let Err(RuleErrors(errors)) = &mut result {
         errors.iter_mut().for_each(|error| yaml::explain(&source, error));
     }
@@ -102,13 +100,15 @@ fn read_documents(source: &str, documents: &[Node], allowance: RegexAllowance) -
     let (mut groups, mut errors, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
     let mut cost_left = allowance.cost_max.saturating_mul(2).saturating_add(COST_PER_BYTE_MAX * source.len());
     for document in documents {
+        let tenant = document.field("spec").map_or(Ok(None), read_tenant)?;
         for (namespace, node) in groups_of(document)? {
             let mut regexes = allowance;
             match read_group(source, &node, &mut regexes) {
-                Ok(Group { spec, .. }) if !names.insert((namespace.clone(), spec.name.clone())) => {
-                    errors.push(node.error(format!("the group {:?} appears twice", spec.name)));
+                Ok(Group { spec, .. }) if !names.insert((tenant.clone(), namespace.clone(), spec.name.clone())) => {
+                    let why = if kubernetes::is_resource(document) { SAME_RESOURCE } else { "" };
+                    errors.push(node.error(format!("the group {:?} appears twice{why}", spec.name)));
                 }
-                Ok(group) => groups.push(Namespaced { namespace, group: group.spec }),
+                Ok(group) => groups.push(Namespaced { tenant: tenant.clone(), namespace, group: group.spec }),
                 Err(RuleErrors(more)) => errors.extend(more),
             }
             if errors.len() >= ERRORS_MAX || regexes.is_used_up() {
@@ -152,7 +152,7 @@ fn groups_of(document: &Node) -> Read<Vec<(Option<String>, Node)>> {
         within(document.field("namespace"), groups)
     } else if let Some(groups) = document.field("spec").and_then(|spec| spec.field("groups")) {
         within(document.field("metadata").and_then(|metadata| metadata.field("name")), groups)
-    } else if document.entry("apiVersion").and(document.entry("kind")).is_some() {
+    } else if kubernetes::is_resource(document) {
         Ok(Vec::new())
     } else if has_rules(document) && document.entry("name").is_some() {
         Ok(vec![(None, document.clone())])
@@ -174,6 +174,12 @@ fn is_misspelt_groups(key: &Node) -> bool {
 fn read_namespace(node: &Node) -> Read<String> {
     let name = text(node, "namespace")?;
     check_name(&name).map(|()| name).map_err(|why| node.error(format!("namespace: {why}")))
+}
+
+fn read_tenant(spec: &Node) -> Read<Option<String>> {
+    let Some(node) = spec.field("tenantID").filter(|_| spec.entry("groups").is_some()) else { return Ok(None) };
+    let tenant = Some(text(node, "tenantID")?).filter(|tenant| !tenant.is_empty());
+    tenant.as_deref().map_or(Ok(()), check_name).map(|()| tenant).map_err(|why| node.error(format!("tenantID: {why}")))
 }
 
 fn read_group(source: &str, node: &Node, regexes: &mut RegexAllowance) -> Result<Group, RuleErrors> {
@@ -316,6 +322,7 @@ impl fmt::Display for RuleErrors {
     }
 }
 
+const SAME_RESOURCE: &str = " in resources of one name; rename one, or load each with its own --namespace";
 /// Number of mistakes after which the rest of a file is not read.
 const ERRORS_MAX: usize = FLAWS_MAX;
 /// Maximum bytes that the aliases of a file stand for: as much as all groups of a mesh.

@@ -194,3 +194,76 @@ fn a_query_looks_back_only_as_far_as_late_lines_require() {
     }
     assert_eq!(seconds(&Group { query_offset: Some(Duration::ZERO), ..group("N > 0") }), 0);
 }
+
+/// A resource as `kubectl get -o yaml --show-managed-fields` prints it.
+const RESOURCE: &str = r#"apiVersion: loki.grafana.com/v1
+kind: AlertingRule
+metadata:
+  annotations:
+    kubectl.kubernetes.io/last-applied-configuration: |
+      {"kind":"AlertingRule","spec":{"groups":[{"name":"old","rules":[]}]}}
+  creationTimestamp: "2026-11-01T10:00:00Z"
+  managedFields:
+  - fieldsV1:
+      f:spec:
+        .: {}
+        k:{"name":"g"}: {}
+  name: shop
+  namespace: eu
+  resourceVersion: "7"
+spec:
+  groups:
+  - interval: 1m
+    limit: 0
+    name: g
+    rules:
+    - alert: A
+      expr: sum(rate({app="a"} |= "error"
+        [1m])) > 0
+  tenantID: application
+status:
+  conditions: []
+"#;
+
+#[test]
+fn rules_are_found_in_what_kubectl_and_helm_print() {
+    use serde_json::json;
+    let groups = json!({"groups": [{"name": "g", "rules": []}]});
+    let bare = json!({"metadata": {"name": "shop", "resourceVersion": "7"}, "spec": groups});
+    let files = json!({"a.yaml": groups.to_string(), "loki.yaml": "max_rule_groups: 5\nrules_directory: /a"});
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": files});
+    let bare_map = json!({"metadata": {"resourceVersion": "7"}, "data": files});
+    let list = |kind: &str, items| format!("{:#}", json!({"apiVersion": "v1", "kind": kind, "items": items}));
+    let (other, item) = (RESOURCE.replace("application", "audit"), RESOURCE.replace('\n', "\n  "));
+    let (own, release) =
+        ("application/shop/g", "NAME: a\nLAST DEPLOYED: Sun Nov  1 10:00:00 2026\nHOOKS:\nMANIFEST:\n");
+    for (text, expected) in [
+        (RESOURCE.to_owned(), own),
+        (format!("apiVersion: v1\nitems:\n- {item}\nkind: List\nmetadata:\n  resourceVersion: \"\"\n"), own),
+        (
+            format!("---\n# Source: a.yaml\n---\n\n---\n{RESOURCE}--- # b\n{other}...\n"),
+            "application/shop/g audit/shop/g",
+        ),
+        (format!("Pulled: example.org/a:1\nDigest: sha256:00\n---\n{RESOURCE}"), own),
+        (format!("{release}---\n{RESOURCE}\nNOTES:\n1. Run: a: b\n  ***\n"), own),
+        (list("List", json!([map, bare])), "/shop/g /a/g"),
+        (list("List", json!([])), ""),
+        (list("RecordingRuleList", json!([bare])), "/shop/g"),
+        (list("ConfigMapList", json!([bare_map])), "/a/g"),
+        (format!("{bare:#}\n{map:#}\n"), "/shop/g /a/g"),
+        (json!([map, bare]).to_string(), "/shop/g /a/g"),
+    ] {
+        let place = |file::Namespaced { tenant, namespace, group }| {
+            format!("{}/{}/{}", tenant.unwrap_or_default(), namespace.unwrap(), group.name)
+        };
+        let found = read_rule_file(text.as_bytes()).unwrap_or_else(|errors| panic!("{errors} in {text}"));
+        assert_eq!(Vec::from_iter(found.into_iter().map(place)).join(" "), expected, "{text}");
+    }
+    for (text, expected) in [
+        (format!("{RESOURCE}---\n{}", RESOURCE.replace(": eu", ": us")), "appears twice in resources of one name"),
+        (RESOURCE.replace(": application", ": [a]"), "line 25, column 13: tenantID"),
+    ] {
+        let error = read_rule_file(text.as_bytes()).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
