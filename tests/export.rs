@@ -8,6 +8,8 @@ mod bench;
 mod engines;
 #[path = "export/reruns.rs"]
 mod reruns;
+#[path = "export/values.rs"]
+mod values;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -66,7 +68,7 @@ fn mistakes_are_refused_before_anything_is_written() {
         ("count_over_time({a=\"b\"}[1h])", &[][..], 2, "needs a log query"),
         ("{a=\"b\"} | nonsense 1", &[], 1, "^"),
         (QUERY, &["--field", "a:number"], 2, "one of string, int"),
-        (QUERY, &["--field", "a.b,a_b"], 2, "a_b twice"),
+        (QUERY, &["--field", "a.b,a.b:int"], 2, "a.b twice"),
         (QUERY, &["--tenant", "../a"], 1, "X-Scope-OrgID"),
     ] {
         let export = Export::new(&mesh, "refused", query);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use clap::Args;
-use logmesh_export::{Column, Detector, FIELDS_MAX, Kind, Schema, label_name};
+use logmesh_export::{Column, Detector, FIELDS_MAX, Kind, Schema, is_key, label_name};
 use logmesh_protocol::time::TimeRange;
 
 use super::source::{Group, Source, Values, Wanted, groups, part_of};
@@ -43,12 +43,23 @@ impl Fields {
 
     /// Returns whether the flags allow the columns of an earlier run.
     pub(super) fn agree_with(&self, columns: &[Column]) -> bool {
-        let named = Schema::new(&Vec::from_iter(self.named.iter().map(|(name, _)| (name.clone(), Kind::String))));
+        let named = self.fields(|key| columns.iter().any(|column| column.field == key));
         let is_wanted = |column: &&Column| {
-            self.named.iter().any(|(name, kind)| *name == column.field && kind.is_none_or(|kind| kind == column.kind))
+            named.iter().any(|(name, kind)| *name == column.field && kind.is_none_or(|kind| kind == column.kind))
         };
         let wanted = columns.iter().filter(is_wanted).count();
-        wanted == named.chosen().len() && (self.detects() || wanted == columns.len())
+        let schema = Schema::new(&Vec::from_iter(named.iter().map(|(name, _)| (name.clone(), Kind::String))));
+        wanted == schema.chosen().len() && (self.detects() || wanted == columns.len())
+    }
+
+    /// Returns the named fields. A key stands for its name in LogQL, unless `is_apart` holds or another one has that name.
+    fn fields(&self, is_apart: impl Fn(&str) -> bool) -> Vec<(String, Option<Kind>)> {
+        let field = |(key, kind): &(String, Option<Kind>)| {
+            let name = label_name(key);
+            let is_shared = self.named.iter().any(|(other, _)| other != key && label_name(other) == name);
+            (if is_shared || is_apart(key) { key.clone() } else { name }, *kind)
+        };
+        self.named.iter().map(field).collect()
     }
 
     /// Returns the fields of a new export.
@@ -58,7 +69,7 @@ impl Fields {
         tenants: &[String],
         range: TimeRange,
     ) -> Result<Vec<(String, Kind)>, Failure> {
-        let needs_sample = self.detects() || self.named.iter().any(|(_, kind)| kind.is_none());
+        let needs_sample = self.detects() || self.named.iter().any(|(name, kind)| kind.is_none() || is_key(name));
         let sample = if needs_sample { sample(source, tenants, range)? } else { Detector::default() };
         let typed = |(name, kind): &(String, Option<Kind>)| {
             let kind = kind.or_else(|| sample.kind_of(name)).unwrap_or_else(|| {
@@ -69,9 +80,11 @@ impl Fields {
             });
             (name.clone(), kind)
         };
-        let detected = sample.fields().into_iter().filter(|_| self.detects());
-        let detected = detected.filter(|(name, _)| self.named.iter().all(|(other, _)| other != name));
-        Ok(self.named.iter().map(typed).chain(detected).take(FIELDS_MAX).collect())
+        let named = self.fields(|key| !key.is_ascii() || sample.has(key));
+        let is_named =
+            |key: &String| named.iter().any(|(name, _)| name == key || (!key.is_ascii() && *name == label_name(key)));
+        let detected = sample.fields().into_iter().filter(|(key, _)| self.detects() && !is_named(key));
+        Ok(named.iter().map(typed).chain(detected).take(FIELDS_MAX).collect())
     }
 
     fn detects(&self) -> bool {
@@ -142,7 +155,7 @@ fn parse_field(typed: &str) -> Result<(String, Option<Kind>), String> {
     let unknown = || format!("the type must be one of {}", Kind::NAMED.map(|(name, _)| name).join(", "));
     match name.trim() {
         "" => Err("the name is empty".to_owned()),
-        name => Ok((label_name(name), kind.map(|kind| Kind::named(kind).ok_or_else(unknown)).transpose()?)),
+        name => Ok((name.to_owned(), kind.map(|kind| Kind::named(kind).ok_or_else(unknown)).transpose()?)),
     }
 }
 

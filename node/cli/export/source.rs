@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use logmesh::api::export::{Batches, EXPORT_PATH, Export, HOURS_PATH, Hour, Hours, PageHead, ROWS_PATH, range_of_hour};
-use logmesh_export::Column;
+use logmesh_export::{Column, is_key};
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use parking_lot::Mutex;
@@ -147,7 +147,7 @@ impl Source {
     fn page(&self, wanted: Wanted<'_>, batches: &str, marks: &str) -> Result<Page, ClientError> {
         let values = match wanted.values {
             Values::Columns(columns) => {
-                let fields = columns.iter().map(|column| ("field", format!("{}:{}", column.field, column.kind.name())));
+                let fields = columns.iter().map(|column| ("field", parameter(column)));
                 fields.chain([("stripes", self.takes_stripes.to_string())]).collect()
             }
             Values::Sample(rows) => vec![("sample", rows.to_string())],
@@ -208,6 +208,11 @@ pub(super) fn groups(hour: &Hour, known: &Batches) -> Vec<Group> {
 pub(super) fn part_of(range: TimeRange, hour: u32) -> TimeRange {
     let whole = range_of_hour(hour);
     TimeRange { start: range.start.max(whole.start), end: range.end.min(whole.end) }
+}
+
+/// Returns the field and the type of a column. Older nodes know no keys, and refuse a type in capitals.
+fn parameter(Column { field, kind, .. }: &Column) -> String {
+    format!("{field}:{}", if is_key(field) { kind.name().to_uppercase() } else { kind.name().to_owned() })
 }
 
 pub(super) fn rfc3339(time: Timestamp) -> String {

@@ -1,11 +1,14 @@
 //! Chooses fields and their types from a sample of rows, in which all fields are attributes.
 
+mod kinds;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use self::kinds::Counts;
 use crate::ExportError;
 use crate::page::{Cell, ItemKind, Row, STANDARD_FIELDS, pairs, take_item};
-use crate::schema::{Kind, is_standard};
+use crate::schema::{Kind, is_standard, label_name};
 
 /// Counts the values of each field by their types.
 #[derive(Debug, Default)]
@@ -18,21 +21,13 @@ pub struct Detector {
 
 type Named = BTreeMap<Vec<u8>, Counts>;
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Counts {
-    all: u64,
-    ints: u64,
-    floats: u64,
-    booleans: u64,
-}
-
 impl Detector {
     /// Adds the rows of a page.
     pub fn add(&mut self, mut page: &[u8]) -> Result<(), ExportError> {
         while !page.is_empty() {
             match take_item(&mut page)? {
                 (ItemKind::Labels, labels) => {
-                    pairs(labels).for_each(|(name, value)| count(&mut self.labels, name, value))
+                    pairs(labels).for_each(|(name, value)| count(&mut self.labels, name, value, &[]))
                 }
                 (ItemKind::Row, row) => self.add_row(&Row::decode(&[], row)?)?,
                 (ItemKind::Stripe, _) => return Err(ExportError::Malformed),
@@ -48,7 +43,14 @@ impl Detector {
 
     /// Returns the type of a field or a label, or `None` if the sample lacks it.
     pub fn kind_of(&self, field: &str) -> Option<Kind> {
-        [&self.fields, &self.labels].into_iter().find_map(|named| named.get(field.as_bytes())).map(Counts::kind)
+        let own = [&self.fields, &self.labels].into_iter().find_map(|named| named.get(field.as_bytes()));
+        let mut keys = self.fields.iter().filter(|(key, _)| label_name(&String::from_utf8_lossy(key)) == field);
+        own.or_else(|| keys.next().map(|(_, counts)| counts)).map(|counts| counts.kind(field))
+    }
+
+    /// Returns whether the sample has a field. It has a [key](crate::is_key) only if its name does not identify it.
+    pub fn has(&self, field: &str) -> bool {
+        self.fields.contains_key(field.as_bytes())
     }
 
     /// Returns the most frequent fields, sorted by name.
@@ -59,52 +61,33 @@ impl Detector {
         fields.sort_by_key(|(_, counts)| Reverse(counts.all));
         fields.truncate(DETECTED_MAX);
         fields.sort_by_key(|(name, _)| *name);
-        fields.into_iter().map(|(name, counts)| (name.to_owned(), counts.kind())).collect()
+        fields.into_iter().map(|(name, counts)| (name.to_owned(), counts.kind(name))).collect()
     }
 
     fn add_row(&mut self, row: &Row<'_>) -> Result<(), ExportError> {
         self.rows += 1;
         row.cells(STANDARD_FIELDS.len(), |cell| {
             if let Cell::Attribute(name, value) = cell {
-                count(&mut self.fields, name, value);
+                count(&mut self.fields, name, value, row.body);
             }
         })
     }
 }
 
-impl Counts {
-    fn kind(&self) -> Kind {
-        let is_usual = |count: u64| count * 100 >= self.all * FITTING_PERCENT_MIN;
-        match (is_usual(self.ints + self.floats), is_usual(self.booleans)) {
-            (true, _) if self.floats > 0 => Kind::Float,
-            (true, _) => Kind::Int,
-            (false, true) => Kind::Boolean,
-            (false, false) => Kind::String,
-        }
-    }
-}
-
-fn count(named: &mut Named, name: &[u8], value: &[u8]) {
+fn count(named: &mut Named, name: &[u8], value: &[u8], line: &[u8]) {
     if value.is_empty() || name.len() > NAME_BYTES_MAX {
         return;
     }
     if named.len() < NAMES_MAX && !named.contains_key(name) {
         named.insert(name.to_vec(), Counts::default());
     }
-    let Some(counts) = named.get_mut(name) else { return };
-    let kind = Kind::of(value);
-    counts.all += 1;
-    counts.ints += u64::from(kind == Kind::Int);
-    counts.floats += u64::from(kind == Kind::Float);
-    counts.booleans += u64::from(kind == Kind::Boolean);
+    named.get_mut(name).into_iter().for_each(|counts| counts.add(name, value, line));
 }
 
 /// Maximum detected fields.
 const DETECTED_MAX: usize = 64;
 /// A field is detected only if one in this many rows has it.
 const ROWS_PER_VALUE_MAX: u64 = 1_000;
-/// The share of values from which a field gets their type. Logs often have a text such as `-` for a missing number.
-const FITTING_PERCENT_MIN: u64 = 90;
 /// Maximum counted names. Further ones are ignored.
 const NAMES_MAX: usize = 50_000;
 /// Maximum length of a counted name.

@@ -23,7 +23,7 @@ use thiserror::Error;
 pub use detect::Detector;
 pub use files::{Files, Format, Written};
 pub use page::{Head, Row, STANDARD_FIELDS};
-pub use schema::{Column, FIELDS_MAX, Kind, Schema, Units, label_name};
+pub use schema::{Column, FIELDS_MAX, Kind, Schema, Units, is_key, label_name};
 pub use sort::{Digest, Sorted, Sorter};
 pub use stripe::Stripe;
 pub use writer::{PageWriter, striped_rows};

@@ -18,7 +18,7 @@ pub struct Schema {
 pub struct Column {
     /// The name in the files.
     pub name: String,
-    /// The name in LogQL.
+    /// The name in LogQL, or a [key](is_key).
     pub field: String,
     /// The type.
     #[serde(rename = "type")]
@@ -70,13 +70,14 @@ impl Schema {
             standard.map(|(field, name)| Column { name: name.into(), field: (*field).into(), kind: Kind::String });
         let mut columns: Vec<Column> = standard.collect();
         let mut taken: BTreeSet<String> = RESERVED.iter().chain(&STANDARD_COLUMNS).map(|name| (*name).into()).collect();
-        let own: BTreeSet<String> = fields.iter().map(|(field, _)| field.to_ascii_lowercase()).collect();
+        let own: BTreeSet<String> = fields.iter().map(|(field, _)| field.to_lowercase()).collect();
         for (field, kind) in fields.iter().filter(|(field, _)| !is_standard(field)) {
-            let plain = label_name(field);
+            let plain = column_name(field, fields);
             let numbered = (2..).map(|number| format!("{plain}_{number}"));
-            let numbered = numbered.filter(|name| !own.contains(&name.to_ascii_lowercase()));
-            let name =
-                std::iter::once(plain.clone()).chain(numbered).find(|name| taken.insert(name.to_ascii_lowercase()));
+            let mut names = std::iter::once(plain.clone()).chain(numbered);
+            let name = names.find(|name| {
+                (name == field || !own.contains(&name.to_lowercase())) && taken.insert(name.to_lowercase())
+            });
             columns.push(Column { name: name.expect("some number is free"), field: field.clone(), kind: *kind });
         }
         Self { columns }
@@ -109,7 +110,7 @@ impl Kind {
         Self::NAMED.iter().find(|(other, _)| *other == name).map(|(_, kind)| *kind)
     }
 
-    /// Returns the value of a text, and whether it says all that the text does. An empty text is no value, as in LogQL.
+    /// Returns the value of a text, and whether the text is its usual spelling, so that it need not be kept. An empty text is no value, as in LogQL.
     #[inline(always)]
     pub(crate) fn convert<'a>(self, text: &'a [u8], units: &Units) -> (Option<Value<'a>>, bool) {
         let with = |read: fn(&str) -> Option<f64>| str::from_utf8(text).ok().and_then(read).map(Value::Float);
@@ -119,20 +120,23 @@ impl Kind {
             Self::Int | Self::Float | Self::Boolean | Self::Duration | Self::Bytes if text.is_empty() => (None, true),
             Self::Int => match plain_int(text) {
                 Some(number) => exact(Some(Value::Int(number))),
-                None => (whole_number(text).map(Value::Int), false),
+                None => (whole_number(text).or_else(|| any_boolean(text).map(i64::from)).map(Value::Int), false),
             },
             Self::Float if let Some(number) = short_decimal(text) => exact(Some(Value::Float(number))),
             Self::Float => match plain_int(text) {
                 Some(number) => (Some(Value::Float(number as f64)), number.unsigned_abs() <= EXACT_MAX),
-                None => float(text).map_or((None, false), |number| (Some(Value::Float(number)), is_plain_float(text))),
+                None => {
+                    let number = float(text).or_else(|| any_boolean(text).map(f64::from));
+                    (number.map(Value::Float), number.is_some_and(|number| is_shortest(number, text)))
+                }
             },
-            Self::Boolean => exact(boolean(text).map(Value::Boolean)),
+            Self::Boolean => (any_boolean(text).map(Value::Boolean), boolean(text).is_some()),
             Self::Duration => exact(with(units.seconds)),
             Self::Bytes => exact(with(units.bytes)),
         }
     }
 
-    /// Returns the narrowest type that reproduces a text. Numbers such as `007` are strings.
+    /// Returns the narrowest type in whose notation a text is. Numbers such as `007` are strings.
     pub(crate) fn of(text: &[u8]) -> Self {
         if plain_int(text).is_some() {
             Self::Int
@@ -150,6 +154,22 @@ impl Kind {
 pub fn label_name(field: &str) -> String {
     let start = if field.is_empty() || field.starts_with(|c: char| c.is_ascii_digit()) { "_" } else { "" };
     start.chars().chain(field.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })).collect()
+}
+
+/// Returns whether a field is a key as lines have it, such as `user.id`, and not a name in LogQL. Its column has only the values of
+/// this key.
+pub fn is_key(field: &str) -> bool {
+    label_name(field) != field
+}
+
+/// Returns the name of a field in LogQL. A key keeps the letters of other scripts where that name would not identify it.
+fn column_name(field: &str, fields: &[(String, Kind)]) -> String {
+    let name = label_name(field);
+    let is_shared = || fields.iter().any(|(other, _)| other != field && label_name(other) == name);
+    match !field.is_ascii() && (name.starts_with("__") || name == "_" || is_shared()) {
+        true => field.replace(|c: char| !c.is_alphanumeric(), "_"),
+        false => name,
+    }
 }
 
 /// Returns whether every export has a column for a field.
@@ -176,7 +196,7 @@ fn add_digit(number: i64, digit: &u8) -> Option<i64> {
     (digit < 10).then(|| 10 * number + i64::from(digit))
 }
 
-/// Reads a number such as `12.5`. Its digits and the power of ten are exact as floats, so their quotient is the nearest float.
+/// Reads a number such as `12.5`, but not `12.50`. Its digits and the power of ten are exact as floats, so their quotient is the nearest float.
 #[inline(always)]
 pub(crate) fn short_decimal(text: &[u8]) -> Option<f64> {
     if text.len() > EXACT_DIGITS_MAX {
@@ -186,7 +206,7 @@ pub(crate) fn short_decimal(text: &[u8]) -> Option<f64> {
     while let Some(more) = add_digit(whole, text.get(point)?) {
         (whole, point) = (more, point + 1);
     }
-    let fraction = text[point..].strip_prefix(b".").filter(|fraction| !fraction.is_empty())?;
+    let fraction = text[point..].strip_prefix(b".").filter(|fraction| !matches!(fraction, [] | [.., b'0']))?;
     if matches!(text[..point], [] | [b'0', _, ..]) {
         return None;
     }
@@ -201,7 +221,7 @@ fn whole_number(text: &[u8]) -> Option<i64> {
     str::from_utf8(text).ok()?.parse().ok().or_else(|| whole().map(|number| number as i64))
 }
 
-fn float(text: &[u8]) -> Option<f64> {
+pub(crate) fn float(text: &[u8]) -> Option<f64> {
     str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
@@ -214,6 +234,20 @@ fn is_plain_float(text: &[u8]) -> bool {
     matches!(digits[whole..], [b'.', _, ..] | [b'e' | b'E', b'+' | b'-', ..])
         && (whole == 1 || (whole > 1 && digits[0] != b'0'))
         && (text.len() <= FLOAT_DIGITS_MAX || significant.skip_while(|byte| **byte == b'0').count() <= FLOAT_DIGITS_MAX)
+}
+
+/// Returns whether a text is the shortest decimal fraction for a float.
+fn is_shortest(number: f64, text: &[u8]) -> bool {
+    !text.ends_with(b"0") && number.fract() != 0.0 && number.to_string().as_bytes() == text
+}
+
+/// Also reads the booleans of Python, R and C.
+pub(crate) fn any_boolean(text: &[u8]) -> Option<bool> {
+    match text {
+        b"True" | b"TRUE" | b"1" => Some(true),
+        b"False" | b"FALSE" | b"0" => Some(false),
+        _ => boolean(text),
+    }
 }
 
 fn boolean(text: &[u8]) -> Option<bool> {
@@ -238,8 +272,8 @@ const RESERVED: [&str; 14] = {
     [a, b, c, d, e, f, g, h, "date", "_metadata", "_path", "_file", "_size", "_time"]
 };
 /// The magnitude up to which a float represents all integers.
-const EXACT_MAX: u64 = 1 << 53;
+pub(crate) const EXACT_MAX: u64 = 1 << 53;
 /// The number of digits with which every integer is below [`EXACT_MAX`].
-const EXACT_DIGITS_MAX: usize = 15;
+pub(crate) const EXACT_DIGITS_MAX: usize = 15;
 /// The number of digits that identifies every float.
-const FLOAT_DIGITS_MAX: usize = 17;
+pub(crate) const FLOAT_DIGITS_MAX: usize = 17;

@@ -121,7 +121,8 @@ proptest! {
     #[test]
     fn a_decimal_is_the_nearest_float(text in "[0-9]{0,9}\\.[0-9]{0,9}") {
         let expected = text.parse().ok().map(schema::Value::Float);
-        prop_assert_eq!(Kind::Float.convert(text.as_bytes(), &UNITS), (expected, Kind::of(text.as_bytes()) == Kind::Float));
+        let is_usual = text.parse().is_ok_and(|number: f64| number.to_string() == text);
+        prop_assert_eq!(Kind::Float.convert(text.as_bytes(), &UNITS), (expected, is_usual));
     }
 }
 
@@ -184,7 +185,17 @@ fn a_text_that_its_column_cannot_reproduce_is_an_attribute() {
         (Kind::Int, "", Value::Null, false),
         (Kind::Float, "3", json!(3.0), false),
         (Kind::Float, "-0.25", json!(-0.25), false),
-        (Kind::Float, "1e-3", json!(0.001), false),
+        (Kind::Float, "1e-3", json!(0.001), true),
+        (Kind::Float, "3.1", json!(3.1), false),
+        (Kind::Float, "3.10", json!(3.1), true),
+        (Kind::Float, "3.0", json!(3.0), true),
+        (Kind::Float, "0.30000000000000004", json!(0.1 + 0.2), false),
+        (Kind::Float, "0.10000000000000001", json!(0.1), true),
+        (Kind::Float, "1e-400", json!(0.0), true),
+        (Kind::Float, "true", json!(1.0), true),
+        (Kind::Int, "False", json!(0), true),
+        (Kind::Boolean, "1", json!(true), true),
+        (Kind::Boolean, "True", json!(true), true),
         (Kind::Float, "9007199254740993", json!(9_007_199_254_740_992.0), true),
         (Kind::Float, "0.50000000000000000001", json!(0.5), true),
         (Kind::Float, "NaN", Value::Null, true),
@@ -210,9 +221,16 @@ fn columns_have_distinct_names_whatever_their_case() {
         ["Status", "status", "status_2", "timestamp", "BODY", "date", "trace_id", "a.b", "a_b", "1", "größe", "group"];
     let schema = schema(&fields.map(|field| (field, Kind::Int)));
     let names = Vec::from_iter(schema.chosen().iter().map(|column| column.name.as_str())).join(" ");
-    assert_eq!(names, "Status status_3 status_2 timestamp_2 BODY_2 date_2 a_b a_b_2 _1 gr__e group");
+    assert_eq!(names, "Status status_3 status_2 timestamp_2 BODY_2 date_2 a_b_2 a_b _1 gr__e group");
     let rows = export(&page_of(&schema, &["5"]), &schema, Format::Parquet, u64::MAX, |written| parquet_rows(&written));
     assert_eq!((&rows[0]["Status"], rows[0].as_object().unwrap().len()), (&json!(5), 22));
+}
+
+#[test]
+fn keys_keep_their_letters_where_their_names_would_be_equal() {
+    let schema = schema(&["größe", "grüße", "数量", "Цена", "цена", "café"].map(|field| (field, Kind::Int)));
+    let names = Vec::from_iter(schema.chosen().iter().map(|column| column.name.as_str())).join(" ");
+    assert_eq!(names, "größe grüße 数量 Цена цена_2 caf_");
 }
 
 #[test]
@@ -263,4 +281,52 @@ fn fields_get_the_type_of_nearly_all_their_values() {
         ["rare7", "shard", "other"].map(|name| detector.kind_of(name)),
         [Some(Kind::Int), Some(Kind::Int), None]
     );
+}
+
+#[test]
+fn a_field_is_a_string_if_another_type_would_change_a_value() {
+    const STRING: &str = r#"{"b": 1, "a": "%"}"#;
+    const NUMBER: &str = r#"{"b":"%","a":%}"#;
+    const TEXT: &str = "a=%";
+    // The first value is rare.
+    for (name, line, values, expected) in [
+        ("a", STRING, "3.10 3.1", Kind::String),
+        ("a", STRING, "3.10 3.11", Kind::String),
+        ("a", STRING, "3 3.1", Kind::String),
+        ("a", STRING, "1e-5 3.1", Kind::String),
+        ("a", STRING, "1e3 5", Kind::String),
+        ("a", STRING, "-0 5", Kind::String),
+        ("a", STRING, "0.250 0.251", Kind::Float),
+        ("a", STRING, "1.0 1.5", Kind::Float),
+        ("a", STRING, "- 200", Kind::Int),
+        ("a", NUMBER, "3.10 3.1", Kind::Float),
+        ("a", NUMBER, "1e3 5", Kind::Float),
+        ("a", NUMBER, "-0 0.5", Kind::Float),
+        ("a", NUMBER, "0.10000000000000001 0.30000000000000004", Kind::Float),
+        ("a", NUMBER, "0.12345678901234567 0.5", Kind::String),
+        ("a", NUMBER, "0.50000000000000000001 0.5", Kind::String),
+        ("a", NUMBER, "1e-400 0.5", Kind::String),
+        ("a", NUMBER, "9007199254740993 0.5", Kind::String),
+        ("a", NUMBER, "9007199254740993 5", Kind::Int),
+        ("a", NUMBER, "18446744073709551615 5", Kind::String),
+        ("a", NUMBER, "true 5", Kind::String),
+        ("a", NUMBER, "1 true", Kind::String),
+        ("a", TEXT, "3.10 3.9", Kind::String),
+        ("a", TEXT, "1.50 1.25", Kind::Float),
+        ("a", TEXT, "1e-05 1.25 1.0 3", Kind::Float),
+        ("a", TEXT, "007 12", Kind::String),
+        ("a", TEXT, "+49 12", Kind::String),
+        ("appVersion", TEXT, "3.1 3.2", Kind::String),
+        ("conversion", TEXT, "3.1 3.2", Kind::Float),
+    ] {
+        let (schema, mut detector, (rare, usual)) = (schema(&[]), Detector::default(), values.split_once(' ').unwrap());
+        let mut page = writer(&schema);
+        for value in [rare].into_iter().chain(usual.split(' ').cycle().take(20)) {
+            page.begin_row(Head { time: 0, key: [0, 0], accepted: 0 }, line.replace('%', value).as_bytes(), false);
+            page.attribute(name, value.as_bytes());
+            page.end_row();
+        }
+        detector.add(&page.finish()).unwrap();
+        assert_eq!(detector.kind_of(name), Some(expected), "{values} in {line}");
+    }
 }

@@ -48,8 +48,11 @@ pub enum Values {
     /// These fields have columns, after the standard ones. `stripes` says whether the client takes rows in stripes.
     #[expect(missing_docs, reason = "the variant explains its fields")]
     Columns { fields: Vec<(String, Kind)>, stripes: bool },
-    /// All fields are attributes, and lines are left out. Returns the first rows of each stream, and then one in this many.
+    /// All fields are attributes. Returns the first rows of each stream, and then one in this many.
     Sample(u32),
+    /// Like `Columns`, but some fields are [keys](logmesh_export::is_key). Older nodes refuse this instead of leaving them empty.
+    #[expect(missing_docs, reason = "the variant explains its fields")]
+    Keys { fields: Vec<(String, Kind)>, stripes: bool },
 }
 
 /// The result of an [`ExportQuery`] on one node.

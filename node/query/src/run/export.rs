@@ -1,5 +1,7 @@
 //! The part of a node in an export: lists its batches, and encodes pages of their rows.
 
+mod keys;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
@@ -11,6 +13,7 @@ use logmesh_protocol::segment::{SegmentId, Window};
 use logmesh_protocol::time::Timestamp;
 use logmesh_store::{ScanRequest, Unread};
 
+use self::keys::{Wanted, may_have_foreign_keys, visit_fields};
 use super::{ReadStats, RowRequest, Run};
 use crate::export::{ExportQuery, Exported, PageQuery, Values};
 use crate::tenants::{TENANT_LABEL, Tagger};
@@ -65,7 +68,10 @@ impl Run<'_> {
         let (picker, tests) = (scan.picker(self.cancelled), scan.line_tests(self.cancelled));
         let lines = picker.as_ref().map_or(LineText::Lines, |picker| LineText::Picked(picker));
         let wanted = RowRequest { tests: &tests, condition: Some(scan.condition()), lines, ..*wanted };
-        let schema = Schema::new(if let Values::Columns { fields, .. } = &page.values { fields } else { &[] });
+        let schema = Schema::new(match &page.values {
+            Values::Columns { fields, .. } | Values::Keys { fields, .. } => fields,
+            Values::Sample(_) => &[],
+        });
         let mut encoder = Encoder::new(&page.values, &schema, tenant, self.tenants.len() > 1);
         let reader = scan.entry_reader(encoder.implied(), page.seed).map_err(|error| error.to_string())?;
         let mut reader = reader.ok_or("an export needs a log query")?.until(self.cancelled);
@@ -114,6 +120,8 @@ struct Encoder<'a> {
     /// For a sample, the distance between its later rows.
     stride: Option<usize>,
     stripes: bool,
+    /// Whether a column has the values of a key as it is written.
+    has_keys: bool,
     /// Whether streams have the label of their tenant, which files do not need.
     is_tagged: bool,
     /// The columns that the current labels fill, and their values.
@@ -134,18 +142,22 @@ impl<'a> Encoder<'a> {
     fn new(values: &Values, schema: &'a Schema, tenant: &'a str, is_tagged: bool) -> Self {
         let names = STANDARD_FIELDS.into_iter().chain(schema.chosen().iter().map(|column| column.field.as_str()));
         let (names, stride, stripes): (Vec<String>, _, _) = match values {
-            Values::Columns { stripes, .. } => (names.map(str::to_owned).collect(), None, *stripes),
+            Values::Columns { stripes, .. } | Values::Keys { stripes, .. } => {
+                (names.map(str::to_owned).collect(), None, *stripes)
+            }
             Values::Sample(stride) => (Vec::new(), Some(*stride as usize), false),
         };
         let (recent, by_number, label_fields) = Default::default();
         let columns = Columns { by_name: names.iter().cloned().zip(0..).collect(), names, recent, by_number };
         let page = PageWriter::new(schema, tenant, UNITS, 2 * PAGE_BYTES);
-        Self { page, rows: 0, columns, stride, stripes, is_tagged, label_fields }
+        let has_keys = matches!(values, Values::Keys { .. });
+        Self { page, rows: 0, columns, stride, stripes, has_keys, is_tagged, label_fields }
     }
 
     fn implied(&self) -> Implied<'_> {
         match self.stride {
             Some(_) => Implied::All,
+            None if self.has_keys => Implied::All,
             None if self.columns.names.len() == STANDARD_FIELDS.len() => Implied::None,
             None => Implied::Names(&self.columns.names),
         }
@@ -178,7 +190,7 @@ impl<'a> Encoder<'a> {
             }
             let accepted = accepted[row].map_or(Head::UNKNOWN, |time| time.as_nanos().div_euclid(1_000));
             let head = Head { time: rows.timestamps[row].as_nanos(), key: entry.key, accepted };
-            self.add(head, &entry, striped.contains(&row));
+            self.add(head, &entry, rows.line(row), striped.contains(&row));
             if let Some(stride) = self.stride.filter(|_| self.rows - rows_before >= SAMPLE_FIRST_ROWS) {
                 range.start = range.start.saturating_add(stride.saturating_sub(1));
             }
@@ -193,10 +205,10 @@ impl<'a> Encoder<'a> {
         self.label_fields.extend(entry.labels().filter_map(field));
     }
 
-    fn add(&mut self, head: Head, entry: &ReadEntry<'_>, is_striped: bool) {
-        let Self { page, columns, stride, label_fields, .. } = self;
+    fn add(&mut self, head: Head, entry: &ReadEntry<'_>, stored: &[u8], is_striped: bool) {
+        let Self { page, columns, stride, has_keys, label_fields, .. } = self;
         self.rows += 1;
-        page.begin_row(head, if stride.is_some() { &[] } else { entry.line }, is_striped);
+        page.begin_row(head, entry.line, is_striped);
         label_fields.iter().for_each(|(column, value)| page.field(*column, value.as_bytes(), true));
         let mut place = 0;
         entry.metadata().for_each(|(name, value)| {
@@ -206,15 +218,28 @@ impl<'a> Encoder<'a> {
                 page.attribute(name, value.as_bytes());
             }
         });
-        entry.fields(
-            #[inline(always)]
-            |field| match columns.of_field(&mut place, &field) {
-                Some(column) => page.field(column, field.value, false),
-                None if field.is_implied && stride.is_none() => {}
-                None => page.attribute(field.name, field.value),
-            },
-        );
+        let is_sample = stride.is_some();
+        if *has_keys || entry.has_equal_names() || (is_sample && may_have_foreign_keys(stored)) {
+            let has_column = |name: &str| columns.by_name.contains_key(name);
+            let wanted = if is_sample { Wanted::Sample } else { Wanted::Columns(&has_column) };
+            let column_of = |field: &ReadField<'_>| columns.by_name.get(field.name).copied();
+            visit_fields(entry, stored, wanted, &mut |field| put(page, column_of(&field), field, is_sample));
+        } else {
+            entry.fields(
+                #[inline(always)]
+                |field| put(page, columns.of_field(&mut place, &field), field, is_sample),
+            );
+        }
         page.end_row();
+    }
+}
+
+#[inline(always)]
+fn put(page: &mut PageWriter<'_>, column: Option<usize>, field: ReadField<'_>, is_sample: bool) {
+    match column {
+        Some(column) => page.field(column, field.value, false),
+        None if field.is_implied && !is_sample => {}
+        None => page.attribute(field.name, field.value),
     }
 }
 

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use logmesh_api::export::{Batches, Export, Hours};
-use logmesh_export::{FIELDS_MAX, Kind};
+use logmesh_export::{FIELDS_MAX, Kind, is_key};
 use logmesh_protocol::segment::Window;
 use logmesh_query::{PageQuery, Values};
 
@@ -69,12 +69,15 @@ fn page_query(params: &Params) -> Result<PageQuery, Refused> {
     let marks = marks.ok_or_else(|| bad_request("parameter marks: must be the value in the previous page"))?;
     let seed = u64::from_str_radix(params.required("seed")?, 16);
     let seed = seed.map_err(|_| bad_request("parameter seed: must be up to 16 hexadecimal digits"))?;
-    let typed = |text: &str| text.rsplit_once(':').and_then(|(name, kind)| Some((name.to_owned(), Kind::named(kind)?)));
+    let typed = |text: &str| {
+        text.rsplit_once(':').and_then(|(name, kind)| Some((name.to_owned(), Kind::named(&kind.to_lowercase())?)))
+    };
     let fields: Option<Vec<_>> = params.all("field").map(typed).collect();
     let fields = fields.ok_or_else(|| bad_request("parameter field: must be a name and a type, such as status:int"))?;
     if fields.len() > FIELDS_MAX {
         return Err(bad_request(format!("parameter field: more than {FIELDS_MAX} fields")));
     }
-    let columns = Values::Columns { fields, stripes: params.first("stripes") == Some("true") };
+    let (stripes, has_keys) = (params.first("stripes") == Some("true"), fields.iter().any(|(field, _)| is_key(field)));
+    let columns = if has_keys { Values::Keys { fields, stripes } } else { Values::Columns { fields, stripes } };
     Ok(PageQuery { batches, marks, seed, values: params.number("sample")?.map_or(columns, Values::Sample) })
 }
