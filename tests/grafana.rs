@@ -6,6 +6,7 @@
 mod cluster;
 mod drilldown;
 mod explore;
+mod grammar;
 
 use std::collections::BTreeMap;
 

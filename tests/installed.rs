@@ -35,6 +35,11 @@ pub(crate) fn browser() -> PathBuf {
     npm("clients-browser", BROWSER)
 }
 
+/// Like [`node`], with the grammar of Grafana's editor.
+pub(crate) fn lezer() -> PathBuf {
+    npm("clients-lezer", &["@grafana/lezer-logql@0.3.0", "@lezer/lr@1.4.14"])
+}
+
 /// Returns a directory with the files of the packages in [`RSYSLOG`]. Installing them would remove syslog-ng.
 pub(crate) fn rsyslog() -> PathBuf {
     install("clients-rsyslog", RSYSLOG, |directory| {

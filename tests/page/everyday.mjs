@@ -52,6 +52,8 @@ async function words(page) {
   // The LogQL finds the same lines, and so does the address.
   const logql = await copiedBy(page, () => page.getByRole("button", { name: "Copy the LogQL" }).click());
   assert.match(logql, /^\{service_name.*took ?> ?100/);
+  const forGrafana = await copiedBy(page, () => page.getByRole("button", { name: "Copy for Grafana" }).click());
+  assert.match(forGrafana, /\| json\s+\| logfmt[^]*took ?> ?100/);
   await page.reload();
   await finds(page, slow);
   assert.equal(await query(page), "service_name:api took:>100");

@@ -260,6 +260,7 @@ const WITHOUT_STORED_LOGS: &[&str] = &[
     "/export/hours",
     "/export/rows",
     "/format_query",
+    "/grafana",
     "/check",
     "/drilldown-limits",
     "/status",

@@ -5,5 +5,6 @@
 
 pub mod compare;
 pub mod editing;
+pub mod grafana;
 pub mod miner;
 pub mod words;

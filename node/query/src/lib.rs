@@ -19,6 +19,7 @@ mod experiment;
 mod explain;
 mod export;
 mod fields;
+mod grafana;
 mod largest;
 mod line;
 mod local;

@@ -131,6 +131,7 @@ fn reads() -> Routes {
         ("/logmesh/v1/search", get_or_form(read::search)),
         ("/logmesh/v1/words", get_or_form(read::words)),
         ("/logmesh/v1/words/why", get_or_form(read::why)),
+        ("/logmesh/v1/grafana", get_or_form(read::for_grafana)),
         ("/logmesh/v1/counts/{kind}", get_or_form(read::counts)),
         ("/logmesh/v1/export", get_or_form(read::export)),
         ("/logmesh/v1/export/hours", get_or_form(read::export_hours)),

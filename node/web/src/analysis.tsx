@@ -8,6 +8,7 @@ import { fields } from "./fieldlist";
 import { COLOURED, type Field } from "./fields";
 import { filter } from "./filter";
 import { count, length, plural, visible } from "./format";
+import { CopyForGrafana } from "./grafana";
 import type { Labels } from "./lines";
 import { type Filter, withParser } from "./logql";
 import { type Asked, limitOf, measure, type Measured, queryOf } from "./measure";
@@ -208,6 +209,7 @@ function Footer(measured: Measured): VNode {
         <button type="button" class="btn" onClick={() => copy(query, "LogQL")}>
           Copy LogQL
         </button>
+        <CopyForGrafana query={query} />
         <button type="button" class="btn" onClick={edit}>
           Edit as LogQL
         </button>

@@ -28,7 +28,7 @@ export function lex(text: string): Token[] {
 }
 
 const STYLES = { string: "q-str", number: "q-str", sign: "q-op", word: "", blank: "", other: "" };
-const OPERATORS = /^(by|without|on|ignoring|group_left|group_right|and|or|unless|bool|offset)$/;
+const OPERATORS = /^(by|without|on|ignoring|group_left|group_right|and|or|unless|bool|offset)$/i;
 
 /** Returns the tokens with their CSS classes. Functions, stages and operators stand out from the names of fields. */
 export function styled(query: string): (Token & { style: string })[] {
@@ -77,8 +77,14 @@ const hasParser = (query: string): boolean =>
     .filter(({ kind }) => kind !== "blank")
     .some(
       ({ text }, at, all) =>
-        PARSERS.includes(text) && all[at - 1]?.text === "|" && !/^[=<>]/.test(all[at + 1]?.text ?? ""),
+        PARSERS.includes(text.toLowerCase()) && all[at - 1]?.text === "|" && !/^[=<>]/.test(all[at + 1]?.text ?? ""),
     );
+
+/** Returns whether the query has `|*`, `!*` or `| fields`, which Loki's LogQL lacks. */
+export const hasAdditions = (query: string): boolean =>
+  lex(query)
+    .filter(({ kind }) => kind !== "blank")
+    .some(({ text }, at, all) => /^[|!]\*$/.test(text) || (/^fields$/i.test(text) && all[at - 1]?.text === "|"));
 
 export interface Filter {
   source: Source;

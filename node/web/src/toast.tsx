@@ -6,10 +6,10 @@ import type { VNode } from "preact";
 const message = signal("");
 let timer = 0;
 
-export function say(text: string): void {
+export function say(text: string, milliseconds = 2000): void {
   message.value = text;
   clearTimeout(timer);
-  timer = window.setTimeout(() => (message.value = ""), 2000);
+  timer = window.setTimeout(() => (message.value = ""), milliseconds);
 }
 
 export async function copy(text: string, what: string): Promise<void> {

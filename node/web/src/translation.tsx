@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { visible } from "./format";
+import { CopyForGrafana } from "./grafana";
 import { Icon } from "./icon";
 import { ALL, styled } from "./logql";
 import { go, place, translation } from "./search";
@@ -26,6 +27,7 @@ export function Translation(): VNode | null {
       <button type="button" class="btn" aria-label="Copy the LogQL" onClick={() => copy(query, "LogQL")}>
         Copy
       </button>
+      <CopyForGrafana query={query} />
       <button
         type="button"
         class="btn"

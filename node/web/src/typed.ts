@@ -38,7 +38,7 @@ export async function askMetric(
   });
   const once = (text: string, isCut: boolean) => asked([pointAt(to)], isCut, early => askOnce(text, to, signal, early));
   try {
-    const ranks = /^(topk|bottomk|approx_topk|sort|sort_desc)$/.test(tokensOf(query)[0]?.text);
+    const ranks = /^(topk|bottomk|approx_topk|sort|sort_desc)$/i.test(tokensOf(query)[0]?.text);
     if (show ? show !== "time" : ranks) return await once(query, false);
     // A step that is longer than the window would skip lines.
     const step = Math.ceil(Math.min(stepOf(to - from), Math.max(window || Infinity, (to - from) / POINTS_MAX)));
@@ -58,7 +58,7 @@ export function linesOf(query: string, labels: Labels): string | null {
   const tokens = tokensOf(query);
   // The first text after `label_replace(…),` names a label that no line has.
   const isInvented = (name: string) =>
-    tokens.some(({ text }) => text === "label_replace") &&
+    tokens.some(({ text }) => text.toLowerCase() === "label_replace") &&
     tokens.some(({ text }, at) => text.slice(1, -1) === name && tokens[at - 1]?.text === ",");
   const tests = Object.entries(labels).filter(([name]) => isName(name) && !isInvented(name));
   return lines && tests.reduce((all, [name, value]) => withStage(all, `| ${name}=${quote(value)}`), lines);
@@ -72,7 +72,7 @@ export function windowOf(query: string): number {
 
 /** Returns the unit of the values. Arithmetic can change it, so such a query has none. */
 export function scaleOfQuery(query: string): Scale {
-  const texts = tokensOf(query).map(({ text }) => text);
+  const texts = tokensOf(query).map(({ text }) => text.toLowerCase());
   const calls = (...names: string[]) =>
     texts.some((text, at) => names.includes(text) && /^(\(|by|without)$/.test(texts[at + 1]));
   if (texts.some(text => /^([*/%^]|bool)$/.test(text)) || calls("count", "stdvar", "stdvar_over_time")) return NUMBER;
@@ -94,11 +94,11 @@ function read(query: string): { lines: string | null; window: number; offset: nu
     const { text } = tokens[at];
     const next = tokens[at + 1]?.text ?? "";
     depth += +(text === "(") - +(text === ")");
-    isUnwrapped ||= text === "|" && next === "unwrap";
+    isUnwrapped ||= text === "|" && next.toLowerCase() === "unwrap";
     if (depth < 0 && found.window) break;
     if (depth < 0) depth = 0;
     else if (text === "[") [found.window, at] = [lengthOf(next), at + 2];
-    else if (text === "offset" && /^\d/.test(next)) [found.offset, at] = [lengthOf(next), at + 1];
+    else if (text.toLowerCase() === "offset" && /^\d/.test(next)) [found.offset, at] = [lengthOf(next), at + 1];
     else if (!isUnwrapped) found.lines += (/[\s\]]/.test(query[tokens[at].at - 1] ?? "") ? " " : "") + text;
   }
   return { ...found, lines: found.lines?.trim() ?? null };

@@ -1,4 +1,5 @@
-//! `words` and `words/why`: translates a search in plain words to LogQL, and says why it finds nothing.
+//! `words` and `words/why`: translates a search in plain words to LogQL, and says why it finds nothing. `grafana`
+//! translates that LogQL to Loki's.
 
 use axum::extract::State;
 use axum::response::Response;
@@ -29,6 +30,16 @@ pub(in super::super) async fn why(State(app): State<SharedApp>, request: HttpReq
     let request = ReadRequest::read(&app, request).await?;
     let (why, completeness) = search(&app, &request)?.why(request.params.first("words").unwrap_or_default()).await?;
     request.answer_bare(json!(why), &completeness)
+}
+
+/// `/logmesh/v1/grafana`
+pub(in super::super) async fn for_grafana(
+    State(app): State<SharedApp>,
+    request: HttpRequest,
+) -> Result<Response, Refused> {
+    let request = ReadRequest::read(&app, request).await?;
+    let form = app.queries.for_grafana(&request.scope, request.params.required("query")?, request.range(HOUR)?).await?;
+    request.answer_bare(json!(form), &Completeness::default())
 }
 
 fn search<'a>(app: &'a App, request: &'a ReadRequest) -> Result<WordSearch<'a>, Refused> {
