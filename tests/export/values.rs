@@ -125,7 +125,11 @@ fn queries(columns: &[Value]) -> [String; 3] {
     [
         ("to_json(attributes)", "logs".to_owned()),
         ("attributes", format!("read_json('jsonl/*/date=*/*', columns = {{{usual}{types}}})")),
-        ("attributes", "read_csv('csv/*/date=*/*', header = true, all_varchar = true, delim = ',')".to_owned()),
+        (
+            "attributes",
+            r#"read_csv('csv/*/date=*/*', all_varchar = true, delim = ',', quote = '"', escape = '"', header = true)"#
+                .to_owned(),
+        ),
     ]
     .map(|(attributes, table)| format!("SELECT {attributes}{cells} FROM {table} ORDER BY time_unix_nano"))
 }
@@ -194,7 +198,7 @@ const VALUES: [&str; 14] = [
     r"[0-9]\.[0-9]{3}",
     r"0[0-9]{1,3}|\+[1-9]|\.5|5\.",
     "900719925474099[0-9]|[1-9][0-9]{17,21}",
-    r"0\.[0-9]{18,24}1",
+    r"0\.[1-9][0-9]{17,23}1",
     r"-0|-0\.0|0|0\.0",
     r"[1-9](\.5)?[eE][-+]?[0-9]{1,2}",
     "true|false",

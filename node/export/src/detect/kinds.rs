@@ -89,16 +89,17 @@ impl Counts {
     }
 }
 
-/// Finds a value in a line of JSON, after a key that ends like `name`.
+/// Finds a value in a line of JSON, after a key that ends like `name`. If several fit, a string is the safer guess.
 fn notation(name: &[u8], value: &[u8], line: &[u8]) -> Option<Notation> {
     let [name, value, line] = [name, value, line].map(|text| str::from_utf8(text).unwrap_or_default());
-    let word = name.trim_end_matches("_extracted").rsplit(|c: char| !c.is_ascii_alphanumeric()).next()?;
-    line.match_indices(value).find_map(|(at, _)| {
+    let word = name.trim_end_matches("_extracted").rsplit(|c: char| !c.is_alphanumeric()).next()?;
+    let found = line.match_indices(value).filter_map(|(at, _)| {
         let (before, notation) =
             line[..at].strip_suffix('"').map_or((&line[..at], Notation::Number), |before| (before, Notation::String));
         let key = before.trim_end().strip_suffix(':')?.trim_end().strip_suffix('"')?;
-        key.ends_with(word).then_some(notation)
-    })
+        (key.ends_with(word) && line[at + value.len()..].starts_with(['"', ',', '}', ' ', '\n'])).then_some(notation)
+    });
+    found.max_by_key(|notation| *notation == Notation::String)
 }
 
 /// Returns whether the float that is nearest to a number has its significant digits.

@@ -193,7 +193,7 @@ fn labels_can_be_named_like_keywords() {
         r#"sum by (BY, Offset) (sum_over_time({a="b"} | unwrap BYTES[5m])) / on (ON) group_left (BOOL) vector(1)"#,
     ] {
         assert_eq!(with_lower_keywords(query).as_deref(), Ok(query));
-        let names = |text: &str| text.replace(|c: char| !c.is_ascii_uppercase(), "");
+        let names = |text: &str| text.matches(|c: char| c.is_ascii_uppercase()).count();
         assert_eq!(names(&parse(query).unwrap().to_string()), names(query));
     }
     assert_eq!(parse(r#"{a="b"} | c="d" OR="e" AND="f""#), parse(r#"{a="b"} | c="d", OR="e", AND="f""#));

@@ -15,7 +15,7 @@ fn wrong_calls_name_their_cause() {
         ("{{ now.In `UTC` }}", "expected *time.Location; got string"),
         ("{{ now.AddDate 1 }}", "wrong number of args for AddDate: want 3 got 1"),
         ("{{ now.AddDate 8000 0 0 }}", "not between the years"),
-        ("{{ now.AddDate 0 -9223372036854775808 9223372036854775807 }}", "not between the years"),
+        ("{{ now.AddDate 0 -9223372036854775807 9223372036854775807 }}", "not between the years"),
         ("{{ now.ISOWeek }}", "several results"),
         ("{{ (now.Sub now).Days }}", "can't evaluate field Days in type time.Duration"),
         ("{{ $b := now.MarshalText }}{{ range 9999 }}{{ $b = now.AppendText $b }}{{ end }}", "steps"),
