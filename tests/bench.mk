@@ -12,6 +12,9 @@ BENCH := $(if $(filter 1,$(NODES)),peers,summary)
 IS_PEERS := $(filter peers,$(firstword $(BENCH)))
 # The binary of VictoriaLogs. Without it, ClickHouse is the only peer.
 VICTORIALOGS ?=
+# Directories of log files, which replace the generated logs, and a file of questions about them.
+LOGS :=
+QUESTIONS :=
 
 PEERS := node/benches/peers
 PEERS_PYTHON := $(TARGET)/tmp/peers-python
@@ -23,10 +26,11 @@ $(PEERS_PYTHON)/installed: $(PEERS)/requirements.txt
 	$(PEERS_PYTHON)/bin/pip install --quiet --no-compile --no-deps --disable-pip-version-check --requirement $<
 	cp $< $@
 
-bench: $(BENCH_NEEDS) ## compare speed and disk usage with ClickHouse (VICTORIALOGS=FILE: and with it)
+bench: $(BENCH_NEEDS) ## compare speed and disk usage with ClickHouse (VICTORIALOGS=FILE: and with it; LOGS=DIR QUESTIONS=FILE)
 ifdef IS_PEERS
 	@$(PEERS_PYTHON)/bin/python -B $(PEERS)/main.py --logmesh "$(or $(BINARY),$(TARGET)/release/logmesh)" --gb $(GB) \
-		$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") --directory $(TARGET)/tmp $(ARGS) $(wordlist 2,99,$(BENCH))
+		$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") --directory $(TARGET)/tmp \
+		$(addprefix --logs ,$(LOGS)) $(if $(QUESTIONS),--questions "$(QUESTIONS)") $(ARGS) $(wordlist 2,99,$(BENCH))
 else
 	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) LOGMESH_BENCH_BYTES=$(BYTES) LOGMESH_BENCH_NODES=$(NODES) \
 		cargo bench --workspace --bench node -- '$(BENCH)'

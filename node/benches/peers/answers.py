@@ -25,7 +25,7 @@ def of_groups(rows: Iterable[list[str]]) -> Answer:
 
 
 def of_lines(times: Iterable[str]) -> Answer:
-    """Converts the times of lines in nanoseconds. No two generated lines have the same time."""
+    """Converts the times of lines in nanoseconds. No two lines have the same time."""
     return of_groups([time, "1"] for time in times)
 
 

@@ -58,7 +58,7 @@ class Comparison:
 
     def compare(self, node: Logmesh, peers: list[System], clickhouse: ClickHouse) -> None:
         systems = [node, *peers]
-        cpu = self.store(node, peers)
+        cpu = store(self.logs, systems)
         memory = {system.name: system.peak_bytes() / 1e6 for system in systems}
         disk = {peer.name: peer.disk_bytes() / 1e6 for peer in peers}
         rows = [row for query in self.kind.queries for row in self.ask_all(node, peers, query)]
@@ -74,25 +74,14 @@ class Comparison:
             self.table.add(Row(self.kind.name, query.name, report.QUERY, times, self.is_held_out(query)))
         disk[LOGMESH] = node.disk_bytes() / 1e6
         name, held_out = self.kind.name, self.kind.held_out
-        store = report.STORE_JSON if self.logs.is_json else report.STORE_TEXT
+        cpu_target = report.STORE_JSON if self.logs.is_json else report.STORE_TEXT
         rows += [
-            Row(name, "CPU time to store", store, cpu, held_out),
+            Row(name, "CPU time to store", cpu_target, cpu, held_out),
             Row(name, "disk", report.DISK, disk, held_out),
             Row(name, "peak memory while storing", report.STORE_MEMORY, memory, held_out, report.STORE_MEMORY_MB),
         ]
         for row in rows:
             self.table.add(row)
-
-    def store(self, node: Logmesh, peers: list[System]) -> dict[str, float]:
-        """Gives each system the logs. Returns the CPU seconds of each until all have finished their merges."""
-        before = {system: system.cpu_seconds() for system in [node, *peers]}
-        node.push(self.logs)
-        node.settle()
-        for peer in peers:
-            peer.push(self.logs)
-        for peer in peers:
-            peer.settle()
-        return {system.name: system.cpu_seconds() - seconds for system, seconds in before.items()}
 
     def ask_all(self, node: Logmesh, peers: list[System], query: Query) -> list[Row]:
         """Measures a query on all systems. Returns the rows that compare Logmesh with itself."""
@@ -120,11 +109,8 @@ class Comparison:
         return timing
 
     def check(self, query: Query, timing: Timing, ours: Answer | None) -> None:
-        for error in timing.errors:
-            self.table.fail(f"{self.kind.name}, {query.name}: {error}")
-        for text, theirs in timing.answers.items():
-            if ours is not None and (found := difference(query, text, ours, theirs)):
-                self.table.fail(f"{self.kind.name}, {query.name}: the answers of Logmesh and of {text} have {found}")
+        for problem in problems(query, timing, ours):
+            self.table.fail(f"{self.kind.name}, {query.name}: {problem}")
 
     def compare_fixed_keys(self) -> None:
         """Repeats queries on the same number of lines without optional keys."""
@@ -161,3 +147,21 @@ class Comparison:
 
     def is_held_out(self, query: Query) -> bool:
         return self.kind.held_out or query.held_out
+
+
+def store(logs: Logs, systems: list[System]) -> dict[str, float]:
+    """Gives each system the logs. Returns the CPU seconds of each until all have finished their merges."""
+    before = {system: system.cpu_seconds() for system in systems}
+    for system in systems:
+        system.push(logs)
+        if system.name == LOGMESH:
+            system.settle()
+    for system in systems:
+        system.settle()
+    return {system.name: system.cpu_seconds() - seconds for system, seconds in before.items()}
+
+
+def problems(query: Query, timing: Timing, ours: Answer | None) -> list[str]:
+    """Returns the errors of a system, and how its answers differ from that of Logmesh."""
+    found = {text: difference(query, text, ours, theirs) for text, theirs in timing.answers.items() if ours is not None}
+    return timing.errors + [f"the answers of Logmesh and of {text} have {how}" for text, how in found.items() if how]

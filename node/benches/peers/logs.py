@@ -1,4 +1,4 @@
-"""One hour of generated logs in files, from which all systems get the same records."""
+"""One hour of logs in files, from which all systems get the same records."""
 
 import json
 import re
@@ -13,7 +13,7 @@ HOUR = 3600
 
 
 class Logs:
-    """The files that `logmesh generate --pushes` has written."""
+    """The files that `logmesh generate --pushes` or files.py has written."""
 
     def __init__(self, kind: Kind, directory: Path) -> None:
         self.kind = kind

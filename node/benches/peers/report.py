@@ -2,7 +2,7 @@
 
 import math
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 LOGMESH, INDEXED = "Logmesh", "ClickHouse, indexed"
@@ -43,6 +43,10 @@ GROUPS_MIN = 5_000_000
 GROUP_MEMORY = Target("peak memory while grouping 5 million values, against `query.memory_max`", "MB", 1)
 TARGETS = [QUERY, STORE_TEXT, STORE_JSON, DISK, SPELLING, OPTIONAL_KEYS, TENFOLD, TENFOLD_ID]
 TARGETS += [STORE_MEMORY, GROUP_MEMORY]
+STORE_FILES = Target("CPU time to store", "s", 1, 0.5)
+DISK_FILES = Target("disk", "MB", 1, 0.7)
+WRAPPED = Target("text inside JSON, against the same text outside", "ms", 1.5, 1.1)
+FILE_TARGETS = [QUERY, STORE_FILES, DISK_FILES, WRAPPED]
 
 
 @dataclass(frozen=True)
@@ -55,6 +59,10 @@ class Row:
     held_out: bool
     # The value with which Logmesh is compared, if it is not that of the better peer.
     reference: float | None = None
+
+    @property
+    def is_compared(self) -> bool:
+        return self.reference is not None or len(self.values) > 1
 
     @property
     def base(self) -> float:
@@ -82,10 +90,12 @@ class Row:
 class Report:
     """The table. Rows appear at once, except for those that were held out, which come last."""
 
-    def __init__(self, versions: Mapping[str, str]) -> None:
-        self.systems = list(versions)
+    def __init__(self, versions: Mapping[str, str], targets: Sequence[Target] = TARGETS) -> None:
+        self.systems, self.targets = list(versions), targets
         self.rows: list[Row] = []
         self.problems: list[str] = []
+        # Sentences that follow the tables.
+        self.notes: list[str] = []
         heads = [f"{name} {version}".strip() for name, version in versions.items()]
         print("The ratio is Logmesh's value divided by the better peer's, or by the value in brackets.\n")
         print(table_line("logs", "row", *heads, "ratio", "target", "verdict"))
@@ -103,6 +113,8 @@ class Report:
         cells = [amount(row.values[name], row.target.unit) if name in row.values else "" for name in self.systems]
         if row.reference is not None:
             cells[0] += f" (against {amount(row.reference, row.target.unit)})"
+        if not row.is_compared:
+            return table_line(row.kind, row.name, *cells, "", "", "")
         verdict = "aim" if row.meets_aim else "holds" if row.holds else "**misses**"
         return table_line(row.kind, row.name, *cells, f"{row.ratio:.2f}", str(row.target), verdict)
 
@@ -114,12 +126,16 @@ class Report:
             print("\n".join(map(self.line, held_out)))
         print("\n" + table_line("target", "ratio", "rows", "hold", "meet the aim", "worst", "verdict"))
         print("|---|---|--:|--:|--:|--:|---|")
+        compared = [row for row in self.rows if row.is_compared]
         for prefix, is_held_out in [("", False), ("held out: ", True)]:
-            for target in TARGETS:
-                rows = [row for row in self.rows if row.target == target and row.held_out == is_held_out]
+            for target in self.targets:
+                rows = [row for row in compared if row.target == target and row.held_out == is_held_out]
                 if rows or not is_held_out:
                     print(table_line(prefix + target.name, *summary(target, rows)))
-        print("\n" + ("\n".join(f"- error: {problem}" for problem in self.problems) or "All answers agree."))
+        if self.notes:
+            print("\n" + "\n".join(f"- {note}" for note in self.notes))
+        success = "All answers agree." if any(row.target == QUERY for row in compared) else "No answers were compared."
+        print("\n" + ("\n".join(f"- error: {problem}" for problem in self.problems) or success))
 
 
 def summary(target: Target, rows: list[Row]) -> list[str]:
