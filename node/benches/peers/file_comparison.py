@@ -52,9 +52,9 @@ class FileComparison:
         totals, form = self.totals, "JSON" if self.logs.is_json else "text"
         text = f"{self.kind.name}: {totals.line_bytes / 1e6:,.1f} MB of {form}"
         text += f", {totals.lines:,} lines, {totals.streams:,} files"
-        return text + (
-            f"; without {totals.too_long:,} lines above {LINE_BYTES_MAX >> 10} KiB" if totals.too_long else ""
-        )
+        if totals.too_long:
+            text += f"; without {totals.too_long:,} lines above {LINE_BYTES_MAX >> 10} KiB"
+        return text
 
     def run(self, table: Report) -> None:
         with ExitStack() as stack:
@@ -114,15 +114,16 @@ class FileComparison:
 
 
 def spellings(system: System, query: Query) -> list[str]:
-    return as_list(
-        {VictoriaLogs.name: query.victorialogs, ClickHouse.name: query.clickhouse}.get(system.name, query.logql)
-    )
+    by_system = {LOGMESH: query.logql, VictoriaLogs.name: query.victorialogs, ClickHouse.name: query.clickhouse}
+    return as_list(by_system[system.name])
 
 
 def prepare(collection: Collection, directory: Path) -> Totals:
     """Writes the pushes, unless an earlier run has. Fails if that run had other files or settings."""
     kind, record, pushes = collection.kind, directory / "pushes.json", directory / "pushes"
     source = [str(collection.directory), collection.format, kind.victorialogs_parameters, kind.clickhouse_type]
+    if directory.is_relative_to(collection.directory):
+        raise Unusable(f"the systems would store their data among the logs, in {directory}")
     if not record.exists():
         if pushes.exists():
             shutil.rmtree(pushes)

@@ -6,6 +6,7 @@ Needs Linux and Python 3.11.
 """
 
 import argparse
+import fcntl
 import os
 import signal
 import sys
@@ -112,7 +113,13 @@ def working_directory(name: str, arguments: argparse.Namespace) -> Iterator[Path
     """Provides the directory for one kind or collection, and prints how long it was used."""
     begun = time.monotonic()
     with TemporaryDirectory(prefix="peers-", dir=arguments.directory.resolve()) as directory:
-        yield arguments.keep.resolve() / name if arguments.keep else Path(directory)
+        parent = arguments.keep.resolve() if arguments.keep else Path(directory)
+        parent.mkdir(parents=True, exist_ok=True)
+        with (parent / f".{name}.lock").open("w") as lock:
+            # A second run with the same kept data waits.
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            (parent / name).mkdir(exist_ok=True)
+            yield parent / name
     print(f"{name} took {time.monotonic() - begun:.0f} s", file=sys.stderr)
 
 

@@ -9,6 +9,8 @@ from cases import Kind, Query
 from files import JOB, Unusable
 
 SETTINGS = {"format", "victorialogs_parameters", "clickhouse_type", "held_out", "unwrapped"}
+# With its default of 1,024 paths in columns of their own, ClickHouse can need more than 20,000 open files for 100 MB.
+CLICKHOUSE_TYPE = "JSON(max_dynamic_paths = 128)"
 QUERY_KEYS = {"name", "logql", "victorialogs", "clickhouse", "step"}
 
 
@@ -39,6 +41,7 @@ def read_collection(directory: Path, questions: Path | None) -> Collection:
             raise ValueError('format must be "json" or "text"')
     except (OSError, TypeError, ValueError) as error:
         raise Unusable(f"{path}: {error}") from error
+    table.setdefault("clickhouse_type", CLICKHOUSE_TYPE)
     own = {key: table.pop(key) for key in ("format", "unwrapped") if key in table}
     return Collection(directory, Kind(directory.name, queries, f'{{job="{JOB}"}}', **table), **own)
 

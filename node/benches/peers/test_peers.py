@@ -165,6 +165,10 @@ class Files(unittest.TestCase):
         self.assertEqual(self.prepare({"a": b"one\n"}), self.prepare({"a": b"two\n"}))
         self.assertRaisesRegex(Unusable, "other settings", self.prepare, {}, 'format = "json"')
 
+    def test_nothing_is_written_among_the_logs(self) -> None:
+        collection = read_collection(self.root / "web", None)
+        self.assertRaisesRegex(Unusable, "among the logs", prepare, collection, collection.directory)
+
     def test_a_message_names_what_cannot_be_used(self) -> None:
         for content, questions, message in [
             (b"\n", "", "web has no lines"),

@@ -1,4 +1,4 @@
-"""VictoriaLogs with its default settings. It gets the same requests as Logmesh, and answers them before an fsync."""
+"""VictoriaLogs with higher limits than by default. It gets the same requests as Logmesh, and awaits no fsync."""
 
 import json
 import re
@@ -19,7 +19,8 @@ class VictoriaLogs(Server):
     def __init__(self, binary: Path, data: Path) -> None:
         port = free_port()
         flags = [f"-storageDataPath={data}", f"-httpListenAddr=127.0.0.1:{port}", "-loggerLevel=ERROR"]
-        super().__init__([str(binary), *flags, "-search.maxQueryDuration=10m"], port, data, {})
+        limits = ["-search.maxQueryDuration=10m", "-insert.maxFieldsPerLine=10000"]
+        super().__init__([str(binary), *flags, *limits], port, data, {})
         self.wait_ready("/health")
 
     @staticmethod
