@@ -3,6 +3,9 @@
 pub(crate) mod access;
 pub(crate) mod application;
 pub(crate) mod audit;
+pub(crate) mod builds;
+pub(crate) mod docker;
+pub(crate) mod events;
 pub(crate) mod flat;
 pub(crate) mod ids;
 pub(crate) mod java;

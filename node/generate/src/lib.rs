@@ -46,6 +46,12 @@ pub enum Kind {
     Audit,
     /// JSON in which ids are keys.
     Ids,
+    /// Docker's JSON around the text of Java services, which has long lists of objects.
+    Docker,
+    /// JSON events of a batch system, with arrays of objects and up to 650 fields in a line.
+    Events,
+    /// The output of builds: common words without a time, in 200 streams for each host.
+    Builds,
 }
 
 /// Generates the logs of one host.
@@ -59,7 +65,7 @@ pub struct Generator {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 16] = [
         Self::Access,
         Self::Json,
         Self::Logfmt,
@@ -73,6 +79,9 @@ impl Kind {
         Self::Otlp,
         Self::Audit,
         Self::Ids,
+        Self::Docker,
+        Self::Events,
+        Self::Builds,
     ];
 
     /// Returns the name, as users type it.
@@ -91,6 +100,9 @@ impl Kind {
             Self::Otlp => "otlp",
             Self::Audit => "audit",
             Self::Ids => "ids",
+            Self::Docker => "docker",
+            Self::Events => "events",
+            Self::Builds => "builds",
         }
     }
 }
@@ -108,7 +120,10 @@ impl Generator {
             | Kind::Nested
             | Kind::Otlp
             | Kind::Audit
-            | Kind::Ids => "%Y-%m-%dT%H:%M:%S",
+            | Kind::Ids
+            | Kind::Docker
+            | Kind::Events
+            | Kind::Builds => "%Y-%m-%dT%H:%M:%S",
             Kind::Java => "%Y-%m-%d %H:%M:%S",
             Kind::Kubernetes => "%m%d %H:%M:%S",
             Kind::Syslog => "%b %e %H:%M:%S",
@@ -137,6 +152,9 @@ impl Generator {
             Kind::Otlp => kinds::otlp::write(out, random, host),
             Kind::Audit => kinds::audit::write(out, time, random, host),
             Kind::Ids => kinds::ids::write(out, time, random, host),
+            Kind::Docker => kinds::docker::write(out, time, random, host),
+            Kind::Events => kinds::events::write(out, time, random, host),
+            Kind::Builds => kinds::builds::write(out, random, host),
         }
     }
 }

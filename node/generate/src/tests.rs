@@ -119,6 +119,8 @@ fn kinds_of_json_differ_in_their_number_of_paths() {
         (Kind::Application, 23..24),
         (Kind::Audit, 400..1_000),
         (Kind::Ids, 80_000..200_000),
+        (Kind::Docker, 3..4),
+        (Kind::Events, 700..800),
     ] {
         let mut paths = BTreeSet::new();
         entries(kind, 1, 1).iter().for_each(|(_, line)| add_paths(&mut paths, String::new(), &parse(line)));
@@ -151,6 +153,33 @@ fn sixteen_systems_write_lines_without_placeholders() {
     for (_, line) in entries {
         assert!(time.is_match(&line) && !line.contains(['{', '}', '\n']), "{line}");
     }
+}
+
+#[test]
+fn docker_wraps_text_with_its_own_structure() {
+    let format = Regex::new(r"^0[34]:\d\d:\d\d\.\d{3} [A-Z]+ \S+ TraceID: [0-9a-f]{32} (\[.+\]){3}\n$").unwrap();
+    let inner = |(_, line): (Stream, String)| parse(&line)["log"].as_str().unwrap().to_owned();
+    let texts: Vec<String> = entries(Kind::Docker, 1, 1).into_iter().take(1_000).map(inner).collect();
+    assert_eq!(texts.iter().find(|text| !format.is_match(text)), None);
+    assert!(texts.iter().any(|text| text.len() > 2_000) && texts.iter().any(|text| text.contains('"')));
+}
+
+#[test]
+fn events_have_arrays_of_objects_and_hundreds_of_fields() {
+    let entries = entries(Kind::Events, 1, 1);
+    let first = |event: &str| parse(&entries.iter().find(|(_, line)| line.contains(event)).unwrap().1);
+    assert_eq!(first("EnvironmentUpdate")["Properties"].as_object().unwrap().len(), 648);
+    assert_eq!(first("JobStart")["Properties"].as_object().unwrap().len(), 216);
+    assert!(first("TaskEnd")["Counters"][4]["Update"].is_u64());
+}
+
+#[test]
+fn builds_have_many_streams_and_lack_a_phrase_of_their_common_words() {
+    let entries = [entries(Kind::Builds, 1, 1), entries(Kind::Builds, 1, 2)].concat();
+    assert_eq!(entries.iter().map(|(stream, _)| stream).collect::<BTreeSet<_>>().len(), 400);
+    let count = |text: &str| entries.iter().filter(|(_, line)| line.contains(text)).count();
+    assert!(["error", " in ", "the", "file"].iter().all(|word| count(word) > 1_000));
+    assert_eq!(count("error in the file"), 0);
 }
 
 fn parse(line: &str) -> Json {
