@@ -71,6 +71,11 @@ impl Level {
         Key::of(name.as_bytes())?.level(value.as_bytes())
     }
 
+    /// Converts the value of a field `status`: the code of an HTTP response, or the name of a level.
+    pub(crate) fn of_status(value: &str) -> Option<Self> {
+        access::of_status(value.as_bytes()).or_else(|| Some(names::spelled(value.as_bytes())?.0))
+    }
+
     /// Converts OpenTelemetry's severity number.
     pub(crate) fn of_severity_number(number: &str) -> Option<Self> {
         names::of_open_telemetry(number.parse().ok()?)

@@ -5,7 +5,7 @@
 //! the body where it can. A record beyond a limit is adapted if possible, or else rejected with a reason. Only a body
 //! that cannot be decoded at all is a [`BodyError`]. [`Limits`] bounds the memory that any body can make a decoder allocate.
 //!
-//! Nothing here reads a clock (`now` is an argument) or any file but a time zone, and no input causes a panic. A line
+//! No decoder reads a clock (`now` is an argument) or any file but a time zone, and no input causes a panic. A line
 //! that is not UTF-8 is read as Windows-1252 or gets U+FFFD, because a damaged line is better than none.
 
 mod accepted;
@@ -31,6 +31,7 @@ pub mod otlp;
 pub mod records;
 mod selector;
 pub mod syslog;
+pub mod table;
 pub mod text;
 pub mod timestamps;
 mod wire;

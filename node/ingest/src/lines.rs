@@ -3,7 +3,7 @@
 //! [`Splitter`] finds the lines, and blank ones are skipped. A JSON object gets the time in its fields, as in `logmesh push`,
 //! and equal objects are moved apart by one nanosecond each. Other lines get their own time only if the sender names a
 //! format, because the node does not know the sender's zone. Without one, they get the current time, plus one nanosecond
-//! for each preceding line to preserve their order.
+//! for each preceding line to preserve their order. The rows of a table get their fields, and their times like objects.
 
 use std::ops::RangeInclusive;
 
@@ -17,6 +17,7 @@ use crate::labels::LabelError;
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 use crate::order::{Order, Repeats};
+use crate::table::{Columns, Header, Row, Rows};
 use crate::text::{Encoding, Splitter, parse_encoding};
 use crate::timestamps::{Finding, TimestampFormat, TimestampReader};
 
@@ -77,10 +78,23 @@ pub fn decode_as(
     let stream = collector.stream_of(b"", || Ok(labels.to_vec()));
     // Some clients name Latin-1 whatever they send.
     let encoding = reading.encoding.filter(|_| body.contains(&0) || std::str::from_utf8(body).is_err());
-    let (metadata, mut times) = (Metadata::new(limits), Times::new(reading, limits, now));
-    for line in Splitter::new(encoding, usize::MAX).lines(body, true).filter(|line| !line.is_blank()) {
-        collector.push(stream, times.of(&line.text), &metadata, &line.text)?;
+    let (mut metadata, mut times) = (Metadata::new(limits), Times::new(reading, limits, now));
+    let mut push = |columns: Option<&Columns>, record: &str| {
+        let row = Row::of(columns, record);
+        metadata.clear();
+        row.fields.iter().for_each(|(name, value)| metadata.put(name, value));
+        collector.push(stream, times.of(record, &row), &metadata, record)
+    };
+    let (mut rows, mut finished) = (Rows::new(&Header::Auto), Vec::new());
+    for line in Splitter::new(encoding, usize::MAX).lines(body, true) {
+        let is_row = rows.add(&line.text, |columns, row| finished.push((columns, row)));
+        finished.drain(..).try_for_each(|(columns, row)| push(Some(&columns), &row))?;
+        if !is_row && !line.is_blank() {
+            push(None, &line.text)?;
+        }
     }
+    rows.finish(|columns, row| finished.push((columns, row)));
+    finished.iter().try_for_each(|(columns, row)| push(Some(columns), row))?;
     Ok(Accepted { doubts: times.doubts, ..collector.finish() })
 }
 
@@ -120,13 +134,13 @@ impl Times {
     }
 
     #[inline]
-    fn of(&mut self, line: &str) -> i64 {
+    fn of(&mut self, line: &str, row: &Row<'_>) -> i64 {
         let arrival = self.arrival;
         self.arrival = arrival.saturating_add(1);
-        if !self.has_format && !line.starts_with('{') {
+        if !self.has_format && !line.starts_with('{') && !row.has_time() {
             return arrival;
         }
-        let Finding { found, doubt } = self.reader.read(line.as_bytes());
+        let Finding { found, doubt } = row.time(&self.reader, line.as_bytes());
         if let Some(doubt) = doubt {
             self.doubts.add(doubt);
         }
@@ -135,7 +149,8 @@ impl Times {
             return self.last.map_or(arrival, |last| self.repeats.next(last));
         }
         // A field such as `date` or a wrong guess of the zone must not get a line rejected.
-        let is_certain = |is_local: bool| !is_local && TIME_KEYS.iter().any(|key| line.contains(key));
+        let is_certain =
+            |is_local: bool| !is_local && !row.has_time() && TIME_KEYS.iter().any(|key| line.contains(key));
         let found = found.filter(|found| self.timely.contains(&found.nanos) || is_certain(found.is_local));
         found.map_or(arrival, |found| self.objects.separate(line, found.nanos))
     }
@@ -200,7 +215,7 @@ mod tests {
     fn of_object(line: &[u8]) -> Option<i64> {
         let now = NOW.as_nanos() + 7;
         let mut times = Times::new(&Reading::default(), &plain_limits(), Timestamp::from_nanos(now));
-        Some(times.of(std::str::from_utf8(line).unwrap())).filter(|time| *time != now)
+        Some(times.of(std::str::from_utf8(line).unwrap(), &Row::default())).filter(|time| *time != now)
     }
 
     #[test]

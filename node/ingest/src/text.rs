@@ -1,7 +1,8 @@
 //! Reads text as programs and editors write it: encodings, byte order marks, line ends, colours and JSON exports.
-//! `logmesh push`, collection, `POST /logmesh/v1/lines`, the sockets and the configuration all use this module.
+//! Every file that people or other programs write passes through this module, as `tests/tidy/reading.rs` checks.
 
 mod encoding;
+mod file;
 mod objects;
 mod split;
 #[cfg(test)]
@@ -11,15 +12,23 @@ use std::borrow::Cow;
 
 pub use encoding_rs::Encoding;
 
-pub use self::encoding::{describe_misencoded, is_text, parse_encoding};
+pub use self::encoding::{describe_misencoded, is_text, parse_encoding, unfinished_bytes};
 pub(crate) use self::encoding::{guess, utf16_of};
+pub use self::file::{FILE_BYTES_MAX, read_all, read_file, read_line};
 pub use self::split::{Line, Lines, Splitter};
 
-/// Decodes a whole file, such as a configuration. Removes its byte order mark. In a file without line feeds, carriage
-/// returns become line feeds.
+/// Decodes a whole file, such as a configuration. Removes its byte order mark, and those of files that were appended to it. In
+/// a file without line feeds, carriage returns become line feeds.
 pub fn decode(bytes: &[u8]) -> String {
-    let text = message(bytes);
-    if text.contains('\n') { text.into_owned() } else { text.replace('\r', "\n") }
+    let text = encoding::utf32(bytes).map_or_else(|| message(bytes), Cow::Owned);
+    let text = text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n");
+    if text.contains('\n') { text } else { text.replace('\r', "\n") }
+}
+
+/// Decodes a line of a source in `encoding`, which is detected if it is `None`. Also returns whether it is not valid.
+#[inline]
+pub fn decode_line<'b>(encoding: Option<&'static Encoding>, bytes: &'b [u8]) -> (Cow<'b, str>, bool) {
+    encoding.map_or_else(|| guess(bytes), |encoding| encoding.decode_without_bom_handling(bytes))
 }
 
 /// Decodes one message in UTF-8, UTF-16 or Windows-1252, and removes its byte order mark.

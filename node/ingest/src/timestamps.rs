@@ -18,6 +18,7 @@ mod resolve;
 mod unix;
 mod zones;
 
+use std::borrow::Cow;
 use std::str::FromStr;
 
 use jiff::tz::TimeZone;
@@ -27,6 +28,7 @@ use memchr::memchr;
 pub use self::doubt::Doubt;
 pub use self::fields::field_rank;
 pub(crate) use self::fields::is_zone_field;
+use self::fields::{Fields, Role};
 use self::zones::Zone;
 use crate::text::without_colours;
 
@@ -178,6 +180,26 @@ impl TimestampReader {
     /// Returns the doubt about the time of a line. [`Self::read`] returns the time as well.
     pub fn doubt(&self, line: &[u8]) -> Option<Doubt> {
         self.read(line).doubt
+    }
+
+    /// Reads the time in the named cells of a row. If they have none, reads the whole `line`.
+    pub(crate) fn read_cells(&self, cells: &[(&str, Cow<'_, str>)], line: &[u8]) -> Finding {
+        let finding = match self.format {
+            _ if cells.is_empty() => return self.read(line),
+            TimestampFormat::Common | TimestampFormat::Ordered(_) => {
+                let mut fields = Fields::new(self);
+                let roles = cells.iter().filter_map(|(name, cell)| Some((Role::of(name)?, cell.as_bytes())));
+                roles.for_each(|(role, cell)| fields.offer(role, cell.into()));
+                fields.finish()
+            }
+            TimestampFormat::Only(_) | TimestampFormat::Pattern(_) => {
+                self.read(Vec::from_iter(cells.iter().map(|(_, cell)| &**cell)).join(" ").as_bytes())
+            }
+        };
+        if finding.found.is_some() {
+            return finding;
+        }
+        Some(self.read(line)).filter(|of_line| *of_line != Finding::default()).unwrap_or(finding)
     }
 
     /// Reads the timestamp with which a text begins. Returns it with its length.

@@ -51,6 +51,19 @@ pub(crate) fn utf16_of(head: &[u8]) -> Option<&'static Encoding> {
     if is_common(1) { Some(UTF_16LE) } else { is_common(0).then_some(UTF_16BE) }
 }
 
+/// Decodes text that has the byte order mark of UTF-32.
+pub(super) fn utf32(bytes: &[u8]) -> Option<String> {
+    let (mark, units) = bytes.as_chunks::<4>().0.split_first()?;
+    let number = [u32::from_le_bytes, u32::from_be_bytes].into_iter().find(|number| number(*mark) == 0xfeff)?;
+    units.iter().map(|unit| char::from_u32(number(*unit))).collect()
+}
+
+/// Returns the number of bytes at the end of a text that are the beginning of a character in UTF-8.
+pub fn unfinished_bytes(bytes: &[u8]) -> usize {
+    let is_unfinished = |tail: &[u8]| str::from_utf8(tail).is_err_and(|error| error.error_len().is_none());
+    (1..=bytes.len().min(3)).find(|length| is_unfinished(&bytes[bytes.len() - length..])).unwrap_or(0)
+}
+
 /// Returns whether the first line is UTF-8, whatever the later ones are. In UTF-16, a line feed is next to a zero byte.
 pub(super) fn begins_with_utf8(head: &[u8]) -> bool {
     let Some(end) = memchr::memchr(b'\n', head) else { return false };

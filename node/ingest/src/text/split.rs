@@ -6,7 +6,8 @@ use std::ops::Range;
 use encoding_rs::{Encoding, UTF_8, UTF_16LE};
 use memchr::{memchr, memchr2};
 
-use super::encoding::{UTF8_MARK, begins_with_utf8, guess, is_utf16, stray_bytes, stray_utf16, utf16_of, zeros};
+use super::decode_line;
+use super::encoding::{UTF8_MARK, begins_with_utf8, is_utf16, stray_bytes, stray_utf16, utf16_of, zeros};
 use super::objects::{self, Next};
 
 /// Splits one source into lines. It needs only the first bytes of the source to continue after any line.
@@ -36,6 +37,8 @@ pub struct Line<'b> {
     /// The text without marks and line end. It is empty for a blank line, for a hole of zero bytes, and for the
     /// punctuation of a JSON export.
     pub text: Cow<'b, str>,
+    /// The bytes from which the text was decoded.
+    pub bytes: &'b [u8],
     /// Number of bytes that the line takes in the source.
     pub length: usize,
     /// Whether the line is too long, so that the next one is its continuation.
@@ -86,6 +89,11 @@ impl Splitter {
     /// Returns the number of bytes of a unit of the encoding. Lines begin at multiples of it.
     pub fn unit_bytes(&self) -> usize {
         if self.encoding.is_some_and(is_utf16) { 2 } else { 1 }
+    }
+
+    /// Returns whether the source is a JSON export.
+    pub fn is_export(&self) -> bool {
+        self.is_export == Some(true)
     }
 
     /// Returns the whole lines in `bytes`, which must begin after the last line that was taken. With `is_final`, the
@@ -196,13 +204,12 @@ impl<'b> Lines<'_, 'b> {
         let offset = |units: usize| ((self.at + units) * self.unit_bytes).min(self.bytes.len());
         let (bytes, taken) = (&self.bytes[offset(start)..offset(end)], offset(length) - offset(0));
         let stray = if self.unit_bytes == 1 { stray_utf16(bytes) } else { stray_bytes(bytes) };
-        let (text, is_misencoded) = match (stray, self.splitter.encoding) {
-            (Some(text), _) => (text.into(), true),
-            (None, Some(encoding)) => encoding.decode_without_bom_handling(bytes),
-            (None, None) => guess(bytes),
+        let (text, is_misencoded) = match stray {
+            Some(text) => (text.into(), true),
+            None => decode_line(self.splitter.encoding, bytes),
         };
         self.splitter.has_head = true;
-        Line { text, length: taken, is_misencoded, ..self.skip(length) }
+        Line { text, bytes, length: taken, is_misencoded, ..self.skip(length) }
     }
 
     /// Consumes `length` units without reading them.
@@ -210,7 +217,13 @@ impl<'b> Lines<'_, 'b> {
     fn skip(&mut self, length: usize) -> Line<'b> {
         self.splitter.text_ahead = self.splitter.text_ahead.saturating_sub(length);
         self.at += length;
-        Line { text: Cow::Borrowed(""), length: length * self.unit_bytes, is_unfinished: false, is_misencoded: false }
+        Line {
+            text: Cow::Borrowed(""),
+            bytes: &[],
+            length: length * self.unit_bytes,
+            is_unfinished: false,
+            is_misencoded: false,
+        }
     }
 
     fn take_object(&mut self, text: Range<usize>, length: usize) -> Line<'b> {

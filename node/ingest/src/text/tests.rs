@@ -214,3 +214,18 @@ proptest! {
         prop_assert_eq!(&split("", text.as_bytes(), piece_bytes, 999)[1..], &lines[..]);
     }
 }
+
+#[test]
+fn a_saved_file_has_the_same_text_in_each_encoding() {
+    let utf32 = "\u{feff}pässword\r\n".chars().flat_map(|it| u32::from(it).to_be_bytes()).collect();
+    for bytes in encodings("pässword\r\n") {
+        assert_eq!(read_all(&bytes[..], 100).unwrap(), "pässword\r\n");
+        assert_eq!(read_line(&bytes[..]).unwrap(), "pässword\r\n");
+    }
+    for (bytes, text) in
+        [(utf32, "pässword\r\n"), (Vec::from("\u{feff}a\n\u{feff}b"), "a\nb"), (" a\tb \n\n".into(), " a\tb \n\n")]
+    {
+        assert_eq!(decode(&bytes), text);
+    }
+    assert!(read_all(&b"abc"[..], 2).unwrap_err().to_string().contains("more than 2 bytes"));
+}
