@@ -4,6 +4,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use glob::Pattern;
+use logmesh_collect::escape_glob;
 
 /// Returns globs that together match the same paths.
 pub(super) fn translate(glob: &str) -> Result<Vec<String>, String> {
@@ -60,7 +61,7 @@ fn tokens(glob: &str) -> Result<Vec<Token>, String> {
     let (mut chars, mut tokens) = (glob.chars().peekable(), Vec::new());
     while let Some(c) = chars.next() {
         tokens.push(match c {
-            '\\' => Token::Text(Pattern::escape(&chars.next().ok_or("it ends with a backslash")?.to_string())),
+            '\\' => Token::Text(escape_glob(&chars.next().ok_or("it ends with a backslash")?.to_string())),
             '[' => Token::Text(class(&mut chars).ok_or("a class such as [a-z] is empty or not closed")?),
             // The user replaces a variable by hand.
             '$' if chars.peek() == Some(&'{') => {
@@ -89,13 +90,14 @@ fn class(chars: &mut Peekable<Chars<'_>>) -> Option<String> {
         let is_range = chars.peek() == Some(&'-') && chars.clone().nth(1).is_some_and(|c| c != ']');
         parts.push(if is_range { format!("{first}-{}", unescape(chars.nth(1)?, chars)?) } else { first.to_string() });
     }
-    parts.sort_by_key(|part| (!part.starts_with(']'), part == "-", part.starts_with('!'), part.clone()));
+    parts.sort_by_key(|part| (!part.starts_with(']'), part == "-", part.starts_with(['!', '^']), part.clone()));
     parts.dedup();
     Some(match (is_negated, parts.concat().as_str()) {
         (_, "") => return None,
         (true, members) => format!("[!{members}]"),
-        (false, "!") => "!".to_owned(),
+        (false, sign @ ("!" | "^")) => sign.to_owned(),
         (false, "!-") => "[-!]".to_owned(),
+        (false, "^-") => "[-^]".to_owned(),
         (false, members) => format!("[{members}]"),
     })
 }

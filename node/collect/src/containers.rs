@@ -35,6 +35,22 @@ pub(crate) fn decode(format: Format, line: &str) -> Fragment<'_> {
     decoded.unwrap_or(Fragment { text: line.into(), stream: 0, time: None, is_partial: false })
 }
 
+/// Returns the bytes of the fragment in a line that has the format. They can begin or end within a character.
+pub(crate) fn fragment_bytes(line: &[u8]) -> Cow<'_, [u8]> {
+    #[derive(Deserialize)]
+    struct Entry {
+        #[serde(with = "serde_bytes")]
+        log: Vec<u8>,
+    }
+    let Ok(Entry { mut log }) = serde_json::from_slice(line) else {
+        return line.splitn(4, |byte| *byte == b' ').nth(3).unwrap_or_default().into();
+    };
+    if log.ends_with(b"\n") {
+        while log.pop_if(|byte| matches!(byte, b'\r' | b'\n')).is_some() {}
+    }
+    log.into()
+}
+
 /// Returns the labels in `/var/log/pods/NAMESPACE_POD_UID/CONTAINER/0.log`.
 pub(crate) fn pod_labels(log: &Path) -> Option<Labels> {
     let mut directories = log.iter().rev().skip(1);

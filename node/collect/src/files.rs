@@ -7,6 +7,7 @@ mod lines;
 mod listing;
 mod position;
 mod reader;
+mod rewriting;
 mod scan;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -19,6 +20,7 @@ use tracing::warn;
 use self::listing::{Directories, Kind, describe};
 use self::position::{Position, Stamp};
 use self::reader::{Context, Reader, State};
+use self::rewriting::{Earlier, Sequel};
 use crate::access::Access;
 use crate::collected::{Collected, OwnLimit, POLL_BYTES};
 use crate::job::Job;
@@ -135,7 +137,7 @@ impl Files {
                 (self.turn, collected.has_more) = (id, true);
                 break;
             }
-            if self.take_over(now, id) {
+            if self.take_over(now, id) && self.resume(now, id) {
                 self.read(now, id, collected);
             }
         }
@@ -284,6 +286,38 @@ impl Files {
         self.changed.insert(**earlier_id);
         true
     }
+
+    /// Skips the lines that a new file has in common with the one that it replaces. Returns false if the file must wait.
+    fn resume(&mut self, now: Timestamp, id: u64) -> bool {
+        let file = &self.known[&id];
+        let (Some(job), Some(reader)) = (file.job.map(|job| &self.jobs[job]), &file.reader) else { return true };
+        let is_unread = !file.has_read() && reader.state == State::Behind && file.position.unread_bytes > 0;
+        if !is_unread || file.kind != Some(Kind::Current) || job.format != Format::Plain {
+            return true;
+        }
+        let (log, may_wait) =
+            (file.position.log.clone(), between(reader.opened_at, now) < REWRITE_WAIT && !self.is_ending);
+        let mut files = self.known.range_mut(..=id).rev().filter(|(_, file)| file.position.log == log);
+        let (Some((_, file)), Some((earlier_id, earlier))) = (files.next(), files.find(|(_, file)| file.is_replaced()))
+        else {
+            return true;
+        };
+        if may_wait && earlier.reader.is_some() && earlier.position.unread_bytes > 0 {
+            return false;
+        }
+        let is_recent = earlier.gone_since.is_none_or(|since| between(since, now) < REWRITE_WAIT);
+        let reader = file.reader.as_mut().expect("the file is open");
+        match reader.resume(job, now, &mut file.position, Earlier { position: &earlier.position, is_recent }) {
+            Ok(Sequel::ContinuesAt(_)) => {
+                (earlier.is_missed, earlier.position.unread_bytes) = (false, 0);
+                self.changed.extend([id, *earlier_id]);
+                true
+            }
+            Ok(Sequel::Undecided) => self.is_ending,
+            // The read reports the error.
+            Ok(Sequel::New) | Err(_) => true,
+        }
+    }
 }
 
 impl Known {
@@ -304,6 +338,16 @@ impl Known {
 
     fn state(&self) -> Option<State> {
         self.reader.as_ref().map(|reader| reader.state)
+    }
+
+    fn has_read(&self) -> bool {
+        self.position.fingerprint.tail().1 > 0
+    }
+
+    /// Returns whether lines were read from the file, and it was then truncated or deleted without a rotation.
+    fn is_replaced(&self) -> bool {
+        let is_gone = self.reader.as_ref().is_none_or(|reader| reader.is_deleted || reader.state == State::Truncated);
+        is_gone && self.kind.is_none() && !self.position.is_rotated && self.has_read()
     }
 
     fn has_work(&self) -> bool {
@@ -343,5 +387,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ACTIVE_DURATION: Duration = Duration::from_secs(5);
 /// The interval of scans while no directory changes. They notice new permissions, and closed files that have grown.
 const SCAN_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum time that a program takes to write its file again. A guess.
+const REWRITE_WAIT: Duration = Duration::from_secs(10);
 /// Maximum size of the deleted files that stay open while nothing can be stored. The oldest are closed and count as lost.
 const DELETED_BYTES_MAX: u64 = 1 << 30;

@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use glob::Pattern;
-
+use crate::globs::escape_glob;
 use crate::job::Job;
 use crate::settings::{Format, JobSettings, Settings, SettingsError, SourceKind};
 use crate::stages::Compile;
@@ -98,7 +97,7 @@ fn built_in(settings: &Settings, kind: SourceKind) -> JobSettings {
 
 fn below(directory: &Path, glob: &str) -> String {
     let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
-    format!("{}/{glob}", Pattern::escape(directory.to_string_lossy().trim_end_matches('/')))
+    format!("{}/{glob}", escape_glob(directory.to_string_lossy().trim_end_matches('/')))
 }
 
 /// The name of the job of `collect.paths`.

@@ -7,12 +7,14 @@ use glob::Pattern;
 use jiff::SignedDuration;
 use jiff::tz::TimeZone;
 use logmesh_base::time::Timestamp;
+use logmesh_ingest::table::Header;
 use logmesh_ingest::text::{Encoding, parse_encoding};
 use logmesh_ingest::timestamps::{TimestampFormat, TimestampReader};
 use regex::RegexSet;
 
 use crate::collected::Labels;
 use crate::extract::Extract;
+use crate::globs;
 use crate::multiline::Multiline;
 use crate::settings::{Format, JobSettings, Settings, SettingsError, SourceKind};
 use crate::stages::{Compile, Stages};
@@ -28,6 +30,9 @@ pub(crate) struct Job {
     pub(crate) format: Format,
     /// `None` if the encoding is detected.
     pub(crate) encoding: Option<&'static Encoding>,
+    pub(crate) header: Header,
+    /// Whether columns become metadata. A job that changes its lines may do so to remove a secret, so it must ask for this.
+    pub(crate) keeps_columns: bool,
     pub(crate) multiline: Option<Multiline>,
     pub(crate) multiline_timeout: Duration,
     pub(crate) extract: Extract,
@@ -45,11 +50,17 @@ impl Job {
         check_label_names(job.labels.keys().chain(job.labels_from.keys()))?;
         Ok(Self {
             name: job.name.clone(),
-            paths: job.paths.iter().map(|path| components(path)).collect::<Result<_, _>>()?,
-            exclude: job.exclude.iter().chain(&all.exclude).map(|path| exclusion(path)).collect::<Result<_, _>>()?,
+            paths: globs::paths(&job.paths)?,
+            exclude: [globs::exclusions(&job.exclude)?, globs::exclusions(&all.exclude)?].concat(),
             labels: all.labels.clone().into_iter().chain(job.labels.clone()).collect(),
             format: job.format,
             encoding: parse_encoding(&job.encoding)?,
+            header: match job.format {
+                Format::Plain => job.header.parse().map_err(|why| format!("header {:?}: {why}", job.header))?,
+                Format::Docker | Format::Cri if job.header.is_empty() => Header::None,
+                Format::Docker | Format::Cri => return Err("only the format `plain` has a `header`".to_owned()),
+            },
+            keeps_columns: !job.header.is_empty() || (job.stages.is_empty() && job.line_from.is_empty()),
             multiline: Multiline::parse(if job.multiline.is_empty() { &all.multiline } else { &job.multiline })?,
             multiline_timeout: timeout(&job.multiline_timeout)?,
             extract: Extract::new(job)?,
@@ -79,8 +90,8 @@ impl Settings {
     /// Checks all globs, regular expressions, names and stages.
     pub fn check(&self, compile: Compile) -> Result<(), SettingsError> {
         let at = |key| move |why| SettingsError { key, why };
-        self.paths.iter().try_for_each(|path| components(path).map(drop)).map_err(at("collect.paths"))?;
-        self.exclude.iter().try_for_each(|path| exclusion(path).map(drop)).map_err(at("collect.exclude"))?;
+        globs::paths(&self.paths).map_err(at("collect.paths"))?;
+        globs::exclusions(&self.exclude).map_err(at("collect.exclude"))?;
         Multiline::parse(&self.multiline).map_err(at("collect.multiline"))?;
         check_label_names(self.labels.keys()).map_err(at("collect.labels"))?;
         check_label_names(self.journal_labels.keys()).map_err(at("collect.journal_labels"))?;
@@ -112,21 +123,6 @@ impl Settings {
             Some(_) | None => Ok(()),
         }
     }
-}
-
-fn components(glob: &str) -> Result<Vec<Pattern>, String> {
-    let invalid = |error: &dyn std::error::Error| format!("{glob:?} is not a valid glob: {error}");
-    let mut path = std::path::absolute(glob).map_err(|error| invalid(&error))?;
-    if path.ends_with("**") {
-        path.push("*");
-    }
-    path.iter().skip(1).map(|part| Pattern::new(&part.to_string_lossy()).map_err(|error| invalid(&error))).collect()
-}
-
-/// Parses an exclusion. A relative one applies in every directory.
-fn exclusion(glob: &str) -> Result<Pattern, String> {
-    let prefix = if glob.starts_with('/') { "" } else { "/**/" };
-    Pattern::new(&format!("{prefix}{glob}")).map_err(|error| format!("{glob:?} is not a valid glob: {error}"))
 }
 
 fn timeout(typed: &str) -> Result<Duration, String> {

@@ -10,6 +10,7 @@ mod collector;
 mod containers;
 mod extract;
 mod files;
+mod globs;
 mod host;
 mod job;
 mod journal;
@@ -25,6 +26,7 @@ mod unknown;
 
 pub use collected::Collected;
 pub use collector::{Collector, POLL_INTERVAL, POSITION_PREFIX};
+pub use globs::{escape_glob, split_outside_braces};
 pub use host::Host;
 pub use job::check_label_names;
 pub use multiline::{Joinable, Joiner, Multiline};

@@ -149,7 +149,7 @@ impl Watch {
 
     fn read(&self, name: &str) -> Result<String, String> {
         let path = self.account.join(name);
-        std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))
+        logmesh_ingest::text::read_file(&path).map_err(|error| format!("{}: {error}", path.display()))
     }
 }
 

@@ -61,6 +61,8 @@ pub struct JobSettings {
     pub format: Format,
     /// The encoding, by its name in the WHATWG Encoding Standard.
     pub encoding: String,
+    /// `auto`, `none`, or the names of the columns, such as `time,level,message`.
+    pub header: String,
     /// A preset, or a regular expression that matches the first line of a record.
     pub multiline: String,
     /// How long a record waits for its next line, such as `3s`.

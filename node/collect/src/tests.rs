@@ -4,6 +4,7 @@ mod access;
 mod formats;
 mod rotation;
 mod times;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

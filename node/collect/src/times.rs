@@ -23,6 +23,11 @@ impl Times {
         Self { order: (id % 499) as i64 * 1000, ..Self::default() }
     }
 
+    /// Returns whether any record had a timestamp.
+    pub(crate) fn has_timestamps(&self) -> bool {
+        self.written != 0
+    }
+
     /// Returns the time of a record with the timestamp `written` and a line of `bytes`.
     pub(crate) fn at(&mut self, written: Timestamp, bytes: usize) -> Timestamp {
         let written = written.as_nanos();

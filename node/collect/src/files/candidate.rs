@@ -11,6 +11,7 @@ use super::Known;
 use super::content::Content;
 use super::listing::{Kind, Listed, originals};
 use super::position::{Fingerprint, HEAD_BYTES, Likeness, Position, Stamp, TAIL_BYTES};
+use super::rewriting::is_rerun;
 use crate::access::Access;
 use crate::times::{Times, between};
 
@@ -20,6 +21,8 @@ pub(super) struct Candidate<'a> {
     pub(super) stamp: Stamp,
     pub(super) content: Content,
     pub(super) head: Vec<u8>,
+    /// The offset after the data.
+    pub(super) end: u64,
     /// Other logs that can have been rotated to this file.
     former_logs: Vec<String>,
 }
@@ -39,11 +42,11 @@ impl<'a> Candidate<'a> {
         if stamp.inode != listed.stamp.inode || is_compressing {
             return Ok(None);
         }
-        let head = content.read(0, HEAD_BYTES)?;
+        let (head, end) = (content.read(0, HEAD_BYTES)?, content.end(stamp.bytes)?);
         let has_line = head.len() == HEAD_BYTES || head.contains(&b'\n');
         let former_logs = former_logs(known, listed);
         let may_be_copy = listed.kind != Kind::Current || !former_logs.is_empty();
-        Ok((!may_be_copy || has_line || !is_fresh).then_some(Self { listed, stamp, content, head, former_logs }))
+        Ok((!may_be_copy || has_line || !is_fresh).then_some(Self { listed, stamp, content, head, end, former_logs }))
     }
 
     /// Returns the time at which the file was created, if the file system records it.
@@ -106,11 +109,15 @@ impl<'a> Candidate<'a> {
             || (!is_rotated && (has_same_inode || fingerprint.head_bytes() == HEAD_BYTES))
     }
 
-    pub(super) fn continue_at(&self, known: &Position, likeness: Likeness) -> Position {
+    pub(super) fn continue_at(&mut self, known: &Position, likeness: Likeness) -> io::Result<Position> {
         let offset = known.offsets[0].min(known.offsets[1]);
-        let unread_bytes = self.stamp.bytes.saturating_sub(if self.content.is_gzip() { 0 } else { offset });
+        let unread_bytes = self.end.saturating_sub(if self.content.is_gzip() { 0 } else { offset });
         let fingerprint = if likeness == Likeness::Same { known.fingerprint } else { Fingerprint::default() };
-        Position { stamp: self.stamp, unread_bytes, fingerprint, ..known.clone() }
+        let mut position = Position { stamp: self.stamp, unread_bytes, fingerprint, ..known.clone() };
+        if self.listed.kind == Kind::Current && is_rerun(known, &self.content.metadata()?, &mut self.content)? {
+            position.seek(0, self.end);
+        }
+        Ok(position)
     }
 
     /// Returns the position of a new file whose present content is history.
@@ -120,9 +127,9 @@ impl<'a> Candidate<'a> {
             (false, _) => 0,
             (true, true) => i64::MAX as u64,
             (true, false) => {
-                let tail = self.stamp.bytes.saturating_sub(TAIL_BYTES as u64);
-                fingerprint.set_tail(tail, &self.content.read(tail, TAIL_BYTES)?);
-                self.stamp.bytes
+                let tail = self.end.saturating_sub(TAIL_BYTES as u64);
+                fingerprint.set_tail(tail, &self.content.read(tail, (self.end - tail) as usize)?, None);
+                self.end
             }
         };
         Ok(Position {
@@ -132,8 +139,8 @@ impl<'a> Candidate<'a> {
             stamp: self.stamp,
             fingerprint,
             offsets: [offset; 2],
-            unread_bytes: self.stamp.bytes.saturating_sub(offset),
-            history_bytes: if self.content.is_gzip() { u64::MAX } else { self.stamp.bytes },
+            unread_bytes: self.end.saturating_sub(offset),
+            history_bytes: if self.content.is_gzip() { u64::MAX } else { self.end },
             written_after: now,
             times: Times::of_file(id),
         })

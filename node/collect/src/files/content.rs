@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::sync::Arc;
 
 use flate2::read::MultiGzDecoder;
+use rustix::fs::{NFS_SUPER_MAGIC, fstatfs};
 
 /// An open file.
 pub(super) struct Content {
@@ -34,6 +35,31 @@ impl Content {
 
     pub(super) fn metadata(&self) -> io::Result<Metadata> {
         self.file.metadata()
+    }
+
+    /// Returns false on NFS, where the time of a file changes again when the server receives a write.
+    pub(super) fn is_local(&self) -> bool {
+        fstatfs(&self.file).is_ok_and(|system| system.f_type != NFS_SUPER_MAGIC)
+    }
+
+    /// Returns the offset after the data in a file of `size` bytes. A program can reserve space, and fill its zeros later.
+    pub(super) fn end(&mut self, size: u64) -> io::Result<u64> {
+        // Text in UTF-16 can end with a single zero.
+        if self.is_gzip() || self.read(size.saturating_sub(2), 2)? != [0, 0] {
+            return Ok(size);
+        }
+        let (mut low, mut high) = (0, size);
+        while high - low > PROBE_BYTES as u64 {
+            let middle = low.midpoint(high);
+            (low, high) = if self.has_data_at(middle)? { (middle, high) } else { (low, middle) };
+        }
+        let last = self.read(low, (high - low) as usize)?.iter().rposition(|byte| *byte != 0);
+        Ok(low + last.map_or(0, |at| at as u64 + 1))
+    }
+
+    /// Returns whether the bytes near `offset` are not all zeros.
+    pub(super) fn has_data_at(&mut self, offset: u64) -> io::Result<bool> {
+        Ok(self.read(offset, PROBE_BYTES)?.iter().any(|byte| *byte != 0))
     }
 
     /// Returns why a read of a compressed file has ended early. The file is damaged, or still being written.
@@ -102,5 +128,7 @@ impl Gzip {
 
 /// Maximum bytes that are decompressed at once. This bounds the memory for skipping to an offset.
 const STEP_BYTES: u64 = 256 << 10;
+/// Number of zeros that count as reserved space.
+const PROBE_BYTES: usize = 4 << 10;
 /// The errors of the decoder, as opposed to those of the disk.
 const DAMAGED: [ErrorKind; 2] = [ErrorKind::UnexpectedEof, ErrorKind::InvalidInput];

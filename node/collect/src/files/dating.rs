@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
 use logmesh_ingest::Repeats;
+use logmesh_ingest::table::Row;
 use logmesh_ingest::timestamps::{Doubt, TimestampFormat, TimestampReader};
 
 use crate::status::SourceStatus;
@@ -17,6 +18,15 @@ pub(super) struct Dating {
     repeats: Repeats,
     /// Number of records for each cause, until they are reported.
     causes: BTreeMap<Cause, u64>,
+}
+
+/// The place of a record's timestamp.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// The value of the field that the job names.
+    Field(&'a str),
+    /// The line, or its columns.
+    Line(&'a Row<'a>),
 }
 
 /// The times between which a line can have been written.
@@ -44,16 +54,19 @@ impl Dating {
     }
 
     /// Returns the timestamp of a line. Ignores a guess before the bounds, because such a date is a part of the message and
-    /// would hide or expire the line. A timestamp is not a guess if the job names its format or its `field`.
+    /// would hide or expire the line. A timestamp is not a guess if the job names its format or its field.
     pub(super) fn find(
         &mut self,
         reader: &TimestampReader,
-        field: Option<&str>,
+        source: Source<'_>,
         line: &str,
         bounds: Bounds,
     ) -> Option<Timestamp> {
-        let finding = reader.read(field.unwrap_or(line).as_bytes());
-        let is_guess = field.is_none() && reader.format == TimestampFormat::Common;
+        let finding = match source {
+            Source::Field(field) => reader.read(field.as_bytes()),
+            Source::Line(row) => row.time(reader, line.as_bytes()),
+        };
+        let is_guess = matches!(source, Source::Line(_)) && reader.format == TimestampFormat::Common;
         let is_local = finding.found.is_some_and(|found| found.is_local);
         let time = finding.nanos().map(Timestamp::from_nanos);
         let ignored = match time {

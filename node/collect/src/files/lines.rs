@@ -1,11 +1,15 @@
 //! Splits the bytes of a file into lines, and joins partial lines and multi-line records, separately for each stream.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
-use logmesh_ingest::text::{Line, Splitter};
+use logmesh_ingest::table::{Columns, Part, Table};
+use logmesh_ingest::text::{Line, Splitter, decode_line, unfinished_bytes};
 
-use crate::containers;
+use super::position::DATED_TAIL_BYTES_MAX;
+use super::rewriting::{start_of, time_of, without_closing};
+use crate::containers::{self, Fragment};
 use crate::job::Job;
 use crate::multiline::{Joinable, Joiner};
 use crate::settings::Format;
@@ -16,8 +20,11 @@ pub(super) struct Lines {
     /// The offset of the next line.
     pub(super) offset: u64,
     splitter: Splitter,
-    /// Number of lines that were not valid in their encoding, until they are reported.
-    pub(super) misencoded: u64,
+    table: Table,
+    /// The offset up to which the table has seen the lines, while that is before `offset`.
+    recalled: Option<u64>,
+    /// Number of bytes after `offset` that only close a JSON array.
+    pub(super) closing_bytes: u64,
     /// The finished records.
     pub(super) finished: Vec<Text>,
     streams: [Stream; 2],
@@ -44,6 +51,12 @@ pub(super) struct Text {
     pub(super) is_cut: bool,
     /// The offset of the first line. `None` if that is in the previous file.
     pub(super) offset: Option<u64>,
+    /// The columns, if this is the row of a table.
+    pub(super) columns: Option<Arc<Columns>>,
+    /// Whether the text was not valid in its encoding.
+    pub(super) is_misencoded: bool,
+    /// The bytes of the fragments of an unfinished line, because a runtime can split it within a character.
+    bytes: Vec<u8>,
     extended_at: Timestamp,
 }
 
@@ -53,7 +66,9 @@ impl Lines {
         Self {
             offset: offsets[0].min(offsets[1]),
             splitter: Splitter::new(job.encoding, RECORD_BYTES_MAX),
-            misencoded: 0,
+            table: Table::new(&job.header),
+            recalled: Some(0),
+            closing_bytes: 0,
             finished: Vec::new(),
             streams: offsets.map(|stored| Stream { stored, ..Stream::default() }),
             is_within_line: false,
@@ -64,7 +79,7 @@ impl Lines {
     pub(super) fn set_head(&mut self, head: &[u8]) {
         self.splitter.set_head(head);
         // A position from a time when the file was read as UTF-8 can be within a line feed of UTF-16.
-        self.offset = self.offset.next_multiple_of(self.splitter.unit_bytes() as u64);
+        self.offset = self.aligned(self.offset);
     }
 
     /// Returns for each stream the offset of the first line that is not in a finished record.
@@ -75,16 +90,64 @@ impl Lines {
         })
     }
 
+    /// Returns the part of the first bytes that stays when the file grows.
+    pub(super) fn lasting<'b>(&self, head: &'b [u8]) -> &'b [u8] {
+        if self.splitter.is_export() { without_closing(head) } else { head }
+    }
+
+    /// Returns the first offset at or after `offset` at which a character can begin.
+    pub(super) fn aligned(&self, offset: u64) -> u64 {
+        offset.next_multiple_of(self.splitter.unit_bytes() as u64)
+    }
+
+    /// Returns the offset of earlier lines that must be passed to [`Lines::recall`], because one may be a header. A position
+    /// cannot contain its text.
+    pub(super) fn forgotten(&self) -> Option<u64> {
+        self.recalled.filter(|recalled| *recalled < self.offset && !self.table.is_settled())
+    }
+
+    /// Looks for headers in `bytes`, which begin at the offset `from`.
+    pub(super) fn recall(&mut self, from: u64, bytes: &[u8]) {
+        let (mut splitter, mut length) = (self.splitter.clone(), 0);
+        for line in splitter.lines(bytes, from + bytes.len() as u64 == self.offset) {
+            self.table.add(&line.text);
+            length += line.length as u64;
+            if self.table.is_settled() {
+                break;
+            }
+        }
+        self.recalled = (length > 0).then_some(from + length);
+    }
+
+    /// Returns the number of bytes at the end that must wait for the rest of their character.
+    pub(super) fn waiting_bytes(&self, job: &Job, bytes: &[u8]) -> usize {
+        let unfinished = if self.splitter.unit_bytes() == 1 { unfinished_bytes(bytes) } else { 0 };
+        // A single byte can also be a letter of Latin-1.
+        if unfinished != 1 || decode_line(job.encoding, bytes).0.ends_with('\u{fffd}') { unfinished } else { 0 }
+    }
+
     /// Returns whether `bytes` begin with a whole line.
     pub(super) fn has_line(&self, bytes: &[u8]) -> bool {
         self.splitter.clone().lines(bytes, false).next().is_some()
     }
 
-    /// Consumes the whole lines in `bytes`, which begin at `self.offset`. With `is_final`, also consumes the rest.
-    pub(super) fn consume(&mut self, job: &Job, now: Timestamp, bytes: &[u8], is_final: bool) {
-        let mut splitter = self.splitter.clone();
-        splitter.lines(bytes, is_final).for_each(|line| self.add_line(job, now, &line));
-        self.splitter = splitter;
+    /// Consumes the whole lines in `bytes`, which begin at `self.offset`. With `is_final`, also consumes the rest. Returns the
+    /// index of the last line with a timestamp, if that is near the end.
+    pub(super) fn consume(&mut self, job: &Job, now: Timestamp, bytes: &[u8], is_final: bool) -> Option<usize> {
+        let (mut splitter, first, mut last) = (self.splitter.clone(), self.offset, Vec::new());
+        for line in splitter.lines(bytes, is_final) {
+            self.add_line(job, now, &line);
+            let is_near_end = bytes.len().saturating_sub((self.offset - first) as usize) <= DATED_TAIL_BYTES_MAX;
+            last.extend((is_near_end && job.format == Format::Plain && !line.is_blank()).then_some(line));
+        }
+        (self.splitter, self.closing_bytes) = (splitter, 0);
+        self.recalled = self.recalled.filter(|_| self.offset == first);
+        let lasting = self.lasting(bytes).len();
+        if bytes.len() < READ_BYTES && self.offset >= first + lasting as u64 {
+            (self.offset, self.closing_bytes) = (first + lasting as u64, (bytes.len() - lasting) as u64);
+        }
+        let dated = last.iter().rfind(|line| time_of(now, self.table.columns(), &line.text).is_some());
+        dated.map(|line| start_of(line, bytes))
     }
 
     /// Finishes the records that have waited long enough, or all with `is_final`.
@@ -114,17 +177,21 @@ impl Lines {
             if stream.record.parts().any(|text| text.offset.is_none()) {
                 stream.finish(job, &mut self.finished);
             }
-            self.finished.extend(stream.partial.take_if(|text| text.offset.is_none()));
+            self.finished.extend(stream.partial.take_if(|text| text.offset.is_none()).map(|text| text.decoded(job)));
         }
     }
 
     fn add_line(&mut self, job: &Job, now: Timestamp, line: &Line<'_>) {
         let offset = self.offset;
         self.offset += line.length as u64;
-        self.misencoded += u64::from(line.is_misencoded);
         let is_cut = std::mem::replace(&mut self.is_within_line, line.is_unfinished) || line.is_unfinished;
-        // A blank line of a plain file counts only within a stack trace. A container's empty line has a prefix.
-        if line.is_blank() && (job.multiline.is_none() || job.format != Format::Plain) {
+        let (is_rest, columns) = match self.table.add(&line.text) {
+            Part::Text => (false, None),
+            Part::Row(columns) => (false, Some(columns)),
+            Part::Rest => (true, None),
+        };
+        // A blank line of a plain file counts only within a stack trace or a cell. A container's empty line has a prefix.
+        if line.is_blank() && !is_rest && (job.multiline.is_none() || job.format != Format::Plain) {
             return;
         }
         let fragment = containers::decode(job.format, &line.text);
@@ -132,35 +199,68 @@ impl Lines {
         if offset < stream.stored {
             return;
         }
-        let empty = Text {
+        // After a gap, a file between the two may be missing.
+        let is_distant =
+            |text: &Text| text.time.zip(fragment.time).is_none_or(|(one, other)| between(one, other) > GAP_MAX);
+        let has_ended =
+            |text: &mut Text| (text.columns.is_some() && !is_rest) || (text.offset.is_none() && is_distant(text));
+        if let Some(text) = stream.partial.take_if(has_ended) {
+            stream.join(job, text, &mut self.finished);
+        }
+        if let Some(row) = stream.partial.as_mut().filter(|_| is_rest) {
+            row.text.push('\n');
+        }
+        let mut text = stream.partial.take().unwrap_or(Text {
             text: String::new(),
             stream: fragment.stream,
             time: fragment.time,
             is_cut,
             offset: Some(offset),
+            columns,
+            is_misencoded: false,
+            bytes: Vec::new(),
             extended_at: now,
-        };
-        // After a gap, a file between the two may be missing.
-        let is_distant =
-            |text: &Text| text.time.zip(fragment.time).is_none_or(|(one, other)| between(one, other) > GAP_MAX);
-        if let Some(line) = stream.partial.take_if(|text| text.offset.is_none() && is_distant(text)) {
-            stream.join(job, line, &mut self.finished);
-        }
-        let mut line = stream.partial.take().unwrap_or(empty);
-        line.text.push_str(&fragment.text);
-        line.extended_at = now;
-        if fragment.is_partial && line.text.len() < RECORD_BYTES_MAX {
-            stream.partial = Some(line);
+        });
+        text.add_fragment(now, line, &fragment);
+        // The next fragment may complete the last character.
+        let bytes_max = RECORD_BYTES_MAX * if unfinished_bytes(&text.bytes) > 0 { 2 } else { 1 };
+        if (fragment.is_partial || (self.table.is_open() && text.columns.is_some())) && text.text.len() < bytes_max {
+            stream.partial = Some(text);
         } else {
-            line.is_cut |= fragment.is_partial;
-            stream.join(job, line, &mut self.finished);
+            text.is_cut |= fragment.is_partial;
+            stream.join(job, text, &mut self.finished);
         }
+    }
+}
+
+impl Text {
+    fn add_fragment(&mut self, now: Timestamp, line: &Line<'_>, fragment: &Fragment<'_>) {
+        self.text.push_str(&fragment.text);
+        if fragment.is_partial || !self.bytes.is_empty() {
+            // A line without the format of its runtime has no time.
+            self.bytes.extend_from_slice(
+                &fragment.time.map_or(line.bytes.into(), |_| containers::fragment_bytes(line.bytes)),
+            );
+        }
+        self.is_misencoded |= line.is_misencoded;
+        self.extended_at = now;
+    }
+
+    /// Decodes the fragments together if one was not valid alone.
+    fn decoded(mut self, job: &Job) -> Self {
+        let bytes = std::mem::take(&mut self.bytes);
+        if self.is_misencoded && !bytes.is_empty() {
+            let (text, is_misencoded) = decode_line(job.encoding, &bytes);
+            (self.text, self.is_misencoded) = (text.into_owned(), is_misencoded);
+        }
+        self
     }
 }
 
 impl Stream {
     /// Adds a line, and appends the records that it finishes to `finished`.
     fn join(&mut self, job: &Job, line: Text, finished: &mut Vec<Text>) {
+        let line = line.decoded(job);
         match &job.multiline {
             Some(multiline) => self.record.add(multiline, line, finished),
             None => finished.push(line),
@@ -179,6 +279,7 @@ impl Joinable for Text {
 
     fn append(&mut self, line: Self) {
         self.text.extend(["\n", &line.text]);
+        self.is_misencoded |= line.is_misencoded;
         self.extended_at = line.extended_at;
     }
 
@@ -187,6 +288,8 @@ impl Joinable for Text {
     }
 }
 
+/// Bytes that are read from one file before it is the turn of the next.
+pub(super) const READ_BYTES: usize = 256 << 10;
 /// The size at which an unfinished line is cut. The rest becomes the next record.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 20;
 /// Maximum time between two fragments of a line that are in different files.

@@ -1,9 +1,10 @@
 //! Lists the files that match the globs of the jobs, together with their rotated files.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
@@ -21,6 +22,10 @@ pub(super) struct Listing<'a> {
     pub(super) problems: BTreeMap<usize, String>,
     /// The index in `files` of each inode.
     inodes: HashMap<(u64, u64), usize>,
+    /// The links that `**` has met, each with the number of components that are left of the glob.
+    links: BTreeSet<(PathBuf, usize)>,
+    /// The directories that `**` has entered, likewise.
+    entered: HashSet<((u64, u64), usize)>,
     access: &'a Access,
 }
 
@@ -56,13 +61,45 @@ impl Directories {
 
 impl<'a> Listing<'a> {
     pub(super) fn search(access: &'a Access, jobs: &[Job]) -> Self {
-        let (files, directories, problems, inodes) = Default::default();
-        let mut listing = Self { files, directories, problems, inodes, access };
+        let (files, directories, problems, inodes, links, entered) = Default::default();
+        let mut listing = Self { files, directories, problems, inodes, links, entered, access };
         for job in jobs.iter().enumerate() {
-            job.1.paths.iter().for_each(|parts| listing.walk(job, Path::new("/"), parts));
+            job.1.paths.iter().for_each(|parts| listing.walk_glob(job, parts));
         }
         listing.directories.0.dedup();
         listing
+    }
+
+    /// Follows the links last, so that a directory with several names keeps its own.
+    fn walk_glob(&mut self, job: (usize, &Job), parts: &[Pattern]) {
+        self.entered.clear();
+        self.walk(job, Path::new("/"), parts);
+        while let Some((link, left)) = self.links.pop_first() {
+            match self.may_follow(job.1, &link) {
+                Ok(true) => self.walk(job, &link, &parts[parts.len() - left..]),
+                Ok(false) => {}
+                Err(error) => self.note(job.0, &link, &error),
+            }
+        }
+    }
+
+    /// Returns whether a link leads to a directory that is not above the link, and that the job may read.
+    fn may_follow(&self, job: &Job, link: &Path) -> io::Result<bool> {
+        let Some(directory) = fs::metadata(link).ok().filter(|target| target.is_dir() && !is_excluded(job, link))
+        else {
+            return Ok(false);
+        };
+        let (target, parent) = (link.canonicalize()?, link.parent().unwrap_or(link).canonicalize()?);
+        let is_data = target.ancestors().filter_map(stamp_of).any(|stamp| self.access.is_data(stamp.inode));
+        if parent.starts_with(&target) || is_data || is_excluded(job, &target) {
+            return Ok(false);
+        }
+        if ![0, directory.uid()].contains(&link.symlink_metadata()?.uid()) {
+            return Err(io::Error::other(
+                "the link leads to the directory of another user; name or exclude that directory",
+            ));
+        }
+        Ok(true)
     }
 
     fn walk(&mut self, job: (usize, &Job), directory: &Path, parts: &[Pattern]) {
@@ -70,8 +107,9 @@ impl<'a> Listing<'a> {
         if !rest.is_empty() && !part.as_str().contains(['*', '?', '[']) {
             return self.walk(job, &directory.join(part.as_str()), rest);
         }
-        let trees = job.1.exclude.iter().filter(|glob| glob.as_str().ends_with("/**"));
-        if matches_any(trees, &directory.join("file")) {
+        let is_recursive = part.as_str() == "**";
+        let mut enter = |stamp: Stamp| self.entered.insert((stamp.inode, parts.len()));
+        if is_excluded(job.1, directory) || (is_recursive && stamp_of(directory).is_some_and(|stamp| !enter(stamp))) {
             return;
         }
         let entries = self.read_directory(job.0, directory);
@@ -79,14 +117,14 @@ impl<'a> Listing<'a> {
             let names = entries.iter().map(|(name, _)| name.to_string_lossy().into_owned()).collect();
             return entries.iter().for_each(|(name, _)| self.add(job, directory.join(name), part, &names));
         }
-        let is_recursive = part.as_str() == "**";
         if is_recursive {
             self.walk(job, directory, rest);
         }
         for (name, kind) in entries {
-            // `**` does not follow links, because they can form a cycle.
             if is_recursive && kind.is_dir() {
                 self.walk(job, &directory.join(name), parts);
+            } else if is_recursive && kind.is_symlink() && self.links.len() < PATHS_MAX {
+                self.links.insert((directory.join(name), parts.len()));
             } else if !is_recursive && !kind.is_file() && part.matches(&name.to_string_lossy()) {
                 self.walk(job, &directory.join(name), rest);
             }
@@ -182,6 +220,10 @@ pub(super) fn originals(name: &str) -> impl Iterator<Item = &str> {
         _ => false,
     };
     (stem.max(1)..name.len()).filter(is_suffix).map(|at| &name[..at]).chain(uncompressed)
+}
+
+fn is_excluded(job: &Job, directory: &Path) -> bool {
+    matches_any(job.exclude.iter().filter(|glob| glob.as_str().ends_with("/**")), &directory.join("file"))
 }
 
 fn matches_any<'a>(mut globs: impl Iterator<Item = &'a Pattern>, path: &Path) -> bool {

@@ -41,6 +41,11 @@ impl Position {
         codec::encode(VERSION, self)
     }
 
+    /// Moves to `offset` in a file whose data ends at `end`.
+    pub(super) fn seek(&mut self, offset: u64, end: u64) {
+        (self.offsets, self.unread_bytes) = ([offset; 2], end.saturating_sub(offset));
+    }
+
     /// Decodes a position of any version.
     pub(super) fn decode(key: &str, bytes: &[u8]) -> Option<Self> {
         if bytes.first() != Some(&1) {
@@ -119,15 +124,35 @@ impl Fingerprint {
         (self.first_line, self.head) = (Part::of(0, first_line), Part::of(0, head));
     }
 
-    /// Notes that `bytes` were read at `offset`.
-    pub(super) fn set_tail(&mut self, offset: u64, bytes: &[u8]) {
-        let skipped = bytes.len().saturating_sub(TAIL_BYTES);
+    /// Notes that `bytes` were read at `offset`. They are kept from the last line with a timestamp on, which begins at `dated`.
+    pub(super) fn set_tail(&mut self, offset: u64, bytes: &[u8], dated: Option<usize>) {
+        let dated = dated.filter(|at| (1..=DATED_TAIL_BYTES_MAX).contains(&bytes.len().saturating_sub(*at)));
+        let skipped = dated.unwrap_or(bytes.len().saturating_sub(TAIL_BYTES));
         self.tail = Part::of(offset + skipped as u64, &bytes[skipped..]);
+    }
+
+    /// Returns the offset and the number of the last bytes that were read.
+    pub(super) fn tail(&self) -> (u64, usize) {
+        (self.tail.offset, self.tail.length.into())
+    }
+
+    /// Takes the last bytes of an earlier file, which end at `end` in this one.
+    pub(super) fn take_tail(&mut self, earlier: &Self, end: u64) {
+        self.tail = Part { offset: end.saturating_sub(earlier.tail.length.into()), ..earlier.tail };
+    }
+
+    /// Returns whether `bytes` begin with the last bytes that were read.
+    pub(super) fn has_tail(&self, bytes: &[u8]) -> bool {
+        self.tail.compare(bytes) == Likeness::Same
+    }
+
+    pub(super) fn has_first_line(&self, head: &[u8]) -> bool {
+        self.first_line.compare(head) == Likeness::Same
     }
 
     /// Compares a file whose first bytes are `head`.
     pub(super) fn compare(&self, head: &[u8], content: &mut Content) -> io::Result<Likeness> {
-        if self.first_line.compare(head) != Likeness::Same {
+        if !self.has_first_line(head) {
             return Ok(Likeness::Different);
         }
         match self.head.compare(head) {
@@ -154,8 +179,10 @@ impl Part {
 
 /// Maximum bytes at the beginning of a file that identify it.
 pub(super) const HEAD_BYTES: usize = 1024;
-/// Maximum bytes before the position that identify a file.
+/// Maximum bytes before the position that identify a file, if they have no timestamp.
 pub(super) const TAIL_BYTES: usize = 256;
+/// Maximum bytes before the position that identify a file, if they begin with a line that has a timestamp.
+pub(super) const DATED_TAIL_BYTES_MAX: usize = 16 << 10;
 /// The version of stored positions. Version 1 lacks `history_bytes` and `written_after`.
 const VERSION: u8 = 2;
 

@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
+use logmesh_ingest::table::{Row, UNFIT};
 use logmesh_ingest::text::describe_misencoded;
 
 use super::content::Content;
-use super::dating::{Bounds, Dating};
-use super::lines::{LINE_TIMEOUT, Lines, RECORD_BYTES_MAX};
+use super::dating::{Bounds, Dating, Source};
+use super::lines::{LINE_TIMEOUT, Lines, READ_BYTES, RECORD_BYTES_MAX};
 use super::listing::Kind;
 use super::position::{HEAD_BYTES, Likeness, Position, Stamp};
+use super::rewriting::{Earlier, Sequel, Successor, is_rerun};
 use crate::access::Access;
 use crate::collected::{Collected, Labels, OWN_NAME, OwnLimit, Record, labels_of};
 use crate::containers::{STREAMS, docker_labels, docker_mark, pod_labels};
@@ -27,7 +29,11 @@ use crate::unknown::UNKNOWN_LABELS;
 /// An open file.
 pub(super) struct Reader {
     content: Content,
+    /// The offset after the data, when the file had the stamp of its position.
+    end: u64,
     lines: Lines,
+    /// Whether the file was written again, so that the next read must begin at its start.
+    is_rewound: bool,
     /// The labels of each stream. `None` until they are known.
     labels: Option<[Arc<Labels>; 2]>,
     /// Whether a container's labels are still missing.
@@ -36,7 +42,7 @@ pub(super) struct Reader {
     pub(super) is_own: bool,
     pub(super) state: State,
     pub(super) is_deleted: bool,
-    opened_at: Timestamp,
+    pub(super) opened_at: Timestamp,
     /// The time at which the last write, rename or deletion was noticed.
     pub(super) changed_at: Timestamp,
     dating: Dating,
@@ -69,10 +75,12 @@ pub(super) struct Context<'a> {
 }
 
 impl Reader {
-    pub(super) fn new(job: &Job, now: Timestamp, content: Content, position: &Position) -> Self {
+    pub(super) fn new(job: &Job, now: Timestamp, content: Content, end: u64, position: &Position) -> Self {
         Self {
             content,
+            end,
             lines: Lines::new(job, position.offsets),
+            is_rewound: false,
             labels: None,
             lacks_labels: true,
             is_own: false,
@@ -89,13 +97,27 @@ impl Reader {
         let metadata = self.content.metadata()?;
         let stamp = Stamp::of(&metadata);
         self.is_deleted = metadata.nlink() == 0;
-        if stamp == position.stamp && position.unread_bytes == 0 {
-            position.written_after = now;
-        }
-        if stamp == position.stamp || !self.verify(position)? {
+        // A write to a file that is mapped into memory need not change its stamp.
+        if stamp == position.stamp && !(self.end < stamp.bytes && self.content.has_data_at(self.end)?) {
+            if position.unread_bytes == 0 {
+                position.written_after = now;
+            }
             return Ok(());
         }
-        position.unread_bytes = (position.unread_bytes + stamp.bytes).saturating_sub(position.stamp.bytes);
+        let is_rerun = is_rerun(position, &metadata, &mut self.content)?;
+        if is_rerun && between(stamp.modified, now) < RERUN_WAIT {
+            return Ok(());
+        }
+        let earlier_end = std::mem::replace(&mut self.end, self.content.end(stamp.bytes)?);
+        if !self.verify(position).inspect_err(|_| self.end = earlier_end)? {
+            self.end = earlier_end;
+            return Ok(());
+        }
+        position.unread_bytes = (position.unread_bytes + self.end).saturating_sub(earlier_end);
+        if is_rerun {
+            position.seek(0, self.end);
+            self.is_rewound = true;
+        }
         (position.stamp, self.changed_at, self.state) = (stamp, now, State::Behind);
         self.content.handle_changed()
     }
@@ -116,8 +138,9 @@ impl Reader {
 
     /// Notes the first bytes of the file.
     pub(super) fn set_head(&mut self, position: &mut Position, head: &[u8]) {
-        position.fingerprint.set_head(head);
         self.lines.set_head(head);
+        let data = if self.content.is_gzip() { head } else { head.get(..self.end as usize).unwrap_or(head) };
+        position.fingerprint.set_head(if data.len() < HEAD_BYTES { self.lines.lasting(data) } else { data });
     }
 
     /// Returns why the rest of a compressed file cannot be read.
@@ -138,6 +161,25 @@ impl Reader {
         position.offsets = previous.lines.offsets();
     }
 
+    /// Skips the lines that were read in the earlier file with this name.
+    pub(super) fn resume(
+        &mut self,
+        job: &Job,
+        now: Timestamp,
+        position: &mut Position,
+        earlier: Earlier<'_>,
+    ) -> io::Result<Sequel> {
+        let successor = Successor { job, content: &mut self.content, end: self.end, modified: position.stamp.modified };
+        let sequel = successor.compare(now, earlier)?;
+        if let Sequel::ContinuesAt(offset) = sequel {
+            position.seek(offset, self.end);
+            position.fingerprint.take_tail(&earlier.position.fingerprint, offset);
+            (position.times, self.lines) = (earlier.position.times, Lines::new(job, position.offsets));
+            self.verify(position)?;
+        }
+        Ok(sequel)
+    }
+
     /// Reads the next part of the file. `kind` is `None` if the globs no longer match the file.
     pub(super) fn read(
         &mut self,
@@ -154,11 +196,14 @@ impl Reader {
         };
         let is_final = is_over || quiet >= LINE_TIMEOUT || context.is_ending;
         let mut outcome = Ok(());
+        if std::mem::take(&mut self.is_rewound) {
+            self.lines = Lines::new(context.job, position.offsets);
+        }
         if self.state == State::Behind || (self.state == State::AtEnd && is_final && position.unread_bytes > 0) {
             if !self.find_labels(context, &position.log) {
                 return Ok(());
             }
-            outcome = self.read_lines(context, position, is_final);
+            outcome = self.read_lines(context, position, is_final, is_over);
         }
         self.lines.finish_inherited(context.job);
         let is_complete = is_over && !self.is_being_compressed(context.now, position);
@@ -168,9 +213,6 @@ impl Reader {
         }
         self.emit(context, position);
         self.dating.report(&position.log, context.status);
-        if let lines @ 1.. = std::mem::take(&mut self.lines.misencoded) {
-            context.status.warn(describe_misencoded(context.job.encoding), "encoding", &position.log, lines);
-        }
         if self.state == State::AtEnd && !self.content.is_gzip() {
             self.dating.handle_end();
             position.written_after = position.written_after.max(position.stamp.modified).min(context.now);
@@ -178,7 +220,7 @@ impl Reader {
         context.collected.has_more |= outcome.is_ok() && self.state == State::Behind;
         position.offsets = self.lines.offsets();
         let read_bytes = self.content.bytes_before(position.offsets[0].min(position.offsets[1]));
-        position.unread_bytes = position.stamp.bytes.saturating_sub(read_bytes);
+        position.unread_bytes = self.end.saturating_sub(read_bytes + self.lines.closing_bytes);
         if self.content.is_gzip() {
             // The decoder reads ahead, so it reaches the end of the file before the last line is read.
             position.unread_bytes =
@@ -195,10 +237,24 @@ impl Reader {
         self.damage().is_some() && between(position.stamp.modified, now) < LINE_TIMEOUT
     }
 
-    fn read_lines(&mut self, context: &mut Context<'_>, position: &mut Position, is_final: bool) -> io::Result<()> {
+    fn read_lines(
+        &mut self,
+        context: &mut Context<'_>,
+        position: &mut Position,
+        is_final: bool,
+        is_over: bool,
+    ) -> io::Result<()> {
         let offset = self.lines.offset;
+        if let Some(from) = self.lines.forgotten().filter(|_| self.content.is_gzip() || self.end > offset) {
+            self.lines.recall(from, &self.content.read(from, (offset - from).min(RECORD_BYTES_MAX as u64) as usize)?);
+            if self.lines.forgotten().is_some() {
+                self.state = State::Behind;
+                return Ok(());
+            }
+        }
         // Bytes beyond the stamp wait for the next check, because the fingerprint of an empty file proves nothing.
-        let known = if self.content.is_gzip() { u64::MAX } else { position.stamp.bytes.saturating_sub(offset) };
+        let end = self.lines.aligned(self.end).min(position.stamp.bytes);
+        let known = if self.content.is_gzip() { u64::MAX } else { end.saturating_sub(offset) };
         let mut length = READ_BYTES;
         let mut bytes = self.content.read(offset, known.min(length as u64) as usize)?;
         if bytes.len() == length && !self.lines.has_line(&bytes) {
@@ -215,9 +271,12 @@ impl Reader {
         }
         self.state = if bytes.len() < length { State::AtEnd } else { State::Behind };
         let is_final = is_final && self.state == State::AtEnd && !self.is_being_compressed(context.now, position);
-        self.lines.consume(context.job, context.now, &bytes, is_final);
+        if is_final && !is_over && !context.is_ending {
+            bytes.truncate(bytes.len() - self.lines.waiting_bytes(context.job, &bytes));
+        }
+        let dated = self.lines.consume(context.job, context.now, &bytes, is_final);
         if self.lines.offset > offset {
-            position.fingerprint.set_tail(offset, &bytes[..(self.lines.offset - offset) as usize]);
+            position.fingerprint.set_tail(offset, &bytes[..(self.lines.offset - offset) as usize], dated);
         }
         Ok(())
     }
@@ -232,14 +291,22 @@ impl Reader {
         for text in std::mem::take(&mut self.lines.finished) {
             let (line, fields) = (&text.text, job.extract.fields(&text.text));
             let earliest = if text.offset >= Some(position.history_bytes) { appended } else { Timestamp::MIN };
-            let (field, bounds) = (job.extract.timestamp(&fields), Bounds { earliest, latest });
-            let find = || self.dating.find(timestamps.as_ref()?, field, line, bounds);
+            let row = Row::of(text.columns.as_deref(), line);
+            let source = job.extract.timestamp(&fields).map_or(Source::Line(&row), Source::Field);
+            let find = || self.dating.find(timestamps.as_ref()?, source, line, Bounds { earliest, latest });
             let mut written = text.time.or_else(find);
+            let columns = row.fields.iter().filter(|_| job.keeps_columns);
+            let metadata = columns.map(|(name, value)| ((*name).to_owned(), value.to_string())).collect();
+            if row.is_unfit && job.keeps_columns {
+                context.status.warn(UNFIT.to_owned(), "header", &position.log, 1);
+            }
+            if text.is_misencoded {
+                context.status.warn(describe_misencoded(job.encoding), "encoding", &position.log, 1);
+            }
             let is_dropped = !job.drop.is_empty() && job.drop.is_match(line);
             let (labels, bytes) = (labels[text.stream].clone(), line.len());
             let is_unlabelled = self.lacks_labels && labels.contains_key(UNKNOWN_LABELS);
-            let mut record =
-                Record { labels, time: undated, metadata: Labels::new(), line: text.text, is_cut: text.is_cut };
+            let mut record = Record { labels, time: undated, metadata, line: text.text, is_cut: text.is_cut };
             job.extract.apply(fields, &mut record);
             let is_kept = !is_dropped && job.stages.apply(&mut record, &mut written, context.now, context.status);
             let (written, bytes) = (written.filter(|written| *written <= latest), bytes.max(record.line.len()));
@@ -291,8 +358,8 @@ impl Reader {
     }
 }
 
-/// Bytes that are read from one file before it is the turn of the next.
-const READ_BYTES: usize = 256 << 10;
+/// How long a file must keep its size to count as written again. An append changes the time just before the size.
+const RERUN_WAIT: Duration = Duration::from_millis(200);
 /// How long a rotated or deleted file stays open after its last change. A rotated file is opened again if it grows.
 const ROTATED_WAIT: Duration = Duration::from_secs(5);
 /// How long a file stays open after its last change if it was moved to a place that no glob matches.

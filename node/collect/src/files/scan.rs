@@ -125,13 +125,13 @@ impl Files {
                 self.copies.insert(candidate.stamp, original);
                 return Ok(false);
             }
-            Identity::Continues(id, likeness) => (id, candidate.continue_at(&self.known[&id].position, likeness)),
+            Identity::Continues(id, likeness) => (id, candidate.continue_at(&self.known[&id].position, likeness)?),
             Identity::New => (self.next_id, self.first_position(now, &mut candidate)?),
         };
         self.next_id = self.next_id.max(id + 1);
         let job = &self.jobs[listed.job];
         (position.job, position.is_rotated) = (job.name.clone(), listed.kind != Kind::Current);
-        let mut reader = Reader::new(job, now, candidate.content, &position);
+        let mut reader = Reader::new(job, now, candidate.content, candidate.end, &position);
         reader.set_head(&mut position, &candidate.head);
         reader.is_own = std::fs::metadata("/dev/stderr").is_ok_and(|own| Stamp::of(&own).inode == listed.stamp.inode);
         let reader = (!self.skips(listed)).then(|| Box::new(reader));

@@ -92,7 +92,7 @@ fn the_status_names_the_setting_for_lines_that_may_be_misread() {
         let mut world = World::new();
         world.append("a.log", history);
         world.poll(1);
-        world.append("a.log", appended);
+        (!appended.is_empty()).then(|| world.append("a.log", appended));
         world.poll(1);
         let status = world.status();
         let found: Vec<_> = status.warnings.iter().map(|warning| (warning.setting.as_str(), warning.lines)).collect();

@@ -99,6 +99,16 @@ pub(super) mod list {
     }
 }
 
+pub(super) mod globs {
+    pub(in crate::config) use super::list::show;
+
+    /// Reads a list. A comma within braces belongs to its glob.
+    pub(in crate::config) fn read(typed: &str) -> Result<Vec<String>, String> {
+        let globs = logmesh_collect::split_outside_braces(typed).into_iter().map(str::trim);
+        Ok(globs.filter(|glob| !glob.is_empty()).map(str::to_owned).collect())
+    }
+}
+
 pub(super) mod parsed_list {
     use std::str::FromStr;
 

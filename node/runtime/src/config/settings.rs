@@ -5,8 +5,8 @@
 use super::archive::{endpoint, location};
 use super::collect::{choice, jobs, pairs, sources};
 use super::kind::{
-    address, auth_mode, compression, count, duration, list, log_format, optional_address, optional_path, parsed_list,
-    path, size, switch, text,
+    address, auth_mode, compression, count, duration, globs, list, log_format, optional_address, optional_path,
+    parsed_list, path, size, switch, text,
 };
 use super::{Config, reserve};
 
@@ -255,9 +255,9 @@ settings! {
     /// The built-in sources to look for, or none. The files of syslog are read only if the journal is not.
     "collect.sources": collect.sources as sources;
     /// Further files for --collect, such as '/srv/**/*.log'. Their rotated files are found without being named.
-    "collect.paths": collect.paths as list, --"collect-path GLOB";
+    "collect.paths": collect.paths as globs, --"collect-path GLOB";
     /// Globs of files that are never collected. A relative one, such as *.gz, applies in all directories.
-    "collect.exclude": collect.exclude as list;
+    "collect.exclude": collect.exclude as globs;
     /// Files with labels, encodings or formats of their own. Write each job as a table [[collect.jobs]].
     "collect.jobs": collect.jobs as jobs;
     /// The tenant of the collected records.
