@@ -2,28 +2,33 @@
 //! before it is full, as in `tail -f | logmesh push`.
 
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use logmesh_collect::{Joiner, Multiline};
+use logmesh_ingest::table::{Columns, Header, Row, Rows};
 use logmesh_ingest::text::{Encoding, Splitter};
 
 /// The way in which a source is read.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Reading {
     /// `None` if the encoding is detected.
     pub(super) encoding: Option<&'static Encoding>,
     pub(super) multiline: Option<Multiline>,
+    pub(super) header: Header,
     /// If no bytes arrive for this time, the next piece has the records so far. `None` waits for a full piece.
     pub(super) quiet: Option<Duration>,
 }
 
 /// The records that were read together.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Piece {
     /// The records. None is empty.
     pub(super) records: Vec<String>,
+    /// The columns of the records that are rows, up to the last of these.
+    columns: Vec<Option<Arc<Columns>>>,
     /// Number of lines that are not valid in the encoding.
     pub(super) misencoded: u64,
 }
@@ -36,11 +41,26 @@ pub(super) struct Pieces {
     /// The size of `pending` at which it is split. It grows with an unfinished line, which keeps the work linear.
     full_bytes: usize,
     splitter: Splitter,
+    rows: Rows,
     joiner: Joiner<String>,
     /// Number of lines longer than [`LINE_BYTES_MAX`], which are skipped.
     pub(super) lines_left_out: u64,
     leaving_out: bool,
     ended: bool,
+}
+
+impl Piece {
+    /// Returns the values of each record.
+    pub(super) fn rows(&self) -> Vec<Row<'_>> {
+        let columns = self.columns.iter().map(Option::as_deref).chain(std::iter::repeat(None));
+        columns.zip(&self.records).map(|(columns, record)| Row::of(columns, record)).collect()
+    }
+
+    fn add_row(&mut self, columns: Arc<Columns>, row: String) {
+        self.columns.resize(self.records.len(), None);
+        self.columns.push(Some(columns));
+        self.records.push(row);
+    }
 }
 
 impl Pieces {
@@ -51,6 +71,7 @@ impl Pieces {
         Self {
             reads,
             splitter: Splitter::new(reading.encoding, LINE_BYTES_MAX),
+            rows: Rows::new(&reading.header),
             reading,
             pending: Vec::new(),
             full_bytes: PIECE_BYTES,
@@ -75,7 +96,7 @@ impl Pieces {
             let is_due = self.reading.quiet.is_some_and(|quiet| since.elapsed() >= 2 * quiet);
             if self.ended || is_quiet || is_due || self.pending.len() >= self.full_bytes {
                 let piece = self.cut(is_quiet);
-                if piece != Piece::default() {
+                if !piece.records.is_empty() || piece.misencoded > 0 {
                     return Ok(Some(piece));
                 }
                 since = Instant::now();
@@ -95,7 +116,12 @@ impl Pieces {
                 continue;
             }
             piece.misencoded += u64::from(line.is_misencoded);
+            let is_row = self.rows.add(&line.text, |columns, row| {
+                self.reading.multiline.iter().for_each(|multiline| self.joiner.finish(multiline, &mut piece.records));
+                piece.add_row(columns, row);
+            });
             match &self.reading.multiline {
+                _ if is_row => {}
                 Some(multiline) => self.joiner.add(multiline, line.text.into_owned(), &mut piece.records),
                 None if line.is_blank() => {}
                 None => piece.records.push(line.text.into_owned()),
@@ -103,6 +129,9 @@ impl Pieces {
         }
         if let Some(multiline) = self.reading.multiline.as_ref().filter(|_| self.ended || is_quiet) {
             self.joiner.finish(multiline, &mut piece.records);
+        }
+        if self.ended || is_quiet {
+            self.rows.finish(|columns, row| piece.add_row(columns, row));
         }
         self.pending.drain(..taken);
         self.full_bytes = (2 * self.pending.len()).clamp(PIECE_BYTES, LINE_BYTES_MAX);
@@ -145,7 +174,7 @@ const READS_WAITING_MAX: usize = 4;
 mod tests {
     use super::*;
 
-    const PLAIN: Reading = Reading { encoding: None, multiline: None, quiet: None };
+    const PLAIN: Reading = Reading { encoding: None, multiline: None, header: Header::Auto, quiet: None };
 
     fn pieces_of(source: impl Read + Send + 'static) -> (Vec<Vec<String>>, u64) {
         let mut pieces = Pieces::read(source, PLAIN);
@@ -188,7 +217,7 @@ mod tests {
             io::Write::write_all(&mut writer, b"f\n").unwrap();
             assert_eq!(pieces.next().unwrap().unwrap().records, ["half"]);
             drop(writer);
-            assert_eq!(pieces.next().unwrap(), None);
+            assert!(pieces.next().unwrap().is_none());
         }
     }
 

@@ -16,6 +16,7 @@ use clap::Args;
 use jiff::tz::TimeZone;
 use logmesh::config::parse_duration;
 use logmesh_collect::Multiline;
+use logmesh_ingest::table::Header;
 use logmesh_ingest::text::{Encoding, parse_encoding};
 use logmesh_ingest::timestamps::TimestampFormat;
 
@@ -53,6 +54,10 @@ pub(super) struct Push {
     /// regular expression that matches the first line of each record
     #[arg(long, value_name = "RULE", default_value = "none", value_parser = parse_joining)]
     multiline: Joining,
+    /// The columns, which become fields: auto (those in the header of a CSV file or in #Fields), none, or names such as
+    /// time,level,message
+    #[arg(long, value_name = "NAMES", default_value = "auto")]
+    header: Header,
     /// The HTTP address of the node to send to
     #[arg(long, visible_alias = "node", env = "LOGMESH_URL", default_value = DEFAULT_URL, value_name = "URL")]
     to: String,

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use logmesh_ingest::table::Row;
+
 use super::super::loki_push::{self, StreamBody};
 
 /// Lines that are sent together.
@@ -17,17 +19,17 @@ pub(super) struct Request {
 
 /// Encodes the lines as requests, in order. The lines of one request have times in at most [`HOURS_MAX`] different
 /// hours.
-pub(super) fn requests(labels: &[(String, String)], lines: &[&[u8]], times: &[i64]) -> Vec<Request> {
+pub(super) fn requests(labels: &[(String, String)], lines: &[&[u8]], rows: &[Row<'_>], times: &[i64]) -> Vec<Request> {
     let mut requests = Vec::new();
     let (mut stream, mut open, mut hours) = (StreamBody::new(labels), Request::default(), BTreeSet::new());
-    for (line, nanos) in lines.iter().zip(times) {
+    for ((line, row), nanos) in lines.iter().zip(rows).zip(times) {
         hours.insert(nanos.div_euclid(HOUR_NANOS));
         if hours.len() > HOURS_MAX {
             requests.push(Request { body: loki_push::body([&stream]), ..std::mem::take(&mut open) });
             stream = StreamBody::new(labels);
             hours = BTreeSet::from([nanos.div_euclid(HOUR_NANOS)]);
         }
-        stream.add(*nanos, line);
+        stream.add_with(*nanos, line, row.fields.iter().map(|(name, value)| (*name, &**value)));
         open.lines += 1;
         open.bytes += line.len() as u64;
     }
@@ -54,7 +56,7 @@ mod tests {
         let lines: Vec<Vec<u8>> = (0..300).map(|number| format!("line {number}").into_bytes()).collect();
         let lines: Vec<&[u8]> = lines.iter().map(Vec::as_slice).collect();
         let times: Vec<i64> = (1..=300).map(|hour| hour * HOUR_NANOS + 1).collect();
-        let requests = requests(&labels, &lines, &times);
+        let requests = requests(&labels, &lines, &Vec::from_iter(lines.iter().map(|_| Row::default())), &times);
         assert_eq!(requests.iter().map(|request| request.lines).collect::<Vec<_>>(), [200, 100]);
         let now = Timestamp::from_nanos(301 * HOUR_NANOS);
         let limits = Limits { past_max: std::time::Duration::from_secs(400 * 3600), ..Limits::default() };

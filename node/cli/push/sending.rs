@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use indicatif::ProgressBar;
 use logmesh::config::show_duration;
+use logmesh_ingest::table::Row;
 use logmesh_ingest::timestamps::TimestampReader;
 
 use super::super::client::{Answer, Client, ClientError};
@@ -94,7 +95,8 @@ impl Sending<'_> {
         };
         // The records of a file must not depend on the speed of its disk.
         let quiet = modified.is_none().then_some(QUIET);
-        let reading = Reading { encoding: self.push.encoding.0, multiline: self.push.multiline.0.clone(), quiet };
+        let (multiline, header) = (self.push.multiline.0.clone(), self.push.header.clone());
+        let reading = Reading { encoding: self.push.encoding.0, multiline, header, quiet };
         let (mut pieces, mut rejections) = (Pieces::read(text, reading), Rejections::default());
         let broken = |source| Failure::File { what: format!("cannot read {name}"), source };
         let outcome = loop {
@@ -104,10 +106,11 @@ impl Sending<'_> {
                 Err(error) => break Err(error),
             };
             let lines: Vec<&[u8]> = piece.records.iter().map(String::as_bytes).collect();
-            let mut given = times.of(&lines);
+            let rows = piece.rows();
+            let mut given = times.of(&lines, &rows);
             self.shared.iter().for_each(|shared| shared.separate(&lines, &mut given));
-            self.warn_of(&name, &piece, &times);
-            let sent = requests(&self.push.labels(), &lines, &given);
+            self.warn_of(&name, &piece, &rows, &times);
+            let sent = requests(&self.push.labels(), &lines, &rows, &given);
             if let Err(error) = sent.iter().try_for_each(|request| self.send(request, &mut rejections)) {
                 break Err(error);
             }
@@ -127,8 +130,8 @@ impl Sending<'_> {
     }
 
     /// Counts the lines that may be misread. Prints each cause when it first occurs, because a pipe may never end.
-    fn warn_of(&self, name: &str, piece: &Piece, times: &LineTimes) {
-        for warning in warnings::of(name, piece, &times.doubts, self.push.encoding.0) {
+    fn warn_of(&self, name: &str, piece: &Piece, rows: &[Row<'_>], times: &LineTimes) {
+        for warning in warnings::of(name, piece, rows, &times.doubts, self.push.encoding.0) {
             if let Some(text) = self.tally(|tally| warning.add_to(&mut tally.warnings)) {
                 self.bar.suspend(|| warn(&text));
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use logmesh_ingest::Repeats;
+use logmesh_ingest::table::Row;
 use logmesh_ingest::timestamps::{Doubt, Finding, FoundTimestamp, Layout, TimestampReader};
 
 /// The times of the lines of one source.
@@ -56,15 +57,16 @@ impl LineTimes {
     }
 
     /// Returns the time of each line, in nanoseconds since 1970.
-    pub(super) fn of(&mut self, lines: &[&[u8]]) -> Vec<i64> {
+    pub(super) fn of(&mut self, lines: &[&[u8]], rows: &[Row<'_>]) -> Vec<i64> {
         if let Some(reader) = self.reader.as_mut().filter(|_| self.is_live) {
             reader.latest = jiff::Timestamp::now();
         }
         let mut times = Vec::with_capacity(lines.len());
         let future = now_nanos().saturating_add(FUTURE_NANOS_MAX);
         self.doubts.clear();
-        for line in lines {
-            let Finding { found, doubt } = self.reader.as_ref().map(|reader| reader.read(line)).unwrap_or_default();
+        for (line, row) in lines.iter().zip(rows) {
+            let Finding { found, doubt } =
+                self.reader.as_ref().map(|reader| row.time(reader, line)).unwrap_or_default();
             let is_future = found.is_some_and(|found| found.is_local && found.nanos > future);
             if let Some(doubt) = doubt.or(is_future.then_some(Doubt::Future)) {
                 self.doubts.entry(doubt).or_insert((times.len(), 0)).1 += 1;
@@ -154,7 +156,7 @@ mod tests {
         let reader = TimestampReader { format: TimestampFormat::Common, zone: TimeZone::UTC, latest };
         let mut times = LineTimes::new(Some(reader), false);
         let lines: Vec<&[u8]> = lines.iter().map(|line| line.as_bytes()).collect();
-        let given = times.of(&lines);
+        let given = times.of(&lines, &Vec::from_iter(lines.iter().map(|_| Row::default())));
         (given, times.seen.clone())
     }
 
@@ -202,8 +204,8 @@ mod tests {
         let reader =
             TimestampReader { format: TimestampFormat::Common, zone: TimeZone::UTC, latest: jiff::Timestamp::now() };
         let mut times = LineTimes::new(Some(reader), true);
-        let from = times.of(&[b"2001-09-09 01:46:40 x"])[0];
+        let from = times.of(&[b"2001-09-09 01:46:40 x"], &[Row::default()])[0];
         times.last.as_mut().unwrap().at -= Duration::from_secs(3600);
-        assert!(times.of(&[b"no timestamp"])[0] >= from + 3600 * SECOND);
+        assert!(times.of(&[b"no timestamp"], &[Row::default()])[0] >= from + 3600 * SECOND);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use logmesh_ingest::table::{Row, UNFIT};
 use logmesh_ingest::text::{Encoding, describe_misencoded, without_colours};
 use logmesh_ingest::timestamps::Doubt;
 use serde::Serialize;
@@ -26,18 +27,23 @@ pub(super) struct Warning {
 pub(super) fn of(
     file: &str,
     piece: &Piece,
+    rows: &[Row<'_>],
     doubts: &BTreeMap<Doubt, (usize, u64)>,
     encoding: Option<&'static Encoding>,
 ) -> Vec<Warning> {
     let warning = |cause, flag, lines, example| Warning { cause, flag, lines, file: file.to_owned(), example };
+    let example = |at: usize| {
+        let line = without_colours(piece.records[at].as_bytes());
+        Some(printable(&String::from_iter(String::from_utf8_lossy(&line).chars().take(EXAMPLE_CHARACTERS_MAX))))
+    };
     let of_time = |(doubt, (at, lines)): (&Doubt, &(usize, u64))| {
-        let line = without_colours(piece.records[*at].as_bytes());
-        let example: String = String::from_utf8_lossy(&line).chars().take(EXAMPLE_CHARACTERS_MAX).collect();
         let flag = if doubt.is_about_zone() { "--time-zone" } else { "--time-format" };
-        warning(doubt.to_string(), flag, *lines, Some(printable(&example)))
+        warning(doubt.to_string(), flag, *lines, example(*at))
     };
     let of_encoding = || warning(describe_misencoded(encoding), "--encoding", piece.misencoded, None);
-    doubts.iter().map(of_time).chain((piece.misencoded > 0).then(of_encoding)).collect()
+    let unfit = || (0..rows.len()).filter(|at| rows[*at].is_unfit);
+    let of_header = unfit().next().map(|at| warning(UNFIT.to_owned(), "--header", unfit().count() as u64, example(at)));
+    doubts.iter().map(of_time).chain((piece.misencoded > 0).then(of_encoding)).chain(of_header).collect()
 }
 
 impl Warning {
