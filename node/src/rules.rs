@@ -1,6 +1,7 @@
 //! Rules that drop records or redact text before it is stored. Nodes and `logmesh rules test` use the same code. It must
 //! never do I/O.
 
+mod cells;
 mod password;
 mod pattern;
 
@@ -10,10 +11,11 @@ use std::sync::Arc;
 use logmesh_collect::known_value;
 use logmesh_ingest::Limits;
 use logmesh_logql::{StreamMatcher, parse, parse_selector};
-use logmesh_protocol::record::{Labels, metadata_pairs, put_metadata};
+use logmesh_protocol::record::{DETECTED_LEVEL, Labels, metadata_pairs, put_metadata};
 use serde::{Deserialize, Serialize};
 
-use self::password::PASSWORD;
+use self::cells::{Text, redact_copy};
+use self::password::{FORMER_PASSWORD, PASSWORD, short_regexes};
 use self::pattern::Pattern;
 pub use self::pattern::Preset;
 
@@ -60,7 +62,7 @@ pub struct Rule {
 impl Definition {
     /// Returns the definition with the preset `password` in place of its regex.
     pub fn abbreviated(self) -> Self {
-        match self.regex.as_ref() == Some(&*PASSWORD) {
+        match self.regex.as_ref().is_some_and(|regex| [&*PASSWORD, &*FORMER_PASSWORD].contains(&regex)) {
             true => Self { regex: None, preset: Some(Preset::Password), ..self },
             false => self,
         }
@@ -73,9 +75,10 @@ impl Definition {
         json.to_string()
     }
 
-    /// Replaces the preset `password` by its regex. Release d5ca4a2 would ignore a rule with this preset.
-    fn expanded(self) -> Self {
+    /// Replaces the preset `password` and its former regex by its regex. Release d5ca4a2 would ignore a rule with this preset.
+    pub(crate) fn expanded(self) -> Self {
         match (&self.regex, self.preset) {
+            (Some(regex), None) if *regex == *FORMER_PASSWORD => Self { regex: Some(PASSWORD.clone()), ..self },
             (None, Some(Preset::Password)) => Self { regex: Some(PASSWORD.clone()), preset: None, ..self },
             _ => self,
         }
@@ -121,13 +124,20 @@ impl Rule {
         }
     }
 
-    /// Returns a log query for the lines that the rule matches and has not redacted, if LogQL can express it.
-    pub fn query(&self) -> Option<String> {
-        let Definition { action, regex, preset: None, replacement, .. } = &self.definition else { return None };
+    /// Returns log queries for the lines that the rule matches and has not redacted, if LogQL can express it.
+    pub fn queries(&self) -> Option<Vec<String>> {
+        match self.definition.regex.as_deref() {
+            Some(regex) if regex == *PASSWORD => short_regexes().iter().map(|regex| self.query(Some(regex))).collect(),
+            regex => self.query(regex).map(|query| vec![query]),
+        }
+    }
+
+    fn query(&self, regex: Option<&str>) -> Option<String> {
+        let Definition { action, preset: None, .. } = &self.definition else { return None };
         let quoted = |text: &str| if text.contains('`') { format!("{text:?}") } else { format!("`{text}`") };
-        let mut filters = regex.as_ref().map(|regex| format!(" |~ {}", quoted(regex))).unwrap_or_default();
+        let mut filters = regex.map(|regex| format!(" |~ {}", quoted(regex))).unwrap_or_default();
         if *action == Action::Redact {
-            filters += &format!(" != {}", quoted(replacement.as_deref().unwrap_or(REPLACEMENT)));
+            filters += &format!(" != {}", quoted(self.replacement()));
         }
         let own = self.selector.as_ref().map_or_else(|| "{}".to_owned(), ToString::to_string);
         // A query must require a label.
@@ -140,6 +150,10 @@ impl Rule {
         self.selector.as_ref()
     }
 
+    fn replacement(&self) -> &str {
+        self.definition.replacement.as_deref().unwrap_or(REPLACEMENT)
+    }
+
     /// Redacts `text`, and returns whether it has changed. The text grows by at most `spare_bytes`, which are reduced
     /// accordingly. If they do not suffice, the replacement is `*`, which is never longer than a match. `name` is
     /// the name of the field whose value is `text`.
@@ -147,8 +161,7 @@ impl Rule {
         let Some(pattern) = &self.pattern else { return false };
         // Presets do not depend on names, so they need no second search.
         let name = name.filter(|_| self.definition.preset.is_none());
-        let replacement = self.definition.replacement.as_deref().unwrap_or(REPLACEMENT);
-        let Some(mut redacted) = pattern.replace(name, text, replacement) else { return false };
+        let Some(mut redacted) = pattern.replace(name, text, self.replacement()) else { return false };
         let bytes_max = text.len() + *spare_bytes;
         if redacted.len() > bytes_max {
             redacted = pattern.replace(name, text, "*").expect("the pattern has just matched");
@@ -232,8 +245,8 @@ impl<'a> Filter<'a> {
     }
 
     fn redact<'r>(&mut self, rules: &StreamRules, Content { metadata, mut line }: Content<'r>) -> Content<'r> {
-        let mut pairs: Vec<_> =
-            metadata_pairs(&metadata).iter().map(|(name, value)| (*name, Cow::from(*value))).collect();
+        let (sent_pairs, sent_line) = (metadata_pairs(&metadata), line.clone());
+        let mut pairs: Vec<_> = sent_pairs.iter().map(|(name, value)| (*name, Cow::from(*value))).collect();
         let mut line_spare_bytes = self.limits.line_bytes_max.saturating_sub(line.len());
         let mut metadata_spare_bytes = self.limits.metadata_bytes_max.saturating_sub(metadata.len());
         for &(at, mut changed) in &rules.redactions {
@@ -242,6 +255,12 @@ impl<'a> Filter<'a> {
             pairs
                 .iter_mut()
                 .for_each(|(name, value)| changed |= rule.redact(Some(name), value, &mut metadata_spare_bytes));
+            for ((name, text), (_, sent)) in pairs.iter_mut().zip(&sent_pairs).take_while(|_| changed) {
+                if *name != DETECTED_LEVEL {
+                    let line = Text { sent: &sent_line, text: &mut line, spare_bytes: &mut line_spare_bytes };
+                    redact_copy(line, Text { sent, text, spare_bytes: &mut metadata_spare_bytes }, rule.replacement());
+                }
+            }
             *count += u64::from(changed);
         }
         if pairs.iter().all(|(_, value)| matches!(value, Cow::Borrowed(_))) {
@@ -301,7 +320,7 @@ mod tests {
             (json!({"action": "redact", "regex": "(?x) a"}), None),
             (json!({"action": "redact", "preset": "card"}), None),
         ] {
-            assert_eq!(rule(definition).unwrap().query().as_deref(), query);
+            assert_eq!(rule(definition).unwrap().queries(), query.map(|query| vec![query.to_owned()]));
         }
     }
 
@@ -310,7 +329,25 @@ mod tests {
         let rule = rule(json!({"action": "redact", "preset": "password"})).unwrap();
         assert_eq!(rule.definition.to_json(), json!({"action": "redact", "regex": *PASSWORD}).to_string());
         assert_eq!(rule.definition.clone().abbreviated().preset, Some(Preset::Password));
-        assert!(rule.query().is_some());
+        assert!(rule.queries().unwrap().iter().all(|query| query.len() <= logmesh_protocol::deletion::QUERY_BYTES_MAX));
+        let former = self::rule(json!({"action": "redact", "regex": *FORMER_PASSWORD})).unwrap();
+        assert_eq!(former.definition, rule.definition);
+    }
+
+    #[test]
+    fn a_cell_is_redacted_in_its_line_and_in_its_field() {
+        for pattern in [json!({"preset": "password"}), json!({"regex": "^ann,(?P<secret>[^,]+)"})] {
+            let mut definition = pattern;
+            definition["action"] = "redact".into();
+            let (rules, limits) = ([rule(definition).unwrap()], Limits::default());
+            let mut filter = Filter::new(&rules, "t", &limits).unwrap();
+            let (stream, mut metadata) = (filter.stream(&Labels::default()).1, Vec::new());
+            [("password", "hunter2"), ("n", "2")].iter().for_each(|(name, it)| put_metadata(&mut metadata, name, it));
+            let kept =
+                filter.record(&stream, Content { metadata: metadata.into(), line: "ann,hunter2,".into() }).unwrap();
+            assert_eq!(kept.line, "ann,[redacted],");
+            assert_eq!(metadata_pairs(&kept.metadata)[..], [("password", "[redacted]"), ("n", "2")]);
+        }
     }
 
     #[test]

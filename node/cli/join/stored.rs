@@ -66,17 +66,17 @@ fn findings_of(effect: &Effect) -> Vec<String> {
     lines.into_iter().chain(effect.warnings.iter().map(|warning| printable(warning))).collect()
 }
 
-/// Returns a command for each affected tenant, if a query can select the lines.
+/// Returns commands for each affected tenant, if queries can select the lines.
 fn deletions_for(host: &Host, rule: &ListedRule, effect: &Effect) -> Vec<String> {
     let definition = serde_json::from_value(rule.rule.clone()).ok();
-    let Some(query) = definition.and_then(|definition| Rule::new(&rule.name, definition).ok()?.query()) else {
-        return Vec::new();
-    };
-    let (query, since) = (printable(&query).replace('\'', r"'\''"), show_duration(host.config.mesh.retention));
+    let queries = definition.and_then(|definition| Rule::new(&rule.name, definition).ok()?.queries());
+    let since = show_duration(host.config.mesh.retention);
     let tenants = effect.impact.iter().flat_map(|impact| &impact.tenants).filter(|tenant| tenant.affected > 0);
-    tenants
-        .map(|one| format!("  logmesh delete '{query}' --since {since} --tenant '{}'\n", printable(&one.tenant)))
-        .collect()
+    let command = |query: &str, tenant: &str| {
+        let query = printable(query).replace('\'', r"'\''");
+        format!("  logmesh delete '{query}' --since {since} --tenant '{}'\n", printable(tenant))
+    };
+    tenants.flat_map(|one| queries.iter().flatten().map(|query| command(query, &one.tenant))).collect()
 }
 
 /// Time after which no further rule is tried. The inviting host waits much longer.

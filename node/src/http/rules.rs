@@ -47,7 +47,10 @@ pub(super) async fn read_addition(app: &App, uri: &Uri) -> Result<Change, Refuse
     let rule = run_blocking(move || Rule::new(&name, definition)).await?.map_err(Refused::bad_request)?;
     let subject = Subject::Rule { name: rule.name.clone() };
     match subject.value(app) {
-        Some(known) if serde_json::from_str::<Definition>(&known).ok().as_ref() != Some(&rule.definition) => {
+        Some(known)
+            if serde_json::from_str::<Definition>(&known).ok().map(Definition::expanded).as_ref()
+                != Some(&rule.definition) =>
+        {
             let sentence = format!("another rule is named {}; use a new name, and then remove the old rule", rule.name);
             Err(Refused::new(StatusCode::CONFLICT, sentence))
         }

@@ -159,7 +159,7 @@ fn is_dropping(rule: &Rule) -> bool {
 }
 
 fn compile(known: &[Arc<Rule>], name: &str, text: &str) -> Result<Arc<Rule>, String> {
-    let definition: Definition = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let definition = serde_json::from_str(text).map(Definition::expanded).map_err(|error| error.to_string())?;
     match known.iter().find(|rule| rule.name == name && rule.definition == definition) {
         Some(rule) => Ok(rule.clone()),
         None => Rule::new(name, definition).map(Arc::new),

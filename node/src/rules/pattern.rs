@@ -19,7 +19,7 @@ pub enum Preset {
     Email,
     /// The token after the word Bearer
     Bearer,
-    /// Passwords in logfmt, JSON and URLs
+    /// Passwords in logfmt, JSON, URLs, SQL, commands and configuration
     Password,
 }
 
