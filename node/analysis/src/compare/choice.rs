@@ -10,6 +10,7 @@ use super::Unit;
 use super::cells::{Cell, numbers_of};
 use super::columns::is_clock;
 use super::file::column_name;
+use super::notation::begins_with_date;
 use super::unmatched::{Parameter, UNMATCHED_MAX, Unmatched};
 
 /// The fields that a user wants to compare. A name that ends with `*` matches all that begin like it.
@@ -131,14 +132,15 @@ pub(super) fn prefixed(prefix: &str, name: &str, known: &BTreeSet<&str>) -> Stri
 /// Returns whether a field has ids or times.
 pub(super) fn is_id_or_time(field: &str, cells: &[Cell<'_>]) -> bool {
     let looks_so = |cell: &&Cell<'_>| {
-        let (bytes, is_digits) = (cell.text.as_bytes(), |part: &[u8]| part.iter().all(u8::is_ascii_digit));
-        let is_date = bytes.len() >= 10 && is_digits(&bytes[..4]) && b"-/".contains(&bytes[4]) && bytes[4] == bytes[7];
+        let bytes = cell.text.as_bytes();
         let is_hex = bytes.len() >= 16 && bytes.iter().all(|byte| byte.is_ascii_hexdigit() || *byte == b'-');
-        is_date || is_hex
+        is_hex || begins_with_date(cell.text)
     };
     let numbers = numbers_of(cells, Unit::None);
     let is_unix_time = |scale: &f64| numbers.iter().all(|number| UNIX_SECONDS.contains(&(number / scale)));
+    let is_serial_date = || !numbers.is_empty() && numbers.iter().all(|number| SERIAL_DATES.contains(number));
     ID_WORDS.contains(&last_word(field).as_str())
+        || (DATE_WORDS.contains(&last_word(field).as_str()) && is_serial_date())
         || 2 * cells.iter().filter(looks_so).count() > cells.len()
         || (!numbers.is_empty() && [1.0, 1e3, 1e6, 1e9].iter().any(is_unix_time))
 }
@@ -166,8 +168,11 @@ fn last_word(field: &str) -> String {
 }
 
 const ID_WORDS: &[&str] = &["id", "ids", "uid", "uuid", "guid", "traceparent", "seq", "timestamp"];
+const DATE_WORDS: &[&str] = &["date", "day", "at", "on", "datum", "created", "updated"];
 const DEPLOYMENT_WORDS: &[&str] =
     &["version", "revision", "commit", "pod", "host", "hostname", "instance", "container", "pid", "thread", "filename"];
 const DEPLOYMENT_PREFIXES: &[&str] = &["k8s_", "kubernetes_", "telemetry_sdk_", "process_runtime_", "code_line"];
+/// The years from 1982 to 2064, as spreadsheets count days.
+const SERIAL_DATES: std::ops::Range<f64> = 3e4..6e4;
 /// The years from 2014 to 2039.
 const UNIX_SECONDS: std::ops::Range<f64> = 1.4e9..2.2e9;

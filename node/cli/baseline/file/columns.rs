@@ -9,7 +9,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::layout::Row;
-use super::numbers::{Decimal, is_number};
+use super::numbers::{Decimal, is_number, is_unit};
 use super::table::Table;
 use super::{Contents, Dialect, Wanted};
 
@@ -125,7 +125,13 @@ impl Column<'_> {
         let has_na = |column: &Self| column.cells.iter().any(|(_, text)| *text == "NA");
         let is_code = |text: &str| text.len() <= 5 && text.bytes().all(|byte| byte.is_ascii_uppercase());
         let is_local = |text: &str| is_number(text) && text.trim().parse::<f64>().is_err();
-        if self.texts().any(|text| text.strip_suffix('%').is_some_and(is_local)) {
+        // Nodes read durations and sizes.
+        let is_foreign = |unit: &str| is_unit(unit) && !unit.ends_with(['s', 'h', 'b', 'B']);
+        let has_unit =
+            |text: &str| text.rsplit_once(' ').is_some_and(|(number, unit)| is_number(number) && is_foreign(unit));
+        if self.texts().any(|text| text.strip_suffix('%').is_some_and(is_local))
+            || (self.signs.is_none() && self.texts().all(has_unit))
+        {
             Some(format!("{name} has values such as {first:?}, which are read as texts; write them as the logs do"))
         } else if has_na(self)
             && self.texts().all(|text| is_code(text) && !["TRUE", "FALSE"].contains(&text))

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use csv::StringRecord;
 use logmesh_analysis::compare::is_missing;
 
-use super::numbers::is_number;
+use super::numbers::{is_number, is_unit};
 
 /// The structure of a CSV file.
 #[derive(Debug)]
@@ -182,7 +182,7 @@ impl Head {
     }
 
     fn has_units(&self, row: &Row) -> bool {
-        self.above_numbers(row).all(|cell| cell.starts_with(['(', '[']))
+        self.above_numbers(row).all(is_unit)
     }
 
     /// Returns whether a row looks like merged cells above the names.

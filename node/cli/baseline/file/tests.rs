@@ -81,6 +81,7 @@ fn the_column_and_the_file_decide_the_notation_of_a_number() {
     }
     check("a,b\n1,5%\n2,7%", "", "{a:1,b:5%}{a:2,b:7%}", "");
     check("a;b\n1;5,5%\n2;7,5%", "", "{a:1,b:5,5%}{a:2,b:7,5%}", "read as texts");
+    check("a,b\n1,5 kg\n2,7 kg", "", "{a:1,b:5 kg}{a:2,b:7 kg}", "read as texts");
     check("a,b\nNA,EU\n2,NA", "", "{a:NA,b:EU}{a:2,b:NA}", "--missing NA");
     refuse("a;b\n\n12;x\n1,234;y", "line 4, column a: \"1,234\" has either three decimals or");
     refuse("a;b\n1.5;x\n1,5;y", "line 3, column a: \"1,5\" has another decimal sign than \"1.5\"");
@@ -93,7 +94,9 @@ fn the_header_is_found_and_only_values_follow_it() {
         check(format!("{title}a,b\n{rows}"), "", PLAIN, "is read as the header");
     }
     check(format!("# a,b\n{rows}"), "", PLAIN, "");
-    check(format!("a,b\n(kg),\n{rows}"), "", PLAIN, "after line 2");
+    for units in ["(kg),", "kg,", "kg,-", "°C,", "m/s²,text", "in EUR,", "%,", "years,"] {
+        check(format!("a,b\n{units}\n{rows}"), "", PLAIN, "after line 2");
+    }
     check("a,b\n1.5,ü\n# remark\na,b\n2,y\n,\n3,y,\n", "", PLAIN, "");
     for footer in ["Total,6.5\n", "(3 rows)\n"] {
         check(format!("a,b\n{rows}{footer}"), "", PLAIN, "from line 5 on");
