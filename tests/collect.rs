@@ -7,6 +7,7 @@ mod leaving;
 mod load;
 mod pods;
 mod promtail;
+mod saved;
 mod writers;
 
 use std::thread;

@@ -7,6 +7,8 @@ mod documents;
 mod imports;
 #[path = "tidy/layers.rs"]
 mod layers;
+#[path = "tidy/reading.rs"]
+mod reading;
 #[path = "tidy/suites.rs"]
 mod suites;
 
@@ -288,12 +290,12 @@ const CRATES: Uses = &[
     ("protocol/base", &[]),
     ("protocol", &["base"]),
     ("sim", &["protocol"]),
-    ("node/bucket", &[]),
     ("node/experiment", &[]),
     ("node/generate", &[]),
     ("node/blocks", &["base"]),
     ("node/store", &["base", "blocks"]),
     ("node/ingest", &["base"]),
+    ("node/bucket", &["ingest"]),
     ("node/collect", &["base", "ingest"]),
     ("node/template", &["base"]),
     ("node/logql", &["base", "template"]),

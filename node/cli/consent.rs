@@ -1,10 +1,11 @@
 //! Shows the effect of a change before it is made, and asks if it can delete or hide logs.
 
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Args;
 use logmesh::api::changes::{Difference, Effect, Impact, TenantImpact, USER_HEADER, preview_path};
+use logmesh_ingest::text::read_line;
 use ureq::http::StatusCode;
 
 use super::Failure;
@@ -155,8 +156,7 @@ pub(super) fn show_impact(Impact { scope, outcome, tenants }: &Impact) -> Vec<St
 /// Asks the user at the terminal. The question goes to the standard error, which a pipe does not hide.
 pub(super) fn ask(question: &str) -> io::Result<bool> {
     let _ = write!(stderr(), "{question} [y/N] ");
-    let mut reply = String::new();
-    io::stdin().lock().read_line(&mut reply)?;
+    let reply = read_line(io::stdin().lock())?;
     Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
 }
 

@@ -3,7 +3,7 @@
 mod status;
 
 use std::fs::File;
-use std::io::{self, BufRead, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use logmesh::api::deletions::{
     STATUS_PATH, count_query,
 };
 use logmesh::api::status::{Member, MemberState};
+use logmesh_ingest::text::{read_all, read_line};
 use logmesh_logql::{Expr, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
 use serde::Deserialize;
@@ -100,17 +101,17 @@ impl Delete {
 
     /// Returns the query or the text, from wherever the user has put it.
     fn query(&self) -> Result<Option<String>, Failure> {
-        let (mut text, stdin, noun) = (String::new(), io::stdin(), self.parameter());
+        let (stdin, noun) = (io::stdin(), self.parameter());
         let read = match (&self.query_file, self.logql.as_deref().or(self.text.as_deref())) {
-            (Some(path), _) => File::open(path).and_then(|file| file.take(INPUT_BYTES_MAX).read_to_string(&mut text)),
+            (Some(path), _) => File::open(path).and_then(|file| read_all(file, INPUT_BYTES_MAX)),
             (None, Some("-")) if stdin.is_terminal() => {
                 let _ = write!(stderr(), "{noun}: ");
-                stdin.lock().read_line(&mut text)
+                read_line(stdin.lock())
             }
-            (None, Some("-")) => stdin.take(INPUT_BYTES_MAX).read_to_string(&mut text),
+            (None, Some("-")) => read_all(stdin, INPUT_BYTES_MAX),
             (None, typed) => return Ok(typed.map(str::to_owned)),
         };
-        read.map_err(|error| Failure::Usage(format!("cannot read the {noun}: {error}")))?;
+        let text = read.map_err(|error| Failure::Usage(format!("cannot read the {noun}: {error}")))?;
         match text.trim() {
             "" => Err(Failure::Usage(format!("the {noun} is empty"))),
             text => Ok(Some(text.to_owned())),

@@ -11,6 +11,7 @@ use logmesh::api::status::Status;
 use logmesh::config::{AuthMode, parse_duration, show_duration};
 use logmesh::find_lost;
 use logmesh_gossip::Secret;
+use logmesh_ingest::text::read_line;
 
 use super::consent::{Consent, say};
 use super::invitation::{self, Channel, Host, HostFlags, JoinToken, MESSAGE_TIMEOUT, Offer, Reply};
@@ -93,7 +94,7 @@ impl Join {
 
     fn token(&self) -> Result<JoinToken, Failure> {
         let text = match self.join_token.as_str() {
-            "-" => io::stdin().lines().next().transpose()?.unwrap_or_default(),
+            "-" => read_line(io::stdin().lock())?.trim().to_owned(),
             text => text.to_owned(),
         };
         text.parse().map_err(Failure::Usage)

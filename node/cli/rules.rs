@@ -1,12 +1,14 @@
 //! `logmesh rules`: manages the rules that drop and redact records, and tries them. Tested lines never leave this host.
 
 use std::borrow::Cow;
-use std::io::{self, BufRead, IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use logmesh::api::rules::{ListedRule, PATH};
 use logmesh::rules::{Action, Content, Definition, Filter, Preset, Rule};
+use logmesh_ingest::table::Header;
 use logmesh_ingest::{Limits, with_service_name};
 use logmesh_protocol::record::Labels;
 use serde_json::{Value, json};
@@ -14,6 +16,7 @@ use serde_json::{Value, json};
 use super::client::Target;
 use super::consent::{ANSWER_TIMEOUT, Consent, Request};
 use super::output::{printable, stderr, stdout, table, warn};
+use super::pieces::{Pieces, Reading};
 use super::push::parse_label;
 use super::{Exit, Failure};
 
@@ -177,12 +180,15 @@ impl Test {
         };
         let labels = with_service_name(Labels::new(self.labels), &limits);
         if !self.lines.is_empty() {
-            return Ok(try_lines(filter, &labels, self.lines.into_iter().map(|line| Ok(line.into_bytes())))?);
+            return Ok(try_lines(filter, &labels, [Ok(self.lines)].into_iter())?);
         }
         if io::stdin().is_terminal() {
             warn("reading lines from the terminal; end with Ctrl-D");
         }
-        Ok(try_lines(filter, &labels, io::stdin().lock().split(b'\n'))?)
+        let reading = Reading { header: Header::None, quiet: Some(QUIET), ..Reading::default() };
+        let mut pieces = Pieces::read(io::stdin(), reading);
+        let pieces = std::iter::from_fn(|| pieces.next().transpose());
+        Ok(try_lines(filter, &labels, pieces.map(|piece| Ok(piece?.records)))?)
     }
 }
 
@@ -190,19 +196,19 @@ impl Test {
 fn try_lines(
     mut filter: Filter<'_>,
     sent: &Labels,
-    lines: impl Iterator<Item = io::Result<Vec<u8>>>,
+    pieces: impl Iterator<Item = io::Result<Vec<String>>>,
 ) -> io::Result<()> {
     let (labels, rules) = filter.stream(sent);
     let (mut out, mut notes, mut total) = (stdout(), stderr(), 0_u64);
     if labels != *sent {
         writeln!(notes, "the labels become {labels}")?;
     }
-    for line in lines {
-        let line = line?;
-        let line = String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(&line));
-        total += 1;
-        if let Some(kept) = filter.record(&rules, Content { metadata: Cow::default(), line }) {
-            writeln!(out, "{}", printable(&kept.line))?;
+    for lines in pieces {
+        for line in lines? {
+            total += 1;
+            if let Some(kept) = filter.record(&rules, Content { metadata: Cow::default(), line: line.into() }) {
+                writeln!(out, "{}", printable(&kept.line))?;
+            }
         }
     }
     filter.finish().iter().try_for_each(|(rule, count)| {
@@ -210,6 +216,8 @@ fn try_lines(
     })
 }
 
+/// If the input pauses for this time, the lines so far are tried.
+const QUIET: Duration = Duration::from_millis(100);
 /// The fields of a [`Definition`].
 const FIELDS: [&str; 6] = ["action", "tenant", "selector", "preset", "regex", "replacement"];
 const EXAMPLES: &str = r#"Examples:

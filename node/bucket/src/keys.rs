@@ -1,9 +1,9 @@
 //! Access keys, and the files that hold them. No message quotes a line of such a file.
 
 use std::fmt;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
+
+use logmesh_ingest::text::read_file;
 
 use crate::BucketError;
 
@@ -25,8 +25,7 @@ impl Keys {
     /// Reads a file in the format of `~/.aws/credentials`, or with the lines `AWS_ACCESS_KEY_ID=…` and so on. Returns `None`
     /// if it has no keys for the profile.
     pub(crate) fn read(path: &Path, profile: &str) -> Result<Option<Self>, BucketError> {
-        let mut text = String::new();
-        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text)).map_err(|error| {
+        let text = read_file(path).map_err(|error| {
             BucketError::Denied(format!("cannot read the credentials file {}: {error}", path.display()))
         })?;
         Self::parse(&text, profile).map(|keys| keys.checked(&path.display().to_string())).transpose()
@@ -76,9 +75,6 @@ impl fmt::Debug for Keys {
 
 /// The profile of keys that stand before the first section.
 pub(crate) const DEFAULT_PROFILE: &str = "default";
-
-/// Maximum part of a credentials file that is read.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]
 mod tests {

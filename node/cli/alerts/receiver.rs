@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use logmesh::api::alerts::receivers::{Kind, ListedReceiver, NewReceiver, PATH};
+use logmesh_ingest::text::read_all;
 
 use crate::client::Target;
 use crate::output::{printable, stdout, table};
@@ -195,14 +196,11 @@ fn read_file(path: &Path) -> Result<String, Failure> {
     read_text(File::open(path), &path.to_string_lossy())
 }
 
-/// Reads text in any encoding that an editor or a shell may have written.
 fn read_text(source: io::Result<impl Read>, name: &str) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    match source.and_then(|source| source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
-        Ok(length) if length as u64 <= FILE_BYTES_MAX => Ok(logmesh_ingest::text::decode(&bytes)),
-        Ok(_) => Err(Failure::Usage(format!("{name} has more than {FILE_BYTES_MAX} bytes"))),
-        Err(source) => Err(Failure::File { what: format!("cannot read {name}"), source }),
-    }
+    source.and_then(|source| read_all(source, FILE_BYTES_MAX)).map_err(|source| match source.kind() {
+        io::ErrorKind::FileTooLarge => Failure::Usage(format!("{name} has more than {FILE_BYTES_MAX} bytes")),
+        _ => Failure::File { what: format!("cannot read {name}"), source },
+    })
 }
 
 /// Maximum size of a file with a secret or with certificates.

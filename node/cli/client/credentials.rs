@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use logmesh::Connector;
+use logmesh_ingest::text::read_file;
 use ureq::http::HeaderValue;
 
 use super::ClientError;
@@ -50,7 +51,7 @@ impl Credentials {
     pub(super) fn authorization(&self) -> Result<Option<HeaderValue>, ClientError> {
         let is_flag = self.token != std::env::var(TOKEN).ok();
         let token = match self.token_file.as_ref().filter(|_| !is_flag) {
-            Some(path) => std::fs::read_to_string(path).map_err(|error| {
+            Some(path) => read_file(path).map_err(|error| {
                 ClientError::Credentials(format!("cannot read the token in {}: {error}", path.display()))
             })?,
             None => self.token.clone().unwrap_or_default(),
@@ -59,7 +60,9 @@ impl Credentials {
             return Ok(None);
         }
         let mut header = HeaderValue::try_from(format!("Bearer {}", token.trim()))
-            .map_err(|_| ClientError::Credentials("the token must be a single line of text".to_owned()))?;
+            .ok()
+            .filter(|header| header.to_str().is_ok())
+            .ok_or_else(|| ClientError::Credentials("the token must be a single line of text in ASCII".to_owned()))?;
         header.set_sensitive(true);
         Ok(Some(header))
     }

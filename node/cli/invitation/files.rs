@@ -23,7 +23,7 @@ pub(super) fn write_config(path: &Path, text: &str) -> io::Result<()> {
 /// Keeps a different earlier secret in a file with the extension `old`.
 pub(super) fn write_secret(path: &Path, text: &str, data: &Path) -> io::Result<()> {
     let owner = fs::metadata(data).ok();
-    match fs::read_to_string(path) {
+    match logmesh_ingest::text::read_file(path) {
         Ok(old) if old != text => replace(&path.with_added_extension("old"), &old, 0o600, None)?,
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -69,7 +69,7 @@ impl Host {
         // Some network file systems have no locks.
         let _lock = files::lock(&self.path).ok();
         self.config = read_config(&self.path)?;
-        let secrets = std::fs::read_to_string(self.secret_file()).ok();
+        let secrets = logmesh_ingest::text::read_file(&self.secret_file()).ok();
         Ok(Backup { config: self.edited()?, secrets, _lock })
     }
 
@@ -220,8 +220,7 @@ impl Host {
 
     /// Returns the text of the configuration file with all changes.
     fn edited(&self) -> io::Result<String> {
-        let bytes = if self.path.exists() { std::fs::read(&self.path)? } else { Vec::new() };
-        let text = logmesh_ingest::text::decode(&bytes);
+        let text = if self.path.exists() { logmesh_ingest::text::read_file(&self.path)? } else { String::new() };
         self.changes.iter().try_fold(text, |text, (key, value)| edit(&text, key, value)).map_err(io::Error::other)
     }
 

@@ -5,8 +5,7 @@ mod acceptor;
 mod connector;
 mod expiry;
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -65,11 +64,12 @@ struct Pem {
 
 impl Pem {
     fn read(path: &Path) -> Result<Self, TlsError> {
-        let (path, mut bytes) = (path.to_owned(), Vec::new());
-        match File::open(&path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut bytes)) {
-            Ok(length) if length as u64 <= PEM_BYTES_MAX => Ok(Self { path, bytes }),
-            Ok(_) => Err(TlsError::Read { path, source: io::ErrorKind::FileTooLarge.into() }),
-            Err(source) => Err(TlsError::Read { path, source }),
+        match logmesh_ingest::text::read_file(path) {
+            // Certificates that were copied out of YAML or a web page are indented.
+            Ok(text) => {
+                Ok(Self { path: path.to_owned(), bytes: Vec::from_iter(text.lines().map(str::trim)).join("\n").into() })
+            }
+            Err(source) => Err(TlsError::Read { path: path.to_owned(), source }),
         }
     }
 
@@ -104,6 +104,3 @@ fn trust(certificates: &[CertificateDer<'static>]) -> Arc<RootCertStore> {
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
-
-/// Maximum size of a PEM file. The bundle of all public authorities has about 200 KiB.
-const PEM_BYTES_MAX: u64 = 4 << 20;

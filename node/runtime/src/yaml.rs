@@ -65,23 +65,20 @@ pub struct Reader {
     repeated_bytes: usize,
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, and normalises the line ends.
+/// Decodes UTF-8 or UTF-16, and normalises the line ends. Guesses no other encoding, because a rule with a wrong character
+/// would silently match nothing.
 pub fn decode(bytes: &[u8]) -> Result<String, Mistake> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect::<Vec<_>>())
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => str::from_utf8(bytes).map_err(|error| not_text(&bytes[..error.valid_up_to()]))?.to_owned(),
-    };
+    if let Some(error) = str::from_utf8(bytes).err().filter(|_| !bytes.contains(&0)) {
+        return Err(not_text(&bytes[..error.valid_up_to()]));
+    }
+    let text = logmesh_ingest::text::decode(bytes);
     if let Some(at) = text.find('\0') {
         return Err(not_text(&text.as_bytes()[..at]));
     }
     // JSON can write a character as two escapes, which YAML does not know.
     let json = text.contains("\\ud").then(|| serde_json::from_str::<serde_json::Value>(&text).ok()).flatten();
     let text = json.map_or(text, |json| json.to_string());
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 fn not_text(before: &[u8]) -> Mistake {

@@ -53,7 +53,7 @@ impl Exposure {
 /// Reads the admin token. Creates a new one if the file is missing or damaged.
 fn admin_token(path: &Path) -> io::Result<Token> {
     info!(admin_token = %path.display(), "clients need tokens; create them with `logmesh token create`");
-    match fs::read(path).map(|saved| Token::from(String::from_utf8_lossy(&saved).trim())) {
+    match logmesh_ingest::text::read_file(path).map(|saved| Token::from(saved.trim())) {
         Ok(token) if !token.id().is_empty() => return Ok(token),
         Ok(_) => fs::remove_file(path)?,
         Err(error) if error.kind() == ErrorKind::NotFound => {}

@@ -12,6 +12,7 @@ use ureq::http::{HeaderValue, Uri};
 
 use crate::Failure;
 use crate::client::Answer;
+use crate::output::warn;
 
 /// The credentials for Loki. The variables are those of logcli.
 #[derive(Clone, Debug, Args)]
@@ -151,14 +152,20 @@ impl Connection {
 
 pub(super) type Pairs<'a> = [(&'a str, &'a str)];
 
-/// Returns the content of a file without its line end, or else the value of a variable.
+/// Returns the content of a file without its line end and the blank lines after it, or else the value of a variable.
 fn secret(file: Option<&Path>, variable: &str) -> Result<Option<String>, Failure> {
     let read = |path: &Path| {
-        std::fs::read_to_string(path)
+        logmesh_ingest::text::read_file(path)
             .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", path.display())))
     };
     let text = file.map(read).transpose()?.or_else(|| std::env::var(variable).ok());
-    Ok(text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()).filter(|text| !text.trim().is_empty()))
+    let Some(mut text) = text.filter(|text| !text.trim().is_empty()) else { return Ok(None) };
+    let end = text.trim_end().len();
+    text.truncate(text[end..].find(['\r', '\n']).map_or(text.len(), |at| end + at));
+    if text.len() > end {
+        warn("the password or token for Loki ends with a space, which counts as a part of it");
+    }
+    Ok(Some(text))
 }
 
 /// Parses seconds or a date (RFC 9110, section 10.2.3).

@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use logmesh_gossip::Secret;
+use logmesh_ingest::text::{self, FILE_BYTES_MAX};
 use thiserror::Error;
 
 use super::Config;
@@ -46,7 +47,8 @@ impl Loaded {
         let mut loaded = Self { config: Config::default(), sources: BTreeMap::new() };
         let named = typed.environment.get("LOGMESH_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
         if let Some(path) = typed.file.clone().or(named) {
-            let text = read_text(&path).map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
+            let text =
+                text::read_file(&path).map_err(|source| ConfigError::Unreadable { path: path.clone(), source })?;
             for (setting, value) in read_file(&path, &text)? {
                 loaded.set(setting, &value, Source::File(path.clone()))?;
             }
@@ -169,18 +171,11 @@ fn is_other_variable(name: &str) -> bool {
         || ["SERVICE_HOST", "SERVICE_PORT", "_TCP", "_UDP"].iter().any(|part| name.contains(part))
 }
 
-/// Reads a file in any encoding in which editors save it.
-fn read_text(path: &Path) -> std::io::Result<String> {
-    read_bytes(path).map(|bytes| logmesh_ingest::text::decode(&bytes))
-}
-
-/// Reads a file of settings. Fails if it is far larger than any such file.
+/// Reads a file of settings for [`crate::yaml::decode`]. Fails if it is far larger than any such file.
 pub fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
-    /// Maximum size of the file. Parsing takes up to a hundred times as much memory.
-    const BYTES_MAX: usize = 4 << 20;
     let mut bytes = Vec::new();
-    if std::fs::File::open(path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)? > BYTES_MAX {
-        return Err(std::io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
+    if std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
+        return Err(std::io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes")));
     }
     Ok(bytes)
 }
@@ -233,7 +228,8 @@ fn unknown_section(path: &Path, section: &str) -> ConfigError {
 }
 
 fn read_secrets(path: &Path) -> Result<Vec<Secret>, ConfigError> {
-    let text = read_text(path).map_err(|source| ConfigError::SecretUnreadable { path: path.to_owned(), source })?;
+    let text =
+        text::read_file(path).map_err(|source| ConfigError::SecretUnreadable { path: path.to_owned(), source })?;
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let secrets: Result<Vec<Secret>, _> = lines.map(str::parse).collect();
     let bad = |why: String| ConfigError::BadSecret { path: path.to_owned(), why };

@@ -83,7 +83,7 @@ impl Provider {
         let invalid = |key, why: &dyn ToString| OidcError { key, why: why.to_string() };
         check_url(&settings.issuer).map_err(|error| invalid("oidc.issuer", &error))?;
         let tls = Connector::new(settings.ca.as_deref(), None).map_err(|error| invalid("oidc.ca", &error))?;
-        let secret = settings.client_secret_file.as_ref().map(std::fs::read_to_string).transpose();
+        let secret = settings.client_secret_file.as_deref().map(logmesh_ingest::text::read_file).transpose();
         let client_secret = secret.map_err(|error| invalid("oidc.client_secret_file", &error))?;
         let config = Agent::config_builder()
             .tls_config(tls.for_requests())
