@@ -310,6 +310,10 @@ impl Files {
         match reader.resume(job, now, &mut file.position, Earlier { position: &earlier.position, is_recent }) {
             Ok(Sequel::ContinuesAt(_)) => {
                 (earlier.is_missed, earlier.position.unread_bytes) = (false, 0);
+                if earlier.reader.is_none() {
+                    // The next version of the file can get this inode, and must not continue at the older position.
+                    earlier.position.stamp.inode = NO_INODE;
+                }
                 self.changed.extend([id, *earlier_id]);
                 true
             }
