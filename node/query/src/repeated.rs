@@ -18,6 +18,7 @@ mod unshared;
 use std::collections::BTreeSet;
 
 use logmesh_logql::{Part, Partial, Repeated, Source};
+use logmesh_protocol::deletion::DeletionId;
 use logmesh_protocol::member::MemberRow;
 use logmesh_protocol::rows::Rows;
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -41,6 +42,30 @@ use super::pacing::Moving;
 use super::service::QueryService;
 use super::tenants::{Reading, Scope};
 use super::wire::{Listing, Outcome, Work};
+
+impl QueryService {
+    /// Forgets the repeated entries of earlier queries at each erasure. Ends when the node stops.
+    pub async fn forget_erased(&self) {
+        let (mut deleted, mut erasures) = (self.coordinator.local.deleted.clone(), self.erasures());
+        while deleted.changed().await.is_ok() {
+            erasures = self.forget_if_erased(&erasures);
+        }
+    }
+
+    /// Forgets all repeated entries, unless the erasures are still those of `before`. Returns the erasures.
+    fn forget_if_erased(&self, before: &[DeletionId]) -> Vec<DeletionId> {
+        let erasures = self.erasures();
+        if erasures != before {
+            self.comparisons.clear();
+            self.known_slots.clear();
+        }
+        erasures
+    }
+
+    fn erasures(&self) -> Vec<DeletionId> {
+        self.coordinator.local.deleted.borrow().masks.erasures()
+    }
+}
 
 /// Runs the first scan of `part`. Returns the entries that its results count too often, and the results.
 ///
@@ -155,10 +180,11 @@ impl Found {
     }
 
     async fn search(&mut self, service: &QueryService, part: &Part, shares_streams: bool) {
-        let mut repeated = Repeated::default();
+        let (mut repeated, erasures) = (Repeated::default(), service.erasures());
         (self.searched, self.has_failed) = (Searched::All, false);
         for source in part.sources() {
             let searched = add(service, (&self.scope, shares_streams), &source, &mut repeated).await;
+            service.forget_if_erased(&erasures);
             let searched = searched.inspect_err(|reason| debug!(%reason, "search for duplicates failed"));
             self.has_failed |= searched.is_err();
             self.searched = self.searched.max(searched.unwrap_or(Searched::All));

@@ -114,6 +114,8 @@ pub struct Own {
     pub log_format: LogFormat,
     /// How long a push waits for its copies.
     pub ack_timeout: Duration,
+    /// Maximum time from the beginning of a group of pushes until the next one stops waiting for more.
+    pub group_wait: Duration,
     /// The interval of repair rounds, before jitter.
     pub repair_interval: Duration,
     /// Maximum bytes per second that repair sends.
@@ -281,6 +283,7 @@ impl Default for Own {
             log: "info".to_owned(),
             log_format: LogFormat::Text,
             ack_timeout: machine.ack_timeout,
+            group_wait: Duration::from_millis(40),
             repair_interval: machine.repair_interval,
             repair_bytes_per_second: machine.repair_bytes_per_second,
             scrub_period: machine.scrub_period,

@@ -61,8 +61,9 @@ pub(super) struct Assembled {
 pub(super) fn assemble(components: Components) -> Assembled {
     let Components { node, clock, config, jobs, store, network, replica, settings, seen, auth, .. } = components;
     let metrics = metrics_of(&store, &jobs);
+    let outside = Outside { store: &store, network: &network, metrics: &metrics };
     let Machine { mesh, stopped, state, deleted, feed, policies } =
-        Machine::start(&jobs, replica, clock, Outside { store: &store, network: &network, metrics: &metrics });
+        Machine::start(&jobs, replica, clock, outside, config.own.group_wait);
     let Network { net, incoming, gossip, .. } = network;
     let (seen_sender, seen) = watch::channel(Arc::new(seen));
     mesh.set_relay(super::relay::sender(net.clone(), seen.clone()));

@@ -1,6 +1,7 @@
 //! Starts the state machine as an essential job. It cannot be restarted, because a panic can leave its state half changed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use logmesh_protocol::replica::{MemberState, Replica};
 use logmesh_query::{Deleted, Feed, Masks};
@@ -37,7 +38,7 @@ pub(super) struct Outside<'a> {
 }
 
 impl Machine {
-    pub(super) fn start(jobs: &Jobs, replica: Replica, clock: Clock, outside: Outside<'_>) -> Self {
+    pub(super) fn start(jobs: &Jobs, replica: Replica, clock: Clock, outside: Outside<'_>, group_wait: Duration) -> Self {
         let Outside { store, network, metrics } = outside;
         let (mesh, commands) = Mesh::new();
         mesh.ledgers.on_start();
@@ -61,7 +62,7 @@ impl Machine {
             stopped: Some(stopped_sender),
             state: state.clone(),
         };
-        jobs.spawn_essential("state-machine", task.run(commands));
+        jobs.spawn_essential("state-machine", task.run(commands, group_wait));
         Self { mesh, stopped, state, deleted, feed, policies }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::message::{self, Message};
@@ -36,10 +36,10 @@ pub(crate) struct MeshTask {
 
 impl MeshTask {
     /// Runs until all handles are dropped.
-    pub(crate) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
+    pub(crate) async fn run(mut self, mut commands: mpsc::Receiver<Command>, group_wait: Duration) {
         // The first call makes the state machine ask for its ledgers.
         self.replica.handle_timeout(self.clock.now());
-        let mut pace = Pace::new(Instant::now());
+        let mut pace = Pace::new(Instant::now(), group_wait);
         loop {
             let next_group = self.drain(&mut pace);
             let deadline = self.replica.poll_timeout().map(|deadline| self.clock.to_std(deadline));

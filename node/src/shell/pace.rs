@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 /// The latest groups, and the pushes for the next one.
 #[derive(Debug)]
 pub(super) struct Pace {
+    /// The setting `replication.group_wait`. A push after a longer pause does not wait.
+    wait_max: Duration,
     /// When the latest group began.
     began: Instant,
     /// When a group last waited to find out whether waiting pays.
@@ -41,8 +43,8 @@ struct Sender {
 
 impl Pace {
     /// Returns a pace at which the first push does not wait.
-    pub(super) fn new(now: Instant) -> Self {
-        Self { began: now, probed: now, credit: 0, next: Group::default(), senders: HashMap::new() }
+    pub(super) fn new(now: Instant, wait_max: Duration) -> Self {
+        Self { wait_max, began: now, probed: now, credit: 0, next: Group::default(), senders: HashMap::new() }
     }
 
     /// Notes a push. `sender` is a hash of its tenant and its first stream.
@@ -58,7 +60,7 @@ impl Pace {
 
     /// Returns until when the waiting pushes wait for more, or `None` if their group begins now.
     pub(super) fn waits_until(&self, now: Instant) -> Option<Instant> {
-        let (end, Group { pushes, bytes, is_urgent, .. }) = (self.began + WAIT_MAX, &self.next);
+        let (end, Group { pushes, bytes, is_urgent, .. }) = (self.began + self.wait_max, &self.next);
         let may_wait = *pushes > 0 && *bytes < FULL_BYTES && !is_urgent;
         (may_wait && now < end && (self.credit > 0 || self.is_probing())).then_some(end)
     }
@@ -79,11 +81,9 @@ impl Pace {
     }
 }
 
-/// Maximum time from the beginning of a group until the next one stops waiting. A push after a longer pause does not wait.
-const WAIT_MAX: Duration = Duration::from_millis(40);
 /// A push within this time after the beginning of a group may be a reaction to its answer.
 const SOON: Duration = Duration::from_millis(20);
-/// Time between two groups that wait without credit. A single client loses at most 4 % of its time to them.
+/// Time between two groups that wait without credit. By default, a single client loses at most 4 % of its time to them.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// Number of groups without a gain after which waiting ends. Fewer happen by chance.
 const CREDIT_MAX: u8 = 3;
@@ -112,7 +112,7 @@ mod tests {
     /// of streams. A group takes a millisecond. Returns the pushes of the clients, and all pushes for each group.
     fn play(clients: Clients, (rate, streams): (u32, u64)) -> (u64, f64) {
         let (start, mut random, mut answered) = (Instant::now(), StdRng::seed_from_u64(1), 0);
-        let (mut pace, mut due) = (Pace::new(start), Vec::from_iter((0..clients.count).map(|at| at % 5)));
+        let (mut pace, mut due) = (Pace::new(start, Duration::from_millis(40)), Vec::from_iter((0..clients.count).map(|at| at % 5)));
         let (mut pushes, mut groups) = (0, 0);
         for millis in 0..20_000 {
             let now = start + Duration::from_millis(millis);

@@ -233,7 +233,7 @@ impl Performer {
     /// bytes, waking the thread would cost more than that.
     fn commit(&self, work: Commit, settings: SettingChanges, done: Done) {
         let (store, runtime) = (self.store.clone(), tokio::runtime::Handle::current());
-        if work.size_bytes() > INLINE_COMMIT_BYTES_MAX {
+        if work.unpacked_bytes() > INLINE_COMMIT_BYTES_MAX {
             return drop(runtime.spawn_blocking(move || store.commit_with(work, settings, done)));
         }
         // The store reports a refusal on this thread, which `done` must not block.
@@ -451,5 +451,5 @@ const SETTINGS_MAX: usize = 2;
 const SCRUBS_MAX: usize = 1;
 /// Maximum size of the batches in one envelope. The remaining batches are sent later.
 const FRAMES_BYTES_MAX: usize = 8 << 20;
-/// Maximum size of a commit that the mesh task encodes or verifies itself. Batches from peers count with their compressed size.
-const INLINE_COMMIT_BYTES_MAX: usize = 192 << 10;
+/// Maximum size of a commit that the mesh task encodes or verifies itself.
+const INLINE_COMMIT_BYTES_MAX: usize = 384 << 10;

@@ -101,7 +101,7 @@ pub(crate) fn unpack_unknown(body: &[u8]) -> Result<Vec<u8>, InvalidBatch> {
 }
 
 /// Returns the length of the canonical bytes that `body` claims to have.
-fn unpacked_len(body: &[u8]) -> Result<usize, InvalidBatch> {
+pub(crate) fn unpacked_len(body: &[u8]) -> Result<usize, InvalidBatch> {
     let (length, packed) = body.split_first_chunk::<LENGTH_BYTES>().ok_or(InvalidBatch::Malformed)?;
     let length = u32::from_le_bytes(*length) as usize;
     if length > BATCH_BYTES_MAX {

@@ -13,7 +13,7 @@ use logmesh_base::segment::SegmentId;
 use parking_lot::{Condvar, Mutex};
 use thiserror::Error;
 
-use crate::batch::{Append, InvalidBatch, Packed};
+use crate::batch::{Append, InvalidBatch, Packed, unpacked_len};
 use crate::error::{ReadError, WriteError};
 
 /// Batches to be made durable.
@@ -161,6 +161,14 @@ impl Commit {
                     + appends.len() * BATCH_COST
             }
             Self::Frames(frames) => frames.iter().map(|frame| frame.body.len() + BATCH_COST).sum(),
+        }
+    }
+
+    /// Returns the bytes that a commit must hash. Compressed batches count with their full size.
+    pub fn unpacked_bytes(&self) -> usize {
+        match self {
+            Self::Append(_) => self.size_bytes(),
+            Self::Frames(frames) => frames.iter().map(|it| unpacked_len(&it.body).unwrap_or(0) + BATCH_COST).sum(),
         }
     }
 }

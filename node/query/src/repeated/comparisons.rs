@@ -78,6 +78,11 @@ impl Comparisons {
         }
     }
 
+    /// Forgets all comparisons.
+    pub(super) fn clear(&self) {
+        *self.kept.lock() = Kept::default();
+    }
+
     /// Returns the precision with which to ask for the footprints of a selector.
     pub(super) fn precision(&self, selector: u64) -> Precision {
         match self.needs.lock().get(&selector).filter(|need| need.since.elapsed() < NEED_AGE_MAX) {

@@ -25,6 +25,13 @@ pub(crate) struct KnownSlots {
     hasher: RandomState,
 }
 
+impl KnownSlots {
+    /// Forgets all slots.
+    pub(super) fn clear(&self) {
+        *self.state.lock() = Known::default();
+    }
+}
+
 #[derive(Default)]
 struct Known {
     /// By the hash of a search and the number of a slot.

@@ -286,6 +286,9 @@ settings! {
     /// How long a push waits for another node to store the records too. After that, it succeeds with one copy, and
     /// the others follow.
     "replication.ack_timeout": own.ack_timeout as duration in "1ms"..="1m";
+    /// How long frequent small pushes may wait for each other, so that they share an fsync and their copies. 0s gives the
+    /// quickest answers, and takes more CPU time.
+    "replication.group_wait": own.group_wait as duration in "0s"..="1s";
     /// How often the node compares its data with that of another node.
     "replication.repair_interval": own.repair_interval as duration in "100ms"..="1h";
     /// Maximum rate at which the node sends missing copies, so that pushes have priority.
