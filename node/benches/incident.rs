@@ -33,7 +33,7 @@ fn main() {
 
 type Part = (&'static str, fn(&Lines));
 
-const PARTS: [Part; 10] = [
+const PARTS: [Part; 11] = [
     ("pushes-one", |lines| pushes::small(lines, 1, (1, 1_500))),
     ("pushes-ten", |lines| pushes::small(lines, 1, (10, 10_000))),
     ("pushes-hundred", |lines| pushes::small(lines, 1, (100, 36_000))),
@@ -42,6 +42,7 @@ const PARTS: [Part; 10] = [
     ("copies-hundred", |lines| pushes::small(lines, 3, (100, 36_000))),
     ("peak", pushes::peak),
     ("burst", pushes::burst),
-    ("slow", scans::slow_host),
+    ("healthy", |lines| scans::slow_host(lines, false)),
+    ("slow", |lines| scans::slow_host(lines, true)),
     ("refresh", scans::refresh),
 ];

@@ -10,11 +10,13 @@ use crate::sender::{Lines, Load};
 use crate::system::{CACHE, Program, Question, System};
 use crate::table::{Figures, compare, quantile};
 
-/// Measures a scan of six nodes with 60 MB each. Five share one core, and the sixth has the other.
-pub(crate) fn slow_host(lines: &Lines) {
+/// Measures a scan of six nodes with 60 MB each. Five share one core, and the sixth has the other. Only a mesh without faults
+/// is compared with the baseline, which can take minutes with them.
+pub(crate) fn slow_host(lines: &Lines, has_faults: bool) {
     let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let disk = FaultyDisk::new(directory.path());
-    compare("a regular expression over all lines of six nodes", &Program::all(6), |program| {
+    let programs = if has_faults { vec![Program::Tested] } else { Program::all(6) };
+    compare("a regular expression over all lines of six nodes", &programs, |program| {
         let system = program.start(6, |at, plan| {
             plan.core = Some(usize::from(at == SLOW));
             if at == SLOW {
@@ -31,6 +33,9 @@ pub(crate) fn slow_host(lines: &Lines) {
         let (before, [healthy, _]) = (system.cpu_seconds(), scan());
         let cpu = (system.cpu_seconds() - before) * 1e3 / f64::from(SCANS);
         let mut figures = vec![("healthy, ms".to_owned(), healthy), ("healthy, ms of CPU time".to_owned(), cpu)];
+        if !has_faults {
+            return figures;
+        }
         let mut add = |name: &str, [median, first]: [f64; 2]| {
             figures.extend([(format!("{name}, ms"), median), ("  its first run, ms".to_owned(), first)]);
             // Each fault meets a mesh that has forgotten the previous one.

@@ -14,7 +14,7 @@ use crate::block::Block;
 use crate::codes::Coded;
 use crate::column::{Column, Kind, Shape};
 use crate::error::BlockError;
-use crate::excerpt::{template, with_hidden_fields};
+use crate::excerpt::{has_hidden_fields, template};
 use crate::members::{Members, members};
 use crate::rows::RowSet;
 use crate::table;
@@ -85,7 +85,7 @@ impl<'a> CountReader<'a> {
             values => values.is_empty(),
         };
         let template = template(kind, skeleton, self.shorten).filter(is_simple);
-        Ok(template.filter(|_| with_hidden_fields(kind, self.shorten).is_none()))
+        Ok(template.filter(|_| !has_hidden_fields(kind, self.shorten)))
     }
 }
 

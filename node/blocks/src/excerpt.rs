@@ -2,9 +2,7 @@
 //! read. Many rows have equal values, so there are far fewer distinct excerpts than rows.
 
 use logmesh_base::captures::Capturing;
-use logmesh_base::rows::{
-    Detached, Excerpts, KeptValue, Keys, LineNeed, Shorten, Syntax, Template, TextShape, ValueNeed,
-};
+use logmesh_base::rows::{Detached, Excerpts, KeptValue, Keys, Shorten, Syntax, Template, TextShape, ValueNeed};
 
 use crate::block::Block;
 use crate::bytes::groups;
@@ -100,17 +98,18 @@ impl Block<'_> {
         Ok(excerpts)
     }
 
-    /// Returns whether the query may need fields inside the values of a shape, or may find too many.
+    /// Returns whether the query may need fields inside the values of a shape.
     fn hides_fields(&self, shape: &Shape, shorten: &dyn Shorten) -> Result<bool, BlockError> {
-        let Some(need) = with_hidden_fields(shape.kind, shorten) else { return Ok(false) };
-        let mut count = shape.columns.len();
+        if !has_hidden_fields(shape.kind, shorten) {
+            return Ok(false);
+        }
         for column in shape.columns.iter().filter(|column| groups(b" =") & !column.groups() == 0) {
             let coded = column.code(&self.frames, (&RowSet::All, shape.row_count))?;
-            let mut hidden = (0..coded.len() as u32).map(|code| shorten.hidden_fields(coded.value(code)));
-            let Some(most) = hidden.try_fold(0, |most, hidden| Some(hidden?.max(most))) else { return Ok(true) };
-            count += most;
+            if (0..coded.len() as u32).any(|code| shorten.hides_fields(coded.value(code))) {
+                return Ok(true);
+            }
         }
-        Ok(count > need.values_max)
+        Ok(false)
     }
 
     /// Adds an excerpt for each distinct combination of the needed values.
@@ -176,9 +175,9 @@ pub(crate) fn template(kind: Kind, skeleton: &[u8], shorten: &dyn Shorten) -> Op
     }
 }
 
-/// Returns the conditions for lines of this kind, if the query can find fields inside their values.
-pub(crate) fn with_hidden_fields(kind: Kind, shorten: &dyn Shorten) -> Option<LineNeed> {
-    shorten.lines(Syntax::Json).filter(|need| kind == Kind::Json && need.has_hidden_fields)
+/// Returns whether the query can find fields inside the values of lines of this kind.
+pub(crate) fn has_hidden_fields(kind: Kind, shorten: &dyn Shorten) -> bool {
+    kind == Kind::Json && shorten.lines(Syntax::Json).is_some_and(|need| need.has_hidden_fields)
 }
 
 /// Moves the samples and keys of a shape's rows to their columns.

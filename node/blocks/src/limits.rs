@@ -27,8 +27,8 @@ pub(crate) const SHAPE_ROWS_MIN: u32 = 8;
 /// Maximum holes of a shape.
 pub(crate) const HOLES_MAX: usize = 4000;
 
-/// Maximum values of a line in a table. Queries extract no more fields from a line, so they need longer ones whole.
-pub(crate) const ROW_VALUES_MAX: usize = 512;
+/// Maximum values of a line in a table.
+pub(crate) const ROW_VALUES_MAX: usize = 4096;
 
 /// Maximum nesting of the objects in a table, including the outermost one.
 pub(crate) const DEPTH_MAX: usize = 32;

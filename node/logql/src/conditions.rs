@@ -151,7 +151,7 @@ pub(crate) fn conjuncts(filter: &LabelFilter) -> Vec<&LabelFilter> {
     }
 }
 
-/// Whether a stage can give a line an error, or let it exceed the maximum number of fields.
+/// Whether a stage can give a line an error.
 fn may_fail(stage: &Stage) -> bool {
     fn compares(filter: &LabelFilter) -> bool {
         match filter {
@@ -162,13 +162,11 @@ fn may_fail(stage: &Stage) -> bool {
     }
     match stage {
         Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::LineFormat(_) | Stage::LabelFormat(_) => true,
-        Stage::Pattern(text) | Stage::Regexp(text) => text.matches('<').count() > CAPTURES_MAX,
         Stage::LabelFilter(filter) | Stage::LabelsOrWords(filter, _) => compares(filter),
-        Stage::LineFilter(_) | Stage::Fields | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
+        Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields => false,
+        Stage::LineFilter(_) | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
     }
 }
 
 /// Maximum stages that contribute to a condition.
 const STAGES_MAX: usize = 16;
-/// Maximum captures of a stage that cannot fail. All stages together then stay within the limit for the fields of a line.
-const CAPTURES_MAX: usize = crate::pipeline::FIELDS_MAX / STAGES_MAX;

@@ -28,13 +28,13 @@ pub(crate) use format::compile as compile_template;
 pub(crate) use json::unescape;
 pub use json::{KeyedValue, keyed_values, push_sanitized};
 use labels::Wanted;
-pub use labels::{ERROR, ERROR_DETAILS, FIELDS_MAX, RowLabels};
-pub(crate) use labels::{Fields, Kind, Pairs, bare_name, family};
+pub use labels::{ERROR, ERROR_DETAILS, FIELDS_MAX, FieldLimit, RowLabels};
+pub(crate) use labels::{Fields, Kind, METADATA_MAX, Pairs, bare_name, family};
 pub use line::LineTest;
 pub(crate) use live::live_stages;
 pub(crate) use logfmt::scan as scan_logfmt;
 pub(crate) use numbered::NumberedFields;
-pub(crate) use reader::{Reader, ValueTest, convert, hidden_fields};
+pub(crate) use reader::{Reader, ValueTest, convert, hides_fields};
 pub(crate) use step::ENTRY;
 use step::{Run, Scratch, Step};
 pub(crate) use value_automaton::expressions;
@@ -102,8 +102,12 @@ impl Pipeline {
                 steps.truncate(last.map_or(0, |last| last + 1));
             }
         }
-        let wanted = if needed.all { Wanted::All } else { Wanted::names(needed.names) };
-        let wanted_metadata = if stages.iter().any(Stage::searches_metadata) { Wanted::All } else { wanted.clone() };
+        if needed.all {
+            needed.names.extend(stages.iter().flat_map(kept_names));
+        }
+        let wanted = Wanted::new(needed.names, needed.all);
+        let mut wanted_metadata = wanted.clone();
+        wanted_metadata.is_all |= stages.iter().any(Stage::searches_metadata);
         let (now, reads_changed_line) = (Timestamp::from_nanos(0), reads_changed_line(stages));
         let (interrupt, scratch) = Default::default();
         Ok(Self { line_tests, steps, wanted, wanted_metadata, reads_changed_line, now, interrupt, scratch })
@@ -133,6 +137,12 @@ impl Pipeline {
         self
     }
 
+    /// Sets the fields that count towards the limit of a line.
+    pub(crate) fn counting(mut self, limit: FieldLimit) -> Self {
+        self.wanted.limit = limit;
+        self
+    }
+
     /// Returns whether any stage runs line by line.
     pub(crate) fn has_steps(&self) -> bool {
         !self.steps.is_empty()
@@ -150,9 +160,9 @@ impl Pipeline {
 
     /// Returns whether [`Pipeline::keeps`] needs the metadata of these rows.
     pub(crate) fn needs_metadata(&self, rows: &Rows) -> bool {
-        match &self.wanted_metadata {
-            Wanted::All => !rows.metadata_at.is_empty(),
-            Wanted::Names(_) => rows.metadata.iter().any(|metadata| self.reads_metadata(metadata)),
+        match self.wanted_metadata.only() {
+            None => !rows.metadata_at.is_empty(),
+            Some(_) => rows.metadata.iter().any(|metadata| self.reads_metadata(metadata)),
         }
     }
 
@@ -168,9 +178,9 @@ impl Pipeline {
 
     /// Returns whether two streams agree in all labels that the stages and their caller need.
     pub(crate) fn treats_alike(&self, one: &Labels, other: &Labels) -> bool {
-        match &self.wanted {
-            Wanted::All => one == other,
-            Wanted::Names(names) => names.iter().all(|name| one.value(name) == other.value(name)),
+        match self.wanted.only() {
+            None => one == other,
+            Some(names) => names.iter().all(|name| one.value(name) == other.value(name)),
         }
     }
 
@@ -179,7 +189,9 @@ impl Pipeline {
     pub(crate) fn keeps(&mut self, line: &[u8], row: &mut RowLabels<'_>) -> bool {
         self.scratch.begin();
         let mut run = Run { stored: line, wanted: &self.wanted, now: self.now, scratch: &mut self.scratch };
-        self.steps.iter_mut().all(|step| step.run(&mut run, row))
+        let passes = self.steps.iter_mut().all(|step| step.run(&mut run, row));
+        row.fields.finish();
+        passes
     }
 
     /// Returns the last line given to [`Pipeline::keeps`], as changed by the stages. Clients see this version of the
@@ -194,10 +206,16 @@ impl Pipeline {
     }
 
     /// Returns whether the last result of [`Pipeline::keeps`] may be wrong if the line was an excerpt. Excerpts are chosen
-    /// on the assumptions that `line_format` succeeds, and that changed lines have few fields.
-    pub(crate) fn doubts_excerpt(&self, fields: &Fields) -> bool {
-        self.reads_changed_line && (self.scratch.format_failed || fields.seen() > FIELDS_MAX / 2)
+    /// on the assumption that `line_format` succeeds.
+    pub(crate) fn doubts_excerpt(&self) -> bool {
+        self.reads_changed_line && self.scratch.format_failed
     }
+}
+
+/// Returns the labels that a stage `keep` names without testing them.
+fn kept_names(stage: &Stage) -> Vec<String> {
+    let Stage::Keep(picks) = stage else { return Vec::new() };
+    picks.iter().filter_map(|pick| if let LabelPick::Name(name) = pick { Some(name.clone()) } else { None }).collect()
 }
 
 /// Returns whether a stage reads a line that an earlier stage may have changed.

@@ -6,7 +6,7 @@ use logmesh_base::time::TimeRange;
 
 use crate::ast::{LogExpr, Stage};
 use crate::error::PlanError;
-use crate::pipeline::{Output, Pipeline};
+use crate::pipeline::{FieldLimit, Output, Pipeline};
 use crate::row_pipeline::RowPipeline;
 use crate::runner::rows_within;
 use crate::selector::StreamMatcher;
@@ -24,10 +24,11 @@ pub struct Predicate {
 
 impl Predicate {
     /// Compiles an expression.
-    pub fn new(log: &LogExpr) -> Result<Self, PlanError> {
+    pub fn new(log: &LogExpr, limit: FieldLimit) -> Result<Self, PlanError> {
+        let pipeline = Pipeline::new(&log.stages, &Output::FilterOnly)?.for_deletion().counting(limit);
         Ok(Self {
             matcher: StreamMatcher::new(&log.selector)?,
-            filters: RowPipeline::of(Pipeline::new(&log.stages, &Output::FilterOnly)?.for_deletion()),
+            filters: RowPipeline::of(pipeline),
             reads_lines: log.stages.iter().any(Stage::reads_line),
         })
     }
@@ -81,7 +82,7 @@ mod tests {
 
     fn check(query: &str, expected: &[usize]) {
         let Ok(Expr::Log(log)) = parse(query) else { panic!("{query} is not a log query") };
-        let mut predicate = Predicate::new(&log).unwrap();
+        let mut predicate = Predicate::new(&log, FieldLimit::Unnamed).unwrap();
         let rows = rows(&[(1, "a=1", "x"), (2, "a=2", "y"), (3, "b", "x"), (9, "a=1", "x")]);
         let time = TimeRange { start: Timestamp::from_nanos(1), end: Timestamp::from_nanos(9) };
         assert!(predicate.matches(&rows.streams[0].labels));

@@ -54,7 +54,7 @@ pub use fields::{Field, FieldTable};
 pub use largest::Largest;
 pub use line::{Around, Line, time_of_address};
 pub use local::{CancelOnDrop, Local};
-pub use mask::{Deleted, Masks, Quoted, Texts, conceal, read_query};
+pub use mask::{ALL_FIELDS, Deleted, Masks, Quoted, Texts, conceal, read_query};
 pub use overview::StreamSet;
 pub use pacing::{Awaited, Pacer};
 pub use service::{Cost, Evaluated, QueryService};

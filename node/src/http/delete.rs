@@ -21,7 +21,7 @@ use logmesh_logql::{
 use logmesh_protocol::deletion::{self, Deletion, DeletionId};
 use logmesh_protocol::replica::{Input, RequestStage, RequestStatus};
 use logmesh_protocol::time::Timestamp;
-use logmesh_query::{Texts, conceal, read_query};
+use logmesh_query::{ALL_FIELDS, Texts, conceal, read_query};
 use logmesh_runtime::clock::Clock;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -125,7 +125,11 @@ fn read_selection(params: &Params) -> Result<(String, LogExpr), Refused> {
     if query.len() > deletion::QUERY_BYTES_MAX {
         return Err(bad(format!("with hashes in place of its texts, it is {too_long}; divide it")));
     }
-    Ok((query, log))
+    let comment = if log.stages.iter().any(Stage::extracts) { ALL_FIELDS } else { "" };
+    if query.len() + comment.len() > deletion::QUERY_BYTES_MAX {
+        return Err(bad(format!("in its stored form, it is {too_long}; divide it")));
+    }
+    Ok((query + comment, log))
 }
 
 async fn find(app: &App, tenant: String, id: DeletionId) -> Result<RequestStatus, Refused> {
@@ -221,7 +225,8 @@ fn seconds(text: &str) -> Option<Timestamp> {
 }
 
 fn show(RequestStatus { id, row, stage, .. }: &RequestStatus, texts: &Texts) -> DeleteRequest {
-    let mut query = if row.is_secret() { SECRET_QUERY.to_owned() } else { row.query.clone() };
+    let plain = row.query.strip_suffix(ALL_FIELDS).unwrap_or(&row.query);
+    let mut query = if row.is_secret() { SECRET_QUERY } else { plain }.to_owned();
     texts.blank(&mut query);
     DeleteRequest {
         request_id: id.to_string(),

@@ -33,7 +33,9 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("join", join, |join| join.run().boxed());
     jobs.spawn("tidy", app.clone(), |app| tasks::tidy_store(&app.store).boxed());
     jobs.spawn("cache", app.clone(), |app| {
-        futures::future::join(app.queries.coordinator.local.keep_cache_tidy(), app.queries.forget_erased()).map(|_| Ok(())).boxed()
+        futures::future::join(app.queries.coordinator.local.keep_cache_tidy(), app.queries.forget_erased())
+            .map(|_| Ok(()))
+            .boxed()
     });
     jobs.spawn("format", app.clone(), |app| tasks::choose_format(app).boxed());
     jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());

@@ -38,7 +38,13 @@ pub(super) struct Outside<'a> {
 }
 
 impl Machine {
-    pub(super) fn start(jobs: &Jobs, replica: Replica, clock: Clock, outside: Outside<'_>, group_wait: Duration) -> Self {
+    pub(super) fn start(
+        jobs: &Jobs,
+        replica: Replica,
+        clock: Clock,
+        outside: Outside<'_>,
+        group_wait: Duration,
+    ) -> Self {
         let Outside { store, network, metrics } = outside;
         let (mesh, commands) = Mesh::new();
         mesh.ledgers.on_start();

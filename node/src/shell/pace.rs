@@ -112,7 +112,8 @@ mod tests {
     /// of streams. A group takes a millisecond. Returns the pushes of the clients, and all pushes for each group.
     fn play(clients: Clients, (rate, streams): (u32, u64)) -> (u64, f64) {
         let (start, mut random, mut answered) = (Instant::now(), StdRng::seed_from_u64(1), 0);
-        let (mut pace, mut due) = (Pace::new(start, Duration::from_millis(40)), Vec::from_iter((0..clients.count).map(|at| at % 5)));
+        let (mut pace, mut due) =
+            (Pace::new(start, Duration::from_millis(40)), Vec::from_iter((0..clients.count).map(|at| at % 5)));
         let (mut pushes, mut groups) = (0, 0);
         for millis in 0..20_000 {
             let now = start + Duration::from_millis(millis);
@@ -157,6 +158,16 @@ mod tests {
         for rate in [120, 1_500] {
             check_speed(Clients { pause: 2, keep_their_streams: true, ..ONE }, (rate, 1_000));
             check_speed(Clients { pause: 2, bytes: FULL_BYTES, ..ONE }, (rate, 1_000));
+        }
+    }
+
+    #[test]
+    fn the_setting_can_turn_waiting_off() {
+        for (wait_max, waits) in [(0, false), (40, true)] {
+            let now = Instant::now();
+            let mut pace = Pace { credit: CREDIT_MAX, ..Pace::new(now, Duration::from_millis(wait_max)) };
+            pace.on_push(now, 1, 300);
+            assert_eq!(pace.waits_until(now).is_some(), waits);
         }
     }
 

@@ -31,10 +31,9 @@ impl Table {
             return self.printed(frames, rows, Others::None);
         };
         let [whole, printed] = [(); 2].map(|()| Union::new(self.row_count));
-        let (is_needed, kept, hidden) = (vec![false; self.fields.len()], Vec::new(), Vec::new());
+        let (is_needed, kept) = (vec![false; self.fields.len()], Vec::new());
         let words = shorten.words().filter(|words| words.iter().all(|word| !word.is_empty()));
-        let mut plan =
-            Plan { table: self, frames, rows, shorten, need, words, kept, is_needed, whole, printed, hidden };
+        let mut plan = Plan { table: self, frames, rows, shorten, need, words, kept, is_needed, whole, printed };
         plan.add_fields()?;
         plan.add_rivals()?;
         let Plan { kept, is_needed, whole, printed, .. } = plan;
@@ -157,8 +156,6 @@ struct Plan<'a, 'f> {
     is_needed: Vec<bool>,
     whole: Union,
     printed: Union,
-    /// For each row, the number of fields inside its values. Empty if there are none.
-    hidden: Vec<usize>,
 }
 
 impl<'a> Plan<'a, '_> {
@@ -197,10 +194,6 @@ impl<'a> Plan<'a, '_> {
         if table.ambiguous.count > 0 && self.is_needed.contains(&true) {
             self.whole.add(table.column(&table.ambiguous)?.0.rows(self.frames)?);
         }
-        if !self.hidden.is_empty() {
-            let hidden_max = self.need.values_max - table.values_max;
-            self.whole.add(RowSet::All.filter(table.row_count, |row| self.hidden[row] > hidden_max));
-        }
         self.kept.sort_by_key(|kept| kept.need.label);
         Ok(())
     }
@@ -228,23 +221,15 @@ impl<'a> Plan<'a, '_> {
             || key.iter().any(|byte| matches!(byte, b'\\' | b'='))
     }
 
-    /// Counts the fields inside the values of a field.
+    /// Finds the rows in which the value of a field may have a needed field inside.
     fn add_hidden(&mut self, field: &Field) -> Result<(), BlockError> {
         let (members, count) = (self.table.members(self.frames, &field.cells, self.rows)?, field.cells.count);
         let coded = self.table.column(&field.cells)?.1.code(self.frames, (&members.rows, count))?;
-        let hidden = Vec::from_iter((0..coded.len() as u32).map(|code| self.shorten.hidden_fields(coded.value(code))));
-        for at in 0..members.rows.len(count) {
-            let hidden = hidden[coded.of.as_ref().map_or(0, |of| of[at] as usize)];
-            self.count_hidden(self.rows.row(members.place(at)), hidden);
+        let hides = Vec::from_iter((0..coded.len() as u32).map(|code| self.shorten.hides_fields(coded.value(code))));
+        for at in (0..members.rows.len(count)).filter(|at| hides[coded.of.as_ref().map_or(0, |of| of[*at] as usize)]) {
+            self.whole.add_row(self.rows.row(members.place(at)));
         }
         Ok(())
-    }
-
-    /// Adds a result of [`Shorten::hidden_fields`] to a row.
-    fn count_hidden(&mut self, row: u32, hidden: Option<usize>) {
-        let Some(hidden) = hidden else { return self.whole.add_row(row) };
-        self.hidden.resize(self.table.row_count, 0);
-        self.hidden[row as usize] = self.hidden[row as usize].saturating_add(hidden);
     }
 
     /// Looks for needed paths in a field of rare members. `path` leads to their object.
@@ -264,8 +249,8 @@ impl<'a> Plan<'a, '_> {
                 }
                 Need::Line => self.whole.add_row(row as u32),
             }
-            if has_pairs {
-                self.count_hidden(row as u32, shorten.hidden_fields(value));
+            if has_pairs && shorten.hides_fields(value) {
+                self.whole.add_row(row as u32);
             }
         })
     }

@@ -143,6 +143,11 @@ impl Stage {
         matches!(self, Stage::LineFilter(filter) | Stage::LabelsOrWords(_, filter) if filter.searches_metadata())
     }
 
+    /// Returns whether the stage extracts labels from the line.
+    pub fn extracts(&self) -> bool {
+        self.is_parser() || matches!(self, Stage::Unpack)
+    }
+
     /// Returns whether the stage is an addition to Loki's LogQL, which nodes of older releases cannot read.
     pub fn is_addition(&self) -> bool {
         *self == Stage::Fields || self.searches_metadata()

@@ -18,12 +18,28 @@ use changes::Changes;
 pub const ERROR: &str = "__error__";
 /// The label with the details of a pipeline error.
 pub const ERROR_DETAILS: &str = "__error_details__";
-/// The kind of error of a line with more than [`FIELDS_MAX`] fields. The stages `json` and `logfmt` use their own.
+/// The kind of error of a line whose labels are beyond a [`FieldLimit`].
 const FIELDS_ERROR: &str = "TooManyFieldsErr";
 /// The suffix for a label whose name is already in use.
 pub(super) const EXTRACTED: &str = "_extracted";
-/// Maximum labels extracted from one line. A line with more labels gets an error, and the excess labels are dropped.
-pub const FIELDS_MAX: usize = 512;
+/// Maximum labels of one line that a query extracts without naming them.
+pub const FIELDS_MAX: usize = 4096;
+/// Size of a line's labels from which a query extracts only those that it names. Nested fields repeat the names of their objects.
+const FIELDS_BYTES_MAX: usize = 16 << 20;
+/// Maximum fields of a line for [`FieldLimit::Found`].
+const FOUND_FIELDS_MAX: usize = 512;
+/// Maximum pairs of a line's metadata that a query reads.
+pub(crate) const METADATA_MAX: usize = 512;
+
+/// The fields of a line that count towards the limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FieldLimit {
+    /// Only those that the query extracts without naming them. The line gets its error after the last stage.
+    #[default]
+    Unnamed,
+    /// All that a parser finds, which fails at the first one too many. Stored deletions depend on this.
+    Found,
+}
 
 /// Names and values of labels in a single buffer, which is reused for each line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +101,7 @@ impl Pairs {
             stream,
             pairs.map_while(|(name, value)| str::from_utf8(name).ok().zip(str::from_utf8(value).ok())),
         );
-        if count > FIELDS_MAX {
+        if count > METADATA_MAX {
             self.set_metadata(stream, bytes);
         }
     }
@@ -94,7 +110,7 @@ impl Pairs {
         self.clear();
         for (name, value) in pairs {
             let suffix = if stream.value(name).is_some() { EXTRACTED } else { "" };
-            if self.places.len() < FIELDS_MAX && !self.has([name, suffix]) {
+            if self.places.len() < METADATA_MAX && !self.has([name, suffix]) {
                 self.push([name, suffix], value);
             }
         }
@@ -123,8 +139,10 @@ pub(crate) struct Fields {
     pairs: Pairs,
     /// The changes of stream labels and metadata.
     changes: Changes,
-    /// Number of fields found in the line, whether needed or not.
+    /// Number of fields that count for [`FieldLimit::Found`].
     seen: usize,
+    /// Whether needed fields were left out for [`FieldLimit::Unnamed`].
+    pub(super) is_cut: bool,
     /// The bytes that `label_format` has computed or moved for this line.
     pub(super) formatted_bytes: usize,
     /// The values of `__error__` and `__error_details__`.
@@ -138,7 +156,7 @@ impl Fields {
     pub(crate) fn clear(&mut self) {
         self.pairs.clear();
         self.changes.clear();
-        (self.seen, self.formatted_bytes) = (0, 0);
+        (self.seen, self.is_cut, self.formatted_bytes) = (0, false, 0);
         self.error = None;
         self.has_equal_names = false;
     }
@@ -153,9 +171,12 @@ impl Fields {
         self.pairs.places.len()
     }
 
-    /// Returns the number of fields that parsers have found, whether needed or not.
-    pub(crate) fn seen(&self) -> usize {
-        self.seen
+    /// Sets an error if needed fields were left out.
+    pub(super) fn finish(&mut self) {
+        if self.is_cut {
+            let limits = format!("more than {FIELDS_MAX} fields or {} MiB of them", FIELDS_BYTES_MAX >> 20);
+            self.set_error(FIELDS_ERROR, format!("the line has {limits}; name the needed ones in keep or by"));
+        }
     }
 
     /// Returns the kind and the details of the error.
@@ -325,7 +346,10 @@ impl RowLabels<'_> {
 
     /// Removes all labels for which `keeps` returns false. The error of the line stays.
     pub(crate) fn retain(&mut self, keeps: impl Fn(&str, &str) -> bool) {
-        let labels = self.stream_labels().chain(self.metadata_labels()).chain(self.fields.iter());
+        let Pairs { text, places } = &mut self.fields.pairs;
+        let part = |from: u32, to: u32| &text[from as usize..to as usize];
+        places.retain(|(start, middle, end)| keeps(part(*start, *middle), part(*middle, *end)));
+        let labels = self.stream_labels().chain(self.metadata_labels());
         let gone: Vec<String> =
             labels.filter(|(name, value)| !keeps(name, value)).map(|(name, _)| name.to_owned()).collect();
         for name in gone {
@@ -358,36 +382,43 @@ impl RowLabels<'_> {
 
 /// The labels to extract from lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
-    /// All of them.
-    All,
-    /// The labels with these names. For a name that ends with [`EXTRACTED`], the list also contains the name without
+pub(crate) struct Wanted {
+    /// The labels that the query names. For a name that ends with [`EXTRACTED`], the list also contains the name without
     /// this suffix.
-    Names(Vec<String>),
+    names: Vec<String>,
+    /// Whether all other labels are needed, too.
+    pub(super) is_all: bool,
+    pub(super) limit: FieldLimit,
 }
 
 impl Wanted {
     /// Returns the selection for these labels. A name that ends with [`EXTRACTED`] also selects the name without this
     /// suffix, because that is the name of the field in the line.
-    pub(crate) fn names(names: Vec<String>) -> Self {
+    pub(crate) fn new(names: Vec<String>, is_all: bool) -> Self {
         let bare: Vec<String> = names.iter().filter_map(|name| bare_name(name)).map(str::to_owned).collect();
         let mut names = [names, bare].concat();
         names.sort();
         names.dedup();
-        Wanted::Names(names)
+        Self { names, is_all, limit: FieldLimit::Unnamed }
+    }
+
+    /// Returns the needed labels, or `None` if all are needed.
+    pub(super) fn only(&self) -> Option<&[String]> {
+        (!self.is_all).then_some(&self.names)
     }
 
     /// Returns whether a field with this name is needed.
     pub(super) fn has(&self, name: &str) -> bool {
-        match self {
-            Wanted::All => true,
-            Wanted::Names(names) => names.iter().any(|wanted| wanted == name),
-        }
+        self.is_all || self.is_named(name)
+    }
+
+    fn is_named(&self, name: &str) -> bool {
+        self.names.iter().any(|wanted| wanted == name)
     }
 
     /// Returns whether metadata with this name may become a wanted label, or may clash with one.
     pub(super) fn may_depend_on(&self, name: &[u8]) -> bool {
-        let Wanted::Names(names) = self else { return true };
+        let Some(names) = self.only() else { return true };
         let follows = |rest: &[u8]| rest.is_empty() || rest.starts_with(EXTRACTED.as_bytes());
         names.iter().any(|wanted| wanted.as_bytes().strip_prefix(name).is_some_and(follows))
     }
@@ -436,7 +467,7 @@ pub(crate) struct Extract<'r, 'a> {
 }
 
 impl Extract<'_, '_> {
-    /// Adds a field if it is needed. If the line already has [`FIELDS_MAX`] fields, it gets an error instead.
+    /// Adds a field if it is needed. Beyond the limit, the line gets an error instead.
     pub(crate) fn offer(&mut self, name: &str, value: &str) {
         match self.wants(name) {
             Ok(true) => self.take(name, value),
@@ -446,19 +477,25 @@ impl Extract<'_, '_> {
     }
 
     fn count(&mut self) -> Result<(), TooManyFields> {
-        self.row.fields.seen += 1;
-        if self.row.fields.seen > FIELDS_MAX { Err(TooManyFields) } else { Ok(()) }
+        self.row.fields.seen += usize::from(self.wanted.limit == FieldLimit::Found);
+        if self.row.fields.seen > FOUND_FIELDS_MAX { Err(TooManyFields) } else { Ok(()) }
     }
 }
 
 impl FieldSink for Extract<'_, '_> {
     fn wants(&mut self, name: &str) -> Result<bool, TooManyFields> {
         self.count()?;
+        let Fields { pairs, is_cut, .. } = &mut *self.row.fields;
+        let is_full = pairs.places.len() >= FIELDS_MAX || pairs.text.len() >= FIELDS_BYTES_MAX;
+        if is_full && self.wanted.is_all && self.wanted.limit == FieldLimit::Unnamed && !self.wanted.is_named(name) {
+            *is_cut = true;
+            return Ok(false);
+        }
         Ok(self.wanted.has(name))
     }
 
     fn rules_out(&mut self, name_len: usize) -> Result<bool, TooManyFields> {
-        let Wanted::Names(names) = self.wanted else { return Ok(false) };
+        let Some(names) = self.wanted.only() else { return Ok(false) };
         if names.iter().any(|name| name.len() == name_len) {
             return Ok(false);
         }
@@ -485,12 +522,12 @@ impl FieldSink for Extract<'_, '_> {
     }
 }
 
-/// The line has more than [`FIELDS_MAX`] fields.
+/// The line has more fields than [`FieldLimit::Found`] allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TooManyFields;
 
 impl fmt::Display for TooManyFields {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the line has more than {FIELDS_MAX} fields")
+        write!(f, "the line has more than {FOUND_FIELDS_MAX} fields")
     }
 }

@@ -394,7 +394,7 @@ mod tests {
         let many = (0..KEYS_MAX / 100 + 2).map(|line| pairs(100 * line..100 * (line + 1)));
         for (lines, expected) in [
             (vec![r#"{"a":1,"b":{"c":"x\ny","d":[1]},"e":null}"#.to_owned(), r#"a=1 b="c d""#.to_owned()], 2),
-            (vec!["plain text".to_owned(), pairs(0..FIELDS_MAX)], 2),
+            (vec!["plain text".to_owned(), pairs(0..1_000)], 2),
             (vec![pairs(0..FIELDS_MAX + 1), format!("{}=1", "k".repeat(NAME_BYTES_MAX + 1))], 0),
             (vec![format!("{}1{}", "{\"\":".repeat(101), "}".repeat(101))], 0),
             (many.collect(), KEYS_MAX / 100),

@@ -86,8 +86,8 @@ impl ValueReader for Reader {
     fn class(&self, value: Value<'_>) -> Option<u64> {
         let (tests, text) = (self.tests.as_ref()?, self.decode(value)?);
         // The value may replace others, and must not bring fields into their lines.
-        if let Some(families) = &self.hidden {
-            hidden_fields(value.text, families).filter(|count| *count <= HIDDEN_FIELDS_MAX)?;
+        if self.hidden.as_ref().is_some_and(|families| hides_fields(value.text, families)) {
+            return None;
         }
         tests.iter().try_fold(0, |class, test| match test.verdict(&text) {
             Some(passes) => Some(class << 2 | u64::from(passes)),
@@ -108,22 +108,17 @@ impl ValueReader for Reader {
     }
 }
 
-/// Returns at least the number of pairs that `logfmt` finds inside a key or value of a JSON line. Returns `None` if one of
-/// them may belong to `families`, or may extend beyond the value. Only a word after a space can be a key, because all
-/// others contain a quote.
-pub(crate) fn hidden_fields(value: &[u8], families: &BTreeSet<String>) -> Option<usize> {
-    let (mut count, mut name, mut searched) = (0, String::new(), 0);
-    for end in memchr::memchr_iter(b'=', value) {
+/// Returns whether `logfmt` may find a pair inside a key or value of a JSON line that belongs to `families`, or that extends
+/// beyond the value. Only a word after a space can be a key, because all others contain a quote.
+pub(crate) fn hides_fields(value: &[u8], families: &BTreeSet<String>) -> bool {
+    let (mut name, mut searched) = (String::new(), 0);
+    memchr::memchr_iter(b'=', value).any(|end| {
         let before = &value[std::mem::replace(&mut searched, end)..end];
-        let Some(blank) = before.iter().rposition(|byte| *byte <= b' ') else { continue };
+        let Some(blank) = before.iter().rposition(|byte| *byte <= b' ') else { return false };
         name.clear();
         push_sanitized(&mut name, &before[blank + 1..]);
-        if matches!(value.get(end + 1), None | Some(b'"')) || families.contains(family(&name)) {
-            return None;
-        }
-        count += 1;
-    }
-    Some(count)
+        matches!(value.get(end + 1), None | Some(b'"')) || families.contains(family(&name))
+    })
 }
 
 /// Converts the value of a label to a sample. Fails with the details of the error.
@@ -140,9 +135,6 @@ pub(crate) fn convert(text: &str, conversion: Option<Conversion>) -> Result<f64,
         },
     }
 }
-
-/// Maximum hidden fields of a value that replaces others.
-const HIDDEN_FIELDS_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -146,7 +146,7 @@ impl Step {
             Step::LineFormat(format) => line_format(format, run, row),
             Step::LabelFormat(formats) => formats.apply(&text(run), run.now, row),
             Step::Drop(picks) => drop_labels(picks, row),
-            Step::Keep(picks) => row.retain(|name, value| picks.iter().any(|pick| pick.picks(name, value))),
+            Step::Keep(picks) => keep_labels(picks, row),
         }
         true
     }
@@ -333,6 +333,11 @@ fn line_format(format: &LineFormat, run: &mut Run<'_>, row: &mut RowLabels<'_>) 
     if rendered {
         run.scratch.set_line();
     }
+}
+
+fn keep_labels(picks: &[Pick], row: &mut RowLabels<'_>) {
+    row.retain(|name, value| picks.iter().any(|pick| pick.picks(name, value)));
+    row.fields.is_cut = false;
 }
 
 fn drop_labels(picks: &[Pick], row: &mut RowLabels<'_>) {

@@ -18,8 +18,8 @@ use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};
 use crate::captures::Captures;
 use crate::groups::Kept;
 use crate::pipeline::{
-    FIELDS_MAX, Filter, Kind, LineTest, Output, Reader, RowLabels, ValueTest, collect_names, expressions, family,
-    hidden_fields, live_stages, unescape,
+    Filter, Kind, LineTest, METADATA_MAX, Output, Reader, RowLabels, ValueTest, collect_names, expressions, family,
+    hides_fields, live_stages, unescape,
 };
 use uses::{End, Use, Uses, push_key};
 
@@ -113,7 +113,7 @@ impl NeededFields {
     }
 
     fn json_field(&self, path: &[&[u8]]) -> Need<'_> {
-        if self.hidden.is_some() && path.iter().any(|key| self.hidden_fields(key) != Some(0)) {
+        if path.iter().any(|key| self.hides_fields(key)) {
             return Need::Line;
         }
         let mut is_obstacle = false;
@@ -147,15 +147,14 @@ impl NeededFields {
 impl Shorten for NeededFields {
     fn lines(&self, syntax: Syntax) -> Option<LineNeed> {
         let is_strict = self.uses.parsers.iter().any(|parser| matches!(parser, Stage::Logfmt { strict: true, .. }));
-        let values_max = self.uses.values_max.unwrap_or(usize::MAX);
-        let need = LineNeed { values_max, has_hidden_fields: false, skips_malformed: !is_strict };
+        let need = LineNeed { values_max: usize::MAX, has_hidden_fields: false, skips_malformed: !is_strict };
         match syntax {
             Syntax::Json | Syntax::Logfmt if self.captures.is_some() => None,
             Syntax::Json => {
                 (!self.reads_words()).then_some(LineNeed { has_hidden_fields: self.hidden.is_some(), ..need })
             }
             Syntax::Logfmt => Some(need),
-            Syntax::Metadata => (!self.uses.has_all_metadata).then_some(LineNeed { values_max: FIELDS_MAX, ..need }),
+            Syntax::Metadata => (!self.uses.has_all_metadata).then_some(LineNeed { values_max: METADATA_MAX, ..need }),
         }
     }
 
@@ -193,8 +192,8 @@ impl Shorten for NeededFields {
         Some(self.access.as_ref()?)
     }
 
-    fn hidden_fields(&self, value: &[u8]) -> Option<usize> {
-        self.hidden.as_ref().map_or(Some(0), |families| hidden_fields(value, families))
+    fn hides_fields(&self, value: &[u8]) -> bool {
+        self.hidden.as_ref().is_some_and(|families| hides_fields(value, families))
     }
 
     fn text(&self, shape: &TextShape<'_>) -> Option<Template> {

@@ -189,7 +189,7 @@ impl FieldReader {
         fields.clear();
         let mut labels = RowLabels { stream, metadata, fields, timestamp: rows.timestamps[row] };
         let passes = pipeline.keeps(line, &mut labels);
-        self.needs_text |= rows.excerpts.is_some() && pipeline.doubts_excerpt(labels.fields);
+        self.needs_text |= rows.excerpts.is_some() && pipeline.doubts_excerpt();
         if !passes {
             return None;
         }

@@ -354,7 +354,7 @@ impl LeafRunner {
         let (metadata, fields, timestamp) = (&self.metadata, &mut self.fields, rows.timestamps[row]);
         let mut labels = RowLabels { stream: &stream.labels, metadata, fields, timestamp };
         let passes = self.pipeline.keeps(text, &mut labels);
-        self.needs_text |= rows.excerpts.is_some() && self.pipeline.doubts_excerpt(labels.fields);
+        self.needs_text |= rows.excerpts.is_some() && self.pipeline.doubts_excerpt();
         if !passes || self.needs_text {
             return Ok(None);
         }

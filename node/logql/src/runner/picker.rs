@@ -84,7 +84,7 @@ impl Picker {
                 let (metadata, fields, timestamp) = (&metadata, &mut fields, rows.timestamps[row]);
                 let mut labels = RowLabels { stream: &stream.labels, metadata, fields, timestamp };
                 let passes = !self.interrupt.is_raised() && pipeline.keeps(text, &mut labels);
-                let is_guess = !needs_lines && pipeline.doubts_excerpt(labels.fields);
+                let is_guess = !needs_lines && pipeline.doubts_excerpt();
                 if is_guess {
                     self.has_guessed.store(true, Ordering::Relaxed);
                 }

@@ -116,34 +116,62 @@ fn json_is_validated_up_to_the_end_of_the_object() {
         assert!(found.is_ok(), "{line}: {found:?}");
     }
     let deep = format!("{}{}{}", "{\"a\":".repeat(101), 1, "}".repeat(101));
-    let many: String = (0..513).map(|at| format!("\"k{at}\":1,")).collect();
-    let many = format!("{{{}\"z\":1}}", many);
-    for (line, details) in [(deep, "deeper than 100"), (many, "more than 512 fields")] {
-        let record = format!("{{x=\"1\"}} 1 {line}");
-        let query = "{x=\"1\"} | json | __error__=\"JSONParserErr\"";
-        let found = crate::check::answer(query, "", &crate::check::read_records(&record)).unwrap();
-        assert!(crate::check::short(&found).contains(details));
+    let record = format!("{{x=\"1\"}} 1 {deep}");
+    let query = "{x=\"1\"} | json | __error__=\"JSONParserErr\"";
+    let found = crate::check::answer(query, "", &crate::check::read_records(&record)).unwrap();
+    assert!(crate::check::short(&found).contains("deeper than 100"));
+}
+
+/// Returns a record with this number of fields, and then `last`.
+fn wide(fields: usize, is_json: bool) -> String {
+    let member = |at| if is_json { format!("\"k{at}\":\"1\",") } else { format!("k{at}=1 ") };
+    let fields = String::from_iter((0..fields).map(member));
+    let line = if is_json { format!("{{{fields}\"last\":\"7\",\"_entry\":\"a=1\"}}") } else { fields + "last=7" };
+    format!("{{x=\"1\"}} 1 {line}")
+}
+
+#[test]
+fn a_query_reads_the_fields_that_it_names_from_lines_of_any_width() {
+    for (parser, fields) in ["json", "unpack", "fields", "logfmt"].into_iter().flat_map(|it| [(it, 600), (it, 5_000)]) {
+        let records = crate::check::read_records(&wide(fields, parser != "logfmt"));
+        for (query, when, expected) in [
+            ("sum by (last) (count_over_time(ALL [5s]))", "at 2", Some("last=\"7\"")),
+            ("sum(sum_over_time(ALL | unwrap last [5s]))", "at 2", Some("7")),
+            ("count_over_time(ALL | keep last [5s])", "at 2", Some("last=\"7\"")),
+            ("ALL | last=`7` | __error__=``", "", Some("last=\"7\"")),
+            ("ALL | line_format `<{{.last}}>`", "", Some("<7>")),
+            ("ALL | last > 7", "", None),
+            ("ALL | k0 > 7", "", None),
+        ] {
+            let query = query.replace("ALL", &format!("{{x=\"1\"}} | {parser}"));
+            let answer = crate::check::short(&crate::check::answer(&query, when, &records).unwrap());
+            assert!(
+                expected.map_or(answer.is_empty(), |part| answer.contains(part)),
+                "{query}, {fields}: {answer:.200}"
+            );
+        }
     }
 }
 
 #[test]
 fn no_parser_drops_labels_silently() {
-    let line = |fields: usize| -> String {
-        let fields: String = (0..fields).map(|at| format!("\"k{at}\":\"1\",")).collect();
-        format!("{{x=\"1\"}} 1 {{{fields}\"_entry\":\"a=1\"}}")
-    };
     for (fields, stages, found) in [
-        (512, "unpack", false),
-        (513, "unpack", true),
-        (511, "unpack | regexp `(?P<name>a)`", false),
-        (512, "unpack | regexp `(?P<name>a)`", true),
-        (512, "unpack | pattern `<name>=1`", true),
-        (512, "unpack | logfmt name=`a`", true),
-        (512, "unpack | logfmt name=`missing`", true),
+        (4_095, "unpack", false),
+        (4_096, "unpack", true),
+        (4_096, "json", true),
+        (4_094, "unpack | regexp `(?P<name>a)`", false),
+        (4_095, "unpack | regexp `(?P<name>a)`", true),
+        (4_095, "unpack | pattern `<name>=1`", true),
+        (4_095, "unpack | logfmt name=`a`", true),
+        (4_095, "unpack | logfmt name=`missing`", true),
     ] {
-        let query = format!("{{x=\"1\"}} | {stages} | __error_details__=~\".*more than 512 fields\"");
-        let answer = crate::check::answer(&query, "", &crate::check::read_records(&line(fields))).unwrap();
-        assert_eq!(!crate::check::short(&answer).is_empty(), found, "{fields} fields and {stages}");
+        let query = format!("{{x=\"1\"}} | {stages}");
+        let answer = crate::check::answer(&query, "", &crate::check::read_records(&wide(fields, true))).unwrap();
+        assert_eq!(
+            crate::check::short(&answer).contains("more than 4096 fields"),
+            found,
+            "{fields} fields and {stages}"
+        );
     }
 }
 

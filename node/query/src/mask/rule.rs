@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use logmesh_logql::{Expr, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse};
+use logmesh_logql::{Expr, FieldLimit, LineOp, LinePattern, LogExpr, Predicate, Stage, StreamMatcher, parse};
 use logmesh_protocol::deletion::{Deletion, DeletionId};
 use logmesh_protocol::record::{Labels, metadata_pairs};
 use logmesh_protocol::rows::{Rows, StreamRows};
@@ -18,6 +18,7 @@ pub(super) struct Rule {
     pub(super) id: DeletionId,
     pub(super) time: TimeRange,
     test: Test,
+    limit: FieldLimit,
 }
 
 #[derive(Debug)]
@@ -48,13 +49,14 @@ impl Rule {
             true => Test::Secret(Secret::read(&deletion.query)?),
             false => Test::Plain(Arc::new(read_query(&deletion.query)?)),
         };
-        Ok(Self { id: deletion.erasure().id(), time: deletion.range(), test })
+        let limit = if deletion.query.ends_with(ALL_FIELDS) { FieldLimit::Unnamed } else { FieldLimit::Found };
+        Ok(Self { id: deletion.erasure().id(), time: deletion.range(), test, limit })
     }
 
     /// Returns the rule for the quotes of the records that `rule` covers.
     pub(super) fn of_quotes(deletion: &Deletion, rule: Arc<Self>) -> Self {
         let test = rule.text().cloned().map_or_else(|| Test::Quotes(deletion.tenant.clone(), rule.clone()), Test::Text);
-        Self { id: rule.id, time: deletion.reach(), test }
+        Self { id: rule.id, time: deletion.reach(), test, limit: rule.limit }
     }
 
     /// Returns the text, if the rule has one instead of a query.
@@ -101,7 +103,7 @@ impl Rule {
         };
         filters.take_if(|(known, _)| !Arc::ptr_eq(known, &compiled));
         let (_, predicate) = filters.get_or_insert_with(|| {
-            let predicate = Predicate::new(&compiled.log).expect("it was compiled before");
+            let predicate = Predicate::new(&compiled.log, self.limit).expect("it was compiled before");
             (compiled, predicate)
         });
         predicate.passing(rows, stream, self.time)
@@ -146,7 +148,7 @@ impl Rule {
 
 impl Compiled {
     pub(super) fn new(log: LogExpr) -> Result<Self, String> {
-        Predicate::new(&log).map_err(|error| error.to_string())?;
+        Predicate::new(&log, FieldLimit::Unnamed).map_err(|error| error.to_string())?;
         let matcher = StreamMatcher::new(&log.selector).map_err(|error| error.to_string())?;
         Ok(Self { log, matcher })
     }
@@ -161,3 +163,6 @@ pub fn read_query(text: &str) -> Result<Compiled, String> {
         }
     }
 }
+
+/// The comment at the end of a deletion's query whose parsers read all fields of a line, as those of queries do.
+pub const ALL_FIELDS: &str = "\n# reads all fields";

@@ -55,6 +55,22 @@ fn check(deletions: &[(&str, i64, i64)], expected: &[(&str, i64, &str)]) {
     assert_eq!(left, expected, "{deletions:?}");
 }
 
+#[test]
+fn only_a_deletion_with_the_comment_reads_all_fields_of_a_wide_line() {
+    let line = format!("{{\"first\":1,{}\"last\":1}}", String::from_iter((0..600).map(|at| format!("\"k{at}\":1,"))));
+    // Without the comment, the parser fails after 512 fields, and a comparison lets the line pass.
+    for (filter, expected) in [("last=`1`", [false, true]), ("first > 5", [true, false]), ("first=`1`", [true, true])] {
+        let hides = ["", ALL_FIELDS].map(|comment| {
+            let mut rows = Rows { line_ends: vec![line.len() as u32], lines: line.clone().into(), ..rows() };
+            (rows.timestamps, rows.streams) = (vec![at(1)], vec![StreamRows { rows: 0..1, ..rows.streams.remove(0) }]);
+            let query = format!("{{app=\"a\"}} | json | {filter}{comment}");
+            masks(&[(&query, 0, 9)]).mask("t", TimeRange { start: at(0), end: at(50) }).unwrap().apply(&mut rows);
+            rows.timestamps.is_empty()
+        });
+        assert_eq!(hides, expected, "{filter}");
+    }
+}
+
 const ALL: &[(&str, i64, &str)] =
     &[("a", 1, "one"), ("a", 2, "two"), ("a", 3, "three"), ("b", 2, "five"), ("b", 4, "5")];
 

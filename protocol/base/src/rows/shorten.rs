@@ -33,10 +33,9 @@ pub trait Shorten: Sync {
         true
     }
 
-    /// Returns how many fields the query may find inside a JSON value, or `None` if it may need one of them. The result is
-    /// 0 unless the value has a space, and after it `=`.
-    fn hidden_fields(&self, _value: &[u8]) -> Option<usize> {
-        None
+    /// Returns whether the query may need a field inside a JSON value. Such a value has a space, and after it `=`.
+    fn hides_fields(&self, _value: &[u8]) -> bool {
+        true
     }
 
     /// Returns how to shorten lines without fields, or `None` if they are needed whole.
@@ -69,10 +68,10 @@ pub enum Syntax {
 /// The conditions under which a line, or its metadata, can be shortened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LineNeed {
-    /// Maximum number of values and hidden fields.
+    /// Maximum number of values.
     pub values_max: usize,
     /// Whether the query reads JSON as logfmt, and so can find fields inside values. The scan must then ask
-    /// [`Shorten::hidden_fields`] about all values, needed or not.
+    /// [`Shorten::hides_fields`] about all values, needed or not.
     pub has_hidden_fields: bool,
     /// Whether an excerpt of logfmt may leave out malformed pairs, such as `url=/a?b=c`.
     pub skips_malformed: bool,

@@ -52,9 +52,9 @@ fn a_name_that_selects_nothing_is_reported_and_does_not_pass() {
 
 #[test]
 fn lines_with_fields_that_are_not_read_do_not_pass() {
-    let wide = Vec::from_iter((0..600).map(|at| format!("c{at}=1"))).join(" ");
+    let wide = Vec::from_iter((0..4_200).map(|at| format!("c{at}=1"))).join(" ");
     let samples = merged(ALL, &[records(0, [20, 20], |_, _| wide.clone())]);
-    assert!(Drift::new(&samples, None, &options("c*", "", "")).reason.contains("only the first 512"));
+    assert!(Drift::new(&samples, None, &options("c*", "", "")).reason.contains("only the first 4096"));
     assert!(Drift::new(&samples, None, &options("c1", "", "")).report.unmatched.is_empty());
 }
 

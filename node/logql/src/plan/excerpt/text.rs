@@ -36,16 +36,15 @@ impl NeededFields {
             return None;
         }
         let sample: Vec<u8> = skeleton.iter().map(|byte| if *byte == 0 { HOLE } else { *byte }).collect();
-        let (mut pairs, mut count) = (Vec::new(), 0);
+        let mut pairs = Vec::new();
         let scanned = scan_logfmt(&sample, false, |key, value| {
-            count += usize::from(!value.is_empty());
             pairs.push((key, value.raw().len()));
             Ok(())
         });
         // A key with a hole has a digit.
         let has_digits = self.logfmt.keys().any(|name| name.bytes().any(|byte| byte.is_ascii_digit()));
         let is_unknown = has_digits && pairs.iter().any(|(key, _)| key.contains(&HOLE));
-        if scanned.is_err() || is_unknown || self.uses.values_max.is_some_and(|values_max| count > values_max) {
+        if scanned.is_err() || is_unknown {
             return None;
         }
         let known = pairs.into_iter().filter(|(key, _)| !key.contains(&HOLE));

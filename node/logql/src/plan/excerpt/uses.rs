@@ -13,7 +13,7 @@ use crate::ast::{
 };
 use crate::captures::capture_names;
 use crate::paths::{PathStep, parse_path};
-use crate::pipeline::{ENTRY, ERROR, ERROR_DETAILS, FIELDS_MAX, Reader, compile_template, family, push_sanitized};
+use crate::pipeline::{ENTRY, ERROR, ERROR_DETAILS, Reader, compile_template, family, push_sanitized};
 
 /// The needs of one or more pipelines.
 #[derive(Debug, Default)]
@@ -30,8 +30,6 @@ pub(super) struct Uses {
     pub(super) paths: Vec<Vec<String>>,
     /// Whether the query reads the details of errors.
     pub(super) reads_details: bool,
-    /// The maximum values of a line, if parsers must not find too many fields.
-    pub(super) values_max: Option<usize>,
 }
 
 /// How a query uses a label.
@@ -87,7 +85,7 @@ impl Uses {
         }
         let Flow { labels, open_key, sources, paths, .. } = flow;
         let parses_after =
-            |first: fn(&Stage) -> bool| stages.iter().skip_while(|stage| !first(stage)).skip(1).any(is_parser);
+            |first: fn(&Stage) -> bool| stages.iter().skip_while(|stage| !first(stage)).skip(1).any(Stage::extracts);
         let keeps_origins = !parses_after(|stage| matches!(stage, Stage::LabelFormat(_)));
         let (is_reparsed, mut origins) = (parses_after(Stage::changes_line), Vec::new());
         for (label, field, used) in &sources {
@@ -102,28 +100,12 @@ impl Uses {
         }
         self.has_all_metadata |= open_key.is_some();
         self.paths.extend(paths);
-        self.add_parsers(stored, if is_reparsed { FIELDS_MAX / 2 } else { FIELDS_MAX });
-        Some(origins)
-    }
-
-    /// Adds the parsers among `stages`, which together may find `fields_max` fields.
-    fn add_parsers(&mut self, stages: &[Stage], mut fields_max: usize) {
-        let (mut json, mut logfmt) = (0, 0);
-        for stage in stages {
-            match stage {
-                Stage::Json(fields) | Stage::Logfmt { fields, .. } if !fields.is_empty() => {
-                    fields_max = fields_max.saturating_sub(fields.len());
-                }
-                Stage::Json(_) | Stage::Unpack => json += 1,
-                Stage::Logfmt { .. } => logfmt += 1,
-                Stage::Fields => (json, logfmt) = (json + 1, logfmt + 1),
-                _ => {}
-            }
-            if is_parser(stage) && !self.parsers.contains(stage) {
-                self.parsers.push(stage.clone());
+        for parser in stored.iter().filter(|stage| stage.extracts()) {
+            if !self.parsers.contains(parser) {
+                self.parsers.push(parser.clone());
             }
         }
-        self.values_max = self.values_max.into_iter().chain(fields_max.checked_div(usize::max(json, logfmt))).min();
+        Some(origins)
     }
 }
 
@@ -296,13 +278,6 @@ impl<'a> Flow<'a> {
         self.sources.push((family(label).to_owned(), family(&name).to_owned(), used));
         true
     }
-}
-
-fn is_parser(stage: &Stage) -> bool {
-    matches!(
-        stage,
-        Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields
-    )
 }
 
 /// Adds the missing tests. Stops at the limit above which the exact value is needed anyway.
