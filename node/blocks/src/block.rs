@@ -6,12 +6,14 @@ use std::cell::OnceCell;
 use logmesh_base::varint::take_u64;
 
 use crate::bytes::WIDE;
+use crate::column::{Numbers, Shapes};
 use crate::directory::Directory;
 use crate::encode::{HEADER_BYTES, Version};
 use crate::error::BlockError;
 use crate::frames::{Frames, Storage, expand};
 use crate::limits::{DIRECTORY_BYTES_MAX, ROWS_MAX, TEXT_BYTES_MAX};
 use crate::load::Places;
+use crate::metadata::StoredMetadata;
 use crate::needle::Needle;
 use crate::rows::{RowSet, starts_are_valid};
 use crate::search::Searcher;
@@ -87,6 +89,13 @@ impl<'a> Block<'a> {
             stream_starts: stream_starts.to_vec(),
             places: OnceCell::new(),
         })
+    }
+
+    /// Returns a block with other lines, whose times, lengths and metadata must not be read.
+    pub(crate) fn with_lines(&self, lines: Shapes, frames: Frames<'a>) -> Self {
+        let (row_count, metadata, lengths) = (lines.row_count, StoredMetadata::None, Numbers::default());
+        let directory = Directory { text_len: 0, timestamps: self.directory.timestamps, metadata, lengths, lines };
+        Self { version: self.version, directory, frames, row_count, stream_starts: Vec::new(), places: OnceCell::new() }
     }
 
     /// Returns the version of the block. Version 1 counts as [`Version::Shapes`].

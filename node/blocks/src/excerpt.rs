@@ -85,7 +85,7 @@ impl Block<'_> {
                 continue;
             }
             if let Some(table) = shape.table() {
-                table.shorten(&self.frames, &members.rows, shorten)?.add_to(&members, &mut excerpts, detached);
+                table.shorten(&self.frames, &members.rows, shorten, None)?.add_to(&members, &mut excerpts, detached);
                 continue;
             }
             match template(shape.kind, &shape.skeleton, shorten) {

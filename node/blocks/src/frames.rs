@@ -313,6 +313,20 @@ impl<'a> Frames<'a> {
         Ok(Self { storage, frames })
     }
 
+    /// Returns the same frames, none of which is decompressed.
+    pub(crate) fn share(&self) -> Self {
+        let frames = self.frames.iter().map(|frame| Frame { raw: OnceCell::new(), ..*frame });
+        Self { storage: self.storage, frames: frames.collect() }
+    }
+
+    /// Adds a piece that is only in memory.
+    pub(crate) fn add(&mut self, bytes: Vec<u8>) -> Piece {
+        let piece = Piece { frame: self.frames.len() as u32, offset: 0, len: bytes.len() as u32 };
+        let raw = OnceCell::from(Cow::Owned(bytes));
+        self.frames.push(Frame { start: 0, stored_len: 0, raw_len: piece.len, checksum: 0, raw });
+        piece
+    }
+
     /// Returns the layout after the first `count` frames, which belong to tables.
     pub(crate) fn layout_after(&self, count: u64) -> Result<Layout, BlockError> {
         let frames = self.frames.get(..usize::try_from(count).unwrap_or(usize::MAX)).ok_or(BlockError::Damaged)?;

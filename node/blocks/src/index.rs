@@ -6,7 +6,7 @@
 //! The head is a checksum of its rest, the version, a summary of each block, and the layout of each set.
 
 mod build;
-mod escapes;
+pub(crate) mod escapes;
 mod fields;
 mod probe;
 mod set;

@@ -44,6 +44,7 @@ mod split;
 mod structure;
 mod table;
 mod tokens;
+mod unwrap;
 mod writer;
 
 pub use block::{Block, Text};
@@ -57,6 +58,7 @@ pub use limits::{ROWS_MAX, TEXT_BYTES_MAX};
 pub use metadata::Metadata;
 pub use needle::Needle;
 pub use rows::{RowSet, Rows};
+pub use unwrap::Unwrapped;
 
 #[cfg(test)]
 mod tests;

@@ -78,7 +78,11 @@ impl Block<'_> {
     ) -> Result<Excerpts, BlockError> {
         let mut excerpts = Excerpts::default();
         if let StoredMetadata::Table(table) = &self.directory.metadata {
-            table.shorten(&self.frames, rows, shorten)?.add_to(&Members::all(RowSet::All), &mut excerpts, detached);
+            table.shorten(&self.frames, rows, shorten, None)?.add_to(
+                &Members::all(RowSet::All),
+                &mut excerpts,
+                detached,
+            );
         } else if let StoredMetadata::List { distinct, at } = &self.directory.metadata {
             let (distinct, mut short, mut members) = (distinct.load(&self.frames)?, Coded::default(), Vec::new());
             for at in 0..distinct.len() {

@@ -183,7 +183,8 @@ impl Table {
         }
     }
 
-    fn decode_cells(&self, cells: &Cells) -> Result<(Presence, Column), BlockError> {
+    /// Like [`Table::column`], but returns a copy.
+    pub(crate) fn decode_cells(&self, cells: &Cells) -> Result<(Presence, Column), BlockError> {
         let mut reader = Reader::of_field(self.text(cells.description))?;
         let presence = Presence::decode(&mut reader, cells.count, self.row_count)?;
         Ok((presence, reader.last_column(cells.count)?))

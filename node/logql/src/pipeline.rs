@@ -17,7 +17,7 @@ mod value_automaton;
 use std::ops::Range;
 
 use logmesh_base::record::Labels;
-use logmesh_base::rows::Rows;
+use logmesh_base::rows::{Rows, UNWRAPPED};
 use logmesh_base::time::Timestamp;
 use logmesh_template::{Interrupt, Names};
 
@@ -55,6 +55,8 @@ pub(crate) struct Pipeline {
     /// The line filters before the first stage that changes the line. They run before all other stages.
     line_tests: Vec<LineTest>,
     steps: Vec<Step>,
+    /// The index of the first step that changes the line.
+    first_change: Option<usize>,
     wanted: Wanted,
     /// The needed metadata. A search for words needs all of it, but no more fields.
     wanted_metadata: Wanted,
@@ -110,7 +112,18 @@ impl Pipeline {
         wanted_metadata.is_all |= stages.iter().any(Stage::searches_metadata);
         let (now, reads_changed_line) = (Timestamp::from_nanos(0), reads_changed_line(stages));
         let (interrupt, scratch) = Default::default();
-        Ok(Self { line_tests, steps, wanted, wanted_metadata, reads_changed_line, now, interrupt, scratch })
+        let first_change = steps.iter().position(Step::changes_line);
+        Ok(Self {
+            line_tests,
+            steps,
+            first_change,
+            wanted,
+            wanted_metadata,
+            reads_changed_line,
+            now,
+            interrupt,
+            scratch,
+        })
     }
 
     /// Sets the time that `now` returns in templates. It must be the same on all nodes.
@@ -189,7 +202,10 @@ impl Pipeline {
     pub(crate) fn keeps(&mut self, line: &[u8], row: &mut RowLabels<'_>) -> bool {
         self.scratch.begin();
         let mut run = Run { stored: line, wanted: &self.wanted, now: self.now, scratch: &mut self.scratch };
-        let passes = self.steps.iter_mut().all(|step| step.run(&mut run, row));
+        let passes = match self.first_change.and_then(|at| Some((at, memchr::memchr(UNWRAPPED, line)?))) {
+            Some((at, end)) => run.unwrapped(self.steps.split_at_mut(at + 1), end, row),
+            None => self.steps.iter_mut().all(|step| step.run(&mut run, row)),
+        };
         row.fields.finish();
         passes
     }
@@ -210,6 +226,11 @@ impl Pipeline {
     pub(crate) fn doubts_excerpt(&self) -> bool {
         self.reads_changed_line && self.scratch.format_failed
     }
+}
+
+/// Returns the number of stages that see the stored line.
+pub(crate) fn unchanged(stages: &[Stage]) -> usize {
+    stages.iter().position(Stage::changes_line).unwrap_or(stages.len())
 }
 
 /// Returns the labels that a stage `keep` names without testing them.

@@ -24,7 +24,7 @@ use crate::parser::parse;
 use crate::runner::{Allowance, Runner};
 use crate::selector::StreamMatcher;
 pub use cuts::{CUTS_MAX, Cuts, Piece};
-pub(crate) use excerpt::{NeededFields, Origins};
+pub(crate) use excerpt::{NeededFields, Origins, unwrap_searches};
 pub(crate) use grid::Grid;
 pub(crate) use lower::{Leaf, Root};
 pub use scan::PartScan;

@@ -4,6 +4,7 @@ mod excerpts;
 mod line_test;
 mod request;
 mod shorten;
+mod wrapped;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,6 +20,7 @@ pub use request::{Counting, LineText, Needs, Picking};
 pub use shorten::{
     KeptValue, LineNeed, Need, Shorten, Syntax, Template, TextShape, Value, ValueNeed, ValueReader, ValueUse,
 };
+pub use wrapped::{UNWRAPPED, Wrapped};
 
 /// Rows of one tenant as columns. The rows of a stream are consecutive and in order of time.
 #[derive(Clone, Debug, Default)]

@@ -23,7 +23,7 @@ pub(super) fn escaped_strings(mut text: &[u8], mut visit: impl FnMut(&[u8])) {
 }
 
 /// Returns the content of a string with its escapes decoded. Invalid escapes stay as they are.
-pub(super) fn decode(mut rest: &[u8]) -> Vec<u8> {
+pub(crate) fn decode(mut rest: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(rest.len());
     while let Some(at) = memchr(b'\\', rest) {
         out.extend_from_slice(&rest[..at]);
@@ -36,7 +36,7 @@ pub(super) fn decode(mut rest: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the character and the length of the escape at the start of `text`.
-fn escape(text: &[u8]) -> Option<(char, usize)> {
+pub(crate) fn escape(text: &[u8]) -> Option<(char, usize)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
         digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))

@@ -1,7 +1,7 @@
 //! Shortens the rows of a table to the values that a query needs. Reads only the columns of these values and their
 //! presence, unless the order of a row's fields matters.
 
-use logmesh_base::rows::{Detached, Excerpts, LineNeed, Need, Shorten, Syntax, ValueNeed};
+use logmesh_base::rows::{Detached, Excerpts, LineNeed, Need, Shorten, Syntax, ValueNeed, Wrapped};
 use logmesh_base::varint::put_bytes;
 
 use super::print::Others;
@@ -20,23 +20,20 @@ use crate::rows::RowSet;
 use crate::search::Searcher;
 
 impl Table {
-    /// Returns the excerpts of the selected rows.
+    /// Returns the excerpts of the selected rows. The field with the index `blank` may be empty in them.
     pub(crate) fn shorten(
         &self,
         frames: &Frames<'_>,
         rows: &RowSet,
         shorten: &dyn Shorten,
+        blank: Option<usize>,
     ) -> Result<Short, BlockError> {
-        let Some(need) = shorten.lines(self.syntax).filter(|need| self.values_max <= need.values_max) else {
+        let Some(mut plan) = Plan::new(self, frames, rows, shorten)? else {
             return self.printed(frames, rows, Others::None);
         };
-        let [whole, printed] = [(); 2].map(|()| Union::new(self.row_count));
-        let (is_needed, kept) = (vec![false; self.fields.len()], Vec::new());
-        let words = shorten.words().filter(|words| words.iter().all(|word| !word.is_empty()));
-        let mut plan = Plan { table: self, frames, rows, shorten, need, words, kept, is_needed, whole, printed };
-        plan.add_fields()?;
         plan.add_rivals()?;
-        let Plan { kept, is_needed, whole, printed, .. } = plan;
+        let Plan { mut kept, is_needed, whole, printed, .. } = plan;
+        kept.iter_mut().for_each(|kept| kept.is_blank = Some(kept.at) == blank);
         let (whole, printed) = (whole.finish(), printed.finish());
         if whole.is_empty() && printed.is_empty() {
             return self.combined(frames, rows, &kept);
@@ -60,6 +57,31 @@ impl Table {
         Ok(short)
     }
 
+    /// Returns the field whose strings a query unwraps, and their indexes, if it decides the label in all selected rows.
+    pub(crate) fn source(
+        &self,
+        frames: &Frames<'_>,
+        rows: &RowSet,
+        wrapped: &dyn Wrapped,
+    ) -> Result<Option<(usize, RowSet)>, BlockError> {
+        let Some(Plan { kept, whole, printed, .. }) = Plan::new(self, frames, rows, wrapped.rivals())? else {
+            return Ok(None);
+        };
+        let mut present = Vec::new();
+        for Kept { at, .. } in kept {
+            let members = self.members(frames, &self.fields[at].cells, rows)?.rows;
+            present.extend((!members.is_empty()).then_some((at, members)));
+        }
+        let has_others = !whole.finish().union(printed.finish()).intersection(rows.clone()).is_empty();
+        Ok(present.pop().filter(|(at, members)| {
+            let (field, mut path) = (&self.fields[*at], Vec::new());
+            self.path_of(field.parent, &mut path);
+            path.push(walk::key(self.syntax, self.text(field.lead)));
+            let has_all = members.len(field.cells.count) == rows.len(self.row_count);
+            has_all && present.is_empty() && !has_others && field.form == Form::Quoted && wrapped.is_source(&path)
+        }))
+    }
+
     /// Returns the distinct texts of the rows as their excerpts.
     fn printed(&self, frames: &Frames<'_>, rows: &RowSet, others: Others<'_>) -> Result<Short, BlockError> {
         let loaded = Loaded::Table(Box::new(self.load(frames, rows, others)?));
@@ -74,12 +96,15 @@ impl Table {
         let (mut labels, mut fields_of) = (Vec::new(), Vec::new());
         for kept in kept.chunk_by(|one, other| one.need.label == other.need.label) {
             let (mut merged, mut field_of) = (Merged::default(), Vec::new());
-            for Kept { at, need, is_exact } in kept {
+            for Kept { at, need, is_exact, is_blank } in kept {
                 let Field { cells, form, .. } = &self.fields[*at];
                 let members = self.members(frames, cells, rows)?;
                 if !members.rows.is_empty() {
-                    let (column, need) = (&self.column(cells)?.1, Some(*need).filter(|_| !is_exact));
-                    let reduced = column.reduce(frames, (&members.rows, cells.count), need, *form == Form::Quoted)?;
+                    let (selected, need) = ((&members.rows, cells.count), Some(*need).filter(|_| !is_exact));
+                    let reduced = match is_blank {
+                        true => Coded { ends: vec![0], ..Coded::default() }.into(),
+                        false => self.column(cells)?.1.reduce(frames, selected, need, *form == Form::Quoted)?,
+                    };
                     field_of.resize(field_of.len() + reduced.coded.len(), *at);
                     merged.add(reduced, &members, cells.count);
                 }
@@ -139,6 +164,8 @@ struct Kept<'a> {
     need: &'a ValueNeed,
     /// Whether no value may stand for another, because it can contain fields.
     is_exact: bool,
+    /// Whether an empty value stands for all.
+    is_blank: bool,
 }
 
 /// Finds the needed fields, and the rows whose excerpts cannot be made from codes.
@@ -158,7 +185,24 @@ struct Plan<'a, 'f> {
     printed: Union,
 }
 
-impl<'a> Plan<'a, '_> {
+impl<'a, 'f> Plan<'a, 'f> {
+    /// Finds the needed fields. Returns `None` if the query needs whole rows.
+    fn new(
+        table: &'a Table,
+        frames: &'a Frames<'f>,
+        rows: &'a RowSet,
+        shorten: &'a dyn Shorten,
+    ) -> Result<Option<Self>, BlockError> {
+        let Some(need) = shorten.lines(table.syntax).filter(|need| table.values_max <= need.values_max) else {
+            return Ok(None);
+        };
+        let [whole, printed] = [(); 2].map(|()| Union::new(table.row_count));
+        let (is_needed, kept) = (vec![false; table.fields.len()], Vec::new());
+        let words = shorten.words().filter(|words| words.iter().all(|word| !word.is_empty()));
+        let mut plan = Self { table, frames, rows, shorten, need, words, kept, is_needed, whole, printed };
+        plan.add_fields().map(|()| Some(plan))
+    }
+
     fn add_fields(&mut self) -> Result<(), BlockError> {
         let (table, mut path, mut parent) = (self.table, Vec::new(), 0);
         // Whether the query needs nothing within each object, once that is known.
@@ -184,7 +228,7 @@ impl<'a> Plan<'a, '_> {
                 Need::Nothing => {}
                 Need::Value(need) => {
                     self.is_needed[at] = true;
-                    self.kept.push(Kept { at, need, is_exact });
+                    self.kept.push(Kept { at, need, is_exact, is_blank: false });
                     self.frames.storage.note_column(&path);
                 }
                 Need::Line => self.whole.add(table.column(&field.cells)?.0.rows(self.frames)?),

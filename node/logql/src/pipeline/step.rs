@@ -1,5 +1,6 @@
 //! The stages that run line by line, after the leading line filters.
 
+use logmesh_base::rows::UNWRAPPED;
 use logmesh_base::time::Timestamp;
 
 use super::filter::Filter;
@@ -66,6 +67,24 @@ pub(super) struct Run<'r> {
     pub(super) scratch: &'r mut Scratch,
 }
 
+impl Run<'_> {
+    /// Runs the steps up to the first change of the line on the part of an excerpt before `end`, and the others on the
+    /// text that a scan has unwrapped and tested. Returns whether the line passes.
+    pub(super) fn unwrapped(&mut self, steps: (&mut [Step], &mut [Step]), end: usize, row: &mut RowLabels<'_>) -> bool {
+        let (inner, mut is_changed) = (&self.stored[end + 1..], false);
+        self.stored = &self.stored[..end];
+        if inner == [UNWRAPPED] || !steps.0.iter_mut().all(|step| step.run(self, row)) {
+            return false;
+        }
+        self.stored = inner;
+        self.scratch.begin();
+        steps.1.iter_mut().all(|step| {
+            is_changed |= step.changes_line();
+            (!is_changed && matches!(step, Step::LineTest(_))) || step.run(self, row)
+        })
+    }
+}
+
 impl Scratch {
     /// Starts a new line.
     pub(super) fn begin(&mut self) {
@@ -113,6 +132,11 @@ impl Step {
             Stage::Drop(picks) => Step::Drop(picks.iter().map(Pick::new).collect::<Result<_, _>>()?),
             Stage::Keep(picks) => Step::Keep(picks.iter().map(Pick::new).collect::<Result<_, _>>()?),
         })
+    }
+
+    /// Returns whether the step can replace the line.
+    pub(super) fn changes_line(&self) -> bool {
+        matches!(self, Step::LineFormat(_) | Step::Unpack | Step::Decolorize)
     }
 
     /// Returns whether the step can drop lines.

@@ -102,6 +102,9 @@ pub(crate) fn expressions(labels: &[LabelFilter], lines: &[LineFilter]) -> Optio
         (LineOp::Contains | LineOp::NotContains, LinePattern::Text(text)) => {
             Some(format!("(?s).*{}.*", regex::escape(text)))
         }
+        (LineOp::Match | LineOp::NotMatch, LinePattern::Text(regex)) => {
+            Some(format!("(?s:.*)(?:{})(?s:.*)", translate_regex(regex).ok()?))
+        }
         _ => None,
     });
     labels.chain(lines).map(|expression| Some(format!("(?:{})\\z", expression?))).collect()

@@ -4,14 +4,15 @@
 
 mod text;
 mod uses;
+mod wrapped;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use logmesh_base::captures::Capturing;
-use logmesh_base::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse};
-use logmesh_template::parse_float;
+use logmesh_base::rows::{LineNeed, Need, Shorten, Syntax, Template, TextShape, ValueNeed, ValueUse, Wrapped};
+use logmesh_template::{Interrupt, parse_float};
 
 use super::Leaf;
 use crate::ast::{Grouping, LabelFilter, MatchOp, Quantity, Stage};
@@ -22,6 +23,8 @@ use crate::pipeline::{
     hides_fields, live_stages, unescape,
 };
 use uses::{End, Use, Uses, push_key};
+use wrapped::WrappedText;
+pub(crate) use wrapped::unwrap_searches;
 
 /// The fields and the metadata that a query needs.
 #[derive(Debug)]
@@ -40,6 +43,7 @@ pub(crate) struct NeededFields {
     captures: Option<Captures>,
     /// The needed fields of access logs, if the only parser is `fields`.
     access: Option<Captures>,
+    wrapped: Option<Box<WrappedText>>,
 }
 
 /// The columns in which a scan may return the values of an aggregation's labels, by the kind and family of the label.
@@ -53,7 +57,8 @@ impl NeededFields {
             (Uses::default(), Vec::from_iter(leaves.iter_mut().filter(|leaf| !leaf.is_left_out)));
         let sources = leaves.iter().map(|leaf| uses.add(&leaf.aggregation.log.stages, leaf.end()));
         let sources: Vec<_> = sources.collect::<Option<_>>()?;
-        let fields = Self::new(uses)?;
+        let pipelines = Vec::from_iter(leaves.iter().map(|leaf| (&leaf.aggregation.log.stages[..], leaf.end())));
+        let fields = Self { wrapped: WrappedText::of(&pipelines).map(Box::new), ..Self::new(uses)? };
         for (leaf, sources) in leaves.iter_mut().zip(sources) {
             let column = |field: &String| fields.uses.fields.keys().position(|other| other == field);
             let parsed = sources.into_iter().filter_map(|(label, field)| Some((Kind::Parsed, label, column(&field)?)));
@@ -67,7 +72,12 @@ impl NeededFields {
     pub(crate) fn of_filters(stages: &[Stage]) -> Option<Self> {
         let mut uses = Uses::default();
         uses.add(stages, End::default())?;
-        Self::new(uses)
+        Some(Self { wrapped: WrappedText::of(&[(stages, End::default())]).map(Box::new), ..Self::new(uses)? })
+    }
+
+    /// Lets `interrupt` cancel the tests of unwrapped text.
+    pub(crate) fn cancel_with(&self, interrupt: &Interrupt) {
+        self.wrapped.iter().for_each(|wrapped| _ = wrapped.interrupt.set(interrupt.clone()));
     }
 
     fn new(uses: Uses) -> Option<Self> {
@@ -96,6 +106,7 @@ impl NeededFields {
         };
         Some(Self {
             captures,
+            wrapped: None,
             access: has_fields.then(|| Captures::access(&json, &obstacle)),
             json,
             logfmt: needs(Syntax::Logfmt, 0, &uses.fields, has_logfmt || has_fields)?,
@@ -188,6 +199,10 @@ impl Shorten for NeededFields {
         Some(self.captures.as_ref()?)
     }
 
+    fn wrapped(&self) -> Option<&dyn Wrapped> {
+        Some(self.wrapped.as_deref()?)
+    }
+
     fn text_captures(&self) -> Option<&dyn Capturing> {
         Some(self.access.as_ref()?)
     }
@@ -221,6 +236,11 @@ impl Leaf {
             unwrap.filters.iter().for_each(|filter| collect_names(filter, &mut names));
         }
         Some(names)
+    }
+
+    /// Returns whether the aggregation needs only some labels, and not the line.
+    pub(super) fn needs_only_names(&self) -> bool {
+        self.names().is_some() && !self.end().needs_length
     }
 
     /// Returns the stages that can affect the result.

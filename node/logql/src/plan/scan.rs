@@ -7,11 +7,11 @@ use logmesh_base::condition::Condition;
 use logmesh_base::rows::{self, Shorten};
 use logmesh_template::Interrupt;
 
-use super::excerpt::NeededFields;
+use super::excerpt::{NeededFields, unwrap_searches};
 use super::{Part, Work};
 use crate::ast::{LineFilter, LineOp, LinePattern, LogExpr, Stage};
 use crate::error::PlanError;
-use crate::pipeline::LineTest;
+use crate::pipeline::{LineTest, unchanged};
 use crate::runner::{Counter, EntryReader, FieldReader, FieldScan, Implied, Picker, Runner};
 
 /// A part of a query, prepared for a scan of this node's records.
@@ -49,7 +49,14 @@ impl<'a> PartScan<'a> {
         }
         let fields = match &mut work {
             Work::Log(_) => None,
-            Work::Metric { leaves, .. } => NeededFields::of(leaves).map(Arc::new),
+            Work::Metric { leaves, .. } => {
+                if let [leaf] = &mut leaves[..]
+                    && leaf.needs_only_names()
+                {
+                    unwrap_searches(&mut leaf.aggregation.log.stages);
+                }
+                NeededFields::of(leaves).map(Arc::new)
+            }
         };
         Ok(Self { part, work, tests, condition, fields })
     }
@@ -169,11 +176,6 @@ fn logs_of(work: &mut Work) -> Vec<&mut LogExpr> {
             leaves.iter_mut().filter(|leaf| !leaf.is_left_out).map(|leaf| &mut leaf.aggregation.log).collect()
         }
     }
-}
-
-/// Returns the number of stages that see the stored line.
-fn unchanged(stages: &[Stage]) -> usize {
-    stages.iter().position(Stage::changes_line).unwrap_or(stages.len())
 }
 
 /// Returns the line filters that see the stored line. Leaves out those that keep all lines.

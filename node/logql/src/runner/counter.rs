@@ -33,6 +33,7 @@ impl Counter {
         interrupt: &Interrupt,
     ) -> Result<Option<Self>, PlanError> {
         let Work::Metric { leaves, grid } = work else { return Ok(None) };
+        fields.iter().for_each(|fields| fields.cancel_with(interrupt));
         let counted = leaves.iter().cloned().zip(part.matchers().iter().cloned()).filter(|(leaf, _)| !leaf.is_left_out);
         let (leaves, matchers): (Vec<_>, Vec<_>) = counted.unzip();
         let picker = Picker::before(&leaves, fields.as_deref(), grid.time(grid.len() - 1), interrupt);

@@ -11,7 +11,7 @@ use super::outcomes::Outcomes;
 use crate::ast::{LabelFilter, MatchOp, Matcher, Stage};
 use crate::conditions::conjuncts;
 use crate::pipeline::{ERROR, Fields, Output, Pairs, Pipeline, RowLabels, bare_name, collect_names, live_stages};
-use crate::plan::{Leaf, NeededFields, QueryParams};
+use crate::plan::{Leaf, NeededFields, QueryParams, unwrap_searches};
 
 /// How a query picks its lines. Threads can share it.
 #[derive(Debug)]
@@ -32,7 +32,8 @@ pub struct Picker {
 impl Picker {
     /// Returns how a log query picks its lines.
     pub(crate) fn new(stages: &[Stage], params: &QueryParams, interrupt: &Interrupt) -> Self {
-        let all = filter_stages(stages);
+        let mut all = filter_stages(stages);
+        unwrap_searches(&mut all);
         let (stages, fields) = match first_filters(&all) {
             Some((stages, fields)) => (stages, Some(fields)),
             None => (all.clone(), None),
@@ -59,6 +60,7 @@ impl Picker {
     }
 
     fn with(stages: Vec<Stage>, fields: Option<NeededFields>, now: Timestamp, interrupt: &Interrupt) -> Self {
+        fields.iter().for_each(|fields| fields.cancel_with(interrupt));
         let (has_guessed, idle) = Default::default();
         Self { stages, fields, limit: None, has_guessed, now, interrupt: interrupt.clone(), idle }
     }

@@ -4,6 +4,7 @@
 mod fields;
 mod keys;
 mod text;
+mod wrapped;
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;

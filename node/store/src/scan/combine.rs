@@ -54,7 +54,7 @@ impl Search<'_> {
         let Some(runs) = self.runs(block, counting)? else { return Ok(None) };
         let mut rows = self.reserved_rows();
         if let LineText::Excerpts(shorten) = self.request.lines {
-            rows.excerpts = Some(block.excerpts(selected, shorten, &mut rows.detached)?);
+            rows.excerpts = Some(self.excerpts(block, selected, shorten, &mut rows.detached)?);
         }
         self.add_metadata(block, selected, self.metadata_needs(), &mut rows)?;
         let excerpt_count = rows.excerpts.as_ref().map_or(1, |excerpts| excerpts.ends.len());

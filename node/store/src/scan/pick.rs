@@ -1,9 +1,10 @@
 //! Finds the rows of a block that can be in the result of a query, so that only these are read further.
 
-use logmesh_base::rows::{LineText, Needs, Picking, Rows};
+use logmesh_base::rows::{Detached, Excerpts, LineText, Needs, Picking, Rows, Shorten};
 use logmesh_base::time::Timestamp;
 use logmesh_blocks::{Block, BlockError, Needle, RowSet};
 
+use crate::scan::filter::LineFilter;
 use crate::scan::search::Search;
 
 impl Search<'_> {
@@ -31,7 +32,7 @@ impl Search<'_> {
         match (needs, picking.shorten()) {
             (Needs::Metadata, _) => {}
             (Needs::Excerpts, Some(shorten)) => {
-                rows.excerpts = Some(block.excerpts(&selected, shorten, &mut rows.detached)?);
+                rows.excerpts = Some(self.excerpts(block, &selected, shorten, &mut rows.detached)?);
             }
             (Needs::Excerpts | Needs::Lines, _) => {
                 let lines = block.lines(&selected)?;
@@ -50,11 +51,35 @@ impl Search<'_> {
     /// Returns the selected rows whose line has the text of [`Picking::captured`], if the label can come from nowhere else.
     fn with_captured(&self, block: &Block<'_>, selected: RowSet, picking: &dyn Picking) -> Result<RowSet, BlockError> {
         let (Some((name, text)), Some(shorten)) = (picking.captured(), picking.shorten()) else { return Ok(selected) };
-        let is_label = self.matching.iter().flatten().any(|labels| labels.value(name).is_some());
-        if is_label || self.needs_metadata(block, Some(shorten))? {
+        if self.may_have_label(block, name, shorten)? {
             return Ok(selected);
         }
         block.find(&Needle::new(text.as_bytes(), false), selected)
+    }
+
+    /// Returns the excerpts of the selected rows. Unwraps their text, if the query does so and the block allows it.
+    pub(super) fn excerpts(
+        &self,
+        block: &Block<'_>,
+        selected: &RowSet,
+        shorten: &dyn Shorten,
+        detached: &mut Detached,
+    ) -> Result<Excerpts, BlockError> {
+        if let Some(wrapped) = shorten.wrapped()
+            && !self.may_have_label(block, wrapped.label(), wrapped.rivals())?
+            && let Some(inner) = block.unwrapped(selected, wrapped)?
+        {
+            let tests = wrapped.tests();
+            let passing = LineFilter::new(&tests).select(&inner.text, inner.row_count(), inner.rows.clone())?;
+            return inner.excerpts(&passing, (shorten, wrapped.inner()), detached);
+        }
+        block.excerpts(selected, shorten, detached)
+    }
+
+    /// Returns whether a stream has the label `name`, or `shorten` may need some metadata.
+    fn may_have_label(&self, block: &Block<'_>, name: &str, shorten: &dyn Shorten) -> Result<bool, BlockError> {
+        let is_label = self.matching.iter().flatten().any(|labels| labels.value(name).is_some());
+        Ok(is_label || self.needs_metadata(block, Some(shorten))?)
     }
 
     /// Returns the selected rows that can be within the limit. `timestamps` has their times, and loses those of the others.

@@ -158,7 +158,7 @@ impl Search<'_> {
                 return Ok(Rows { lines: lines.text.into(), line_ends: lines.ends, ..rows });
             }
             LineText::Excerpts(shorten) => {
-                rows.excerpts = Some(block.excerpts(selected, shorten, &mut rows.detached)?)
+                rows.excerpts = Some(self.excerpts(block, selected, shorten, &mut rows.detached)?)
             }
             LineText::Lengths => {}
         }

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::Automaton;
+use super::{Automaton, Wrapped};
 use crate::captures::Capturing;
 
 /// Tells which parts of lines and metadata a query needs.
@@ -45,6 +45,11 @@ pub trait Shorten: Sync {
 
     /// Returns the captures, if the query reads lines only with one pattern or regular expression. They replace all lines.
     fn captures(&self) -> Option<&dyn Capturing> {
+        None
+    }
+
+    /// Returns how the query unwraps text from JSON lines, if it does.
+    fn wrapped(&self) -> Option<&dyn Wrapped> {
         None
     }
 
