@@ -97,7 +97,7 @@ impl Encoder {
         })?;
         let bytes = self.finish()?;
         if let Some(index) = &mut self.writer.index {
-            lines.iter().zip(&tables.table_of).for_each(|(line, table)| index.add_line(line, *table > 0));
+            index.add_lines(lines, &tables.table_of);
             index.end_block(rows, bytes.len());
         }
         Ok(Encoded { bytes, filter: self.writer.filter.finish(rows.text.len()) })
@@ -115,9 +115,9 @@ impl Encoder {
             return Ok(Tables::default());
         }
         self.writer.columns_left = COLUMNS_MAX;
-        self.writer.is_in_table = true;
+        self.writer.skips_letters = true;
         let tables = Tables::put(&mut self.writer, &mut self.strings, rows, lines)?;
-        self.writer.is_in_table = false;
+        self.writer.skips_letters = false;
         self.writer.directory.clear();
         put_u64(&mut self.writer.directory, self.writer.frames.end_tables() as u64);
         Ok(tables)

@@ -107,13 +107,15 @@ enum Kind {
     Number,
     /// Any other word at the start of a value, or an IPv4 address.
     Word,
+    /// The end of a word and the start of the next.
+    Junction,
 }
 
 impl Kind {
     /// Returns the index of the set with the keys of this kind.
     fn set(self) -> usize {
         match self {
-            Self::Trigram | Self::Quadgram => 0,
+            Self::Trigram | Self::Quadgram | Self::Junction => 0,
             Self::Id => ID_SET,
             Self::Number | Self::Word => 2,
         }

@@ -18,8 +18,8 @@ pub(crate) struct Writer {
     pub(crate) filter: FilterBuilder,
     /// The index of all blocks so far. It replaces their filters from version 3 on.
     pub(crate) index: Option<IndexBuilder>,
-    /// Whether the columns belong to a table, which adds its values to the index itself.
-    pub(crate) is_in_table: bool,
+    /// Whether the caller adds the letters of the columns to the index itself, as tables do for most fields.
+    pub(crate) skips_letters: bool,
     /// Columns that may still be added to the block.
     pub(crate) columns_left: usize,
     parsed: Parsed,
@@ -155,7 +155,7 @@ impl Writer {
     }
 
     fn add_letters<'t>(&mut self, texts: impl Iterator<Item = &'t [u8]>) {
-        if let Some(index) = self.index.as_mut().filter(|_| !self.is_in_table) {
+        if let Some(index) = self.index.as_mut().filter(|_| !self.skips_letters) {
             texts.for_each(|text| index.add_letters(text));
         }
     }

@@ -8,12 +8,12 @@ use logmesh_base::varint::take_bytes;
 use memchr::{memchr, memchr2_iter};
 use twox_hash::XxHash3_64;
 
-use super::escapes::{decode, escaped_strings};
+use super::escapes::{changes_terms, decode, escaped_strings};
 use super::fields::{FieldRanges, FieldValues};
 use super::set::Set;
 use super::terms::{
-    FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted, address_hash, gram_key, hash, id_key, key,
-    kind_of_value,
+    FOLDED, GRAM_BITS, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, Wanted, address_hash, gram_key, hash, id_key,
+    junction_gram, key, kind_of_value,
 };
 use super::{Kind, SETS, Summary, VERSION};
 use crate::bytes::Values;
@@ -59,9 +59,21 @@ impl Default for IndexBuilder {
 }
 
 impl IndexBuilder {
+    /// Adds the lines of a block. `table_of` is not 0 for those in a table.
+    pub(crate) fn add_lines(&mut self, lines: Values<'_>, table_of: &[u8]) {
+        lines.iter().zip(table_of).for_each(|(line, table)| self.add_line(line, *table > 0));
+        // The columns of logfmt lack the junctions between two pairs. Finding these pays only if most lines are others.
+        let in_tables = lines.iter().zip(table_of).filter(|(_, table)| **table > 0).map(|(line, _)| line);
+        let logfmt = Vec::from_iter(in_tables.filter(|line| !line.trim_ascii_start().starts_with(b"{")));
+        self.keys.lacks_junctions = logfmt.len() > lines.len() / 4;
+        if !self.keys.lacks_junctions {
+            logfmt.into_iter().for_each(|line| self.add_text(Wanted::AllButGrams, b"", line));
+        }
+    }
+
     /// Adds a line. If it `has_columns` in a table, these must be added, too, and otherwise its letters.
     #[inline]
-    pub(crate) fn add_line(&mut self, line: &[u8], has_columns: bool) {
+    fn add_line(&mut self, line: &[u8], has_columns: bool) {
         self.add_strings(line, DECODINGS_MAX);
         if has_columns {
             return;
@@ -95,12 +107,18 @@ impl IndexBuilder {
     pub(crate) fn add_column(&mut self, values: Values<'_>, mut visit: impl FnMut(&[u8])) {
         self.columns += 1;
         let seed = self.seed.wrapping_add(self.columns.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let wanted = if Self::needs_letters(values) { Wanted::AllButGrams } else { Wanted::All };
         for value in values.iter() {
             if self.texts.insert(XxHash3_64::oneshot_with_seed(seed, value)) {
                 visit(value);
-                self.add_part(value);
+                self.add_text(wanted, b"\"", value);
             }
         }
+    }
+
+    /// Whether [`IndexBuilder::add_column`] leaves the letters of these values to [`IndexBuilder::add_letters`], as for lines.
+    pub(crate) fn needs_letters(values: Values<'_>) -> bool {
+        values.buffer.len() >= TEXT_BYTES_MIN * values.len()
     }
 
     /// Adds the metadata of a block whose lines were added, and begins the next block.
@@ -159,7 +177,10 @@ impl IndexBuilder {
     /// Adds the strings of a text that have escapes, decoded up to `decodings` times.
     fn add_strings(&mut self, text: &[u8], decodings: u8) {
         escaped_strings(text, |string| {
-            if self.texts.insert(XxHash3_64::oneshot_with_seed(self.seed.rotate_left(8 * u32::from(decodings)), string))
+            if changes_terms(string)
+                && self
+                    .texts
+                    .insert(XxHash3_64::oneshot_with_seed(self.seed.rotate_left(8 * u32::from(decodings)), string))
             {
                 let decoded = decode(string);
                 self.add_part(&decoded);
@@ -200,9 +221,12 @@ impl IndexBuilder {
 /// The keys of one block.
 struct Keys {
     summary: Summary,
-    /// A bit for each gram that is in `grams`.
-    has_gram: Box<[u64; 1 << (GRAM_BITS - 6)]>,
+    /// A bit for each gram that is in `grams` or `junctions`.
+    has_gram: Box<[u64; 2 << (GRAM_BITS - 6)]>,
     grams: Vec<u32>,
+    junctions: Vec<u32>,
+    /// Whether the junctions of some lines are missing.
+    lacks_junctions: bool,
     recent: Recent,
     ids: Vec<u32>,
     numbers: Vec<u32>,
@@ -213,9 +237,20 @@ struct Keys {
 
 impl Keys {
     fn new() -> Self {
-        let (summary, grams, ids, numbers, words, scalars) = Default::default();
-        let has_gram = vec![0; 1 << (GRAM_BITS - 6)].try_into().expect("the lengths are equal");
-        Self { summary, has_gram, grams, recent: Recent::new(), ids, numbers, words, scalars }
+        let (summary, grams, junctions, lacks_junctions, ids, numbers, words, scalars) = Default::default();
+        let has_gram = vec![0; 2 << (GRAM_BITS - 6)].try_into().expect("the lengths are equal");
+        Self {
+            summary,
+            has_gram,
+            grams,
+            junctions,
+            lacks_junctions,
+            recent: Recent::new(),
+            ids,
+            numbers,
+            words,
+            scalars,
+        }
     }
 
     /// Returns the summary and the keys for each set, without the kinds that take too much space. Begins the next block.
@@ -232,6 +267,12 @@ impl Keys {
         add(Kind::Trigram, &trigrams, grams_max);
         add(Kind::Quadgram, &self.grams, grams_max);
         self.grams.clear();
+        self.has_gram[1 << (GRAM_BITS - 6)..].fill(0);
+        let mut junctions = Vec::from_iter(self.junctions.drain(..).map(gram_key));
+        if !std::mem::take(&mut self.lacks_junctions) && stored_bytes >= SMALL_BYTES {
+            sort(&mut junctions);
+            add(Kind::Junction, &junctions, grams_max);
+        }
         let numbers_max = NUMBERS_FREE + stored_bytes / STORED_BYTES_PER_NUMBER;
         let lists = [(Kind::Id, &mut self.ids), (Kind::Number, &mut self.numbers), (Kind::Word, &mut self.words)];
         for (kind, keys) in lists {
@@ -268,6 +309,16 @@ impl Terms for Keys {
         if *word & bit == 0 {
             *word |= bit;
             self.grams.push(gram);
+        }
+    }
+
+    #[inline(always)]
+    fn junction(&mut self, text: &[u8], start: usize) {
+        let gram = junction_gram(text, start);
+        let (word, bit) = (&mut self.has_gram[gram as usize / 64], 1 << (gram % 64));
+        if *word & bit == 0 {
+            *word |= bit;
+            self.junctions.push(gram);
         }
     }
 
@@ -309,7 +360,7 @@ impl Terms for Keys {
             match kind_of_value(&text[word.clone()]) {
                 Some(Kind::Number) => self.numbers.push(key(hash)),
                 Some(Kind::Word) => self.words.push(key(hash)),
-                Some(Kind::Trigram | Kind::Quadgram | Kind::Id) | None => {}
+                Some(Kind::Trigram | Kind::Quadgram | Kind::Junction | Kind::Id) | None => {}
             }
         }
         // The parser of JSON extracts the 12 of `{"a":12:30}` before it fails.
@@ -397,6 +448,8 @@ const KEYS_MAX: usize = 1 << 18;
 const GRAMS_USUAL: usize = 12_000;
 /// A block has keys for its numbers if it has this many bytes for each. They then take about 6 % of its size.
 const STORED_BYTES_PER_NUMBER: usize = 12;
+/// Average size from which the values of a field are probably text with shapes.
+const TEXT_BYTES_MIN: usize = 64;
 const RECENT_HASHES: usize = 1 << 12;
 /// Bytes of text that are scanned at a time. They fit into the processor's fastest cache.
 const BATCH_BYTES: usize = 8 << 10;

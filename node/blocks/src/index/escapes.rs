@@ -22,6 +22,12 @@ pub(super) fn escaped_strings(mut text: &[u8], mut visit: impl FnMut(&[u8])) {
     }
 }
 
+/// Returns whether a string can have other terms after decoding. Escaped quotes, and a line break at its end, add none.
+pub(super) fn changes_terms(string: &[u8]) -> bool {
+    let string = string.strip_suffix(b"\\n").map_or(string, |rest| rest.strip_suffix(b"\\r").unwrap_or(rest));
+    memchr::memchr_iter(b'\\', string).any(|at| string.get(at + 1) != Some(&b'"'))
+}
+
 /// Returns the content of a string with its escapes decoded. Invalid escapes stay as they are.
 pub(crate) fn decode(mut rest: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(rest.len());

@@ -8,7 +8,8 @@ use memchr::memmem;
 
 use super::fields::id_of;
 use super::terms::{
-    FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, address_hash, gram_key, hash, id_key, key, kind_of_value,
+    FOLDED, ID_BYTES, ID_STRIDE, Scanner, TRIGRAM, Terms, address_hash, gram_key, hash, id_key, junction_gram, key,
+    kind_of_value,
 };
 use super::{Index, Indexed, Kind};
 
@@ -130,13 +131,15 @@ impl Compiler {
     fn text(&mut self, text: &[u8]) -> Test {
         let has = |bit: &usize| memmem::find(text, FOLDED[*bit].as_bytes()).is_some();
         let mut tests: Vec<Test> = (0..FOLDED.len()).filter(has).map(Test::Folded).collect();
-        let mut part = Part { compiler: self, len: text.len(), ids: Vec::new(), values: Vec::new(), grams: Vec::new() };
+        let (ids, values, junctions, grams) = Default::default();
+        let mut part = Part { compiler: self, len: text.len(), ids, values, junctions, grams };
         let mut scanner = Scanner::default();
         scanner.text.extend_from_slice(text);
         scanner.drain(&mut part);
-        let Part { ids, values, grams, .. } = part;
+        let Part { ids, values, junctions, grams, .. } = part;
         let grams_max = if ids.is_empty() && values.is_empty() { GRAMS_MAX } else { GRAMS_BESIDE_OTHERS_MAX };
         tests.extend(ids.into_iter().chain(values).take(TERMS_MAX));
+        tests.extend(junctions.into_iter().take(TERMS_MAX).map(|gram| self.key(Kind::Junction, gram_key(gram))));
         let grams = || grams.iter().copied().step_by(grams.len().div_ceil(grams_max).max(1));
         let kind_of = |gram: u32| if gram <= TRIGRAM { Kind::Trigram } else { Kind::Quadgram };
         tests.extend(grams().map(|gram| self.key(kind_of(gram), gram_key(gram))));
@@ -162,12 +165,17 @@ struct Part<'a> {
     len: usize,
     ids: Vec<Test>,
     values: Vec<Test>,
+    junctions: Vec<u32>,
     grams: Vec<u32>,
 }
 
 impl Terms for Part<'_> {
     fn gram(&mut self, gram: u32) {
         self.grams.push(gram);
+    }
+
+    fn junction(&mut self, text: &[u8], start: usize) {
+        self.junctions.push(junction_gram(text, start));
     }
 
     fn id(&mut self, text: &[u8], token: Range<usize>) {
@@ -220,7 +228,7 @@ fn any(tests: impl IntoIterator<Item = Test>) -> Test {
 const ALWAYS: Test = Test::All(Vec::new());
 /// Maximum distinct keys of a probe. Further keys count as present in all blocks.
 const KEYS_MAX: usize = 4096;
-/// Maximum ids and values that are looked up for one text.
+/// Maximum ids and values that are looked up for one text, and maximum junctions.
 const TERMS_MAX: usize = 8;
 /// Maximum groups of four letters that are looked up for one text.
 const GRAMS_MAX: usize = 24;

@@ -14,6 +14,9 @@ pub(super) trait Terms {
     /// Receives four consecutive letters, or a run of exactly three, with five bits for each letter.
     fn gram(&mut self, gram: u32);
 
+    /// Receives the start of seven letters and spaces, in whose middle one space separates two letters.
+    fn junction(&mut self, text: &[u8], start: usize);
+
     /// Receives a token of at least [`ID_BYTES`] bytes with a digit.
     fn id(&mut self, text: &[u8], token: Range<usize>);
 
@@ -57,6 +60,7 @@ struct Classes {
     gaps: u64,
     /// The bytes that are not part of words.
     delimiters: u64,
+    spaces: u64,
 }
 
 impl Scanner {
@@ -81,6 +85,7 @@ impl Scanner {
             }
             let long = self.find_tokens(&chunk, terms);
             self.find_addresses(&chunk, terms);
+            self.find_junctions(&chunk, terms);
             // The sum carries the bit after each opener to the end of the gap that follows it.
             let opened = chunk.behind(|classes| classes.openers) | u64::from(in_gap);
             let sum;
@@ -110,6 +115,14 @@ impl Scanner {
         bits(four).for_each(|bit| terms.gram(gram(bit)));
         let alone = three as u64 & !four & !chunk.behind(|classes| classes.letters);
         bits(alone).for_each(|bit| terms.gram(gram(bit) & TRIGRAM));
+    }
+
+    #[inline(always)]
+    fn find_junctions(&self, chunk: &Chunk<'_>, terms: &mut impl Terms) {
+        let (letters, spaces) = (chunk.ahead(|it| it.letters), chunk.ahead(|it| it.spaces));
+        let two = (letters | spaces) & (letters | spaces) >> 1;
+        let starts = two & letters >> 2 & spaces >> 3 & letters >> 4 & two >> 5;
+        bits(starts as u64).for_each(|bit| terms.junction(&self.text, chunk.start + bit));
     }
 
     /// Finds ids and numbers. Returns the starts of long tokens in the chunk and in the 52 bytes after it.
@@ -200,7 +213,8 @@ impl Classes {
                 | bit(byte == b'.', 4)
                 | bit(is_opener, 8)
                 | bit(is_space | (byte == b':'), 16)
-                | bit(is_space | is_opener | is_bracket | (byte == b','), 32);
+                | bit(is_space | is_opener | is_bracket | (byte == b','), 32)
+                | bit(byte == b' ', 64);
         }
         // Transposes the bits of each word, and then the bytes of all words (H. S. Warren, Hacker's Delight, section 7-3).
         let mut words: [u64; 8] = std::array::from_fn(|at| u64::from_le_bytes(flags.as_chunks().0[at]));
@@ -218,8 +232,8 @@ impl Classes {
                 words[at + step] ^= swapped;
             }
         }
-        let [letters, digits, dots, openers, gaps, delimiters, ..] = words;
-        Self { letters, digits, dots, openers, gaps, delimiters }
+        let [letters, digits, dots, openers, gaps, delimiters, spaces, _] = words;
+        Self { letters, digits, dots, openers, gaps, delimiters, spaces }
     }
 }
 
@@ -284,6 +298,14 @@ pub(super) fn key(hash: u64) -> u32 {
 /// Returns the key of a gram.
 pub(super) fn gram_key(gram: u32) -> u32 {
     key(mix(mix(u64::from(gram))))
+}
+
+/// Returns the junction at `start` as a gram that no letters have. Ignores the case.
+#[inline(always)]
+pub(super) fn junction_gram(text: &[u8], start: usize) -> u32 {
+    let bytes = u64::from_le_bytes(*text[start..].first_chunk().expect("the text is padded"));
+    let mixed = ((bytes | 0x2020_2020_2020_2020) << 8).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    1 << GRAM_BITS | (mixed >> (64 - GRAM_BITS)) as u32
 }
 
 /// Returns the key of the part of an id that begins at `start`.

@@ -100,6 +100,22 @@ fn ids_values_addresses_and_words_exclude_most_blocks() {
 }
 
 #[test]
+fn a_phrase_of_common_words_excludes_most_blocks() {
+    for form in ["@ #", r#"{"log":"@ #\n"}"#] {
+        let line = |number, id| {
+            let words = if number == 4000 { "error in the file" } else { "the error: file in use" };
+            form.replace('@', words).replace('#', &noise(id))
+        };
+        check(line, |_| text("Error in the file"));
+    }
+}
+
+/// Returns digits that take 80 bytes in a block.
+fn noise(seed: u64) -> String {
+    String::from_iter((0..10u8).map(|at| format!("{}.", XxHash3_64::oneshot_with_seed(seed, &[at]))))
+}
+
+#[test]
 fn metadata_excludes_blocks_by_value_name_and_range() {
     let stored = Stored::new(&blocks(|number, _| number.to_string()), true);
     let field = |name: &str, numbers| {
@@ -153,6 +169,9 @@ const PIECES: &[&str] = &[
     "10.0.",
     "a",
     "abc",
+    "to be or",
+    "\\n",
+    "\\\"",
     "Wxyz",
     "4bf92f3577b3",
     "4da6a3ce929d0e0e4736",
@@ -173,13 +192,14 @@ proptest! {
     fn every_part_of_a_line_is_found(
         blocks in vec(vec(vec(select(PIECES), 0..25).prop_map(|pieces| pieces.concat()), 1..3), 1..4),
         parts in vec(any::<(Choice, Choice, bool)>(), 40),
-        as_metadata: bool,
+        (as_metadata, is_large) in (any::<bool>(), proptest::bool::weighted(0.3)),
         form in select(&["@", "@", "{\"k 1\":{\"a\": \"@\"},\"n\":123456}", "abcd=@ b=\"x\" key"][..]),
     ) {
         // Eight rows of one syntax get columns.
         let rows = |lines: Vec<String>| lines.iter().flat_map(|line| vec![form.replace('@', line); 8]).collect();
         let blocks: Vec<Vec<String>> = blocks.into_iter().map(rows).collect();
-        let stored = Stored::new(&blocks, as_metadata);
+        let filled = |lines: &Vec<String>| [lines.clone(), (0..250 * u64::from(is_large)).map(noise).collect()].concat();
+        let stored = Stored::new(&Vec::from_iter(blocks.iter().map(filled)), as_metadata);
         for (block, line) in blocks.iter().enumerate().flat_map(|(at, lines)| lines.iter().step_by(8).map(move |line| (at, line))) {
             prop_assert!(!as_metadata || stored.candidates(&value(line)).contains(&block), "{line:?}");
             for (start, len, in_upper_case) in &parts {
@@ -189,6 +209,20 @@ proptest! {
                 let shown = String::from_utf8_lossy(&part).into_owned();
                 prop_assert!(stored.candidates(&Condition::Text(part)).contains(&block), "{shown:?} in {line:?}");
             }
+        }
+    }
+
+    #[test]
+    fn every_part_of_a_decoded_string_is_found(
+        pieces in vec(select(PIECES), 0..12),
+        (has_break, start, len) in any::<(bool, Choice, Choice)>(),
+    ) {
+        let decoded = pieces.concat() + if has_break { "\n" } else { "" };
+        let string = decoded.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        let lines = [vec![format!(r#"{{"log":"{string}"}}"#); 8], (0..250).map(noise).collect()].concat();
+        let (stored, rest) = (Stored::new(&[lines], false), &decoded.as_bytes()[start.index(decoded.len() + 1)..]);
+        for condition in [value(&decoded), Condition::Text(rest.into()), Condition::Text(rest[..len.index(rest.len() + 1)].into())] {
+            prop_assert!(stored.candidates(&condition) == [0], "{condition:?}");
         }
     }
 

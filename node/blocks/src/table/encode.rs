@@ -12,6 +12,7 @@ use crate::bytes::{Span, Values, WIDE, append, equal};
 use crate::encode::Level;
 use crate::error::BlockError;
 use crate::forms;
+use crate::index::IndexBuilder;
 use crate::limits::DEPTH_MAX;
 use crate::writer::Writer;
 
@@ -279,7 +280,10 @@ impl Output<'_> {
             syntax == Syntax::Json && memchr::memchr(b'=', values.buffer).is_some() && values.iter().any(has_pair);
         put_u64(&mut self.out, 2 * field.form as u64 + u64::from(has_pairs));
         put_bytes(&mut self.out, field.lead);
-        self.put_cells(&field.values)
+        self.writer.skips_letters = syntax == Syntax::Metadata || !IndexBuilder::needs_letters(values);
+        let written = self.put_cells(&field.values);
+        self.writer.skips_letters = true;
+        written
     }
 
     /// Writes the number of values. If there are any, the places of the pieces follow, then the rows and the column.
