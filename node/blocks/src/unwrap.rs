@@ -4,12 +4,12 @@
 use logmesh_base::rows::{Detached, Excerpts, LineText, Shorten, Syntax, UNWRAPPED, Wrapped};
 
 use crate::block::Block;
-use crate::bytes::{groups, is_token};
+use crate::bytes::is_token;
 use crate::codes::{Coded, Codes};
-use crate::column::{Column, Kind, Shape, Strings, bytes_of};
+use crate::column::{Column, Format, Kind, Shape, Strings, bytes_of};
 use crate::error::BlockError;
 use crate::frames::Frames;
-use crate::index::escapes::{decode, escape};
+use crate::index::escapes::{escape, push_decoded};
 use crate::limits::TEXT_BYTES_MAX;
 use crate::members::{Members, members};
 use crate::rows::RowSet;
@@ -109,33 +109,46 @@ fn decode_skeleton(shape: &mut Shape) -> bool {
     if !matches!(shape.kind, Kind::Text | Kind::Tokens) {
         return false;
     }
-    let (mut skeleton, mut rest, mut hole, mut joined) = (Vec::new(), &shape.skeleton[..], 0, Vec::new());
+    let (mut skeleton, mut rest, mut hole, mut heads) = (Vec::new(), &shape.skeleton[..], 0, Vec::new());
     while let Some(at) = memchr::memchr(b'\\', rest) {
         hole += memchr::memchr_iter(0, &rest[..at]).count();
         skeleton.extend_from_slice(&rest[..at]);
-        // The letters of an escape can be the start of a token in a hole.
-        let with_token = match (rest.get(at + 1), shape.columns.get(hole)) {
-            (Some(0), Some(Column::Constant(token))) => Some([b"\\", &token[..]].concat()),
-            _ => None,
-        };
-        let (sequence, constant) = (with_token.as_deref().unwrap_or(&rest[at..]), with_token.is_some());
+        // The letters of an escape can be the start of all tokens in a hole.
+        let column = shape.columns.get_mut(hole).filter(|_| rest.get(at + 1) == Some(&0));
+        let is_constant = matches!(column, Some(Column::Constant(_)));
+        let with_head = column.and_then(head).map(|head| [b"\\", &head[..]].concat());
+        let sequence = with_head.as_deref().unwrap_or(&rest[at..]);
         let is_separator = |letter: char| u8::try_from(letter).is_ok_and(|byte| byte != 0 && !is_token(byte));
         let Some((letter, len)) = escape(sequence).filter(|(letter, _)| is_separator(*letter)) else { return false };
         skeleton.push(letter as u8);
-        if constant {
-            if sequence[len..].iter().any(|byte| shape.kind == Kind::Tokens || byte.is_ascii_digit()) {
-                return false;
-            }
-            skeleton.extend_from_slice(&sequence[len..]);
-            joined.push(hole);
-            hole += 1;
+        if with_head.is_none() {
+            rest = &rest[at + len..];
+            continue;
         }
-        rest = &rest[at + if constant { 2 } else { len }..];
+        let token = &sequence[len..];
+        let is_hole = !is_constant || token.iter().any(|byte| shape.kind == Kind::Tokens || byte.is_ascii_digit());
+        skeleton.extend_from_slice(if is_hole { &[0] } else { token });
+        heads.push((hole, is_hole.then(|| token.to_vec())));
+        (hole, rest) = (hole + 1, &rest[at + 2..]);
     }
     skeleton.extend_from_slice(rest);
     shape.skeleton = skeleton;
-    joined.into_iter().rev().for_each(|hole| drop(shape.columns.remove(hole)));
+    for (hole, token) in heads.into_iter().rev() {
+        match token.zip(head(&mut shape.columns[hole])) {
+            Some((token, head)) => *head = token,
+            None => drop(shape.columns.remove(hole)),
+        }
+    }
     true
+}
+
+/// Returns the text with which all values of a column begin, if the column keeps it apart.
+fn head(column: &mut Column) -> Option<&mut Vec<u8>> {
+    if let Column::Constant(head) | Column::Number { format: Format { prefix: head, .. }, .. } = column {
+        Some(head)
+    } else {
+        None
+    }
 }
 
 /// Decodes each value of a shape, and adds the results to `added`.
@@ -145,15 +158,15 @@ fn decode_values(shape: &Shape, frames: &Frames<'_>, added: &mut Frames<'_>) -> 
     for row in 0..shape.row_count {
         raw.clear();
         loaded.print(row, &mut raw);
-        let value = decode(&raw);
-        lengths.push(value.len());
-        text.extend_from_slice(&value);
+        let start = text.len();
+        push_decoded(&raw, &mut text);
+        lengths.push(text.len() - start);
         if text.len() > TEXT_BYTES_MAX {
             return Err(BlockError::Damaged);
         }
     }
     let longest = lengths.iter().copied().max().unwrap_or(0);
-    let mut strings = Strings { count: shape.row_count, longest, groups: groups(&text), ..Strings::default() };
+    let mut strings = Strings { count: shape.row_count, longest, groups: u32::MAX, ..Strings::default() };
     for (byte, piece) in strings.lengths.iter_mut().enumerate().take(bytes_of(longest as u64)) {
         *piece = added.add(lengths.iter().map(|len| (len >> (8 * byte)) as u8).collect());
     }

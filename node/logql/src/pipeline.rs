@@ -152,7 +152,7 @@ impl Pipeline {
 
     /// Sets the fields that count towards the limit of a line.
     pub(crate) fn counting(mut self, limit: FieldLimit) -> Self {
-        self.wanted.limit = limit;
+        (self.wanted.limit, self.scratch.json.limit) = (limit, limit);
         self
     }
 

@@ -29,8 +29,14 @@ pub(super) fn changes_terms(string: &[u8]) -> bool {
 }
 
 /// Returns the content of a string with its escapes decoded. Invalid escapes stay as they are.
-pub(crate) fn decode(mut rest: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(rest.len());
+pub(super) fn decode(string: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(string.len());
+    push_decoded(string, &mut out);
+    out
+}
+
+/// Appends the result of [`decode`] to `out`.
+pub(crate) fn push_decoded(mut rest: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = memchr(b'\\', rest) {
         out.extend_from_slice(&rest[..at]);
         let (character, len) = escape(&rest[at..]).unwrap_or(('\\', 1));
@@ -38,7 +44,6 @@ pub(crate) fn decode(mut rest: &[u8]) -> Vec<u8> {
         rest = &rest[at + len..];
     }
     out.extend_from_slice(rest);
-    out
 }
 
 /// Returns the character and the length of the escape at the start of `text`.

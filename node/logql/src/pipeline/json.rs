@@ -16,8 +16,8 @@ mod text;
 
 use thiserror::Error;
 
-use super::labels::{FieldSink, TooManyFields, as_text};
 pub use keys::{KeyedValue, keyed_values};
+use super::labels::{FieldLimit, FieldSink, TooManyFields, as_text};
 pub(super) use pick::{Place, push_value};
 use text::escape_len;
 pub use text::push_sanitized;
@@ -47,8 +47,8 @@ pub(crate) enum JsonError {
     #[error("Unknown value type")]
     Value,
     /// Objects or arrays are nested too deeply.
-    #[error("JSON nested deeper than {DEPTH_MAX} levels")]
-    Deep,
+    #[error("JSON nested deeper than {0} levels")]
+    Deep(usize),
     /// The line has too many fields.
     #[error("{0}")]
     Fields(TooManyFields),
@@ -61,7 +61,9 @@ impl From<TooManyFields> for JsonError {
 }
 
 /// Maximum nesting of objects and arrays.
-const DEPTH_MAX: usize = 100;
+const DEPTH_MAX: usize = 1_000;
+/// The same for [`FieldLimit::Found`].
+const FOUND_DEPTH_MAX: usize = 100;
 
 /// The values that are not JSON, but which programs write for floats that are not finite.
 const NON_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
@@ -85,6 +87,7 @@ pub(crate) struct JsonScanner {
     unescaped: String,
     shape: Shape,
     non_finite: NonFinite,
+    pub(super) limit: FieldLimit,
 }
 
 impl JsonScanner {
@@ -144,7 +147,8 @@ impl<S: FieldSink> Scan<'_, '_, S> {
     fn enter(&mut self) -> Result<(), JsonError> {
         self.at += 1;
         self.depth += 1;
-        if self.depth > DEPTH_MAX { Err(JsonError::Deep) } else { Ok(()) }
+        let depth_max = if self.scratch.limit == FieldLimit::Found { FOUND_DEPTH_MAX } else { DEPTH_MAX };
+        if self.depth > depth_max { Err(JsonError::Deep(depth_max)) } else { Ok(()) }
     }
 
     /// Parses an object from its opening brace. If `offered` is false, as for objects in arrays, the fields are not

@@ -37,7 +37,7 @@ pub enum FieldLimit {
     /// Only those that the query extracts without naming them. The line gets its error after the last stage.
     #[default]
     Unnamed,
-    /// All that a parser finds, which fails at the first one too many. Stored deletions depend on this.
+    /// All that a parser finds, which fails at the first one too many. JSON also has fewer levels. Stored deletions depend on this.
     Found,
 }
 

@@ -396,7 +396,7 @@ mod tests {
             (vec![r#"{"a":1,"b":{"c":"x\ny","d":[1]},"e":null}"#.to_owned(), r#"a=1 b="c d""#.to_owned()], 2),
             (vec!["plain text".to_owned(), pairs(0..1_000)], 2),
             (vec![pairs(0..FIELDS_MAX + 1), format!("{}=1", "k".repeat(NAME_BYTES_MAX + 1))], 0),
-            (vec![format!("{}1{}", "{\"\":".repeat(101), "}".repeat(101))], 0),
+            (vec![format!("{}1{}", "{\"\":".repeat(1_001), "}".repeat(1_001))], 0),
             (many.collect(), KEYS_MAX / 100),
         ] {
             let lines = Vec::from_iter(lines.into_iter().map(|line| (line, vec!["a".to_owned()], Vec::new())));

@@ -46,7 +46,7 @@ pub(super) struct Pick {
 /// Buffers shared by all steps, and the current line.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
-    json: JsonScanner,
+    pub(super) json: JsonScanner,
     places: Vec<Place>,
     text: String,
     /// The changed line, valid if `changed`.

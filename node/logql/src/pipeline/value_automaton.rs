@@ -103,7 +103,7 @@ pub(crate) fn expressions(labels: &[LabelFilter], lines: &[LineFilter]) -> Optio
             Some(format!("(?s).*{}.*", regex::escape(text)))
         }
         (LineOp::Match | LineOp::NotMatch, LinePattern::Text(regex)) => {
-            Some(format!("(?s:.*)(?:{})(?s:.*)", translate_regex(regex).ok()?))
+            Some(format!("(?s).*(?:{}).*", translate_regex(regex).ok()?))
         }
         _ => None,
     });

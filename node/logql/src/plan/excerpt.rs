@@ -23,8 +23,8 @@ use crate::pipeline::{
     hides_fields, live_stages, unescape,
 };
 use uses::{End, Use, Uses, push_key};
-use wrapped::WrappedText;
 pub(crate) use wrapped::unwrap_searches;
+use wrapped::{WrappedText, packed_fields};
 
 /// The fields and the metadata that a query needs.
 #[derive(Debug)]
@@ -44,7 +44,12 @@ pub(crate) struct NeededFields {
     /// The needed fields of access logs, if the only parser is `fields`.
     access: Option<Captures>,
     wrapped: Option<Box<WrappedText>>,
+    /// Whether only unwrapped lines can be shortened.
+    needs_lines: bool,
 }
+
+/// Labels that can come from only one field, each with this field.
+type Sources = Vec<(String, String)>;
 
 /// The columns in which a scan may return the values of an aggregation's labels, by the kind and family of the label.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -53,12 +58,9 @@ pub(crate) struct Origins(Vec<(Kind, String, usize)>);
 impl NeededFields {
     /// Returns the fields that these aggregations need, and sets their origins. Returns `None` if they need whole lines.
     pub(super) fn of(leaves: &mut [Leaf]) -> Option<Self> {
-        let (mut uses, mut leaves) =
-            (Uses::default(), Vec::from_iter(leaves.iter_mut().filter(|leaf| !leaf.is_left_out)));
-        let sources = leaves.iter().map(|leaf| uses.add(&leaf.aggregation.log.stages, leaf.end()));
-        let sources: Vec<_> = sources.collect::<Option<_>>()?;
+        let mut leaves = Vec::from_iter(leaves.iter_mut().filter(|leaf| !leaf.is_left_out));
         let pipelines = Vec::from_iter(leaves.iter().map(|leaf| (&leaf.aggregation.log.stages[..], leaf.end())));
-        let fields = Self { wrapped: WrappedText::of(&pipelines).map(Box::new), ..Self::new(uses)? };
+        let (fields, sources) = Self::of_pipelines(&pipelines)?;
         for (leaf, sources) in leaves.iter_mut().zip(sources) {
             let column = |field: &String| fields.uses.fields.keys().position(|other| other == field);
             let parsed = sources.into_iter().filter_map(|(label, field)| Some((Kind::Parsed, label, column(&field)?)));
@@ -70,9 +72,19 @@ impl NeededFields {
 
     /// Returns the fields that these stages need to decide whether a line passes, or `None` if they need whole lines.
     pub(crate) fn of_filters(stages: &[Stage]) -> Option<Self> {
-        let mut uses = Uses::default();
-        uses.add(stages, End::default())?;
-        Some(Self { wrapped: WrappedText::of(&[(stages, End::default())]).map(Box::new), ..Self::new(uses)? })
+        Some(Self::of_pipelines(&[(stages, End::default())])?.0)
+    }
+
+    /// Also returns the result of [`Uses::add`] for each pipeline.
+    fn of_pipelines(pipelines: &[(&[Stage], End<'_>)]) -> Option<(Self, Vec<Sources>)> {
+        let (mut uses, wrapped) = (Uses::default(), WrappedText::of(pipelines).map(Box::new));
+        let sources: Option<Vec<_>> = pipelines.iter().map(|(stages, end)| uses.add(stages, *end)).collect();
+        if let Some((sources, fields)) = sources.and_then(|sources| Some((sources, Self::new(uses)?))) {
+            return Some((Self { wrapped, ..fields }, sources));
+        }
+        // The stages after `unpack` read the stored line unless it is packed.
+        let fields = Self { wrapped: Some(wrapped?), needs_lines: true, ..packed_fields(pipelines)? };
+        Some((fields, vec![Vec::new(); pipelines.len()]))
     }
 
     /// Lets `interrupt` cancel the tests of unwrapped text.
@@ -107,6 +119,7 @@ impl NeededFields {
         Some(Self {
             captures,
             wrapped: None,
+            needs_lines: false,
             access: has_fields.then(|| Captures::access(&json, &obstacle)),
             json,
             logfmt: needs(Syntax::Logfmt, 0, &uses.fields, has_logfmt || has_fields)?,
@@ -160,7 +173,7 @@ impl Shorten for NeededFields {
         let is_strict = self.uses.parsers.iter().any(|parser| matches!(parser, Stage::Logfmt { strict: true, .. }));
         let need = LineNeed { values_max: usize::MAX, has_hidden_fields: false, skips_malformed: !is_strict };
         match syntax {
-            Syntax::Json | Syntax::Logfmt if self.captures.is_some() => None,
+            Syntax::Json | Syntax::Logfmt if self.captures.is_some() || self.needs_lines => None,
             Syntax::Json => {
                 (!self.reads_words()).then_some(LineNeed { has_hidden_fields: self.hidden.is_some(), ..need })
             }
@@ -212,7 +225,7 @@ impl Shorten for NeededFields {
     }
 
     fn text(&self, shape: &TextShape<'_>) -> Option<Template> {
-        self.text_template(shape)
+        self.text_template(shape).filter(|_| !self.needs_lines)
     }
 }
 

@@ -107,6 +107,7 @@ fn json_is_validated_up_to_the_end_of_the_object() {
         // Text after the object is ignored.
         "{\"a\":1} x",
         "{\"a\":1}}",
+        &format!("{{\"plan\":{}1{}}}", "[{\"children\":".repeat(300), "}]".repeat(300)),
         "{\"a\":1}{\"b",
     ];
     for line in sound {
@@ -115,11 +116,11 @@ fn json_is_validated_up_to_the_end_of_the_object() {
         let found = crate::check::answer(query, "at 2", &crate::check::read_records(&record));
         assert!(found.is_ok(), "{line}: {found:?}");
     }
-    let deep = format!("{}{}{}", "{\"a\":".repeat(101), 1, "}".repeat(101));
+    let deep = format!("{}{}{}", "{\"a\":".repeat(1_001), 1, "}".repeat(1_001));
     let record = format!("{{x=\"1\"}} 1 {deep}");
     let query = "{x=\"1\"} | json | __error__=\"JSONParserErr\"";
     let found = crate::check::answer(query, "", &crate::check::read_records(&record)).unwrap();
-    assert!(crate::check::short(&found).contains("deeper than 100"));
+    assert!(crate::check::short(&found).contains("deeper than 1000"));
 }
 
 /// Returns a record with this number of fields, and then `last`.
@@ -135,10 +136,10 @@ fn a_query_reads_the_fields_that_it_names_from_lines_of_any_width() {
     for (parser, fields) in ["json", "unpack", "fields", "logfmt"].into_iter().flat_map(|it| [(it, 600), (it, 5_000)]) {
         let records = crate::check::read_records(&wide(fields, parser != "logfmt"));
         for (query, when, expected) in [
-            ("sum by (last) (count_over_time(ALL [5s]))", "at 2", Some("last=\"7\"")),
+            ("sum by (last) (count_over_time(ALL [5s]))", "at 2", Some("last=7")),
             ("sum(sum_over_time(ALL | unwrap last [5s]))", "at 2", Some("7")),
-            ("count_over_time(ALL | keep last [5s])", "at 2", Some("last=\"7\"")),
-            ("ALL | last=`7` | __error__=``", "", Some("last=\"7\"")),
+            ("count_over_time(ALL | keep last [5s])", "at 2", Some("last=7")),
+            ("ALL | last=`7` | __error__=``", "", Some("last=7")),
             ("ALL | line_format `<{{.last}}>`", "", Some("<7>")),
             ("ALL | last > 7", "", None),
             ("ALL | k0 > 7", "", None),

@@ -56,10 +56,12 @@ fn check(deletions: &[(&str, i64, i64)], expected: &[(&str, i64, &str)]) {
 }
 
 #[test]
-fn only_a_deletion_with_the_comment_reads_all_fields_of_a_wide_line() {
+fn only_a_deletion_with_the_comment_reads_all_fields_of_a_wide_or_deep_line() {
     let line = format!("{{\"first\":1,{}\"last\":1}}", String::from_iter((0..600).map(|at| format!("\"k{at}\":1,"))));
-    // Without the comment, the parser fails after 512 fields, and a comparison lets the line pass.
-    for (filter, expected) in [("last=`1`", [false, true]), ("first > 5", [true, false]), ("first=`1`", [true, true])] {
+    let deep = format!("{{\"first\":1,\"a\":{}{},\"last\":1}}", "[".repeat(100), "]".repeat(100));
+    // Without the comment, the parser fails after 512 fields or 100 levels.
+    let cases = [("last=`1`", [false, true]), ("__error__!=``", [true, false]), ("first=`1`", [true, true])];
+    for (line, (filter, expected)) in [&line, &deep].into_iter().flat_map(|line| cases.map(|case| (line, case))) {
         let hides = ["", ALL_FIELDS].map(|comment| {
             let mut rows = Rows { line_ends: vec![line.len() as u32], lines: line.clone().into(), ..rows() };
             (rows.timestamps, rows.streams) = (vec![at(1)], vec![StreamRows { rows: 0..1, ..rows.streams.remove(0) }]);

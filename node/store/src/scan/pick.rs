@@ -71,7 +71,7 @@ impl Search<'_> {
         {
             let tests = wrapped.tests();
             let passing = LineFilter::new(&tests).select(&inner.text, inner.row_count(), inner.rows.clone())?;
-            return inner.excerpts(&passing, (shorten, wrapped.inner()), detached);
+            return inner.excerpts(&passing, (wrapped.outer().unwrap_or(shorten), wrapped.inner()), detached);
         }
         block.excerpts(selected, shorten, detached)
     }

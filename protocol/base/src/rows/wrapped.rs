@@ -13,6 +13,9 @@ pub trait Wrapped: Sync {
     /// Returns the fields from which this label can come.
     fn rivals(&self) -> &dyn Shorten;
 
+    /// Returns how to shorten the JSON around the string, if that needs less than in other lines. No value is detached.
+    fn outer(&self) -> Option<&dyn Shorten>;
+
     /// Returns whether the string at this path becomes the line, if none of the other [`Wrapped::rivals`] is present.
     fn is_source(&self, path: &[&[u8]]) -> bool;
 

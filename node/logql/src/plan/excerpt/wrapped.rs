@@ -17,6 +17,7 @@ use crate::pipeline::{ENTRY, LineTest, compile_template, family, unchanged};
 pub(super) struct WrappedText {
     source: Source,
     rivals: NeededFields,
+    packed: Option<NeededFields>,
     tests: Vec<LineTest>,
     /// `None` if no other stage reads the text. `Some(None)` if they need all of it.
     inner: Option<Option<NeededFields>>,
@@ -56,13 +57,10 @@ impl WrappedText {
             is_read |= rest.iter().any(Stage::reads_line);
             inner = inner.and_then(|mut uses| uses.add(&rest, *end).map(|_| uses));
         }
-        for used in inner.iter_mut().flat_map(|uses| uses.fields.values_mut()) {
-            used.is_exact |= used.is_key || used.sample.is_some();
-        }
         let mut tests: Vec<_> = source.filters.iter().map(LineTest::new).collect::<Result<_, _>>().ok()?;
         tests.sort_by_key(LineTest::cost);
-        let (rivals, inner) = (NeededFields::new(rivals)?, is_read.then(|| inner.and_then(NeededFields::new)));
-        Some(Self { source, rivals, tests, inner, interrupt: OnceLock::new() })
+        let (rivals, inner) = (NeededFields::new(rivals)?, is_read.then(|| inner.and_then(undetached)));
+        Some(Self { source, rivals, packed: packed_fields(pipelines), tests, inner, interrupt: OnceLock::new() })
     }
 }
 
@@ -73,6 +71,10 @@ impl Wrapped for WrappedText {
 
     fn rivals(&self) -> &dyn Shorten {
         &self.rivals
+    }
+
+    fn outer(&self) -> Option<&dyn Shorten> {
+        Some(self.packed.as_ref()?)
     }
 
     fn is_source(&self, path: &[&[u8]]) -> bool {
@@ -124,6 +126,23 @@ impl Source {
     }
 }
 
+/// Returns the fields that pipelines need of a packed line, if `unpack` is the first change in all of them.
+pub(super) fn packed_fields(pipelines: &[(&[Stage], End<'_>)]) -> Option<NeededFields> {
+    let (mut uses, blank) = (Uses::default(), [Stage::LineFormat(String::new())]);
+    for (stages, end) in pipelines {
+        let (before, after) = stages.split_at_checked(unchanged(stages) + 1)?;
+        before.last().filter(|stage| **stage == Stage::Unpack)?;
+        uses.add(&[before, &blank, after].concat(), *end)?;
+    }
+    undetached(uses)
+}
+
+/// Returns needs that detach no value of a line.
+fn undetached(mut uses: Uses) -> Option<NeededFields> {
+    uses.fields.values_mut().for_each(|used| used.is_exact |= used.is_key || used.sample.is_some());
+    NeededFields::new(uses)
+}
+
 /// Rewrites `| json | log =~ ".*a.*"` as a filter of the unwrapped line. The caller must not need the line.
 pub(crate) fn unwrap_searches(stages: &mut Vec<Stage>) {
     let Some(parser) = stages.iter().position(|stage| !stage.is_filter()) else { return };
@@ -155,7 +174,8 @@ fn search_of(stage: &Stage) -> Option<(&str, LineFilter)> {
     let flags = ["(?s)", "(?i)", "(?is)", "(?si)"].into_iter().find(|flags| value.starts_with(flags)).unwrap_or("");
     let text = value[flags.len()..].strip_prefix(".*")?.strip_suffix(".*").filter(|text| !text.contains("\\Q"))?;
     let is_plain = !text.is_empty() && text.chars().all(|letter| letter.is_alphanumeric() || " _-:/=".contains(letter));
-    let regex = if is_plain && flags.contains('s') { format!("{flags}{text}") } else { format!("^(?:{value})$") };
+    // Only the dot of a line filter matches a line break.
+    let regex = if is_plain && flags.contains('s') { format!("{flags}{text}") } else { format!("^(?-s:{value})$") };
     let filter = LineFilter { op, alternatives: vec![LinePattern::Text(regex)] };
     LineTest::new(&filter).is_ok().then_some((name, filter))
 }

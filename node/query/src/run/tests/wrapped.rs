@@ -43,6 +43,7 @@ fn a_query_on_wrapped_text_reads_few_excerpts() {
         r#"| json | stream="stdout" | line_format "{{ .log }}" |= "<pool>" | regexp "(?P<level>[A-Z]+)""#,
         r#"| json text="log" | line_format "{{.text}}" !~ "took=[12]" | regexp "took=(?P<level>[0-9]+)""#,
         r#"| unpack | pattern "<_> <level> <_>""#,
+        r#"| unpack != "took=1" | regexp "(?P<level>[A-Z]+)""#,
     ] {
         let query = format!(r#"sum by (level) (count_over_time({{zone="7"}} {stages} [2m]))"#);
         let plan = plan(&parse(&query).unwrap(), &QueryParams::instant(time(790))).unwrap();
@@ -60,7 +61,7 @@ fn a_query_on_wrapped_text_reads_few_excerpts() {
             ControlFlow::Continue(())
         };
         store.scan_unordered(&request, &add).unwrap();
-        assert!((2..=10).contains(&*excerpts.lock()), "{stages}: {} excerpts", excerpts.lock());
+        assert!((2..=20).contains(&*excerpts.lock()), "{stages}: {} excerpts", excerpts.lock());
     }
 }
 
@@ -119,7 +120,7 @@ const TEXTS: &[&str] = &[
     "# INFO status=# user=% took=#ms n=#",
     r##"# \"GET /a/#\" # \"x y\" status=#"##,
     r"#.# failed\n\tat a.b(C.java:#)\ndone\n#",
-    r"# \u003cpool\u003e # \u003c#\u003e \u0026done",
+    r"# \u003cpool\u003e # \u003c#\u003e \u0026done \u003c200 \u003ex#\n7",
     r"# caf\u00e9 é \ud83d\ude00 \ud83d # d\u006fne \u0000",
     r"\u001b[31m# ERROR\u001b[0m # C:\\new\\# \/a\/#",
     r##"{\"status\":#,\"user\":\"%\",\"log\":\"# \\\"done\\\"\"}"##,
@@ -134,6 +135,7 @@ const UNWRAPS: &[&str] = &[
     " | json | line_format `{{.k_log}}`",
     " | json a=`log`, user | line_format `{{.a}}`",
     " | json a=`k.log`, user=`k.log` | line_format `{{.a}}`",
+    " | unpack",
     " | unpack",
     " | json | log =~ `(?s).*done.*`",
     " | json | log =~ `.*1.*` | user != `eve` | log !~ `(?is).*warn.*`",
