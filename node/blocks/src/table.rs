@@ -195,6 +195,9 @@ impl Table {
         if cells.count == 0 {
             return Ok(Members::some(Vec::new(), Vec::new(), rows.len(self.row_count)));
         }
+        if cells.count == self.row_count {
+            return Ok(Members::all(rows.clone()));
+        }
         self.column(cells)?.0.members(frames, rows)
     }
 

@@ -154,7 +154,8 @@ fn head(column: &mut Column) -> Option<&mut Vec<u8>> {
 /// Decodes each value of a shape, and adds the results to `added`.
 fn decode_values(shape: &Shape, frames: &Frames<'_>, added: &mut Frames<'_>) -> Result<Strings, BlockError> {
     let (loaded, mut raw) = (shape.load(frames)?, Vec::new());
-    let (mut text, mut lengths) = (Vec::new(), Vec::with_capacity(shape.row_count));
+    let size = if let [Column::Strings(values)] = &shape.columns[..] { frames.get(values.text)?.len() } else { 0 };
+    let (mut text, mut lengths) = (Vec::with_capacity(size), Vec::with_capacity(shape.row_count));
     for row in 0..shape.row_count {
         raw.clear();
         loaded.print(row, &mut raw);
