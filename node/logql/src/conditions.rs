@@ -80,7 +80,7 @@ fn of_line_filter(filter: &LineFilter) -> Condition {
         (LineOp::Contains, LinePattern::Text(needle)) => text(needle),
         (LineOp::Match, LinePattern::Text(regex)) => literals(regex),
         (LineOp::Pattern, LinePattern::Text(pattern)) => Condition::all(pattern.split("<_>").map(text)),
-        (LineOp::Words, LinePattern::Text(words)) => Condition::all(Phrase::new(words).literals().map(text)),
+        (LineOp::Words, LinePattern::Text(words)) => Phrase::new(words).condition(),
     }))
 }
 

@@ -1,9 +1,14 @@
 //! The text of the filters `|*` and `!*`: whole words in any case, however a logger has escaped them.
 
+mod escapes;
+
 use std::fmt::Write;
 use std::sync::Arc;
 
 use logmesh_template::regexes::{LineRegex, RegexError, line_regex};
+use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
+
+pub(crate) use escapes::Escaped;
 
 /// Adjacent words to search for.
 #[derive(Clone, Copy, Debug)]
@@ -30,33 +35,34 @@ impl<'a> Phrase<'a> {
         format!("{}{text}{}", star(text.starts_with('*')), star(text.ends_with('*')))
     }
 
-    /// Returns texts that every match contains, in any case.
-    pub(crate) fn literals(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.text.split(|letter| !is_plain(letter)).filter(|text| !text.is_empty())
-    }
-
-    /// Returns the regular expression that finds the phrase.
+    /// Returns the regular expression that finds the phrase, unless one of its [plain](is_plain) characters is escaped, or
+    /// it is encoded for a URL. [`Escaped`] finds these rarer forms, so that this expression has long literals.
     pub(crate) fn compile(&self) -> Result<Arc<LineRegex>, RegexError> {
-        let mut regex = String::new();
+        let (mut regex, unit) = (String::new(), format!("00(?:{OTHER_ASCII})|{OTHER_UNIT}"));
         if !self.is_open_before && self.text.starts_with(is_in_word) {
             // An escape or a colour code before a word ends with a letter or a digit.
-            let colour = r"(?:\x1b|\\u001[bB]|#033)\[[0-9;]*m";
-            let _ = write!(regex, r"(?:^|{SEPARATOR}|\\[nrt]|\\u00[0-3][0-9a-fA-F]|%[23][0-9A-F]|{colour})");
+            let colour = r"(?:\x1b|\\(?:u00|x)1[bB]|[#\\]033)\[[0-9;]*m";
+            let bytes =
+                format!("{BYTE}(?:{OTHER_ASCII}|(?:[cC][2a-cA-C]|[dD][5-9a-fA-F]|{CONTINUATION}){BYTE}{CONTINUATION})");
+            let _ = write!(regex, r"(?:^|[^{IN_WORD}]|\\[bfnrt]|\\u(?:{unit})|{bytes}|{colour})");
         }
         self.text.chars().for_each(|letter| push_spellings(&mut regex, letter));
         if !self.is_open_after && self.text.ends_with(is_in_word) {
-            let _ = write!(regex, "(?:{SEPARATOR}|$)");
+            let (unit, byte) = (format!("{unit}|[[:xdigit:]]{{0,3}}(?:[^[:xdigit:]]|$)"), format!("$|{OTHER_LEAD}"));
+            let backslash = format!(r"\\+(?:$|[^ux\\]|u(?:{unit})|x(?:[^cCdD]|{byte}))");
+            let percent = format!("%(?:[^2cCdD]|{byte}|2(?:$|[^5]|5(?:[^cCdD]|{byte})))");
+            let _ = write!(regex, r"(?:$|[^{IN_WORD}\\%]|{backslash}|{percent})");
         }
         line_regex(&regex)
     }
 }
 
-/// Returns whether loggers write a character as it is, and the index knows its cases.
+/// Returns whether most loggers write a character as it is, and the index knows its cases.
 fn is_plain(letter: char) -> bool {
     matches!(letter, ' '..='~') && !matches!(letter, '"' | '\\' | '/' | '<' | '>' | '&' | '\'')
 }
 
-/// Returns whether a character is not a [`SEPARATOR`].
+/// Returns whether a character is one of [`IN_WORD`].
 fn is_in_word(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || matches!(letter, '\u{c0}'..='\u{24f}' | '\u{370}'..='\u{52f}')
 }
@@ -67,32 +73,60 @@ fn push_spellings(regex: &mut String, letter: char) {
     let _ = match letter {
         'a'..='z' | 'A'..='Z' => write!(regex, "[{}{}]", letter.to_ascii_uppercase(), letter.to_ascii_lowercase()),
         _ if is_plain(letter) => write!(regex, r"\x{{{code:x}}}"),
-        '"' => write!(regex, r#"(?:\\*"|\\[ux]0*22)"#),
+        '"' => write!(regex, r#"(?:\\*"|\\+(?:u00|x)22)"#),
         '\\' => write!(regex, r"\\+"),
-        '/' => write!(regex, r"\\?/"),
-        '\n' => write!(regex, r"(?:\n|\\n)"),
-        '\t' => write!(regex, r"(?:\t|\\t)"),
-        _ => {
-            let mut cases =
-                Vec::from_iter([letter].into_iter().chain(letter.to_lowercase()).chain(letter.to_uppercase()));
-            // A case such as "SS" for "ß" is not one character.
-            cases.retain(|case| *case == letter || !case.is_ascii());
-            cases.sort_unstable();
-            cases.dedup();
-            let escape = |case: &char| -> String {
-                case.encode_utf16(&mut [0; 2]).iter().map(|unit| format!(r"\\u{unit:04x}")).collect()
-            };
-            write!(regex, r"(?i:\x{{{code:x}}}|{})", Vec::from_iter(cases.iter().map(escape)).join("|"))
-        }
+        '/' => write!(regex, r"\\*/"),
+        '\u{8}' => write!(regex, r"(?:\x08|\\+b)"),
+        '\u{c}' => write!(regex, r"(?:\f|\\+f)"),
+        '\n' => write!(regex, r"(?:\n|\\+n)"),
+        '\r' => write!(regex, r"(?:\r|\\+r)"),
+        '\t' => write!(regex, r"(?:\t|\\+t)"),
+        _ => write!(regex, "(?:{})", cases(letter)),
     };
 }
 
-/// Any character but digits and Latin, Greek and Cyrillic letters. Scripts without spaces have no visible ends of words.
-const SEPARATOR: &str = r"[^0-9A-Za-z\x{c0}-\x{24f}\x{370}-\x{52f}]";
+/// Returns the alternatives for all cases of a character and for their escapes.
+fn cases(letter: char) -> String {
+    let mut class = ClassUnicode::new([ClassUnicodeRange::new(letter, letter)]);
+    class.case_fold_simple();
+    let (mut plain, mut escapes) = (String::new(), String::new());
+    for case in class.iter().flat_map(|range| range.start()..=range.end()) {
+        let _ = write!(plain, r"\x{{{:x}}}", u32::from(case));
+        escapes.push('|');
+        for unit in case.encode_utf16(&mut [0; 2]) {
+            escapes.push_str(r"\\+u");
+            format!("{unit:04x}").chars().for_each(|digit| push_spellings(&mut escapes, digit));
+        }
+    }
+    // Simple case folding lacks these.
+    let other = match letter {
+        'ß' => "|[Ss][Ss]",
+        'İ' | 'ı' => "|[Ii]",
+        _ => "",
+    };
+    format!("[{plain}]{escapes}{other}")
+}
+
+// No expression here has the flag `i`, because it makes each later class count as expensive.
+
+/// Digits and Latin, Greek and Cyrillic letters. Scripts without spaces have no visible ends of words.
+const IN_WORD: &str = r"0-9A-Za-z\x{c0}-\x{24f}\x{370}-\x{52f}";
+/// The two hexadecimal digits of a character of ASCII that is not in [`IN_WORD`].
+const OTHER_ASCII: &str = "[0-2][[:xdigit:]]|3[a-fA-F]|[46]0|[57][b-fB-F]";
+/// The four digits of any further unit of UTF-16 that is not in [`IN_WORD`].
+const OTHER_UNIT: &str = "0(?:0[89abAB]|2[5-9a-fA-F]|3[0-6]|5[3-9a-fA-F]|[6-9a-fA-F][[:xdigit:]])[[:xdigit:]]\
+                          |[1-9a-fA-F][[:xdigit:]]{3}";
+/// The start of an escaped byte: in a URL, in a URL within a URL, or as nginx and Python write it.
+const BYTE: &str = r"(?:%(?:25)?|\\+x)";
+/// The digits of a byte of UTF-8 that does not begin a character.
+const CONTINUATION: &str = "[89abAB][[:xdigit:]]";
+/// A text that begins with `c` or `d`, but not with the digits of the first byte of a letter in [`IN_WORD`].
+const OTHER_LEAD: &str = "[cC](?:[^3-9d-fD-F]|$)|[dD](?:[^0-4]|$)";
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{LineFilter, LineOp, LinePattern, LineTest};
 
     #[test]
     fn phrases_are_whole_words_in_any_spelling() {
@@ -120,12 +154,49 @@ mod tests {
             ("🔥", r"\ud83d\udd25", true),
             ("select **", "SELECT * FROM", true),
             ("select **", "SELECT a FROM", false),
+            ("redis", r#""\u63a5redis\u5931""#, true),
+            ("redis", r#""\ud83d\udd25Redis\u2019s""#, true),
+            ("redis", r#""{\"a\":\"\\u00a0redis\\n\"}""#, true),
+            ("redis", r#""a\fredis\b""#, true),
+            ("redis", r#""\u0072\u0045dis""#, true),
+            ("redis", r#""redis\u0032 \u0032redis""#, false),
+            ("redis", "q=%e6%8e%a5redis%2c", true),
+            ("redis", "q=%5Bredis%5D", true),
+            ("redis", "next=%253Dredis%2526", true),
+            ("redis", r"GET /\xE6\x8E\xA5redis", true),
+            ("redis", r"\x1b[31mredis\x1b[0m", true),
+            ("100", "cpu 100%", true),
+            ("100", "100%cpu", true),
+            ("home", r"C:\home\users", true),
+            ("caf", r"caf\u00e9 caf%C3%A9 caf%25c3%25a9 caf\xC3\xA9", false),
+            ("ber", r"\u00fcber %C3%BCber", false),
+            ("ann+shop@example.org", r#""ann\u002Bshop@example.org""#, true),
+            ("ann+shop@example.org", "to=ann%2Bshop%40example%2Eorg&", true),
+            ("ann+shop@example.org", "to=ann%2Bshop%40example.organic", false),
+            ("item=77", r"item\u003d77", true),
+            ("item=77", r#""item\\u003d77""#, true),
+            ("item=77", "item%253D77", true),
+            ("item=77", r#""item\u003d778""#, false),
+            ("red shoes", "q=Red+Shoes&p=1", true),
+            ("red shoes", "q=red%20shoes", true),
+            ("c++ book", "q=c%2B%2B+book", true),
+            ("red+shoes", "red shoes", false),
+            ("/a/b", r#""\\\/a\\\/b""#, true),
+            ("/a/b", "%2fa%2Fb", true),
+            ("MÜNCHEN", "m%C3%BCnchen", true),
+            ("münchen", "M%FCnchen", true),
+            ("münchen", r"M\xC3\x9CNCHEN", true),
+            ("ОШИБКА", "%D0%BE%D1%88%D0%B8%D0%B1%D0%BA%D0%B0", true),
+            ("ΟΔΟΣ", r"\u03bf\u03b4\u03bf\u03c2", true),
+            ("straße", "STRASSE", true),
+            ("İzmir", "izmir", true),
+            ("🔥 x=1", r#""\ud83d\udd25 x\u003d1""#, true),
+            (r"C:\über=1", r#""C:\\\u00fcber\u003d1""#, true),
+            ("a\r\nb", r"a\r\nb", true),
         ];
         for (written, line, matches) in cases {
-            let phrase = Phrase::new(written);
-            assert_eq!(phrase.compile().unwrap().is_match(line.as_bytes()), matches, "{written} in {line}");
-            let has = |literal: &str| line.to_ascii_lowercase().contains(&literal.to_ascii_lowercase());
-            assert!(!matches || phrase.literals().all(has), "{written} in {line}");
+            let filter = LineFilter { op: LineOp::Words, alternatives: vec![LinePattern::Text(written.to_owned())] };
+            assert_eq!(LineTest::new(&filter).unwrap().matches(line.as_bytes()), matches, "{written} in {line}");
         }
     }
 

@@ -14,7 +14,7 @@ use crate::ast::{LineFilter, LineOp, LinePattern};
 use crate::error::PlanError;
 use crate::ip::{IpRange, IpSearch};
 use crate::patterns::LineShape;
-use crate::phrase::Phrase;
+use crate::phrase::{Escaped, Phrase};
 
 /// A compiled line filter.
 #[derive(Debug)]
@@ -36,6 +36,8 @@ enum Pattern {
     Shape(Box<LineShape>, Finder<'static>),
     /// An IP range, and a finder for the text with which all its addresses begin (empty if there is none).
     Ip(Box<IpSearch>, Finder<'static>),
+    /// A phrase in lines with one kind of escape, and a finder for the sign of this kind.
+    Escaped(Box<Escaped>, Finder<'static>),
 }
 
 impl LineTest {
@@ -45,13 +47,26 @@ impl LineTest {
             LineOp::Contains | LineOp::Match | LineOp::Pattern | LineOp::Words => false,
             LineOp::NotContains | LineOp::NotMatch | LineOp::NotPattern | LineOp::NotWords => true,
         };
-        let patterns = filter.alternatives.iter().map(|pattern| Pattern::new(filter.op, pattern));
-        Ok(Self { negative, in_metadata: filter.searches_metadata(), patterns: patterns.collect::<Result<_, _>>()? })
+        let (in_metadata, mut patterns) = (filter.searches_metadata(), Vec::new());
+        for alternative in &filter.alternatives {
+            let pattern = Pattern::new(filter.op, alternative)?;
+            let escaped = match (&pattern, alternative) {
+                (Pattern::Regex(regex, _), LinePattern::Text(text)) if in_metadata => Phrase::new(text).escaped(regex),
+                _ => Vec::new(),
+            };
+            patterns.push(pattern);
+            patterns.extend(escaped.into_iter().map(|escaped| {
+                let finder = Finder::new(escaped.sign);
+                Pattern::Escaped(Box::new(escaped), finder)
+            }));
+        }
+        Ok(Self { negative, in_metadata, patterns })
     }
 
     /// Returns the approximate relative cost of the filter. Long literals are cheap, because they exclude most lines.
     pub(crate) fn cost(&self) -> usize {
         let pattern = |pattern: &Pattern| match pattern {
+            Pattern::Escaped(..) => 0,
             Pattern::Needle(finder) => 1_000_usize.saturating_sub(finder.needle().len()),
             Pattern::Regex(_, finder) | Pattern::Shape(_, finder) | Pattern::Ip(_, finder)
                 if finder.needle().is_empty() =>
@@ -125,6 +140,7 @@ impl Pattern {
         let (mut literals, is_exact) = match self {
             Pattern::Regex(regex, _) => (regex.literals.texts.clone(), regex.literals.are_exact),
             Pattern::Ip(search, _) => (search.literal().into_iter().collect(), false),
+            Pattern::Escaped(escaped, _) => (escaped.literals.clone(), false),
             Pattern::Needle(finder) | Pattern::Shape(_, finder) => {
                 let text = finder.needle().to_vec();
                 let literal = (!text.is_empty()).then_some(Literal { text, ignore_case: false });
@@ -142,13 +158,17 @@ impl Pattern {
             Pattern::Regex(regex, _) if !is_exact => regex.automaton(),
             Pattern::Shape(shape, _) => shape.automaton(),
             Pattern::Ip(search, _) => search.automaton(),
-            Pattern::Regex(..) | Pattern::Needle(_) => None,
+            Pattern::Regex(..) | Pattern::Needle(_) | Pattern::Escaped(..) => None,
         };
         // A single character occurs in too many columns to save the automaton any work.
         if automaton.is_some() && literals.iter().any(|literal| literal.text.len() == 1) {
             literals.clear();
         }
-        rows::LinePattern { literals, confirm, automaton }
+        let escape = match self {
+            Pattern::Escaped(escaped, _) => Some(rows::Escape { sign: escaped.sign, condition: &escaped.condition }),
+            Pattern::Needle(_) | Pattern::Regex(..) | Pattern::Shape(..) | Pattern::Ip(..) => None,
+        };
+        rows::LinePattern { literals, confirm, automaton, escape }
     }
 
     fn finder(&self) -> &Finder<'static> {
@@ -156,7 +176,8 @@ impl Pattern {
             Pattern::Needle(finder)
             | Pattern::Regex(_, finder)
             | Pattern::Shape(_, finder)
-            | Pattern::Ip(_, finder) => finder,
+            | Pattern::Ip(_, finder)
+            | Pattern::Escaped(_, finder) => finder,
         }
     }
 
@@ -172,6 +193,7 @@ impl Pattern {
             Pattern::Regex(regex, _) => regex.is_match(line),
             Pattern::Shape(shape, _) => shape.matches(line),
             Pattern::Ip(search, _) => search.range.is_in(line),
+            Pattern::Escaped(escaped, _) => escaped.matches(line),
         }
     }
 

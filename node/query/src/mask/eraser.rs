@@ -97,7 +97,8 @@ impl Eraser {
 fn line_test(mask: &Mask) -> Option<LineTest<'static>> {
     let texts: Vec<_> = mask.rules.iter().map(|rule| rule.literals()).collect::<Option<_>>()?;
     let literals = texts.concat().into_iter().map(|text| Literal { text: text.into(), ignore_case: false });
-    let patterns = literals.map(|literal| LinePattern { literals: vec![literal], confirm: None, automaton: None });
+    let patterns =
+        literals.map(|literal| LinePattern { literals: vec![literal], confirm: None, automaton: None, escape: None });
     let patterns: Vec<_> = patterns.collect();
     (patterns.len() <= LITERALS_MAX).then_some(LineTest { negative: false, patterns, in_metadata: false })
 }

@@ -231,7 +231,7 @@ fn search(store: &Store, text: &str) -> f64 {
     let tests = [LineTest {
         in_metadata: false,
         negative: false,
-        patterns: vec![LinePattern { literals, confirm: None, automaton: None }],
+        patterns: vec![LinePattern { literals, confirm: None, automaton: None, escape: None }],
     }];
     let request = ScanRequest {
         segments: &[segment()],

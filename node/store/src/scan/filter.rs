@@ -17,6 +17,8 @@ struct Test<'a> {
 }
 
 struct Pattern<'a> {
+    /// The sign of an escape that every matching line has.
+    sign: Option<Text>,
     literals: Vec<Text>,
     confirm: Option<&'a LineCheck<'a>>,
     automaton: Option<&'a dyn Automaton>,
@@ -92,8 +94,8 @@ impl Test<'_> {
 
     /// Returns the rows of `rows` whose metadata matches.
     fn select_by_metadata(&self, block: &Block<'_>, rows: RowSet) -> Result<RowSet, BlockError> {
-        let needles = self.patterns.iter().flat_map(|pattern| &pattern.literals).map(|text| &text.needle);
-        let are_certain = self.patterns.iter().all(|pattern| !pattern.literals.is_empty());
+        let needles = self.patterns.iter().flat_map(Pattern::rare_texts).map(|text| &text.needle);
+        let are_certain = self.patterns.iter().all(|pattern| !pattern.rare_texts().is_empty());
         let needles = if are_certain { needles.collect() } else { Vec::new() };
         block.find_metadata(&needles, rows, &|metadata| self.matches_metadata(metadata))
     }
@@ -102,16 +104,25 @@ impl Test<'_> {
 impl<'a> Pattern<'a> {
     fn new(pattern: &'a LinePattern<'a>) -> Self {
         let literals = pattern.literals.iter().map(Text::new).collect();
-        Self { literals, confirm: pattern.confirm.as_ref(), automaton: pattern.automaton }
+        let sign = pattern.escape.map(|escape| Text::new(&Literal { text: escape.sign.into(), ignore_case: false }));
+        Self { sign, literals, confirm: pattern.confirm.as_ref(), automaton: pattern.automaton }
+    }
+
+    /// Returns texts of which every match has one.
+    fn rare_texts(&self) -> &[Text] {
+        if self.sign.is_some() { self.sign.as_slice() } else { &self.literals }
     }
 
     fn matches(&self, line: &[u8]) -> bool {
-        (self.literals.is_empty() || self.literals.iter().any(|text| text.is_in(line)))
+        self.sign.as_ref().is_none_or(|sign| sign.is_in(line))
+            && (self.literals.is_empty() || self.literals.iter().any(|text| text.is_in(line)))
             && self.confirm.is_none_or(|confirm| confirm(line))
     }
 
     /// Returns the rows of `rows` whose lines match.
     fn select(&self, block: &Block<'_>, row_count: usize, rows: &RowSet) -> Result<RowSet, BlockError> {
+        let escaped = self.sign.as_ref().map(|sign| block.find(&sign.needle, rows.clone())).transpose()?;
+        let rows = escaped.as_ref().unwrap_or(rows);
         let mut candidates = if self.literals.is_empty() { rows.clone() } else { RowSet::none() };
         for text in &self.literals {
             candidates = candidates.union(block.find(&text.needle, rows.clone())?);

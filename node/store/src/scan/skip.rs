@@ -95,9 +95,10 @@ impl Skipper {
 }
 
 fn condition_of(test: &LineTest<'_>) -> Condition {
-    let of_pattern = |pattern: &LinePattern<'_>| match pattern.literals.is_empty() {
-        true => Condition::ALWAYS,
-        false => Condition::any(pattern.literals.iter().map(|literal| Condition::Text(literal.text.clone()))),
+    let of_pattern = |pattern: &LinePattern<'_>| match pattern.escape {
+        Some(escape) => escape.condition.clone(),
+        None if pattern.literals.is_empty() => Condition::ALWAYS,
+        None => Condition::any(pattern.literals.iter().map(|literal| Condition::Text(literal.text.clone()))),
     };
     Condition::any(test.patterns.iter().map(of_pattern))
 }

@@ -128,6 +128,7 @@ proptest! {
                 literals,
                 confirm: confirms.then(|| Box::new(is_even) as LineCheck<'_>),
                 automaton: (*confirms && row % 2 == 0).then_some(&Parity as &dyn Automaton),
+                escape: None,
             }] }
         }).collect();
         let passes = |line: &str| tests.iter().all(|test| {
@@ -319,7 +320,7 @@ fn the_first_rows_of_a_busy_window_do_not_wait_for_all_filters() {
     let tests = [LineTest {
         in_metadata: false,
         negative: false,
-        patterns: vec![LinePattern { literals, confirm: None, automaton: None }],
+        patterns: vec![LinePattern { literals, confirm: None, automaton: None, escape: None }],
     }];
     let segments = [segment(0)];
     for newest_first in [false, true] {

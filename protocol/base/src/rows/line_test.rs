@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::condition::Condition;
 use crate::record::DETECTED_LEVEL;
 
 /// A condition on the text of lines. A scan applies it before returning rows, and reads only the data that the
@@ -30,6 +31,17 @@ pub struct LinePattern<'a> {
     /// Gives the same answers as `confirm`, but can read a line in parts. A scan prefers it where it stores lines in
     /// parts.
     pub automaton: Option<&'a dyn Automaton>,
+    /// Set if only lines with an escape match.
+    pub escape: Option<Escape<'a>>,
+}
+
+/// The escape that a [`LinePattern`] needs.
+#[derive(Clone, Copy, Debug)]
+pub struct Escape<'a> {
+    /// Every matching line contains this text. Few others do, so a scan looks for it before the literals.
+    pub sign: &'static str,
+    /// Every matching entry meets this condition. An index has no keys for escapes, so it replaces the literals there.
+    pub condition: &'a Condition,
 }
 
 /// Reads a line byte by byte, and then tells whether it matches. Everything that was read so far determines the state, a

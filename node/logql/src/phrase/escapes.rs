@@ -1,0 +1,219 @@
+//! Finds a phrase in lines that have escaped its characters, by decoding these lines.
+//!
+//! An index has the terms of a line and of its decoded strings, but knows nothing of URLs. The characters on which its keys
+//! rely are therefore *fixed*: they count as escaped only in a quoted string. Encoders of URLs leave letters and digits as
+//! they are (RFC 3986, section 2.3).
+
+use std::sync::Arc;
+
+use logmesh_base::condition::Condition;
+use logmesh_base::rows::Literal;
+use logmesh_template::regexes::LineRegex;
+use memchr::{memchr, memmem};
+
+use super::{Phrase, is_plain};
+
+/// The search for a phrase in the lines with one kind of escape.
+#[derive(Debug)]
+pub(crate) struct Escaped {
+    /// The text with which the escapes begin.
+    pub(crate) sign: &'static str,
+    /// Every matching line has one of these texts. Empty if there are no such texts.
+    pub(crate) literals: Vec<Literal>,
+    /// The condition of the phrase.
+    pub(crate) condition: Condition,
+    regex: Arc<LineRegex>,
+    fixed: Fixed,
+}
+
+/// The fixed characters of a phrase: letters and digits of ASCII, and perhaps the [`JOINERS`].
+#[derive(Clone, Copy, Debug)]
+struct Fixed {
+    /// Whether the phrase has an IPv4 address or a UUID, whose keys depend on the joiners.
+    has_joiners: bool,
+}
+
+impl Phrase<'_> {
+    /// Returns a search for each kind of escape that can hide the phrase from `regex`, its compiled form.
+    pub(crate) fn escaped(&self, regex: &Arc<LineRegex>) -> Vec<Escaped> {
+        let (text, fixed, condition) = (self.text, Fixed::of(self.text), self.condition());
+        let longest = text.split(|letter| !fixed.has(letter)).max_by_key(|run| run.len());
+        let longest = Vec::from_iter(longest.filter(|run| run.len() >= RUN_BYTES_MIN).map(in_any_case));
+        // Times have a plus, too, so the literal must be more than a word.
+        let joined = text.rsplit_once(' ').map(|(before, after)| {
+            let before = before.rsplit(|letter| !fixed.has(letter)).next().unwrap_or_default();
+            let after = after.split(|letter| !fixed.has(letter)).next().unwrap_or_default();
+            vec![in_any_case(&format!("{before}+{after}"))]
+        });
+        let kinds = [
+            (r"\u00", Some(ascii_escapes(text))),
+            ("%", text.contains(|letter| !fixed.has(letter)).then(|| longest.clone())),
+            (r"\x", text.contains(|letter| !is_plain(letter) && letter != '/').then_some(longest)),
+            ("+", joined),
+        ];
+        let search = |(sign, literals): (&'static str, Option<Vec<Literal>>)| {
+            Some(Escaped { sign, literals: literals?, condition: condition.clone(), regex: regex.clone(), fixed })
+        };
+        kinds.into_iter().filter_map(search).collect()
+    }
+
+    /// Returns a condition that every entry with the phrase meets, however it is escaped.
+    pub(crate) fn condition(&self) -> Condition {
+        let (text, fixed) = (self.text, Fixed::of(self.text));
+        let is_number = |run: &str| run.len() >= NUMBER_BYTES_MIN && run.contains(|it: char| it.is_ascii_digit());
+        let mut runs = Vec::from_iter(text.split(|letter| !fixed.has(letter)).filter(|run| run.len() >= RUN_BYTES_MIN));
+        runs.sort_by_key(|run| !is_number(run));
+        runs.truncate(RUNS_MAX);
+        Condition::all(runs.into_iter().map(|run| {
+            // The keys of ids and numbers depend on where these begin and end.
+            let start = run.as_ptr().addr() - text.as_ptr().addr();
+            let [before, after] = [text[..start].chars().next_back(), text[start + run.len()..].chars().next()]
+                .map(|letter| spellings(letter.filter(|letter| is_plain(*letter) && is_number(run))));
+            let after = Vec::from_iter(after.iter().map(|after| &after[..after.len().min(1)]));
+            let texts = before.iter().flat_map(|before| after.iter().map(move |after| format!("{before}{run}{after}")));
+            Condition::any(texts.map(|text| Condition::Text(text.into())))
+        }))
+    }
+}
+
+impl Escaped {
+    /// Returns whether a line has one of the literals, and the phrase once it is decoded.
+    pub(crate) fn matches(&self, line: &[u8]) -> bool {
+        let lower = line.to_ascii_lowercase();
+        if !self.literals.is_empty() && self.literals.iter().all(|it| memmem::find(&lower, &it.text).is_none()) {
+            return false;
+        }
+        let text = self.without_backslashes(line);
+        let has_phrase = |plus: u8| self.regex.is_match(as_text(&self.without_percents(&text, plus)).as_bytes());
+        has_phrase(b'+') || (text.contains(&b'+') && has_phrase(b' '))
+    }
+
+    /// Decodes the escapes `\u` and `\x`. In a string within a string, they have several backslashes.
+    fn without_backslashes(&self, line: &[u8]) -> Vec<u8> {
+        let (mut out, mut rest) = (Vec::with_capacity(line.len()), line);
+        let quote = memchr(b'"', line).unwrap_or(line.len());
+        while let Some(at) = memchr(b'\\', rest) {
+            let count = rest[at..].iter().take_while(|byte| **byte == b'\\').count();
+            let (before, after) = rest.split_at(at + count);
+            let is_quoted = quote < line.len() - after.len();
+            let character = character(after).filter(|(letter, _)| is_quoted || !self.fixed.has(*letter));
+            let byte = after.strip_prefix(b"x").and_then(byte).filter(|byte| !is_plain(char::from(*byte)));
+            let (decoded, len) = match (character, byte) {
+                (Some((letter, len)), _) => (letter.to_string().into_bytes(), len),
+                (None, Some(byte)) => (vec![byte], 3),
+                (None, None) => (Vec::new(), 0),
+            };
+            // Each level of strings doubles the backslashes. Further ones are text.
+            let own = if len == 0 { 0 } else { 1 << count.trailing_zeros() };
+            out.extend_from_slice(&before[..before.len() - own]);
+            out.extend(decoded);
+            rest = &after[len..];
+        }
+        out.extend_from_slice(rest);
+        out
+    }
+
+    /// Decodes the escapes of a URL, and of a URL within it. `plus` replaces each plus that is not escaped.
+    fn without_percents(&self, mut rest: &[u8], plus: u8) -> Vec<u8> {
+        let mut out = Vec::with_capacity(rest.len());
+        while let Some(first) = rest.first() {
+            let escape = |sign: &[u8]| {
+                let byte = byte(rest.strip_prefix(sign)?).filter(|byte| !self.fixed.has(char::from(*byte)))?;
+                Some((byte, sign.len() + 2))
+            };
+            let (decoded, len) = match first {
+                b'%' => escape(b"%25").or_else(|| escape(b"%")).unwrap_or((b'%', 1)),
+                b'+' => (plus, 1),
+                other => (*other, 1),
+            };
+            out.push(decoded);
+            rest = &rest[len..];
+        }
+        out
+    }
+}
+
+impl Fixed {
+    fn of(text: &str) -> Self {
+        let is_id = |token: &str| token.len() >= ID_BYTES_MIN && token.contains(|it: char| it.is_ascii_digit());
+        let numbers = |run: &str| run.split('.').filter(|number| number.parse::<u8>().is_ok()).count();
+        let is_address = |run: &str| run.matches('.').count() >= 3 && numbers(run) >= 2;
+        let has_keys = |run: &str| is_address(run) || run.split('-').skip(4).any(is_id);
+        Self { has_joiners: text.split(|letter| !Self { has_joiners: true }.has(letter)).any(has_keys) }
+    }
+
+    fn has(self, letter: char) -> bool {
+        letter.is_ascii_alphanumeric() || (self.has_joiners && JOINERS.contains(&letter))
+    }
+}
+
+/// Returns the starts of the escapes of JSON for the ASCII characters of a text, and for the signs of a URL. Returns none
+/// if there are too many.
+fn ascii_escapes(text: &str) -> Vec<Literal> {
+    let signs = if text.contains(' ') { "%+" } else { "%" };
+    let mut escapes = Vec::new();
+    for byte in text.bytes().chain(signs.bytes()).filter(u8::is_ascii) {
+        match byte.is_ascii_alphabetic() {
+            true => escapes.extend([byte & !0x20, byte | 0x20].map(|case| format!(r"\u00{}", case >> 4))),
+            false => escapes.push(format!(r"\u00{byte:02x}")),
+        }
+    }
+    escapes.sort_unstable();
+    escapes.dedup();
+    let literal = |text: String| Literal { ignore_case: text.ends_with(char::is_alphabetic), text: text.into() };
+    if escapes.len() > ESCAPES_MAX { Vec::new() } else { escapes.into_iter().map(literal).collect() }
+}
+
+/// Returns all forms of a plain character, or the empty text.
+fn spellings(letter: Option<char>) -> Vec<String> {
+    let Some(letter) = letter else { return vec![String::new()] };
+    let escapes = ["%", "%25", r"\u00"].map(|sign| format!("{sign}{:02x}", u32::from(letter)));
+    [letter.to_string()].into_iter().chain(escapes).chain((letter == ' ').then(|| "+".to_owned())).collect()
+}
+
+fn in_any_case(text: &str) -> Literal {
+    Literal { text: text.to_ascii_lowercase().into(), ignore_case: true }
+}
+
+/// Reads the rest of an escape `\u` after its backslash. Returns the character and the number of bytes.
+fn character(text: &[u8]) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = text.get(at..)?.strip_prefix(b"u")?;
+        Some(u16::from_be_bytes([byte(digits)?, byte(digits.get(2..)?)?]))
+    };
+    let first = unit(0)?;
+    let next = UNIT_BYTES + text[UNIT_BYTES..].iter().take_while(|byte| **byte == b'\\').count();
+    let letter = char::decode_utf16([first].into_iter().chain(unit(next))).next()?.ok()?;
+    Some((letter, if letter.len_utf16() == 1 { UNIT_BYTES } else { next + UNIT_BYTES }))
+}
+
+/// Reads the two hexadecimal digits at the start of a text.
+fn byte(text: &[u8]) -> Option<u8> {
+    let [high, low] = text.first_chunk()?.map(|digit| char::from(digit).to_digit(16));
+    u8::try_from(high? << 4 | low?).ok()
+}
+
+/// Reads bytes as UTF-8, and those that are not valid in it as Latin-1.
+fn as_text(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(char::from));
+    }
+    text
+}
+
+/// The signs within ids and addresses. Few encoders of URLs escape them.
+const JOINERS: [char; 3] = ['-', '.', '_'];
+/// Length of an escape `\u` without its backslash.
+const UNIT_BYTES: usize = 5;
+/// Minimum length of a run of letters for which an index has a key.
+const RUN_BYTES_MIN: usize = 3;
+/// The same for a number.
+const NUMBER_BYTES_MIN: usize = 6;
+/// The same for an id.
+const ID_BYTES_MIN: usize = 12;
+/// Maximum runs of fixed characters in a condition.
+const RUNS_MAX: usize = 12;
+/// Maximum escapes to search for. With more, decoding each line is faster. A guess.
+const ESCAPES_MAX: usize = 16;
