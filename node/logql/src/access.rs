@@ -5,10 +5,14 @@
 
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_template::regexes::{GroupRegex, grouped};
 
-/// The fields of all formats.
-pub(crate) const NAMES: [&str; 24] = [
+use crate::pipeline::{push_sanitized, scan_logfmt};
+
+/// The captures of all formats.
+pub(crate) const NAMES: [&str; 25] = [
+    PAIRS,
     "backend",
     "bytes",
     "client",
@@ -36,17 +40,44 @@ pub(crate) const NAMES: [&str; 24] = [
 ];
 /// A field that all formats have.
 pub(crate) const STATUS: &str = "status";
+/// The capture for the text after a format, whose pairs are fields, too.
+pub(crate) const PAIRS: &str = "__pairs";
+/// The fields that never come from a pair. Most queries use only these, and then need not read the ends of lines.
+const OWN: [&str; 10] =
+    ["bytes", "client", "method", "path", "protocol", "query", "referer", "request_time", STATUS, "user_agent"];
 /// The parts of `access.txt` that only add fields.
-const OPTIONAL: [&str; 3] = ["REQUEST_PARTS", "COMBINED_END", "ENVOY_END"];
+const OPTIONAL: [&str; 4] = ["REQUEST_PARTS", "COMBINED_END", "ENVOY_END", "REST"];
+
+/// Returns whether a query that uses this label needs the capture [`PAIRS`]. The node sets the excluded labels.
+pub(crate) fn needs_pairs(label: &str) -> bool {
+    !OWN.contains(&label) && !label.starts_with("__") && !matches!(label, DETECTED_LEVEL | "service_name")
+}
+
+/// Calls `take` with the label and the value of each pair in the capture [`PAIRS`].
+pub(crate) fn read_pairs(text: &str, mut take: impl FnMut(&str, &str)) {
+    let (mut label, mut decoded) = (String::new(), String::new());
+    let _ = scan_logfmt(text.as_bytes(), false, |key, value| {
+        label.clear();
+        decoded.clear();
+        push_sanitized(&mut label, key);
+        if !value.is_empty() && needs_pairs(&label) {
+            value.push_to(&mut decoded);
+            take(&label, &decoded);
+        }
+        Ok(())
+    });
+}
 
 /// Returns an expression with the needed fields. Several groups can have the same name. The lines that match do not depend
 /// on the need, but a scan reads fewer columns for a shorter expression.
 pub(crate) fn expression(needed: impl Fn(&str) -> bool) -> Arc<GroupRegex> {
-    static TEXTS: LazyLock<[String; 3]> = LazyLock::new(|| OPTIONAL.map(|name| expand(name, &[])));
-    static COMPILED: [OnceLock<Arc<GroupRegex>>; 8] = [const { OnceLock::new() }; 8];
+    static TEXTS: LazyLock<[String; 4]> = LazyLock::new(|| OPTIONAL.map(|name| expand(name, &[])));
+    static COMPILED: [OnceLock<Arc<GroupRegex>>; 16] = [const { OnceLock::new() }; 16];
     let is_needed = |part: &str| NAMES.iter().any(|name| needed(name) && part.contains(&format!("<{name}>")));
     let optional = OPTIONAL.into_iter().zip(&*TEXTS);
-    let left_out = Vec::from_iter(optional.filter(|(_, text)| !is_needed(text)).map(|(name, _)| name));
+    let left_out = Vec::from_iter(
+        optional.filter(|(name, text)| !is_needed(text) && (*name != "REST" || !needed(PAIRS))).map(|(name, _)| name),
+    );
     let variant = OPTIONAL.iter().fold(0, |bits, name| bits << 1 | usize::from(left_out.contains(name)));
     COMPILED[variant].get_or_init(|| Arc::new(compile(&expand("LINE", &left_out)))).clone()
 }
@@ -84,7 +115,7 @@ mod tests {
     fn fields(line: &str, needed: impl Fn(&str) -> bool) -> Vec<String> {
         let mut found = Vec::new();
         Matcher::access(needed).captures(line, |name, value| {
-            found.extend((!value.is_empty()).then(|| format!("{name}={value}")));
+            found.extend((!value.is_empty() && name != PAIRS).then(|| format!("{name}={value}")));
         });
         found.sort();
         found
@@ -137,6 +168,30 @@ mod tests {
     fn the_usual_formats_are_read() {
         for (line, expected) in CASES {
             assert_eq!(fields(line, |_| true).join("|"), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn pairs_and_a_time_after_a_format_are_fields() {
+        let common = r#"h - - [t] "GET /?a=b" 200 1"#;
+        let combined = format!(r#"{common} "-" "Mozilla (x=y)""#);
+        let cases = [
+            (combined.as_str(), " rt=0.9 request_id=7f3a", "request_time=0.9|rt=0.9|request_id=7f3a"),
+            (&combined, r#" "-" X-Trace="a \"b\"" status=7 empty="#, r#"X_Trace=a "b""#),
+            (&combined, " 3.100", "request_time=3.100"),
+            (&combined, " shop.example 10.0.0.1:80 512 3.100", "request_time=3.100"),
+            (&combined, " 10.0.0.1", ""),
+            (&combined, " 85 0.003 [s] [] a:1 0 0.001 200 7f1c tenant=a", "request_time=0.003|tenant=a"),
+            (common, " cache=HIT 0.5", "request_time=0.5|cache=HIT"),
+            (r#"a:1 [t] f b/s 0/0/0/0/1 200 2 - - ---- 1/1/0/0/0 0/0 "GET /?a=b""#, " id=7", "id=7"),
+            (r#"[t] "GET /" 503 UF 0 91 2 - "-" "c" "i" "h" "u""#, " id=7", "id=7"),
+        ];
+        for (start, end, expected) in cases {
+            let (line, mut pairs) = (format!("{start}{end}"), String::new());
+            let mut found = fields(&line, |name| name == "request_time");
+            Matcher::access(|name| name == PAIRS).captures(&line, |_, text| pairs.push_str(text));
+            read_pairs(&pairs, |name, value| found.push(format!("{name}={value}")));
+            assert_eq!(found.join("|"), expected, "{line}");
         }
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use logmesh_base::captures::{ABSENT, CAPTURE_END, CaptureReader, Capturing, Hole, Part, Progress, Status};
-use logmesh_base::rows::{Literal, ValueNeed};
+use logmesh_base::rows::{Literal, ValueNeed, ValueUse};
 use logmesh_template::regexes::{GroupRegex, grouped};
 use parking_lot::Mutex;
 
@@ -75,8 +75,14 @@ impl Captures {
 
     /// Compiles the fields of access logs that have a need. `presence` is the need of a value that only has to exist.
     pub(crate) fn access(needs: &BTreeMap<String, ValueNeed>, presence: &ValueNeed) -> Self {
-        let expression = Expression::access(|name| needs.contains_key(name));
-        let need = |name: &String| (name.clone(), needs.get(name).unwrap_or(presence).clone());
+        let expression = Expression::access(|name| match name {
+            access::PAIRS => needs.keys().any(|name| access::needs_pairs(name)),
+            name => needs.contains_key(name),
+        });
+        let need = |name: &String| match name.as_str() {
+            access::PAIRS => (name.clone(), ValueNeed { tested: ValueUse::Text, ..presence.clone() }),
+            _ => (name.clone(), needs.get(name).unwrap_or(presence).clone()),
+        };
         Self {
             needed: expression.names.iter().map(need).collect(),
             expression: Arc::new(expression),

@@ -13,10 +13,17 @@ const FORMATS = new RegExp(expression.replace(/\(\?P<(\w+)>/g, (_, name) => (nam
 /** Longer lines are not tried, because a browser can need quadratic time for an expression. */
 const LENGTH_MAX = 4096;
 
-/** Returns the fields of an access log, and whether they cover the line. None for other lines. */
-export function parseAccess(text: string): { fields: Labels; isWhole: boolean } | null {
+/** The fields that never come from a pair, as in access.rs. */
+export const NO_PAIR =
+  /^(?:bytes|client|method|path|protocol|query|referer|request_time|status|user_agent|detected_level|service_name|__.*)$/;
+
+/** Returns the fields of an access log, whether they cover the line, and the text after them. None for other lines. */
+export function parseAccess(text: string): { fields: Labels; isWhole: boolean; rest: string } | null {
   const match = text.length <= LENGTH_MAX && text.includes("] ") && FORMATS.exec(text);
   if (!match) return null;
-  const fields = Object.fromEntries(names.map((name, at) => [name, match[at + 1]]).filter(([, value]) => value));
-  return { fields, isWhole: "method" in fields && /^"?\s*$/.test(text.slice(match[0].length)) };
+  const captures = names.map((name, at) => [name, match[at + 1]]).filter(([, value]) => value);
+  const { __pairs: rest = "", ...fields }: Labels = Object.fromEntries(captures);
+  const read = [fields.request_time, fields.upstream_time, fields.duration];
+  const isRead = (word: string) => !word || read.includes(word.replace(/^(?:u?rt=|request_time=)|"/g, ""));
+  return { fields, isWhole: "method" in fields && match[0] === text && rest.split(" ").every(isRead), rest };
 }

@@ -1,6 +1,6 @@
 // The fields of lines: finds them in the text, and counts their values, here or on the nodes.
 
-import { parseAccess } from "./access";
+import { NO_PAIR, parseAccess } from "./access";
 import type { Source } from "./logql";
 import { withParser } from "./logql";
 import type { Labels, Line } from "./lines";
@@ -66,12 +66,14 @@ export function parseFields(text: string): Found {
     return { parser: inner.parser && COLOURED, fields: inner.fields, isWhole: false, json: null };
   }
   const access = parseAccess(text);
-  if (access) return { parser: "fields", ...access, json: null };
-  let isWhole = !text.replace(PAIR, "").trim();
-  for (const [, name, value] of text.matchAll(PAIR)) {
+  const pairs = access?.rest ?? text;
+  let isWhole = !pairs.replace(PAIR, "").trim();
+  for (const [, name, value] of pairs.matchAll(PAIR)) {
     if (labelName(name) in fields) isWhole = false;
-    else fields[labelName(name)] = value[0] === '"' ? unquote(value) : value;
+    else if (!access || !NO_PAIR.test(labelName(name)))
+      fields[labelName(name)] = value[0] === '"' ? unquote(value) : value;
   }
+  if (access) return { parser: "fields", fields: { ...fields, ...access.fields }, isWhole: access.isWhole, json: null };
   return { parser: Object.keys(fields).length ? "logfmt" : null, fields, isWhole, json: null };
 }
 

@@ -9,6 +9,7 @@ use super::json::{JsonError, JsonScanner, NonFinite, Place, push_sanitized, push
 use super::labels::{ERROR, ERROR_DETAILS, Extract, FieldSink, RowLabels, TooManyFields, Wanted};
 use super::line::LineTest;
 use super::{escape_sequences, logfmt};
+use crate::access;
 use crate::ast::{Extraction, LabelPick, Stage};
 use crate::captures::{Matcher, is_captures, read_captures};
 use crate::error::PlanError;
@@ -270,23 +271,30 @@ fn logfmt_named(strict: bool, fields: &[Extraction], run: &mut Run<'_>, row: &mu
     }
 }
 
-/// Reads a line as JSON, as an access log or as logfmt. `access` is built when a line first needs it.
-fn any_fields(access: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
+/// Reads a line as JSON, as an access log or as logfmt. `matcher` is built when a line first needs it.
+fn any_fields(matcher: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut RowLabels<'_>) {
     let (had_error, line) = (row.fields.error().is_some(), run.scratch.line(run.stored));
     let (is_object, mut is_access) = (line.trim_ascii_start().starts_with(b"{"), false);
     let mut extract = Extract { row: &mut *row, wanted: run.wanted };
+    let mut pairs = String::new();
     let mut take = |name: &str, value: &str| {
         is_access = true;
-        if !value.is_empty() {
+        if name == access::PAIRS {
+            pairs.push_str(value);
+        } else if !value.is_empty() {
             extract.offer(name, value);
         }
     };
     if is_captures(line) {
         read_captures(line, &mut take);
     } else if !is_object && memchr::memchr(b'"', line).is_some() {
-        let is_wanted = |name: &str| run.wanted.has(name);
-        access.get_or_insert_with(|| Box::new(Matcher::access(is_wanted))).captures(&text(run), &mut take);
+        let is_wanted = |name: &str| match run.wanted {
+            Wanted::Names(names) if name == access::PAIRS => names.iter().any(|name| access::needs_pairs(name)),
+            wanted => wanted.has(name),
+        };
+        matcher.get_or_insert_with(|| Box::new(Matcher::access(is_wanted))).captures(&text(run), &mut take);
     }
+    access::read_pairs(&pairs, |name, value| extract.offer(name, value));
     if is_object {
         json(NonFinite::Offered, run, row);
     } else if !is_access {
