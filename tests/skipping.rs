@@ -301,6 +301,7 @@ const LINE_FILTERS: &[&str] = &[
     "|* \"6d59fce7*\"",
     "!* \"u8\"",
     "| x>5 or |* \"true\"",
+    "|* \"true\" or !* \"u8\"",
 ];
 const STAGES: &[&str] = &[
     "| json",

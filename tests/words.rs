@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "this file contains only tests")]
 
 mod cases;
+mod habits;
 mod terminal;
 
 use std::collections::BTreeSet;
@@ -43,6 +44,7 @@ fn an_empty_answer_is_explained() {
         ("proxy", &format!(r#"no line has "proxy" {IN_LABEL}"#), json!([["service_name:\"proxy\"", 5 * COPIES]])),
         ("Prox", &format!(r#"no line has "Prox" {IN_LABEL}"#), json!([["service_name:*prox*", 5 * COPIES]])),
         ("refused -connect", "each term finds lines, but -connect removes all that the others find", Value::Null),
+        ("status:warn", "no line has status:warn", json!([["level:warn", COPIES]])),
         ("timeout", "", json!([])),
     ];
     for (typed, message, hints) in cases {
@@ -54,8 +56,8 @@ fn an_empty_answer_is_explained() {
     }
     let words = |typed| mesh.client(0).get_with("/logmesh/v1/words", &[("words", typed)]).unwrap();
     assert_eq!(words("{app=web}").json()["is_logql"], true);
-    assert_eq!(words("service_name:SHOP Card*").json()["query"], r#"{service_name="shop"} |* "Card*""#);
-    assert_eq!(words("a OR -b").status, 400);
+    assert_eq!(words("service_name:SHOP Card*").json()["query"], r#"{service_name=~"(?i)SHOP"} |* "Card*""#);
+    assert_eq!(words("at:[a TO b]").status, 400);
 }
 
 /// Sealed lines are read from columns, and the others by the plain parsers.

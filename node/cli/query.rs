@@ -93,7 +93,7 @@ impl Query {
             let Self { period: Period { since, .. }, words, limit, delay_for, output, .. } = self;
             return Follow { typed, words, since, limit, delay_for, output, tenant, target }.run();
         }
-        let is_words = self.words || is_words(&self.logql);
+        let is_words = self.words || (is_words(&self.logql) && !(self.instant && parse(&self.logql).is_ok()));
         if self.instant && (is_words || matches!(parse(&self.logql), Ok(Expr::Log(_)))) {
             let example = "'sum(count_over_time({app=\"web\"}[1h]))'";
             return Err(Failure::Usage(format!("--instant needs a metric query, such as {example}")));

@@ -4,12 +4,12 @@ use std::io::Write;
 
 use clap::Args;
 use logmesh::api::slices::SliceState;
-use logmesh_logql::{Expr, Stage, parse};
+use logmesh_analysis::words::{field_label, quote};
+use logmesh_logql::{Expr, Stage, label_of, parse};
 use logmesh_protocol::record::DETECTED_LEVEL;
 use serde::Deserialize;
 
 use super::client::{Client, Target};
-use super::labels::label_name;
 use super::node_names::warn_with_names;
 use super::output::{Colour, Paint, human_count, printable, stdout, table, warn};
 use super::period::Period;
@@ -23,7 +23,7 @@ use super::{Exit, Failure};
 #[command(after_help = EXAMPLES)]
 pub(super) struct Top {
     /// A label, metadata, or a field of JSON, logfmt or an access log
-    #[arg(value_name = "FIELD", value_parser = label_name)]
+    #[arg(value_name = "FIELD", value_parser = key)]
     field: String,
     /// The lines to count, in words or in LogQL [default: all]
     #[arg(value_name = "QUERY", default_value = "", hide_default_value = true)]
@@ -72,7 +72,7 @@ impl Top {
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let (client, range) = (self.target.client(ANSWER_TIMEOUT)?, self.period.parameters());
         let searching = Searching { client: &client, tenant: self.tenant.as_deref(), range: &range };
-        let field = if self.field == "level" { DETECTED_LEVEL } else { &self.field };
+        let field = &field_label(if self.field == "level" { DETECTED_LEVEL } else { &self.field });
         let waiting = Waiting::begin();
         let reply = self.count(&client, &self.logql(&searching, field)?, field)?;
         waiting.end();
@@ -105,6 +105,10 @@ impl Top {
             )
         };
         match parse(&selected) {
+            // No parser gives this label, so the node must extract the key.
+            _ if field != label_of(&self.field) && field != DETECTED_LEVEL => {
+                searching.translate(&format!("{}:*", quote(&self.field)), &selected)
+            }
             Ok(Expr::Log(log)) if log.stages.iter().any(is_parser) => Ok(format!("{log} | {field}!=\"\"")),
             Ok(_) | Err(_) => searching.translate(&format!("-{field}:=\"\""), &selected),
         }
@@ -132,7 +136,7 @@ impl Top {
             return String::new();
         }
         let (paint, mut rows) = (Paint::stdout(), Vec::new());
-        rows.push(["LINES", "SHARE", &self.field].map(|text| paint.paint(Colour::Dim, text)).to_vec());
+        rows.push(["LINES", "SHARE", &printable(&self.field)].map(|text| paint.paint(Colour::Dim, text)).to_vec());
         for (value, count) in values {
             let share = format!("{:.1}%", 100.0 * *count as f64 / *lines as f64);
             rows.push(vec![human_count(*count), share, printable(value)]);
@@ -141,6 +145,12 @@ impl Top {
         let total = format!("{} in {}", counted(*distinct, "value"), counted(*lines, "line"));
         format!("{}{}\n", table(&rows), paint.paint(Colour::Dim, &total))
     }
+}
+
+/// Accepts any key but a selector, which was meant as the query.
+fn key(typed: &str) -> Result<String, &'static str> {
+    let is_key = !typed.trim().is_empty() && !typed.starts_with('{');
+    if is_key { Ok(typed.to_owned()) } else { Err("expected the name of a field, such as service_name") }
 }
 
 const EXAMPLES: &str = "\

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use logmesh::api::words::{Translation, WHY_PATH, WORDS_PATH, Why};
-use logmesh_analysis::words::{is_bare_matcher, is_meant_as_logql};
+use logmesh_analysis::words::{is_bare_matcher, is_calculation, is_meant_as_logql};
 use logmesh_logql::parse;
 
 use super::Failure;
@@ -22,10 +22,11 @@ pub(super) struct Searching<'a> {
 
 /// Returns whether a typed query is words. LogQL with a mistake is not, so that it gets its error.
 pub(super) fn is_words(typed: &str) -> bool {
-    !typed.trim().is_empty() && parse(typed).is_err() && !is_meant_as_logql(typed) && !is_bare_matcher(typed)
+    let is_arithmetic = || parse(typed).is_ok() && is_calculation(typed);
+    !typed.trim().is_empty() && !is_arithmetic() && !is_meant_as_logql(typed) && !is_bare_matcher(typed)
 }
 
-/// Warns if a query is valid LogQL only by chance, as a status code or a date is.
+/// Warns if a query is valid LogQL only by chance, as `1+1` is.
 pub(super) fn warn_of_arithmetic(typed: &str) {
     if io::stderr().is_terminal() && !is_meant_as_logql(typed) && parse(typed).is_ok() {
         warn("this is a calculation in LogQL; --words searches for it");
@@ -80,7 +81,21 @@ mod tests {
         for typed in ["error", "status:502 -health", "\"card declined\"", r#"{"level":"info"}"#, "10.0.0.1", "a=b"] {
             assert!(is_words(typed), "{typed}");
         }
-        for typed in ["", "502", "1 + 1", r#"{a="b"}"#, "{a=b}", r#"app="web""#, r#"sum(rate({a="b"}))"#] {
+        for typed in ["502", "2026-0042", "555-0100", "2026-12-30", "12/30/2026", "+4930123", "3.100", "404 -200"] {
+            assert!(is_words(typed), "{typed}");
+        }
+        for typed in [
+            "",
+            "1",
+            "1 + 1",
+            "100+1",
+            "2026 - 42",
+            "vector(1)",
+            r#"{a="b"}"#,
+            "{a=b}",
+            r#"app="web""#,
+            r#"sum(rate({a="b"}))"#,
+        ] {
             assert!(!is_words(typed), "{typed}");
         }
     }

@@ -114,7 +114,7 @@ async function completions(page) {
   await page.getByRole("option", { name: /^service_name: ?field/ }).click();
   await page.getByRole("option", { name: "payments" }).click();
   await page.keyboard.type("BANK\n");
-  await page.locator("#logql", { hasText: '{service_name="payments"} |* "BANK"' }).waitFor();
+  await page.locator("#logql", { hasText: '{service_name=~"(?i)payments"} |* "BANK"' }).waitFor();
   await finds(page, 1);
   await page.getByRole("button", { name: "Live" }).click();
   await page.locator(".answer.live").waitFor();

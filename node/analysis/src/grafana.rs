@@ -49,7 +49,7 @@ fn rewritten(log: &LogExpr, reads_access: bool) -> Option<LogExpr> {
                 stages.extend(reads_access.then(|| Stage::Regexp(ACCESS.to_owned())));
                 stages.extend([Stage::Json(Vec::new()), logfmt, drop_labels(&[ERROR, ERROR_DETAILS])]);
             }
-            Stage::LabelsOrWords(labels, words) => stages.extend(either(Some(labels), std::slice::from_ref(words))?),
+            Stage::LabelsOrWords(labels, words) => stages.extend(either(labels.as_ref(), words)?),
             other if other.is_addition() => return None,
             other => stages.push(other.clone()),
         }

@@ -1,16 +1,16 @@
 //! Searches in plain words, such as `timeout -health status:>=500`, and their translation to LogQL.
 //!
 //! Typed text only ever becomes a value in a syntax tree, so it cannot change the structure of the query. Some terms have
-//! several readings: `db:5432` is a field or pasted text. The caller chooses among them, because only it sees the logs.
+//! several readings: `db:5432` is a field or pasted text. The caller adds the less likely ones, because only it sees the logs.
 
 mod kind;
 mod read;
 mod translate;
 
-use logmesh_logql::{CompareOp, LogExpr, Phrase, Quantity};
+use logmesh_logql::{CompareOp, LogExpr, Phrase, Quantity, label_of};
 use thiserror::Error;
 
-pub use kind::{is_bare_matcher, is_meant_as_logql};
+pub use kind::{is_bare_matcher, is_calculation, is_meant_as_logql};
 pub use translate::all_streams;
 
 /// A search. A line must pass all clauses.
@@ -18,37 +18,56 @@ pub use translate::all_streams;
 pub struct Words {
     /// The clauses, in the order of the text.
     pub clauses: Vec<Clause>,
+    /// Sentences about how the text was read.
+    pub notes: Vec<&'static str>,
+    /// Whether the text has syntax that is also common in lines.
+    is_doubtful: bool,
 }
 
-/// A term, or several that are joined by `OR`.
+/// A term or a group, or several that are joined by `OR`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Clause {
     /// The text of the clause.
     pub typed: String,
-    /// Whether a line must match no term, instead of at least one.
-    pub is_negative: bool,
-    /// The alternatives, at least one.
-    pub terms: Vec<Term>,
+    /// The meaning.
+    pub node: Node,
+}
+
+/// A condition on a line.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Node {
+    /// The line passes this term.
+    Term(Term),
+    /// It does not meet this condition.
+    Not(Box<Node>),
+    /// It meets all of these conditions.
+    All(Vec<Node>),
+    /// It meets at least one of them.
+    Any(Vec<Node>),
 }
 
 /// A word, a phrase or a test of a field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Term {
-    /// The meaning.
-    pub test: Test,
-    /// Other readings to try if `test` finds nothing, the most likely first.
+    /// The readings, of which a line must pass one. There is at least one.
+    pub tests: Vec<Test>,
+    /// Less likely readings, to add if `tests` find nothing.
     pub others: Vec<Test>,
 }
 
-/// A condition on a line.
+/// A reading of a term.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Test {
     /// The line or its metadata has this text, as the filter `|*` reads it.
     Text(String),
+    /// The line has a match of this regular expression.
+    Wildcard(String),
     /// A label, metadata or a parsed field has this value.
     Field(String, Value),
     /// Like [`Test::Field`], for a label that all searched streams have.
     Label(String, Value),
+    /// Like [`Test::Field`], for the keys of a field to which parsers give no usable label.
+    Key(Vec<String>, Value),
     /// The JSON list at this path has an item that is like these texts, as in [`Value::Like`].
     Item(String, Vec<String>),
 }
@@ -56,10 +75,14 @@ pub enum Test {
 /// The values that pass a test.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// This one. A missing field is empty.
+    /// This one, which is not empty.
     Exact(String),
     /// These texts in any case, with anything between them.
     Like(Vec<String>),
+    /// Those that this regular expression matches as a whole.
+    Pattern(String),
+    /// Those with an address in this network.
+    Network(String),
     /// Any that is not empty.
     Present,
     /// Those that compare like this.
@@ -67,7 +90,7 @@ pub enum Value {
 }
 
 /// Why a text is not a search.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WordsError {
     /// The text is too long.
     #[error("the search has more than {TEXT_BYTES_MAX} bytes; search for a part of the text")]
@@ -75,9 +98,15 @@ pub enum WordsError {
     /// The text has too many alternatives.
     #[error("a search with OR can have at most {TERMS_MAX} terms")]
     TooManyTerms,
-    /// An alternative is negative.
-    #[error("OR cannot join a term with a minus; write -a -b to exclude both, or put a minus that is text in quotes")]
-    NegativeAlternative,
+    /// The text has too many groups or negations within each other.
+    #[error("a search can have at most {NESTING_MAX} levels of parentheses and NOT")]
+    TooDeep,
+    /// The query would be too large.
+    #[error("the search has too many combinations of AND within OR; divide it into several searches")]
+    TooManyCombinations,
+    /// A limit is no quantity.
+    #[error("cannot compare a field with {0}; a limit must be a number, a duration such as 2s, or a size such as 1KB")]
+    NoQuantity(String),
 }
 
 impl Words {
@@ -86,69 +115,73 @@ impl Words {
         if text.len() > TEXT_BYTES_MAX {
             return Err(WordsError::TooLong);
         }
-        let clauses = read::clauses(text)?;
-        let count: usize = clauses.iter().map(|clause| clause.terms.len()).sum();
-        match count {
-            ..=TERMS_MAX => Ok(Self { clauses }),
-            _ if count > 2 * clauses.len() => Err(WordsError::TooManyTerms),
+        let mut words = read::words(text)?;
+        match words.terms_mut().iter().map(|term| term.tests.len()).sum::<usize>() {
+            ..=TERMS_MAX => Ok(words),
+            count if count > 2 * words.clauses.len() && text.contains("OR") => Err(WordsError::TooManyTerms),
             _ => Ok(Self::phrase(text)),
         }
     }
 
     /// Returns the search for a text as it is.
     pub fn phrase(text: &str) -> Self {
-        let term = Term { test: Test::Text(Phrase::escape(text.trim())), others: Vec::new() };
-        Self { clauses: vec![Clause { typed: quote(text.trim()), is_negative: false, terms: vec![term] }] }
+        Self::with(vec![Clause { typed: quote(text.trim()), node: Node::phrase(text) }])
     }
 
-    /// Returns the search for a single test.
-    pub fn of(test: Test) -> Self {
-        let terms = vec![Term { test, others: Vec::new() }];
-        Self { clauses: vec![Clause { typed: String::new(), is_negative: false, terms }] }
+    /// Returns the search for the lines that pass one of these tests.
+    pub fn of(tests: Vec<Test>) -> Self {
+        Self::with(vec![Clause { typed: String::new(), node: Node::of(tests) }])
     }
 
-    /// Returns whether a minus may belong to pasted text, as in `exit code -1` and `tar -xzf logs.tgz`. People exclude words
-    /// at the end of a short search.
-    pub fn may_be_pasted(&self) -> bool {
-        let is_text = |clause: &&Clause| clause.is_negative && matches!(clause.terms[0].test, Test::Text(_));
-        let is_flag = |clause: &Clause| clause.typed.len() <= 3 || clause.typed.as_bytes()[1].is_ascii_digit();
-        let positives = self.clauses.iter().filter(|clause| !clause.is_negative).count();
-        let is_odd = positives >= 3 || self.clauses.last().is_some_and(|clause| !clause.is_negative);
-        positives > 0 && self.clauses.iter().filter(is_text).any(|clause| is_odd || is_flag(clause))
+    /// Returns the search with these clauses.
+    pub fn with(clauses: Vec<Clause>) -> Self {
+        Self { clauses, ..Self::default() }
     }
 
-    /// Returns the query for the lines of `within` that pass the search.
-    pub fn query(&self, within: &LogExpr) -> LogExpr {
-        translate::query(&self.clauses, within)
-    }
-
-    /// Returns an equal search that is faster. `a OR name:b` needs whole lines, but only those with `a` or `b`, unless the
-    /// value can come from elsewhere. `is_in_text` tells whether a field is always in the line or its metadata.
-    pub fn narrowed(&self, is_in_text: impl Fn(&str) -> bool) -> Self {
-        let as_text = |term: &Term| match &term.test {
-            Test::Text(_) => Some(term.clone()),
-            Test::Field(name, _) if !is_in_text(name) => None,
-            test => Some(Term { test: test.as_text()?, others: Vec::new() }),
-        };
-        let mut clauses = self.clauses.clone();
-        for clause in self.clauses.iter().filter(|clause| !clause.is_negative) {
-            let texts = clause.terms.iter().filter(|term| matches!(term.test, Test::Text(_))).count();
-            let terms = clause.terms.iter().map(as_text).collect::<Option<_>>();
-            let terms = terms.filter(|_| (1..clause.terms.len()).contains(&texts));
-            clauses.extend(terms.map(|terms| Clause { terms, ..clause.clone() }));
+    /// Returns all terms.
+    pub fn terms_mut(&mut self) -> Vec<&mut Term> {
+        let (mut terms, mut nodes) = (Vec::new(), Vec::from_iter(self.clauses.iter_mut().rev().map(|it| &mut it.node)));
+        while let Some(node) = nodes.pop() {
+            match node {
+                Node::Term(term) => terms.push(term),
+                Node::Not(inner) => nodes.push(inner),
+                Node::All(inner) | Node::Any(inner) => nodes.extend(inner.iter_mut().rev()),
+            }
         }
-        let fits = clauses.iter().map(|clause| clause.terms.len()).sum::<usize>() <= TERMS_MAX;
-        if fits { Self { clauses } } else { self.clone() }
+        terms
     }
 
-    /// Returns the texts that the found lines contain, in any case.
+    /// Returns whether an operator may belong to pasted text, as in `exit code -1` and `will NOT be retried`. People exclude
+    /// words at the end of a short search.
+    pub fn may_be_pasted(&self) -> bool {
+        let is_odd = self.positives() >= 3 || self.clauses.last().is_some_and(|clause| !clause.is_negative());
+        let mut excluded = self.clauses.iter().filter(|clause| clause.excludes_text());
+        self.is_doubtful || (self.positives() > 0 && excluded.any(|clause| is_odd || clause.is_flag()))
+    }
+
+    /// Also lets lines with the whole `text` pass, if it looks like `exit code -1`. They may yet arrive.
+    pub fn admit_pasted(&mut self, text: &str) {
+        let is_long = self.positives() >= 2;
+        for clause in self.clauses.iter_mut().filter(|clause| is_long && clause.excludes_text() && clause.is_flag()) {
+            clause.node = Node::Any(vec![clause.node.clone(), Node::phrase(text)]);
+        }
+    }
+
+    fn positives(&self) -> usize {
+        self.clauses.iter().filter(|clause| !clause.is_negative()).count()
+    }
+
+    /// Returns the query for the lines of `within` that pass the search. `is_in_text` tells whether the value of a field is
+    /// always in the line or its metadata, so that a line filter can look for it first.
+    pub fn query(&self, within: &LogExpr, is_in_text: impl Fn(&str) -> bool) -> Result<LogExpr, WordsError> {
+        translate::query(&self.clauses, within, &is_in_text)
+    }
+
+    /// Returns the texts that the found lines may contain, in any case.
     pub fn highlights(&self) -> Vec<String> {
-        let terms = self.clauses.iter().filter(|clause| !clause.is_negative).flat_map(|clause| &clause.terms);
-        let texts = terms.filter_map(|term| match &term.test {
-            Test::Text(text) => Some(Phrase::new(text).text.to_owned()),
-            Test::Field(..) | Test::Label(..) | Test::Item(..) => None,
-        });
-        texts.collect()
+        let mut texts = Vec::new();
+        self.clauses.iter().for_each(|clause| clause.node.add_highlights(false, &mut texts));
+        texts
     }
 
     /// Returns a text for these clauses.
@@ -157,19 +190,148 @@ impl Words {
     }
 }
 
-impl Test {
-    /// Returns the test for a text that a line has if one of its own fields passes this test.
-    pub fn as_text(&self) -> Option<Test> {
-        let is_plain =
-            |text: &String| text.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
-        let parts = match self {
-            Test::Field(_, Value::Exact(value)) => std::slice::from_ref(value),
-            Test::Field(_, Value::Like(parts)) | Test::Item(_, parts) => parts,
-            Test::Text(_) | Test::Field(..) | Test::Label(..) => return None,
-        };
-        let text = parts.iter().find(|part| !part.is_empty() && is_plain(part))?;
-        Some(Test::Text(format!("*{text}*")))
+impl Clause {
+    /// Returns whether the clause excludes lines.
+    pub fn is_negative(&self) -> bool {
+        matches!(self.node, Node::Not(_))
     }
+
+    fn excludes_text(&self) -> bool {
+        matches!(&self.node, Node::Not(inner) if matches!(&**inner, Node::Term(term) if matches!(term.tests[0], Test::Text(_))))
+    }
+
+    /// Returns whether the clause looks like a negative number or a short flag.
+    fn is_flag(&self) -> bool {
+        let rest = self.typed.strip_prefix('-');
+        rest.is_some_and(|rest| rest.len() <= 2 || rest.starts_with(|first: char| first.is_ascii_digit()))
+    }
+}
+
+impl Node {
+    fn of(tests: Vec<Test>) -> Self {
+        Self::Term(Term { tests, others: Vec::new() })
+    }
+
+    fn phrase(text: &str) -> Self {
+        Self::of(vec![Test::Text(Phrase::escape(text.trim()))])
+    }
+
+    fn negated(self) -> Self {
+        Self::Not(Box::new(self))
+    }
+
+    fn add_highlights(&self, is_negative: bool, texts: &mut Vec<String>) {
+        match self {
+            Self::Term(term) => texts.extend(term.tests.iter().filter_map(|test| match test {
+                Test::Text(text) if !is_negative => Some(Phrase::new(text).text.to_owned()),
+                _ => None,
+            })),
+            Self::Not(inner) => inner.add_highlights(!is_negative, texts),
+            Self::All(inner) | Self::Any(inner) => inner.iter().for_each(|it| it.add_highlights(is_negative, texts)),
+        }
+    }
+}
+
+impl Term {
+    /// Returns the tests for the lines that have a field of the term, with any value.
+    pub fn presence(&self) -> Vec<Test> {
+        let present = |test: &Test| match test {
+            Test::Field(name, _) => Some(Test::Field(name.clone(), Value::Present)),
+            Test::Label(name, _) => Some(Test::Label(name.clone(), Value::Present)),
+            Test::Key(keys, _) => Some(Test::Key(keys.clone(), Value::Present)),
+            Test::Text(_) | Test::Wildcard(_) | Test::Item(..) => None,
+        };
+        let mut tests = Vec::from_iter(self.tests.iter().filter_map(present));
+        tests.dedup();
+        tests
+    }
+}
+
+impl Test {
+    /// Returns the test of the field with this key, in which a dot leads into an object.
+    fn of_key(key: &str, value: Value) -> Self {
+        let label = label_of(key);
+        // Parsers replace each character outside ASCII by `_`, which leaves too little of other scripts than Latin.
+        let is_usable = !has_other_script(key)
+            && ((label == key && !key.is_empty()) || label.contains(|letter: char| letter != '_'))
+            && !RESERVED.contains(&label.as_str());
+        match is_usable {
+            true => Self::Field(label, value),
+            false => Self::Key(key.splitn(KEYS_MAX, '.').map(str::to_owned).collect(), value),
+        }
+    }
+
+    /// Returns the value that a test of a field asks for.
+    pub fn value(&self) -> Option<&Value> {
+        match self {
+            Self::Field(_, value) | Self::Label(_, value) | Self::Key(_, value) => Some(value),
+            Self::Text(_) | Self::Wildcard(_) | Self::Item(..) => None,
+        }
+    }
+
+    /// Returns a text for the filter `|*` that a line has if one of its own fields passes this test.
+    pub fn as_text(&self) -> Option<String> {
+        let is_plain = |letter: char| letter.is_alphanumeric() || "._- ".contains(letter);
+        let parts = match self {
+            Self::Text(text) => return Some(text.clone()),
+            Self::Field(_, Value::Exact(value)) | Self::Key(_, Value::Exact(value)) => std::slice::from_ref(value),
+            Self::Field(_, Value::Like(parts)) | Self::Key(_, Value::Like(parts)) | Self::Item(_, parts) => parts,
+            Self::Wildcard(_) | Self::Field(..) | Self::Label(..) | Self::Key(..) => return None,
+        };
+        let runs = parts.iter().flat_map(|part| part.split(|letter| !is_plain(letter)));
+        let text = runs.filter(|run| !run.is_empty()).max_by_key(|run| run.len())?;
+        Some(if parts == [text] { text.to_owned() } else { format!("*{text}*") })
+    }
+}
+
+/// Returns the label that a field has in the query for a search.
+pub fn field_label(key: &str) -> String {
+    match Test::of_key(key, Value::Present) {
+        Test::Key(keys, _) => key_label(&keys),
+        _ => label_of(key),
+    }
+}
+
+/// Returns the label for the field with these keys. For another script than Latin, it is the name that a node gives to
+/// metadata (`node/ingest/src/metadata/names.rs`), so that one filter tests both.
+fn key_label(keys: &[String]) -> String {
+    let name = keys.join(".");
+    let is_word = has_other_script(&name);
+    let has_prefix = name.is_ascii() || name.starts_with(|first: char| first.is_ascii_digit());
+    let (mut label, mut follows_code) = (String::from(if has_prefix { "key_" } else { "" }), false);
+    for letter in name.chars() {
+        let is_plain = letter.is_ascii_alphanumeric();
+        let is_code = if is_word { is_other_script(letter) } else { !is_plain };
+        if (is_code && !label.is_empty() && !label.ends_with('_')) || (is_plain && follows_code) {
+            label.push('_');
+        }
+        match is_code {
+            true => label += &format!("u{:04x}", u32::from(letter)),
+            false => label.push(if is_plain { letter } else { '_' }),
+        }
+        follows_code = is_code;
+    }
+    // A key with a dot needs another label than the nested field.
+    if keys.len() == 1 && name.contains('.') { label + "_flat" } else { label }
+}
+
+/// Returns whether a key has a word in another script. One such letter among Latin ones is a symbol, as in `took_μs`.
+fn has_other_script(key: &str) -> bool {
+    key.matches(is_other_script).count() > usize::from(key.contains(|letter: char| letter.is_ascii_alphabetic()))
+}
+
+fn is_other_script(letter: char) -> bool {
+    letter.is_alphanumeric() && !matches!(letter, '\0'..='\u{24f}' | '\u{1e00}'..='\u{1eff}')
+}
+
+/// Escapes only the characters that are special outside a class, so that an expression stays readable.
+fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for letter in text.chars() {
+        escaped.extend(r"\.+*?()|[]{}^$".contains(letter).then_some('\\'));
+        escaped.push(letter);
+    }
+    escaped
 }
 
 /// Writes a text in quotes, as a search reads it.
@@ -182,6 +344,12 @@ pub fn quote(text: &str) -> String {
 pub const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Maximum terms of a search. Each needs a regular expression, and the rest of the query may have some, too.
 pub const TERMS_MAX: usize = 48;
+/// Maximum groups and negations within each other.
+const NESTING_MAX: usize = 32;
+/// Maximum keys in the path of a field.
+const KEYS_MAX: usize = 16;
+/// The names with which a label filter cannot begin.
+const RESERVED: [&str; 4] = ["json", "logfmt", "unpack", "decolorize"];
 
 #[cfg(test)]
 mod tests;

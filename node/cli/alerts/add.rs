@@ -7,7 +7,8 @@ use clap::{ArgGroup, Args};
 use logmesh::api::alerts::groups::{GROUPS_PATH, GroupSpec, RuleSpec, to_yaml};
 use logmesh::config::{parse_duration, show_duration};
 use logmesh::read_rule_file;
-use logmesh_logql::{Expr, parse};
+use logmesh_analysis::words::{field_label, quote};
+use logmesh_logql::{Expr, Stage, label_of, parse};
 use serde_json::{Value, json};
 
 use super::super::output::{printable, stdout, warn};
@@ -90,7 +91,7 @@ impl Add {
         let client = &ruler.client;
         let range = [("since", "1d".to_owned())];
         let searching = Searching { client, tenant: ruler.tenant.as_deref(), range: &range };
-        let query = if is_words(&self.query) { searching.translate_aloud(&self.query)? } else { self.query.clone() };
+        let query = if is_words(&self.query) { self.translate(&searching)? } else { self.query.clone() };
         let group = self.group(&query).map_err(|why| Failure::Usage(printable(&why)))?;
         if self.print {
             write!(stdout(), "{}", to_yaml(&[("groups", vec![&group])].into()))?;
@@ -116,12 +117,31 @@ impl Add {
         Ok(Exit::Done)
     }
 
+    /// Returns the LogQL for the words, with the parsers that the fields of separate alerts need.
+    fn translate(&self, searching: &Searching<'_>) -> Result<String, Failure> {
+        let query = searching.translate_aloud(&self.query)?;
+        let Ok(Expr::Log(mut log)) = parse(&query) else { return Ok(query) };
+        for field in self.fields() {
+            let Ok(Expr::Log(mut other)) = parse(&searching.translate(&format!("{}:*", quote(field)), "")?) else {
+                continue;
+            };
+            other.stages.retain(|stage| !stage.is_filter() && (*stage != Stage::Fields || !log.stages.contains(stage)));
+            log.stages.append(&mut other.stages);
+        }
+        Ok(log.to_string())
+    }
+
+    /// Returns the labels or fields whose values have separate alerts.
+    fn fields(&self) -> impl Iterator<Item = &str> {
+        let list = self.silent.as_deref().or(self.by.as_deref()).unwrap_or_default();
+        list.split(',').map(str::trim).filter(|field| !field.is_empty())
+    }
+
     /// Warns if the rule has had nothing to watch, which suggests a typing mistake. Says nothing if the node cannot tell.
     fn warn_of_no_lines(&self, ruler: &Ruler, query: &str) {
         let Ok(Expr::Log(mut log)) = parse(query) else { return };
-        let labels = self.silent.iter().flat_map(|labels| labels.split(',')).map(str::trim);
-        let filters: String =
-            labels.filter(|label| !label.is_empty()).map(|label| format!(" | {label}!=\"\"")).collect();
+        let labels = self.fields().filter(|_| self.silent.is_some());
+        let filters: String = labels.map(|field| format!(" | {}!=\"\"", label(field))).collect();
         if self.silent.is_none() {
             // The lines that the other rules wait for need not have occurred yet.
             log.stages.clear();
@@ -173,8 +193,8 @@ impl Add {
 
     fn expr(&self, query: &str) -> Result<String, String> {
         let usual = Duration::from_mins(if self.new_pattern || self.difference { 10 } else { 5 });
-        let labels = self.silent.as_deref().or(self.by.as_deref()).filter(|labels| !labels.is_empty());
-        let by = labels.map_or(String::new(), |labels| format!(" by ({labels}) "));
+        let labels = Some(Vec::from_iter(self.fields().map(label)).join(",")).filter(|labels| !labels.is_empty());
+        let by = labels.as_ref().map_or(String::new(), |labels| format!(" by ({labels}) "));
         let counted = match parse(query).map_err(|error| error.to_string())? {
             Expr::Log(log) => {
                 format!("sum{by}(count_over_time({log} [{}]))", show_duration(self.window.unwrap_or(usual)))
@@ -195,3 +215,8 @@ Examples:
   logmesh alerts add HostSilent '{job=\"syslog\"}' --silent host --test
   logmesh alerts add NewError level:error --new-pattern --by service_name
   logmesh alerts add ShopChanged '{app=\"shop\"}' --difference --ignore pod --print";
+
+/// Returns the label of a field. A valid label stays as it is.
+fn label(field: &str) -> String {
+    if label_of(field) == field { field.to_owned() } else { field_label(field) }
+}

@@ -44,8 +44,9 @@ fn of_stages(stages: &[Stage]) -> Condition {
         match stage {
             Stage::LineFilter(filter) => conditions.push(origins.of_line(of_line_filter(filter))),
             Stage::LabelsOrWords(labels, words) => {
-                let labels = of_label_filter(&origins, labels, Errors::Possible);
-                conditions.push(Condition::any([labels, origins.of_line(of_line_filter(words))]));
+                let labels = labels.iter().map(|labels| of_label_filter(&origins, labels, Errors::Possible));
+                let words = words.iter().map(|words| origins.of_line(of_line_filter(words)));
+                conditions.push(Condition::any(labels.chain(words)));
             }
             Stage::LabelFilter(filter) => {
                 let errors = match drops_errors(&stages[at..]) {
@@ -162,8 +163,8 @@ fn may_fail(stage: &Stage) -> bool {
     }
     match stage {
         Stage::Json(_) | Stage::Logfmt { .. } | Stage::Unpack | Stage::LineFormat(_) | Stage::LabelFormat(_) => true,
-        Stage::LabelFilter(filter) | Stage::LabelsOrWords(filter, _) => compares(filter),
-        Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields => false,
+        Stage::LabelFilter(filter) | Stage::LabelsOrWords(Some(filter), _) => compares(filter),
+        Stage::Pattern(_) | Stage::Regexp(_) | Stage::Fields | Stage::LabelsOrWords(None, _) => false,
         Stage::LineFilter(_) | Stage::Decolorize | Stage::Drop(_) | Stage::Keep(_) => false,
     }
 }

@@ -254,7 +254,9 @@ struct NeededLabels {
 impl NeededLabels {
     fn add(&mut self, stage: &Stage) -> Result<(), PlanError> {
         match stage {
-            Stage::LabelFilter(filter) | Stage::LabelsOrWords(filter, _) => collect_names(filter, &mut self.names),
+            Stage::LabelFilter(filter) | Stage::LabelsOrWords(Some(filter), _) => {
+                collect_names(filter, &mut self.names)
+            }
             Stage::LineFormat(template) => self.add_template("line", template)?,
             Stage::LabelFormat(formats) => {
                 for format in formats {
@@ -275,6 +277,7 @@ impl NeededLabels {
             | Stage::Json(_)
             | Stage::Logfmt { .. }
             | Stage::Fields
+            | Stage::LabelsOrWords(None, _)
             | Stage::Pattern(_)
             | Stage::Regexp(_)
             | Stage::Unpack

@@ -1,13 +1,13 @@
-//! Translates a search in plain words. Where a term has several readings, small queries show which one finds lines.
+//! Translates a search in plain words. Where a term has several readings, small queries show which ones to add.
 
 mod why;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use logmesh_analysis::words::{Test, Value, Words};
+use logmesh_analysis::words::{Term, Test, Value, Words};
 use logmesh_api::words::Translation;
-use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, Stage};
+use logmesh_logql::{LineFilter, LineOp, LinePattern, LogExpr, MatchOp, Matcher, QueryParams, Stage, Stream};
 use logmesh_protocol::query::Completeness;
 use logmesh_protocol::record::DETECTED_LEVEL;
 use logmesh_protocol::time::TimeRange;
@@ -26,8 +26,6 @@ pub struct WordSearch<'a> {
     range: TimeRange,
     /// The names of the labels of the streams, once they are known.
     labels: Option<BTreeSet<String>>,
-    /// The number of terms whose readings may still be tried.
-    tries_left: usize,
     /// Whether colour codes must be removed before the fields are read.
     removes_colours: bool,
     notes: Vec<String>,
@@ -39,121 +37,131 @@ impl<'a> WordSearch<'a> {
     /// Returns a search within the lines of a query.
     pub fn new(service: &'a QueryService, scope: &'a Scope, within: LogExpr, range: TimeRange) -> Self {
         let (labels, notes, completeness) = Default::default();
-        Self {
-            service,
-            scope,
-            within,
-            range,
-            labels,
-            tries_left: TRIES_MAX,
-            removes_colours: false,
-            notes,
-            completeness,
-        }
+        Self { service, scope, within, range, labels, removes_colours: false, notes, completeness }
     }
 
     /// Returns the query for a text.
     pub async fn translate(mut self, text: &str) -> Result<Translation, QueryError> {
         let words = self.read(text).await?;
-        let query = self.query(&words);
-        if query.stages.iter().any(Stage::is_addition) && self.has_older_nodes() {
-            self.notes.push(OLDER_NODES.to_owned());
+        let query = self.query(&words)?;
+        self.notes.extend(words.notes.iter().map(|note| (*note).to_owned()));
+        if query.stages.iter().any(Stage::is_addition) {
+            self.notes.extend(self.about_older_nodes().map(str::to_owned));
         }
         Ok(Translation { query: query.to_string(), is_logql: false, highlights: words.highlights(), notes: self.notes })
     }
 
-    fn query(&self, words: &Words) -> LogExpr {
+    fn query(&self, words: &Words) -> Result<LogExpr, QueryError> {
         let computes = |stage: &Stage| !matches!(stage, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::Fields);
         let is_in_text = |name: &str| {
             let is_label = self.labels.as_ref().is_none_or(|labels| labels.contains(name));
             !is_label && !name.starts_with(DETECTED_LEVEL) && !self.within.stages.iter().any(computes)
         };
-        let mut query = words.narrowed(is_in_text).query(&self.within);
+        let mut query = words.query(&self.within, is_in_text).map_err(QueryError::invalid)?;
         if self.removes_colours {
             remove_colours(&mut query);
         }
-        query
+        Ok(query)
     }
 
-    /// Reads a text, and chooses the reading of each term.
+    /// Reads a text, and completes the readings of each term.
     async fn read(&mut self, text: &str) -> Result<Words, QueryError> {
         let mut words = Words::read(text).map_err(QueryError::invalid)?;
         if words.may_be_pasted() && self.finds(&Words::phrase(text)).await? {
-            self.notes.push("lines contain this text with its minus, so it is searched as a phrase".to_owned());
+            self.notes.push("lines contain this whole text, so it is searched as a phrase".to_owned());
             return Ok(Words::phrase(text));
         }
-        for term in words.clauses.iter_mut().flat_map(|clause| &mut clause.terms) {
-            let others = std::mem::take(&mut term.others);
-            term.test = self.choose(term.test.clone(), others).await?;
+        words.admit_pasted(text);
+        let mut terms = words.terms_mut();
+        terms.retain(|term| term.tests.iter().any(|test| test.value().is_some()));
+        for term in terms.into_iter().take(TRIES_MAX) {
+            self.complete(term).await?;
         }
         Ok(words)
     }
 
-    /// Returns the first reading that finds lines, or else `first`.
-    async fn choose(&mut self, first: Test, others: Vec<Test>) -> Result<Test, QueryError> {
-        if self.tries_left == 0 || (matches!(first, Test::Text(_)) && others.is_empty()) {
-            return Ok(first);
+    /// Adds other readings to the test of a field that finds nothing. It keeps its own, so that a saved query finds the lines
+    /// that arrive later.
+    async fn complete(&mut self, term: &mut Term) -> Result<(), QueryError> {
+        for test in &mut term.tests {
+            self.convert_to_label(test).await?;
         }
-        self.tries_left -= 1;
-        let first = self.as_label(first).await?;
-        if others.is_empty() || self.finds(&Words::of(first.clone())).await? {
-            return Ok(first);
+        let value = term.tests.iter().find_map(Test::value).cloned();
+        let is_exact = matches!(value, Some(Value::Exact(_) | Value::Present)) && term.others.is_empty();
+        if is_exact || self.finds(&Words::of(term.tests.clone())).await? {
+            return Ok(());
         }
-        for other in others {
-            let other = self.as_label(other).await?;
-            let list = if let Test::Item(path, _) = &other { Some(last_word(path)) } else { None };
-            if self.has_line(self.trial(&other, list.map(|name| format!(r#"{name}_*"\s*:\s*\["#)))).await? {
-                return Ok(other);
-            }
+        let mut found = Vec::new();
+        for other in &term.others {
+            let mark = if let Test::Item(path, _) = other { Some(last_word(path)) } else { None };
+            let query = self.trial(other, mark.map(|name| format!(r#"{name}_*"\s*:\s*\["#)))?;
+            found.extend(self.has_line(query).await?.then(|| other.clone()));
         }
-        if let Test::Field(name, _) = &first
+        let mut is_known = self.finds(&Words::of(term.presence())).await?;
+        // With its value, the search for a known field can skip blocks.
+        let tests = if is_known { term.tests.clone() } else { term.presence() };
+        if let Some(test @ Test::Field(name, _)) = tests.iter().find(|test| test.value().is_some())
             && name != DETECTED_LEVEL
-            && !self.removes_colours
         {
-            let mut query = self.trial(&first, Some(format!("{}_*=?{COLOUR}", last_word(name))));
-            remove_colours(&mut query);
-            self.removes_colours = self.has_line(query).await?;
+            is_known |= self.add_spellings(term, name, test).await?;
+            is_known |= self.find_colours(name, test).await?;
         }
-        Ok(first)
+        // Nothing tells yet which reading is meant.
+        let is_open = !is_known && found.is_empty() && matches!(value, Some(Value::Like(_)));
+        term.tests.extend(if is_open { term.others.clone() } else { found });
+        Ok(())
+    }
+
+    /// Adds the names that differ from that of a term in case or in a leading `@`. Returns whether lines have one.
+    async fn add_spellings(&mut self, term: &mut Term, name: &str, test: &Test) -> Result<bool, QueryError> {
+        let mut query = self.trial(test, Some(format!(r#"(?i){}_*"?\s*[:=]"#, last_word(name))))?;
+        query.stages.retain(|stage| self.within.stages.contains(stage) || !matches!(stage, Stage::LabelFilter(_)));
+        let streams = self.lines(query, SAMPLE_LINES).await?;
+        let parsed = streams.iter().flat_map(|stream| &stream.entries).flat_map(|entry| &entry.parsed);
+        let mut names = BTreeSet::from_iter(parsed.map(|(other, _)| other).chain(self.labels.iter().flatten()));
+        names.retain(|other| other.trim_start_matches('_').eq_ignore_ascii_case(name.trim_start_matches('_')));
+        let values = term.tests.iter().filter(|test| matches!(test, Test::Field(other, _) if other == name));
+        let values = Vec::from_iter(values.filter_map(Test::value).cloned());
+        for other in names.iter().filter(|other| other.as_str() != name) {
+            term.tests.extend(values.iter().map(|value| Test::Field((*other).clone(), value.clone())));
+        }
+        Ok(!names.is_empty())
+    }
+
+    /// Returns whether lines pass the test of a field without their colour codes, which the search then removes.
+    async fn find_colours(&mut self, name: &str, test: &Test) -> Result<bool, QueryError> {
+        let mut query = self.trial(test, Some(format!("{}_*=?{COLOUR}", last_word(name))))?;
+        remove_colours(&mut query);
+        let is_coloured = self.has_line(query).await?;
+        self.removes_colours |= is_coloured;
+        Ok(is_coloured)
     }
 
     /// Returns the query for one test. If its reading needs whole lines, only those are parsed that have its value and
     /// pass the filter `mark`.
-    fn trial(&self, test: &Test, mark: Option<String>) -> LogExpr {
-        let mut words = Words::of(test.clone());
+    fn trial(&self, test: &Test, mark: Option<String>) -> Result<LogExpr, QueryError> {
+        let mut words = Words::of(vec![test.clone()]);
         let Some(mark) = mark else { return self.query(&words) };
-        words.clauses.extend(test.as_text().into_iter().flat_map(|text| Words::of(text).clauses));
-        let mut query = self.query(&words);
+        words.clauses.extend(test.as_text().into_iter().flat_map(|text| Words::of(vec![Test::Text(text)]).clauses));
+        let mut query = self.query(&words)?;
         let filter = LineFilter { op: LineOp::Match, alternatives: vec![LinePattern::Text(mark)] };
         query.stages.insert(0, Stage::LineFilter(filter));
-        query
+        Ok(query)
     }
 
     /// Converts the test of a field to one of a label, if all streams have this label.
-    async fn as_label(&mut self, test: Test) -> Result<Test, QueryError> {
-        let Test::Field(name, value) = &test else { return Ok(test) };
+    async fn convert_to_label(&mut self, test: &mut Test) -> Result<(), QueryError> {
         if self.labels.is_none() {
             self.labels = Some(self.list(None, None).await?);
         }
+        let Test::Field(name, value) = &*test else { return Ok(()) };
         let lacking = Matcher { name: name.clone(), op: MatchOp::Equal, value: String::new() };
-        if self.labels.as_ref().is_none_or(|labels| !labels.contains(name))
-            || !self.list(Some(lacking), None).await?.is_empty()
+        if self.labels.as_ref().is_some_and(|labels| labels.contains(name))
+            && self.list(Some(lacking), None).await?.is_empty()
         {
-            return Ok(test);
+            *test = Test::Label(name.clone(), value.clone());
         }
-        if let Value::Like(parts) = value
-            && let [typed] = &parts[..]
-            && let [only] = &self.spellings(name, typed).await?[..]
-        {
-            return Ok(Test::Label(name.clone(), Value::Exact(only.clone())));
-        }
-        Ok(Test::Label(name.clone(), value.clone()))
-    }
-
-    /// Returns the values of a label that differ from `typed` at most in case.
-    async fn spellings(&mut self, label: &str, typed: &str) -> Result<Vec<String>, QueryError> {
-        let (values, typed) = (self.list(None, Some(label)).await?, typed.to_lowercase());
-        Ok(values.into_iter().filter(|value| value.to_lowercase() == typed).collect())
+        Ok(())
     }
 
     /// Returns the values of a label or the names of all labels, in the streams that also pass `matcher`.
@@ -168,20 +176,29 @@ impl<'a> WordSearch<'a> {
 
     /// Returns whether a search finds a line.
     async fn finds(&mut self, words: &Words) -> Result<bool, QueryError> {
-        self.has_line(self.query(words)).await
+        self.has_line(self.query(words)?).await
     }
 
     async fn has_line(&mut self, query: LogExpr) -> Result<bool, QueryError> {
-        let params = QueryParams { limit: 1, ..QueryParams::range(self.range.start, self.range.end, Duration::ZERO) };
-        let (streams, completeness) = self.service.read_streams(self.scope, query, &params).await?;
-        combine(&mut self.completeness, completeness);
-        Ok(!streams.is_empty())
+        Ok(!self.lines(query, 1).await?.is_empty())
     }
 
-    fn has_older_nodes(&self) -> bool {
+    async fn lines(&mut self, query: LogExpr, limit: u32) -> Result<Vec<Stream>, QueryError> {
+        let params = QueryParams { limit, ..QueryParams::range(self.range.start, self.range.end, Duration::ZERO) };
+        let (streams, completeness) = self.service.read_streams(self.scope, query, &params).await?;
+        combine(&mut self.completeness, completeness);
+        Ok(streams)
+    }
+
+    /// Returns a note if a live node reads words in another way, or not at all.
+    fn about_older_nodes(&self) -> Option<&'static str> {
         let seen = self.service.coordinator.seen.borrow();
-        let mut live = seen.view.peers.iter().filter(|(_, peer)| peer.live);
-        live.any(|(node, _)| seen.version_with(*node).is_some_and(|version| version < WORDS_VERSION))
+        let live = || seen.view.peers.iter().filter(|(_, peer)| peer.live).map(|(node, _)| node);
+        if live().any(|node| seen.version_with(*node).is_some_and(|version| version < WORDS_VERSION)) {
+            return Some(OLDER_NODES);
+        }
+        let mut releases = live().filter_map(|node| seen.facts.get(node)?.get("version"));
+        releases.any(|release| release.starts_with(PLAIN_RELEASES)).then_some(PLAIN_NODES)
     }
 }
 
@@ -201,7 +218,12 @@ fn last_word(name: &str) -> &str {
 const COLOUR: &str = r"\x1b\[";
 const OLDER_NODES: &str = "some nodes run an older release that cannot search for words; if only they have some lines, \
                            the answer is marked as incomplete";
+const PLAIN_NODES: &str = "some nodes run an older release that misses escaped words, and pairs after an access log";
+/// The start of the versions that know few escapes.
+const PLAIN_RELEASES: &str = "0.1.";
 /// The first message version whose nodes read `|*` and `fields`.
 const WORDS_VERSION: u8 = 6;
-/// Maximum terms whose readings are tried, because each try is a query. Further terms have their first reading.
+/// Maximum terms whose readings are tried, because each try is a query. Further terms have their likely readings.
 const TRIES_MAX: usize = 12;
+/// Number of lines in which other spellings of a name are looked for.
+const SAMPLE_LINES: u32 = 8;

@@ -27,7 +27,7 @@ export const translate = async ({ query, words }: Search, range: Range, signal: 
 /** Returns the likely translation of plain words, so that their search need not wait for the node's. */
 export function guessQuery({ query, words }: Search): string | null {
   const all = words.split(/\s+/);
-  const isPlain = (word: string) => /^[\p{L}\d]([\p{L}\d_./-]*[\p{L}\d])?\*?$/u.test(word) && !/^(OR|AND)$/.test(word);
+  const isPlain = (word: string) => /^[\p{L}\d]([\p{L}\d_./-]*[\p{L}\d])?\*?$/u.test(word) && !/^(or|and|not)$/i.test(word);
   return all.length <= GUESSED_MAX && all.every(isPlain) ? [query, ...all.map(word => `|* "${word}"`)].join(" ") : null;
 }
 
@@ -77,25 +77,13 @@ export const takesWords = ({ query, words }: Search): boolean =>
 /** Longer values would leave no room for other words. */
 const VALUE_MAX = 500;
 
-/** Returns whether words can express a filter. The node reads names that begin with `__` as text. */
+/** Returns whether words can express a filter. Names that begin with `__` can be labels that only LogQL sets. */
 export const isTerm = ({ name, value }: Filter): boolean => value.length <= VALUE_MAX && !name.startsWith("__");
 
 /** Replaces each phrase with as many `_`. */
 const masked = (words: string): string => words.replace(/"(?:[^"\\]|\\.)*"/g, ({ length }) => "_".repeat(length));
 
-/** The syntax of Kibana and Datadog, and its translation into words. */
-const HABITS: [RegExp, string][] = [
-  [/(?<=^|[\s(-])_exists_:(@?[\w.-]+)/g, "$1:*"],
-  // A range becomes two terms, which cannot be negated or be an alternative.
-  [/(?<=^|\s)(?<!\b(?:or|not)\s+)(@?\w[\w.-]*):\[(\d[\w.]*) TO (\d[\w.]*)\](?!\s+or\b)/gi, "$1:>=$2 $1:<=$3"],
-  [/:\[(\d[\w.]*) TO \*\]/g, ":>=$1"],
-  [/:\[\* TO (\d[\w.]*)\]/g, ":<=$1"],
-  [/(?<=^|[\s(-])status:(?=(?:error|warn|warning|info|debug|critical)(?:$|[\s)]))/gi, "level:"],
-  [/(?<=^|\s)(?:and\s+)?(?:NOT\s+|not\s+(?=@?[\w.-]+:))/g, "-"],
-  [/(?<=\S\s+)and\s+(?=@?[\w.-]+:)/g, ""],
-  [/(?<=\S\s+)or(?=\s+\S)/g, "OR"],
-  [/(?<=\w:[1-5])xx\b/gi, "*"],
-];
+const LOWER_OR = /(?<=\S\s+)or(?=\s+\S)/g;
 const HOST = /(?<=^|[\s(-])host:/g;
 const PHRASE = /"(?:[^"\\]|\\.)*"/g;
 
@@ -103,7 +91,7 @@ const PHRASE = /"(?:[^"\\]|\\.)*"/g;
 export function withoutHabits(words: string): string[] {
   const phrases = words.match(PHRASE) ?? [];
   const bare = words.replace(PHRASE, '""');
-  const rewritten = HABITS.reduce((text, [habit, ours]) => text.replace(habit, ours), bare);
+  const rewritten = bare.replace(LOWER_OR, "OR");
   const readings = [...new Set([bare, rewritten, rewritten.replace(HOST, "hostname:")])].slice(1);
   return readings.map(text => text.split('""').reduce((all, part, at) => all + (phrases[at - 1] ?? '""') + part));
 }

@@ -29,3 +29,15 @@ pub fn is_bare_matcher(text: &str) -> bool {
         LazyLock::new(|| Regex::new(r#"^\s*\w+\s*(?:=~?|![=~])\s*["`]"#).expect("the expression is a constant"));
     MATCHER.is_match(text)
 }
+
+/// Returns whether valid LogQL without its marks is meant as arithmetic. `502`, `2026-0042` and `+4930123` are not.
+pub fn is_calculation(text: &str) -> bool {
+    let has_operator = |word: &str| {
+        word.strip_prefix('+').unwrap_or(word).contains(['+', '*', '^', '%', '<', '>', '='])
+            || matches!(word, "+" | "-" | "/")
+    };
+    text.matches(char::is_alphanumeric).count() < ID_LETTERS_MIN || text.split_whitespace().any(has_operator)
+}
+
+/// Minimum letters and digits of a number that is searched for. Scripts test a node with `1`.
+const ID_LETTERS_MIN: usize = 3;

@@ -3,10 +3,11 @@
 use logmesh_base::record::DETECTED_LEVEL;
 use logmesh_logql::{
     CompareOp, ERROR, ERROR_DETAILS, Extraction, LabelFilter, LabelPick, LineFilter, LineOp, LinePattern, LogExpr,
-    MatchOp, Matcher, Quantity, Selector, Stage,
+    MatchOp, Matcher, Quantity, REGEXES_MAX, Selector, Stage, label_of,
 };
+use logmesh_template::regexes::anchored;
 
-use super::{Clause, Test, Value};
+use super::{Clause, Node, TERMS_MAX, Test, Value, WordsError, escape, key_label, quote};
 
 /// The parts that a search adds to a query.
 #[derive(Default)]
@@ -14,14 +15,27 @@ struct Additions {
     matchers: Vec<Matcher>,
     texts: Vec<Stage>,
     needs_parser: bool,
-    /// The JSON lists whose text `filters` test.
-    lists: Vec<Extraction>,
+    /// The lists and keys that `filters` test, as JSON and logfmt have them.
+    paths: Vec<Extraction>,
+    pairs: Vec<Extraction>,
     filters: Vec<Stage>,
     /// Whether `filters` compare quantities. A value that is none passes with an error, and must be dropped.
     compares: bool,
-    /// The negative comparisons. A value that is no quantity passes them rightly, and must lose its error.
+    /// Whether a filter tests addresses. It would keep all lines with an error.
+    tests_addresses: bool,
+    /// The filters with a negative comparison. A value that is no quantity passes them rightly, and must lose its error.
     exclusions: Vec<Stage>,
 }
+
+/// A test or its opposite.
+#[derive(Clone, Copy, PartialEq)]
+struct Check<'a> {
+    test: &'a Test,
+    is_negative: bool,
+}
+
+/// Checks of which a line must pass one. Each becomes a stage.
+type Choice<'a> = Vec<Check<'a>>;
 
 /// Returns the query for all lines. Every stream has the label `service_name`.
 pub fn all_streams() -> LogExpr {
@@ -29,71 +43,123 @@ pub fn all_streams() -> LogExpr {
     LogExpr { selector: Selector { matchers: vec![any] }, stages: Vec::new() }
 }
 
-pub(super) fn query(clauses: &[Clause], within: &LogExpr) -> LogExpr {
-    let mut added = Additions::default();
+pub(super) fn query(
+    clauses: &[Clause],
+    within: &LogExpr,
+    is_in_text: &dyn Fn(&str) -> bool,
+) -> Result<LogExpr, WordsError> {
+    let choices = clauses.iter().map(|clause| choices(&clause.node, false)).collect::<Result<Vec<_>, _>>()?.concat();
+    let (mut added, checks) = (Additions::default(), choices.concat());
+    if checks.iter().filter(|check| matches!(check.test, Test::Text(_))).count() >= REGEXES_MAX {
+        return Err(WordsError::TooManyCombinations);
+    }
     // After other stages, a label may have another value than in the selector.
     let can_select = within.stages.iter().all(|stage| !matches!(stage, Stage::LabelFormat(_)));
-    clauses.iter().for_each(|clause| added.add(clause, can_select));
-    let LogExpr { mut selector, mut stages } = within.clone();
-    let narrows = |matcher: &Matcher| matcher.op == MatchOp::Equal && !matcher.value.is_empty();
-    if selector == all_streams().selector && added.matchers.iter().any(narrows) {
-        selector.matchers.clear();
+    choices.iter().for_each(|choice| added.add(choice, can_select));
+    let mut terms = checks.len();
+    for filter in choices.iter().filter_map(|choice| narrowing(choice, is_in_text)) {
+        terms += filter.alternatives.len();
+        added.texts.extend((terms <= TERMS_MAX).then_some(Stage::LineFilter(filter)));
     }
-    selector.matchers.append(&mut added.matchers);
-    let drop_errors = || Stage::Drop([ERROR, ERROR_DETAILS].map(|name| LabelPick::Name(name.to_owned())).into());
-    let may_have_errors = stages.iter().any(|stage| !matches!(stage, Stage::LineFilter(_) | Stage::Fields));
-    stages.append(&mut added.texts);
-    stages.extend((added.needs_parser && !stages.contains(&Stage::Fields)).then_some(Stage::Fields));
-    let has_lists = !added.lists.is_empty();
-    stages.extend(has_lists.then_some(Stage::Json(added.lists)));
-    stages.extend((has_lists || (added.compares && may_have_errors)).then(drop_errors));
-    stages.append(&mut added.filters);
-    stages.extend(added.compares.then(|| Stage::LabelFilter(text_filter(ERROR, MatchOp::Equal, ""))));
-    if !added.exclusions.is_empty() {
-        stages.extend(added.exclusions.into_iter().chain([drop_errors()]));
+    Ok(added.apply(within.clone()))
+}
+
+/// Returns the conjunctive normal form of a condition or of its opposite.
+fn choices(node: &Node, is_negative: bool) -> Result<Vec<Choice<'_>>, WordsError> {
+    match (node, is_negative) {
+        (Node::Term(term), false) => Ok(vec![term.tests.iter().map(|test| Check { test, is_negative }).collect()]),
+        (Node::Term(term), true) => Ok(term.tests.iter().map(|test| vec![Check { test, is_negative }]).collect()),
+        (Node::Not(inner), _) => choices(inner, !is_negative),
+        (Node::All(nodes), false) | (Node::Any(nodes), true) => {
+            Ok(nodes.iter().map(|node| choices(node, is_negative)).collect::<Result<Vec<_>, _>>()?.concat())
+        }
+        (Node::Any(nodes), false) | (Node::All(nodes), true) => {
+            nodes.iter().try_fold(vec![Vec::new()], |left, node| {
+                let right = choices(node, is_negative)?;
+                let both = left.iter().flat_map(|left: &Choice<'_>| {
+                    right
+                        .iter()
+                        .map(move |right| left.iter().chain(right.iter().filter(|it| !left.contains(it))).copied())
+                });
+                let both: Vec<Choice<'_>> = both.map(Iterator::collect).take(CHECKS_MAX + 1).collect();
+                let fits = both.iter().map(Vec::len).sum::<usize>() <= CHECKS_MAX;
+                if fits { Ok(both) } else { Err(WordsError::TooManyCombinations) }
+            })
+        }
     }
-    LogExpr { selector, stages }
+}
+
+/// Returns a line filter that all lines pass which pass a choice, if the choice needs whole lines. `a OR name:b` then reads
+/// only those with `a` or `b`.
+fn narrowing(choice: &[Check<'_>], is_in_text: &dyn Fn(&str) -> bool) -> Option<LineFilter> {
+    let is_slow = choice.iter().any(|check| !matches!(check.test, Test::Field(..)))
+        && choice.iter().any(|check| !matches!(check.test, Test::Text(_)));
+    let mut alternatives = Vec::new();
+    for Check { test, is_negative } in choice {
+        let is_own = match test {
+            Test::Field(name, _) => is_in_text(name),
+            Test::Key(keys, _) => is_in_text(&key_label(keys)),
+            Test::Text(_) | Test::Wildcard(_) | Test::Label(..) | Test::Item(..) => true,
+        };
+        let text = LinePattern::Text(test.as_text().filter(|_| is_slow && is_own && !is_negative)?);
+        alternatives.extend((!alternatives.contains(&text)).then_some(text));
+    }
+    is_slow.then_some(LineFilter { op: LineOp::Words, alternatives })
 }
 
 impl Additions {
-    fn add(&mut self, clause: &Clause, can_select: bool) {
-        let (mut alternatives, mut filters) = (Vec::new(), Vec::new());
-        let stands_alone = clause.is_negative || clause.terms.len() == 1;
-        for term in &clause.terms {
-            let (filter, is_label) = match &term.test {
+    fn add(&mut self, choice: &[Check<'_>], can_select: bool) {
+        let (mut lines, mut filters, mut excludes) = (Vec::new(), Vec::new(), false);
+        for Check { test, is_negative } in choice.iter().copied() {
+            let filter = match test {
                 Test::Text(text) => {
-                    alternatives.push(LinePattern::Text(text.clone()));
+                    add_line_filter(&mut lines, if is_negative { LineOp::NotWords } else { LineOp::Words }, text);
                     continue;
                 }
-                Test::Field(name, value) => {
-                    self.needs_parser |= name != DETECTED_LEVEL;
-                    (filter(name, value, clause.is_negative), false)
+                Test::Wildcard(regex) => {
+                    add_line_filter(&mut lines, if is_negative { LineOp::NotMatch } else { LineOp::Match }, regex);
+                    continue;
                 }
-                Test::Label(name, value) => (filter(name, value, clause.is_negative), true),
-                Test::Item(path, parts) => (self.item_filter(path, parts, clause.is_negative), false),
+                Test::Field(name, value) | Test::Label(name, value) => filter(name, value, is_negative),
+                Test::Key(keys, value) => filter(&self.extract(keys), value, is_negative),
+                Test::Item(path, parts) => self.item_filter(path, parts, is_negative),
             };
-            match filter {
-                LabelFilter::Text(matcher) if is_label && can_select && stands_alone => self.matchers.push(matcher),
-                filter @ LabelFilter::Or(..) => self.exclusions.push(Stage::LabelFilter(filter)),
-                filter if clause.is_negative => self.filters.push(Stage::LabelFilter(filter)),
-                filter => filters.push(filter),
+            self.needs_parser |= matches!(test, Test::Field(name, _) if name != DETECTED_LEVEL);
+            self.tests_addresses |= matches!(test.value(), Some(Value::Network(_)));
+            excludes |= is_negative && matches!(test.value(), Some(Value::Compare(..)));
+            match (filter, test) {
+                (LabelFilter::Text(matcher), Test::Label(..)) if can_select && choice.len() == 1 => {
+                    return self.matchers.push(matcher);
+                }
+                (filter, _) => filters.push(filter),
             }
         }
-        let op = if clause.is_negative { LineOp::NotWords } else { LineOp::Words };
-        let words = (!alternatives.is_empty()).then_some(LineFilter { op, alternatives });
-        self.compares |= filters.iter().any(is_comparison);
-        match (any(filters), words) {
-            (Some(labels), Some(words)) => self.filters.push(Stage::LabelsOrWords(labels, words)),
-            (Some(labels), None) => self.filters.push(Stage::LabelFilter(labels)),
-            (None, words) => self.texts.extend(words.map(Stage::LineFilter)),
+        self.compares |= !excludes && filters.iter().any(is_comparison);
+        let stage = match (any(filters, excludes), &lines[..]) {
+            (None, [only]) => return self.texts.push(Stage::LineFilter(only.clone())),
+            (Some(labels), []) => Stage::LabelFilter(labels),
+            (labels, _) => Stage::LabelsOrWords(labels, lines),
+        };
+        if excludes { self.exclusions.extend([stage, drop_errors()]) } else { self.filters.push(stage) }
+    }
+
+    /// Extracts the field with these keys, and returns its label.
+    fn extract(&mut self, keys: &[String]) -> String {
+        let label = key_label(keys);
+        if self.paths.iter().all(|path| path.label != label) {
+            let extraction = |expression| Extraction { label: label.clone(), expression };
+            self.paths.push(extraction(keys.iter().map(|key| format!("[{}]", quote(key))).collect()));
+            let is_pair = !keys[0].contains(|letter: char| letter.is_whitespace() || "=\"".contains(letter));
+            self.pairs.extend((is_pair && keys.len() == 1).then(|| extraction(keys[0].clone())));
         }
+        label
     }
 
     /// Extracts a list, and returns the filter for its text.
     fn item_filter(&mut self, path: &str, parts: &[String], is_negative: bool) -> LabelFilter {
-        let label = path.replace(['.', '-'], "_");
-        if self.lists.iter().all(|list| list.label != label) {
-            self.lists.push(Extraction { label: label.clone(), expression: path.to_owned() });
+        let label = label_of(path);
+        if self.paths.iter().all(|list| list.label != label) {
+            self.paths.push(Extraction { label: label.clone(), expression: path.to_owned() });
         }
         self.needs_parser = true;
         let item = Vec::from_iter(parts.iter().map(|part| escape(part))).join(r#"[^"]*"#);
@@ -101,13 +167,50 @@ impl Additions {
         let op = if is_negative { MatchOp::NotMatch } else { MatchOp::Match };
         text_filter(&label, op, &format!(r"(?is).*[\[,]\s*{quote}{item}{quote}\s*[,\]].*"))
     }
+
+    fn apply(mut self, LogExpr { mut selector, mut stages }: LogExpr) -> LogExpr {
+        let narrows = |matcher: &Matcher| match matcher.op {
+            MatchOp::Equal => !matcher.value.is_empty(),
+            MatchOp::Match => anchored(&matcher.value).is_ok_and(|regex| !regex.is_match("")),
+            MatchOp::NotEqual | MatchOp::NotMatch => false,
+        };
+        if selector == all_streams().selector && self.matchers.iter().any(narrows) {
+            selector.matchers.clear();
+        }
+        selector.matchers.append(&mut self.matchers);
+        let may_have_errors = stages.iter().any(|stage| !matches!(stage, Stage::LineFilter(_) | Stage::Fields));
+        let drops_errors = !self.paths.is_empty() || (may_have_errors && (self.compares || self.tests_addresses));
+        stages.append(&mut self.texts);
+        stages.extend((self.needs_parser && !stages.contains(&Stage::Fields)).then_some(Stage::Fields));
+        stages.extend((!self.paths.is_empty()).then_some(Stage::Json(self.paths)));
+        let (has_pairs, fields) = (!self.pairs.is_empty(), self.pairs);
+        stages.extend(has_pairs.then_some(Stage::Logfmt { strict: false, keep_empty: false, fields }));
+        stages.extend(drops_errors.then(drop_errors));
+        stages.append(&mut self.filters);
+        stages.extend(self.compares.then(|| Stage::LabelFilter(text_filter(ERROR, MatchOp::Equal, ""))));
+        stages.append(&mut self.exclusions);
+        LogExpr { selector, stages }
+    }
+}
+
+/// Adds an alternative. A negative filter with several would exclude the lines that have any of them.
+fn add_line_filter(filters: &mut Vec<LineFilter>, op: LineOp, text: &str) {
+    let text = LinePattern::Text(text.to_owned());
+    match filters.iter_mut().find(|filter| filter.op == op && matches!(op, LineOp::Words | LineOp::Match)) {
+        Some(filter) => filter.alternatives.push(text),
+        None => filters.push(LineFilter { op, alternatives: vec![text] }),
+    }
+}
+
+fn drop_errors() -> Stage {
+    Stage::Drop([ERROR, ERROR_DETAILS].map(|name| LabelPick::Name(name.to_owned())).into())
 }
 
 /// Joins filters by `or`. A comparison that fails with an error would hide the filters after it, so comparisons come last,
-/// and all but the last one test the form of the value first.
-fn any(mut filters: Vec<LabelFilter>) -> Option<LabelFilter> {
+/// and test the form of the value first. The last one need not, unless lines with an error are kept.
+fn any(mut filters: Vec<LabelFilter>, are_errors_kept: bool) -> Option<LabelFilter> {
     filters.sort_by_key(is_comparison);
-    let last = filters.pop()?;
+    let last = if are_errors_kept { None } else { filters.pop() };
     let guarded = filters.into_iter().map(|filter| {
         let LabelFilter::Compare { name, value, .. } = &filter else { return filter };
         let form = match value {
@@ -117,22 +220,27 @@ fn any(mut filters: Vec<LabelFilter>) -> Option<LabelFilter> {
         };
         LabelFilter::And(Box::new(text_filter(name, MatchOp::Match, form)), Box::new(filter))
     });
-    guarded.chain([last]).reduce(|left, right| LabelFilter::Or(Box::new(left), Box::new(right)))
+    guarded.chain(last).reduce(|left, right| LabelFilter::Or(Box::new(left), Box::new(right)))
 }
 
 fn is_comparison(filter: &LabelFilter) -> bool {
     matches!(filter, LabelFilter::Compare { .. })
 }
 
-/// Returns the filter for a value, or for all others. Only a negative comparison is [`LabelFilter::Or`].
+/// Returns the filter for a value, or for all others.
 fn filter(name: &str, value: &Value, is_negative: bool) -> LabelFilter {
     let (equal, other, like) = match is_negative {
         false => (MatchOp::Equal, MatchOp::NotEqual, MatchOp::Match),
         true => (MatchOp::NotEqual, MatchOp::Equal, MatchOp::NotMatch),
     };
+    let or_absent = |filter| match is_negative {
+        true => LabelFilter::Or(Box::new(text_filter(name, MatchOp::Equal, "")), Box::new(filter)),
+        false => filter,
+    };
     match value {
         Value::Exact(text) => text_filter(name, equal, text),
         Value::Present => text_filter(name, other, ""),
+        Value::Pattern(regex) => text_filter(name, like, regex),
         Value::Like(parts) => {
             let has_case = parts.iter().any(|part| part.to_lowercase() != part.to_uppercase());
             let flags = match (parts.len() > 1, has_case) {
@@ -144,26 +252,18 @@ fn filter(name: &str, value: &Value, is_negative: bool) -> LabelFilter {
             let parts: Vec<String> = parts.iter().map(|part| escape(part)).collect();
             text_filter(name, like, &format!("{flags}{}", parts.join(".*")))
         }
-        Value::Compare(op, value) if is_negative => {
-            let compare = LabelFilter::Compare { name: name.to_owned(), op: opposite(*op), value: *value };
-            LabelFilter::Or(Box::new(text_filter(name, MatchOp::Equal, "")), Box::new(compare))
+        Value::Network(network) => {
+            or_absent(LabelFilter::Ip { name: name.to_owned(), negative: is_negative, pattern: network.clone() })
         }
-        Value::Compare(op, value) => LabelFilter::Compare { name: name.to_owned(), op: *op, value: *value },
+        Value::Compare(op, value) => {
+            let op = if is_negative { opposite(*op) } else { *op };
+            or_absent(LabelFilter::Compare { name: name.to_owned(), op, value: *value })
+        }
     }
 }
 
 fn text_filter(name: &str, op: MatchOp, value: &str) -> LabelFilter {
     LabelFilter::Text(Matcher { name: name.to_owned(), op, value: value.to_owned() })
-}
-
-/// Escapes only the characters that are special outside a class, so that the expression stays readable.
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for letter in text.chars() {
-        escaped.extend(r"\.+*?()|[]{}^$".contains(letter).then_some('\\'));
-        escaped.push(letter);
-    }
-    escaped
 }
 
 fn opposite(op: CompareOp) -> CompareOp {
@@ -176,3 +276,6 @@ fn opposite(op: CompareOp) -> CompareOp {
         CompareOp::LessOrEqual => CompareOp::Greater,
     }
 }
+
+/// Maximum checks into which alternatives are multiplied.
+const CHECKS_MAX: usize = 256;

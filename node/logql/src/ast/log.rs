@@ -71,8 +71,8 @@ pub enum Stage {
     Decolorize,
     /// Filters lines by their labels.
     LabelFilter(LabelFilter),
-    /// Keeps the lines that pass one of two filters. The second one has the operator [`LineOp::Words`].
-    LabelsOrWords(LabelFilter, LineFilter),
+    /// Keeps the lines that pass one of at least two filters. The line filters have words or regular expressions.
+    LabelsOrWords(Option<LabelFilter>, Vec<LineFilter>),
     /// Replaces the line by the output of a template.
     LineFormat(String),
     /// Renames labels, or sets them with templates.
@@ -138,9 +138,9 @@ impl Stage {
         matches!(self, Stage::LineFilter(_) | Stage::LabelFilter(_) | Stage::LabelsOrWords(..))
     }
 
-    /// Returns whether the stage searches all values of the metadata.
+    /// Returns whether the stage may search all values of the metadata.
     pub(crate) fn searches_metadata(&self) -> bool {
-        matches!(self, Stage::LineFilter(filter) | Stage::LabelsOrWords(_, filter) if filter.searches_metadata())
+        matches!(self, Stage::LabelsOrWords(..)) || matches!(self, Stage::LineFilter(it) if it.searches_metadata())
     }
 
     /// Returns whether the stage extracts labels from the line.

@@ -77,12 +77,12 @@ impl Parser<'_> {
                 Symbol::Pipe => self.pipe_stage()?,
                 Symbol::PipeEqual => Stage::LineFilter(self.line_filter(LineOp::Contains)?),
                 Symbol::NotEqual => Stage::LineFilter(self.line_filter(LineOp::NotContains)?),
-                Symbol::PipeMatch => Stage::LineFilter(self.line_filter(LineOp::Match)?),
-                Symbol::NotMatch => Stage::LineFilter(self.line_filter(LineOp::NotMatch)?),
+                Symbol::PipeMatch => self.line_filters(LineOp::Match)?,
+                Symbol::NotMatch => self.line_filters(LineOp::NotMatch)?,
                 Symbol::PipePattern => Stage::LineFilter(self.line_filter(LineOp::Pattern)?),
                 Symbol::NotPattern => Stage::LineFilter(self.line_filter(LineOp::NotPattern)?),
-                Symbol::PipeWords => Stage::LineFilter(self.line_filter(LineOp::Words)?),
-                Symbol::NotWords => Stage::LineFilter(self.line_filter(LineOp::NotWords)?),
+                Symbol::PipeWords => self.line_filters(LineOp::Words)?,
+                Symbol::NotWords => self.line_filters(LineOp::NotWords)?,
                 _ => break,
             };
             self.count_term()?;
@@ -91,8 +91,29 @@ impl Parser<'_> {
         Ok(stages)
     }
 
+    /// Parses a line filter, and the others that `or` joins to it.
+    fn line_filters(&mut self, op: LineOp) -> Result<Stage, ParseError> {
+        let (first, mut all) = (self.line_filter(op)?, self.other_line_filters()?);
+        if all.is_empty() {
+            return Ok(Stage::LineFilter(first));
+        }
+        all.insert(0, first);
+        Ok(Stage::LabelsOrWords(None, all))
+    }
+
+    /// Parses line filters that each follow `or`.
+    pub(super) fn other_line_filters(&mut self) -> Result<Vec<LineFilter>, ParseError> {
+        let mut filters = Vec::new();
+        while let Some(op) = self.op_after_or() {
+            self.take();
+            self.count_term()?;
+            filters.push(self.line_filter(op)?);
+        }
+        Ok(filters)
+    }
+
     /// Parses a line filter from its operator.
-    pub(super) fn line_filter(&mut self, op: LineOp) -> Result<LineFilter, ParseError> {
+    fn line_filter(&mut self, op: LineOp) -> Result<LineFilter, ParseError> {
         self.take();
         let mut alternatives = vec![self.line_pattern(op)?];
         while self.is_keyword_at(0, "or") && (matches!(self.peek_at(1), TokenKind::Text(_)) || self.ip_at(1)) {
@@ -147,16 +168,23 @@ impl Parser<'_> {
     /// Parses label filters joined by `and`, `or`, a comma or nothing. `or` has the lowest precedence.
     pub(super) fn label_filter(&mut self) -> Result<LabelFilter, ParseError> {
         let mut filter = self.label_conjunction()?;
-        while !self.words_follow() && self.take_word("or") {
+        while self.op_after_or().is_none() && self.take_word("or") {
             self.count_term()?;
             filter = LabelFilter::Or(Box::new(filter), Box::new(self.label_conjunction()?));
         }
         Ok(filter)
     }
 
-    /// Returns whether `or |*` follows.
-    pub(super) fn words_follow(&self) -> bool {
-        self.is_keyword_at(0, "or") && *self.peek_at(1) == TokenKind::Symbol(Symbol::PipeWords)
+    /// Returns the operator if `or` follows, and then a filter for words or a regular expression.
+    fn op_after_or(&self) -> Option<LineOp> {
+        let op = match self.peek_at(1) {
+            TokenKind::Symbol(Symbol::PipeWords) => LineOp::Words,
+            TokenKind::Symbol(Symbol::NotWords) => LineOp::NotWords,
+            TokenKind::Symbol(Symbol::PipeMatch) => LineOp::Match,
+            TokenKind::Symbol(Symbol::NotMatch) => LineOp::NotMatch,
+            _ => return None,
+        };
+        self.is_keyword_at(0, "or").then_some(op)
     }
 
     /// Parses label filters that must all match, joined by `and`, a comma or nothing.

@@ -4,7 +4,7 @@ use logmesh_template::regexes::grouped;
 
 use super::Parser;
 use super::log::match_op;
-use crate::ast::{Extraction, FormatValue, LabelFormat, LabelPick, LineOp, Stage};
+use crate::ast::{Extraction, FormatValue, LabelFormat, LabelPick, Stage};
 use crate::error::ParseError;
 use crate::lexer::{Symbol, TokenKind};
 use crate::paths::parse_path;
@@ -54,11 +54,8 @@ impl Parser<'_> {
 
     fn label_filter_stage(&mut self) -> Result<Stage, ParseError> {
         let labels = self.label_filter()?;
-        if !self.words_follow() {
-            return Ok(Stage::LabelFilter(labels));
-        }
-        self.take();
-        Ok(Stage::LabelsOrWords(labels, self.line_filter(LineOp::Words)?))
+        let words = self.other_line_filters()?;
+        Ok(if words.is_empty() { Stage::LabelFilter(labels) } else { Stage::LabelsOrWords(Some(labels), words) })
     }
 
     fn json(&mut self) -> Result<Stage, ParseError> {

@@ -30,7 +30,7 @@ pub(super) enum Step {
     Decolorize,
     LineTest(LineTest),
     Filter(Filter),
-    LabelsOrWords(Filter, LineTest),
+    LabelsOrWords(Option<Filter>, Vec<LineTest>),
     LineFormat(LineFormat),
     LabelFormat(Formats),
     Drop(Vec<Pick>),
@@ -124,7 +124,10 @@ impl Step {
             Stage::Pattern(pattern) => Step::Pattern(CapturePattern::new(pattern)?),
             Stage::Regexp(pattern) => Step::Regexp(Box::new(Matcher::regexp(pattern)?)),
             Stage::Fields => Step::Fields(None),
-            Stage::LabelsOrWords(labels, words) => Step::LabelsOrWords(Filter::new(labels)?, LineTest::new(words)?),
+            Stage::LabelsOrWords(labels, words) => Step::LabelsOrWords(
+                labels.as_ref().map(Filter::new).transpose()?,
+                words.iter().map(LineTest::new).collect::<Result<_, _>>()?,
+            ),
             Stage::Unpack => Step::Unpack,
             Stage::Decolorize => Step::Decolorize,
             Stage::LabelFilter(filter) => Step::Filter(Filter::new(filter)?),
@@ -165,7 +168,8 @@ impl Step {
             Step::Decolorize => decolorize(run),
             Step::LineTest(test) => return test.passes(run.scratch.line(run.stored), row.metadata),
             Step::LabelsOrWords(labels, words) => {
-                return words.passes(run.scratch.line(run.stored), row.metadata) || labels.passes(row);
+                return words.iter().any(|words| words.passes(run.scratch.line(run.stored), row.metadata))
+                    || labels.as_ref().is_some_and(|labels| labels.passes(row));
             }
             Step::Filter(filter) => return filter.passes(row),
             Step::LineFormat(format) => line_format(format, run, row),

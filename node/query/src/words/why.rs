@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use logmesh_analysis::words::{Clause, Test, Value, Words, quote};
+use logmesh_analysis::words::{Clause, Node, Term, Test, Value, Words, quote};
 use logmesh_api::words::{Hint, Why};
-use logmesh_logql::{self as logql, QueryParams, QueryResult};
+use logmesh_logql::{self as logql, CompareOp, Quantity, QueryParams, QueryResult};
 use logmesh_protocol::query::Completeness;
 
 use super::super::completeness::combine;
@@ -28,13 +28,15 @@ impl WordSearch<'_> {
     async fn examine(&mut self, words: &Words) -> Result<Why, QueryError> {
         let (mut reasons, mut hints) = (Vec::new(), Vec::new());
         for (at, clause) in words.clauses.iter().enumerate() {
-            if reasons.len() < REASONS_MAX && !self.finds(&Words { clauses: vec![clause.clone()] }).await? {
+            if reasons.len() < REASONS_MAX && !self.finds(&Words::with(vec![clause.clone()])).await? {
                 let label = self.label_with(clause).await?;
                 let note = label
                     .as_ref()
                     .map(|(name, _)| format!(" (the label {name} has it, but words do not search labels)"));
                 reasons.push(self.reason(clause).await? + &note.unwrap_or_default());
-                for replacement in label.map(|(_, term)| term).into_iter().chain(widened(clause)) {
+                for replacement in
+                    label.map(|(_, term)| term).into_iter().chain(widened(clause)).chain(as_level(clause))
+                {
                     hints.extend(self.hint(words, at, Some(replacement)).await?);
                 }
                 hints.extend(self.hint(words, at, None).await?);
@@ -56,12 +58,20 @@ impl WordSearch<'_> {
     /// Returns why a clause alone finds nothing.
     async fn reason(&mut self, clause: &Clause) -> Result<String, QueryError> {
         let typed = &clause.typed;
+        let presence = only_term(clause).map(Term::presence).unwrap_or_default();
+        let is_absent = !presence.is_empty() && !self.finds(&Words::of(presence)).await?;
+        let is_number =
+            |name: &str| Test::Field(name.to_owned(), Value::Compare(CompareOp::Greater, Quantity::Number(0.0)));
         Ok(match only_test(clause) {
-            _ if clause.is_negative => format!("{typed} removes every line"),
-            Some(Test::Field(name, _))
-                if !self.finds(&Words::of(Test::Field(name.clone(), Value::Present))).await? =>
+            _ if clause.is_negative() => format!("{typed} removes every line"),
+            Some(Test::Field(name, _)) if is_absent => format!("no line has the field {name} of {typed}"),
+            Some(Test::Key(keys, _)) if is_absent => format!("no line has the field {} of {typed}", keys.join(".")),
+            Some(Test::Field(name, Value::Compare(_, Quantity::Duration(_))))
+                if self.finds(&Words::of(vec![is_number(name)])).await? =>
             {
-                format!("no line has the field {name} of {typed}")
+                format!(
+                    "no line has {typed} (the field {name} has numbers of an unknown unit; compare it with a number)"
+                )
             }
             Some(Test::Text(_)) if !typed.starts_with(['"', '“']) => format!("no line has \"{typed}\""),
             Some(_) | None => format!("no line has {typed}"),
@@ -97,7 +107,7 @@ impl WordSearch<'_> {
         let mut changed = words.clone();
         let term = changed.clauses.remove(at).typed;
         if let Some(text) = &replacement {
-            let Ok(Words { clauses }) = Words::read(text) else { return Ok(None) };
+            let Ok(Words { clauses, .. }) = Words::read(text) else { return Ok(None) };
             changed.clauses.splice(at..at, clauses);
         }
         let kind = if replacement.is_some() { "instead" } else { "without" }.to_owned();
@@ -106,7 +116,7 @@ impl WordSearch<'_> {
     }
 
     async fn count(&mut self, words: &Words) -> Result<u64, QueryError> {
-        let (log, nanos) = (self.query(words), self.range.nanos().max(1));
+        let (log, nanos) = (self.query(words)?, self.range.nanos().max(1));
         // A log query returns lines with errors, so they count, too.
         let drop = if log.stages.is_empty() { "" } else { " | drop __error__, __error_details__" };
         let expr =
@@ -128,17 +138,27 @@ fn widened(clause: &Clause) -> Option<String> {
             let parts = parts.iter().flat_map(|part| part.split_whitespace());
             Some(format!("{name}:*{}*", Vec::from_iter(parts).join("*")))
         }
-        Test::Text(_) | Test::Field(..) | Test::Label(..) | Test::Item(..) => None,
+        Test::Text(_) | Test::Wildcard(_) | Test::Field(..) | Test::Label(..) | Test::Key(..) | Test::Item(..) => None,
     }
+}
+
+/// Returns the term for a level that Datadog calls a status.
+fn as_level(clause: &Clause) -> Option<String> {
+    let value = clause.typed.strip_prefix("status:").filter(|value| value.chars().all(char::is_alphabetic))?;
+    Some(format!("level:{value}"))
 }
 
 fn is_bare(text: &str) -> bool {
     !text.is_empty() && !text.contains(|letter: char| letter.is_whitespace() || "*\"".contains(letter))
 }
 
-/// Returns the test of a clause that has one, and is not negative.
+/// Returns the likely reading of a clause that is a term.
 fn only_test(clause: &Clause) -> Option<&Test> {
-    (clause.terms.len() == 1 && !clause.is_negative).then(|| &clause.terms[0].test)
+    only_term(clause)?.tests.first()
+}
+
+fn only_term(clause: &Clause) -> Option<&Term> {
+    if let Node::Term(term) = &clause.node { Some(term) } else { None }
 }
 
 const SERVICE: &str = "service_name";

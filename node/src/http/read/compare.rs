@@ -153,7 +153,8 @@ fn by(params: &Params) -> Result<Option<String>, Refused> {
         return Ok(None);
     }
     let name = params.required("by")?;
-    if name.starts_with(|c: char| c.is_ascii_digit()) || !name.chars().all(|c| c.is_alphanumeric() || "_.-".contains(c))
+    if name.starts_with(|c: char| c.is_ascii_digit())
+        || !name.chars().all(|c| c.is_alphanumeric() || "_.-@$/".contains(c))
     {
         return Err(Refused::bad_request("parameter by: must be the name of a label, such as service_version"));
     }

@@ -64,7 +64,10 @@ impl Display for Stage {
             Stage::Pattern(pattern) => write!(f, "| pattern {}", Quoted(pattern)),
             Stage::Regexp(pattern) => write!(f, "| regexp {}", Quoted(pattern)),
             Stage::Fields => f.write_str("| fields"),
-            Stage::LabelsOrWords(labels, words) => write!(f, "| {labels} or {words}"),
+            Stage::LabelsOrWords(labels, words) => {
+                let labels = labels.iter().map(|labels| format!("| {labels}"));
+                f.write_str(&Vec::from_iter(labels.chain(words.iter().map(LineFilter::to_string))).join(" or "))
+            }
             Stage::Unpack => f.write_str("| unpack"),
             Stage::Decolorize => f.write_str("| decolorize"),
             Stage::LabelFilter(filter) => write!(f, "| {filter}"),
