@@ -16,8 +16,8 @@ mod text;
 
 use thiserror::Error;
 
-pub use keys::{KeyedValue, keyed_values};
 use super::labels::{FieldLimit, FieldSink, TooManyFields, as_text};
+pub use keys::{KeyedValue, keyed_values};
 pub(super) use pick::{Place, push_value};
 use text::escape_len;
 pub use text::push_sanitized;

@@ -292,9 +292,9 @@ fn any_fields(matcher: &mut Option<Box<Matcher>>, run: &mut Run<'_>, row: &mut R
     if is_captures(line) {
         read_captures(line, &mut take);
     } else if !is_object && memchr::memchr(b'"', line).is_some() {
-        let is_wanted = |name: &str| match run.wanted {
-            Wanted::Names(names) if name == access::PAIRS => names.iter().any(|name| access::needs_pairs(name)),
-            wanted => wanted.has(name),
+        let is_wanted = |name: &str| match run.wanted.only() {
+            Some(names) if name == access::PAIRS => names.iter().any(|name| access::needs_pairs(name)),
+            Some(_) | None => run.wanted.has(name),
         };
         matcher.get_or_insert_with(|| Box::new(Matcher::access(is_wanted))).captures(&text(run), &mut take);
     }
