@@ -106,9 +106,11 @@ fn marks_of_missing_values_are_no_values_unless_among_codes() {
 
 #[test]
 fn no_column_of_a_file_is_lost_silently() {
-    let wide = format!("{{{}}}\n", Vec::from_iter((0..600).map(|at| format!(r#""c{at}":1"#))).join(",")).repeat(10);
-    assert!(save(&wide, "", options("", "", "")).unwrap_err().starts_with("the file has 600 columns"));
-    assert_eq!(save(&wide, "", options("c599", "", "")).unwrap().0.fields(), 1);
+    let row = |width: usize| Vec::from_iter((0..width).map(|at| format!(r#""c{at}":1"#))).join(",");
+    let [fitting, wide] = [4_096, 4_097].map(|width| format!("{{{}}}\n", row(width)).repeat(10));
+    assert_eq!(save(&fitting, "", options("", "", "")).unwrap().0.fields(), 4_096);
+    assert!(save(&wide, "", options("", "", "")).unwrap_err().starts_with("the file has 4097 columns"));
+    assert_eq!(save(&wide, "", options("c4096", "", "")).unwrap().0.fields(), 1);
     let refusal = |row: &str| save(&row.repeat(10), "", options("", "", "")).unwrap_err();
     assert!(refusal("{\"年龄\":1,\"性别\":2}\n").contains("both have the name __"));
     assert_eq!(refusal("{}\n{\"a\":}\n"), "line 2 is not a JSON object");
