@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use logmesh_base::record::metadata_pairs;
 
 use super::numbers::parse;
+use super::sample::SHARED_NAME;
 use super::{FieldSource, Finding, Measure, Samples, Unit};
 
 /// The lines of both sets, numbered in order of time.
@@ -38,7 +39,7 @@ impl<'a> Table<'a> {
                 }
             }
         }
-        columns.retain(|name, column| !is_clock(name) || column.is_time_taken());
+        columns.retain(|name, column| *name != SHARED_NAME && (!is_clock(name) || column.is_time_taken()));
         Self { sets: lines.iter().map(|(set, _)| *set).collect(), columns: columns.into_values().collect() }
     }
 

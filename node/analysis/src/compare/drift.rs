@@ -128,6 +128,7 @@ impl Drift {
         let (verdict, check) = verdicts(differs, [whole.lines, profile.whole.lines], noise_max);
         let mut unmatched = gaps::unmatched(&known, &whole, &profile, options);
         unmatched.extend(gaps::unread(samples, &profile, choice));
+        unmatched.extend(gaps::shared(samples, &profile, choice));
         let report = Report { verdict, selection: size, baseline: profile.size, findings, unmatched };
         left_out = left_out.into_iter().take(LEFT_OUT_MAX).collect();
         let (reason, each) = (String::new(), each.clone());

@@ -59,6 +59,23 @@ fn lines_with_fields_that_are_not_read_do_not_pass() {
 }
 
 #[test]
+fn lines_with_keys_that_share_a_name_do_not_pass() {
+    let (both, apart) = (r#"{"城市":"a","状态":"b","n":1}"#, r#"{"城市":"a","版本号":"b"}"#);
+    for (line, stages, ignored, reason) in [
+        (both, "", "", "several keys have the name __"),
+        (both, "| json", "", "several keys have the name __"),
+        (both, "", "__", "no field differs"),
+        (both, r#"| json state=`["状态"]`"#, "", "no field differs"),
+        (apart, "", "", "no field differs"),
+    ] {
+        let samples = merged(&format!("{ALL} {stages}"), &[records(0, [400, 400], |_, _| line.to_owned())]);
+        let drift = Drift::new(&samples, None, &options("", ignored, ""));
+        assert!(drift.reason.contains(reason), "{line} {stages}: {}", drift.reason);
+        assert_eq!(drift.check == Check::Pass, reason == "no field differs");
+    }
+}
+
+#[test]
 fn an_empty_set_is_explained() {
     let explain = |query, by, value| {
         let samples = merged(query, &[records(0, [50, 0], |random, _| line(random))]);
