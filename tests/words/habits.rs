@@ -64,6 +64,27 @@ fn commands_search_for_ids_and_group_by_any_field() {
 }
 
 #[test]
+fn a_name_in_another_case_finds_metadata_and_keys_in_other_scripts() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let client = mesh.client(0);
+    let row = json!(["503,/a", { "Status": "503", "Request Path": "/a", "Имя": "Аня", "SKU": "7", "took": "3" }]);
+    push(&client, "shop", &[row, json!(["200,/b", { "Status": "200" }]), json!([r#"{"Город":"Омск"}"#])]);
+    let cases = [
+        ("status:>=500", 1),
+        ("status!=200", 1),
+        ("-status:200", 2),
+        ("status:*", 2),
+        ("request_path:/a", 1),
+        ("имя:аня", 1),
+        ("город:омск", 1),
+        ("sku:7", 1),
+        ("Took:>2", 1),
+    ];
+    assert_eq!(cases.map(|(typed, _)| (typed, count(&client, &translate(&client, typed)))), cases);
+}
+
+#[test]
 fn a_key_in_another_script_has_one_name_in_lines_and_in_metadata() {
     let _turn = Weight::Light.turn();
     let mesh = Mesh::start(1, &[]);

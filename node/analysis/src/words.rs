@@ -261,6 +261,21 @@ impl Test {
         }
     }
 
+    /// Returns this test for the other usual cases of its field's name, such as `Status` and `STATUS` for `status`.
+    pub fn other_cases(&self) -> Vec<Self> {
+        let in_case = |case: &fn(&str) -> String| match self {
+            Self::Field(name, value) => Some(Self::Field(case(name), value.clone())),
+            Self::Key(keys, value) => Some(Self::Key(keys.iter().map(|key| case(key)).collect(), value.clone())),
+            Self::Text(_) | Self::Wildcard(_) | Self::Label(..) | Self::Item(..) => None,
+        };
+        let is_reserved = |test: &Self| matches!(test, Self::Field(name, _) if RESERVED.contains(&name.as_str()));
+        let mut tests = Vec::new();
+        for test in CASES.iter().filter_map(in_case) {
+            tests.extend((test != *self && !is_reserved(&test) && !tests.contains(&test)).then_some(test));
+        }
+        tests
+    }
+
     /// Returns the value that a test of a field asks for.
     pub fn value(&self) -> Option<&Value> {
         match self {
@@ -324,6 +339,12 @@ fn is_other_script(letter: char) -> bool {
     letter.is_alphanumeric() && !matches!(letter, '\0'..='\u{24f}' | '\u{1e00}'..='\u{1eff}')
 }
 
+/// Returns a text in lower case that begins with a capital letter.
+fn capitalised(text: &str) -> String {
+    let (first, rest) = text.split_at(text.chars().next().map_or(0, char::len_utf8));
+    first.to_uppercase() + &rest.to_lowercase()
+}
+
 /// Escapes only the characters that are special outside a class, so that an expression stays readable.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
@@ -348,6 +369,10 @@ pub const TERMS_MAX: usize = 48;
 const NESTING_MAX: usize = 32;
 /// Maximum keys in the path of a field.
 const KEYS_MAX: usize = 16;
+/// The usual cases of a name.
+const CASES: [fn(&str) -> String; 4] = [str::to_lowercase, str::to_uppercase, capitalised, |name| {
+    name.split_inclusive(['_', ' ']).map(capitalised).collect()
+}];
 /// The names with which a label filter cannot begin.
 const RESERVED: [&str; 4] = ["json", "logfmt", "unpack", "decolorize"];
 

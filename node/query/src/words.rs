@@ -106,6 +106,9 @@ impl<'a> WordSearch<'a> {
             is_known |= self.add_spellings(term, name, test).await?;
             is_known |= self.find_colours(name, test).await?;
         }
+        if !is_known {
+            is_known = self.add_cases(term).await?;
+        }
         // Nothing tells yet which reading is meant.
         let is_open = !is_known && found.is_empty() && matches!(value, Some(Value::Like(_)));
         term.tests.extend(if is_open { term.others.clone() } else { found });
@@ -126,6 +129,22 @@ impl<'a> WordSearch<'a> {
             term.tests.extend(values.iter().map(|value| Test::Field((*other).clone(), value.clone())));
         }
         Ok(!names.is_empty())
+    }
+
+    /// Adds the usual cases of a name that lines have. The text of a line shows neither the columns of a table nor other
+    /// metadata, so [`Self::add_spellings`] misses them. Returns whether there are any.
+    async fn add_cases(&mut self, term: &mut Term) -> Result<bool, QueryError> {
+        let presence = |tests: Vec<Test>| Words::of(Term { tests, others: Vec::new() }.presence());
+        let cases = Vec::from_iter(term.tests.iter().flat_map(Test::other_cases));
+        if cases.is_empty() || !self.finds(&presence(cases.clone())).await? {
+            return Ok(false);
+        }
+        for test in cases {
+            if self.finds(&presence(vec![test.clone()])).await? {
+                term.tests.push(test);
+            }
+        }
+        Ok(true)
     }
 
     /// Returns whether lines pass the test of a field without their colour codes, which the search then removes.
