@@ -203,6 +203,16 @@ impl Oracle {
         }
     }
 
+    /// Records that a host is rolled back. If its disk was wiped after its last start, no node can know of that. So the copies
+    /// on that disk count as taken by the rollback.
+    pub fn on_rolled_back(&mut self, host: NodeId, started_at: u64) {
+        let is_unseen = |it: &DiskCopy| node(it.disk) == host && it.state == CopyState::Wiped && it.since > started_at;
+        for batch in self.segments.values_mut().flat_map(|record| record.batches.iter_mut().flatten()) {
+            // Excuse: "A node has started from an old copy of its disk."
+            batch.was_rolled_back |= batch.disks.iter().any(is_unseen);
+        }
+    }
+
     /// Records that other nodes know of a host's present start.
     pub fn on_heard(&mut self, now: u64, node: NodeId) {
         let own = self.segments.iter_mut().filter(|(segment, _)| segment.origin() == node);

@@ -26,6 +26,7 @@ impl World {
         }
         self.take_image(index);
         self.replace_disk(index, image, CopyState::RolledBack);
+        self.oracle.on_rolled_back(node(index), self.hosts[&node(index)].started_at);
     }
 
     /// Gives a host that has never started a copy of another one's disk.

@@ -9,6 +9,7 @@ use logmesh_protocol::replica::ErasureError;
 use logmesh_protocol::segment::SegmentId;
 
 use super::{World, node};
+use crate::disk::Disk;
 use crate::host::Host;
 use crate::network::nanos;
 
@@ -37,7 +38,7 @@ impl World {
 
     /// Returns the number of batches on a host's disk that have records of any erasure.
     pub fn unerased(&self, index: u16) -> usize {
-        self.remaining(&self.hosts[&node(index)], &self.erasures.rows).len()
+        self.remaining(&self.hosts[&node(index)].disk, &self.erasures.rows).len()
     }
 
     /// Checks that only the records of erasures are missing, and that hosts do not announce erasures too early.
@@ -62,7 +63,7 @@ impl World {
                     broken = Some(format!("announced erasures are done: {:?} has not purged its files", host.id));
                 }
             }
-            for (segment, seq) in self.remaining(host, &known_erasures(host)) {
+            for (segment, seq) in self.remaining(&host.disk, &known_erasures(host)) {
                 let key = (host.id, segment, seq);
                 let since = *remaining.entry(key).or_insert(*self.erasures.remaining.get(&key).unwrap_or(&self.nanos));
                 if self.nanos - since > nanos(REMAINING_MAX) {
@@ -79,7 +80,7 @@ impl World {
         for host in self.hosts.values() {
             let Some(replica) = host.replica.as_ref() else { continue };
             let known = known_erasures(host);
-            if let Some((segment, seq)) = self.remaining(host, &known).first() {
+            if let Some((segment, seq)) = self.remaining(&host.disk, &known).first() {
                 return Some(format!("{:?} has erased records in {seq} of {segment:?}", host.id));
             }
             // A host that doubts its clock keeps expired erasures, which the others do not announce.
@@ -91,12 +92,12 @@ impl World {
         self.unfinished_request()
     }
 
-    /// Returns the batches of a host that have records of these erasures, except those that are about to expire.
-    pub(super) fn remaining(&self, host: &Host, erasures: &[Deletion]) -> Vec<(SegmentId, u32)> {
+    /// Returns the batches on a disk that have records of these erasures, except those that are about to expire.
+    pub(super) fn remaining(&self, disk: &Disk, erasures: &[Deletion]) -> Vec<(SegmentId, u32)> {
         if erasures.is_empty() {
             return Vec::new();
         }
-        let remaining = host.disk.records().filter(|batch| batch.covered_by(erasures) & !batch.erased != 0);
+        let remaining = disk.records().filter(|batch| batch.covered_by(erasures) & !batch.erased != 0);
         remaining.filter(|batch| !self.is_expiring(&batch.segment)).map(|batch| (batch.segment, batch.seq)).collect()
     }
 }

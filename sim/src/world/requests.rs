@@ -9,7 +9,7 @@ use logmesh_protocol::replica::{Input, Replica, RequestStage};
 use logmesh_protocol::retention::{Definitions, Terms, used_key};
 
 use super::{World, node, slot_of};
-use crate::host::Host;
+use crate::disk::Disk;
 use crate::network::nanos;
 
 impl World {
@@ -50,15 +50,17 @@ impl World {
 
     fn check_forgotten(&self, replica: &Replica, id: DeletionId) -> Option<String> {
         let asked = self.oracle.deletions.asked.get(&id).filter(|asked| asked.row.is_erasure())?;
+        let erasure = std::slice::from_ref(&asked.row);
         let expected = replica.members_table().rows().filter(|row| row.is_expected()).map(|row| &self.hosts[&row.node]);
-        let knows =
-            |host: &Host| DeletionTable::decode(&host.disk.deletions).is_ok_and(|table| table.row(id).is_some());
-        let mut unaware = expected.filter(|host| !knows(host));
+        let knows = |disk: &Disk| DeletionTable::decode(&disk.deletions).is_ok_and(|table| table.row(id).is_some());
+        // Until gossip notices a rollback, the announcement from the newer disk holds. A rollback leaves that disk as the image.
+        // Excuse: "Old copies can bring bytes back."
+        let is_unnoticed = self.nanos - self.disk_replaced_at < nanos(NOTICED_AFTER);
+        let has_finished = |disk: &Disk| is_unnoticed && knows(disk) && self.remaining(disk, erasure).is_empty();
+        let mut unaware = expected.filter(|host| !knows(&host.disk) && !host.image.as_ref().is_some_and(has_finished));
         // A host that runs may have just joined.
         // Excuse: "and so is the number of erased ones that still hide late records."
-        let host = unaware.find(|host| {
-            host.replica.is_none() && !self.remaining(host, std::slice::from_ref(&asked.row)).is_empty()
-        })?;
+        let host = unaware.find(|host| host.replica.is_none() && !self.remaining(&host.disk, erasure).is_empty())?;
         Some(format!("only finished erasures are forgotten: {:?} has records of {id}", host.id))
     }
 
