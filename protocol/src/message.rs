@@ -258,7 +258,7 @@ pub enum Intent {
     Handoff(Boot),
 }
 
-/// Identifies a repair round and salts its messages. Generated for each round.
+/// Identifies a repair round and salts its messages. Generated for each round, partly from the starts of both nodes.
 pub type Salt = [u8; 8];
 
 /// A digest, shortened for messages.

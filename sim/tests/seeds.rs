@@ -268,4 +268,11 @@ const FIXED: &[(u64, &str)] = &[
     (10_000_000_101_177, "the last member finished no erasure while nodes that had left were running"),
     (10_000_000_101_355, "simulator: it counted a start as known although its only witness was rolled back"),
     (10_000_000_103_289, "simulator: it expected heads to cover a copy that a rollback had taken"),
+    (10_000_000_305_282, "simulator: it took a rollback for a lost disk, although the host had never started empty"),
+    (10_000_000_308_302, "a late confirmation from before a rollback counted for the new run of its sender"),
+    (10_000_000_309_422, "simulator: it expected an erasure to wait for a host that had just been rolled back"),
+    (
+        10_000_000_309_512,
+        "an answer was complete without a batch that a rolled-back origin lacked and no holder could read",
+    ),
 ];

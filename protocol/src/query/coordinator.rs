@@ -233,7 +233,7 @@ impl Query {
     fn after_survey(&mut self, answers: BTreeMap<NodeId, SurveyAnswer>) -> Step {
         self.on_survey_ended();
         let mut is_settled = true;
-        let listed = answers.values().flat_map(|answer| &answer.rows).map(|row| row.segment.journal);
+        let listed = answers.values().flat_map(SurveyAnswer::segments).map(|segment| segment.journal);
         let is_vouched = |it: &JournalId| self.peers.table.row(it.node).is_some_and(|row| row.vouches_for(it.boot));
         let doubted = BTreeSet::from_iter(listed.filter(is_vouched).map(|journal| journal.node));
         for node in self.surveyed() {

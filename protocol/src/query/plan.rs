@@ -56,6 +56,11 @@ impl SurveyAnswer {
         named_journal(&self.damaged)
     }
 
+    /// Returns the segments that the answer mentions, readable or not.
+    pub(super) fn segments(&self) -> impl Iterator<Item = &SegmentId> {
+        self.rows.iter().map(|row| &row.segment).chain(self.damaged.keys())
+    }
+
     /// Returns whether `node`, which gave this answer, cannot read some of its own batches.
     pub(super) fn is_impaired(&self, node: NodeId) -> bool {
         self.damaged.keys().any(|segment| segment.origin() == node)
@@ -280,8 +285,10 @@ impl Known<'_> {
             }
             for (segment, damaged) in answer.damaged.iter().filter(|(segment, _)| overlaps(segment.window, &self.range))
             {
+                let found = segments.entry(*segment).or_default();
+                found.damaged = found.damaged.union(damaged);
                 if segment.origin() == node || !self.is_scanned_by_origin(segment) {
-                    segments.entry(*segment).or_default().want(damaged);
+                    found.want(damaged);
                 }
             }
         }
@@ -311,6 +318,8 @@ impl Known<'_> {
 #[derive(Clone, Debug, Default)]
 struct Found {
     sources: Vec<Source>,
+    /// The batches that a holder cannot read.
+    damaged: SeqSet,
     wanted: SeqSet,
 }
 
@@ -321,9 +330,9 @@ impl Found {
         }
     }
 
-    /// Wants the batches that `origin` lacks and others have.
+    /// Wants the batches that `origin` lacks and others have, even if they cannot read them.
     fn want_beyond(&mut self, origin: NodeId) {
-        let all = self.sources.iter().fold(SeqSet::new(), |all, source| all.union(&source.held));
+        let all = self.sources.iter().fold(self.damaged.clone(), |all, source| all.union(&source.held));
         let own = self.sources.iter().filter(|source| source.node == origin);
         self.want(&own.fold(all, |rest, source| rest.difference(&source.held)));
     }
@@ -349,7 +358,7 @@ fn cover(
     sharing: &mut Sharing<'_>,
     scans: &mut BTreeMap<NodeId, Vec<(SegmentId, SeqSet)>>,
 ) -> SeqSet {
-    let Found { sources, mut wanted } = found;
+    let Found { sources, mut wanted, .. } = found;
     let agreeing = |a: &Source| sources.iter().filter(|b| a.root == b.root && a.held == b.held).count();
     sharing.visit(segment, sources.len());
     let rank = |source: &Source| (agreeing(source), Reverse(sharing.cost(source.node)), share(segment, source.node));

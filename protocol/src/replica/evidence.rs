@@ -8,13 +8,16 @@
 //! - May this node stop? [`Segment::handed_over_to`] tells which peers have confirmed the same since the stop began.
 //!
 //! Evidence is valid only until the peer restarts, because the peer may have lost its disk in the meantime. It also ends when
-//! the member table shows such a loss.
+//! the member table shows such a loss. A message of the peer's last run can arrive after the news of its restart. So a comparison
+//! counts only if its salt shows that it began in the [present runs](is_of_present_runs) of both nodes.
 
+use super::context::Context;
 use super::members::Members;
 use super::peer_map::PeerMap;
 use super::segments::Segment;
 use crate::id::{Boot, NodeId};
 use crate::merkle::Digest;
+use crate::message::Salt;
 use crate::seq_set::SeqSet;
 use crate::time::Instant;
 
@@ -155,6 +158,25 @@ impl Segment {
     }
 }
 
+/// Returns the salt for a comparison with `peer`. One half is random, and the other depends on the starts of both nodes.
+pub(super) fn salt_for(context: &mut Context, members: &Members, peer: NodeId) -> Salt {
+    let mut salt = context.salt();
+    salt[4..].copy_from_slice(&sum_of_starts(context, members, peer));
+    salt
+}
+
+/// Tells whether one of the two nodes chose `salt` when it knew their present starts. No earlier run can have sent it then. The
+/// salts of older releases are all random, so this node learns what they hold only from the comparisons that it begins.
+pub(super) fn is_of_present_runs(context: &Context, members: &Members, peer: NodeId, salt: Salt) -> bool {
+    salt.ends_with(&sum_of_starts(context, members, peer))
+}
+
+fn sum_of_starts(context: &Context, members: &Members, peer: NodeId) -> [u8; 4] {
+    let starts = [Some(context.boot), members.boot(peer)];
+    let words = starts.iter().flatten().flat_map(|boot| boot.as_bytes().as_chunks().0);
+    words.map(|word| u32::from_le_bytes(*word)).fold(0, u32::wrapping_add).to_le_bytes()
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -162,7 +184,6 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::member::MemberRow;
-    use crate::replica::context::Context;
     use crate::replica::interface::{Announcement, Peer};
     use crate::replica::members::Absences;
     use crate::replica::state::State;

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::Replica;
+use super::evidence::is_of_present_runs;
 use super::members::RETURNING;
 use super::repair::{Transfers, differences};
 use super::show::{Shown, compare_tree, show, show_tree};
@@ -193,7 +194,8 @@ impl Replica {
         }
         let segment = self.segments.find_mut(&has.segment).filter(|segment| segment.held == has.held);
         // The peer's copy does not count as a replica if the peer is about to drop it.
-        if let Some(segment) = segment.filter(|_| intent != Intent::Drop) {
+        let counts = intent != Intent::Drop && is_of_present_runs(&self.context, &self.members, from, salt);
+        if let Some(segment) = segment.filter(|_| counts) {
             segment.note_equal(&self.members, from, mine);
         }
         Some(theirs)
@@ -202,6 +204,9 @@ impl Replica {
     /// Handles a peer's confirmation that it has all batches that this node listed in a `Have`. Segments that have
     /// changed since are ignored, because the peer may lack their new batches.
     pub(super) fn on_confirm(&mut self, from: NodeId, (salt, intent): Shown, segments: Vec<(SegmentId, Fingerprint)>) {
+        if !is_of_present_runs(&self.context, &self.members, from, salt) {
+            return;
+        }
         let word = u64::from_le_bytes(salt);
         for (id, shown) in segments.into_iter().take(SEGMENTS_MAX) {
             let Some(segment) = self.segments.find_mut(&id) else { continue };
@@ -262,7 +267,9 @@ mod tests {
     use crate::ledger::LedgerEntry;
     use crate::member::MemberRow;
     use crate::merkle::Tree;
-    use crate::replica::{Input, Output, Recovered, StoredBatch};
+    use crate::replica::evidence::salt_for;
+    use crate::replica::repair::common::Common;
+    use crate::replica::{Input, Output, Peer, Recovered, StoredBatch};
     use crate::segment::Window;
     use crate::time::{Instant, Now};
 
@@ -278,13 +285,9 @@ mod tests {
             (2, me, Intent::Drop, false),
         ] {
             let mut replica = with_member(me, other, copies);
-            let segment = SegmentId { window: WINDOW, journal: JournalId { node: origin, boot: BOOT }, part: 0 };
-            let id = BatchId::of(b"a batch");
-            let entry = LedgerEntry { id, size_bytes: 1, raw_bytes: 1 };
-            replica.handle_input(now(), Input::Stored(vec![StoredBatch { segment, seq: 0, entry, from: Some(other) }]));
-            let root = Tree::build([(0, id)]).root().salted(u64::from_le_bytes(SALT));
-            let has = Has { segment, held: SeqSet::from_range(0..1), root: Some(root) };
-            let shown = Message::Have { salt: SALT, intent, segments: vec![has] };
+            let salt = salt_for(&mut replica.context, &replica.members, other);
+            let has = store(&mut replica, (origin, other), salt);
+            let (segment, shown) = (has.segment, Message::Have { salt, intent, segments: vec![has] });
             replica.handle_input(now(), Input::Verified { segment, damaged: SeqSet::new(), whole: true });
             replica.handle_input(now(), Input::Message { from: other, message: shown });
             let is_confirmation =
@@ -294,6 +297,44 @@ mod tests {
             let is_evidence = replica.segments.find(&segment).unwrap().is_equal_at(&replica.members, other);
             assert_eq!(is_evidence, intent != Intent::Drop, "a copy that is about to be dropped is no evidence");
         }
+    }
+
+    /// The new run may have an older disk. (Simulator seed 10000000308302.)
+    #[test]
+    fn a_message_that_arrives_after_the_restart_of_its_sender_shows_nothing() {
+        let (me, other) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
+        let hear = |replica: &mut Replica, boot| {
+            replica
+                .handle_input(now(), Input::Peers(vec![(other, Peer { live: true, boot, said: Default::default() })]));
+        };
+        for (kind, is_late) in [0, 1, 2].into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
+            let mut replica = with_member(me, other, 2);
+            replica.context.config.repair_grace = Duration::ZERO;
+            hear(&mut replica, BOOT);
+            let salt = salt_for(&mut replica.context, &replica.members, other);
+            let has = store(&mut replica, (other, other), salt);
+            let (segment, members) = (has.segment, replica.members.digest());
+            let digest = Common::with(replica.facts(), other).digest().salted(u64::from_le_bytes(salt));
+            let message = match kind {
+                0 => Message::Confirm { salt, intent: Intent::Drop, segments: vec![(segment, has.root.unwrap())] },
+                1 => Message::Have { salt, intent: Intent::Repair, segments: vec![has] },
+                _ => Message::Compare { salt, members, digest, believed_departed: Vec::new() },
+            };
+            hear(&mut replica, if is_late { Boot::from_bytes([4; 16]) } else { BOOT });
+            replica.handle_input(now(), Input::Message { from: other, message: message.clone() });
+            let is_evidence = replica.segments.find(&segment).unwrap().is_equal_at(&replica.members, other);
+            assert_eq!(is_evidence, !is_late, "{message:?}");
+        }
+    }
+
+    /// Stores a batch of `origin`, and returns how a node with the same batch shows it.
+    fn store(replica: &mut Replica, (origin, from): (NodeId, NodeId), salt: Salt) -> Has {
+        let segment = SegmentId { window: WINDOW, journal: JournalId { node: origin, boot: BOOT }, part: 0 };
+        let id = BatchId::of(b"a batch");
+        let entry = LedgerEntry { id, size_bytes: 1, raw_bytes: 1 };
+        replica.handle_input(now(), Input::Stored(vec![StoredBatch { segment, seq: 0, entry, from: Some(from) }]));
+        let root = Tree::build([(0, id)]).root().salted(u64::from_le_bytes(salt));
+        Has { segment, held: SeqSet::from_range(0..1), root: Some(root) }
     }
 
     fn with_member(me: NodeId, other: NodeId, copies: u8) -> Replica {
@@ -309,6 +350,5 @@ mod tests {
     }
 
     const BOOT: Boot = Boot::from_bytes([3; 16]);
-    const SALT: Salt = [4; 8];
     const WINDOW: Window = Window(500_000);
 }

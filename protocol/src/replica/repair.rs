@@ -10,6 +10,7 @@ use std::time::Duration;
 use self::common::Common;
 use self::urgent::{Turn, Urgent};
 use super::context::{Context, Timer};
+use super::evidence::{is_of_present_runs, salt_for};
 use super::fetch::Fetches;
 use super::interface::Event;
 use super::members::Members;
@@ -105,7 +106,7 @@ impl Rounds {
     fn start_next(&mut self, scope: &mut Scope<'_>, transfers: &Transfers<'_>) {
         let Some(peer) = self.next_peer(scope, transfers).filter(|peer| !transfers.is_busy(*peer)) else { return };
         self.urgent.remove(peer);
-        let salt = scope.context.salt();
+        let salt = salt_for(scope.context, scope.members, peer);
         let common = Common::with(scope.facts(), peer);
         let digest = common.digest().salted(u64::from_le_bytes(salt));
         self.current = Some(Round {
@@ -168,6 +169,9 @@ impl Rounds {
             return;
         }
         scope.context.send(from, Message::Same { salt });
+        if !is_of_present_runs(scope.context, scope.members, from, salt) {
+            return;
+        }
         for (id, root) in common.segments() {
             note_equal(scope, id, from, root);
         }
@@ -182,6 +186,9 @@ impl Rounds {
         let Some(round) = self.current.as_mut().filter(|round| round.peer == from && round.salt == salt) else {
             return;
         };
+        if !is_of_present_runs(scope.context, scope.members, from, salt) {
+            return self.end(scope.context, false);
+        }
         for (id, root) in std::mem::take(&mut round.compared) {
             note_equal(scope, id, from, root);
             if let Some(segment) = scope.segments.find_mut(&id).filter(|_| round.is_for_stop) {

@@ -1,6 +1,7 @@
 //! Tells a peer which batches this node holds: as sets with Merkle roots or, if only the roots differ, as nodes of the
 //! Merkle tree.
 
+use super::evidence::salt_for;
 use super::scope::{Facts, Scope};
 use crate::id::NodeId;
 use crate::merkle::{Digest, Path};
@@ -15,7 +16,7 @@ pub(super) type Shown = (Salt, Intent);
 pub(super) fn show(scope: &mut Scope<'_>, to: NodeId, mut segments: Vec<SegmentId>, intent: Intent) {
     segments.sort_by_key(by_journal);
     for segments in segments.chunks(SEGMENTS_MAX) {
-        let salt = scope.context.salt();
+        let salt = salt_for(scope.context, scope.members, to);
         let has: Vec<Has> = segments.iter().filter_map(|id| has(scope.facts(), *id, (salt, intent))).collect();
         if !has.is_empty() {
             scope.context.send(to, Message::Have { salt, intent, segments: has });

@@ -8,7 +8,7 @@ use logmesh_protocol::retention::Terms;
 use logmesh_protocol::segment::Window;
 use logmesh_protocol::seq_set::SeqSet;
 use logmesh_protocol::time::{TimeRange, Timestamp};
-use logmesh_sim::spec::Fault;
+use logmesh_sim::spec::{DiskFailure, Fault};
 use logmesh_sim::world::{World, node};
 
 use super::{assert_promises_kept, left, mesh, replica, restart, run_checked, run_until, secs, write};
@@ -74,6 +74,28 @@ fn answers_stay_sound_if_an_origin_loses_its_disk_between_survey_and_scan() {
     world.run_for(secs(10));
     assert!(world.oracle.claims.0 + world.oracle.claims.1 > 0, "it was answered");
     assert_promises_kept(world);
+}
+
+/// Regression test for seed 10000000309512. After a restart, the holder cannot even list its batches.
+#[test]
+fn answers_are_incomplete_while_no_holder_can_read_what_a_rolled_back_origin_lacks() {
+    for restarts in [false, true] {
+        let mut world = mesh(2);
+        world.inject(&Fault::TakeImage { node: 0 });
+        write(&mut world, &[0], 5);
+        world.inject(&Fault::FailDisk { node: 1, failure: DiskFailure::Reads });
+        if restarts {
+            restart(&mut world, 1);
+        }
+        world.inject(&Fault::SwapImage { node: 0 });
+        world.start(0);
+        world.run_for(secs(10));
+        assert!(!world.query(0) && !world.query(1), "restarts: {restarts}");
+        world.inject(&Fault::RestoreDisk { node: 1 });
+        world.run_for(secs(30));
+        assert!(world.query(0) && world.query(1), "restarts: {restarts}");
+        assert_promises_kept(world);
+    }
 }
 
 /// Regression test for seed 777001331: when only heartbeats of a node arrived, other nodes treated its old announcement

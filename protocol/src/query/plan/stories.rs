@@ -235,6 +235,14 @@ fn other_holders_scan_what_an_origin_lacks_of_its_earlier_journals() {
 }
 
 #[test]
+fn batches_that_an_origin_lacks_and_no_holder_can_read_are_missing() {
+    let mut story = Story::new().holds(0, segment(0, 0), seqs(0, 4), 1).damaged(1, segment(0, 0), seqs(2, 9));
+    story.answer(0).name_journal(JournalId { node: id(0), boot: Boot::from_bytes([9; 16]) });
+    story.says(&["no intact copy was found of some batches from node 0; at least 5 batches are missing"]);
+    story.holds(2, segment(0, 0), seqs(0, 9), 2).says(&[]);
+}
+
+#[test]
 fn other_holders_scan_the_journals_that_a_wiped_origin_has_lost() {
     let wiped = MemberRow { disk: Boot::from_bytes([6; 16]).into(), ..row(0) };
     let story = Story::new().holds(1, segment(0, 0), seqs(0, 9), 1).rows([wiped]);
