@@ -275,4 +275,5 @@ const FIXED: &[(u64, &str)] = &[
         10_000_000_309_512,
         "an answer was complete without a batch that a rolled-back origin lacked and no holder could read",
     ),
+    (10_000_000_325_566, "simulator: an erasure took a step for each of more than a hundred objects"),
 ];

@@ -53,8 +53,8 @@ pub(super) enum Phase {
     Begin(Step),
     /// An upload arrives.
     Put(Keep, Object, Batches),
-    /// An object with erased records replaces the one with this name. The last field is the answer.
-    Replace(u64, Object, Outcome),
+    /// An object with erased records replaces the one with this name. The last field follows.
+    Replace(u64, Object, Box<Phase>),
     Answer(Outcome),
 }
 
@@ -146,15 +146,15 @@ impl World {
             Phase::Begin(Step::Save) => Phase::Answer(Outcome::Done),
             Phase::Begin(Step::Keep(keep)) => self.begin_keep((id, boot), keep),
             Phase::Begin(Step::Expire(firsts)) => self.expire_objects(id, &firsts),
-            Phase::Begin(Step::Erase { from, erasures, .. }) => {
+            Phase::Begin(Step::Erase { from, to, erasures }) => {
                 self.note_unawaited(id, &erasures);
-                self.begin_erase(from, &erasures)
+                self.begin_erase(from, to, erasures)
             }
             Phase::Put(keep, object, verified) => self.end_keep((id, boot), &keep, Some(object), verified),
-            Phase::Replace(name, object, outcome) => match self.bucket.put((id, boot), object) {
+            Phase::Replace(name, object, next) => match self.bucket.put((id, boot), object) {
                 true => {
                     self.bucket.objects.remove(&name);
-                    Phase::Answer(outcome)
+                    *next
                 }
                 false => self.failed(id),
             },
@@ -202,17 +202,21 @@ impl World {
     }
 
     /// Rewrites the first object from `from` on that has records of the erasures. Damaged objects count as removed.
-    fn begin_erase(&mut self, from: Window, erasures: &[Deletion]) -> Phase {
-        let remains = |batch: &Records| batch.covered_by(erasures) & !batch.erased != 0;
+    fn begin_erase(&mut self, from: Window, to: Window, erasures: Vec<Deletion>) -> Phase {
+        let remains = |batch: &Records| batch.covered_by(&erasures) & !batch.erased != 0;
         let objects = self.bucket.objects.iter().filter(|(_, object)| object.hour.window >= from && !object.is_damaged);
         let found = objects.filter(|(_, object)| object.batches.iter().any(remains));
+        let goes_on = found.clone().count() > REPLACED_ALONE_MAX;
         let Some((name, mut object)) = found.map(|(name, it)| (*name, it.clone())).min_by_key(|(_, it)| it.hour.window)
         else {
             return Phase::Answer(Outcome::Done);
         };
-        object.batches.iter_mut().for_each(|batch| batch.erased |= batch.covered_by(erasures));
-        let outcome = Outcome::ErasedBefore(object.hour.window);
-        Phase::Replace(name, object, outcome)
+        object.batches.iter_mut().for_each(|batch| batch.erased |= batch.covered_by(&erasures));
+        let next = match goes_on {
+            true => Phase::Begin(Step::Erase { from: object.hour.window, to, erasures }),
+            false => Phase::Answer(Outcome::ErasedBefore(object.hour.window)),
+        };
+        Phase::Replace(name, object, Box::new(next))
     }
 
     fn expire_objects(&mut self, id: NodeId, firsts: &[(Class, Window)]) -> Phase {
@@ -234,3 +238,7 @@ fn batches_of<'a>(objects: impl Iterator<Item = &'a Object>) -> Batches {
 fn add_batches(all: &mut Batches, object: &Object) {
     object.batches.iter().for_each(|batch| _ = all.entry(batch.segment).or_default().insert(batch.seq));
 }
+
+/// Number of the last objects of an erasure that take a step each, so that faults and other hosts come between them. Until
+/// then, a step replaces one object after the other, as that of a real node does. Seconds pass between two steps.
+const REPLACED_ALONE_MAX: usize = 16;
