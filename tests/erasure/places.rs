@@ -70,6 +70,22 @@ fn a_text_leaves_all_streams_the_audit_trail_the_alerts_the_policies_and_the_arc
 }
 
 #[test]
+fn a_text_leaves_in_the_spellings_that_a_search_finds() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let (node, client) = (&mesh.nodes[0], mesh.client(0));
+    let spellings =
+        ["j%C3%BCrgen+shop%40example.org", "j%FCrgen%252Bshop%2540example.org", r"j\xC3\xBCrgen+shop@example.org"];
+    let lines = Vec::from_iter(spellings.iter().chain(&["harmless"]).map(|line| json!([line])));
+    push(&client, 0, json!({ "app": "shop" }), &lines);
+    assert_eq!(count(&client, r#"{app="shop"} |* "jürgen+shop@example.org""#), 3);
+    delete(node, "--text - --now --yes", "jürgen+shop@example.org").unwrap();
+    wait_status(node, is_erased);
+    assert_eq!(count(&client, r#"{app="shop"}"#), 1);
+    assert!(spellings.iter().all(|line| search(mesh.directory(), line).is_empty()));
+}
+
+#[test]
 fn an_alert_that_quotes_erased_lines_is_neither_shown_nor_sent() {
     let _turn = Weight::Light.turn();
     let (mesh, webhook) = (Mesh::start(1, &[]), Webhook::start());

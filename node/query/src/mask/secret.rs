@@ -4,6 +4,7 @@
 //! stands for it. That gives the same answer, because these records have neither.
 
 mod conceal;
+mod decodings;
 mod texts;
 
 use std::borrow::Cow;
@@ -17,6 +18,7 @@ use parking_lot::Mutex;
 
 pub use self::conceal::conceal;
 use self::conceal::{CLOSE, OPEN, Place, escaped, visit};
+use self::decodings::unescaped;
 pub use self::texts::Texts;
 use super::rule::{Compiled, read_query};
 
@@ -199,24 +201,6 @@ fn lower_case(text: &str) -> String {
         _ => letter,
     };
     if text.is_ascii() { text.to_ascii_lowercase() } else { text.chars().map(lower).collect() }
-}
-
-/// Decodes the escapes of JSON and logfmt. Keeps invalid ones.
-fn unescaped(mut line: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(line.len());
-    while let Some(at) = line.iter().position(|byte| *byte == b'\\') {
-        out.extend_from_slice(&line[..at]);
-        // An escape is a letter, a UTF-16 unit, or two of them.
-        let decode = |length: usize| {
-            let quoted = [b"\"", line.get(at..at + length)?, b"\""].concat();
-            Some((length, serde_json::from_slice::<String>(&quoted).ok()?))
-        };
-        let other = || if line[at..].starts_with(b"\\'") { (2, "'".to_owned()) } else { (1, "\\".to_owned()) };
-        let (length, text) = [2, 6, 12].into_iter().find_map(decode).unwrap_or_else(other);
-        out.extend_from_slice(text.as_bytes());
-        line = &line[at + length..];
-    }
-    [&out, line].concat()
 }
 
 /// With this many bits, one position in 65,536 needs the slower hash.

@@ -4,14 +4,19 @@ use data_encoding::HEXLOWER;
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::record::{Labels, metadata_pairs};
 use logmesh_runtime::recorder::AUDIT_TENANT;
-use percent_encoding::percent_decode;
 
 use super::conceal::{CLOSE, OPEN};
-use super::{Hashed, Salt, unescaped};
+use super::decodings::{any_decoding, without_backslashes, without_url_escapes};
+use super::{Hashed, Salt};
 
-/// Recognises deleted texts by their hashes, also where JSON, LogQL, a regular expression or a URL has escaped them.
+/// Recognises deleted texts by their hashes, also where a program has escaped them.
 #[derive(Clone, Debug, Default)]
-pub struct Texts(Vec<(Salt, Hashed)>);
+pub struct Texts {
+    /// The texts that are found in [all decodings](any_decoding).
+    decoded: Vec<(Salt, Hashed)>,
+    /// The texts of deletions without [`DECODED`]. They are found in quotes, and in one URL around these.
+    quoted: Vec<(Salt, Hashed)>,
+}
 
 impl Texts {
     /// Returns the query of the deletion of a text, or why it has none.
@@ -21,7 +26,7 @@ impl Texts {
             return Err(format!("it must have at least {} bytes; select shorter ones with a query", Self::BLANK.len()));
         }
         let salt: Salt = rand::random();
-        Ok(format!("{PREFIX}{} {}", HEXLOWER.encode(&salt), Hashed::of(&salt, text, false).token()))
+        Ok(format!("{PREFIX}{} {}{DECODED}", HEXLOWER.encode(&salt), Hashed::of(&salt, text, false).token()))
     }
 
     /// Returns whether a deletion has a text instead of a query.
@@ -31,30 +36,31 @@ impl Texts {
 
     /// Parses the result of [`Texts::conceal`].
     pub(in crate::mask) fn read(query: &str) -> Option<Self> {
-        let (salt, token) = query.strip_prefix(PREFIX)?.split_once(' ')?;
+        let unmarked = query.strip_suffix(DECODED);
+        let (salt, token) = unmarked.unwrap_or(query).strip_prefix(PREFIX)?.split_once(' ')?;
         let salt = HEXLOWER.decode(salt.as_bytes()).ok()?.try_into().ok()?;
-        Some(Self(vec![(salt, Hashed::parse(token.strip_prefix(OPEN)?.strip_suffix(CLOSE)?)?)]))
+        let mut texts = Self::default();
+        let kind = if unmarked.is_some() { &mut texts.decoded } else { &mut texts.quoted };
+        kind.push((salt, Hashed::parse(token.strip_prefix(OPEN)?.strip_suffix(CLOSE)?)?));
+        Some(texts)
     }
 
     pub(in crate::mask) fn add(&mut self, others: &Self) {
-        self.0.extend(&others.0);
+        self.decoded.extend(&others.decoded);
+        self.quoted.extend(&others.quoted);
     }
 
     /// Returns whether there are no texts.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.decoded.is_empty() && self.quoted.is_empty()
     }
 
     /// Returns whether `text` contains any of the texts.
     pub fn are_in(&self, text: impl AsRef<[u8]>) -> bool {
         let bytes = text.as_ref();
-        let of_url = || {
-            let spaced = Vec::from_iter(bytes.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }));
-            Vec::from_iter(percent_decode(&spaced))
-        };
-        let may_be_url = || bytes.contains(&b'%') || bytes.contains(&b'+');
-        !self.is_empty()
-            && (self.are_escaped_in(bytes, ESCAPES_MAX) || may_be_url() && self.are_escaped_in(&of_url(), ESCAPES_MAX))
+        let is_in_url = || without_url_escapes(bytes, b' ').is_some_and(|url| self.are_quoted_in(&url, QUOTES_MAX));
+        !self.decoded.is_empty() && any_decoding(bytes, |form| has_any(&self.decoded, form))
+            || !self.quoted.is_empty() && (self.are_quoted_in(bytes, QUOTES_MAX) || is_in_url())
     }
 
     pub(in crate::mask) fn are_in_labels(&self, labels: &Labels) -> bool {
@@ -71,7 +77,8 @@ impl Texts {
         if !self.are_in(&*text) {
             return false;
         }
-        let plain = self.0.iter().filter_map(|(salt, hashed)| str::from_utf8(hashed.find(salt, text.as_bytes())?).ok());
+        let all = self.decoded.iter().chain(&self.quoted);
+        let plain = all.filter_map(|(salt, hashed)| str::from_utf8(hashed.find(salt, text.as_bytes())?).ok());
         let rest = plain.fold(text.clone(), |rest, found| rest.replace(found, Self::BLANK));
         let rest =
             Vec::from_iter(rest.split(' ').map(|word| if self.are_in(word) { Self::BLANK } else { word })).join(" ");
@@ -89,36 +96,34 @@ impl Texts {
     }
 
     /// Searches `bytes`, and what they stand for in up to `depth` levels of quotes.
-    fn are_escaped_in(&self, bytes: &[u8], depth: usize) -> bool {
-        let has = |bytes: &[u8]| self.0.iter().any(|(salt, hashed)| hashed.find(salt, bytes).is_some());
-        let has_words = || has(String::from_utf8_lossy(bytes).replace(BETWEEN_WORDS, " ").as_bytes());
-        if has(bytes) || bytes.contains(&b'*') && has_words() {
-            return true;
-        }
-        if depth == 0 || !bytes.contains(&b'\\') {
-            return false;
-        }
-        let mut decoded = unescaped(bytes);
-        // Only the backslashes of a regular expression are left.
-        if decoded == bytes {
-            decoded.retain(|byte| *byte != b'\\');
-        }
-        self.are_escaped_in(&decoded, depth - 1)
+    fn are_quoted_in(&self, bytes: &[u8], depth: usize) -> bool {
+        has_any(&self.quoted, bytes)
+            || depth > 0 && without_backslashes(bytes).is_some_and(|inner| self.are_quoted_in(&inner, depth - 1))
     }
 
     /// Stands for a deleted text.
     pub const BLANK: &str = "******";
 }
 
+/// Returns whether `bytes` have one of the texts, perhaps as the words of a search.
+fn has_any(texts: &[(Salt, Hashed)], bytes: &[u8]) -> bool {
+    let has = |bytes: &[u8]| texts.iter().any(|(salt, hashed)| hashed.find(salt, bytes).is_some());
+    has(bytes) || bytes.contains(&b'*') && has(String::from_utf8_lossy(bytes).replace(BETWEEN_WORDS, " ").as_bytes())
+}
+
 /// The start of the query. It begins with [`logmesh_protocol::deletion::SECRET`], so that no release shows the rest.
 const PREFIX: &str = "secret:text ";
+/// The end of the query of a deletion that covers all decodings. One without it must keep hiding the same records.
+const DECODED: &str = " decoded";
 /// Replaces each space in the query of a search for several words.
 const BETWEEN_WORDS: &str = r#"" |* ""#;
-/// Maximum levels of escapes, as in a regular expression in a query in JSON in the audit trail.
-const ESCAPES_MAX: usize = 4;
+/// Maximum levels of quotes, as in a regular expression in a query in JSON in the audit trail.
+const QUOTES_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {
+    use logmesh_logql::{LineFilter, LineOp, LinePattern, LineTest};
+
     use super::*;
 
     #[test]
@@ -139,5 +144,54 @@ mod tests {
             assert!(!query.contains(text) && !texts.blank(&mut blanked), "{text}");
         }
         assert!(Texts::conceal("short").is_err());
+    }
+
+    #[test]
+    fn only_new_deletions_cover_all_decodings() {
+        for (text, line, was_covered) in [
+            ("p@ss w\"rd", "q=p%40ss+w%5C%22rd", true),
+            ("p@ss w\"rd", r#"p\u0040ss w\\\"rd"#, true),
+            ("ann+shop@example.org", "to=ann+shop%40example.org", false),
+            ("ann@example.org", "next=%2F%3Fto%3Dann%2540example.org", false),
+            ("ann@example.org", r"ann\u002540example.org", false),
+            ("ann@example.org", r"ann\x40example.org", false),
+            ("München", r"M\xC3\xBCnchen", false),
+            ("München", "M%FCnchen", false),
+            (r"C:\newü", r"C:\new\u00fc", false),
+        ] {
+            let query = Texts::conceal(text).unwrap();
+            let covers = |query: &str| Texts::read(query).unwrap().are_in(line);
+            assert_eq!((covers(&query), covers(query.strip_suffix(DECODED).unwrap())), (true, was_covered), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_deletion_covers_the_spellings_that_a_search_finds() {
+        fn bytes(text: &str, sign: &str, is_kept: fn(u8) -> bool) -> String {
+            let spell = |byte| if is_kept(byte) { char::from(byte).to_string() } else { format!("{sign}{byte:02X}") };
+            text.bytes().map(spell).collect()
+        }
+        let encoders: [fn(&str) -> String; 7] = [
+            str::to_owned,
+            |text| serde_json::to_string(text).unwrap(),
+            |text| text.encode_utf16().map(|unit| format!(r"\u{unit:04x}")).collect(),
+            |text| bytes(text, "%", |byte| byte.is_ascii_alphanumeric()),
+            |text| bytes(text, "%", |byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte)),
+            |text| bytes(text, "%", |byte| byte.is_ascii_alphanumeric() || byte == b' ').replace(' ', "+"),
+            |text| bytes(text, r"\x", |byte| byte.is_ascii() && !b"\"\\".contains(&byte)),
+        ];
+        let mut found = 0;
+        for text in ["ann+shop@example.org", "p@ss \"w/rd\"", r"C:\temp\Jürgen", "100%41 🔥 секрет"] {
+            let texts = Texts::read(&Texts::conceal(text).unwrap()).unwrap();
+            let alternatives = vec![LinePattern::Text(format!("*{text}*"))];
+            let search = LineTest::new(&LineFilter { op: LineOp::Words, alternatives }).unwrap();
+            let encode = |lines: Vec<String>| Vec::from_iter(lines.iter().flat_map(|it| encoders.map(|by| by(it))));
+            for line in encode(encode(encode(vec![text.to_owned()]))) {
+                let is_found = search.matches(line.as_bytes());
+                assert!(!is_found || texts.are_in(&line), "{text} in {line}");
+                found += usize::from(is_found);
+            }
+        }
+        assert!(found > 200, "{found}");
     }
 }
