@@ -43,9 +43,16 @@ const PARTS: [(&str, &str); 7] = [
 ];
 
 /// Forms of which one of [`FORMS`] would find only a part.
-const NARROW_FORMS: [&str; 4] = [
+const NARROW_FORMS: [&str; 5] = [
     r#"NAME\s*:?=\s*[bnu]?'(?P<secret_or_doubled>[^'\s,]SINGLE)'"#,
     r#"(?:NAME|;pwd)=\{(?P<secret_or_braces>(?:[^}"]|\}\})+)\}(?:[;\s"]|$)"#,
+    // Any place in a connection string. A path is the working directory of a shell.
+    concat!(
+        r#"(?:^|[\s;"'=(,])pwd(?:=| = )(?:"#,
+        r#"(?:\{(?P<secret_or_pwd_braces>(?:[^}"]|\}\})+)\}|'(?P<secret_or_pwd_single>[^/'\s]SINGLE)')(?:[;\s"\\]|$)"#,
+        r#"|"(?P<secret_or_pwd_double>[^/"\s,:}\]\\]DOUBLE)"|\\+"(?P<secret_or_pwd_escaped>[^/"\s,:}\]\\][^"]*?)\\+""#,
+        r#"|(?P<secret_or_pwd>[^\s;"'\\/=](?:[^\s;"\\:]|:[^\s;"\\/])[^\s;"\\]*))"#,
+    ),
     r#"NAME""\s*:\s*""(?P<secret_or_csv>[^"]+)"#,
     r#"password:\s+(?:&[a-z0-9_]+|!!str)\s+(?P<secret_or_anchored>WORD)"#,
 ];
