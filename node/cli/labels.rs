@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use logmesh::config::nearest;
+use logmesh_analysis::words::foreign_label;
 use serde::Deserialize;
 
 use super::client::{Client, Target};
@@ -65,6 +66,7 @@ impl Labels {
     }
 
     fn list(&self, client: &Client, name: Option<&str>) -> Result<Reply, Failure> {
+        let name = name.map(|name| foreign_label(name).unwrap_or_else(|| name.to_owned()));
         let path = name.map_or("/loki/api/v1/labels".to_owned(), |name| format!("/loki/api/v1/label/{name}/values"));
         let (range, selector) = (self.period.parameters(), self.query.as_deref().unwrap_or_default());
         let range = range.iter().map(|(name, value)| (*name, value.as_str()));
@@ -74,8 +76,12 @@ impl Labels {
     }
 }
 
-/// Reads the name of a label or field. Dots and dashes become `_`, as in the names that parsers give.
+/// Reads the name of a label or field. Dots and dashes become `_`, as in the names that parsers give. A name in another script
+/// stays.
 pub(super) fn label_name(typed: &str) -> Result<String, String> {
+    if foreign_label(typed).is_some() {
+        return Ok(typed.to_owned());
+    }
     let name = typed.replace(['.', '-'], "_");
     let is_valid = name.starts_with(|first: char| !first.is_ascii_digit())
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');

@@ -11,7 +11,7 @@ use proptest::test_runner::TestRunner;
 use serde_json::{Value, json};
 
 use super::engines::DUCKDB;
-use super::{Export, QUERY, hour, push};
+use super::{Export, QUERY, hour, push, push_values};
 use crate::harness::{Mesh, Weight};
 
 /// The keys of a line with their values, as JSON has them.
@@ -56,6 +56,19 @@ fn a_named_column_has_the_values_of_its_own_key() {
         assert_eq!(Value::from_iter(export.rows().iter().map(|row| row[column].clone())), expected, "{field}");
         assert!(export.run(0, &["--field", field]).contains("unchanged: 1"), "{field}");
     }
+}
+
+#[test]
+fn a_column_in_another_script_has_the_metadata_with_its_key() {
+    let _turn = Weight::Light.turn();
+    let mesh = Mesh::start(1, &[]);
+    let entries = [("a", json!({ "Сумма": "1" })), ("Сумма=2", json!({})), ("Сумма=4", json!({ "Сумма": "3" }))];
+    let values = (hour(1)..).zip(entries).map(|(at, (line, metadata))| json!([at.to_string(), line, metadata]));
+    push_values(&mesh.client(0), "default", &json!({ "app": "web" }), &Vec::from_iter(values));
+    let export = Export::new(&mesh, "sums", QUERY);
+    export.run(0, &["--field", "Сумма"]);
+    assert_eq!(Value::from_iter(export.rows().iter().map(|row| row["Сумма"].clone())), json!([1, 2, 3]));
+    assert_eq!(export.rows()[2]["attributes"]["Сумма"], "4");
 }
 
 /// Returns lines that have the same keys in any order. Each key has a usual kind of value, and rarely another one.

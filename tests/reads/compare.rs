@@ -62,6 +62,40 @@ fn comparisons_cover_the_whole_mesh_however_lines_are_spread() {
     assert_eq!(command(&["--strict"]).0.code(), Some(4));
 }
 
+#[test]
+fn keys_that_share_a_name_are_told_apart_or_reported() {
+    let _turn = Weight::Light.turn();
+    let (mesh, now) = (Mesh::start(1, &[]), now_nanos());
+    // The first key of each name is the same in both versions.
+    let line = |app: &str, version: &str, n: u64| match app {
+        "json" => format!(r#"{{"城市":"x","版本":"{version}","状态":"s{version}","seq":{n}}}"#),
+        "logfmt" => format!("城市=x 版本={version} 状态=s{version} seq={n}"),
+        _ => format!("版本={version} user.tier=a user_tier=t{version} seq={n}"),
+    };
+    for app in ["json", "logfmt", "dots"] {
+        let lines = Vec::from_iter((0..800).map(|n| line(app, ["1", "2"][n as usize % 2], n)));
+        let records = Vec::from_iter(lines.iter().map(|line| (60, line.as_str())));
+        push(&mesh.client(0), "default", &[(&[("app", app)], &records)], now);
+    }
+    for (app, flags, code, expected) in [
+        ("json", "--check", 6, "several keys have the name __"),
+        ("json", "--check --fields 状态", 5, "u72b6_u6001"),
+        ("logfmt", "--check --fields 状态", 5, "u72b6_u6001"),
+        ("json", "--check --fields 城市", 0, "pass"),
+        ("json", "--check --ignore 状态", 0, "pass"),
+        ("json", "--check --ignore 城市", 5, "s2"),
+        ("json", "--check --each 城市", 5, r#"For u57ce_u5e02="x""#),
+        ("json", "--ignore 城市", 0, "s2"),
+        ("dots", "--check", 6, "several keys have the name user_tier"),
+        ("dots", "", 0, "several keys have the name user_tier"),
+    ] {
+        let words = format!("compare {{app=\"{app}\"}} --node {} --by 版本 --of 1,2 {flags}", mesh.client(0).url(""));
+        let (status, output, errors) = run_logmesh(&Vec::from_iter(words.split_whitespace()));
+        let said = output + &errors;
+        assert!(status.code() == Some(code) && said.contains(expected), "{app} {flags}: {status} {said}");
+    }
+}
+
 fn check_refusals(client: &Client) {
     let cases: [(&[(&str, &str)], &str); 8] = [
         (&[], "contains the whole baseline"),

@@ -13,6 +13,7 @@ mod columns;
 mod drift;
 mod file;
 mod findings;
+mod keys;
 mod notation;
 mod numbers;
 mod outline;
@@ -31,7 +32,7 @@ use logmesh_base::time::TimeRange;
 use serde::{Deserialize, Serialize};
 
 pub use cells::is_missing;
-pub use choice::Choice;
+pub use choice::{Choice, field_name};
 pub use drift::{Check, Drift, DriftOptions, Group, LARGE};
 pub use file::{column_name, with_quoted_constants};
 pub use notation::plain_number;
@@ -84,7 +85,7 @@ pub struct Report {
     pub baseline: SetSize,
     /// The differences, largest first.
     pub findings: Vec<Finding>,
-    /// The names in the request that select nothing.
+    /// The names in the request that select nothing, or only one of several keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmatched: Vec<Unmatched>,
 }
@@ -98,7 +99,8 @@ impl Report {
             return Self { verdict: Verdict::TooFewLines, selection, baseline, findings, unmatched };
         }
         let mut table = columns::Table::new(samples);
-        let unmatched = choice.unmatched(&table.names(), None);
+        let mut unmatched = choice.unmatched(&table.names(), None);
+        unmatched.extend(keys::shared(samples, |name| choice.allows(name) || choice.divides(name)));
         table.columns.retain(|column| choice.allows(column.name));
         let findings = findings::find(&table, threshold);
         let verdict = if findings.is_empty() { Verdict::Alike } else { Verdict::Different };

@@ -11,7 +11,7 @@ use logmesh_logql::{CompareOp, LogExpr, Phrase, Quantity, label_of};
 use thiserror::Error;
 
 pub use kind::{is_bare_matcher, is_calculation, is_meant_as_logql};
-pub use translate::all_streams;
+pub use translate::{all_streams, with_keys};
 
 /// A search. A line must pass all clauses.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -305,6 +305,11 @@ pub fn field_label(key: &str) -> String {
         Test::Key(keys, _) => key_label(&keys),
         _ => label_of(key),
     }
+}
+
+/// Returns the label of a key in another script than Latin. Metadata has this name, and lines need [`with_keys`].
+pub fn foreign_label(key: &str) -> Option<String> {
+    has_other_script(key).then(|| field_label(key))
 }
 
 /// Returns the label for the field with these keys. For another script than Latin, it is the name that a node gives to

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use clap::Args;
+use logmesh_analysis::words::foreign_label;
 use logmesh_export::{Column, Detector, FIELDS_MAX, Kind, Schema, is_key, label_name};
 use logmesh_protocol::time::TimeRange;
 
@@ -72,7 +73,8 @@ impl Fields {
         let needs_sample = self.detects() || self.named.iter().any(|(name, kind)| kind.is_none() || is_key(name));
         let sample = if needs_sample { sample(source, tenants, range)? } else { Detector::default() };
         let typed = |(name, kind): &(String, Option<Kind>)| {
-            let kind = kind.or_else(|| sample.kind_of(name)).unwrap_or_else(|| {
+            let sampled = || sample.kind_of(name).or_else(|| sample.kind_of(&foreign_label(name)?));
+            let kind = kind.or_else(sampled).unwrap_or_else(|| {
                 if sample.rows() > 0 {
                     warn(&format!("no entry of the sample has {name}, so its type is string"));
                 }
@@ -81,8 +83,10 @@ impl Fields {
             (name.clone(), kind)
         };
         let named = self.fields(|key| !key.is_ascii() || sample.has(key));
-        let is_named =
-            |key: &String| named.iter().any(|(name, _)| name == key || (!key.is_ascii() && *name == label_name(key)));
+        let is_named = |key: &String| {
+            let is_spelling = |name: &String| !key.is_ascii() && *name == label_name(key);
+            named.iter().any(|(name, _)| name == key || is_spelling(name) || foreign_label(name).as_ref() == Some(key))
+        };
         let detected = sample.fields().into_iter().filter(|(key, _)| self.detects() && !is_named(key));
         Ok(named.iter().map(typed).chain(detected).take(FIELDS_MAX).collect())
     }

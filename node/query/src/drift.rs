@@ -41,7 +41,7 @@ impl QueryService {
             options = options.for_saved(profile).map_err(QueryError::Invalid)?;
         }
         options.choice = options.choice.without_filters([&sets[0].query, &query]);
-        let samples = self.sample(scope, sets).await?;
+        let samples = self.sample(scope, sets.map(|set| options.choice.extracting(set))).await?;
         let mut drift = self.run_blocking(move || Drift::new(&samples.result, saved, &options)).await?;
         if !samples.completeness.complete {
             drift.note_incomplete();
@@ -67,7 +67,8 @@ impl QueryService {
         set: &LineSet,
         (choice, each): (Choice, Option<String>),
     ) -> Result<(Profile, Vec<Outline>), QueryError> {
-        let (samples, completeness) = self.sample(scope, [set.clone(), set.clone()]).await?.into_parts();
+        let (samples, completeness) =
+            self.sample(scope, [set, set].map(|set| choice.extracting(set.clone()))).await?.into_parts();
         require_complete(&completeness)?;
         let read = self.run_blocking(move || Profile::of_selection(&samples, choice, each)).await?;
         let (mut profile, outlines) = read.map_err(QueryError::Invalid)?;

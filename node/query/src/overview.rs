@@ -113,7 +113,8 @@ impl QueryService {
         threshold: f64,
         choice: Choice,
     ) -> Result<Evaluated<Report>, QueryError> {
-        let Evaluated { result: samples, completeness, admitted } = self.sample(scope, selection_and_baseline).await?;
+        let sets = selection_and_baseline.map(|set| choice.extracting(set));
+        let Evaluated { result: samples, completeness, admitted } = self.sample(scope, sets).await?;
         let result = self.run_blocking(move || Report::new(&samples, threshold, &choice)).await?;
         Ok(Evaluated { result, completeness, admitted })
     }

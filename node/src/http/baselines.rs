@@ -3,7 +3,7 @@
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
-use logmesh_analysis::compare::{Choice, LineSet, Outline, Profile};
+use logmesh_analysis::compare::{Choice, LineSet, Outline, Profile, field_name};
 use logmesh_api::baselines::{Baseline, FILE_BYTES_MAX, Saved};
 use logmesh_logql::{self as logql, Expr, label_of};
 use logmesh_protocol::time::Timestamp;
@@ -106,7 +106,8 @@ pub(super) async fn remove(
 /// Returns the parameters `fields` and `ignore`, and `each`.
 pub(super) fn read_choice(params: &Params) -> (Choice, Option<String>) {
     let [fields, ignored] = ["fields", "ignore"].map(|name| Vec::from_iter(params.all(name)).join(","));
-    (Choice::new(&fields, &ignored), params.first("each").map(label_of))
+    let each = params.first("each");
+    (Choice::new(&fields, &ignored).with_keys(each), each.map(field_name))
 }
 
 async fn profile_of_query(

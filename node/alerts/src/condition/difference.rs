@@ -85,7 +85,9 @@ impl Difference {
         let baseline = match baseline {
             Against::Lines(earlier) if each.is_none() && !self.has_fields => {
                 let report = queries.compare(scope, [selection, earlier], threshold, self.choice.clone());
-                let (report, completeness) = report.await?.into_parts();
+                let (mut report, completeness) = report.await?.into_parts();
+                // This rule names no fields, so keys with one name must not stop it.
+                report.unmatched.retain(|name| name.parameter != Parameter::Query);
                 return Ok((with_unmatched(series(&report.findings, &Pairs::new()), &report.unmatched)?, completeness));
             }
             Against::Lines(_) | Against::Saved(..) => baseline,

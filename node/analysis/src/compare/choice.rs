@@ -1,17 +1,18 @@
 //! Decides which fields describe the lines. Ids, times and the names of processes differ between any two sets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use logmesh_logql::{Expr, LabelFilter, Stage, label_of, parse};
 use serde::{Deserialize, Serialize};
 
-use super::Unit;
 use super::cells::{Cell, numbers_of};
 use super::columns::is_clock;
 use super::file::column_name;
 use super::notation::begins_with_date;
 use super::unmatched::{Parameter, UNMATCHED_MAX, Unmatched};
+use super::{LineSet, Unit};
+use crate::words::{foreign_label, with_keys};
 
 /// The fields that a user wants to compare. A name that ends with `*` matches all that begin like it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +20,9 @@ pub struct Choice {
     /// Empty for all fields.
     fields: Vec<String>,
     ignored: Vec<String>,
+    /// The keys in other scripts than Latin that the user has named, by their labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    keys: BTreeMap<String, String>,
     /// The fields that tell the two sets apart.
     #[serde(skip)]
     dividing: Vec<String>,
@@ -27,15 +31,44 @@ pub struct Choice {
 impl Choice {
     /// Reads two lists of names that are separated by commas.
     pub fn new(fields: &str, ignored: &str) -> Self {
-        let pattern = |name: &str| name.strip_suffix('*').map_or_else(|| label_of(name), |start| label_of(start) + "*");
-        let read = |list: &str| list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(pattern).collect();
-        Self { fields: read(fields), ignored: read(ignored), dividing: Vec::new() }
+        let [fields, ignored] =
+            [fields, ignored].map(|list| list.split(',').map(str::trim).filter(|it| !it.is_empty()));
+        let pattern =
+            |name: &str| name.strip_suffix('*').map_or_else(|| field_name(name), |start| label_of(start) + "*");
+        let typed = fields.clone().chain(ignored.clone()).filter(|name| !name.ends_with('*'));
+        let (fields, ignored) = (fields.map(pattern).collect(), ignored.map(pattern).collect());
+        Self { fields, ignored, ..Self::default() }.with_keys(typed)
     }
 
-    /// Returns the choice among the `known` fields of a file. Names may lack the prefix of these.
-    pub fn with_prefix(mut self, prefix: &str, known: &BTreeSet<&str>) -> Self {
-        self.fields.iter_mut().chain(&mut self.ignored).for_each(|name| *name = prefixed(prefix, name, known));
+    /// Notes further names as the user has typed them, such as that of the groups.
+    pub fn with_keys<'a>(mut self, typed: impl IntoIterator<Item = &'a str>) -> Self {
+        self.keys.extend(typed.into_iter().filter_map(|key| Some((foreign_label(key)?, key.to_owned()))));
         self
+    }
+
+    pub(super) fn with_keys_of(self, saved: &Self) -> Self {
+        self.with_keys(saved.keys.values().map(String::as_str))
+    }
+
+    /// Returns the same lines, with a query that extracts the named keys.
+    pub fn extracting(&self, set: LineSet) -> LineSet {
+        let Some(Ok(Expr::Log(log))) = (!self.keys.is_empty()).then(|| parse(&set.query)) else { return set };
+        LineSet { query: with_keys(log, self.keys.values().map(String::as_str)).to_string(), ..set }
+    }
+
+    /// Returns the choice among the `known` fields of a file or a saved baseline. Names may lack the prefix of these.
+    pub fn with_prefix(mut self, prefix: &str, known: &BTreeSet<&str>) -> Self {
+        let typed = self.clone();
+        self.fields.iter_mut().chain(&mut self.ignored).for_each(|name| *name = typed.known_name(prefix, name, known));
+        self.keys.retain(|label, _| typed.known_name(prefix, label, known) == *label);
+        self
+    }
+
+    /// Returns the name that a field has among the `known` ones. A key can be there under the name that parsers give it.
+    pub(super) fn known_name(&self, prefix: &str, name: &str, known: &BTreeSet<&str>) -> String {
+        let key = self.keys.get(name).filter(|_| !known.contains(name));
+        let parsed = key.map(|key| prefixed(prefix, &label_of(key), known)).filter(|it| known.contains(it.as_str()));
+        parsed.unwrap_or_else(|| prefixed(prefix, name, known))
     }
 
     /// Chooses the fields with a prefix, unless the user has chosen some.
@@ -69,6 +102,11 @@ impl Choice {
     pub fn allows(&self, field: &str) -> bool {
         let matches = |name: &String| name.strip_suffix('*').map_or(name == field, |start| field.starts_with(start));
         (self.is_open() || self.fields.iter().any(matches)) && !self.ignored.iter().chain(&self.dividing).any(matches)
+    }
+
+    /// Returns whether a field tells the two sets apart.
+    pub(super) fn divides(&self, field: &str) -> bool {
+        self.dividing.iter().any(|name| name == field)
     }
 
     /// Returns the names, including `each`, that match none of the `known` fields.
@@ -113,6 +151,11 @@ impl Choice {
     }
 }
 
+/// Returns the name of the field that a user means by a key.
+pub fn field_name(key: &str) -> String {
+    foreign_label(key).unwrap_or_else(|| label_of(key))
+}
+
 /// Returns the `known` fields that a name matches.
 pub(super) fn matching<'a>(name: &str, known: &BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
     let start = name.strip_suffix('*');
@@ -121,7 +164,7 @@ pub(super) fn matching<'a>(name: &str, known: &BTreeSet<&'a str>) -> impl Iterat
 }
 
 /// Returns a name with the prefix if it then matches a `known` field, and else as it is.
-pub(super) fn prefixed(prefix: &str, name: &str, known: &BTreeSet<&str>) -> String {
+fn prefixed(prefix: &str, name: &str, known: &BTreeSet<&str>) -> String {
     let (start, star) = name.strip_suffix('*').map_or((name, ""), |start| (start, "*"));
     // Only a label that would begin with a digit gets an underscore.
     let bare = start.strip_prefix('_').filter(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));

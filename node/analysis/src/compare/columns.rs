@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use logmesh_base::record::metadata_pairs;
 
+use super::keys::SHARED_NAME;
 use super::numbers::parse;
-use super::sample::SHARED_NAME;
 use super::{FieldSource, Finding, Measure, Samples, Unit};
 
 /// The lines of both sets, numbered in order of time.

@@ -8,13 +8,12 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::cells::{Cells, count_values};
-use super::choice::prefixed;
 use super::columns::Table;
 use super::findings::FINDINGS_MAX;
 use super::profile::{Part, Profile, Shape, entry};
 use super::statistics::Criteria;
 use super::trials::Trials;
-use super::{Choice, FieldSource, Finding, GROUPS_MAX, LINES_MIN, Report, Samples, Verdict};
+use super::{Choice, FieldSource, Finding, GROUPS_MAX, LINES_MIN, Report, Samples, Verdict, keys};
 
 /// The settings of a comparison for drift.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,12 +81,13 @@ impl DriftOptions {
     /// Returns the options for a saved baseline, in which names may lack its prefix. Fails if it lacks the groups.
     pub fn for_saved(self, profile: &Profile) -> Result<Self, String> {
         let known = profile.names();
-        let each = self.each.map(|each| prefixed(&profile.prefix, &each, &known));
+        let each = self.each.map(|each| self.choice.known_name(&profile.prefix, &each, &known));
         if let Some(each) = each.as_ref().filter(|_| each != profile.each) {
             let saved = profile.each.as_ref().map(|saved| format!(", but of {saved}")).unwrap_or_default();
             return Err(format!("the baseline has no groups of {each}{saved}; save it with --each {each}"));
         }
-        Ok(Self { choice: self.choice.with_prefix(&profile.prefix, &known), each, ..self })
+        let choice = self.choice.with_prefix(&profile.prefix, &known).with_keys_of(&profile.choice);
+        Ok(Self { choice, each, ..self })
     }
 }
 
@@ -128,7 +128,9 @@ impl Drift {
         let (verdict, check) = verdicts(differs, [whole.lines, profile.whole.lines], noise_max);
         let mut unmatched = gaps::unmatched(&known, &whole, &profile, options);
         unmatched.extend(gaps::unread(samples, &profile, choice));
-        unmatched.extend(gaps::shared(samples, &profile, choice));
+        unmatched.extend(keys::shared(samples, |name| {
+            choice.allows(name) && profile.choice.allows(name) || choice.divides(name) || each.as_deref() == Some(name)
+        }));
         let report = Report { verdict, selection: size, baseline: profile.size, findings, unmatched };
         left_out = left_out.into_iter().take(LEFT_OUT_MAX).collect();
         let (reason, each) = (String::new(), each.clone());

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use super::cells::{Cell, Cells, count_values, numbers_of};
-use super::choice::{Choice, is_code, is_counter, is_id_or_time, prefixed};
+use super::choice::{Choice, is_code, is_counter, is_id_or_time};
 use super::columns::{Table, is_clock};
 use super::file::File;
 use super::findings::OCCURRENCES_MIN;
@@ -100,8 +100,8 @@ impl Profile {
         let file = File { text, prefix };
         let names = file.names()?;
         let names = names.iter().map(String::as_str).collect();
+        let each = each.map(|each| choice.known_name(prefix, &each, &names));
         let choice = choice.with_prefix(prefix, &names).or_all_of(prefix);
-        let each = each.map(|each| prefixed(prefix, &each, &names));
         let samples = file.sample(|name| choice.allows(name) || each.as_deref() == Some(name))?;
         let profile = Self::new(&Table::new(&samples), (0, samples.sizes()[0]), choice, each);
         if profile.fields() > FIELDS_MAX {

@@ -1,18 +1,16 @@
 //! Takes the samples of a comparison, on a node that stores the lines. Extracts all fields only from sampled lines.
 
-use std::collections::BTreeSet;
-
 use logmesh_base::record::{Labels, put_metadata};
 use logmesh_base::rows::{self, Rows, StreamRows};
 use logmesh_base::time::TimeRange;
 use logmesh_logql::{
-    EvalError, Expr, LineFilter, LineTest, LogExpr, PlanError, RowPipeline, Stage, StreamMatcher, keyed_values, parse,
-    rows_within,
+    EvalError, Expr, LineFilter, LineTest, LogExpr, PlanError, RowPipeline, Stage, StreamMatcher, parse, rows_within,
 };
 use logmesh_template::Interrupt;
 use twox_hash::XxHash3_64;
 
-use super::sample::{Line, SHARED_NAME, Samples};
+use super::keys::told_apart;
+use super::sample::{Line, Samples};
 use super::{Comparison, FieldSource, LineSet};
 
 /// Tells the store which lines a comparison needs.
@@ -102,6 +100,8 @@ struct SetRunner {
     objects: (FieldSource, RowPipeline),
     /// Extracts the fields of other lines.
     texts: (FieldSource, RowPipeline),
+    /// Whether the query extracts single keys.
+    has_keys: bool,
 }
 
 impl SetRunner {
@@ -119,6 +119,7 @@ impl SetRunner {
             filters: prepare(RowPipeline::filtering(&log.stages)?),
             objects: extractor(FieldSource::Json, Stage::Fields)?,
             texts: extractor(FieldSource::Logfmt, logfmt)?,
+            has_keys: log.stages.iter().any(|stage| matches!(stage, Stage::Json(paths) if !paths.is_empty())),
         })
     }
 
@@ -137,25 +138,19 @@ impl SetRunner {
         let labels = extractor.labels(rows, stream, row);
         // A selector cannot match a label that a stage has renamed.
         let stream_source = if labels.stream_changed() { FieldSource::Query } else { FieldSource::Labels };
-        let shared = shared_names(rows.line(row), labels.parsed_labels().map(|(name, _)| name));
-        let marks = shared.iter().map(|name| (SHARED_NAME, name.as_str()));
-        let fields = [
+        let mut fields = [
             (stream_source, encode(labels.stream_labels())),
             (FieldSource::Metadata, encode(labels.metadata_labels())),
-            (*source, encode(labels.parsed_labels().chain(marks))),
+            (*source, encode(labels.parsed_labels())),
         ];
+        if self.has_keys || labels.has_equal_names() {
+            let parsed = Vec::from_iter(labels.parsed_labels().map(|(name, value)| (name.into(), value.into())));
+            let mut forms = vec![rows.line(row), extractor.line(rows.line(row))];
+            forms.dedup();
+            fields[2].1 = encode(told_apart(&parsed, &forms).iter().map(|(name, value)| (&**name, &**value)));
+        }
         Line { timestamp: rows.timestamps[row], fields }
     }
-}
-
-/// Returns the parsed `names` that several keys of a line have, because parsers replace the letters of other scripts by `_`.
-fn shared_names<'a>(line: &[u8], names: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
-    let names = BTreeSet::from_iter(names.filter(|name| name.contains("__")));
-    let mut values = if names.is_empty() { Vec::new() } else { keyed_values(line) };
-    values.retain(|it| !it.key.is_ascii() && names.contains(it.name.as_str()));
-    values.sort_by(|one, other| one.name.cmp(&other.name));
-    let rivals = values.array_windows::<2>().filter(|[one, next]| one.name == next.name && one.key != next.key);
-    rivals.map(|[one, _]| one.name.clone()).collect()
 }
 
 /// Returns the hash of a row, given that of its stream. All releases must compute the same hash.

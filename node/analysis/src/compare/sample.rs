@@ -142,8 +142,6 @@ impl Line {
     }
 }
 
-/// The name of a pair that is no field. Its value is a name that several keys of the line have.
-pub(super) const SHARED_NAME: &str = "#shared";
 /// Maximum lines in a sample. With 10,000 lines, the standard error of a share is at most half a percentage point. Unit
 /// tests use fewer lines, so that they reach the limit.
 pub(super) const SAMPLE_LINES_MAX: usize = if cfg!(test) { 1_000 } else { 10_000 };

@@ -7,7 +7,7 @@ use logmesh_logql::{
 };
 use logmesh_template::regexes::anchored;
 
-use super::{Clause, Node, TERMS_MAX, Test, Value, WordsError, escape, key_label, quote};
+use super::{Clause, Node, TERMS_MAX, Test, Value, WordsError, escape, foreign_label, key_label, quote};
 
 /// The parts that a search adds to a query.
 #[derive(Default)]
@@ -41,6 +41,22 @@ type Choice<'a> = Vec<Check<'a>>;
 pub fn all_streams() -> LogExpr {
     let any = Matcher { name: "service_name".to_owned(), op: MatchOp::Match, value: ".+".to_owned() };
     LogExpr { selector: Selector { matchers: vec![any] }, stages: Vec::new() }
+}
+
+/// Returns a query that also gives each of these keys its [`foreign_label`], if it has one. A query that only filters then
+/// extracts all fields.
+pub fn with_keys<'a>(mut log: LogExpr, keys: impl IntoIterator<Item = &'a str>) -> LogExpr {
+    let is_extracted = |label: &str| {
+        log.stages.iter().any(|stage| matches!(stage, Stage::Json(paths) if paths.iter().any(|it| it.label == label)))
+    };
+    let mut added = Additions::default();
+    for key in keys.into_iter().filter(|key| foreign_label(key).is_some_and(|label| !is_extracted(&label))) {
+        if let Test::Key(keys, _) = Test::of_key(key, Value::Present) {
+            added.extract(&keys);
+        }
+    }
+    log.stages.extend((!added.paths.is_empty() && log.stages.iter().all(Stage::is_filter)).then_some(Stage::Fields));
+    added.apply(log)
 }
 
 pub(super) fn query(

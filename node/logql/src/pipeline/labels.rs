@@ -307,6 +307,11 @@ impl RowLabels<'_> {
         self.fields.iter()
     }
 
+    /// Returns whether a parser has left out a value, because an earlier one has its name.
+    pub fn has_equal_names(&self) -> bool {
+        self.fields.has_equal_names
+    }
+
     /// Sets a label and removes any other label with this name.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.set_kind(Kind::Parsed, name, value);

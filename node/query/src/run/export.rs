@@ -5,6 +5,7 @@ mod keys;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
+use logmesh_analysis::words::foreign_label;
 use logmesh_api::export::range_of_hour;
 use logmesh_export::{Head, PageWriter, STANDARD_FIELDS, Schema, Units, striped_rows};
 use logmesh_logql::{Conversion, EntryReader, Implied, Part, ReadEntry, ReadField, unwrapped};
@@ -148,7 +149,10 @@ impl<'a> Encoder<'a> {
             Values::Sample(stride) => (Vec::new(), Some(*stride as usize), false),
         };
         let (recent, by_number, label_fields) = Default::default();
-        let columns = Columns { by_name: names.iter().cloned().zip(0..).collect(), names, recent, by_number };
+        // The column of a key in another script also has the labels and the metadata that were sent with this key.
+        let labels = names.iter().zip(0..).filter_map(|(key, column)| Some((foreign_label(key)?, column)));
+        let by_name = labels.chain(names.iter().cloned().zip(0..)).collect();
+        let columns = Columns { by_name, names, recent, by_number };
         let page = PageWriter::new(schema, tenant, UNITS, 2 * PAGE_BYTES);
         let has_keys = matches!(values, Values::Keys { .. });
         Self { page, rows: 0, columns, stride, stripes, has_keys, is_tagged, label_fields }
@@ -222,7 +226,10 @@ impl<'a> Encoder<'a> {
         if *has_keys || entry.has_equal_names() || (is_sample && may_have_foreign_keys(stored)) {
             let has_column = |name: &str| columns.by_name.contains_key(name);
             let wanted = if is_sample { Wanted::Sample } else { Wanted::Columns(&has_column) };
-            let column_of = |field: &ReadField<'_>| columns.by_name.get(field.name).copied();
+            let own = entry.labels().chain(entry.metadata());
+            let mut filled = BTreeSet::from_iter(own.filter_map(|(name, _)| columns.by_name.get(name)));
+            let mut column_of =
+                |field: &ReadField<'_>| columns.by_name.get(field.name).filter(|at| filled.insert(*at)).copied();
             visit_fields(entry, stored, wanted, &mut |field| put(page, column_of(&field), field, is_sample));
         } else {
             entry.fields(

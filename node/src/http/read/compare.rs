@@ -2,7 +2,8 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use logmesh_analysis::compare::{Drift, DriftOptions, Finding, LineSet, Report, THRESHOLD};
+use logmesh_analysis::compare::{Drift, DriftOptions, Finding, LineSet, Report, THRESHOLD, field_name};
+use logmesh_analysis::words::with_keys;
 use logmesh_api::wording::describe;
 use logmesh_logql::{self as logql, Expr, LabelFilter, LogExpr, MatchOp, Matcher, Stage};
 use logmesh_protocol::time::TimeRange;
@@ -144,7 +145,8 @@ fn queries(params: &Params) -> Result<[LogExpr; 2], Refused> {
 fn undivided(params: &Params) -> Result<[LogExpr; 2], Refused> {
     let selection = log_query(params.required("query")?)?;
     let baseline = params.first("baseline_query").map_or(Ok(selection.clone()), log_query);
-    Ok([selection, baseline.map_err(|error| bad_request(format!("parameter baseline_query: {error}")))?])
+    let baseline = baseline.map_err(|error| bad_request(format!("parameter baseline_query: {error}")))?;
+    Ok([selection, baseline].map(|log| with_keys(log, params.first("by"))))
 }
 
 /// Returns the label that divides the lines into the two sets.
@@ -158,7 +160,7 @@ fn by(params: &Params) -> Result<Option<String>, Refused> {
     {
         return Err(Refused::bad_request("parameter by: must be the name of a label, such as service_version"));
     }
-    Ok(Some(logql::label_of(name)))
+    Ok(Some(field_name(name)))
 }
 
 fn log_query(text: &str) -> Result<LogExpr, Refused> {

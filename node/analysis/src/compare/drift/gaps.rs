@@ -9,7 +9,6 @@ use super::DriftOptions;
 use crate::compare::cells::Cells;
 use crate::compare::choice::matching;
 use crate::compare::profile::{Profile, Shape};
-use crate::compare::sample::SHARED_NAME;
 use crate::compare::unmatched::{UNMATCHED_MAX, nearest};
 use crate::compare::{Choice, LINES_MIN, Parameter, Samples, Unmatched};
 
@@ -61,16 +60,6 @@ pub(super) fn unread(samples: &Samples, profile: &Profile, choice: &Choice) -> O
             format!("only the first {FIELDS_MAX} fields of a line are read; {advice}"),
         )
     })
-}
-
-/// Returns a report if several keys of a line have the name of a wanted field, so that only the first is compared.
-pub(super) fn shared(samples: &Samples, profile: &Profile, choice: &Choice) -> Option<Unmatched> {
-    let sources = samples.0[0].lines().flat_map(|line| &line.fields);
-    let mut marks = sources.flat_map(|(_, pairs)| metadata_pairs(pairs)).filter(|(name, _)| *name == SHARED_NAME);
-    let (_, name) = marks.find(|(_, name)| choice.allows(name) && profile.choice.allows(name))?;
-    let advice = r#"name them in the query, as in | json state=`["状态"]`"#;
-    let summary = format!("several keys have the name {name}, and only the first is read; {advice}");
-    Some(Unmatched::new(Parameter::Query, name, summary))
 }
 
 /// Returns why the values of a wanted field are not compared.

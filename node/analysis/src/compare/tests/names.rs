@@ -67,12 +67,40 @@ fn lines_with_keys_that_share_a_name_do_not_pass() {
         (both, "", "__", "no field differs"),
         (both, r#"| json state=`["状态"]`"#, "", "no field differs"),
         (apart, "", "", "no field differs"),
+        (r#"{"user.tier":"a","user_tier":"b"}"#, "", "", "several keys have the name user_tier"),
+        (r#"{"user.tier":"a","user":{"tier":"b"}}"#, "| json", "", "several keys have the name user_tier"),
+        ("user-tier=a user_tier=b", "", "", "several keys have the name user_tier"),
+        (r#"{"log":"a.b=1 a_b=2"}"#, "| json | line_format `{{.log}}` | logfmt", "", "several keys have the name a_b"),
+        (r#"{"user.tier":"a","user_tier":"a","n":1,"n":2}"#, "", "", "no field differs"),
     ] {
         let samples = merged(&format!("{ALL} {stages}"), &[records(0, [400, 400], |_, _| line.to_owned())]);
         let drift = Drift::new(&samples, None, &options("", ignored, ""));
         assert!(drift.reason.contains(reason), "{line} {stages}: {}", drift.reason);
         assert_eq!(drift.check == Check::Pass, reason == "no field differs");
     }
+}
+
+#[test]
+fn a_saved_baseline_keeps_the_names_of_its_keys() {
+    let logs = |choice: &Choice| {
+        let query = choice.extracting(LineSet {
+            query: ALL.to_owned(),
+            range: TimeRange { start: Timestamp::MIN, end: Timestamp::MAX },
+        });
+        merged(&query.query, &[records(0, [400, 400], |_, _| r#"{"状态":"a","n":1}"#.to_owned())])
+    };
+    for (saved_with, compared_with, name) in
+        [("", "状态", "__"), ("状态", "", "u72b6_u6001"), ("状态", "状态", "u72b6_u6001")]
+    {
+        let choice = Choice::new(saved_with, "");
+        let (profile, _) = Profile::of_selection(&logs(&choice), choice, None).unwrap();
+        let profile: Profile = serde_json::from_value(serde_json::to_value(profile).unwrap()).unwrap();
+        let options = options(compared_with, "", "").for_saved(&profile).unwrap();
+        assert!(profile.names().contains(name), "{name}");
+        assert_eq!(Drift::new(&logs(&options.choice), Some(profile), &options).reason, "no field differs");
+    }
+    let (file, _) = save(&"{\"状态\":\"a\",\"n\":1}\n".repeat(400), "", options("状态", "", "")).unwrap();
+    assert_eq!(Vec::from_iter(file.names()), ["__"]);
 }
 
 #[test]
