@@ -352,15 +352,17 @@ const SERVER_MODULES: Uses = &[
     ("rules", &[]),
     ("snapshot", &[]),
     ("views", &[]),
-    ("quotes", &["auth", "rules", "views"]),
+    ("checkpoint", &[]),
+    ("forwarders", &["checkpoint", "rules"]),
+    ("quotes", &["auth", "forwarders", "rules", "views"]),
     ("archive", &["quotes", "snapshot"]),
     ("intake", &["rules"]),
     ("listen", &["intake"]),
-    ("app", &["auth", "intake"]),
+    ("app", &["auth", "forwarders", "intake"]),
     ("changes", &["app", "rules"]),
-    ("transfer", &["app", "archive", "auth", "changes", "snapshot"]),
-    ("http", &["app", "auth", "changes", "intake", "quotes", "rules", "snapshot", "transfer", "views"]),
-    ("shell", &["app", "archive", "auth", "intake", "listen", "quotes", "snapshot", "transfer"]),
+    ("transfer", &["app", "archive", "auth", "changes", "forwarders", "snapshot"]),
+    ("http", &["app", "auth", "changes", "forwarders", "intake", "quotes", "rules", "snapshot", "transfer", "views"]),
+    ("shell", &["app", "archive", "auth", "forwarders", "intake", "listen", "quotes", "snapshot", "transfer"]),
 ];
 
 /// Crates that only some modules of the server may use, each with these modules.

@@ -79,6 +79,21 @@ groups:
         annotations:
           summary: "An alerting or recording rule fails; `logmesh alerts` shows why"
 
+      - alert: LogmeshForwarderSilent
+        expr: min by (job) (logmesh_forwarders{state="silent"}) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} forwarders are silent; `logmesh hosts` names them"
+
+      - alert: LogmeshForwarderLate
+        expr: min by (job) (logmesh_forwarders{state="late"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} forwarders have a backlog; `logmesh hosts` names them"
+
       - alert: LogmeshTokenExpiring
         expr: min by (job) (logmesh_token_expiry_seconds > 0) - time() < 7 * 86400
         labels:

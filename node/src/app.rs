@@ -1,6 +1,7 @@
 //! The state of a running node, which handlers and background jobs share.
 
 mod archive;
+mod forwarders;
 mod members;
 pub(crate) mod transfers;
 mod vitals;
@@ -27,6 +28,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::app::transfers::Transfers;
 use crate::auth::Auth;
+use crate::forwarders::Forwarders;
 use crate::intake::Intake;
 
 /// The state of a running node.
@@ -59,6 +61,8 @@ pub(crate) struct App {
     pub(crate) limiter: Arc<Limiter>,
     /// Limits and stores records from outside.
     pub(crate) intake: Arc<Intake>,
+    /// The hosts that send their logs without being members.
+    pub(crate) forwarders: Forwarders,
     /// Whether the node has reached its mesh.
     pub(crate) join: watch::Receiver<Join>,
     pub(crate) state: Arc<watch::Sender<NodeState>>,

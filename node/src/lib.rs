@@ -7,6 +7,8 @@ mod app;
 mod archive;
 mod auth;
 mod changes;
+mod checkpoint;
+mod forwarders;
 mod http;
 mod intake;
 mod listen;

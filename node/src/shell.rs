@@ -16,6 +16,7 @@ mod error;
 mod events;
 mod exposure;
 mod facts;
+mod forwarders;
 mod group_commit;
 mod join;
 mod machine;

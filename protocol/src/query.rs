@@ -21,7 +21,7 @@ mod split;
 
 pub use archived::{Coverage, Division, Offer, Remainder};
 pub use brief::BriefSurvey;
-pub use completeness::{Completeness, MissingFrom, MissingInArchive, Reason};
+pub use completeness::{Arrival, Completeness, Forwarded, MissingFrom, MissingInArchive, Reason};
 pub use coordinator::{Moves, Query, ScanOrder, Step};
 pub use kept_surveys::{KeptSurveys, Surveyed};
 pub use local_scan::{LocalScan, Selection};

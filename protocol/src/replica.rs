@@ -237,6 +237,7 @@ impl Replica {
             Input::Delete(deletion) => self.deletions.delete(&mut self.context, &self.members, deletion),
             Input::Policy(row) => self.policies.change(&mut self.context, &self.members, &[row]),
             Input::Policies(rows) => self.policies.change(&mut self.context, &self.members, &rows),
+            Input::Discard(segment, seqs) => self.discard(segment, &seqs),
             Input::Stop => self.begin_stop(),
         }
     }

@@ -48,6 +48,8 @@ tests:
       - {series: 'logmesh_token_expiry_seconds{job="logmesh", instance="a"}', values: 600000x10 700000x5}
       - {series: 'logmesh_token_expiry_seconds{job="logmesh", instance="b"}', values: 600000x10 700000x5}
       - {series: 'logmesh_certificate_expiry_seconds{job="logmesh", instance="a"}', values: 1200000x10 1300000x5}
+      - {series: 'logmesh_forwarders{job="logmesh", instance="a", state="silent"}', values: 1x10 0x5}
+      - {series: 'logmesh_forwarders{job="logmesh", instance="a", state="late"}', values: 1x10 0x5}
     promql_expr_test:
       - expr: *firing
         eval_time: 10m
@@ -61,6 +63,8 @@ tests:
           - {labels: '{alertname="LogmeshRuleFailing"}', value: 1}
           - {labels: '{alertname="LogmeshTokenExpiring"}', value: 1}
           - {labels: '{alertname="LogmeshCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="LogmeshForwarderSilent"}', value: 1}
+          - {labels: '{alertname="LogmeshForwarderLate"}', value: 1}
       - {expr: *firing, eval_time: 12m, exp_samples: []}
     alert_rule_test:
       - alertname: LogmeshDiskFilling

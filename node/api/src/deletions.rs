@@ -78,6 +78,8 @@ open_enum! {
         Deletion = "deletion",
         /// Old versions of objects in the bucket of the archive.
         Versions = "versions",
+        /// The disks of forwarders.
+        Forwarders = "forwarders",
     }
 }
 

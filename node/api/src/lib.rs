@@ -10,6 +10,8 @@ pub mod changes;
 pub mod deletions;
 pub mod explain;
 pub mod export;
+pub mod forwarding;
+pub mod hosts;
 pub mod limits;
 pub mod members;
 mod open_enum;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use logmesh_base::time::Timestamp;
 
+use super::hosts::{Host, HostState};
 use super::status::{DiskState, Member, MemberState};
 use super::wording::human_duration;
 
@@ -17,6 +18,24 @@ pub fn away(member: &Member) -> String {
         "{name} has been away{since}; start it again. If its disk is lost, run `logmesh forget {id}`, or start a new node \
          with --replace {id}"
     )
+}
+
+/// Returns a sentence if a forwarder is late or silent.
+pub fn forwarder(host: &Host) -> Option<String> {
+    let time =
+        |seconds: Option<f64>| human_duration(Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default());
+    let Host { name, id, .. } = host;
+    match host.state {
+        HostState::Silent => Some(format!(
+            "the forwarder {name} has been silent for {}; start it again. If the host is gone, run `logmesh hosts revoke {id}`",
+            time(host.contact_seconds_ago)
+        )),
+        HostState::Late => Some(format!(
+            "the forwarder {name} is {} behind; check `logmesh status` and the clock on that host",
+            time(host.lag_seconds)
+        )),
+        HostState::Live | HostState::Stopped | HostState::Other(_) => None,
+    }
 }
 
 /// Returns the sentence about a member that was given up.

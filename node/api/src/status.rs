@@ -59,6 +59,10 @@ pub struct Status {
     pub archive: Option<super::archive::Archive>,
     /// All members, beginning with this node.
     pub members: Vec<Member>,
+    /// The forwarders whose logs the client may read. `None` if there are none.
+    pub forwarders: Option<super::hosts::Forwarders>,
+    /// The delivery to the members. `None` unless this node is a forwarder.
+    pub forwarding: Option<super::hosts::Forwarding>,
     /// The range of message versions that the node supports.
     pub message_versions: String,
     /// The peers that the node refuses.

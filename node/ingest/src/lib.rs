@@ -16,6 +16,7 @@ mod collector;
 pub mod elasticsearch;
 mod entries;
 pub mod forward;
+pub mod forwarded;
 pub mod framing;
 pub mod gelf;
 mod json;

@@ -219,6 +219,11 @@ impl Part {
         self.matchers.iter().any(|matcher| matcher.matches(labels))
     }
 
+    /// Returns the selectors of the streams that the part needs.
+    pub fn selectors(&self) -> &[StreamMatcher] {
+        &self.matchers
+    }
+
     /// Returns the names and values of labels that all matching streams have.
     pub fn required(&self) -> Vec<(&str, &str)> {
         let each = self.matchers.iter().map(StreamMatcher::required);

@@ -13,6 +13,7 @@ pub fn require_complete(completeness: &Completeness) -> Result<(), QueryError> {
 pub fn combine(all: &mut Completeness, part: Completeness) {
     all.complete &= part.complete;
     all.notices.extend(part.notices);
+    part.forwarded.into_iter().for_each(|forwarded| all.forwarded.get_or_insert_default().add(forwarded));
     part.archive.into_iter().for_each(|missing| all.note_archive(missing));
     all.unjoined = all.unjoined.take().or(part.unjoined);
     for missing in part.missing {

@@ -10,12 +10,15 @@ use logmesh_runtime::mesh::Join;
 use logmesh_runtime::metrics::Metrics;
 use logmesh_runtime::policies::Policies;
 use logmesh_template::Interrupt;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::admit::Admitted;
+use super::completeness::combine;
 use super::coordinate::{Coordinator, ScanResults};
 use super::error::QueryError;
+use super::horizon::Horizon;
 use super::local::CancelOnDrop;
 use super::repeated::{Comparisons, KnownSlots, Unshared};
 use super::tenants::Scope;
@@ -39,6 +42,7 @@ pub struct QueryService {
     pub(super) comparisons: Comparisons,
     pub(super) known_slots: KnownSlots,
     pub(super) unshared: Unshared,
+    horizon: Mutex<Arc<Horizon>>,
 }
 
 /// The result of a query.
@@ -90,7 +94,13 @@ impl QueryService {
             comparisons: Comparisons::default(),
             known_slots: KnownSlots::default(),
             unshared: Unshared::default(),
+            horizon: Mutex::default(),
         }
+    }
+
+    /// Sets what answers say about forwarders.
+    pub fn set_horizon(&self, horizon: Horizon) {
+        *self.horizon.lock() = Arc::new(horizon);
     }
 
     /// Fails while the node looks for the other nodes.
@@ -147,6 +157,8 @@ impl QueryService {
     ) -> Result<ScanResults, QueryError> {
         self.refuse_while_looking()?;
         let (join, range) = (self.join.borrow().clone(), work.range());
+        let horizon = self.horizon.lock().clone();
+        let of_forwarders = horizon.judge(scope, &work)?;
         // Whether a query exceeds its limit must not depend on earlier queries.
         let is_limited = self.limiter.readers(&scope.tenants).max(Limit::ScannedBytes) < u64::MAX;
         let work = if scope.uses_cache && !is_limited { work } else { work.uncached() };
@@ -156,6 +168,7 @@ impl QueryService {
         }
         let mut results = results?;
         self.limiter.readers(&scope.tenants).check_scanned(results.bytes)?;
+        combine(&mut results.completeness, of_forwarders);
         results.completeness.notices.extend(self.policies.retention().warnings(&scope.tenants, range));
         if let Join::Unanswered(_) | Join::Refused(_) = join {
             results.completeness.note_unjoined(join.unready().unwrap_or_default());

@@ -23,6 +23,8 @@ pub struct Scope {
     pub charged: Vec<String>,
     /// Whether nodes may use the aggregates of earlier queries, and keep those of this one.
     pub uses_cache: bool,
+    /// Whether the query fails unless the records of forwarders have arrived.
+    pub awaits_forwarders: bool,
     pub(super) reading: Reading,
     pub(super) pacing: Pacing,
     /// Clones share it, so that the scans of a query do not all wait for a bucket that has failed.
@@ -58,6 +60,7 @@ impl Scope {
             tenants,
             selector,
             uses_cache: true,
+            awaits_forwarders: false,
             reading: Reading::default(),
             pacing: Pacing::default(),
             archive_failure: LastFailure::default(),

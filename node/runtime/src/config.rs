@@ -16,6 +16,7 @@ mod by_name;
 mod check;
 mod collect;
 mod edit;
+mod forward;
 mod kind;
 mod layers;
 pub mod listen;
@@ -31,9 +32,10 @@ mod yaml;
 
 pub use alerts::AlertSettings;
 pub use archive::ArchiveSettings;
-pub use check::check_tenant;
+pub use check::{check_node_name, check_tenant};
 pub use collect::job_table;
 pub use edit::edit;
+pub use forward::{ForwardSettings, check_member_url};
 pub use layers::{ConfigError, Loaded, Typed, read_bytes};
 pub use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
@@ -60,6 +62,8 @@ pub struct Config {
     pub alerts: AlertSettings,
     /// The directory or bucket for old records.
     pub archive: ArchiveSettings,
+    /// The role of a forwarder, and how members receive from forwarders.
+    pub forward: ForwardSettings,
     /// The logs that the node collects on its host.
     pub collect: logmesh_collect::Settings,
     /// The listeners for syslog, GELF and Forward.
@@ -249,6 +253,7 @@ impl Default for Config {
             query: QueryLimits::default(),
             alerts: AlertSettings::default(),
             archive: ArchiveSettings::default(),
+            forward: ForwardSettings::default(),
             collect: logmesh_collect::Settings::default(),
             listen: listen::Listen::default(),
             replace: String::new(),

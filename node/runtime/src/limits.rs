@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
+pub use self::bucket::{Bucket, Rate};
 pub use self::limit::Limit;
 pub use self::slots::Slot;
 pub use self::streams::{Arrival, Moved};

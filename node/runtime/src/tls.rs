@@ -55,6 +55,12 @@ pub enum TlsError {
     },
 }
 
+/// Returns the certificate in a PEM file as DER, if the file has exactly one. A self-signed certificate has no chain.
+pub fn lone_certificate(path: &Path) -> Option<Vec<u8>> {
+    let [certificate] = Pem::read(path).ok()?.certificates().ok()?.try_into().ok()?;
+    Some(certificate.to_vec())
+}
+
 /// The content of a PEM file.
 #[derive(PartialEq, Eq)]
 struct Pem {

@@ -23,6 +23,7 @@ use super::{receivers, retention, settings};
 use crate::app::App;
 use crate::auth::{Grant, Right};
 use crate::changes::HISTORY_PREFIX;
+use crate::forwarders::key;
 use crate::views;
 
 /// Returns the state as far as `grant` may see it, or `None` if the state machine has stopped.
@@ -44,7 +45,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
     };
     let (join, unready_reason) = (app.join.borrow().clone(), app.unready_reason());
     let is_counted = |key: &str| {
-        ![HISTORY_PREFIX, views::PREFIX, silences::PREFIX, placement::SHED_PREFIX, archive::PREFIX]
+        ![HISTORY_PREFIX, views::PREFIX, silences::PREFIX, placement::SHED_PREFIX, archive::PREFIX, key::PREFIX]
             .iter()
             .any(|prefix| key.starts_with(prefix))
     };
@@ -77,6 +78,8 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         exceeded_budgets: exceeded.map(retention::show).collect(),
         archive: archive_for(app, grant).await,
         members,
+        forwarders: app.forwarders_status(grant),
+        forwarding: None,
         message_versions: Versions::PRESENT.to_string(),
         refused: refused(app),
         segments,

@@ -29,6 +29,7 @@ use super::network::Network;
 use crate::app::transfers::Transfers;
 use crate::app::{App, SharedApp};
 use crate::auth::{Auth, Oidc, Token};
+use crate::forwarders::Forwarders;
 use crate::intake::Intake;
 
 /// The opened parts of a node.
@@ -101,6 +102,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
         certificates: components.certificates,
         node,
         intake: Arc::new(intake),
+        forwarders: Forwarders::new(),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         alerts: super::alerts::assemble(&config, &policies, &metrics, &queries, history),

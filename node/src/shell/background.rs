@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::join::JoinWatcher;
-use super::{alerts, archive, contacts, events, facts, quotes, retention, tasks, usage, watchdog};
+use super::{alerts, archive, contacts, events, facts, forwarders, quotes, retention, tasks, usage, watchdog};
 use crate::app::SharedApp;
 
 /// What only one job may own, or only jobs need.
@@ -43,6 +43,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
     jobs.spawn("baselines", app.clone(), |app| quotes::remove(app).boxed());
+    forwarders::start(app);
     archive::start(app);
     alerts::start(app);
     jobs.spawn("watchdog", app.clone(), |app| watchdog::run(app).boxed());

@@ -40,7 +40,8 @@ async fn absent(app: &App) -> Option<String> {
     app.mesh.ask(list).await?
 }
 
-fn set(app: &App, key: &str, value: Option<String>) {
+/// Gossips a fact, or withdraws it.
+pub(super) fn set(app: &App, key: &str, value: Option<String>) {
     let Some(value) = value else { return app.gossip.remove_fact(key) };
     if let Err(error) = app.gossip.set_fact(key, value) {
         warn!(key, %error, "fact not gossiped");

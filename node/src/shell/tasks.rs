@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
-use super::relay;
+use super::{forwarders, relay};
 use crate::app::{App, SharedApp};
 use crate::transfer;
 
@@ -179,6 +179,9 @@ impl Requests {
                 }
                 if relay::is_request(&request.body) {
                     return relay::answer(&app, request).await;
+                }
+                if forwarders::is_request(&request.body) {
+                    return forwarders::answer(app, request).await;
                 }
                 match decode_ask(&request.body) {
                     // Live tails run until their clients end them. They have a limit of their own, so they need no permit.

@@ -95,13 +95,13 @@ pub(crate) fn unpack<T>(body: &[u8], id: &BatchId, read: impl FnOnce(&[u8]) -> T
 }
 
 /// Decompresses `body` and returns the canonical bytes of a batch whose id is unknown.
-pub(crate) fn unpack_unknown(body: &[u8]) -> Result<Vec<u8>, InvalidBatch> {
+pub fn unpack_unknown(body: &[u8]) -> Result<Vec<u8>, InvalidBatch> {
     let mut canonical = vec![0; unpacked_len(body)?];
     decompress(body, &mut canonical).map(|()| canonical)
 }
 
 /// Returns the length of the canonical bytes that `body` claims to have.
-pub(crate) fn unpacked_len(body: &[u8]) -> Result<usize, InvalidBatch> {
+pub fn unpacked_len(body: &[u8]) -> Result<usize, InvalidBatch> {
     let (length, packed) = body.split_first_chunk::<LENGTH_BYTES>().ok_or(InvalidBatch::Malformed)?;
     let length = u32::from_le_bytes(*length) as usize;
     if length > BATCH_BYTES_MAX {

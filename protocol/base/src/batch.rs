@@ -77,6 +77,11 @@ pub struct Batch<'a> {
 impl<'a> Batch<'a> {
     /// Decodes a stored batch. The records themselves are checked when they are read.
     pub fn decode(stored: &'a [u8]) -> Result<Self, BatchError> {
+        Self::decode_within(stored, usize::MAX)
+    }
+
+    /// Decodes a batch that has at most `parts_max` chunks and streams together. Each takes far more memory than bytes.
+    pub fn decode_within(stored: &'a [u8], parts_max: usize) -> Result<Self, BatchError> {
         let (notes, mut input) = Notes::split(stored)?;
         let (version, rest) = input.split_first().ok_or(VarintError::Truncated)?;
         if *version != VERSION {
@@ -91,9 +96,12 @@ impl<'a> Batch<'a> {
         if chunk_count > input.len() as u64 {
             return Err(VarintError::Truncated.into());
         }
+        let mut parts_left = (parts_max as u64).checked_sub(chunk_count).ok_or(BatchError::Parts)?;
         let mut chunks = Vec::with_capacity(chunk_count as usize);
         for _ in 0..chunk_count {
-            chunks.push(Chunk::decode(take_bytes(&mut input)?)?);
+            let chunk = take_bytes(&mut input)?;
+            parts_left = parts_left.checked_sub(take_u64(&mut &chunk[..])?).ok_or(BatchError::Parts)?;
+            chunks.push(Chunk::decode(chunk)?);
         }
         if !input.is_empty() {
             return Err(BatchError::Trailing);
@@ -136,6 +144,9 @@ pub enum BatchError {
     /// A chunk is invalid.
     #[error("invalid chunk")]
     Chunk(#[from] ChunkError),
+    /// The batch has more chunks and streams than its reader allows.
+    #[error("too many chunks or streams")]
+    Parts,
     /// Bytes follow the last chunk.
     #[error("bytes follow the last chunk")]
     Trailing,

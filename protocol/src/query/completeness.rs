@@ -25,6 +25,53 @@ pub struct Completeness {
     /// Further warnings, which need not make an answer incomplete, such as one for each retention class whose budget has
     /// deleted records in the range of the query.
     pub notices: BTreeSet<String>,
+    /// How far the records of forwarders have arrived; none if the mesh has no forwarders. It does not affect `complete`.
+    #[serde(skip)]
+    pub forwarded: Option<Forwarded>,
+}
+
+/// How far the records of the forwarders that concern an answer have arrived.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Forwarded {
+    /// The worst state among them.
+    pub arrival: Arrival,
+    /// The first late ones by name, each with a warning and the time up to which its records are included.
+    pub named: BTreeMap<String, (String, Option<Timestamp>)>,
+    /// Number of the late ones that the reader may know of.
+    pub late_count: usize,
+}
+
+/// Whether the records that forwarders had accepted by the end of a time range have arrived.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Arrival {
+    /// They have.
+    #[default]
+    Complete,
+    /// No forwarder is late, but the range ends after their latest reports.
+    Recent,
+    /// A forwarder is late or silent.
+    Late,
+}
+
+impl Forwarded {
+    /// Adds what another scan of the same answer has found.
+    pub fn add(&mut self, other: Self) {
+        self.arrival = self.arrival.max(other.arrival);
+        self.named.extend(other.named);
+        self.late_count = self.late_count.max(other.late_count);
+    }
+
+    /// Returns one sentence for each named forwarder, and one for all others.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let others = match self.late_count.saturating_sub(self.named.len()) {
+            0 if self.named.is_empty() && self.arrival == Arrival::Late => {
+                Some("records may be missing, because a forwarder is late".to_owned())
+            }
+            0 => None,
+            count => Some(format!("{count} more forwarders are late or silent; see `logmesh hosts`")),
+        };
+        self.named.values().map(|(warning, _)| warning.clone()).chain(others)
+    }
 }
 
 impl Completeness {
@@ -79,13 +126,21 @@ impl Completeness {
             (further > 0).then(|| format!("records of {further} more nodes may be missing; see `logmesh status`"));
         let missing = self.missing.iter().take(NAMED_MAX).map(ToString::to_string).chain(further);
         let archive = self.archive.iter().map(|missing| missing.message.clone());
-        self.unjoined.iter().cloned().chain(missing).chain(archive).chain(self.notices.iter().cloned()).collect()
+        let others = self.forwarded.iter().flat_map(Forwarded::warnings).chain(self.notices.iter().cloned());
+        self.unjoined.iter().cloned().chain(missing).chain(archive).chain(others).collect()
     }
 }
 
 impl Default for Completeness {
     fn default() -> Self {
-        Self { complete: true, missing: Vec::new(), unjoined: None, archive: BTreeSet::new(), notices: BTreeSet::new() }
+        Self {
+            complete: true,
+            missing: Vec::new(),
+            unjoined: None,
+            archive: BTreeSet::new(),
+            notices: BTreeSet::new(),
+            forwarded: None,
+        }
     }
 }
 

@@ -203,6 +203,9 @@ pub enum Input {
     Policy(PolicyRow),
     /// An operator changes several policies at once. Together, they must fit into one message.
     Policies(Vec<PolicyRow>),
+    /// A node without other members no longer needs these batches, because it has forwarded them. It drops the segment if
+    /// they are all that it has, and no further one is being stored.
+    Discard(SegmentId, SeqSet),
     /// The process is about to exit. The node hands over its data, and then answers with [`Output::Stopped`].
     Stop,
 }

@@ -215,6 +215,11 @@ impl Journal {
         part.is_some_and(|part| segment.class().part(part.number) == Some(segment.part))
     }
 
+    /// Tells whether a client still waits for an append to a segment.
+    pub(super) fn is_awaited(&self, segment: &SegmentId) -> bool {
+        self.is_storing(segment) || self.waiting.contains_key(segment)
+    }
+
     /// Returns the segments with appends that wait for copies.
     pub(super) fn waiting_segments(&self) -> Vec<SegmentId> {
         self.waiting.keys().copied().collect()

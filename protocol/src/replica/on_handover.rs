@@ -11,6 +11,7 @@ use crate::id::NodeId;
 use crate::member::MemberState;
 use crate::message::Intent;
 use crate::segment::{Class, SegmentId};
+use crate::seq_set::SeqSet;
 
 impl Replica {
     pub(super) fn tick_handover(&mut self) {
@@ -92,6 +93,14 @@ impl Replica {
         self.tick_classes();
         self.expiry.persist(&mut self.context);
         self.missing.tidy(&self.context);
+    }
+
+    /// Handles [`Input::Discard`](super::Input::Discard).
+    pub(super) fn discard(&mut self, id: SegmentId, seqs: &SeqSet) {
+        let is_covered = self.segments.find(&id).is_some_and(|segment| seqs.is_superset(&segment.held));
+        if is_covered && !self.journal.is_awaited(&id) && !self.members.has_others() {
+            self.drop_segment(id, Event::Dropped { segment: id, expired: true });
+        }
     }
 
     pub(super) fn drop_segment(&mut self, id: SegmentId, event: Event) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use logmesh_api::hosts::{Host, HostState};
 use logmesh_api::problems::{self, called, short};
 use logmesh_api::status::{Member, MemberState};
 use logmesh_protocol::time::Timestamp;
@@ -32,6 +33,8 @@ pub struct Facts {
     pub copies: u64,
     /// The members, as `logmesh status` lists them.
     pub members: Vec<Member>,
+    /// The forwarders.
+    pub forwarders: Vec<Host>,
     /// By the id of the node. Those of a node that is away are its last ones, so its alerts go on.
     pub troubles: BTreeMap<String, Troubles>,
     /// The tokens that expire.
@@ -50,7 +53,7 @@ pub struct Token {
 
 /// All rules, in the order of the group.
 pub const CHECKS: &[Check] = &[
-    Check { name: "LogmeshNodeAway", severity: "critical", fifths: 5, find: away },
+    Check { name: "LogmeshNodeAway", severity: "critical", fifths: 1, find: away },
     Check { name: "LogmeshCopiesMissing", severity: "critical", fifths: 5, find: copies },
     Check { name: "LogmeshDiskRefusesRecords", severity: "critical", fifths: 1, find: unwritable },
     Check {
@@ -74,6 +77,18 @@ pub const CHECKS: &[Check] = &[
         severity: "warning",
         fifths: 0,
         find: |facts| own(facts, Trouble::Certificate),
+    },
+    Check {
+        name: "LogmeshForwarderSilent",
+        severity: "critical",
+        fifths: 0,
+        find: |facts| forwarders(facts, &HostState::Silent),
+    },
+    Check {
+        name: "LogmeshForwarderLate",
+        severity: "warning",
+        fifths: 5,
+        find: |facts| forwarders(facts, &HostState::Late),
     },
 ];
 
@@ -120,7 +135,27 @@ fn away(facts: &Facts) -> Vec<Observed> {
         | MemberState::Departed
         | MemberState::Other(_) => problems::away(member),
     };
-    facts.members.iter().filter(|member| is_away(member)).map(|member| about(member, sentence(member))).collect()
+    // A clean stop is usually a restart, and loses nothing.
+    let patience = (facts.watch_after * 4 / 5).as_secs_f64();
+    let may_restart = |member: &Member| member.clean && member.since_seconds.is_some_and(|since| since < patience);
+    let missed = facts.members.iter().filter(|member| is_away(member) && !may_restart(member));
+    missed.map(|member| about(member, sentence(member))).collect()
+}
+
+/// Finds an alert for each of the first forwarders in a state, and one for all others.
+fn forwarders(facts: &Facts, state: &HostState) -> Vec<Observed> {
+    let mut hosts = facts.forwarders.iter().filter(|host| host.state == *state);
+    let named = hosts.by_ref().take(FORWARDERS_MAX).map(|host| {
+        let labels = [("host".to_owned(), host.name.clone()), ("forwarder_id".to_owned(), host.id.clone())];
+        observed(labels.into(), problems::forwarder(host).unwrap_or_default())
+    });
+    let mut found = Vec::from_iter(named);
+    let (others, state) = (hosts.count(), state.word());
+    found.extend(
+        (others > 0)
+            .then(|| observed(Pairs::new(), format!("{others} more forwarders are {state}; see `logmesh hosts`"))),
+    );
+    found
 }
 
 /// Finds at most one alert, because one lost node makes copies miss on all others.
@@ -185,6 +220,8 @@ fn observed(labels: Pairs, sentence: String) -> Observed {
 const TOKEN_NOTICE: Duration = Duration::from_hours(7 * 24);
 /// Maximum alerts about tokens. Those that expire later are left out.
 const TOKENS_MAX: usize = 100;
+/// Maximum forwarders that get an alert of their own.
+const FORWARDERS_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests {
@@ -212,6 +249,7 @@ mod tests {
             troubles: [(third.node.clone(), Troubles::decode(&troubles.encode().unwrap_or_default()))].into(),
             members: vec![member("a"), member("b"), third],
             tokens: Vec::new(),
+            forwarders: Vec::new(),
         };
         let found = CHECKS.iter().filter(|check| !(check.find)(&facts).is_empty());
         found.map(|check| check.name.trim_start_matches("Logmesh")).collect::<Vec<_>>().join(" ")
@@ -230,6 +268,11 @@ mod tests {
             "NodeAway CopiesMissing"
         );
         assert_eq!(alerts(|c, _| (c.state, c.weight, c.clean) = (MemberState::Away, 0, true)), "");
+        assert_eq!(alerts(|c, _| (c.state, c.clean) = (MemberState::Away, true)), "");
+        assert_eq!(
+            alerts(|c, _| (c.state, c.clean, c.since_seconds) = (MemberState::Away, true, Some(240.0))),
+            "NodeAway"
+        );
         assert_eq!(alerts(|c, _| (c.state, c.weight) = (MemberState::Departed, 0)), "");
         assert_eq!(alerts(|c, _| (c.state, c.weight, c.given_up) = (MemberState::Departed, 0, true)), "NodeAway");
     }

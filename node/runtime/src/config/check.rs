@@ -20,6 +20,7 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     config.alerts.check().or_else(|why| refuse("alerts.external_url", why))?;
     config.own.tls.check()?;
     super::oidc::check(&config.own)?;
+    super::forward::check(config)?;
     check_ranges(config)?;
     check_tenant(&config.collect.tenant).or_else(|why| refuse("collect.tenant", why.to_owned()))?;
     config.collect.check(crate::stages::compile).map_err(|error| Problem { key: error.key, why: error.why })?;
@@ -29,18 +30,22 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
 
 fn check_names(own: &Own) -> Result<(), Problem> {
     for (key, name, bytes_max) in [("node.name", &own.name, NAME_BYTES_MAX), ("node.zone", &own.zone, ZONE_BYTES_MAX)] {
-        let fits =
-            name.bytes().all(|letter| letter.is_ascii_alphanumeric() || NAME_LETTERS.contains(char::from(letter)));
-        if !fits || name.len() > bytes_max {
-            return refuse(
-                key,
-                format!(
-                    "{name:?} has more than {bytes_max} characters, or others than a-z, A-Z, 0-9 and {NAME_LETTERS}"
-                ),
-            );
-        }
+        check_name(name, bytes_max).or_else(|why| refuse(key, why))?;
     }
     Ok(())
+}
+
+/// Checks the letters and the length of the name of a node.
+pub fn check_node_name(name: &str) -> Result<(), String> {
+    check_name(name, NAME_BYTES_MAX)
+}
+
+fn check_name(name: &str, bytes_max: usize) -> Result<(), String> {
+    let fits = name.bytes().all(|letter| letter.is_ascii_alphanumeric() || NAME_LETTERS.contains(char::from(letter)));
+    if fits && name.len() <= bytes_max {
+        return Ok(());
+    }
+    Err(format!("{name:?} has more than {bytes_max} characters, or others than a-z, A-Z, 0-9 and {NAME_LETTERS}"))
 }
 
 /// Checks the name of a tenant by Loki's rules (Loki documentation, "Manage tenant isolation").

@@ -89,7 +89,7 @@ impl Loaded {
         self.check()?;
         if let Some(path) = &self.config.own.secret_file {
             self.config.secrets = read_secrets(path)?;
-        } else if !self.config.own.mesh.ip().is_loopback() {
+        } else if !self.config.own.mesh.ip().is_loopback() && !self.config.is_forwarder() {
             return Err(ConfigError::NoSecret { mesh: self.config.own.mesh.to_string() });
         }
         Ok(self.config)

@@ -61,6 +61,7 @@ so change them with `logmesh set`. Such a change applies to all nodes and wins o
     ("limits", "Limits for incoming logs. Records beyond a limit are refused; the others of the same push are stored."),
     ("query", "Limits for queries."),
     ("alerts", "Alerting and recording rules. Use the same settings on all nodes. See deploy/manual/alerts.md."),
+    ("forward", "Hosts that send their logs to the mesh without being members. See deploy/manual/forwarders.md."),
     ("archive", "Years of logs in a bucket. Use the same location on all nodes. See deploy/manual/archive.md."),
 ];
 

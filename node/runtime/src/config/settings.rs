@@ -375,9 +375,28 @@ settings! {
     "alerts.wait_max": alerts.wait_max as duration in "0s"..="1m";
     /// How long incomplete answers can delay that an alert is resolved, or that an absence is reported.
     "alerts.gap_max": alerts.gap_max as duration in "0s"..="24h";
-    /// How long a node must be away, or collection must fail, before the mesh reports this to its receivers. The times of
+    /// How long collection must fail, or a stopped node must be away, before the mesh reports this to its receivers. The times of
     /// the other alerts about the mesh change in proportion.
     "alerts.watch_after": alerts.watch_after as duration in "1s"..="1h";
+    /// Address of a member's HTTP API, such as `https://10.0.0.1:3100`, which makes this node a forwarder. A forwarder has no
+    /// mesh secret, and sends its logs to members.
+    "forward.to": forward.to as list, --"forward-to URL";
+    /// File with an enrolment key from `logmesh enrolment create`. A forwarder exchanges it once for a credential of its own, and
+    /// then deletes the file.
+    "forward.key_file": forward.key_file as optional_path, --"forward-key-file FILE";
+    /// PEM file with the authorities of the members' certificates, instead of those of the system. Self-signed certificates need
+    /// none, because the enrolment key contains them.
+    "forward.ca": forward.ca as optional_path;
+    /// Whether a forwarder also uses the addresses that members tell it. Turn it off if only forward.to can be reached.
+    "forward.discover": forward.discover as switch;
+    /// Disk budget of a forwarder. Beyond it, the oldest confirmed records are deleted. If the unconfirmed ones alone exceed it,
+    /// collection waits and pushes are refused.
+    "forward.disk_max": forward.disk_max as size in "1MiB"..="1024GiB";
+    /// On a member: the address at which forwarders reach it. If it is not set, that is node.http, if it has TLS.
+    "forward.advertise": forward.advertise as text;
+    /// On a member: the maximum time between two reports of a forwarder. After three of them and five seconds, a forwarder counts
+    /// as silent. Use the same value on all members.
+    "forward.report_interval": forward.report_interval as duration in "200ms"..="1m";
     /// The archive: s3://BUCKET/PREFIX, or a directory that all hosts share. `logmesh retention set --archive` chooses the
     /// classes that use it.
     "archive.location": archive.location as location;

@@ -7,27 +7,29 @@ use tokio::time::Instant;
 
 /// The used amount that has not drained yet. The rate is an argument, so a new limit applies immediately.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Bucket {
+pub struct Bucket {
     level: f64,
     changed: Option<Instant>,
 }
 
 /// An allowed rate.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rate {
-    pub(super) per_second: f64,
-    pub(super) burst_seconds: f64,
+pub struct Rate {
+    /// The amount that drains in a second.
+    pub per_second: f64,
+    /// The size of the bucket, as a time of draining.
+    pub burst_seconds: f64,
 }
 
 impl Bucket {
     /// Returns the time until the bucket accepts more, in whole seconds, or `None` if it does now.
-    pub(super) fn wait(&self, rate: Rate, now: Instant) -> Option<Duration> {
+    pub fn wait(&self, rate: Rate, now: Instant) -> Option<Duration> {
         let excess = self.level(rate, now) + 1.0 - rate.per_second * rate.burst_seconds;
         (excess > 0.0).then(|| Duration::from_secs((excess / rate.per_second).ceil() as u64))
     }
 
     /// Adds a used amount.
-    pub(super) fn add(&mut self, rate: Rate, now: Instant, amount: u64) {
+    pub fn add(&mut self, rate: Rate, now: Instant, amount: u64) {
         *self = Self { level: self.level(rate, now) + amount as f64, changed: Some(now) };
     }
 

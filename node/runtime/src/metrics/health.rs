@@ -36,7 +36,10 @@ pub struct Health {
     pub token_expiry_seconds: Gauge,
     /// The earliest expiry of a certificate.
     pub certificate_expiry_seconds: Gauge,
+    /// The size of the records that a forwarder keeps until members confirm them.
+    pub unconfirmed_bytes: Gauge,
     members: Family<ByState, Gauge>,
+    forwarders: Family<ByState, Gauge>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -89,10 +92,21 @@ impl Health {
                 "certificate_expiry_seconds",
                 "Unix time at which the first certificate of this node expires, or 0",
             ),
+            unconfirmed_bytes: gauge(
+                "forward_unconfirmed_bytes",
+                "Size of the records of a forwarder that members have not confirmed",
+            ),
             members: Family::default(),
+            forwarders: Family::default(),
         };
         registry.register("members", "Members by state, including this node", health.members.clone());
+        registry.register("forwarders", "Forwarders of the mesh by state", health.forwarders.clone());
         health
+    }
+
+    /// Sets the number of forwarders in a state.
+    pub fn set_forwarders(&self, state: &'static str, count: i64) {
+        self.forwarders.get_or_create(&ByState { state }).set(count);
     }
 
     /// Sets the number of members in each state. States without members get zero.

@@ -22,11 +22,12 @@ impl Connector {
     /// Trusts only the certificates in the file `ca`, or those of the system without it. `identity` has the files of
     /// the client's certificate and key.
     pub fn new(ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Self, TlsError> {
-        let roots = match ca {
-            Some(path) => Pem::read(path)?.certificates()?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
-        Self::with_roots(&roots, identity)
+        Self::with_roots(&authorities(ca)?, identity)
+    }
+
+    /// Like [`Connector::new`] without an identity, but also trusts the certificates `more`, which are in DER.
+    pub fn with_more(ca: Option<&Path>, more: impl Iterator<Item = Vec<u8>>) -> Result<Self, TlsError> {
+        Self::with_roots(&Vec::from_iter(authorities(ca)?.into_iter().chain(more.map(CertificateDer::from))), None)
     }
 
     /// Trusts only the certificates in `pem`. Returns `None` if it has no usable one.
@@ -65,6 +66,10 @@ impl Connector {
         connection.complete_io(&mut socket)?;
         Ok(StreamOwned::new(connection, socket))
     }
+}
+
+fn authorities(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    ca.map_or_else(|| Ok(rustls_native_certs::load_native_certs().certs), |path| Pem::read(path)?.certificates())
 }
 
 fn convert(certificates: &[CertificateDer<'_>]) -> Vec<Certificate<'static>> {

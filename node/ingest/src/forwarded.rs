@@ -1,0 +1,190 @@
+//! Decodes the stored batches of a forwarder. They pass the same limits as any push, and get the labels of its credential.
+
+use logmesh_base::batch::Batch;
+use logmesh_base::record::{Chunk, ChunkError, Labels};
+use logmesh_base::time::Timestamp;
+use logmesh_base::varint::take_str;
+
+use crate::accepted::Accepted;
+use crate::body::BodyError;
+use crate::collector::{RecordCollector, StreamAt};
+use crate::labels::{self, LabelError, SERVICE_NAME};
+use crate::level::{DETECTED_LEVEL, Level};
+use crate::limits::Limits;
+use crate::metadata::Metadata;
+
+/// Returns the tenant of an uncompressed batch, or why it is malformed.
+pub fn tenant_of(batch: &[u8]) -> Result<&str, BodyError> {
+    read(batch).map(|batch| batch.tenant)
+}
+
+/// Decodes uncompressed batches. Every stream gets the labels `stamps`, which count for no limit. Another value of such a
+/// label becomes the metadata `sent_NAME`.
+pub fn decode(
+    batches: &[Vec<u8>],
+    stamps: &[(String, String)],
+    limits: &Limits,
+    now: Timestamp,
+) -> Result<Accepted, BodyError> {
+    // A batch contains several pushes.
+    let limits = Limits {
+        streams_max: PARTS_MAX,
+        chunks_bytes_max: limits.chunks_bytes_max.min(CHUNKS_BYTES_MAX),
+        ..limits.clone()
+    };
+    let collector = RecordCollector::new(&limits, now).expecting(batches.iter().map(Vec::len).sum());
+    let mut decoder = Decoder { collector, metadata: Metadata::new(&limits), stamps };
+    for batch in batches {
+        read(batch)?.chunks.iter().try_for_each(|chunk| decoder.add(chunk))?;
+    }
+    Ok(decoder.collector.finish())
+}
+
+struct Decoder<'a> {
+    collector: RecordCollector<'a>,
+    metadata: Metadata,
+    stamps: &'a [(String, String)],
+}
+
+/// A stream, and the metadata that its replaced labels become.
+type Stream = (StreamAt, Vec<(String, String)>);
+
+impl<'a> Decoder<'a> {
+    fn add(&mut self, chunk: &Chunk<'a>) -> Result<(), BodyError> {
+        let streams = chunk.streams.iter().map(|labels| self.stream(labels)).collect::<Result<Vec<_>, _>>()?;
+        let mut last = None;
+        for record in chunk.records() {
+            let record = record.map_err(malformed)?;
+            let (stream, replaced) = &streams[record.stream as usize];
+            if last.replace((record.stream, record.metadata)) != Some((record.stream, record.metadata)) {
+                self.read_metadata(record.metadata);
+                replaced.iter().for_each(|(name, value)| self.metadata.put(name, value));
+            }
+            let line = str::from_utf8(record.line).map_err(malformed)?;
+            self.collector.push(*stream, record.timestamp.as_nanos(), &self.metadata, line)?;
+        }
+        Ok(())
+    }
+
+    fn stream(&mut self, bytes: &'a [u8]) -> Result<Stream, BodyError> {
+        let sent = if bytes.len() <= LABELS_BYTES_MAX { Labels::from_bytes(bytes) } else { Err(ChunkError::Count) };
+        let (sent, limits, stamps) = (sent.map_err(malformed)?, self.collector.limits(), self.stamps);
+        let replaced = stamps.iter().filter_map(|(name, stamp)| {
+            sent.value(name).filter(|value| value != stamp).map(|value| (format!("sent_{name}"), value.to_owned()))
+        });
+        Ok((self.collector.stream(bytes, || stamp(&sent, stamps, limits)), replaced.collect()))
+    }
+
+    /// Leaves out the level that the forwarder has added, because the collector adds it again.
+    fn read_metadata(&mut self, mut input: &[u8]) {
+        self.metadata.clear();
+        while let (Ok(name), Ok(value)) = (take_str(&mut input), take_str(&mut input)) {
+            let is_last_level = input.is_empty() && name == DETECTED_LEVEL && Level::named(value).is_some();
+            let is_added = || self.collector.limits().detect_levels || self.metadata.detected_level().is_some();
+            if !(is_last_level && is_added()) {
+                self.metadata.put(name, value);
+            }
+        }
+    }
+}
+
+fn stamp(sent: &Labels, stamps: &[(String, String)], limits: &Limits) -> Result<Labels, LabelError> {
+    let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+    // The forwarder has already added `service_name`.
+    let label_names_max = limits.label_names_max + usize::from(sent.value(SERVICE_NAME).is_some());
+    let checked = labels::check(sent.iter().map(owned).collect(), &Limits { label_names_max, ..limits.clone() })?;
+    let kept = checked.iter().filter(|(name, _)| stamps.iter().all(|(stamped, _)| stamped != name));
+    Ok(Labels::new(kept.map(owned).chain(stamps.iter().cloned())))
+}
+
+fn read(batch: &[u8]) -> Result<Batch<'_>, BodyError> {
+    Batch::decode_within(batch, PARTS_MAX).map_err(malformed)
+}
+
+fn malformed(error: impl std::fmt::Display) -> BodyError {
+    BodyError::Malformed(format!("malformed batch: {error}"))
+}
+
+/// Maximum chunks and streams of a batch, and maximum streams of a request.
+const PARTS_MAX: usize = 65_536;
+/// Maximum size of the labels of a stream. The default limits allow a tenth.
+const LABELS_BYTES_MAX: usize = 512 << 10;
+/// Maximum size of the decoded records of a request.
+const CHUNKS_BYTES_MAX: usize = 32 << 20;
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use logmesh_base::batch::encode;
+    use logmesh_base::record::metadata_pairs;
+    use logmesh_base::segment::SegmentId;
+    use proptest::prelude::proptest;
+
+    use super::*;
+    use crate::records::Records;
+
+    const NOW: Timestamp = Timestamp::from_nanos(1_800_000_000_000_000_000);
+
+    fn stored(labels: &[(&str, &str)], metadata: &[(&str, &str)], line: &str) -> Vec<Bytes> {
+        let limits = Limits::default();
+        let mut records = Records::new(&limits, NOW);
+        let stream = records.stream(labels);
+        records.push(stream, NOW, metadata, line).unwrap();
+        records.finish().groups.remove(0).chunks
+    }
+
+    fn batch(chunks: &[Bytes]) -> Vec<u8> {
+        encode(&SegmentId::from_bytes(&[0; SegmentId::BYTES]), 0, "t", chunks)
+    }
+
+    fn forwarded(chunks: &[Bytes], stamps: &[(&str, &str)]) -> Vec<Bytes> {
+        let stamps = Vec::from_iter(stamps.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        decode(&[batch(chunks)], &stamps, &Limits::default(), NOW).unwrap().groups.remove(0).chunks
+    }
+
+    #[test]
+    fn without_stamps_records_arrive_as_they_were_stored() {
+        let names = Vec::from_iter((0..15).map(|at| format!("l{at}")));
+        let many = Vec::from_iter(names.iter().map(|name| (name.as_str(), "v")));
+        let long = "x".repeat(300_000);
+        for labels in [&[("app", "a")][..], &[("level", "warn")], &[("detected_level", "info")], &many] {
+            for metadata in
+                [&[][..], &[("detected_level", "debug")], &[("detected_level", "loud")], &[("a", "b"), ("a", "c")]]
+            {
+                for line in ["plain", "ERROR it fails", &long] {
+                    let chunks = stored(labels, metadata, line);
+                    assert!(forwarded(&chunks, &[]) == chunks, "{labels:?} {metadata:?} {line:.20}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn another_value_of_a_stamped_label_becomes_metadata() {
+        let sent = stored(&[("app", "a"), ("host", "db"), ("env", "prod"), ("via", "x")], &[], "line");
+        let chunks = forwarded(&sent, &[("host", "web"), ("env", "prod"), ("via", ""), ("id", "1")]);
+        let chunk = Chunk::decode(&chunks[0]).unwrap();
+        let labels = Labels::from_bytes(chunk.streams[0]).unwrap().to_string();
+        assert_eq!(labels, r#"{app="a", env="prod", host="web", id="1", service_name="a"}"#);
+        let mut metadata = metadata_pairs(chunk.records().next().unwrap().unwrap().metadata);
+        metadata.retain(|(name, _)| *name != DETECTED_LEVEL);
+        assert_eq!(metadata, [("sent_host", "db"), ("sent_via", "x")]);
+    }
+
+    #[test]
+    fn a_batch_of_too_many_parts_is_refused() {
+        let empty = Bytes::from_static(&[0, 0]);
+        assert!(tenant_of(&batch(&vec![empty.clone(); PARTS_MAX])).is_ok());
+        assert!(tenant_of(&batch(&vec![empty; PARTS_MAX + 1])).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn changed_bytes_cause_no_panic(at: usize, byte: u8) {
+            let mut bytes = batch(&stored(&[("host", "a")], &[("k", "v")], "line"));
+            let at = at % bytes.len();
+            bytes[at] = byte;
+            let _ = decode(&[bytes], &[("host".to_owned(), "b".to_owned())], &Limits::default(), NOW);
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Says which forwarders are late for a query. Only those that are late or silent cost a query anything.
+
+use std::collections::BTreeMap;
+
+use logmesh_api::problems::to_the_second;
+use logmesh_logql::{Expr, StreamMatcher, parse, parse_selector};
+use logmesh_protocol::query::{Arrival, Completeness, Forwarded};
+use logmesh_protocol::time::Timestamp;
+
+use super::error::QueryError;
+use super::tenants::Scope;
+use super::wire::Work;
+
+/// The logs that may be on their way to a node.
+#[derive(Debug, Default)]
+pub enum Horizon {
+    /// None, because the mesh has only members.
+    #[default]
+    Members,
+    /// Those of the forwarders of the mesh.
+    Forwarders(Lateness),
+    /// The node is a forwarder, and has only the logs of its host.
+    OwnHost,
+}
+
+/// How far the logs of all forwarders have arrived.
+#[derive(Debug, Default)]
+pub struct Lateness {
+    /// Whether this member has heard what the others know.
+    pub is_current: bool,
+    /// The late and silent forwarders, beginning with the one that is furthest behind.
+    pub late: Vec<LateForwarder>,
+    /// For each tenant, the time up to which the logs of all its other forwarders have arrived.
+    pub live_until: BTreeMap<String, Timestamp>,
+}
+
+/// A forwarder that is late or silent.
+#[derive(Debug)]
+pub struct LateForwarder {
+    /// Its name.
+    pub host: String,
+    /// The tenants to which it may push.
+    pub tenants: Vec<String>,
+    /// The labels that all its streams have.
+    pub stamps: Vec<(String, String)>,
+    /// The time up to which its logs have arrived; none if it has never caught up.
+    pub included_until: Option<Timestamp>,
+    /// Its last contact, if it is silent.
+    pub silent_since: Option<Timestamp>,
+}
+
+impl Horizon {
+    /// Returns what the answer to `work` must say. Call it before the scan, because records can arrive meanwhile.
+    pub(super) fn judge(&self, scope: &Scope, work: &Work) -> Result<Completeness, QueryError> {
+        let mut said = Completeness::default();
+        match self {
+            Self::Members => {}
+            Self::OwnHost => _ = said.notices.insert(OWN_HOST.to_owned()),
+            Self::Forwarders(lateness) => said.forwarded = lateness.judge(scope, work),
+        }
+        match said.forwarded.as_ref().map(|forwarded| forwarded.arrival).filter(|_| scope.awaits_forwarders) {
+            Some(Arrival::Late) => Err(QueryError::Incomplete(said.warnings())),
+            Some(Arrival::Recent) => Err(QueryError::Incomplete(vec![RECENT.to_owned()])),
+            Some(Arrival::Complete) | None => Ok(said),
+        }
+    }
+}
+
+impl Lateness {
+    fn judge(&self, scope: &Scope, work: &Work) -> Option<Forwarded> {
+        let (end, mut forwarded) = (work.range().end, Forwarded::default());
+        let is_beyond = |tenant| self.live_until.get(tenant).is_some_and(|until| *until < end);
+        if !self.is_current || scope.tenants.iter().any(is_beyond) {
+            forwarded.arrival = Arrival::Recent;
+        }
+        let behind = &self.late[..self.late.partition_point(|late| late.included_until < Some(end))];
+        let selectors = selectors(work, behind.is_empty())?;
+        let allowed =
+            scope.selector.as_deref().filter(|_| !behind.is_empty()).and_then(|text| parse_selector(text).ok());
+        for late in behind.iter().filter(|late| late.tenants.iter().any(|tenant| scope.tenants.contains(tenant))) {
+            let stamp =
+                |name: &str| late.stamps.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str());
+            let is_allowed = allowed.as_ref().map_or(Some(true), |allowed| allowed.decide(stamp));
+            let may_match =
+                selectors.is_empty() || selectors.iter().any(|selector| selector.decide(stamp) != Some(false));
+            if may_match && is_allowed != Some(false) {
+                forwarded.arrival = Arrival::Late;
+                // A reader learns the name of a host only if it may read all its logs in a tenant.
+                forwarded.late_count += usize::from(is_allowed == Some(true));
+                if is_allowed == Some(true) && forwarded.named.len() < NAMED_MAX {
+                    forwarded.named.insert(late.host.clone(), (late.warning(), late.included_until));
+                }
+            }
+        }
+        Some(forwarded)
+    }
+}
+
+impl LateForwarder {
+    fn warning(&self) -> String {
+        let state = self
+            .silent_since
+            .map_or("is late".to_owned(), |since| format!("has been silent since {}", to_the_second(since)));
+        let included = match self.included_until {
+            Some(until) => format!("its records are included up to {}", to_the_second(until)),
+            None => "it has never caught up, so any of its records may be missing".to_owned(),
+        };
+        format!("the forwarder {} {state}; {included}", self.host)
+    }
+}
+
+/// Returns the selectors of the streams that `work` reads; no selector means all streams. Returns `None` for work that only
+/// prepares another scan. With `is_idle`, it parses nothing.
+fn selectors(work: &Work, is_idle: bool) -> Option<Vec<StreamMatcher>> {
+    let of_query = |text: &String| match parse(text).ok()? {
+        Expr::Log(log) => StreamMatcher::new(&log.selector).ok(),
+        Expr::Metric(_) => None,
+    };
+    let selectors = match work {
+        Work::Slots(_) | Work::Spans(..) | Work::News(_) | Work::Suspects(_) => return None,
+        _ if is_idle => None,
+        Work::Part(part) | Work::Pass(part, _) => Some(part.selectors().to_vec()),
+        Work::Export(query) => Some(query.part.selectors().to_vec()),
+        Work::Streams { selectors, .. } => selectors.iter().map(|text| parse_selector(text).ok()).collect(),
+        Work::Volume(query) => query.selector.iter().map(|text| parse_selector(text).ok()).collect(),
+        Work::Patterns(query) => of_query(&query.query).map(|selector| vec![selector]),
+        Work::Compare(comparison) => comparison.sets.iter().map(|set| of_query(&set.query)).collect(),
+        Work::Experiment(_) => None,
+    };
+    Some(selectors.unwrap_or_default())
+}
+
+const OWN_HOST: &str = "this node is a forwarder, so the answer has only the logs that this host still keeps";
+const RECENT: &str = "the time range ends after the latest reports of forwarders; ask again soon with the same end";
+/// Maximum forwarders that an answer names.
+const NAMED_MAX: usize = 10;

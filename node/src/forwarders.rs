@@ -1,0 +1,78 @@
+//! The forwarders of a mesh, as a member knows them. A forwarder is a client that is not trusted: it can lie about its own
+//! future, within its limits. Reports never travel in gossip; `shell/forwarders.rs` exchanges them.
+
+pub(crate) mod key;
+pub(crate) mod roster;
+pub(crate) mod row;
+pub(crate) mod rules;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use logmesh_api::forwarding::Contact;
+use logmesh_protocol::id::NodeId;
+use logmesh_protocol::replica::Replica;
+use logmesh_runtime::mesh::Mesh;
+use logmesh_runtime::policies::Policies;
+use parking_lot::Mutex;
+
+use self::key::Keys;
+use self::roster::Roster;
+use crate::checkpoint::Checkpoint;
+
+/// The state that requests and jobs share.
+pub(crate) struct Forwarders {
+    /// Identifies this start of the member.
+    pub(crate) run: String,
+    pub(crate) roster: Mutex<Roster>,
+    /// Whether the roster has the rows of another member, or there is none to ask.
+    pub(crate) is_current: AtomicBool,
+    /// How forwarders reach the members, this one included.
+    pub(crate) contacts: Mutex<BTreeMap<NodeId, Contact>>,
+    /// Counts the changes of `contacts`.
+    pub(crate) contacts_version: AtomicU64,
+    keys: Mutex<Arc<Keys>>,
+    receipts: AtomicU64,
+    settled: tokio::sync::Mutex<Checkpoint<u64>>,
+}
+
+impl Forwarders {
+    pub(crate) fn new() -> Self {
+        Self {
+            run: format!("{:016x}", rand::random::<u64>()),
+            roster: Mutex::default(),
+            is_current: AtomicBool::new(false),
+            contacts: Mutex::default(),
+            contacts_version: AtomicU64::new(0),
+            keys: Mutex::default(),
+            receipts: AtomicU64::new(0),
+            settled: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Returns the enrolment keys. Reads them again only after a change of the policies.
+    pub(crate) fn keys(&self, policies: &Policies) -> Arc<Keys> {
+        let (mut cached, table) = (self.keys.lock(), policies.table());
+        if !Arc::ptr_eq(&cached.table, &table) {
+            *cached = Arc::new(Keys::read(table));
+        }
+        cached.clone()
+    }
+
+    /// Returns a receipt for all that this member has stored so far.
+    pub(crate) fn issue_receipt(&self) -> u64 {
+        self.receipts.fetch_add(1, Ordering::SeqCst) + 1
+    }
+
+    /// Returns the latest receipt whose records are on a second member, too.
+    pub(crate) async fn settled(&self, mesh: &Mesh) -> u64 {
+        let mut checkpoint = self.settled.lock().await;
+        let latest = self.receipts.load(Ordering::SeqCst);
+        let uncopied = mesh.ask(|replica: &Replica, _| replica.uncopied()).await;
+        uncopied.and_then(|uncopied| checkpoint.advance(latest, uncopied)).unwrap_or(0)
+    }
+}
+
+/// The gossip fact of a member that exchanges the rows of forwarders.
+pub(crate) const FACT: &str = "forwarders";

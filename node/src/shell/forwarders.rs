@@ -1,0 +1,214 @@
+//! Exchanges the rows of forwarders with other members, saves them, and tells queries which forwarders are late. Each member
+//! asks a few others for the rows that have changed since its last question. A mesh without enrolment keys exchanges nothing.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::FutureExt;
+use logmesh_api::forwarding::Contact;
+use logmesh_api::status::MemberState;
+use logmesh_net::IncomingRequest;
+use logmesh_protocol::id::NodeId;
+use logmesh_runtime::clock::Clock;
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::mesh::Join;
+use rand::seq::SliceRandom;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+
+use crate::app::{App, SharedApp};
+use crate::forwarders::FACT;
+use crate::forwarders::roster::{FORWARDERS_MAX, is_kept};
+use crate::forwarders::row::Row;
+
+/// The place of an asking member in the changes of another one.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Cursor {
+    run: String,
+    stamp: u64,
+}
+
+/// The answer to a [`Cursor`]. Both are JSON, so that they can gain fields.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Changes {
+    cursor: Cursor,
+    contact: Option<Contact>,
+    rows: Vec<Row>,
+}
+
+/// Starts the job on a member.
+pub(super) fn start(app: &SharedApp) {
+    if !app.config.is_forwarder() {
+        restore(app);
+        super::facts::set(app, FACT, Some("1".to_owned()));
+        app.jobs.spawn("forwarders", app.clone(), |app| run(app).boxed());
+    }
+}
+
+/// Reads what the last run has saved. Without it, forwarders that are silent now would not be missed.
+fn restore(app: &App) {
+    let saved = app.store.settings(PREFIX).inspect_err(|error| warn!(%error, "cannot read the list of forwarders"));
+    for (key, bytes) in saved.unwrap_or_default() {
+        if key == CONTACTS_KEY {
+            let contacts: Vec<(NodeId, Contact)> = serde_json::from_slice(&bytes).unwrap_or_default();
+            app.forwarders.contacts.lock().extend(contacts);
+        } else {
+            let (rows, mut roster) = (serde_json::from_slice::<Vec<Row>>(&bytes), app.forwarders.roster.lock());
+            rows.into_iter().flatten().for_each(|row| roster.merge(row));
+        }
+    }
+    app.publish_lateness(&app.forwarders.keys(&app.policies));
+}
+
+/// Runs as long as the node.
+async fn run(app: &SharedApp) -> Outcome {
+    let (mut policies, mut cursors, mut saved) = (app.policies.watch(), BTreeMap::new(), Instant::now());
+    app.join.clone().wait_for(|join| *join != Join::Looking).await?;
+    loop {
+        policies.mark_unchanged();
+        let keys = app.forwarders.keys(&app.policies);
+        if !keys.by_id.is_empty() {
+            exchange(app, &mut cursors).await?;
+        }
+        let (shared, is_due) = (app.clone(), saved.elapsed() >= SAVE_EVERY);
+        if spawn_blocking(move || digest(&shared, is_due)).await? {
+            saved = Instant::now();
+        }
+        if keys.by_id.is_empty() {
+            policies.changed().await?;
+        } else {
+            sleep(ROUND).await;
+        }
+    }
+}
+
+/// Tells whether a request from a peer is for [`answer`].
+pub(super) fn is_request(body: &[u8]) -> bool {
+    body.first() == Some(&TAG)
+}
+
+/// Sends the rows that a peer lacks.
+pub(super) async fn answer(app: SharedApp, IncomingRequest { body, reply, .. }: IncomingRequest) {
+    let changes = spawn_blocking(move || {
+        let (asked, run): (Cursor, _) = (serde_json::from_slice(&body[1..]).ok()?, app.forwarders.run.clone());
+        let (rows, stamp) =
+            app.forwarders.roster.lock().changes(if asked.run == run { asked.stamp } else { 0 }, ROWS_MAX);
+        serde_json::to_vec(&Changes { cursor: Cursor { run, stamp }, contact: app.own_contact(), rows }).ok()
+    });
+    if let Ok(Some(changes)) = changes.await
+        && reply.send(changes.into()).await.is_ok()
+    {
+        let _ = reply.finish().await;
+    }
+}
+
+/// Asks a few live members for their changes.
+async fn exchange(app: &App, cursors: &mut BTreeMap<NodeId, Cursor>) -> Outcome {
+    set_contact(app, app.node, tokio::task::block_in_place(|| app.own_contact()));
+    let seen = app.seen.borrow().clone();
+    let is_able = |node: &NodeId| seen.facts.get(node).is_some_and(|facts| facts.contains_key(FACT));
+    let mut peers =
+        Vec::from_iter(seen.view.peers.iter().filter(|(node, peer)| peer.live && is_able(node)).map(|(node, _)| *node));
+    cursors.retain(|node, _| peers.contains(node));
+    peers.shuffle(&mut rand::rng());
+    peers.truncate(PEERS_MAX);
+    let pulls = peers.iter().map(|node| pull(app, *node, cursors.get(node).cloned().unwrap_or_default()));
+    let pulled = futures::future::join_all(pulls).await;
+    if peers.is_empty() || pulled.iter().any(Option::is_some) {
+        app.forwarders.is_current.store(true, Ordering::Relaxed);
+    }
+    cursors.extend(peers.into_iter().zip(pulled).filter_map(|(node, cursor)| Some((node, cursor?))));
+    let members = app.members().await.ok_or_else(Failure::no_state_machine)?;
+    let stays = |node: &NodeId| {
+        let node = node.to_string();
+        members.iter().any(|member| member.node == node && member.state != MemberState::Departed)
+    };
+    let gone = Vec::from_iter(app.forwarders.contacts.lock().keys().copied().filter(|node| !stays(node)));
+    gone.into_iter().for_each(|node| set_contact(app, node, None));
+    Ok(())
+}
+
+/// Merges all changes of a peer. Returns the new cursor, or `None` if it has not answered.
+async fn pull(app: &App, node: NodeId, mut cursor: Cursor) -> Option<Cursor> {
+    for _ in 0..=FORWARDERS_MAX / ROWS_MAX {
+        let request = [&[TAG], &serde_json::to_vec(&cursor).ok()?[..]].concat();
+        let ask = async {
+            let mut response = app.net.request(node, request.into()).await.ok()?;
+            let piece = response.next().await.ok()??;
+            // Reading the end keeps the stream for the next request.
+            let _ = response.next().await;
+            serde_json::from_slice::<Changes>(&piece).ok()
+        };
+        let Changes { cursor: next, contact, rows } = timeout(ANSWER_TIMEOUT, ask).await.ok()??;
+        set_contact(app, node, contact);
+        let (keys, now, is_last) = (app.forwarders.keys(&app.policies), Clock::timestamp(), rows.len() < ROWS_MAX);
+        let mut roster = app.forwarders.roster.lock();
+        rows.into_iter().filter(|row| is_kept(&keys, row, now)).for_each(|row| roster.merge(row));
+        cursor = next;
+        if is_last {
+            break;
+        }
+    }
+    Some(cursor)
+}
+
+fn set_contact(app: &App, node: NodeId, contact: Option<Contact>) {
+    let mut contacts = app.forwarders.contacts.lock();
+    let before = match &contact {
+        Some(contact) => contacts.insert(node, contact.clone()),
+        None => contacts.remove(&node),
+    };
+    if before != contact {
+        app.forwarders.contacts_version.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Tidies the roster and publishes it. Saves it after an important change, or if that `is_due`. Returns whether it has done so.
+fn digest(app: &App, is_due: bool) -> bool {
+    let keys = app.forwarders.keys(&app.policies);
+    app.forwarders.roster.lock().tidy(&keys, Clock::timestamp());
+    app.publish_lateness(&keys);
+    let mut roster = app.forwarders.roster.lock();
+    if !std::mem::take(&mut roster.must_save) && (!is_due || keys.by_id.is_empty()) {
+        return false;
+    }
+    let rows = Vec::from_iter(roster.rows().cloned());
+    drop(roster);
+    let contacts = Vec::from_iter(app.forwarders.contacts.lock().clone());
+    let mut shards = rows.chunks(FORWARDERS_MAX.div_ceil(SHARDS));
+    let mut values = vec![(CONTACTS_KEY.to_owned(), serde_json::to_vec(&contacts).unwrap_or_default())];
+    for at in 0..SHARDS {
+        values.push((
+            format!("{PREFIX}{at}"),
+            shards.next().and_then(|rows| serde_json::to_vec(rows).ok()).unwrap_or_default(),
+        ));
+    }
+    let (done, outcome) = std::sync::mpsc::sync_channel(1);
+    let done = Box::new(move |outcome: Result<_, _>| _ = done.send(outcome.is_ok()));
+    app.store.commit_with(logmesh_store::Commit::Append(Vec::new()), values.into(), done);
+    let is_saved = outcome.recv() == Ok(true);
+    app.forwarders.roster.lock().must_save |= !is_saved;
+    is_saved
+}
+
+/// The first byte of requests. No message version and no other request has this number.
+const TAG: u8 = 0x91;
+/// The beginning of the keys in the store.
+const PREFIX: &str = "forwarders/";
+const CONTACTS_KEY: &str = "forwarders/contacts";
+/// Number of values into which the rows are divided, so that each stays below the limit of the store.
+const SHARDS: usize = 4;
+/// The pause between two exchanges.
+const ROUND: Duration = Duration::from_secs(1);
+/// Maximum members that are asked in a round. Changes spread from member to member.
+const PEERS_MAX: usize = 4;
+/// Maximum rows of an answer.
+const ROWS_MAX: usize = 2_000;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the times of contacts are saved. Older ones only make forwarders seem silent until their next report.
+const SAVE_EVERY: Duration = Duration::from_mins(5);
