@@ -5,6 +5,7 @@ pub(crate) mod key;
 pub(crate) mod roster;
 pub(crate) mod row;
 pub(crate) mod rules;
+pub(crate) mod terms;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -125,6 +125,11 @@ impl Intake {
         self.order.for_tenant(tenant)
     }
 
+    /// Returns memory for a body whose tenant is not known yet.
+    pub(crate) fn share(&self) -> Share {
+        self.budget.share()
+    }
+
     /// Returns the rules that drop records, and their recent effect on each tenant.
     pub(crate) fn drops(&self) -> (Vec<Arc<Rule>>, Vec<Drops>) {
         self.rules.drops()

@@ -8,6 +8,7 @@ use logmesh_query::{Masks, Texts, baselines};
 use serde_json::Value;
 
 use crate::auth::TOKEN_ROWS;
+use crate::forwarders::key;
 use crate::{rules, views};
 
 /// How a quote is removed from a policy.
@@ -69,7 +70,7 @@ fn is_in_change(texts: &Texts, json: &str) -> bool {
 }
 
 const HISTORY: &str = "history/";
-const KINDS: [(&str, &str); 9] = [
+const KINDS: [(&str, &str); 10] = [
     (baselines::PREFIX, "a baseline"),
     (views::PREFIX, "a view"),
     (silences::PREFIX, "a silence"),
@@ -79,4 +80,5 @@ const KINDS: [(&str, &str); 9] = [
     ("rule-group/", "a group of alerting rules"),
     ("retention/", "a retention class or its assignment"),
     (TOKEN_ROWS, "a token"),
+    (key::PREFIX, "an enrolment key"),
 ];

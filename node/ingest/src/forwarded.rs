@@ -13,9 +13,9 @@ use crate::level::{DETECTED_LEVEL, Level};
 use crate::limits::Limits;
 use crate::metadata::Metadata;
 
-/// Returns the tenant of an uncompressed batch, or why it is malformed.
-pub fn tenant_of(batch: &[u8]) -> Result<&str, BodyError> {
-    read(batch).map(|batch| batch.tenant)
+/// Returns the tenant of an uncompressed batch and the number of records that it claims to have, or why it is malformed.
+pub fn describe(batch: &[u8]) -> Result<(&str, u64), BodyError> {
+    read(batch).map(|batch| (batch.tenant, batch.chunks.iter().map(|chunk| u64::from(chunk.record_count())).sum()))
 }
 
 /// Decodes uncompressed batches. Every stream gets the labels `stamps`, which count for no limit. Another value of such a
@@ -110,7 +110,7 @@ const PARTS_MAX: usize = 65_536;
 /// Maximum size of the labels of a stream. The default limits allow a tenth.
 const LABELS_BYTES_MAX: usize = 512 << 10;
 /// Maximum size of the decoded records of a request.
-const CHUNKS_BYTES_MAX: usize = 32 << 20;
+pub const CHUNKS_BYTES_MAX: usize = 32 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -174,8 +174,8 @@ mod tests {
     #[test]
     fn a_batch_of_too_many_parts_is_refused() {
         let empty = Bytes::from_static(&[0, 0]);
-        assert!(tenant_of(&batch(&vec![empty.clone(); PARTS_MAX])).is_ok());
-        assert!(tenant_of(&batch(&vec![empty; PARTS_MAX + 1])).is_err());
+        assert!(describe(&batch(&vec![empty.clone(); PARTS_MAX])).is_ok());
+        assert!(describe(&batch(&vec![empty; PARTS_MAX + 1])).is_err());
     }
 
     proptest! {

@@ -45,7 +45,7 @@ pub fn with_service_name(labels: Labels, limits: &Limits) -> Labels {
 }
 
 /// Returns whether `name` is valid in LogQL: `[a-zA-Z_][a-zA-Z0-9_]*`.
-pub(crate) fn is_name(name: &str) -> bool {
+pub fn is_name(name: &str) -> bool {
     let in_name = |byte: u8| byte.is_ascii_alphanumeric() | (byte == b'_');
     // Unlike `all`, `fold` has no early exit, so the compiler can vectorise it.
     name.starts_with(|first: char| !first.is_ascii_digit()) && name.bytes().fold(true, |all, byte| all & in_name(byte))

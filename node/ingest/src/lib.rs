@@ -44,7 +44,7 @@ pub use accepted::{Accepted, Doubts, Group, Rejected, Untimely};
 pub use adapted::Adapted;
 pub use body::{BodyError, Form, SNAPPY_FRAMES_MAGIC, decompress};
 pub use entries::Arrival;
-pub use labels::with_service_name;
+pub use labels::{is_name as is_label_name, with_service_name};
 pub use level::LEVEL_SCAN_BYTES;
 pub use limits::{Limits, LimitsError};
 pub use order::{Order, Repeats};

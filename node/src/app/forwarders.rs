@@ -138,9 +138,26 @@ impl App {
         hosts
     }
 
-    /// Returns the forwarders of all tenants.
-    pub(crate) fn all_forwarders(&self) -> Vec<Host> {
-        self.listed_forwarders(&Grant::admin(""))
+    /// Returns the forwarders of all tenants that are late or silent, in the order of their names.
+    pub(crate) fn troubled_forwarders(&self) -> Vec<Host> {
+        let (keys, now, roster) =
+            (self.forwarders.keys(&self.policies), Clock::timestamp(), self.forwarders.roster.lock());
+        let is_troubled = |row: &Row| matches!(row.state(now, self.patience()), HostState::Late | HostState::Silent);
+        let rows = roster.rows().filter(|row| !row.is_replaced && is_troubled(row));
+        let hosts =
+            rows.filter_map(|row| Some(self.describe((row, keys.of_credential(&row.key, &row.id)?), true, now)));
+        let mut hosts = Vec::from_iter(hosts);
+        hosts.sort_unstable_by(|one, other| (&one.name, &one.id).cmp(&(&other.name, &other.id)));
+        hosts
+    }
+
+    /// Returns the number of forwarders in each state.
+    pub(crate) fn count_forwarders(&self) -> Vec<(&'static str, u64)> {
+        let (now, roster) = (Clock::timestamp(), self.forwarders.roster.lock());
+        let states =
+            Vec::from_iter(roster.rows().filter(|row| !row.is_replaced).map(|row| row.state(now, self.patience())));
+        let count = |word: &str| states.iter().filter(|state| state.word() == word).count() as u64;
+        HostState::WORDS.iter().map(|word| (*word, count(word))).collect()
     }
 
     /// Returns the summary for the status, or `None` if `grant` may see no forwarder.

@@ -52,6 +52,8 @@ pub(crate) enum Right {
 pub(crate) enum Rule {
     /// All clients. The handler cannot extract a caller.
     Open,
+    /// Forwarders. The handler checks their key or credential, and cannot extract a caller.
+    Forwarder,
     /// Clients with any valid token.
     AnyToken,
     /// Clients with this right.
@@ -91,7 +93,7 @@ impl Grant {
                 let sentence = format!("this request needs the right `{}`, which this token lacks", right.name());
                 Err(Denied::Forbidden(sentence))
             }
-            Rule::Open | Rule::AnyToken | Rule::Needs(_) => Ok(()),
+            Rule::Open | Rule::Forwarder | Rule::AnyToken | Rule::Needs(_) => Ok(()),
         }
     }
 }
@@ -124,6 +126,7 @@ impl Rule {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Open => "open",
+            Self::Forwarder => "forwarder",
             Self::AnyToken => "any",
             Self::Needs(right) => right.name(),
         }

@@ -71,6 +71,11 @@ impl Key {
         )
     }
 
+    /// Returns this key, used up by the credential `id`.
+    pub(crate) fn used_by(&self, id: &str) -> Self {
+        Self { used_by: Some(id.to_owned()), ..self.clone() }
+    }
+
     /// Returns the id of the credential that a host with this nonce gets. No host can choose it.
     pub(crate) fn id_for(&self, nonce: &str) -> String {
         self.sign("id", nonce).to_hex()[..16].to_owned()

@@ -45,6 +45,11 @@ impl Roster {
         self.entries.values().map(|entry| &entry.row)
     }
 
+    /// Tells whether a forwarder with this id is known.
+    pub(crate) fn has(&self, id: &str) -> bool {
+        self.entries.contains_key(id)
+    }
+
     /// Returns the number of hosts of a key.
     pub(crate) fn hosts_of(&self, key: &str) -> u64 {
         self.usage.get(key).map_or(0, |(hosts, _)| *hosts)

@@ -62,6 +62,11 @@ impl Row {
             (report.retention_seconds, report.has_stopped, false);
     }
 
+    /// Notes that the forwarder runs and has records to send, although its report may be refused.
+    pub(crate) fn resume(&mut self) {
+        (self.has_stopped, self.is_replaced) = (false, false);
+    }
+
     /// Counts decoded records.
     pub(crate) fn count(&mut self, records: u64, bytes: u64, now: Timestamp) {
         self.volume = (Window::of(now).day(), self.bytes_today(now).saturating_add(bytes));

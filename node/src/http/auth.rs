@@ -50,7 +50,7 @@ impl Auth {
     }
 
     /// Counts and logs a bad credential. Valid tokens are never limited, because many clients can share an address.
-    fn on_failure(
+    pub(super) fn on_failure(
         &self,
         app: &App,
         refused: Refused,
@@ -78,12 +78,11 @@ pub(super) async fn check(State((app, rule)): State<(SharedApp, Rule)>, request:
         parts.extensions.insert(Caller::new(Arc::new(Grant::admin("anonymous")), &parts));
         return next.run(Request::from_parts(parts, body)).await;
     };
-    if rule == Rule::Open {
+    if matches!(rule, Rule::Open | Rule::Forwarder) {
         count_as_idle(&parts);
         return next.run(Request::from_parts(parts, body)).await;
     }
-    let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
-    let address = peer.map_or(IpAddr::from([0; 4]), |peer| peer.ip().to_canonical());
+    let address = address_of(&parts);
     let caller = match auth.authenticate(&app, &parts, address, rule).await {
         Ok(grant) => Caller::new(Arc::new(grant), &parts),
         Err(refused) => {
@@ -116,8 +115,14 @@ impl App {
     }
 }
 
+/// Returns the address of the client.
+pub(super) fn address_of(request: &Parts) -> IpAddr {
+    let peer = request.extensions.get::<ConnectInfo<SocketAddr>>();
+    peer.map_or(IpAddr::from([0; 4]), |peer| peer.ip().to_canonical())
+}
+
 /// Returns a bearer token (RFC 6750), or the password of basic authentication (RFC 7617).
-fn credential(headers: &HeaderMap) -> Result<String, Refused> {
+pub(super) fn credential(headers: &HeaderMap) -> Result<String, Refused> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let (value, None) = (values.next(), values.next()) else {
         return Err(Refused::bad_request("the header Authorization must appear only once"));

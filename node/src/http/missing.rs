@@ -4,13 +4,16 @@ use logmesh_protocol::query::{Completeness, MissingFrom, Reason};
 use logmesh_runtime::clock::rfc3339;
 use serde_json::{Map, Value, json};
 
-/// Returns the fields `warnings` and `missing`, unless they are empty.
+/// Returns the fields `warnings`, `missing` and `late_forwarders`, unless they are empty.
 pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
     let unjoined = completeness.unjoined.iter().map(|message| json!({ "reason": "unjoined", "message": message }));
     let archive = completeness.archive.iter();
     let archive = archive.map(|it| json!({ "reason": "archive", "object": it.object, "message": it.message }));
     let missing: Vec<Value> = unjoined.chain(completeness.missing.iter().map(to_json)).chain(archive).collect();
-    let lists = [("missing", missing), ("warnings", completeness.warnings().into_iter().map(Value::from).collect())];
+    let late = completeness.forwarded.iter().flat_map(|forwarded| &forwarded.named);
+    let late = late.map(|(host, (_, until))| json!({ "host": host, "included_until": until.map(rfc3339) })).collect();
+    let warnings = completeness.warnings().into_iter().map(Value::from).collect();
+    let lists = [("late_forwarders", late), ("missing", missing), ("warnings", warnings)];
     lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| (name.to_owned(), list.into())).collect()
 }
 

@@ -8,14 +8,16 @@ use axum::handler::Handler;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
+use logmesh_api::forwarding::{BATCHES_PATH, ENROL_PATH, REPORT_PATH};
+use logmesh_api::hosts::{KEYS_PATH, REVOKE_PATH};
 use logmesh_api::transfer::{ARCHIVE_PATH, EXTENTS_PATH, INVENTORY_PATH, OBJECT_PATH, SNAPSHOT_PATH, STATE_PATH};
 use serde_json::{Value, json};
 
 use super::access::{self, Access};
 use super::push::{elasticsearch, grpc, refusals};
 use super::{
-    admin, audit, auth, baselines, changes, delete, latency, limits, login, page, push, read, receivers, retention,
-    ruler, rules, settings, silences, tail, tokens, transfer, views,
+    admin, audit, auth, baselines, changes, delete, forwarders, hosts, latency, limits, login, page, push, read,
+    receivers, retention, ruler, rules, settings, silences, tail, tokens, transfer, views,
 };
 use crate::app::{App, SharedApp};
 use crate::auth::{Right, Rule};
@@ -31,9 +33,10 @@ pub(crate) fn router(app: SharedApp) -> Router {
         let handlers = match rule {
             Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
             Rule::Needs(Right::Read) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_query)),
-            Rule::Needs(Right::Save | Right::Alert | Right::Delete | Right::Admin) | Rule::AnyToken | Rule::Open => {
-                handlers
-            }
+            Rule::Needs(Right::Save | Right::Alert | Right::Delete | Right::Admin)
+            | Rule::AnyToken
+            | Rule::Forwarder
+            | Rule::Open => handlers,
         };
         router = router.route(path, handlers.route_layer(from_fn_with_state((app.clone(), rule), auth::check)));
     }
@@ -51,6 +54,7 @@ fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<S
     let metrics = if app.config.own.open_metrics { Rule::Open } else { Rule::Needs(Right::Admin) };
     let groups = [
         (Rule::Open, open()),
+        (Rule::Forwarder, forwarding()),
         (Rule::AnyToken, about()),
         (Rule::AnyToken, elasticsearch::probes()),
         (Rule::Needs(Right::Push), pushes()),
@@ -85,6 +89,14 @@ fn open() -> Routes {
         ("/line/{address}", get(page::line)),
         ("/assets/{name}", get(page::asset)),
         ("/logmesh/v1/login", get(login::describe).post(login::exchange)),
+    ]
+}
+
+fn forwarding() -> Routes {
+    vec![
+        (ENROL_PATH, post(forwarders::enrol)),
+        (REPORT_PATH, post(forwarders::report)),
+        (BATCHES_PATH, post(forwarders::batches)),
     ]
 }
 
@@ -148,6 +160,7 @@ fn descriptions() -> Routes {
         ("/loki/api/v1/drilldown-limits", get(read::drilldown_limits)),
         ("/logmesh/v1/status", get(admin::status)),
         ("/logmesh/v1/members", get(admin::members)),
+        (logmesh_api::hosts::PATH, get(hosts::list)),
         ("/logmesh/v1/alerts/delivery", get(receivers::delivery)),
         ("/logmesh/v1/alerts/silences", get(silences::list)),
         ("/logmesh/v1/baselines", get(baselines::list)),
@@ -173,6 +186,8 @@ fn administration() -> Routes {
         ("/logmesh/v1/segments", get(admin::segments)),
         ("/logmesh/v1/settings", get(settings::list).post(settings::change)),
         ("/logmesh/v1/tokens", get(tokens::list).post(tokens::create).delete(tokens::revoke)),
+        (KEYS_PATH, get(hosts::list_keys).post(hosts::create_key).delete(hosts::revoke_key)),
+        (REVOKE_PATH, post(hosts::revoke)),
         ("/logmesh/v1/limits", get(limits::list).post(limits::set).delete(limits::unset)),
         ("/logmesh/v1/rules", get(rules::list).post(rules::add).delete(rules::remove)),
         ("/logmesh/v1/alerts/receivers", get(receivers::list).post(receivers::add).delete(receivers::remove)),

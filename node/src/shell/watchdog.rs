@@ -97,7 +97,7 @@ async fn observe(app: Weak<App>, own: Troubles, rule: usize, at: Timestamp) -> R
         seen.facts.iter().filter_map(|(node, facts)| Some((*node, Troubles::decode(facts.get(Troubles::FACT)?))));
     let troubles = others.chain([(app.node, own)]).map(|(node, troubles)| (node.to_string(), troubles)).collect();
     let (watch_after, copies) = (app.config.alerts.watch_after, app.settings.current().copies.into());
-    let forwarders = if CHECKS[rule].name.contains("Forwarder") { app.all_forwarders() } else { Vec::new() };
+    let forwarders = app.troubled_forwarders();
     let facts = Facts { at, watch_after, copies, members, forwarders, troubles, tokens: app.expiring_tokens() };
     Ok(Observation {
         series: (CHECKS[rule].find)(&facts),

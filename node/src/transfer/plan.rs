@@ -21,6 +21,7 @@ use logmesh_runtime::clock::rfc3339;
 
 pub(super) use self::archived::with_archived;
 use crate::auth::TOKEN_ROWS;
+use crate::forwarders::key;
 use crate::snapshot::Snapshot;
 
 /// The changes of a restore, in the order in which they are made.
@@ -178,8 +179,9 @@ fn kind_of(key: &str) -> Kind {
 }
 
 /// The beginnings of keys. The first that matches applies.
-const KINDS: [(&str, Kind); 15] = [
+const KINDS: [(&str, Kind); 16] = [
     (TOKEN_ROWS, Kind::Merged("tokens")),
+    (key::PREFIX, Kind::Merged("enrolment keys and revocations")),
     ("history/", Kind::Merged("entries of the history")),
     ("limit/", Kind::Rewound("limits")),
     ("rule/", Kind::Rewound("rules")),

@@ -53,6 +53,17 @@ pub enum Arrival {
     Late,
 }
 
+impl Arrival {
+    /// Returns the name in the API.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Complete => "complete",
+            Self::Recent => "recent",
+            Self::Late => "late",
+        }
+    }
+}
+
 impl Forwarded {
     /// Adds what another scan of the same answer has found.
     pub fn add(&mut self, other: Self) {

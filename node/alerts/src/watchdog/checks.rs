@@ -33,7 +33,7 @@ pub struct Facts {
     pub copies: u64,
     /// The members, as `logmesh status` lists them.
     pub members: Vec<Member>,
-    /// The forwarders.
+    /// The forwarders that are late or silent.
     pub forwarders: Vec<Host>,
     /// By the id of the node. Those of a node that is away are its last ones, so its alerts go on.
     pub troubles: BTreeMap<String, Troubles>,

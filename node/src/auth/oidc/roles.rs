@@ -33,7 +33,7 @@ impl Roles {
         };
         let needed = match rule {
             Rule::Needs(right) => right,
-            Rule::Open | Rule::AnyToken => Right::Read,
+            Rule::Open | Rule::Forwarder | Rule::AnyToken => Right::Read,
         };
         let preferred = [Right::Admin, needed, Right::Read, Right::Push, Right::Delete, Right::Save, Right::Alert];
         let tenants = preferred.iter().map(tenants_of).find(|tenants| !tenants.is_empty())?;

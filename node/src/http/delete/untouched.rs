@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use logmesh_api::deletions::{Place, Untouched};
+use logmesh_api::wording::human_duration;
 use logmesh_bucket::{OldVersions, Patience};
 use logmesh_protocol::deletion::Deletion;
 use logmesh_protocol::query::overlaps;
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 
 use super::stopping;
 use crate::app::App;
+use crate::forwarders::key;
 use crate::http::refusal::Refused;
 use crate::quotes;
 
@@ -36,8 +38,21 @@ pub(super) async fn places(app: &App, requests: &[RequestStatus]) -> Result<Vec<
         places.extend((start > Timestamp::default()).then(|| named(Place::OtherEntries, &earlier)));
         places.extend(with_texts(app).await?);
     }
+    places.extend(forwarders(app));
     places.extend(versions(app, &rows).await);
     Ok(places)
+}
+
+/// Returns a place if the mesh has had forwarders. They never learn of an erasure, because it would tell them the secret.
+fn forwarders(app: &App) -> Option<Untouched> {
+    app.policies.table().rows().find(|row| row.key.starts_with(key::PREFIX))?;
+    let longest =
+        app.forwarders.roster.lock().rows().map(|row| row.retention_seconds).max().filter(|seconds| *seconds > 0);
+    let term = longest
+        .map_or(String::new(), |it| format!(", by their reports up to {}", human_duration(Duration::from_secs(it))));
+    let message =
+        format!("A forwarder keeps the records of its own host for as long as its retention and budget allow{term}.");
+    Some(named(Place::Forwarders, &message))
 }
 
 /// Searches the policies and the queries of deletions.

@@ -48,7 +48,9 @@ impl ReadRequest {
         let params = Params::read(&parts.uri, &form);
         let caller = Caller::of(&parts)?;
         let recorded = audit::record_queries(app, &caller, &params);
-        let (mut scope, strict) = (caller.scope()?, params.flag("strict")?);
+        let mut scope = caller.scope()?;
+        scope.awaits_forwarders = params.first("strict") == Some("forwarders");
+        let strict = scope.awaits_forwarders || params.flag("strict")?;
         scope.uses_cache = allows_cache(&parts.headers);
         recorded?;
         let readers = app.limiter.readers(&scope.tenants);
@@ -145,6 +147,9 @@ impl ReadRequest {
         let mut response = accepted.map(|()| answer).map_err(Refused::from).into_response();
         let complete = HeaderValue::from_static(if completeness.complete { "true" } else { "false" });
         response.headers_mut().insert(COMPLETE, complete);
+        if let Some(forwarded) = &completeness.forwarded {
+            response.headers_mut().insert(FORWARDERS, HeaderValue::from_static(forwarded.arrival.word()));
+        }
         Ok(response)
     }
 }
@@ -163,6 +168,8 @@ pub(super) fn bad_request(error: impl std::fmt::Display) -> Refused {
 
 /// The header that says whether an answer is complete.
 pub(in super::super) const COMPLETE: &str = "logmesh-complete";
+/// The header that says whether the records of forwarders have arrived.
+const FORWARDERS: &str = "logmesh-forwarders";
 pub(in super::super) const HOUR: Duration = Duration::from_secs(3600);
 pub(super) const SIX_HOURS: Duration = Duration::from_secs(6 * 3600);
 /// Maximum size of a form.

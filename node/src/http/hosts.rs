@@ -1,0 +1,153 @@
+//! `/logmesh/v1/hosts` lists members and forwarders, and revokes forwarders. `/logmesh/v1/enrolment` manages their keys.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, Uri};
+use logmesh_api::hosts::{Host, HostState, ListedKey, Role};
+use logmesh_api::status::{Member, MemberState};
+use logmesh_runtime::clock::Clock;
+
+use super::body::read_form;
+use super::caller::Caller;
+use super::forwarders::{accepting, wait_until_current};
+use super::params::Params;
+use super::refusal::Refused;
+use crate::app::{App, SharedApp};
+use crate::forwarders::FACT;
+use crate::forwarders::key::{CLOSED_ROWS, Key, Keys, LIFETIME, REVOKED_ROWS};
+use crate::forwarders::terms;
+use crate::intake::{IntakeError, run_blocking};
+
+/// `GET /logmesh/v1/hosts`
+pub(super) async fn list(State(app): State<SharedApp>, caller: Caller) -> Result<Json<Vec<Host>>, Refused> {
+    let (members, grant) = (app.members().await.ok_or(IntakeError::Stopping)?, caller.grant().clone());
+    let present = members.into_iter().filter(|member| member.state != MemberState::Departed);
+    let mut hosts = Vec::from_iter(present.map(|member| of_member(member, grant.covers_all())));
+    hosts.iter_mut().filter(|_| app.config.is_forwarder()).for_each(|own| own.role = Role::Forwarder);
+    hosts.extend(run_blocking(move || app.listed_forwarders(&grant)).await?);
+    Ok(Json(hosts))
+}
+
+/// `POST /logmesh/v1/hosts/revoke?host=…`, by name or by id.
+pub(super) async fn revoke(State(app): State<SharedApp>, caller: Caller, uri: Uri) -> Result<Json<Vec<Host>>, Refused> {
+    let params = Params::read_known(&uri, &["host"])?;
+    let wanted = params.required("host")?;
+    let found =
+        app.listed_forwarders(caller.grant()).into_iter().filter(|host| host.id == wanted || host.name == wanted);
+    let host = only(found.collect(), |host| &host.id, "forwarder", "`logmesh hosts` lists them")?;
+    // A member that is cut off still renews the credential.
+    let expires = Clock::timestamp().saturating_add(4 * LIFETIME);
+    app.policies.put(&format!("{REVOKED_ROWS}{}", host.id), "1".to_owned(), Some(expires)).await?;
+    let keys = app.forwarders.keys(&app.policies);
+    if let Some(key) = keys.by_id.values().find(|key| key.used_by.as_ref() == Some(&host.id)) {
+        app.policies.remove(&key.to_policy().0).await?;
+    }
+    app.publish_lateness(&app.forwarders.keys(&app.policies));
+    Ok(Json(vec![host]))
+}
+
+/// `GET /logmesh/v1/enrolment`
+pub(super) async fn list_keys(State(app): State<SharedApp>) -> Json<Vec<ListedKey>> {
+    let keys = app.forwarders.keys(&app.policies);
+    let mut listed = Vec::from_iter(keys.by_id.values().map(|key| show(&app, &keys, key)));
+    listed.sort_by(|one, other| (&one.terms.name, &one.terms.id).cmp(&(&other.terms.name, &other.terms.id)));
+    Json(listed)
+}
+
+/// `POST /logmesh/v1/enrolment`. The answer is the only place where the key appears.
+pub(super) async fn create_key(State(app): State<SharedApp>, request: Request) -> Result<Json<ListedKey>, Refused> {
+    let (parts, body) = request.into_parts();
+    accepting(&app)?;
+    refuse_older_members(&app)?;
+    let params = Params::read_known(&parts.uri, &[])?;
+    let read = terms::read(&read_form(body, TERMS_BYTES_MAX).await?, Clock::timestamp());
+    let (terms, expires) = read.map_err(Refused::bad_request)?;
+    let (key, mut text) = Key::generate(terms, expires);
+    let shown = serde_json::to_string(&key.terms).expect("plain fields can be written as JSON");
+    Caller::of(&parts)?.audit(&params.with("terms", &shown));
+    let (name, row) = key.to_policy();
+    app.policies.put(&name, row, (key.terms.hosts_max == 1).then(|| expires.saturating_add(LISTED_UNUSED))).await?;
+    // The first key starts the exchange, from which this member learns the addresses of the others.
+    let _ = wait_until_current(&app).await;
+    let contacts = app.contacts();
+    for certificate in contacts.iter().filter_map(|contact| contact.certificate.as_ref()).take(CERTIFICATES_MAX) {
+        text = format!("{text}.{certificate}");
+    }
+    let members = contacts.into_iter().filter_map(|contact| contact.url).take(CERTIFICATES_MAX).collect();
+    Ok(Json(ListedKey { key: Some(text), members, ..show(&app, &app.forwarders.keys(&app.policies), &key) }))
+}
+
+/// `DELETE /logmesh/v1/enrolment?key=…`, by name or by id. With `hosts=true`, it also revokes the hosts of the key.
+pub(super) async fn revoke_key(State(app): State<SharedApp>, uri: Uri) -> Result<Json<ListedKey>, Refused> {
+    let (params, keys) = (Params::read_known(&uri, &["key", "hosts"])?, app.forwarders.keys(&app.policies));
+    let wanted = params.required("key")?;
+    let found = keys.by_id.values().filter(|key| key.terms.id == wanted || key.terms.name == wanted);
+    let key = only(found.collect(), |key| &key.terms.id, "enrolment key", "`logmesh enrolment list` lists them")?;
+    let (listed, closing) = (show(&app, &keys, key), format!("{CLOSED_ROWS}{}", key.terms.id));
+    if params.flag("hosts")? {
+        app.policies.remove(&key.to_policy().0).await?;
+    } else {
+        app.policies.put(&closing, "1".to_owned(), Some(key.expires.saturating_add(LISTED_UNUSED))).await?;
+    }
+    app.publish_lateness(&app.forwarders.keys(&app.policies));
+    Ok(Json(ListedKey { closed: Some("revoked".to_owned()), ..listed }))
+}
+
+fn of_member(member: Member, shows_volume: bool) -> Host {
+    let is_live = matches!(member.state, MemberState::Live | MemberState::Leaving);
+    let usage = member.usage.filter(|_| shows_volume && is_live);
+    Host {
+        name: member.name,
+        id: member.node,
+        role: Role::Member,
+        state: match (is_live, member.clean) {
+            (true, _) => HostState::Live,
+            (false, true) => HostState::Stopped,
+            (false, false) => HostState::Silent,
+        },
+        version: member.version,
+        contact_seconds_ago: if is_live { Some(0.0) } else { member.since_seconds },
+        lines_per_second: usage.map(|usage| usage.lines_per_second),
+        bytes_per_second: usage.map(|usage| usage.bytes_per_second),
+        ..Host::default()
+    }
+}
+
+fn show(app: &App, keys: &Keys, key: &Key) -> ListedKey {
+    let closed = keys.closed(key, Clock::timestamp()).map(str::to_owned);
+    let hosts = app.forwarders.roster.lock().hosts_of(&key.terms.id);
+    ListedKey { terms: key.terms.clone(), closed, hosts, ..ListedKey::default() }
+}
+
+/// Refuses while a member runs a release whose answers would not mention late forwarders.
+fn refuse_older_members(app: &App) -> Result<(), Refused> {
+    let seen = app.seen.borrow();
+    let is_older = |node| seen.facts.get(node).is_some_and(|facts| !facts.contains_key(FACT));
+    let Some((node, _)) = seen.view.peers.iter().find(|(node, peer)| peer.live && is_older(node)) else {
+        return Ok(());
+    };
+    let name = seen.names.get(node).cloned().unwrap_or_else(|| node.to_string());
+    let sentence = format!("the member {name} is still starting, or its release knows no forwarders; upgrade it first");
+    Err(Refused::new(StatusCode::CONFLICT, sentence))
+}
+
+/// Returns the one thing that has the wanted name or id.
+fn only<T>(mut found: Vec<T>, id: impl Fn(&T) -> &String, noun: &str, advice: &str) -> Result<T, Refused> {
+    if found.len() > 1 {
+        let ids = Vec::from_iter(found.iter().take(IDS_SHOWN_MAX).map(|one| id(one).as_str())).join(", ");
+        return Err(Refused::new(
+            StatusCode::CONFLICT,
+            format!("more than one {noun} has this name; use its id: {ids}"),
+        ));
+    }
+    found.pop().ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, format!("no {noun} has this name or id; {advice}")))
+}
+
+const TERMS_BYTES_MAX: usize = 16 << 10;
+/// Maximum members whose addresses and certificates come with a key. Forwarders learn of others later.
+const CERTIFICATES_MAX: usize = 3;
+const IDS_SHOWN_MAX: usize = 10;
+/// How long a key that works once is still listed after it has expired unused.
+const LISTED_UNUSED: Duration = Duration::from_hours(7 * 24);
