@@ -32,6 +32,7 @@ mod export;
 mod first_hour;
 mod fleet;
 mod formats;
+mod forwarders;
 mod from_loki;
 mod full_disk;
 mod grafana;

@@ -29,6 +29,7 @@ use tokio::sync::{Semaphore, watch};
 use crate::app::transfers::Transfers;
 use crate::auth::Auth;
 use crate::forwarders::Forwarders;
+use crate::forwarding::Forwarding;
 use crate::intake::Intake;
 
 /// The state of a running node.
@@ -41,6 +42,8 @@ pub(crate) struct App {
     pub(crate) trends: Trends,
     /// The certificates of the listeners.
     pub(crate) certificates: Expiries,
+    /// `None` on a member.
+    pub(crate) forwarding: Option<Arc<Forwarding>>,
     /// The background jobs.
     pub(crate) jobs: Jobs,
     pub(crate) mesh: Mesh,

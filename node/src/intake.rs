@@ -27,6 +27,7 @@ use tokio::sync::{oneshot, watch};
 
 use self::enforce::{Rules, charge_waste, enforce};
 pub(crate) use self::error::IntakeError;
+use crate::forwarding::Forwarding;
 use crate::rules::Rule;
 
 /// Accepts records for this node. A caller that can pass a refusal on to its sender uses [`Intake::admit`] and
@@ -44,6 +45,7 @@ pub(crate) struct Intake {
     /// Set on a node that joins a mesh for the first time, and so does not know its rules yet.
     first_join: Option<watch::Receiver<Join>>,
     metrics: Arc<Metrics>,
+    forwarding: Option<Arc<Forwarding>>,
 }
 
 /// Describes records that arrive together.
@@ -107,7 +109,7 @@ impl Intake {
     ) -> Self {
         Self {
             limiter: limiter.clone(),
-            rules: Arc::new(Rules::new(limiter.policies())),
+            rules: Arc::new(Rules::new(vec![limiter.policies()])),
             budget: Budget::new(MEMORY_BYTES_MAX),
             mesh: mesh.clone(),
             order: Order::default(),
@@ -117,7 +119,14 @@ impl Intake {
             state: state.subscribe(),
             first_join: first_join.filter(|_| !config.own.seeds.is_empty()),
             metrics: metrics.clone(),
+            forwarding: None,
         }
+    }
+
+    /// Makes a forwarder's intake obey its terms and its budget.
+    pub(crate) fn with_forwarding(self, forwarding: Option<Arc<Forwarding>>) -> Self {
+        let tables = forwarding.iter().map(|forwarding| forwarding.rules()).chain([self.limiter.policies()]);
+        Self { rules: Arc::new(Rules::new(tables.collect())), forwarding, ..self }
     }
 
     /// Returns the order of a tenant's records with coarse timestamps, which continues across deliveries.
@@ -162,6 +171,7 @@ impl Intake {
         if *self.state.borrow() == NodeState::Left && !delivery.is_relayed {
             return Err(IntakeError::Left);
         }
+        self.forwarding.iter().try_for_each(|forwarding| forwarding.admit(&delivery.tenant))?;
         let tenant = self.limiter.tenant(&delivery.tenant);
         tenant.check_push()?;
         Ok(Admitted {
@@ -181,6 +191,10 @@ impl Intake {
     ) -> Result<Stored, IntakeError> {
         if let Some(mut join) = self.first_join.clone() {
             join.wait_for(|join| *join != Join::Looking).await.map(drop).map_err(|_| IntakeError::Stopping)?;
+        }
+        if let Some(forwarding) = &self.forwarding {
+            forwarding.wait_for_terms().await;
+            forwarding.admit(&admitted.delivery.tenant)?;
         }
         let (tenant, rules) = (admitted.tenant.clone(), self.rules.clone());
         let decoder = tenant.start_decoding().await?;
@@ -208,6 +222,7 @@ impl Intake {
         let postponed = if is_collected { None } else { self.postpone_untimely(&accepted.rejected, past_max).await };
         self.metrics.on_accepted(admitted.delivery.protocol, &accepted);
         let copies = self.push(admitted, groups).await?;
+        self.forwarding.iter().for_each(|forwarding| forwarding.on_stored());
         let dropped = self.rules.count_drops(&tenant.name, &effects);
         Ok(Stored { accepted, dropped, copies, postponed, warnings: effects.report(&tenant, &self.metrics) })
     }

@@ -9,6 +9,7 @@ mod auth;
 mod changes;
 mod checkpoint;
 mod forwarders;
+mod forwarding;
 mod http;
 mod intake;
 mod listen;
@@ -19,6 +20,8 @@ pub mod snapshot;
 mod transfer;
 mod views;
 
+pub use forwarding::role::RoleError;
+pub use forwarding::{EnrolError, enrol};
 pub use logmesh_alerts::rule::file::{Namespaced, RuleError, RuleErrors, read_rule_file, read_saved_rules};
 pub use logmesh_api as api;
 pub use logmesh_query::wait_for_searches;

@@ -17,6 +17,7 @@ mod events;
 mod exposure;
 mod facts;
 mod forwarders;
+mod forwarding;
 mod group_commit;
 mod join;
 mod machine;
@@ -95,7 +96,12 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
     app.mesh.tell(Input::Stop).await;
     // The state machine has its own timeout. This one applies if the state machine is blocked.
     let bound = app.config.own.stop_timeout + Duration::from_secs(5);
-    match timeout(bound, &mut node.stopped).await {
+    let stopped = timeout(bound, &mut node.stopped).await;
+    if let Some(forwarding) = &app.forwarding {
+        forwarding.finish().await;
+    }
+    match stopped {
+        _ if app.forwarding.is_some() => info!("stopped"),
         Ok(Ok(true)) if app.mesh.ask(|replica, _| replica.row().has_handed_over()).await == Some(true) => {
             info!("stopped; this node has handed over its records and left the mesh");
         }

@@ -32,6 +32,8 @@ pub struct Config {
     pub seal_bytes: u64,
     /// A tail that has not changed for this long is sealed.
     pub seal_after: Duration,
+    /// A tail is not sealed if its batches have more uncompressed bytes than this on average.
+    pub seal_batch_bytes_max: u64,
     /// Maximum canonical bytes of a segment. When a segment is full, the journal continues in a new segment of the same
     /// window.
     pub segment_bytes_max: u64,
@@ -115,6 +117,7 @@ impl Default for Config {
             push_retry: Duration::from_secs(5),
             seal_bytes: 12 << 20,
             seal_after: Duration::from_secs(300),
+            seal_batch_bytes_max: u64::MAX,
             segment_bytes_max: 256 << 20,
             // Several blocks, so that compression does not suffer.
             spread_bytes: 4 << 20,

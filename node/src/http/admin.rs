@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, StatusCode, Uri};
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use logmesh_alerts::watchdog;
 use logmesh_api::members::{Forgotten, Leaving};
@@ -44,6 +45,11 @@ pub(super) async fn not_found(uri: Uri) -> Refused {
 pub(super) async fn wrong_method(method: Method, uri: Uri) -> Refused {
     let path: String = uri.path().chars().take(100).collect();
     Refused::new(StatusCode::METHOD_NOT_ALLOWED, format!("{path} does not accept the method {method}"))
+}
+
+/// Answers on a forwarder for the routes that need a member.
+pub(super) async fn only_on_members(_: Request, _: Next) -> Refused {
+    Refused::new(StatusCode::CONFLICT, "this node is a forwarder, and no member of the mesh; ask a member")
 }
 
 /// `/metrics`

@@ -23,6 +23,7 @@ use super::caller::Caller;
 use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
+use crate::forwarding::{self, Closed};
 use crate::intake::{Admitted, Delivery, IntakeError, run_decoder};
 
 /// `POST /loki/api/v1/push`
@@ -96,6 +97,7 @@ struct Push<'a> {
     app: &'a App,
     admitted: Admitted,
     order: Order,
+    copies: u8,
     strict_copies: Option<u8>,
     headers: HeaderMap,
     body: Bytes,
@@ -110,8 +112,12 @@ impl<'a> Push<'a> {
         let params = Params::read(&parts.uri, &Bytes::new());
         let tenant = Caller::of(&parts)?.writable_tenant()?;
         let (order, delivery) = (app.intake.order(&tenant), Delivery::new(protocol, tenant));
-        let copies_max = app.settings.current().copies;
-        let copies = params.number("copies")?.map_or(copies_max.min(delivery.copies), |copies| copies.min(255) as u8);
+        let stored_copies = app.settings.current().copies;
+        let (usual, copies_max) = match app.forwarding {
+            Some(_) => (1, forwarding::COPIES_MAX),
+            None => (stored_copies.min(delivery.copies), stored_copies),
+        };
+        let copies = params.number("copies")?.map_or(usual, |copies| copies.min(255) as u8);
         if copies == 0 || copies > copies_max {
             return Err(Refused::bad_request(format!("parameter copies: {copies} is not between 1 and {copies_max}")));
         }
@@ -126,7 +132,7 @@ impl<'a> Push<'a> {
         let body = body::read(&parts.headers, body, app.config.limits.body_bytes_max, &mut admitted.share).await?;
         app.metrics.on_body(protocol, body.len());
         let encoding = header(&parts.headers, CONTENT_ENCODING).map(str::to_owned);
-        Ok(Self { app, admitted, order, strict_copies, headers: parts.headers, body, encoding })
+        Ok(Self { app, admitted, order, copies, strict_copies, headers: parts.headers, body, encoding })
     }
 
     fn form(&self) -> Result<Form, BodyError> {
@@ -140,14 +146,18 @@ impl<'a> Push<'a> {
     ) -> Result<Received, Refused> {
         self.unpack().await?;
         self.admitted.body_bytes = self.admitted.body_bytes.max(self.body.len());
-        let Self { app, admitted, order, strict_copies, body, .. } = self;
+        let Self { app, admitted, order, copies, strict_copies, body, .. } = self;
         let decode = move |limits: &Limits, now| decode(Arrival { limits, now, order: &order }, &body);
         let stored = app.intake.store(admitted, decode).await?;
+        let copies = match &app.forwarding {
+            Some(forwarding) => forwarding.wait_for_copies(copies).await,
+            None => stored.copies,
+        };
         let postponed = stored.postponed.map(Refused::from);
         Ok(Received {
             accepted: stored.accepted,
             dropped: stored.dropped,
-            copies: stored.copies,
+            copies,
             strict_copies,
             postponed,
             warnings: stored.warnings,
@@ -277,7 +287,10 @@ impl From<IntakeError> for Refused {
             IntakeError::Body(error) => return error.into(),
             IntakeError::Limit(exceeded) => return exceeded.into(),
             IntakeError::Memory => StatusCode::TOO_MANY_REQUESTS,
-            IntakeError::DiskFull { .. } => StatusCode::INSUFFICIENT_STORAGE,
+            IntakeError::Forwarder(Closed::Tenant { .. }) => StatusCode::FORBIDDEN,
+            IntakeError::DiskFull { .. } | IntakeError::Forwarder(Closed::Budget { .. }) => {
+                StatusCode::INSUFFICIENT_STORAGE
+            }
             IntakeError::Bug => StatusCode::INTERNAL_SERVER_ERROR,
             IntakeError::Left
             | IntakeError::Stopping

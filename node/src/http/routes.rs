@@ -30,6 +30,8 @@ pub(crate) fn router(app: SharedApp) -> Router {
     let with_tokens = table(&app).filter(|(rule, _)| app.auth.is_some() && *rule != Rule::Open);
     let access = Access::new(&app.config.own, with_tokens.map(|(_, (path, _))| path).collect());
     for (rule, (path, handlers)) in table(&app) {
+        let is_refused = app.forwarding.is_some() && ONLY_ON_MEMBERS.contains(&path);
+        let handlers = if is_refused { handlers.route_layer(from_fn(admin::only_on_members)) } else { handlers };
         let handlers = match rule {
             Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
             Rule::Needs(Right::Read) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_query)),
@@ -219,3 +221,7 @@ fn get_or_form<T: 'static>(handler: impl Handler<T, SharedApp>) -> MethodRouter<
 async fn list(State(app): State<SharedApp>) -> Json<Value> {
     Json(table(&app).map(|(rule, (path, _))| json!({ "path": path, "right": rule.name() })).collect())
 }
+
+/// The routes that change who belongs to a mesh, or that restore the records of other hosts.
+const ONLY_ON_MEMBERS: [&str; 7] =
+    ["/logmesh/v1/leave", "/logmesh/v1/forget", KEYS_PATH, REVOKE_PATH, STATE_PATH, OBJECT_PATH, ARCHIVE_PATH];

@@ -79,7 +79,7 @@ pub(super) async fn whole(app: &App, grant: &Grant) -> Option<Status> {
         archive: archive_for(app, grant).await,
         members,
         forwarders: app.forwarders_status(grant),
-        forwarding: None,
+        forwarding: app.forwarding.as_ref().map(|forwarding| forwarding.status(grant.covers_all())),
         message_versions: Versions::PRESENT.to_string(),
         refused: refused(app),
         segments,

@@ -22,7 +22,7 @@ use crate::rules::{Action, Content, Definition, Filter, PREFIX, Rule, StreamRule
 pub(super) struct Rules(Mutex<Compiled>);
 
 struct Compiled {
-    policies: watch::Receiver<Arc<PolicyTable>>,
+    policies: Vec<watch::Receiver<Arc<PolicyTable>>>,
     rules: Arc<[Arc<Rule>]>,
     /// The effect of the present rules that drop.
     drops: RecentDrops,
@@ -108,9 +108,9 @@ impl Effects {
 }
 
 impl Rules {
-    /// Follows the rules in `policies`.
-    pub(super) fn new(mut policies: watch::Receiver<Arc<PolicyTable>>) -> Self {
-        policies.mark_changed();
+    /// Follows the rules in some tables of policies.
+    pub(super) fn new(mut policies: Vec<watch::Receiver<Arc<PolicyTable>>>) -> Self {
+        policies.iter_mut().for_each(watch::Receiver::mark_changed);
         Self(Mutex::new(Compiled { policies, rules: Arc::default(), drops: RecentDrops::new() }))
     }
 
@@ -132,12 +132,13 @@ impl Rules {
         (rules, self.0.lock().drops.tenants())
     }
 
-    /// Returns the rules in the order of their names. Compiles new ones first, so no delivery passes a known rule.
+    /// Returns the rules of each table in the order of their names. Compiles new ones first, so no delivery passes a known
+    /// rule.
     fn current(&self) -> Arc<[Arc<Rule>]> {
         let Compiled { policies, rules, drops } = &mut *self.0.lock();
-        let changed = Some(policies.borrow_and_update()).filter(watch::Ref::has_changed).map(|table| table.clone());
-        if let Some(table) = changed {
-            let compiled = table.with_prefix(PREFIX).filter_map(|(key, text)| {
+        if policies.iter().any(|table| table.borrow().has_changed()) {
+            let tables = Vec::from_iter(policies.iter_mut().map(|table| table.borrow_and_update().clone()));
+            let compiled = tables.iter().flat_map(|table| table.with_prefix(PREFIX)).filter_map(|(key, text)| {
                 let rule = &key[PREFIX.len()..];
                 compile(rules, rule, text).inspect_err(|why| error!(rule, why, "rule ignored; upgrade this node")).ok()
             });

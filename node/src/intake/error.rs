@@ -10,6 +10,8 @@ use logmesh_runtime::mesh::Refusal;
 use logmesh_store::{Disk, DiskState};
 use thiserror::Error;
 
+use crate::forwarding::Closed;
+
 /// Why a delivery was not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum IntakeError {
@@ -19,6 +21,9 @@ pub(crate) enum IntakeError {
     /// The tenant has reached a limit.
     #[error(transparent)]
     Limit(#[from] Exceeded),
+    /// The node is a forwarder, and does not take these records.
+    #[error(transparent)]
+    Forwarder(#[from] Closed),
     /// Other deliveries hold the memory that this one needs.
     #[error("this node is receiving as much as its memory allows; send this again a little later")]
     Memory,
@@ -61,10 +66,10 @@ impl IntakeError {
     /// Returns the time after which the same delivery may succeed, or `None` if it never will.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         let seconds = match self {
-            Self::Body(_) | Self::Bug => return None,
+            Self::Body(_) | Self::Bug | Self::Forwarder(Closed::Tenant { .. }) => return None,
             Self::Limit(exceeded) => return exceeded.retry_after,
             Self::Memory | Self::Store | Self::NotRelayed => 1,
-            Self::Stopping | Self::DiskFailed(_) => 5,
+            Self::Stopping | Self::DiskFailed(_) | Self::Forwarder(Closed::Budget { .. }) => 5,
             // Peers confirm a clock within 30 seconds.
             Self::DiskFull { .. } | Self::Clock { .. } => 30,
             // The node accepts records only after an operator lets it join again.

@@ -30,6 +30,7 @@ use crate::app::transfers::Transfers;
 use crate::app::{App, SharedApp};
 use crate::auth::{Auth, Oidc, Token};
 use crate::forwarders::Forwarders;
+use crate::forwarding::Forwarding;
 use crate::intake::Intake;
 
 /// The opened parts of a node.
@@ -92,6 +93,7 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let first_join = seen.borrow().names.is_empty().then(|| joined.clone());
     let intake =
         Intake::new(&config, (&mesh, &store, &limiter), (&settings, &policies), (&state, first_join), &metrics);
+    let forwarding = config.is_forwarder().then(|| Arc::new(Forwarding::new(config.forward.disk_max)));
     let watched = || (state.subscribe(), deleted.clone());
     let audit = AuditTrail::start(&jobs, config.own.name.clone(), mesh.clone(), policies.clone(), watched());
     let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, config.query.timeout));
@@ -101,7 +103,8 @@ pub(super) fn assemble(components: Components) -> Assembled {
         trends: Trends::new(config.alerts.watch_after),
         certificates: components.certificates,
         node,
-        intake: Arc::new(intake),
+        intake: Arc::new(intake.with_forwarding(forwarding.clone())),
+        forwarding,
         forwarders: Forwarders::new(),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),

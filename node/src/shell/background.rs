@@ -38,14 +38,16 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
             .boxed()
     });
     jobs.spawn("format", app.clone(), |app| tasks::choose_format(app).boxed());
-    jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
     jobs.spawn("usage", app.clone(), |app| usage::announce(app).boxed());
-    jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
     jobs.spawn("baselines", app.clone(), |app| quotes::remove(app).boxed());
     forwarders::start(app);
     archive::start(app);
     alerts::start(app);
     jobs.spawn("watchdog", app.clone(), |app| watchdog::run(app).boxed());
-    events::start(app);
+    if app.forwarding.is_none() {
+        jobs.spawn("contacts", app.clone(), |app| contacts::keep(app).boxed());
+        jobs.spawn("facts", app.clone(), |app| facts::announce(app).boxed());
+        events::start(app);
+    }
 }

@@ -52,10 +52,12 @@ impl Collection {
         handle
     }
 
-    /// Stores the last lines of a node that leaves the mesh, because no later start continues at its positions.
+    /// Stores the last lines of a node that leaves the mesh, or of a short-lived forwarder, because no later start continues
+    /// at its positions.
     pub(super) async fn finish(&self, app: &App) {
         let stays = *app.state.borrow() == NodeState::Running && app.config.own.weight > 0;
-        if stays || !app.config.collect.enabled {
+        let is_short_lived = app.forwarding.as_ref().is_some_and(|forwarding| forwarding.is_short_lived());
+        if (stays && !is_short_lived) || !app.config.collect.enabled {
             return;
         }
         self.ending.cancel();

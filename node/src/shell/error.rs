@@ -11,6 +11,8 @@ use thiserror::Error;
 use super::descriptors::DESCRIPTORS_MIN;
 use super::exposure::ADVICE;
 use crate::auth::OidcError;
+use crate::forwarding::EnrolError;
+use crate::forwarding::role::RoleError;
 use crate::listen::ListenError;
 use crate::shell::replace::lost::ReplaceError;
 
@@ -79,6 +81,12 @@ pub enum RunError {
         /// The data directory.
         data: PathBuf,
     },
+    /// The data directory does not allow the role that the settings ask for.
+    #[error(transparent)]
+    Role(#[from] RoleError),
+    /// A forwarder cannot read its credential, or the authorities of its members.
+    #[error(transparent)]
+    Forwarder(#[from] EnrolError),
     /// The node cannot take the place of the one that it should replace.
     #[error("this node has not joined its mesh: {0}")]
     Replace(ReplaceError),

@@ -30,6 +30,8 @@ pub(super) struct JoinWatcher {
     /// Whether this node has seeds, has seen other nodes, or has no saved state. A node that has lost its disk learns of
     /// its mesh only when the other nodes call it.
     expects_others: bool,
+    /// Whether this node is a forwarder, which no other node can reach.
+    is_isolated: bool,
     gossip: Arc<Gossip>,
     mesh: Mesh,
     seen: watch::Receiver<Arc<Seen>>,
@@ -39,11 +41,16 @@ pub(super) struct JoinWatcher {
 impl JoinWatcher {
     pub(super) fn of(app: &App, expects_others: bool, join: watch::Sender<Join>) -> Self {
         let (gossip, mesh, seen) = (app.gossip.clone(), app.mesh.clone(), app.seen.clone());
-        Self { node: app.node, replace: app.config.replace.clone(), expects_others, gossip, mesh, seen, join }
+        let (replace, is_isolated) = (app.config.replace.clone(), app.config.is_forwarder());
+        Self { node: app.node, replace, expects_others, is_isolated, gossip, mesh, seen, join }
     }
 
     /// Runs as long as the node. A restart does not repeat a search that has ended.
     pub(super) async fn run(&self) -> Outcome {
+        if self.is_isolated {
+            self.join.send_replace(Join::Joined(None));
+            return std::future::pending().await;
+        }
         if *self.join.borrow() == Join::Looking {
             let join = self.search().await.ok_or_else(Failure::no_state_machine)?;
             if timeout(POLICY_WAIT, self.until_policies_known()).await.is_err() {

@@ -5,8 +5,11 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
 use logmesh_net::Identity;
+use logmesh_protocol::deletion::DeletionTable;
+use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::{Recovered, RecoveredSegment};
 use logmesh_protocol::segment::{ExtentId, SegmentId};
+use logmesh_runtime::config::Config;
 use logmesh_runtime::shared_settings::SETTINGS_KEY;
 use logmesh_store::{Settings as StoreSettings, Store};
 use tracing::info;
@@ -14,14 +17,17 @@ use tracing::info;
 use super::RunError;
 use super::contacts::Contacts;
 use super::remembered::{self, STATE_KEY, VITAL_PREFIXES};
+use crate::forwarding::role::{self, Past};
 
 /// The store, the identity, and what the last run saved: its state, its contacts and changed mesh-wide settings.
 pub(super) type Opened = (Store, Identity, Recovered, Contacts, Vec<u8>);
 
-pub(super) fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunError> {
-    let logs = data.join("store");
+pub(super) fn open(config: &Config, settings: StoreSettings) -> Result<Opened, RunError> {
+    let (data, logs) = (&config.own.data, config.own.data.join("store"));
     own_directory(data, &logs).map_err(|source| RunError::Data { path: data.to_owned(), source })?;
-    let (store, found) = Store::open(&logs, StoreSettings { vital_prefixes: VITAL_PREFIXES, ..settings })?;
+    let settings = StoreSettings { vital_prefixes: VITAL_PREFIXES, ..settings };
+    let open_store = || Store::open(&logs, settings.clone()).map_err(RunError::from);
+    let (store, found) = role::open((data, &logs), &[KEY_FILE, "deletions.damaged"], open_store)?;
     let identity = Identity::load_or_create(&data.join(KEY_FILE))?;
     if found.has_lost_data {
         // The saved state claims that the node has everything that it wrote earlier. This may no longer be true, so
@@ -31,10 +37,10 @@ pub(super) fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunEr
     }
     let remembered = remembered::read(&store, data)?;
     let contacts = Contacts::read(&store).map_err(|error| RunError::Read(error.to_string()))?;
-    let segments = found.segments.into_iter().map(|segment| RecoveredSegment {
+    let segments = found.segments.iter().map(|segment| RecoveredSegment {
         segment: segment.segment,
-        held: segment.held,
-        extents: segment.extents.into_iter().map(|extent| extent_of(segment.segment, extent)).collect(),
+        held: segment.held.clone(),
+        extents: segment.extents.iter().map(|extent| extent_of(segment.segment, extent.clone())).collect(),
         tail_raw_bytes: segment.tail_raw_bytes,
     });
     let recovered = Recovered {
@@ -49,8 +55,28 @@ pub(super) fn open(data: &Path, settings: StoreSettings) -> Result<Opened, RunEr
         requests: remembered.requests.into(),
         segments: segments.collect(),
     };
+    if role::settle(config, &store, &found, past(&recovered, &contacts, identity.node()))? {
+        drop(store);
+        return open(config, settings);
+    }
     let settings = store.setting(SETTINGS_KEY).map_err(|error| RunError::Read(error.to_string()))?;
     Ok((store, identity, recovered, contacts, settings.unwrap_or_default()))
+}
+
+fn past(recovered: &Recovered, contacts: &Contacts, node: NodeId) -> Past {
+    let has_met =
+        !contacts.names.is_empty() || !(recovered.state.is_empty() || Recovered::has_been_alone(&recovered.state));
+    match () {
+        () if recovered.has_left(node) => Past::Left,
+        () if has_met || recovered.segments.iter().any(|segment| segment.segment.origin() != node) => Past::Member,
+        () => {
+            let hides = |table: DeletionTable| table.rows().any(|row| !row.is_cancelled);
+            Past::Alone {
+                has_deletions: recovered.has_lost_deletions
+                    || DeletionTable::decode(&recovered.deletions).is_ok_and(hides),
+            }
+        }
+    }
 }
 
 /// Creates the data directory and its subdirectory `logs` if they do not exist, inaccessible to other users of this

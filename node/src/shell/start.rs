@@ -21,9 +21,10 @@ use super::exposure::Exposure;
 use super::network::Network;
 use super::open::open;
 use super::server::{self, Port, Serving};
-use super::{RunError, background, original, replace};
+use super::{RunError, background, forwarding, original, replace};
 use crate::app::SharedApp;
 use crate::auth::Oidc;
+use crate::forwarding::Session;
 use crate::listen::{self, Sockets};
 
 /// A running node.
@@ -45,7 +46,9 @@ impl Running {
     pub(super) async fn end(self) {
         self.http.close();
         // Wait for a few gossip rounds. This is enough for a fact to reach all peers in a small mesh.
-        tokio::time::sleep(self.app.config.own.gossip_interval * LAST_WORD_ROUNDS).await;
+        if self.app.forwarding.is_none() {
+            tokio::time::sleep(self.app.config.own.gossip_interval * LAST_WORD_ROUNDS).await;
+        }
         self.http.finish().await;
         self.app.jobs.close();
         let store = self.app.store.clone();
@@ -58,30 +61,17 @@ impl Running {
 /// Starts a node. A node that has left the mesh starts only with `rejoin`.
 pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, RunError> {
     let exposure = Exposure::of(&config.own).ok_or(RunError::Exposed { address: config.own.http })?;
+    if config.is_forwarder() {
+        config.isolate();
+    }
     cores::limit(config.own.cores as usize, config.own.nice);
     logmesh_logql::limit_threads(config.own.cores as usize);
     let clock = Clock::start();
     let (jobs, certificates) = (Jobs::default(), Expiries::default());
     let tls = server::start_tls(&config.own, &jobs, &certificates)?;
     let oidc = Oidc::start(&config.own.oidc, &jobs)?;
-    let data = config.own.data.clone();
-    let settings = StoreSettings::default();
-    let limit = descriptors::raise_limit();
-    let descriptors = Descriptors::divide(
-        descriptors::reserve(limit, &mut config.collect),
-        settings.open_files_max,
-        config.own.connections_max,
-        config.listen.all_connections_max(),
-    );
-    let descriptors = descriptors.ok_or(RunError::Descriptors { limit })?;
-    let settings = StoreSettings {
-        disk_reserve_bytes: config.own.disk_reserve.bytes,
-        disk_reserve_percent: config.own.disk_reserve.percent,
-        compression: config.own.compression,
-        open_files_max: descriptors.tables,
-        ..settings
-    };
-    let opened = tokio::task::spawn_blocking(move || open(&data, settings)).await;
+    let ((descriptors, settings), copy) = (divide_resources(&mut config)?, config.clone());
+    let opened = tokio::task::spawn_blocking(move || open(&copy, settings)).await;
     let (store, identity, recovered, contacts, changes) = opened.expect("opening does not panic")?;
     let admin = exposure.apply(&config.own.data).map_err(RunError::AdminToken)?;
     let node = identity.node();
@@ -89,6 +79,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
         return Err(RunError::HasLeft { data: config.own.data });
     }
     original::refuse_copy(&config.own.data, &identity).await?;
+    let session = config.is_forwarder().then(|| Session::open(&config)).transpose()?;
     let boot = Boot::new(Clock::timestamp(), rand::random());
     let port = Port::bind(&config.own, tls, descriptors.connections).await?;
     let sockets = Sockets::bind(&config, descriptors.senders, &jobs, &certificates).await?;
@@ -104,6 +95,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     let settings = shared_settings::recovered(&config.mesh, &changes);
     let mut machine = config.machine();
     settings.apply(&mut machine);
+    forwarding::adapt(&config, &mut machine);
     let expects_others = recovered.state.is_empty() || !config.own.seeds.is_empty() || !contacts.names.is_empty();
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let seen = Seen { names: contacts.names, last_at: contacts.last_at, ..Seen::default() };
@@ -122,12 +114,35 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
         certificates,
         expects_others,
     };
-    Ok(launch(assemble(components), sockets, port))
+    Ok(launch(components, session, sockets, port))
+}
+
+/// Divides the file descriptors, and returns the settings of the store with its part.
+fn divide_resources(config: &mut Config) -> Result<(Descriptors, StoreSettings), RunError> {
+    let settings = StoreSettings::default();
+    let limit = descriptors::raise_limit();
+    let descriptors = Descriptors::divide(
+        descriptors::reserve(limit, &mut config.collect),
+        settings.open_files_max,
+        config.own.connections_max,
+        config.listen.all_connections_max(),
+    );
+    let descriptors = descriptors.ok_or(RunError::Descriptors { limit })?;
+    let settings = StoreSettings {
+        disk_reserve_bytes: config.own.disk_reserve.bytes,
+        disk_reserve_percent: config.own.disk_reserve.percent,
+        compression: config.own.compression,
+        open_files_max: descriptors.tables,
+        ..settings
+    };
+    Ok((descriptors, settings))
 }
 
 /// Starts the jobs, and then lets clients in.
-fn launch(assembled: Assembled, sockets: Sockets, port: Port) -> Running {
-    let Assembled { app, stopped, audit, inputs } = assembled;
+fn launch(components: Components, session: Option<Session>, sockets: Sockets, port: Port) -> Running {
+    let holdings = session.as_ref().map(|_| components.replica.holdings()).unwrap_or_default();
+    let Assembled { app, stopped, audit, inputs } = assemble(components);
+    forwarding::start(&app, session, holdings);
     let reopen = inputs.reopen.clone();
     background::start(&app, inputs);
     let collection = Collection::start(&app);

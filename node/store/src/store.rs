@@ -116,6 +116,13 @@ impl Store {
         Ok(held.iter().flat_map(|held| held.range().filter_map(|seq| Some((seq, held.entry(seq)?)))).collect())
     }
 
+    /// Like [`Store::ledger`], but only for the batches `range`.
+    pub fn ledger_within(&self, segment: &SegmentId, range: Range<u32>) -> Result<Vec<(u32, LedgerEntry)>, ReadError> {
+        let held = self.db().view().held_within(segment, range.clone())?;
+        let entries = held.iter().flat_map(|held| held.range().filter_map(|seq| Some((seq, held.entry(seq)?))));
+        Ok(entries.filter(|(seq, _)| range.contains(seq)).collect())
+    }
+
     /// Returns the batches `seqs` of `segment` as frames, verified against their ids. Returns at least one batch, then
     /// as many as fit into `bytes_max`. Skips batches that the store does not have.
     pub fn frames(&self, segment: &SegmentId, seqs: &SeqSet, bytes_max: usize) -> Result<Frames, ReadError> {

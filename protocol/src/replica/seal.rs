@@ -106,6 +106,9 @@ impl Seals {
         if is_changing || self.sealing.contains(&id) || !segment.is_known() || !(is_quiet || is_large) {
             return None;
         }
+        if segment.raw_of(&tail) / tail.len() > context.config.seal_batch_bytes_max {
+            return None;
+        }
         let bytes_max = (2 * seal_bytes).min(EXTENT_RAW_BYTES_MAX);
         let mut to = run.end;
         while to - run.start > 1 && segment.raw_of(&SeqSet::from_range(run.start..to)) > bytes_max {

@@ -1,0 +1,43 @@
+//! Gives a forwarder its role: adapts the node, and starts the job that sends its batches.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use logmesh_protocol::config::Config as MachineConfig;
+use logmesh_query::Horizon;
+use logmesh_runtime::config::Config;
+
+use crate::app::SharedApp;
+use crate::forwarding::Session;
+use crate::forwarding::sender::{Holdings, Parts, Sender};
+
+/// Adapts the state machine of a forwarder.
+pub(super) fn adapt(config: &Config, machine: &mut MachineConfig) {
+    if config.is_forwarder() {
+        // The budget deletes whole segments.
+        machine.segment_bytes_max = (config.forward.disk_max / BUDGET_PARTS).min(SEGMENT_BYTES_MAX);
+        machine.seal_batch_bytes_max = SEALED_BATCH_BYTES_MAX;
+    }
+}
+
+/// Starts the job, if the node is a forwarder. `holdings` are those of the start.
+pub(super) fn start(app: &SharedApp, session: Option<Session>, holdings: Holdings) {
+    let Some((shared, session)) = app.forwarding.as_ref().map(Arc::clone).zip(session) else { return };
+    app.queries.set_horizon(Horizon::OwnHost);
+    let parts = Parts {
+        shared,
+        mesh: app.mesh.clone(),
+        store: app.store.clone(),
+        metrics: app.metrics.clone(),
+        settings: app.settings.clone(),
+        collects: app.config.collect.enabled,
+    };
+    app.jobs.spawn("forward", Sender::new(parts, session, holdings), |sender| sender.run().boxed());
+}
+
+/// Minimum number of segments that fit into the budget, even if their records do not compress.
+const BUDGET_PARTS: u64 = 4;
+const SEGMENT_BYTES_MAX: u64 = 64 << 20;
+/// Larger batches stay as they are sent. Sealing them would cost more CPU time than sending, and would only make the copy on
+/// the forwarder smaller. Small batches would take many times their size, and slow down the start.
+const SEALED_BATCH_BYTES_MAX: u64 = 32 << 10;

@@ -1,0 +1,5 @@
+//! Forwarders: nodes without the mesh secret, which send their logs to members.
+
+mod delivery;
+mod harness;
+mod roles;
