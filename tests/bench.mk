@@ -58,6 +58,10 @@ bench-export: setup ## an export of one hour, for each of the KINDS of `logmesh 
 bench-fleet: setup-tests ## idle cost, failure detection and queries with 10 and 100 nodes
 	$(MEASURE) fleet:: -- --ignored --nocapture
 
+bench-forwarders: setup-tests ## three members with 10,000 forwarders, and the costs of one forwarder
+	$(MEASURE) hosts::bench:: -- --ignored --nocapture
+	$(MEASURE) hosts::costs:: -- --ignored --nocapture
+
 # BASELINE is the binary of another build or release to compare with. node/benches/incident.rs lists the PARTS.
 bench-incident: setup ## small pushes, the newest records, bursts, a slow host and refreshes (PARTS=, BASELINE=, VICTORIALOGS=)
 	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) LOGMESH_BENCH_BASELINE=$(abspath $(BASELINE)) \

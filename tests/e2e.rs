@@ -37,6 +37,7 @@ mod from_loki;
 mod full_disk;
 mod grafana;
 mod groups;
+mod hosts;
 mod identity;
 mod joining;
 mod kill_in_turn;

@@ -113,7 +113,7 @@ impl RuleState {
         context: &Context<'_>,
     ) -> Result<Vec<Change>, StepError> {
         let mut present = expand::alerts_of(rule, observation, context)?;
-        let gap = (!observation.completeness.complete).then(|| describe(&observation.completeness, context.names));
+        let gap = observation.completeness.has_gap().then(|| describe(&observation.completeness, context.names));
         self.incomplete_since = gap.as_ref().map(|_| self.incomplete_since.unwrap_or(context.at));
         let is_gap_young = self.incomplete_since.is_some_and(|since| !is_over(since, context.gap_max, context.at));
         let mut step = Step { rule, observation, context, gap, is_gap_young, changes: Vec::new() };
@@ -319,7 +319,8 @@ fn describe(completeness: &Completeness, names: &BTreeMap<NodeId, String>) -> St
     let further = completeness.missing.len().saturating_sub(NAMED_MAX);
     let further = (further > 0).then(|| format!("records of {further} more nodes may be missing"));
     let archive = completeness.archive.iter().take(NAMED_MAX).map(|missing| missing.message.clone());
-    let reasons = Vec::from_iter(completeness.unjoined.iter().cloned().chain(named).chain(further).chain(archive));
+    let others = archive.chain(completeness.forwarded.iter().flat_map(|forwarded| forwarded.warnings()));
+    let reasons = Vec::from_iter(completeness.unjoined.iter().cloned().chain(named).chain(further).chain(others));
     format!("The answer was incomplete: {}", reasons.join("; "))
 }
 

@@ -7,7 +7,6 @@ use logmesh_api::baselines::Baseline;
 use logmesh_logql::{self as logql, Expr, MatchOp, QueryParams, QueryResult, parse_timestamp};
 use logmesh_protocol::query::Completeness;
 
-use super::completeness::require_complete;
 use super::error::QueryError;
 use super::mask::{Masks, Quoted};
 use super::service::QueryService;
@@ -43,7 +42,7 @@ impl QueryService {
         options.choice = options.choice.without_filters([&sets[0].query, &query]);
         let samples = self.sample(scope, sets.map(|set| options.choice.extracting(set))).await?;
         let mut drift = self.run_blocking(move || Drift::new(&samples.result, saved, &options)).await?;
-        if !samples.completeness.complete {
+        if samples.completeness.has_gap() {
             drift.note_incomplete();
         }
         Ok((drift, samples.completeness))
@@ -57,7 +56,7 @@ impl QueryService {
         (by, value): (String, String),
     ) -> Result<Option<Unmatched>, QueryError> {
         let (samples, completeness) = self.sample(scope, [set.clone(), set]).await?.into_parts();
-        self.run_blocking(move || Unmatched::of_split(&samples, &by, &value).filter(|_| completeness.complete)).await
+        self.run_blocking(move || Unmatched::of_split(&samples, &by, &value).filter(|_| !completeness.has_gap())).await
     }
 
     /// Returns the profile of a set, and how its fields were read. Fails if lines may be missing.
@@ -69,7 +68,9 @@ impl QueryService {
     ) -> Result<(Profile, Vec<Outline>), QueryError> {
         let (samples, completeness) =
             self.sample(scope, [set, set].map(|set| choice.extracting(set.clone()))).await?.into_parts();
-        require_complete(&completeness)?;
+        if completeness.has_gap() {
+            return Err(QueryError::Incomplete(completeness.warnings()));
+        }
         let read = self.run_blocking(move || Profile::of_selection(&samples, choice, each)).await?;
         let (mut profile, outlines) = read.map_err(QueryError::Invalid)?;
         self.recount(scope, set, &mut profile.size).await?;

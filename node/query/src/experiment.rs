@@ -128,9 +128,9 @@ impl QueryService {
             }
         }
         let completeness = completeness.expect("there is a pass");
-        let is_complete = completeness.complete;
+        let is_complete = !completeness.has_gap();
         self.metrics.queries.inc();
-        self.metrics.queries_incomplete.inc_by(u64::from(!is_complete));
+        self.metrics.queries_incomplete.inc_by(u64::from(!completeness.complete));
         let report = move || Report::new(&design, &tally.into_counts(design.outcomes.len(), has_groups, is_complete));
         Ok(Evaluated { result: self.run_blocking(report).await?, completeness, admitted })
     }

@@ -79,7 +79,7 @@ impl App {
         let (now, patience) = (Clock::timestamp(), self.patience());
         let (mut late, mut by_key) = (Vec::new(), HashMap::new());
         for row in self.forwarders.roster.lock().rows().filter(|row| !row.is_replaced) {
-            let Some(key) = keys.by_id.get(&row.key) else { continue };
+            let Some(key) = keys.of_credential(&row.key, &row.id) else { continue };
             let (state, until) = (row.state(now, patience), row.included_until());
             match state {
                 HostState::Stopped | HostState::Other(_) => {}

@@ -91,7 +91,7 @@ mod tests {
             (r#"{"hosts_max": -1}"#, "JSON"),
             (r#"{"expires": "2025-01-01T00:00:00Z"}"#, "expires"),
             (r#"{"name": "a b"}"#, "name"),
-            (r#"{"tenants": ["a|b"]}"#, "a|b"),
+            (r#"{"tenants": ["a|b"]}"#, "a tenant"),
             (r#"{"labels": {"host": "db"}}"#, "by themselves"),
             (r#"{"labels": {"a-b": "c"}}"#, "a-b"),
             (r#"{"labels": {"env": ""}}"#, "needs a value"),

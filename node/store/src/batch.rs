@@ -78,7 +78,7 @@ impl Packed {
 }
 
 /// Compresses canonical bytes of at most [`BATCH_BYTES_MAX`] bytes to the body of a [`BatchFrame`].
-pub(crate) fn pack(canonical: &[u8]) -> Bytes {
+pub fn pack(canonical: &[u8]) -> Bytes {
     let bound = compress_bound(canonical.len()).expect("lz4 compresses up to 2 GB") + LENGTH_BYTES;
     with_scratch(bound, |body| {
         let len = compress_to_buffer(canonical, Some(LZ4_MODE), true, body).expect("the buffer is large enough");

@@ -79,7 +79,7 @@ mod writer;
 
 pub use adopt::AdoptError;
 pub use batch::blank::{Blanked, Blanks};
-pub use batch::{Append, InvalidBatch, unpack_unknown, unpacked_len};
+pub use batch::{Append, InvalidBatch, pack, unpack_unknown, unpacked_len};
 pub use commit::{Commit, CommitError, Committed, Done, RefusalReason, Refused, SettingChanges, Stored};
 pub use disk::{Disk, DiskState};
 pub use erase::purge::PurgeError;

@@ -86,6 +86,11 @@ impl Forwarded {
 }
 
 impl Completeness {
+    /// Tells whether records may be missing, also those of a late forwarder. No verdict may rest on such an answer.
+    pub fn has_gap(&self) -> bool {
+        !self.complete || self.forwarded.as_ref().is_some_and(|forwarded| forwarded.arrival == Arrival::Late)
+    }
+
     /// Notes that the coordinator has not joined its mesh, and why.
     pub fn note_unjoined(&mut self, reason: String) {
         self.complete = false;

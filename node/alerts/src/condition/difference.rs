@@ -101,7 +101,7 @@ impl Difference {
         of_groups.truncate(GROUP_ALERTS_MAX);
         let all = [series(&drift.report.findings, &Pairs::new()), of_groups].concat();
         // The lines of a missing node may have the field.
-        let unmatched = if completeness.complete { &drift.report.unmatched[..] } else { &[] };
+        let unmatched = if completeness.has_gap() { &[] } else { &drift.report.unmatched[..] };
         Ok((with_unmatched(all, unmatched)?, completeness))
     }
 

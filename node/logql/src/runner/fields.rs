@@ -83,6 +83,11 @@ struct Found {
 }
 
 impl FieldScan {
+    /// Returns the selectors of the streams that it reads.
+    pub fn selectors(&self) -> &[StreamMatcher] {
+        self.part.selectors()
+    }
+
     /// Plans the scan of a range that is not empty. Fields can be spelled as in the lines. A query without a parser gets
     /// the stage `fields`.
     pub fn new(

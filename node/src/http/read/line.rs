@@ -55,7 +55,7 @@ pub(in super::super) async fn line(
 }
 
 fn not_found(completeness: &Completeness) -> Refused {
-    let (status, why) = match completeness.complete {
+    let (status, why) = match !completeness.has_gap() {
         true => (StatusCode::NOT_FOUND, "it has expired, was deleted or belongs to another tenant".to_owned()),
         false => (StatusCode::SERVICE_UNAVAILABLE, completeness.warnings().join("; ")),
     };
