@@ -4,14 +4,13 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use logmesh_collect::POSITION_PREFIX;
-use logmesh_ingest::text::read_file;
 use logmesh_runtime::config::Config;
 use logmesh_store::{Recovered, Store};
 use thiserror::Error;
 use tracing::{info, warn};
 
 use super::outbox::{LOST_KEY, Outbox, SETTINGS_PREFIX};
-use super::saved::{self, Saved, write_private};
+use super::saved::{self, Saved, read_private, write_private};
 
 /// Why a node does not start in the role that its settings ask for.
 #[derive(Debug, Error)]
@@ -112,7 +111,7 @@ pub(crate) fn open<E: From<RoleError>>(
     if !path.exists() {
         return open_store();
     }
-    let kept = read_file(&path).and_then(|text| Ok(serde_json::from_str::<Vec<(String, Vec<u8>)>>(&text)?));
+    let kept = read_private(&path).and_then(|text| Ok(serde_json::from_str::<Vec<(String, Vec<u8>)>>(&text)?));
     let kept = kept.map_err(of_data)?;
     let is_member = kept.contains(&(LOST_KEY.to_owned(), Vec::new()));
     let files = of_identity.iter().chain(is_member.then_some(&saved::FILE)).map(|name| data.join(name));

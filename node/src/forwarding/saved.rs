@@ -7,7 +7,7 @@ use std::path::Path;
 
 use data_encoding::HEXLOWER;
 use logmesh_api::forwarding::Terms;
-use logmesh_ingest::text::read_file;
+use logmesh_ingest::text::read_all;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
@@ -30,7 +30,7 @@ pub(super) struct Saved {
 impl Saved {
     /// Reads the file in the directory `data`. Without one, returns a new nonce.
     pub(super) fn read(data: &Path) -> io::Result<Self> {
-        let mut saved: Self = match read_file(&data.join(FILE)) {
+        let mut saved: Self = match read_private(&data.join(FILE)) {
             // The errors of the parser can quote the credential.
             Ok(text) => serde_json::from_str(&text)
                 .map_err(|_| io::Error::other("it is damaged; delete it, and enrol this host again"))?,
@@ -49,6 +49,11 @@ impl Saved {
     }
 }
 
+/// Reads a file that [`write_private`] has written. It can be larger than the files that people write.
+pub(super) fn read_private(path: &Path) -> io::Result<String> {
+    read_all(File::open(path)?, FILE_BYTES_MAX)
+}
+
 /// Replaces a file atomically and durably. Only the owner of the directory can read it, also if root writes it.
 pub(super) fn write_private(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let (mut file, owner) = (NamedTempFile::new_in(directory)?, fs::metadata(directory)?);
@@ -62,3 +67,5 @@ pub(super) fn write_private(directory: &Path, name: &str, bytes: &[u8]) -> io::R
 
 /// The name of the file in the data directory.
 pub(super) const FILE: &str = "forwarder.json";
+/// Maximum size of a private file. Far more than all rules, or the positions of 100,000 files.
+const FILE_BYTES_MAX: u64 = 1 << 30;

@@ -88,6 +88,8 @@ pub(crate) struct Waste {
     pub(crate) packs: BTreeMap<u64, PackState>,
     /// Bytes of the extents that were dropped from [`Family::SmallBlocks`] since its last compaction here.
     pub(crate) small_bytes: u64,
+    /// Bytes of the batches that were dropped from [`Family::Tail`] since its last compaction here.
+    pub(crate) tail_bytes: u64,
 }
 
 #[derive(Clone, Copy)]

@@ -7,6 +7,7 @@ use rocksdb::WriteBatch;
 use crate::db::Db;
 use crate::error::WriteError;
 use crate::extent::place_of;
+use crate::held::Held;
 use crate::keys::{Family, segment_bounds};
 
 impl Db {
@@ -38,13 +39,25 @@ impl Db {
         }
         let files = self.remove_parts(filed.iter().filter_map(|(id, value)| place_of(*id, value)), &mut batch);
         // Batches that were never checked may have erased records.
-        if !self.forget_check(segment, &mut batch) || self.view().range(Family::Tail, &start, &end).next().is_some() {
+        let has_tail = self.view().range(Family::Tail, &start, &end).next().is_some();
+        if !self.forget_check(segment, &mut batch) || has_tail {
             self.note_residue(segment.window, &mut batch);
         }
+        let tail_bytes = if has_tail { self.tail_bytes_of(segment) } else { 0 };
         self.write_segment(segment, batch)?;
+        self.waste.lock().tail_bytes += tail_bytes;
         self.tail_times.forget(segment, 0..u32::MAX);
         self.dropping.lock().remove(segment);
         self.retire(files);
         Ok(())
+    }
+
+    /// Returns the size of the batches of a segment that are not sealed, or 0 if its ledger cannot be read.
+    fn tail_bytes_of(&self, segment: &SegmentId) -> u64 {
+        let size = |held: &Held| match held {
+            Held::Batch(_, entry) => u64::from(entry.size_bytes),
+            Held::Extent(..) => 0,
+        };
+        self.view().held(segment).unwrap_or_default().iter().map(size).sum()
     }
 }

@@ -12,19 +12,23 @@ use crate::keys::Family;
 
 impl Db {
     /// Writes all buffers to disk if the store has been idle since the last call, so that RocksDB deletes its write-ahead
-    /// log. Does nothing if the log is small and few batches were sealed.
+    /// log. Does nothing if the log is small and few batches were sealed or dropped.
     pub(crate) fn shrink_if_idle(&self) -> Result<(), WriteError> {
         let stats = self.stats();
         let bytes = stats.raw_bytes + stats.sealed_raw_bytes;
         let new_bytes = bytes - self.bytes_at_last_shrink.swap(bytes, Ordering::Relaxed);
         let sealed = stats.sealed_raw_bytes - self.sealed_at_last_compaction.load(Ordering::Relaxed);
+        let (dropped, files) = (self.waste.lock().tail_bytes, self.file_bytes(Family::Tail));
+        let has_space = dropped > 0 && self.disk.may_use_reserve(files.saturating_sub(dropped));
+        let is_wasteful = sealed + if has_space { dropped } else { 0 } >= WASTE_BYTES_MIN.max(files / WASTE_PARTS);
         // One small buffer can keep the whole log, so its size counts, not the size of the buffers.
-        if new_bytes > IDLE_BYTES_MAX || self.log_bytes() < LOG_BYTES_MIN && sealed < SEALED_BYTES_MIN {
+        if new_bytes > IDLE_BYTES_MAX || self.log_bytes() < LOG_BYTES_MIN && !is_wasteful {
             return Ok(());
         }
         self.flush()?;
-        if sealed >= SEALED_BYTES_MIN {
+        if is_wasteful {
             self.compact(Family::Tail);
+            self.waste.lock().tail_bytes = 0;
             self.sealed_at_last_compaction.store(stats.sealed_raw_bytes, Ordering::Relaxed);
         }
         // The cache keeps the blocks of deleted files until it is full.
@@ -82,8 +86,10 @@ impl Db {
 const IDLE_BYTES_MAX: u64 = 1 << 20;
 /// A smaller write-ahead log is not worth a flush. The buffers of an idle store take about as much memory.
 const LOG_BYTES_MIN: u64 = 4 << 20;
-/// Fewer sealed bytes leave too little in the tail to be worth a compaction.
-const SEALED_BYTES_MIN: u64 = 4 << 20;
+/// Fewer sealed and dropped bytes leave too little in the tail to be worth a compaction.
+const WASTE_BYTES_MIN: u64 = 4 << 20;
+/// A large tail, as on a forwarder, is rewritten only if that may free one of this many parts.
+const WASTE_PARTS: u64 = 4;
 /// A smaller write-ahead log and tail are not worth delaying a stop.
 const STOP_BYTES_MIN: u64 = 256 << 10;
 /// Maximum size of a family that is compacted before a stop. This takes about a second.

@@ -151,7 +151,7 @@ fn unused_packs_are_deleted_at_the_next_start() {
 }
 
 #[test]
-fn an_idle_store_deletes_its_write_ahead_log() {
+fn an_idle_store_deletes_its_write_ahead_log_and_dropped_tails() {
     let world = World::new();
     // Lines that cannot be compressed.
     let line = |row: i64| (0..8).map(|part: i64| blake3::hash(&(row * 8 + part).to_le_bytes()).to_string()).collect();
@@ -167,6 +167,10 @@ fn an_idle_store_deletes_its_write_ahead_log() {
     assert_eq!(world.store.db().log_bytes(), before);
     world.store.tidy().unwrap();
     assert!(world.store.db().log_bytes() < 1 << 20);
+    assert!(world.store.db().file_bytes(Family::Tail) > 16 << 20);
+    world.drop_segment(&segment(0));
+    world.store.tidy().unwrap();
+    assert_eq!(world.store.db().file_bytes(Family::Tail), 0);
 }
 
 #[test]
