@@ -53,5 +53,7 @@ start 19 "Scripts of the benchmark" python3 -B -m unittest discover --start-dire
 step "Unit tests" run_group unit
 step "Models" make test-models BINARY="$logmesh"
 step "The operator" python3 -B tests/operator/run.py "$logmesh" --seed 1 --seed 2 --shorten 0
+step "The operator with forwarders" python3 -B tests/operator/run.py "$logmesh" --shorten 0 \
+    --replay "start auth=tokens; push; forward hosts=20; finish"
 step "End-to-end tests" run_end_to_end
 finish

@@ -42,9 +42,9 @@ def step(weight, then="", **choices):
 
 def draw(seed, count):
     chance = random.Random(seed)
-    files = sorted({kind.perform.__module__ for kind in KINDS.values()})
+    files = sorted({kind.perform.__module__ for kind in KINDS.values() if kind.weight})
     factors = {file: RARE_FACTOR if chance.random() < RARE_CHANCE else 1 for file in files}
-    weights = [kind.weight * factors[kind.perform.__module__] for kind in KINDS.values()]
+    weights = [kind.weight * factors.get(kind.perform.__module__, 0) for kind in KINDS.values()]
     drawn, inherited = [], {}
 
     def add(name):
