@@ -9,8 +9,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::harness::{
-    LossyProxy, accepting, assert_arrive_once, create_key, forwarder_plan, members, start_forwarder, url_of,
-    wait_confirmed, wait_delivery, wait_problem,
+    LossyProxy, accepting, assert_arrive_once, collecting, create_key, forwarder_plan, members, start_forwarder,
+    url_of, wait_confirmed, wait_delivery, wait_problem,
 };
 use crate::harness::{
     Client, LONG_TIMEOUT, Mesh, Node, Protocol, Record, SHORT_TIMEOUT, Weight, count, eventually, find_all, now_nanos,
@@ -38,7 +38,7 @@ fn bulky(count: usize) -> Vec<Record> {
 
 fn host(mesh: &Mesh, name: &str) -> Value {
     let hosts = mesh.client(0).json("/logmesh/v1/hosts");
-    hosts.as_array().unwrap().iter().find(|host| host["name"] == name).cloned().unwrap_or_default()
+    hosts.as_array().expect("hosts are a list").iter().find(|host| host["name"] == name).cloned().unwrap_or_default()
 }
 
 #[test]
@@ -82,9 +82,7 @@ fn a_forwarder_that_starts_offline_collects_and_sends_its_backlog_later() {
     let (key, log) = (create_key(&mesh, &json!({})), mesh.directory().join("shop.log"));
     mesh.nodes[0].kill9();
     fs::write(&log, String::from_iter((0..500).map(|number| format!("line {number}\n")))).unwrap();
-    let mut plan = forwarder_plan(&mesh, "web", &key).set("LOGMESH_COLLECT_PATHS", &log.to_string_lossy());
-    plan.arguments.push("--collect".to_owned());
-    let mut web = plan.set("LOGMESH_COLLECT_SOURCES", "none").start();
+    let mut web = collecting(forwarder_plan(&mesh, "web", &key), &log).start();
     web.wait_ready();
     let mut sent = push(&web, 300);
     let old = |hours: u64| Record { at: now_nanos() - hours * 3_600_000_000_000, line: format!("{hours} hours old") };
@@ -182,6 +180,44 @@ fn the_budget_deletes_only_confirmed_records() {
     assert_arrive_once(&mesh.client(0), APP, &sent);
     eventually(SHORT_TIMEOUT, "old records are deleted", || (count(&web.client(), APP) < 1_100).then_some(()));
     assert_eq!(wait_confirmed(&web)["lost_batches"], 0);
+}
+
+#[test]
+fn limits_of_the_key_and_of_the_tenant_only_delay_records() {
+    let _turn = Weight::Light.turn();
+    for (terms, limit) in
+        [(json!({ "host_rate_bytes": 100_000 }), None), (json!({}), Some("name=limits.bytes_per_second&value=100KiB"))]
+    {
+        let mesh = members(1);
+        if let Some(limit) = limit {
+            let reply = mesh.client(0).post(&format!("/logmesh/v1/limits?tenant=default&{limit}"), &[], b"").unwrap();
+            assert_eq!(reply.status / 100, 2, "{}", reply.text());
+        }
+        let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &terms)));
+        let mut sent = Vec::new();
+        eventually(SHORT_TIMEOUT, "a limit holds records back", || {
+            let more = bulky(400);
+            Protocol::LokiJson.push_well(&web.client(), "shop", &more);
+            sent.extend(more);
+            let is_held = |delivery: &Value| web.log().contains("answered 429") || delivery["problems"] != json!([]);
+            let has_arrived = || count(&mesh.client(0), APP) == sent.len() as u64;
+            Some(wait_delivery(&web, "they arrive or wait", |it| is_held(it) || has_arrived())).filter(is_held)
+        });
+        assert_arrive_once(&mesh.client(0), APP, &sent);
+        assert_eq!(wait_confirmed(&web)["refused_records"], 0);
+    }
+}
+
+#[test]
+fn a_short_lived_forwarder_sends_its_last_lines_when_it_stops() {
+    let _turn = Weight::Light.turn();
+    let mesh = members(1);
+    let (key, log) = (create_key(&mesh, &json!({ "forget_after_seconds": 600 })), mesh.directory().join("shop.log"));
+    fs::write(&log, "").unwrap();
+    let mut web = start_forwarder(collecting(forwarder_plan(&mesh, "web", &key), &log));
+    fs::write(&log, "a line\nthe last line has no end").unwrap();
+    assert!(web.terminate().success());
+    assert_eq!((count(&mesh.client(0), r#"{host="web"}"#), &host(&mesh, "web")["state"]), (2, &json!("stopped")));
 }
 
 #[test]

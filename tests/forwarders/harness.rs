@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, thread};
@@ -40,6 +41,12 @@ pub(super) fn forwarder_plan(mesh: &Mesh, name: &str, key: &str) -> NodePlan {
     fs::write(&file, key).expect("the key can be written");
     let plan = NodePlan::new(mesh.directory(), name).set("LOGMESH_FORWARD_TO", &url_of(&mesh.nodes[0].plan));
     plan.set("LOGMESH_FORWARD_KEY_FILE", &file.to_string_lossy())
+}
+
+/// Makes a node collect one file, and nothing else.
+pub(super) fn collecting(mut plan: NodePlan, file: &Path) -> NodePlan {
+    plan.arguments.push("--collect".to_owned());
+    plan.set("LOGMESH_COLLECT_PATHS", &file.to_string_lossy()).set("LOGMESH_COLLECT_SOURCES", "none")
 }
 
 /// Starts a forwarder, and waits until a member has answered its first report.

@@ -8,7 +8,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::harness::{
-    accepting, assert_arrive_once, create_key, forwarder_plan, members, start_forwarder, wait_confirmed,
+    accepting, assert_arrive_once, collecting, create_key, forwarder_plan, members, start_forwarder, wait_confirmed,
 };
 use crate::harness::{LONG_TIMEOUT, Node, NodePlan, Protocol, SHORT_TIMEOUT, Weight, count, eventually, records};
 
@@ -20,14 +20,10 @@ fn assert_refused(plan: &NodePlan, sentence: &str) {
     assert!(node.log().contains(sentence), "{sentence}");
 }
 
-fn collecting(mut plan: NodePlan, file: &Path) -> NodePlan {
-    plan.arguments.push("--collect".to_owned());
-    plan.set("LOGMESH_COLLECT_PATHS", &file.to_string_lossy()).set("LOGMESH_COLLECT_SOURCES", "none")
-}
-
 fn append(file: &Path, numbers: Range<u32>) {
     let lines = String::from_iter(numbers.map(|number| format!("line {number}\n")));
-    OpenOptions::new().create(true).append(true).open(file).unwrap().write_all(lines.as_bytes()).unwrap();
+    let file = OpenOptions::new().create(true).append(true).open(file);
+    file.and_then(|mut file| file.write_all(lines.as_bytes())).expect("the file can be written");
 }
 
 fn wait_lines(node: &Node, lines: u64) {

@@ -208,6 +208,10 @@ impl Sender {
 
     fn publish(&mut self, now: Instant) {
         let ((unsent, unsent_amount), (unconfirmed, amount)) = (self.outbox.unsent(), self.outbox.unconfirmed());
+        if self.caught_up > Some(Clock::timestamp()) {
+            // The clock was set back.
+            self.checkpoints.collected = Checkpoint::default();
+        }
         self.caught_up = self.checkpoints.collected.advance(self.collected_until, unsent.clone()).flatten();
         let recent = |noted: &Option<(Instant, String)>, time: Duration| {
             noted.as_ref().filter(|(at, _)| now < *at + time).map(|(_, reason)| reason.clone())
@@ -332,7 +336,9 @@ impl Sender {
 
     fn oldest_unsent(&self, unsent: &Batches) -> Option<Timestamp> {
         let oldest = unsent.keys().next().map(|segment| segment.window);
-        oldest.filter(|window| Some(window.end()) <= self.caught_up).map(|window| window.start())
+        // After a restart, members still have the time of an earlier report.
+        let caught_up = self.caught_up.unwrap_or_else(Clock::timestamp);
+        oldest.filter(|window| window.end() <= caught_up).map(|window| window.start())
     }
 
     /// Tells whether a report would show no delay.
