@@ -104,6 +104,7 @@ const JOBS: &[&str] = &[
     "event-writer",
     "events",
     "facts",
+    "forwarders",
     "frames",
     "http",
     "join",
