@@ -1,5 +1,6 @@
 //! Forwarders: nodes without the mesh secret, which send their logs to members.
 
+mod commands;
 mod delivery;
 mod harness;
 mod roles;

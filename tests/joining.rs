@@ -226,20 +226,20 @@ fn a_node_that_should_replace_an_unknown_or_running_one_does_not_join() {
 }
 
 /// A node on loopback with a configuration file and without a secret, as after installing the package.
-struct Host {
-    node: Node,
+pub(crate) struct Host {
+    pub(crate) node: Node,
     directory: TempDir,
 }
 
 /// A running `logmesh invite`.
-struct Invitation {
+pub(crate) struct Invitation {
     process: Child,
-    address: String,
-    token: String,
+    pub(crate) address: String,
+    pub(crate) token: String,
 }
 
 impl Host {
-    fn start(name: &str, settings: &str) -> Self {
+    pub(crate) fn start(name: &str, settings: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory for the test");
         let (plan, config) = (NodePlan::new(directory.path(), name), directory.path().join(CONFIG));
         let text = format!("[node]\nname = {name:?}\ndata = {:?}\nmesh = \"{}\"\n{settings}\n", plan.data, plan.mesh);
@@ -249,21 +249,21 @@ impl Host {
         Self { node, directory }
     }
 
-    fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.node.terminate();
         self.node.restart();
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
     /// Returns the text of a file. A missing file counts as empty.
-    fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.file(name)).unwrap_or_default()
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(binary());
         command.args(arguments).env("LOGMESH_CONFIG", self.file(CONFIG)).env("LOGMESH_URL", self.node.client().url(""));
         command.env("LOGMESH_TOKEN", fs::read_to_string(self.node.plan.data.join("admin.token")).unwrap_or_default());
@@ -271,13 +271,13 @@ impl Host {
     }
 
     /// Returns everything that a command prints, as an error if it fails.
-    fn run(&self, arguments: &[&str]) -> Result<String, String> {
+    pub(crate) fn run(&self, arguments: &[&str]) -> Result<String, String> {
         let output = self.command(arguments).output().expect("the binary starts");
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() { Ok(said) } else { Err(said) }
     }
 
-    fn invite(&self, expires: &str) -> Invitation {
+    pub(crate) fn invite(&self, expires: &str) -> Invitation {
         let port = free_address().port().to_string();
         let mut command = self.command(&["invite", "--address", "127.0.0.1", "--port", &port, "--expires", expires]);
         let mut process = command.stdout(Stdio::piped()).spawn().expect("the binary starts");
@@ -288,18 +288,18 @@ impl Host {
         Invitation { process, address: format!("127.0.0.1:{port}"), token }
     }
 
-    fn join(&self, address: &str, token: &str, flags: &[&str]) -> Result<String, String> {
+    pub(crate) fn join(&self, address: &str, token: &str, flags: &[&str]) -> Result<String, String> {
         self.run(&[&["join", address, token], flags].concat())
     }
 
-    fn assert_refused(&self, address: &str, token: &str, reason: &str) {
+    pub(crate) fn assert_refused(&self, address: &str, token: &str, reason: &str) {
         let before = (self.read(CONFIG), self.read("secret"));
         let said = self.join(address, token, &[]).expect_err(reason);
         assert!(said.contains(reason), "{said}");
         assert_eq!((self.read(CONFIG), self.read("secret")), before);
     }
 
-    fn wait_lines(&self, count: usize) {
+    pub(crate) fn wait_lines(&self, count: usize) {
         eventually(LONG_TIMEOUT, "a complete answer has the lines of all hosts", || {
             let said = self.run(&["query", SELECTOR, "--strict"]).ok()?;
             (said.matches("app=\"before\"").count() == count).then_some(())
@@ -308,7 +308,7 @@ impl Host {
 }
 
 impl Invitation {
-    fn succeeds(mut self) -> bool {
+    pub(crate) fn succeeds(mut self) -> bool {
         eventually(LONG_TIMEOUT, "invite ends", || self.process.try_wait().expect("it is our child")).success()
     }
 }
@@ -343,5 +343,5 @@ fn copy(mut from: &TcpStream, mut to: &TcpStream) -> String {
     String::from_utf8_lossy(&seen).into_owned()
 }
 
-const CONFIG: &str = "logmesh.toml";
-const SELECTOR: &str = "{app=\"before\"}";
+pub(crate) const CONFIG: &str = "logmesh.toml";
+pub(crate) const SELECTOR: &str = "{app=\"before\"}";

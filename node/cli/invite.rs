@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::Args;
+use logmesh::api::hosts::KeyTerms;
 use logmesh::api::members::NamedMember;
 use logmesh::api::rules::{self, ListedRule};
 use logmesh::api::status::{MemberState, Status};
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use super::consent::say;
 use super::invitation::{self, Address, Channel, Host, HostFlags, JoinToken, Offer, Reply, listen, live_peers};
 use super::output::{printable, stdout};
-use super::{Exit, Failure};
+use super::{Exit, Failure, enrolment};
 
 /// Lets one host join the mesh of this host.
 #[derive(Debug, Args)]
@@ -30,6 +31,9 @@ pub(super) struct Invite {
     /// The TCP port on which to wait for the new host
     #[arg(long, default_value_t = invitation::PORT)]
     port: u16,
+    /// Invite a forwarder: a host that only sends its own logs, and gets no mesh secret
+    #[arg(long, conflicts_with = "port")]
+    forwarder: bool,
     #[command(flatten)]
     host: HostFlags,
 }
@@ -37,7 +41,13 @@ pub(super) struct Invite {
 impl Invite {
     /// Runs until a host has joined or the token has expired.
     pub(super) fn run(self) -> Result<Exit, Failure> {
+        if self.forwarder {
+            return self.invite_forwarder();
+        }
         let mut host = Host::open(&self.host)?;
+        if host.config.is_forwarder() {
+            return Err(Failure::NotDone("this host is a forwarder; run `logmesh invite` on a member".to_owned()));
+        }
         running_node(&host)?;
         let (name, address) = invitation::block_on(async {
             let mut channel = self.wait(&host.config.own).await?;
@@ -57,6 +67,24 @@ impl Invite {
         })?;
         say(&format!("{} ({address}) has received the mesh secret.\n", printable(&name)));
         host.meet(&name, address)
+    }
+
+    /// Prints the command for a new forwarder. The members check its key, so nothing waits here.
+    fn invite_forwarder(&self) -> Result<Exit, Failure> {
+        let client = self.host.target.client(enrolment::ANSWER_TIMEOUT)?;
+        let terms = KeyTerms { hosts_max: 1, expires: enrolment::expiry_in(self.expires)?, ..KeyTerms::default() };
+        let created = enrolment::create(&client, &terms)?;
+        let url = enrolment::member_url(&client, &created);
+        let url = self.address.as_ref().map_or(url.clone(), |address| address.put_into(&url));
+        writeln!(
+            stdout(),
+            "Run this on the new host within {}. The key works once.\n\n  sudo logmesh join {url} {}\n\n\
+             The new host must reach the HTTP API of the members. It needs no open port.",
+            show_duration(self.expires),
+            printable(created.key.as_deref().unwrap_or_default()),
+        )?;
+        enrolment::warn_if_local(&url);
+        Ok(Exit::Done)
     }
 
     /// Prints the command for the new host, and waits for its connection.

@@ -1,17 +1,21 @@
 //! `logmesh join`: fetches the mesh secret and the mesh-wide settings from `logmesh invite`, and configures this host.
+//! With an enrolment key, it makes the host a forwarder instead.
 
+mod forwarder;
 mod stored;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 
 use clap::Args;
 use logmesh::api::changes::{HISTORY_PATH, History};
+use logmesh::api::forwarding::KEY_PREFIX;
 use logmesh::api::status::Status;
 use logmesh::config::{AuthMode, parse_duration, show_duration};
 use logmesh::find_lost;
 use logmesh_gossip::Secret;
-use logmesh_ingest::text::read_line;
+use logmesh_ingest::text::{read_file, read_line};
 
 use super::consent::{Consent, say};
 use super::invitation::{self, Channel, Host, HostFlags, JoinToken, MESSAGE_TIMEOUT, Offer, Reply};
@@ -21,12 +25,19 @@ use super::{Exit, Failure};
 /// Adds this host to a mesh.
 #[derive(Debug, Args)]
 pub(super) struct Join {
-    /// The address that `logmesh invite` printed, or another address of that host
+    /// The address that `logmesh invite` printed, or another address of that host. For a forwarder, the URL of a member
     address: String,
-    /// The token that `logmesh invite` printed, or - to read it from the standard input
-    #[arg(value_name = "TOKEN")]
-    join_token: String,
-    /// Join even if this node brings other members, changed settings, tokens, rules or delete requests into the mesh
+    /// The token that `logmesh invite` printed, an enrolment key, or - to read either from the standard input
+    #[arg(value_name = "TOKEN", required_unless_present = "key_file")]
+    join_token: Option<String>,
+    /// Read the enrolment key or the token from this file, which keeps it out of the process list
+    #[arg(long, value_name = "FILE", conflicts_with = "join_token")]
+    key_file: Option<PathBuf>,
+    /// For a forwarder: a PEM file with the authorities of the members' certificates. Self-signed certificates need none
+    #[arg(long, value_name = "FILE")]
+    members_ca: Option<PathBuf>,
+    /// Join even if this node brings other members, changed settings, tokens, rules or delete requests into the mesh.
+    /// When the role changes, do not ask the node whether others have its records
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -36,14 +47,30 @@ pub(super) struct Join {
 }
 
 impl Join {
-    /// Joins the mesh. The node keeps its logs.
+    /// Joins the mesh in the role that the token or the key stands for.
     pub(super) fn run(self) -> Result<Exit, Failure> {
-        let token = self.token()?;
+        let text = self.token()?;
+        if text.starts_with(KEY_PREFIX) {
+            return forwarder::enrol(&self, Host::open(&self.host)?, &text);
+        }
+        if self.address.contains("://") || self.members_ca.is_some() {
+            return Err(Failure::Usage(format!(
+                "a forwarder needs an enrolment key, which begins with {KEY_PREFIX}. Get one on a member with `logmesh \
+                 invite --forwarder` or `logmesh enrolment create`"
+            )));
+        }
+        self.join_as_member(text.parse().map_err(Failure::Usage)?)
+    }
+
+    /// The node keeps its logs, unless it is a forwarder.
+    fn join_as_member(self, token: JoinToken) -> Result<Exit, Failure> {
         let mut host = Host::open(&self.host)?;
-        let has_run = host.config.own.data.read_dir().is_ok_and(|mut entries| entries.next().is_some());
-        let running = (has_run && !self.force).then(|| host.running()).transpose()?;
+        let running = (host.has_run() && !self.force).then(|| host.running()).transpose()?;
+        if running.is_some() && host.config.is_forwarder() {
+            forwarder::wait_until_confirmed(&host)?;
+        }
         let joined = invitation::block_on(async {
-            let address = with_port(&self.address);
+            let address = with_port(&self.address, invitation::PORT);
             let mut channel = Channel::connect(&address, &token).await.map_err(|error| explain(&address, error))?;
             let broken =
                 |source| Failure::File { what: "lost the other host; invite this one again".to_owned(), source };
@@ -68,6 +95,10 @@ impl Join {
 
     /// Checks what joining would do, and asks if the mesh would serve logs against its rules. Returns false in a dry run.
     fn agrees(&self, host: &Host, running: Option<&Status>, offer: &Offer) -> Result<bool, Failure> {
+        if host.config.is_forwarder() {
+            // It brings nothing into the mesh, because it empties its store.
+            return self.consent.is_given(None);
+        }
         let is_member = running.is_some_and(|running| running.members.iter().any(|member| member.node == offer.node));
         let conflict = running.and_then(|running| conflict(running, offer)).or_else(|| match is_member {
             true => None,
@@ -92,12 +123,16 @@ impl Join {
         agreed
     }
 
-    fn token(&self) -> Result<JoinToken, Failure> {
-        let text = match self.join_token.as_str() {
-            "-" => read_line(io::stdin().lock())?.trim().to_owned(),
-            text => text.to_owned(),
+    fn token(&self) -> Result<String, Failure> {
+        let text = match (&self.key_file, self.join_token.as_deref()) {
+            (Some(path), _) => read_file(path).map_err(|source| Failure::File {
+                what: format!("cannot read the key in {}", path.display()),
+                source,
+            })?,
+            (None, Some("-") | None) => read_line(io::stdin().lock())?,
+            (None, Some(text)) => text.to_owned(),
         };
-        text.parse().map_err(Failure::Usage)
+        Ok(text.trim().to_owned())
     }
 }
 
@@ -114,6 +149,9 @@ fn accept(host: &mut Host, offer: &Offer, ip: IpAddr) -> Result<SocketAddr, Fail
     // Every node answers for the whole mesh, so one node without tokens would open all logs to the users of its host.
     let token_file = offer.requires_tokens.then(|| host.require_tokens());
     let address = host.listen_on(ip);
+    if host.config.is_forwarder() {
+        forwarder::end(host);
+    }
     host.save()?;
     if let Some(path) = token_file {
         say(&format!(
@@ -199,11 +237,11 @@ fn wrong_replacement(host: &Host, offer: &Offer) -> Option<String> {
 }
 
 /// Adds the default port to an address that has none.
-fn with_port(address: &str) -> String {
+fn with_port(address: &str, port: u16) -> String {
     match address.parse::<IpAddr>() {
-        Ok(ip) => SocketAddr::new(ip, invitation::PORT).to_string(),
+        Ok(ip) => SocketAddr::new(ip, port).to_string(),
         Err(_) if address.contains(':') => address.to_owned(),
-        Err(_) => format!("{address}:{}", invitation::PORT),
+        Err(_) => format!("{address}:{port}"),
     }
 }
 

@@ -27,17 +27,28 @@ impl Leave {
     /// Tells the node to leave. With `--wait`, returns only when it has left.
     pub(super) fn run(self) -> Result<Exit, Failure> {
         let client = self.target.client(ANSWER_TIMEOUT)?;
-        client.post(LEAVE_PATH, &[], &[], b"")?.accepted(&client)?;
         let said = if self.wait {
-            wait_until_left(&client)?;
-            wait_until_collected(&client)?;
+            leave_and_wait(&client)?;
             "the node has left; it can be stopped and its data deleted"
         } else {
+            begin(&client)?;
             "the node is copying its data to the others; do not stop it before `logmesh status` says that it has left"
         };
         writeln!(stdout(), "{said}")?;
         Ok(Exit::Done)
     }
+}
+
+/// Tells the node to leave, and returns when it can be stopped.
+pub(super) fn leave_and_wait(client: &Client) -> Result<(), Failure> {
+    begin(client)?;
+    wait_until_left(client)?;
+    wait_until_collected(client)
+}
+
+fn begin(client: &Client) -> Result<(), Failure> {
+    client.post(LEAVE_PATH, &[], &[], b"")?.accepted(client)?;
+    Ok(())
 }
 
 /// Waits until the node has left, however long this takes. If the user interrupts the command, the node still leaves.

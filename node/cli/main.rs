@@ -19,6 +19,7 @@ mod compare;
 mod config;
 mod consent;
 mod delete;
+mod enrolment;
 mod entries;
 mod experiment;
 mod export;
@@ -27,6 +28,7 @@ mod fake_node;
 mod forget;
 mod generate;
 mod history;
+mod hosts;
 mod import;
 mod invitation;
 mod invite;
@@ -130,16 +132,31 @@ enum Command {
     Generate(generate::Generate),
     /// Show all nodes and any problems
     Status(status::Status),
+    /// List all members and forwarders, or revoke a forwarder
+    ///
+    /// Shows the role, state, version, lag, rate and last contact of each host. The lag says how far the logs of a
+    /// forwarder are behind. It includes the time since its last report.
+    Hosts(hosts::Hosts),
     /// Let another host join the mesh of this host
     ///
     /// Prints a `logmesh join` command with a token that works once, and waits until the new host runs it. On the first host
     /// of a mesh, it then saves a new mesh secret, opens the mesh port and restarts the service.
+    ///
+    /// With --forwarder, it prints a command with an enrolment key that works once, and ends. The new host gets no mesh
+    /// secret, and can only send its logs. This needs an admin token.
     Invite(invite::Invite),
-    /// Add this host to a mesh, with a token from `logmesh invite`
+    /// Add this host to a mesh, with a token from `logmesh invite` or an enrolment key
     ///
     /// Fetches the mesh secret and the mesh-wide settings, writes them to the configuration and restarts the service. The
     /// node keeps its logs. If rules of the mesh match them, the command says so first, and asks in a terminal.
+    ///
+    /// With an enrolment key, the host becomes a forwarder instead. A member first hands over its data and leaves its mesh.
+    /// With a token, a forwarder becomes a member, after members have confirmed all its records.
     Join(join::Join),
+    /// Create, list and revoke the keys with which hosts become forwarders
+    ///
+    /// A key can serve many hosts, as in an image or an autoscaler. Each host exchanges it once for a credential of its own.
+    Enrolment(enrolment::Enrolment),
     /// Declare a node lost, so that the other nodes replace the copies that it had
     ///
     /// Use this only if the node's disk is lost. If the disk is intact, start the node again instead. Log entries that no
@@ -205,8 +222,10 @@ impl Cli {
             Command::Restore(restore) => restore.run(),
             Command::Generate(generate) => generate.run(),
             Command::Status(status) => status.run(),
+            Command::Hosts(hosts) => hosts.run(),
             Command::Invite(invite) => invite.run(),
             Command::Join(join) => join.run(),
+            Command::Enrolment(enrolment) => enrolment.run(),
             Command::Forget(forget) => forget.run(),
             Command::Leave(leave) => leave.run(),
             Command::Retention(retention) => retention.run(),

@@ -9,9 +9,10 @@ mod waiting;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
+use logmesh::api::hosts::RECENT;
 use logmesh::config::{parse_duration, show_duration};
 use logmesh_logql::{Expr, MetricExpr, VectorOp, dynamic_step, parse};
 use logmesh_protocol::time::{TimeRange, Timestamp};
@@ -57,9 +58,12 @@ pub(super) struct Query {
     /// For metric queries: print only the results at one time, --to. The range in the query says how far back it counts
     #[arg(long, conflicts_with_all = ["since", "from", "step", "follow"])]
     instant: bool,
-    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down
-    #[arg(long)]
-    strict: bool,
+    /// Print nothing and exit with code 4 if the answer would be incomplete, for example because a node is down.
+    /// With --strict=forwarders, also if a forwarder is late or silent. The command then waits until all forwarders have
+    /// reported for the end of the time range.
+    #[arg(long, value_enum, value_name = "forwarders", hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "members")]
+    strict: Option<Strictness>,
     /// What to print of each entry: time, labels and line (default), only the line (raw), or all three as a JSON object
     /// (jsonl)
     #[arg(long, value_enum, default_value_t = Output::Default, hide_possible_values = true)]
@@ -85,6 +89,13 @@ pub(super) struct Query {
     target: Target,
 }
 
+/// The hosts whose records an answer must have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Strictness {
+    Members,
+    Forwarders,
+}
+
 impl Query {
     /// Runs the query, prints the result, and warns if it may be incomplete.
     pub(super) fn run(mut self) -> Result<Exit, Failure> {
@@ -92,6 +103,10 @@ impl Query {
             let (typed, tenant, target) = (self.logql.as_str(), self.tenant.as_deref(), &self.target);
             let Self { period: Period { since, .. }, words, limit, delay_for, output, .. } = self;
             return Follow { typed, words, since, limit, delay_for, output, tenant, target }.run();
+        }
+        if self.strict == Some(Strictness::Forwarders) {
+            // An end that moves with each attempt would always lie after the latest reports.
+            self.period.to.get_or_insert(now().as_nanos());
         }
         let is_words = self.words || (is_words(&self.logql) && !(self.instant && parse(&self.logql).is_ok()));
         if self.instant && (is_words || matches!(parse(&self.logql), Ok(Expr::Log(_)))) {
@@ -145,8 +160,8 @@ impl Query {
         let is_paged = matches!(parse(&self.logql), Ok(Expr::Log(_))) && !self.json && !self.explain;
         // `--strict` and `--json` print all of an answer or nothing. Slices would count a block several times.
         let is_watched = io::stdout().is_terminal() && io::stderr().is_terminal();
-        let wants_interim = is_watched && !self.strict && !self.json && !self.explain;
-        let route = match (self.instant, is_paged && !self.strict) {
+        let wants_interim = is_watched && self.strict.is_none() && !self.json && !self.explain;
+        let route = match (self.instant, is_paged && self.strict.is_none()) {
             (true, _) => Route::Instant,
             (false, true) => Route::Search,
             (false, false) => Route::Range,
@@ -176,9 +191,17 @@ impl Query {
     ) -> Result<Option<(Reply, u64)>, Failure> {
         let (mut replies, mut text, mut count) = (self.send(client, parameters)?, Vec::new(), 0);
         let (mut warnings, mut is_complete) = (Vec::new(), true);
+        let deadline = Instant::now() + REPORTS_WAIT_MAX;
         loop {
             let mut reply = match self.next_reply(client, &mut replies, waiting) {
-                Err(ClientError::Incomplete { why }) if self.strict => {
+                Err(ClientError::Incomplete { why })
+                    if why.contains(RECENT) && count == 0 && Instant::now() < deadline =>
+                {
+                    std::thread::sleep(REPORTS_PAUSE);
+                    replies = self.send(client, parameters)?;
+                    continue;
+                }
+                Err(ClientError::Incomplete { why }) if self.strict.is_some() => {
                     waiting.suspend(|| warn_with_names(client, self.tenant.as_deref(), &[why]));
                     return Ok(None);
                 }
@@ -191,7 +214,7 @@ impl Query {
                     self.print(&mut text, &reply.data.found, self.limit.saturating_sub(count), Paint::stdout())?;
                 }
             }
-            if !self.strict || reply.state.done {
+            if self.strict.is_none() || reply.state.done {
                 let (mut out, text) =
                     (stdout().with_colours(self.output == Output::Default && !self.json), std::mem::take(&mut text));
                 waiting.suspend(|| out.write_all(&text).and_then(|()| out.flush()))?;
@@ -270,7 +293,10 @@ impl Query {
             Direction::Backward => "backward",
         };
         parameters.push(("direction", direction.to_owned()));
-        parameters.extend(self.strict.then(|| ("strict", "true".to_owned())));
+        parameters.extend(self.strict.map(|strictness| match strictness {
+            Strictness::Members => ("strict", "true".to_owned()),
+            Strictness::Forwarders => ("strict", "forwarders".to_owned()),
+        }));
         parameters
     }
 
@@ -319,6 +345,9 @@ fn tell_work(took: Duration, summary: &Summary) {
     let _ = writeln!(stderr().with_colours(true), "{}", Paint::stderr().paint(Colour::Dim, &text));
 }
 
+/// Maximum wait for the reports of forwarders. It exceeds the largest `forward.report_interval`.
+const REPORTS_WAIT_MAX: Duration = Duration::from_secs(75);
+const REPORTS_PAUSE: Duration = Duration::from_millis(500);
 const EXAMPLES: &str = "\
 Examples:
   # the lines of the last hour with both words, in any order and case

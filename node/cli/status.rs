@@ -4,6 +4,7 @@ mod alerts;
 pub(super) mod archive;
 mod balance;
 mod collect;
+mod forwarders;
 mod jobs;
 mod problems;
 mod rules;
@@ -90,7 +91,17 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
         printable(&mesh.version),
         human_bytes(mesh.disk.free_bytes),
     );
-    text.push_str(&show_members(mesh, paint));
+    text.push_str(&mesh.forwarding.as_ref().map_or_else(|| show_mesh(mesh, paint), forwarders::show_delivery));
+    text.push_str(&rules::show(mesh));
+    text.push_str(&alerts::show(&mesh.alerts));
+    text.extend(mesh.doubtful_times.iter().map(|times| times::show(times, paint)));
+    text.extend(mesh.collect.iter().map(collect::show));
+    text
+}
+
+/// Returns the part that only a member has.
+fn show_mesh(mesh: &Mesh, paint: Paint) -> String {
+    let mut text = show_members(mesh, paint);
     let under = show_copies(mesh, paint);
     let SegmentTotals { count, batches, .. } = mesh.segments;
     let batches = if mesh.restricted { String::new() } else { format!(" with {} batches", human_count(batches)) };
@@ -99,10 +110,7 @@ fn show(mesh: &Mesh, paint: Paint) -> String {
     text.push_str(&format!("repair    {}\n", show_repair(&mesh.repair, paint)));
     text.push_str(&balance::show(mesh));
     text.extend(mesh.archive.iter().map(archive::show));
-    text.push_str(&rules::show(mesh));
-    text.push_str(&alerts::show(&mesh.alerts));
-    text.extend(mesh.doubtful_times.iter().map(|times| times::show(times, paint)));
-    text.extend(mesh.collect.iter().map(collect::show));
+    text.extend(mesh.forwarders.iter().map(forwarders::show));
     text
 }
 

@@ -149,6 +149,8 @@ pub struct ListedKey {
     pub members: Vec<String>,
 }
 
+/// The reason why `strict=forwarders` refuses an answer although no forwarder is late.
+pub const RECENT: &str = "the time range ends after the latest reports of forwarders; ask again soon with the same end";
 /// The route that lists hosts.
 pub const PATH: &str = "/logmesh/v1/hosts";
 /// The route that revokes the credential of a forwarder.

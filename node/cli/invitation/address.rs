@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use logmesh::config::Own;
 use tokio::net::TcpListener;
+use ureq::http::Uri;
 
 use crate::Failure;
 use crate::output::warn;
@@ -34,6 +35,16 @@ impl FromStr for Address {
             && host.bytes().any(|byte| byte.is_ascii_alphabetic());
         let is_valid = host.parse::<IpAddr>().map_or(is_name, |ip| !ip.is_unspecified());
         if is_valid { Ok(Self { host, port }) } else { Err(invalid) }
+    }
+}
+
+impl Address {
+    /// Returns `url` with this host, and with this port if there is one.
+    pub(crate) fn put_into(&self, url: &str) -> String {
+        let uri = url.parse::<Uri>().unwrap_or_default();
+        let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
+        let port = self.port.or(uri.port_u16()).map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{}://{host}{port}", uri.scheme_str().unwrap_or("https"))
     }
 }
 

@@ -36,6 +36,15 @@ pub(super) fn restore_secret(path: &Path, old: Option<&str>) -> io::Result<()> {
     old.map_or_else(|| fs::remove_file(path), |old| replace(path, old, 0o600, fs::metadata(path).ok().as_ref()))
 }
 
+/// Deletes a secret file, and the earlier secret next to it.
+pub(super) fn remove_secret(path: &Path) -> io::Result<()> {
+    for path in [path.with_added_extension("old"), path.to_owned()] {
+        fs::remove_file(path)
+            .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+    }
+    Ok(())
+}
+
 /// Waits until no other command has locked the directory of a file. The lock ends with the returned file.
 pub(super) fn lock(path: &Path) -> io::Result<File> {
     let directory = File::open(directory_of(path))?;

@@ -29,7 +29,7 @@ pub(crate) struct HostFlags {
     #[arg(long, env = "LOGMESH_CONFIG", default_value = SERVICE_CONFIG, value_name = "FILE")]
     config: PathBuf,
     #[command(flatten)]
-    target: Target,
+    pub(crate) target: Target,
 }
 
 /// The installation, with changes that are not saved yet.
@@ -89,6 +89,11 @@ impl Host {
         !self.changes.is_empty()
     }
 
+    /// Tells whether a node has used the data directory.
+    pub(crate) fn has_run(&self) -> bool {
+        self.config.own.data.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+    }
+
     /// Returns the directory with the logs of the node.
     pub(crate) fn store_directory(&self) -> PathBuf {
         self.config.own.data.join("store")
@@ -129,6 +134,28 @@ impl Host {
         self.changes.insert(key.to_owned(), value);
     }
 
+    /// Empties a setting if the file has it.
+    pub(crate) fn clear(&mut self, key: &str) {
+        if load(&self.path).is_ok_and(|loaded| loaded.to_json()[key]["source"] != "default") {
+            self.set(key, String::new());
+        }
+    }
+
+    /// Copies a file that is not secret into the directory of the configuration. Returns the path of the copy.
+    pub(crate) fn copy_beside(&self, original: &Path, name: &str) -> Result<PathBuf, Failure> {
+        let copy = self.path.with_file_name(name);
+        let copied = logmesh_ingest::text::read_file(original).and_then(|text| files::write_config(&copy, &text));
+        copied.map_err(|source| Failure::File { what: format!("cannot write {}", copy.display()), source })?;
+        Ok(copy)
+    }
+
+    /// Deletes the mesh secret, and the earlier one that [`Host::save`] may have kept.
+    pub(crate) fn remove_secret(&self) -> Result<(), Failure> {
+        let Some(path) = &self.config.own.secret_file else { return Ok(()) };
+        let what = format!("cannot delete the mesh secret in {}; delete it, and restart the node", path.display());
+        files::remove_secret(path).map_err(|source| Failure::File { what, source })
+    }
+
     /// Moves the mesh port to `ip` if it is on loopback. Returns the address at which other nodes will reach it.
     pub(crate) fn listen_on(&mut self, ip: IpAddr) -> SocketAddr {
         let mut mesh = self.config.own.mesh;
@@ -158,26 +185,33 @@ impl Host {
         }
         files::write_config(&self.path, &text).map_err(|error| failed(&self.path, error))?;
         say(&format!("Saved in {}, for the next start of the node:\n", self.path.display()));
-        self.changes.iter().for_each(|(key, value)| say(&format!("  {key} = {value}\n")));
+        for (key, value) in &self.changes {
+            say(&format!("  {key} = {}\n", if value.is_empty() { "(none)" } else { value }));
+        }
         Ok(())
+    }
+
+    /// Restarts the service if its configuration has changed. Without a service, tells the user to, and returns false.
+    pub(crate) fn restart(&self) -> Result<bool, Failure> {
+        let is_service = self.is_service();
+        if self.is_changed() && is_service {
+            say("Restarting the service.\n");
+            if systemctl("restart").is_none() {
+                return Err(Failure::NotDone("the service did not restart; see `journalctl -u logmesh`".to_owned()));
+            }
+        } else if self.is_changed() {
+            writeln!(stdout(), "Now start or restart the node: logmesh run --config {}", self.path.display())?;
+        }
+        Ok(is_service)
     }
 
     /// Restarts the service if its configuration has changed, and waits until its node sees the other one. Without a
     /// service, tells the user what to do.
     pub(crate) fn meet(&self, name: &str, address: SocketAddr) -> Result<Exit, Failure> {
         let (mut out, name) = (stdout(), printable(name));
-        if !self.is_service() {
-            if !self.changes.is_empty() {
-                writeln!(out, "Now start or restart the node: logmesh run --config {}", self.path.display())?;
-            }
+        if !self.restart()? {
             writeln!(out, "`logmesh status` lists {name} as soon as both nodes run with these settings.")?;
             return Ok(Exit::Done);
-        }
-        if !self.changes.is_empty() {
-            say("Restarting the service.\n");
-            if systemctl("restart").is_none() {
-                return Err(Failure::NotDone("the service did not restart; see `journalctl -u logmesh`".to_owned()));
-            }
         }
         let running = self.wait_for(&name, address)?;
         writeln!(out, "Connected to {name}. Queries on any host now search the logs of all.")?;
@@ -243,10 +277,13 @@ pub(crate) fn live_peers(running: &Status) -> impl Iterator<Item = SocketAddr> {
     live.filter_map(|member| member.address.parse().ok())
 }
 
-/// Ignores the environment, because the service has another one than this command.
 fn read_config(path: &Path) -> Result<Config, Failure> {
-    Ok(Loaded::load(&Typed { file: path.exists().then(|| path.to_owned()), ..Typed::default() })?
-        .admit_before_join()?)
+    Ok(load(path)?.admit_before_join()?)
+}
+
+/// Ignores the environment, because the service has another one than this command.
+fn load(path: &Path) -> Result<Loaded, Failure> {
+    Ok(Loaded::load(&Typed { file: path.exists().then(|| path.to_owned()), ..Typed::default() })?)
 }
 
 /// Returns the output of the command, or `None` if it fails.

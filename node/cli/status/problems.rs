@@ -17,6 +17,7 @@ pub(super) fn problems(mesh: &Mesh) -> Vec<String> {
     problems.extend(mesh.archive.iter().flat_map(|archive| &archive.problems).map(|problem| printable(problem)));
     problems.extend(super::rules::problems(mesh));
     problems.extend(super::alerts::problems(&mesh.alerts));
+    problems.extend(super::forwarders::problems(mesh));
     if mesh.no_peer_answers.is_some() {
         // The other nodes probably work, and this one has the problem.
         return problems;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use logmesh_api::hosts::RECENT;
 use logmesh_api::problems::to_the_second;
 use logmesh_logql::{Expr, StreamMatcher, parse, parse_selector};
 use logmesh_protocol::query::{Arrival, Completeness, Forwarded};
@@ -131,6 +132,5 @@ fn selectors(work: &Work, is_idle: bool) -> Option<Vec<StreamMatcher>> {
 }
 
 const OWN_HOST: &str = "this node is a forwarder, so the answer has only the logs that this host still keeps";
-const RECENT: &str = "the time range ends after the latest reports of forwarders; ask again soon with the same end";
 /// Maximum forwarders that an answer names.
 const NAMED_MAX: usize = 10;

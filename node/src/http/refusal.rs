@@ -9,18 +9,22 @@ use axum::response::{IntoResponse, Response};
 use logmesh_query::QueryError;
 use logmesh_runtime::policies::PolicyError;
 
+use super::read::COMPLETE;
+
 /// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refused {
     status: StatusCode,
     sentence: String,
     retry_after: Option<Duration>,
+    /// Whether `strict` has refused an answer. Clients tell this from a node that starts by the header [`COMPLETE`].
+    is_incomplete: bool,
 }
 
 impl Refused {
     /// Returns an error without a time to retry.
     pub(crate) fn new(status: StatusCode, sentence: impl Into<String>) -> Self {
-        Self { status, sentence: sentence.into(), retry_after: None }
+        Self { status, sentence: sentence.into(), retry_after: None, is_incomplete: false }
     }
 
     /// Returns a 400.
@@ -62,7 +66,8 @@ impl From<QueryError> for Refused {
             QueryError::TimedOut(_) => (StatusCode::GATEWAY_TIMEOUT, None),
             QueryError::NodeFailed(_) | QueryError::Panicked => (StatusCode::INTERNAL_SERVER_ERROR, None),
         };
-        Self { status, sentence: error.to_string(), retry_after }
+        let is_incomplete = matches!(error, QueryError::Incomplete(_));
+        Self { status, sentence: error.to_string(), retry_after, is_incomplete }
     }
 }
 
@@ -80,6 +85,9 @@ impl IntoResponse for Refused {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         if let Some(after) = self.retry_after {
             headers.insert(RETRY_AFTER, HeaderValue::from(after.as_secs().max(1)));
+        }
+        if self.is_incomplete {
+            headers.insert(COMPLETE, HeaderValue::from_static("false"));
         }
         response
     }

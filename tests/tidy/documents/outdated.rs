@@ -149,7 +149,7 @@ impl Search<'_> {
 /// Returns the long flags among the arguments, without their values.
 fn flags<'a>(arguments: &[&'a str]) -> impl Iterator<Item = &'a str> {
     let flags = arguments.iter().filter(|word| word.starts_with("--") && word.len() > 2);
-    flags.map(|flag| flag.split('=').next().unwrap_or(flag))
+    flags.map(|flag| flag.split(['=', '[']).next().unwrap_or(flag))
 }
 
 /// Compares a name with a pattern in which a final `*` stands for any text.
