@@ -81,6 +81,20 @@ fn the_view_of_the_mesh_is_true_and_readable_with_a_hundred_nodes() {
 }
 
 #[test]
+fn late_forwarders_are_named_and_one_is_found_among_ten_thousand() {
+    let _turn = Weight::Alone.turn();
+    let mut mesh = Mesh::start(1, &[("LOGMESH_HTTP_AUTH", "tokens"), ("LOGMESH_FORWARD_REPORT_INTERVAL", "300ms")]);
+    let created = mesh.client(0).post("/logmesh/v1/enrolment", &[], br#"{"name":"web"}"#).expect("it answers").json();
+    let key_file = mesh.directory().join("key");
+    fs::write(&key_file, created["key"].as_str().expect("the member creates a key")).unwrap();
+    let plan = NodePlan::new(mesh.directory(), "web-1").set("LOGMESH_FORWARD_TO", &mesh.client(0).url(""));
+    let mut forwarder = plan.set("LOGMESH_FORWARD_KEY_FILE", &key_file.to_string_lossy()).start();
+    forwarder.wait_ready();
+    mesh.nodes.push(forwarder);
+    run_script("hosts", &mut mesh);
+}
+
+#[test]
 fn hostile_lines_are_only_text() {
     let _turn = Weight::Alone.turn();
     run_script("hostile", &mut Mesh::start(3, &[]));

@@ -1,10 +1,11 @@
 //! Writes why an answer is incomplete: as sentences for people, and as fields for programs.
 
-use logmesh_protocol::query::{Completeness, MissingFrom, Reason};
+use logmesh_protocol::query::{Arrival, Completeness, MissingFrom, Reason};
 use logmesh_runtime::clock::rfc3339;
 use serde_json::{Map, Value, json};
 
-/// Returns the fields `warnings`, `missing` and `late_forwarders`, unless they are empty.
+/// Returns the fields `warnings`, `missing` and `late_forwarders`, unless they are empty. `forwarders` repeats the header
+/// for answers in parts, unless it is `complete`.
 pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
     let unjoined = completeness.unjoined.iter().map(|message| json!({ "reason": "unjoined", "message": message }));
     let archive = completeness.archive.iter();
@@ -14,7 +15,10 @@ pub(super) fn fields(completeness: &Completeness) -> Map<String, Value> {
     let late = late.map(|(host, (_, until))| json!({ "host": host, "included_until": until.map(rfc3339) })).collect();
     let warnings = completeness.warnings().into_iter().map(Value::from).collect();
     let lists = [("late_forwarders", late), ("missing", missing), ("warnings", warnings)];
-    lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| (name.to_owned(), list.into())).collect()
+    let lists = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| (name, list.into()));
+    let arrival = completeness.forwarded.as_ref().map(|it| it.arrival).filter(|arrival| *arrival != Arrival::Complete);
+    let arrival = arrival.map(|arrival| ("forwarders", arrival.word().into()));
+    lists.chain(arrival).map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Returns [`fields`] as text that continues a JSON object.

@@ -4,7 +4,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { bytes, clock, length, moment, plural, share } from "./format";
 import { dropped, rate } from "./live";
-import { members, namesOf, present, self, silentSince } from "./members";
+import { isAboutOwnHost, isForwarder, members, namesOf, present, self, silentSince } from "./members";
 import { awaited, nameOf, type Missing } from "./node";
 import {
   answer,
@@ -13,6 +13,8 @@ import {
   complete,
   go,
   hasReturned,
+  isLate,
+  late,
   live,
   missing,
   place,
@@ -70,7 +72,7 @@ export function Answer(): VNode {
   if (missing.value.length || !complete.value) return <Incomplete missing={missing.value} />;
   if (live.value)
     return (
-      <Bar kind={dropped.value ? "warn" : "live"}>
+      <Bar kind={dropped.value || isLate.value ? "warn" : "live"}>
         {dropped.value ? (
           <p>
             <b>Live, but lines were dropped (at least {dropped.value}),</b> because this page could not keep up. Run the
@@ -78,30 +80,52 @@ export function Answer(): VNode {
           </p>
         ) : (
           <p>
-            <b>Live.</b> Shows what any of the {plural(present.value.length, "node")} ingests, as soon as it is stored.
-            Nothing dropped.
+            <b>Live.</b> Shows what{" "}
+            {isForwarder.value ? "this host" : `any of the ${plural(present.value.length, "node")}`} ingests, as soon as
+            it is stored. Nothing dropped. <Late />
           </p>
         )}
         <span class="stats wide">{plural(Math.round(rate.value), "line")} per second</span>
       </Bar>
     );
   if (!answer.value) return <Bar kind="busy" />;
-  const warnings = new Set(said.value.flatMap(({ warnings }) => warnings ?? []));
-  if (warnings.size)
+  const told = said.value.flatMap(({ warnings }) => warnings ?? []);
+  const warnings = new Set(told.filter(text => !isAboutOwnHost(text) && !ABOUT_LATE.test(text)));
+  if (warnings.size || isLate.value)
     return (
       <Bar kind="warn">
         <p>
-          <b>Older lines are gone:</b> {[...warnings].join("; ")}.
+          <Late />
+          {warnings.size > 0 && (
+            <>
+              <b>Older lines are gone:</b> {[...warnings].join("; ")}.{" "}
+            </>
+          )}
+          {isForwarder.value && <OwnHost />}
+          {isLate.value && <Help />}
         </p>
         <Stats />
       </Bar>
     );
+  if (isForwarder.value)
+    return (
+      <Bar kind="">
+        <p>
+          <OwnHost /> <Condition />
+        </p>
+        <Stats />
+      </Bar>
+    );
+  const isRecent = said.value.some(({ forwarders }) => forwarders === "recent");
   const live_ = present.value.filter(({ state }) => state === "live" || state === "leaving").length;
   return (
     <Bar kind="">
       <p>
-        <b>Complete.</b> Includes everything that any node acknowledged before {clock(answer.value.asked)}
-        {live_ > 1 ? `; ${live_} of ${present.value.length} nodes answered.` : "."} <Condition />
+        <b>Complete.</b> Includes everything that any {isRecent ? "member" : "node"} acknowledged before{" "}
+        {clock(answer.value.asked)}
+        {live_ > 1 ? `; ${live_} of ${present.value.length} nodes answered.` : "."}{" "}
+        {isRecent && "No forwarder is late, but their last seconds may be on the way. "}
+        <Condition />
       </p>
       <Stats />
     </Bar>
@@ -113,6 +137,32 @@ const Bar = ({ kind, children }: { kind: string; children?: ComponentChildren })
     {children}
   </div>
 );
+
+const OwnHost = (): VNode => (
+  <>
+    <b>Only this host.</b> This node is a forwarder, and searches the logs that it still keeps. The page of a member
+    searches all hosts.
+  </>
+);
+
+/** Most forwarders that the line names. */
+const LATE_MAX = 3;
+/** The warnings that `Late` replaces. */
+const ABOUT_LATE = /^(the forwarder |\d+ more forwarders |records may be missing, because a forwarder )/;
+
+function Late(): VNode | null {
+  if (!isLate.value) return null;
+  const named = late.value.slice(0, LATE_MAX);
+  return (
+    <>
+      <b>Lines of {late.value.length > 1 ? "forwarders" : (named[0]?.host ?? "a forwarder")} may be missing.</b>{" "}
+      {named.map(({ host, included_until: until }) =>
+        until ? `Those of ${host} are included up to ${moment(Date.parse(until))}. ` : `${host} has never caught up. `,
+      )}
+      {late.value.length > named.length && "More forwarders are late or silent. "}
+    </>
+  );
+}
 
 const Stop = (): VNode => (
   <button type="button" class="btn" onClick={stop}>
@@ -193,7 +243,8 @@ function Incomplete({ missing }: { missing: Missing[] }): VNode {
           </b>{" "}
           {first.awaySince ? `It has been away since ${clock(first.awaySince)}. ` : ""}Its earlier lines are here, from
           their copies
-          {others > 0 ? `; so is everything sent to the other ${plural(others, "node")}.` : "."} <Help />
+          {others > 0 ? `; so is everything sent to the other ${plural(others, "node")}.` : "."} <Late />
+          <Help />
         </p>
         <Stats />
       </Bar>
@@ -202,6 +253,7 @@ function Incomplete({ missing }: { missing: Missing[] }): VNode {
     <Bar kind="warn">
       <p>
         <b>Lines may be missing.</b> {missing.map(({ text }) => `${text[0].toUpperCase()}${text.slice(1)}. `)}
+        <Late />
         <Help />
       </p>
       <Stats />
@@ -219,7 +271,8 @@ const NoNode = (): VNode => (
   <Bar kind="bad">
     <p>
       <b>{self.value ? `Node ${nameOf(self.value)}` : "This node"} does not answer.</b> It last did at{" "}
-      {clock(silentSince.value)}. This page continues when it is back; every other node gives the same answers.
+      {clock(silentSince.value)}. This page continues when it is back
+      {isForwarder.value ? "." : "; every other node gives the same answers."}
     </p>
   </Bar>
 );

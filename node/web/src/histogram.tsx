@@ -7,7 +7,7 @@ import { axis, pen, theme, useWidth } from "./canvas";
 import { chooseLevels, chosenLevels } from "./filter";
 import { clock, count, length, moment } from "./format";
 import { GROUPS, type Group } from "./lines";
-import { type Bars, bars, go, missing, place, select, volume, within } from "./search";
+import { type Bars, bars, go, late, missing, place, select, volume, within } from "./search";
 import type { Range } from "./time";
 
 /** The bar under the cursor. The legend shows its numbers, so that nothing hides the data. */
@@ -22,8 +22,13 @@ const gone = computed(() => {
     const from = until ?? awaySince;
     return from ? [{ name, from }] : [];
   });
-  const from = Math.min(...starts.map(start => start.from));
-  return starts.length ? { from, text: `${starts.map(({ name }) => name).join(", ")} away` } : null;
+  const behind = late.value.map(({ host, included_until: until }) => ({ host, from: until ? Date.parse(until) : 0 }));
+  const from = Math.min(...[...starts, ...behind].map(start => start.from));
+  const texts = [
+    starts.length && `${starts.map(({ name }) => name).join(", ")} away`,
+    behind.length && `${behind.length > 1 ? "forwarders" : behind[0].host} late`,
+  ];
+  return from < Infinity ? { from, text: texts.filter(Boolean).join("; ") } : null;
 });
 
 export function Histogram(): VNode {

@@ -24,7 +24,7 @@ const focus = (selector: string) => document.querySelector<HTMLElement>(selector
 const onLine = (act: (line: Line) => unknown) => () => active.value && act(active.value);
 
 const SHORTCUTS: [keys: string, text: string][] = [
-  ["/", "Query"],
+  ["/", "Query, or find a host"],
   ["↵", "Run, or open a line"],
   ["esc", "One step back"],
   ["j k", "Next, previous line"],
@@ -57,7 +57,7 @@ const SHORTCUTS: [keys: string, text: string][] = [
 
 /** Keys that work anywhere except in text fields. */
 const ANYWHERE: Record<string, () => unknown> = {
-  "/": focusQuery,
+  "/": () => (place.value.view === "mesh" ? focus(".finder input") : focusQuery()),
   "?": showHelp,
   u: switchZone,
   m: () => go({ view: place.value.view === "mesh" ? "logs" : "mesh" }),

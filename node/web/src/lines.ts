@@ -133,6 +133,9 @@ export class Lines {
         ...before,
         complete: before.complete && after.complete,
         missing: before.missing ?? after.missing,
+        // The later half reaches further.
+        forwarders: after.forwarders,
+        late_forwarders: after.late_forwarders,
       };
     }
     return this.read(this.start === "newest" ? "backward" : "forward", from, to, PAGE, signal);

@@ -2,7 +2,7 @@
 
 import { batch, effect, signal } from "@preact/signals";
 import { groupOf, type Line, toLine } from "./lines";
-import { addressOf, type Completeness, type Stream, tenant } from "./node";
+import { addressOf, type Completeness, completenessOf, type Stream, tenant } from "./node";
 import { answer, type Bars, bars, busy, go, lines, live, place, problem, run, said, stopped } from "./search";
 import { NodeError } from "./send";
 import { currentToken } from "./session";
@@ -59,7 +59,7 @@ function connect(query: string, start: string, token?: string): void {
   const timer = setInterval(update, PAUSE);
   socket.onmessage = ({ data }) => {
     const frame: Frame = JSON.parse(data);
-    said.value = [{ complete: frame.complete, missing: frame.missing }];
+    said.value = [{ ...completenessOf(frame), warnings: undefined }];
     dropped.value += frame.dropped_entries?.length ?? 0;
     for (const { stream, values } of frame.streams ?? [])
       for (const value of values) waiting.push(toLine(stream, value));

@@ -18,7 +18,7 @@ import { Histogram, Levels } from "./histogram";
 import { Help, showHelp } from "./keys";
 import { List } from "./list";
 import { Mesh } from "./mesh";
-import { isAnswering, present, self, watchMembers } from "./members";
+import { isAnswering, isForwarder, present, self, watchMembers } from "./members";
 import { nameOf } from "./node";
 import { Patterns } from "./patterns";
 import { Query } from "./query";
@@ -92,8 +92,11 @@ function Header(): VNode {
       )}
       <Tenant />
       {self.value && (
-        <span class="btn still wide" title="The node that answers. Any other gives the same answers.">
-          Node <b>{nameOf(self.value)}</b>
+        <span
+          class="btn still wide"
+          title={`The node that answers. ${isForwarder.value ? "It searches only this host." : "Any other gives the same answers."}`}
+        >
+          {isForwarder.value ? "Forwarder" : "Node"} <b>{nameOf(self.value)}</b>
         </span>
       )}
       <Account />

@@ -7,6 +7,11 @@ export const members = signal<readonly Member[]>([]);
 /** Since when the node that serves this page has not answered; 0 if it answers. */
 export const silentSince = signal(0);
 
+/** Whether the node that serves this page is a forwarder. Its answers and its status tell. */
+export const isForwarder = signal(false);
+/** Recognises the warning that a forwarder adds to each answer. */
+export const isAboutOwnHost = (warning: string): boolean => warning.startsWith("this node is a forwarder");
+
 export const present = computed(() => members.value.filter(({ state }) => state !== "departed"));
 export const self = computed(() => members.value.find(member => member.self));
 

@@ -3,13 +3,16 @@
 import { signal } from "@preact/signals";
 import type { VNode } from "preact";
 import { useEffect } from "preact/hooks";
+import { Delivery, type Forwarding } from "./delivery";
 import { Events } from "./events";
 import { bytes, count, length, plural, share } from "./format";
+import { Hosts } from "./hosts";
 import { getJson, type Member, nameOf } from "./node";
-import { isAnswering, namesOf, silentSince } from "./members";
+import { isAnswering, isForwarder, namesOf, silentSince } from "./members";
 import { Nodes, used } from "./nodes";
 import { Command } from "./shell";
 import { type Collection, Sources } from "./sources";
+import { type Figure, Summary } from "./summary";
 
 /** The parts of `/logmesh/v1/status` that the page shows. */
 interface Status {
@@ -19,6 +22,10 @@ interface Status {
   copies: number;
   expiry: { retention_seconds: number; clock_in_doubt: boolean };
   members: Member[];
+  /** None if the mesh has no forwarders. */
+  forwarders?: object | null;
+  /** Set on a forwarder. */
+  forwarding?: Forwarding | null;
   refused: { node: string; reason: string }[];
   segments: { count: number; batches: number; bytes: number; under_copied: number };
   repair: {
@@ -38,7 +45,10 @@ export function Mesh(): VNode {
     const look = async () => {
       if (!document.hidden)
         await getJson<Status>("logmesh/v1/status", AbortSignal.timeout(5000)).then(
-          found => (status.value = found),
+          found => {
+            status.value = found;
+            isForwarder.value = !!found.forwarding;
+          },
           () => undefined,
         );
       timer = window.setTimeout(look, PAUSE);
@@ -52,11 +62,12 @@ export function Mesh(): VNode {
       <h1 class="sr">Mesh</h1>
       {silentSince.value > 0 && <p class="answer bad">This node does not answer. Below is what it last said.</p>}
       {shown?.unready_reason && <p class="answer warn">This node is not ready: {shown.unready_reason}</p>}
-      {shown && <Figures status={shown} />}
+      {shown && (shown.forwarding ? <Delivery delivery={shown.forwarding} /> : <Figures status={shown} />)}
       {shown?.restricted && <p class="note">Volumes are hidden or shown as 0, because you cannot read all logs.</p>}
       {shown && <Away members={shown.members} />}
       {shown && <GivenUp members={shown.members} />}
-      {shown && <Nodes members={shown.members} refused={shown.refused} />}
+      {shown?.forwarders && <Hosts />}
+      {shown && !shown.forwarding && <Nodes members={shown.members} refused={shown.refused} />}
       {shown?.collect && <Sources collection={shown.collect} />}
       {shown && <Events />}
     </main>
@@ -69,7 +80,7 @@ function Figures({ status }: { status: Status }): VNode {
   const live = members.filter(isAnswering);
   const silent = members.filter(member => !isAnswering(member));
   const owed = members.filter(member => member.owed_bytes || member.owed_batches);
-  const figures: [string, string, string][] = [
+  const figures: Figure[] = [
     [
       "Nodes",
       silent.length ? `${live.length} of ${members.length} live` : `${live.length} live`,
@@ -96,17 +107,7 @@ function Figures({ status }: { status: Status }): VNode {
         : `compared ${length(repair.last_round_seconds_ago * 1000)} ago; kept for ${length(expiry.retention_seconds * 1000)}`,
     ],
   ];
-  return (
-    <section class="sum" aria-label="Summary">
-      {figures.map(([name, figure, note]) => (
-        <div key={name}>
-          <h2>{name}</h2>
-          <strong>{figure}</strong>
-          <p>{note}</p>
-        </div>
-      ))}
-    </section>
-  );
+  return <Summary figures={figures} />;
 }
 
 function copiesOf({ copies, segments }: Status, nodes: number, silent: number): [string, string] {

@@ -14,7 +14,17 @@ export interface Completeness {
   missing?: Cause[];
   /** A complete answer has warnings if a disk budget has deleted lines in its range. */
   warnings?: string[];
+  /** Whether the lines of forwarders have arrived, if the mesh has any. It does not affect `complete`. */
+  forwarders?: "complete" | "recent" | "late";
+  /** The first of the late ones that the reader may know of. */
+  late_forwarders?: { host: string; included_until: string | null }[];
 }
+
+/** Returns only the fields of a reply that are about its completeness. */
+export const completenessOf = (reply: Completeness): Completeness => {
+  const { complete, missing, warnings, forwarders, late_forwarders } = reply;
+  return { complete, missing, warnings, forwarders, late_forwarders };
+};
 
 /** A reason why lines may be missing, as `deploy/manual/api.md` describes it. */
 export interface Cause {
@@ -94,10 +104,9 @@ export const askOwn = <T>(path: string, params: Params, signal?: AbortSignal): P
 export async function readReply<T>(response: Response): Promise<Reply<T>> {
   const body = await response.json();
   return {
+    ...completenessOf(body),
     data: body.data ?? body,
     complete: response.headers.get("Logmesh-Complete") !== "false",
-    missing: body.missing,
-    warnings: body.warnings,
   };
 }
 

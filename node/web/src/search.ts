@@ -12,6 +12,7 @@ import {
   type Completeness,
   type Diagnosis,
   type Interim,
+  completenessOf,
   type Missing,
   type QueryData,
   type Reply,
@@ -19,7 +20,7 @@ import {
   tenant,
   toMissing,
 } from "./node";
-import { members } from "./members";
+import { isAboutOwnHost, isForwarder, members } from "./members";
 import { afterPaint } from "./paint";
 import { type Question, readQuestion, writeQuestion } from "./question";
 import { NodeError } from "./send";
@@ -129,6 +130,13 @@ export const missing = computed<Missing[]>(() => {
   return [...new Map(all.map(one => [one.name, one])).values()];
 });
 export const complete = computed(() => said.value.every(({ complete }) => complete));
+/** Whether a forwarder is late for the answer. The reader may not know of it. */
+export const isLate = computed(() => said.value.some(({ forwarders }) => forwarders === "late"));
+/** The late forwarders that have a name. The latest part decides for each. */
+export const late = computed(() => {
+  const all = said.value.flatMap(({ late_forwarders }) => late_forwarders ?? []);
+  return [...new Map(all.map(one => [one.host, one])).values()];
+});
 
 /** The lines of the selection, or all. */
 export const lines = signal<Lines | null>(null);
@@ -435,7 +443,8 @@ const bytesOf = (reply: Reply<QueryData>): number => reply.data.stats?.summary.t
 
 /** Adds what a reply says about its completeness to that of the other replies of this run. */
 function accept(reply: Completeness, replies: Completeness[]): void {
-  replies.push({ complete: reply.complete, missing: reply.missing, warnings: reply.warnings });
+  replies.push(completenessOf(reply));
+  if (reply.warnings?.some(isAboutOwnHost)) isForwarder.value = true;
   said.value = [...replies];
 }
 
@@ -449,6 +458,7 @@ function acceptPart({ begun, replies }: Run, part: Interim<Completeness>): void 
 /** Adds the completeness of a later request about the answer, such as that for more lines. */
 export function note(reply: Completeness): void {
   if (!reply.complete && complete.value) accept(reply, []);
+  else if (reply.forwarders === "late" && !isLate.value) accept(reply, [...said.value]);
 }
 
 /** Shows why a later request about the answer failed, unless it was cancelled. */

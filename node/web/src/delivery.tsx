@@ -1,0 +1,46 @@
+// On a forwarder: how far its logs have reached the members.
+
+import type { VNode } from "preact";
+import { bytes, count, plural } from "./format";
+import { type Figure, Summary } from "./summary";
+
+/** The field `forwarding` of `/logmesh/v1/status`. */
+export interface Forwarding {
+  host: string;
+  member: string | null;
+  unsent_batches: number;
+  unconfirmed_batches: number;
+  unconfirmed_bytes: number;
+  sent_bytes: number;
+  refused_records: number;
+  lost_batches: number;
+  problems: string[];
+}
+
+export function Delivery({ delivery }: { delivery: Forwarding }): VNode {
+  const { host, member, unconfirmed_batches: unconfirmed, lost_batches: lost, problems } = delivery;
+  const batches = (n: number) => plural(n, "batch", "batches");
+  const figures: Figure[] = [
+    ["Forwarder", host || "Not enrolled", "this page searches only this host"],
+    ["Sent", bytes(delivery.sent_bytes), member ? `since the start; last to ${member}` : "no member has answered yet"],
+    [
+      "Waiting",
+      unconfirmed ? batches(unconfirmed) : "Nothing",
+      unconfirmed
+        ? `${bytes(delivery.unconfirmed_bytes)}; no member has ${count(delivery.unsent_batches)} of them`
+        : "members have confirmed all records",
+    ],
+    ["Refused", plural(delivery.refused_records, "record"), "by members, since the start"],
+    ["Lost", lost ? batches(lost) : "Nothing", "before it was sent"],
+  ];
+  return (
+    <>
+      <Summary figures={figures} />
+      {problems.map(problem => (
+        <p key={problem} class="answer warn">
+          {problem.charAt(0).toUpperCase() + problem.slice(1)}
+        </p>
+      ))}
+    </>
+  );
+}
