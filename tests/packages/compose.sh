@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the image and runs deploy/compose.yaml with Docker Compose on Podman. Needs the ports 3100 to 3102.
+# Builds the image and runs deploy/compose.yaml with Docker Compose on Podman. Needs the ports 3100 to 3104.
 source "$(dirname "$0")/common.sh"
 need_tool docker-compose docker-compose
 
@@ -9,11 +9,12 @@ printf '[containers]\ndefault_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]\
 compose() { docker-compose --progress quiet --file deploy/compose.yaml --project-name "logmesh-$$" "$@"; }
 
 podman system service --time 0 "$DOCKER_HOST" &
-service=$!
+service=$! members=()
 clean_up() {
     [[ -n ${passed:-} ]] || compose logs --tail 10
     compose down --volumes
-    kill "$service"
+    podman rm --force --ignore --volumes "forwarder-$$" >/dev/null
+    kill "$service" "${members[@]}"
     podman rmi "$LOGMESH_IMAGE" >/dev/null
 }
 
@@ -33,4 +34,18 @@ compose up --detach
 eventually prints from-compose "$binary" query --strict --node 3102 '{job="push"}'
 eventually "$binary" status --check --node 3100
 compose exec -T a logmesh status
+
+step "Two variables and a key file make a container a forwarder"
+member=(--node 3103 --token-file "$work/member/admin.token")
+LOGMESH_HTTP_AUTH=tokens "$binary" run --data "$work/member" --http 127.0.0.1:3103 --mesh 127.0.0.1:0 2>"$work/log" &
+members+=($!)
+eventually "$binary" status "${member[@]}"
+"$binary" enrolment create "${member[@]}" >"$work/web.key"
+chmod 644 "$work/web.key"
+podman run --detach --name "forwarder-$$" --hostname web-1 --read-only --cap-drop all --network host \
+    --volume "$work/web.key:/etc/logmesh/web.key:ro" --env LOGMESH_HTTP=127.0.0.1:3104 \
+    --env LOGMESH_FORWARD_TO=http://127.0.0.1:3103 --env LOGMESH_FORWARD_KEY_FILE=/etc/logmesh/web.key "$LOGMESH_IMAGE"
+eventually "$binary" status --check --node 3104
+echo from-container | "$binary" push --node 3104
+eventually prints from-container "$binary" query "${member[@]}" '{host="web-1"}'
 passed=yes

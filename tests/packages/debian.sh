@@ -125,6 +125,23 @@ admin='--node https://127.0.0.1:3100 --ca /etc/logmesh/tls.crt --token-file /var
 eventually on a "logmesh status $admin"
 prints 'logmesh join 10.0.0.1:7947' on a "! logmesh invite --expires 1s $admin 2>&1"
 
+step "A member becomes a forwarder, and a member again"
+on a 'sed -i "s/^#http = .*/http = \"0.0.0.0:3100\"/" /etc/logmesh/logmesh.toml; systemctl restart logmesh'
+eventually on a "logmesh status --check $admin"
+on b "$(on a "logmesh invite --forwarder $admin" | grep -o 'logmesh join.*') --yes"
+fails on b 'test -e /etc/logmesh/secret'
+prints '^logmesh 600$' on b 'stat --format "%U %a" /var/lib/logmesh/forwarder.json'
+fails on a ": </dev/tcp/10.0.0.2/7946"
+on b 'echo from-forwarder >>/var/log/later.log'
+for line in before-upgrade from-forwarder; do eventually prints $line on a "logmesh query $admin $line"; done
+on a "logmesh invite $admin" &>"$work/invite-again" &
+inviting=$!
+eventually grep 'logmesh join' "$work/invite-again"
+on b "$(grep -o 'logmesh join.*' "$work/invite-again")"
+wait "$inviting"
+on b 'sed -i /^auth/d /etc/logmesh/logmesh.toml; systemctl restart logmesh'
+eventually finds b from-forwarder
+
 step "Removing stops the node, and installing again brings it back"
 on b 'apt-get remove --yes -qq logmesh'
 fails on b 'systemctl is-active logmesh'
