@@ -91,7 +91,7 @@ async function findAmongMany(page) {
   await page.getByRole("button", { name: "10 stopped" }).press("Enter");
   await page.getByText("10 of 10,000 hosts").waitFor();
   for (const button of ["10 stopped", "Host", "Rate"]) {
-    const took = await page.locator(".hosts").getByRole("button", { name: button }).evaluate(async element => {
+    const took = await page.locator(".hosts").getByRole("button", { name: button, exact: true }).evaluate(async element => {
       const began = performance.now();
       element.click();
       await new Promise(resolve => setTimeout(resolve));
