@@ -12,7 +12,7 @@ pub(crate) mod sender;
 mod session;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use logmesh_api::forwarding::Terms;
@@ -43,6 +43,7 @@ pub(crate) struct Forwarding {
     waiting: AtomicUsize,
     /// Tells the job to deliver the rest, and to send its last report.
     ending: CancellationToken,
+    is_collected: AtomicBool,
     ended: CancellationToken,
 }
 
@@ -85,6 +86,7 @@ impl Forwarding {
             stored: Notify::new(),
             waiting: AtomicUsize::new(0),
             ending: CancellationToken::new(),
+            is_collected: AtomicBool::new(false),
             ended: CancellationToken::new(),
         }
     }
@@ -153,7 +155,9 @@ impl Forwarding {
     }
 
     /// Delivers as much as possible within a few seconds, and sends the last report. No records may arrive any more.
-    pub(crate) async fn finish(&self) {
+    /// `is_collected` says whether the logs of the host were read to their ends.
+    pub(crate) async fn finish(&self, is_collected: bool) {
+        self.is_collected.store(is_collected, Ordering::SeqCst);
         self.ending.cancel();
         _ = timeout(self.drain_time() + LAST_REPORT_TIME, self.ended.cancelled()).await;
     }

@@ -8,6 +8,7 @@ mod pattern;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use logmesh_api::hosts::ID_LABEL;
 use logmesh_collect::known_value;
 use logmesh_ingest::Limits;
 use logmesh_logql::{StreamMatcher, parse, parse_selector};
@@ -222,7 +223,10 @@ impl<'a> Filter<'a> {
             }
             let redact = |changed, (name, value): &mut (&str, Cow<'_, str>)| {
                 let mut spare_bytes = self.limits.label_value_bytes_max.saturating_sub(value.len());
-                rule.redact(Some(name), value, &mut spare_bytes) || changed
+                // The id of a forwarder is random, so a rule for numbers would change it by chance.
+                let is_id =
+                    *name == ID_LABEL && value.len() == 16 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
+                (!is_id && rule.redact(Some(name), value, &mut spare_bytes)) || changed
             };
             match rule.definition.action {
                 Action::Drop => rules.drops.push(at),

@@ -90,7 +90,8 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
     info!("stopping; sending the other nodes what they lack");
     // The handover needs the jobs.
     app.jobs.restart_now();
-    tokio::join!(node.listeners.drain(), app.alerts.duties.stop(), node.collection.finish(&app));
+    let (.., is_collected) =
+        tokio::join!(node.listeners.drain(), app.alerts.duties.stop(), node.collection.finish(&app));
     node.audit.finish().await;
     app.state.send_replace(NodeState::Stopping);
     app.mesh.tell(Input::Stop).await;
@@ -98,7 +99,7 @@ async fn supervise(mut node: Running, stop: impl Future<Output = ()>) -> Result<
     let bound = app.config.own.stop_timeout + Duration::from_secs(5);
     let stopped = timeout(bound, &mut node.stopped).await;
     if let Some(forwarding) = &app.forwarding {
-        forwarding.finish().await;
+        forwarding.finish(is_collected).await;
     }
     match stopped {
         _ if app.forwarding.is_some() => info!("stopped"),

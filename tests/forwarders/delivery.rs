@@ -221,6 +221,40 @@ fn a_short_lived_forwarder_sends_its_last_lines_when_it_stops() {
 }
 
 #[test]
+fn a_forwarder_counts_as_stopped_only_if_it_has_read_its_files() {
+    let _turn = Weight::Light.turn();
+    let mesh = members(1);
+    let (key, log) = (create_key(&mesh, &json!({})), mesh.directory().join("shop.log"));
+    fs::write(&log, "").unwrap();
+    // The key does not allow this tenant, which blocks collection.
+    let plan = collecting(forwarder_plan(&mesh, "web", &key), &log).set("LOGMESH_COLLECT_TENANT", "bank");
+    let mut web = start_forwarder(plan);
+    fs::write(&log, "a line\nanother line\nan unfinished").unwrap();
+    assert!(web.terminate().success());
+    assert_ne!(host(&mesh, "web")["state"], "stopped");
+    web.plan.settings.pop();
+    web.restart();
+    assert!(web.terminate().success());
+    let lines = find_all(&mesh.client(0), r#"{host="web"}"#).lines;
+    assert!(lines.contains_key("a line") && host(&mesh, "web")["state"] == "stopped", "{lines:?}");
+}
+
+#[test]
+fn a_newer_key_brings_the_replaced_certificate_of_a_member() {
+    let _turn = Weight::Light.turn();
+    let mut mesh = Mesh::start_secure(|_| ());
+    let web = start_forwarder(forwarder_plan(&mesh, "web", &create_key(&mesh, &json!({}))));
+    let id = host(&mesh, "web")["id"].clone();
+    mesh.nodes[0].kill9();
+    mesh.nodes[0].plan.tls = Some(crate::harness::Certificate::generate(&mesh.directory().join("replaced")));
+    mesh.nodes[0].restart();
+    let sent = push(&web, 10);
+    wait_problem(&web, "put a newer enrolment key");
+    fs::write(mesh.directory().join("web.key"), create_key(&mesh, &json!({}))).unwrap();
+    assert_arrive_once(&mesh.client(0), &format!("{{forwarder_id={id}}}"), &sent);
+}
+
+#[test]
 fn the_terms_apply_before_records_reach_the_disk() {
     let _turn = Weight::Light.turn();
     let mesh = members(1);

@@ -73,6 +73,8 @@ fn a_forwarder_cannot_pass_as_another_host_or_tenant() {
     let admin = mesh.client(0);
     let key = create_key(&admin, &json!({ "labels": { "env": "test" } }));
     let [db, web] = ["db", "web"].map(|host| Imitation::enrol(&admin, &key, host));
+    let rule = "/logmesh/v1/rules?name=ids&action=redact&regex=%5B0-9a-f%5D%7B16%7D";
+    assert!(admin.post(rule, &[], b"").unwrap().status < 300);
     let forged = [("host", "db"), ("env", "prod"), ("forwarder_id", &db.id), ("relayed_by", "gate"), ("app", "a")];
     let batches = ["default", "bank", "logmesh:audit"].map(|tenant| batch(tenant, &forged, &["forged"]));
     let answer = accepted(&web.send(&batches));

@@ -151,6 +151,8 @@ pub struct ListedKey {
 
 /// The reason why `strict=forwarders` refuses an answer although no forwarder is late.
 pub const RECENT: &str = "the time range ends after the latest reports of forwarders; ask again soon with the same end";
+/// The label with the id of a forwarder's credential: 16 hexadecimal digits.
+pub const ID_LABEL: &str = "forwarder_id";
 /// The route that lists hosts.
 pub const PATH: &str = "/logmesh/v1/hosts";
 /// The route that revokes the credential of a forwarder.

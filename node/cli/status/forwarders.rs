@@ -22,7 +22,10 @@ pub(super) fn show_delivery(delivery: &Forwarding) -> String {
         0 => "nothing; members have confirmed all records".to_owned(),
         count => {
             let (count, bytes) = (human_count(*count), human_bytes(*unconfirmed_bytes));
-            format!("{count} batches ({bytes}) are not confirmed, and no member has {}", human_count(*unsent_batches))
+            format!(
+                "{bytes}; batches that members have not confirmed: {count}, of these unsent: {}",
+                human_count(*unsent_batches)
+            )
         }
     };
     let counted = |count: u64, what: &str| (count > 0).then(|| format!("{} {what}", human_count(count)));

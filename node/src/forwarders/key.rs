@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use logmesh_api::forwarding::KEY_PREFIX;
-use logmesh_api::hosts::KeyTerms;
+use logmesh_api::hosts::{ID_LABEL, KeyTerms};
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::policies::PolicyTable;
 use serde::{Deserialize, Serialize};
@@ -167,7 +167,7 @@ pub(crate) const CLOSED_ROWS: &str = "forwarder/closed/";
 /// The prefix of revoked credentials.
 pub(crate) const REVOKED_ROWS: &str = "forwarder/revoked/";
 /// The labels that members stamp from the credential itself.
-pub(crate) const OWN_LABELS: [&str; 3] = ["host", "relayed_by", "forwarder_id"];
+pub(crate) const OWN_LABELS: [&str; 3] = ["host", "relayed_by", ID_LABEL];
 /// How long a credential is valid, and so for how long a forwarder can be offline.
 pub(crate) const LIFETIME: Duration = Duration::from_hours(90 * 24);
 const RENEW_AFTER: Duration = Duration::from_hours(24);

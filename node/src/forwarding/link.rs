@@ -117,7 +117,10 @@ fn explain(error: &ureq::Error) -> Failed {
     Failed::new(match error.to_string() {
         _ if matches!(error, ureq::Error::Timeout(_)) => "it did not answer in time".to_owned(),
         text if text.contains("invalid peer certificate") => {
-            format!("{}; use a newer enrolment key, or set forward.ca", text.trim_start_matches("io: "))
+            format!(
+                "{}; put a newer enrolment key into forward.key_file, or set forward.ca",
+                text.trim_start_matches("io: ")
+            )
         }
         text => text.trim_start_matches("io: ").to_owned(),
     })

@@ -437,7 +437,7 @@ impl Sender {
     async fn end(&mut self) {
         self.save().await;
         let unsent_batches = self.outbox.unsent().1.batches;
-        let is_collected = !self.parts.collects || self.collection_lag().is_some_and(|lag| lag <= COLLECT_TIME);
+        let is_collected = self.parts.shared.is_collected.load(Ordering::SeqCst);
         let body = wire::encode(&Report { has_stopped: unsent_batches == 0 && is_collected, ..self.report() }, []);
         match unsent_batches {
             0 => info!("members have all stored records of this host"),

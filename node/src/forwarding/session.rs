@@ -147,6 +147,12 @@ impl Session {
         }
         let since = self.failure.as_ref().map_or(now, |(since, _)| *since);
         self.failure = Some((since, format!("{member}: {}{advice}", failed.reason)));
+        // A newer key has the present certificates of members.
+        if failed.status.is_none()
+            && let Ok(key) = block_in_place(|| self.read_key())
+        {
+            block_in_place(|| self.trust(Some(&key)));
+        }
         self.route.on_failure(failed, self.report_interval(), now);
     }
 

@@ -26,7 +26,9 @@ use crate::intake::{Delivery, IntakeError, Stored};
 pub(super) struct Collection {
     /// Tells the job to read its sources to their ends, and then to end.
     ending: CancellationToken,
-    /// Cancelled when it has done so.
+    /// Cancelled before that if no later start continues, so that unfinished lines must be stored too.
+    last: CancellationToken,
+    /// Cancelled when the job has ended so.
     done: CancellationToken,
 }
 
@@ -52,21 +54,24 @@ impl Collection {
         handle
     }
 
-    /// Stores the last lines of a node that leaves the mesh, or of a short-lived forwarder, because no later start continues
-    /// at its positions.
-    pub(super) async fn finish(&self, app: &App) {
+    /// Stores the last lines of a node that leaves the mesh, because no later start continues at its positions, and of a
+    /// forwarder, because members do not miss it afterwards. Returns false if that has failed.
+    pub(super) async fn finish(&self, app: &App) -> bool {
         let stays = *app.state.borrow() == NodeState::Running && app.config.own.weight > 0;
-        let is_short_lived = app.forwarding.as_ref().is_some_and(|forwarding| forwarding.is_short_lived());
-        if (stays && !is_short_lived) || !app.config.collect.enabled {
-            return;
+        if (stays && app.forwarding.is_none()) || !app.config.collect.enabled {
+            return true;
+        }
+        if app.forwarding.as_ref().is_none_or(|forwarding| forwarding.is_short_lived()) {
+            self.last.cancel();
         }
         self.ending.cancel();
         let is_late = timeout(FINISH_MAX, self.done.cancelled()).await.is_err();
         let status = app.metrics.collection.status().unwrap_or_default();
         let unread_bytes: u64 = status.sources.iter().filter_map(|source| source.lag_bytes).sum();
-        if is_late || unread_bytes > 0 {
+        if is_late || (unread_bytes > 0 && self.last.is_cancelled()) {
             warn!(unread_bytes, reason = status.blocked, "stopping before all logs of this host are collected");
         }
+        !is_late
     }
 }
 
@@ -101,7 +106,7 @@ impl Driver {
     fn run(mut self, handle: &Collection) {
         while self.is_running() {
             let is_ending = handle.ending.is_cancelled();
-            if is_ending {
+            if is_ending && handle.last.is_cancelled() {
                 self.collector.handle_ending();
             }
             let collected = Arc::new(self.collector.poll(Clock::timestamp()));
