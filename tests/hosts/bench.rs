@@ -22,7 +22,7 @@ fn three_members_serve_ten_thousand_forwarders() {
     (0..200).for_each(|at| {
         assert_eq!(clients[at % 3].post("/logmesh/v1/lines?app=old", &[], body.as_bytes()).unwrap().status, 204)
     });
-    restart(&mut mesh, Duration::ZERO);
+    restart(&mut mesh, || ());
     sleep(PERIOD);
     let alone = Figures::measure(&mesh);
 
@@ -43,15 +43,19 @@ fn three_members_serve_ten_thousand_forwarders() {
         println!("| `{query}`, ms | {:.2} | {:.2} |", alone.queries[at] * 1e3, idle.queries[at] * 1e3);
     }
 
-    restart(&mut mesh, 4 * PERIOD);
+    restart(&mut mesh, || {
+        let end = Instant::now() + 4 * PERIOD;
+        in_parallel(&mut hosts, |hosts| hosts.iter_mut().for_each(Host::collect));
+        sleep(end.saturating_duration_since(Instant::now()));
+    });
     deliver_backlog(&mesh, &mut hosts);
     assert!(idle.cpu - alone.cpu <= 0.25 && idle.memory - alone.memory <= 300e6, "idle forwarders cost too much");
     assert!(idle.queries.iter().zip(alone.queries).all(|(with, without)| *with <= 1.2 * without), "queries are slower");
 }
 
-fn restart(mesh: &mut Mesh, outage: Duration) {
+fn restart(mesh: &mut Mesh, outage: impl FnOnce()) {
     mesh.nodes.iter_mut().for_each(Node::kill9);
-    sleep(outage);
+    outage();
     mesh.nodes.iter_mut().for_each(Node::start);
     mesh.wait_met();
 }
@@ -111,9 +115,11 @@ fn while_reporting<T>(hosts: &mut [Host], work: impl FnOnce() -> T) -> T {
     })
 }
 
+/// Uses the lowest priority, because real forwarders would not take the processors of the members.
 fn in_parallel(hosts: &mut [Host], work: impl Fn(&mut [Host]) + Sync) {
     let share = hosts.len().div_ceil(THREADS);
-    scope(|scope| hosts.chunks_mut(share).for_each(|hosts| _ = scope.spawn(|| work(hosts))));
+    let work = |hosts| rustix::process::nice(19).map(|_| work(hosts)).unwrap();
+    scope(|scope| hosts.chunks_mut(share).for_each(|hosts| _ = scope.spawn(move || work(hosts))));
 }
 
 struct Host {
@@ -122,12 +128,20 @@ struct Host {
     /// The key, and later the credential.
     token: String,
     terms: String,
+    backlog: Vec<Bytes>,
     connection: Option<BufReader<Box<dyn Stream>>>,
 }
 
 impl Host {
     fn new(number: usize, member: &Client, key: &str) -> Self {
-        Self { number, member: member.clone(), token: key.to_owned(), terms: String::new(), connection: None }
+        Self {
+            number,
+            member: member.clone(),
+            token: key.to_owned(),
+            terms: String::new(),
+            backlog: Vec::new(),
+            connection: None,
+        }
     }
 
     fn enrol(&mut self) {
@@ -136,9 +150,13 @@ impl Host {
         self.token = self.post(ENROL_PATH, body.as_bytes()).unwrap().credential.unwrap();
     }
 
+    fn collect(&mut self) {
+        self.backlog = vec![batch("default", &[("app", "new")], &lines(self.number, BACKLOG))];
+    }
+
     /// Sends the backlog, and returns how often it had to wait.
     fn deliver(&mut self) -> u64 {
-        let batches = [batch("default", &[("app", "new")], &lines(self.number, BACKLOG))];
+        let batches = std::mem::take(&mut self.backlog);
         self.connection = None;
         for refusals in 0.. {
             let seconds = match self.exchange(BATCHES_PATH, &batches) {

@@ -39,6 +39,7 @@ fn a_forwarder_costs_less_than_a_node() {
     let plan = collecting(directory, "forwarder").set("LOGMESH_FORWARD_TO", &format!("https://{}", wire.address));
     let plan = plan.set("LOGMESH_FORWARD_KEY_FILE", directory.join("key").to_str().unwrap());
     let mut forwarder = plan.set("LOGMESH_FORWARD_DISCOVER", "false").start();
+    forwarder.wait_ready();
     sleep(SETTLING);
     let (before, sent) = (forwarder.cpu_seconds(), wire.bytes());
     sleep(IDLE);
@@ -76,7 +77,7 @@ fn a_forwarder_costs_less_than_a_node() {
 /// Returns a node that collects the files whose names begin with its own.
 fn collecting(directory: &Path, name: &str) -> NodePlan {
     let plan =
-        NodePlan::new(directory, name).set("LOGMESH_COLLECT_ENABLED", "true").set("LOGMESH_COLLECT_SOURCES", "files");
+        NodePlan::new(directory, name).set("LOGMESH_COLLECT_ENABLED", "true").set("LOGMESH_COLLECT_SOURCES", "none");
     plan.set("LOGMESH_COLLECT_PATHS", &format!("{}/{name}-*.txt", directory.display()))
 }
 
