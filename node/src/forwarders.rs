@@ -10,6 +10,7 @@ pub(crate) mod terms;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::available_parallelism;
 
 use logmesh_api::forwarding::Contact;
 use logmesh_protocol::id::NodeId;
@@ -17,6 +18,7 @@ use logmesh_protocol::replica::Replica;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::policies::Policies;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use self::key::Keys;
 use self::roster::Roster;
@@ -33,6 +35,8 @@ pub(crate) struct Forwarders {
     pub(crate) contacts: Mutex<BTreeMap<NodeId, Contact>>,
     /// Counts the changes of `contacts`.
     pub(crate) contacts_version: AtomicU64,
+    /// Limits the large requests that are decoded at a time, so that backlogs leave cores for queries.
+    pub(crate) decoders: Arc<Semaphore>,
     keys: Mutex<Arc<Keys>>,
     receipts: AtomicU64,
     settled: tokio::sync::Mutex<Checkpoint<u64>>,
@@ -46,6 +50,7 @@ impl Forwarders {
             is_current: AtomicBool::new(false),
             contacts: Mutex::default(),
             contacts_version: AtomicU64::new(0),
+            decoders: Arc::new(Semaphore::new(available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))),
             keys: Mutex::default(),
             receipts: AtomicU64::new(0),
             settled: tokio::sync::Mutex::default(),

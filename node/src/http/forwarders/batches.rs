@@ -13,6 +13,8 @@ use logmesh_runtime::budget::Share;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::recorder::RESERVED_TENANTS;
 use logmesh_store::{unpack_unknown, unpacked_len};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 
 use crate::app::SharedApp;
 use crate::forwarders::key::Identity;
@@ -27,6 +29,8 @@ pub(super) struct Turn {
     pub(super) identity: Identity,
     /// The bytes that count against the rate, whether or not they are stored.
     spent: u64,
+    /// Held until the first batches of a large request are decoded.
+    decoder: Option<OwnedSemaphorePermit>,
 }
 
 /// The fate of the batches of a request.
@@ -56,7 +60,7 @@ impl Turn {
         roster.begin(&identity, now).map_err(|Limited { sentence, retry_after }| {
             Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(retry_after)
         })?;
-        Ok(Self { app: app.clone(), identity, spent: REQUEST_BYTES_MIN })
+        Ok(Self { app: app.clone(), identity, spent: REQUEST_BYTES_MIN, decoder: None })
     }
 
     /// Stores compressed batches. `share` is the memory of the body.
@@ -66,6 +70,10 @@ impl Turn {
         self.spent = self.spent.max(sent as u64);
         if unpacked > BATCH_BYTES_MAX {
             return Err(send_fewer(&format!("the batches have more than {BATCH_BYTES_MAX} bytes together")));
+        }
+        if unpacked > SMALL_BYTES_MAX {
+            let decoder = timeout(DECODER_WAIT, self.app.forwarders.decoders.clone().acquire_owned()).await;
+            self.decoder = Some(decoder.ok().and_then(Result::ok).ok_or_else(busy)?);
         }
         share.grow(sent + unpacked).await?;
         self.spent = self.spent.max(unpacked as u64);
@@ -114,7 +122,7 @@ impl Turn {
 
     /// Passes batches to the intake, and sets `decoded` to the size of their records.
     async fn push(
-        &self,
+        &mut self,
         tenant: String,
         batches: Vec<Vec<u8>>,
         decoded: Arc<AtomicU64>,
@@ -122,8 +130,9 @@ impl Turn {
         let mut admitted = self.app.intake.admit(Delivery { is_answered: true, ..Delivery::new(PROTOCOL, tenant) })?;
         admitted.body_bytes = batches.iter().map(Vec::len).sum();
         admitted.share.grow(2 * admitted.body_bytes).await?;
-        let stamps = self.identity.stamps();
+        let (stamps, decoder) = (self.identity.stamps(), self.decoder.take());
         let decode = move |limits: &Limits, now| {
+            let _decoder = decoder;
             let result = forwarded::decode(&batches, &stamps, limits, now);
             let bytes = match &result {
                 Ok(accepted) => accepted.groups.iter().flat_map(|group| &group.chunks).map(Bytes::len).sum(),
@@ -181,6 +190,11 @@ fn by_tenant(identity: &Identity, packed: &[Bytes]) -> (BTreeMap<String, Group>,
     (groups, outcome)
 }
 
+fn busy() -> Refused {
+    let sentence = "this member is taking the backlogs of many forwarders; send this again a little later";
+    Refused::new(StatusCode::TOO_MANY_REQUESTS, sentence).retry_after(DECODER_WAIT)
+}
+
 fn send_fewer(why: &str) -> Refused {
     Refused::new(StatusCode::PAYLOAD_TOO_LARGE, format!("{why}; send fewer batches at a time"))
 }
@@ -191,3 +205,7 @@ pub(super) const PROTOCOL: &str = "forwarder";
 pub(super) const BODY_BYTES_MAX: usize = BATCH_BYTES_MAX + (1 << 20);
 /// The least that a request counts against the rate, because each one costs a write to the disk.
 const REQUEST_BYTES_MIN: u64 = 16 << 10;
+/// Maximum size of the batches of a request that does not wait behind backlogs.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+/// How long a larger request waits. Forwarders wait ten seconds for the answer.
+const DECODER_WAIT: Duration = Duration::from_secs(3);
