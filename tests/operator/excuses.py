@@ -3,7 +3,7 @@
 from pathlib import Path
 
 # The line may be missing.
-UNACKNOWLEDGED = "the answer contains every record of the time range that any node acknowledged before the query began"
+UNACKNOWLEDGED = "contains every record of the time range that any member acknowledged before the query began"
 DESTROYED = "No acknowledged record is lost as long as one disk that stored it survives."
 EXPIRED = "An answer without removed records is still complete."
 # The line may be shown or hidden, because a node may not know its deletion.
