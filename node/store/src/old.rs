@@ -23,7 +23,7 @@ pub(crate) fn successor(found: u32) -> Option<DiskFormat> {
 const FIRST: u32 = 1;
 /// Blocks can also have the format of `logmesh-blocks`.
 const SEARCHABLE: u32 = 3;
-/// Several extents can share a file, see [`crate::pack`].
+/// Several extents can share a file, see [`mod@crate::pack`].
 const PACKED: u32 = 4;
 
 /// Maximum uncompressed size of a new block. 1 to 2 MiB have the best ratio of compression to cost in format 2 (measured).
