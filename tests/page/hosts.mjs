@@ -13,7 +13,7 @@ await run(async open => {
     const page = await open(member + path, options);
     await page.fill("#token", process.env.ADMIN_TOKEN);
     await page.keyboard.press("Enter");
-    await page.locator("header").waitFor();
+    await page.locator("header.top").waitFor();
     return page;
   };
   await push([{ labels: { app: "web" }, line: "sent by the forwarder" }], forwarder);
