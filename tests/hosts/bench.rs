@@ -157,8 +157,8 @@ impl Host {
     /// Sends the backlog, and returns how often it had to wait.
     fn deliver(&mut self) -> u64 {
         let batches = std::mem::take(&mut self.backlog);
-        self.connection = None;
         for refusals in 0.. {
+            self.connection = None;
             let seconds = match self.exchange(BATCHES_PATH, &batches) {
                 Ok(answer) if answer.later.is_empty() => return refusals,
                 Ok(answer) => answer.retry_after_seconds,
@@ -174,7 +174,7 @@ impl Host {
         self.post(path, &forwarding::encode(&report, batches.iter().map(|batch| &batch[..])))
     }
 
-    /// Returns the answer, or the seconds of `Retry-After`.
+    /// Returns the answer, or the seconds to wait. A member closes connections on which the driver is too slow.
     fn post(&mut self, path: &str, body: &[u8]) -> Result<Answer, u64> {
         let connection =
             self.connection.get_or_insert_with(|| BufReader::with_capacity(1 << 10, self.member.connect()));
@@ -182,13 +182,12 @@ impl Host {
         let head = format!(
             "POST {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {token}\r\ncontent-length: {length}\r\n\r\n"
         );
-        connection.get_mut().write_all(&[head.as_bytes(), body].concat()).unwrap();
-        let head = Vec::from_iter(connection.lines().map(Result::unwrap).take_while(|line| !line.is_empty()));
+        connection.get_mut().write_all(&[head.as_bytes(), body].concat()).map_err(|_| 1u64)?;
+        let head = Vec::from_iter(connection.lines().map_while(Result::ok).take_while(|line| !line.is_empty()));
         let number = |name: &str| head.iter().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
-        let mut body = vec![0; number("content-length:").unwrap() as usize];
-        connection.read_exact(&mut body).unwrap();
+        let mut body = vec![0; number("content-length:").ok_or(1u64)? as usize];
+        connection.read_exact(&mut body).map_err(|_| 1u64)?;
         if let Some(seconds) = number("retry-after:") {
-            self.connection = None;
             return Err(seconds);
         }
         assert!(head[0].contains("200"), "{}: {}", head[0], String::from_utf8_lossy(&body));
