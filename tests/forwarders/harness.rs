@@ -92,7 +92,7 @@ pub(super) struct LossyProxy {
 
 #[derive(Default)]
 struct Answers {
-    /// Of this many answers, one is lost. With 0, none is.
+    /// The proxy drops every nth answer. Zero means that it drops none.
     one_in: AtomicU64,
     seen: AtomicU64,
     lost: AtomicU64,

@@ -26,9 +26,9 @@ use crate::intake::{Delivery, IntakeError, Stored};
 pub(super) struct Collection {
     /// Tells the job to read its sources to their ends, and then to end.
     ending: CancellationToken,
-    /// Cancelled before that if no later start continues, so that unfinished lines must be stored too.
+    /// Tells the job to store unfinished lines too, because no later start will read them.
     last: CancellationToken,
-    /// Cancelled when the job has ended so.
+    /// Cancelled when the job has read its sources to their ends.
     done: CancellationToken,
 }
 
