@@ -41,6 +41,7 @@ mod hosts;
 mod identity;
 mod joining;
 mod kill_in_turn;
+mod kubernetes;
 mod malformed;
 mod neighbours;
 mod outsiders;

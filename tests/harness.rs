@@ -1,6 +1,8 @@
 //! Shared code of the end-to-end tests. They start real `logmesh` processes in temporary directories and talk to them
 //! over HTTP, so they check only what an operator or a client can see.
 
+#[path = "harness/api_server.rs"]
+mod api_server;
 #[path = "harness/faulty_disk.rs"]
 mod faulty_disk;
 #[path = "harness/http.rs"]
@@ -30,6 +32,7 @@ mod turns;
 #[path = "harness/webhook.rs"]
 pub(crate) mod webhook;
 
+pub(crate) use api_server::{ApiServer, Condition};
 pub(crate) use faulty_disk::FaultyDisk;
 pub(crate) use http::{Client, Reply};
 pub(crate) use mesh::Mesh;

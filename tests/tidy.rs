@@ -296,7 +296,8 @@ const CRATES: Uses = &[
     ("node/store", &["base", "blocks"]),
     ("node/ingest", &["base"]),
     ("node/bucket", &["ingest"]),
-    ("node/collect", &["base", "ingest"]),
+    ("node/kubernetes", &["ingest"]),
+    ("node/collect", &["base", "ingest", "kubernetes"]),
     ("node/template", &["base"]),
     ("node/logql", &["base", "template"]),
     ("node/analysis", &["base", "logql", "template"]),
@@ -304,7 +305,10 @@ const CRATES: Uses = &[
     ("node/gossip", &["base"]),
     ("node/net", &["base"]),
     ("node/api", &["analysis", "base", "collect", "logql"]),
-    ("node/runtime", &["bucket", "collect", "gossip", "ingest", "logql", "protocol", "store", "template"]),
+    (
+        "node/runtime",
+        &["bucket", "collect", "gossip", "ingest", "kubernetes", "logql", "protocol", "store", "template"],
+    ),
     (
         "node/query",
         &[

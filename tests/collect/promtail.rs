@@ -46,7 +46,7 @@ fn collect(config: &str, files: &[(impl AsRef<str>, impl AsRef<str>)]) -> Outcom
         ..Settings::default()
     };
     let compile = logmesh::stages::compile;
-    let facts = logmesh_collect::Host { name: "a".to_owned(), data: Vec::new(), kubernetes_url: None, compile };
+    let facts = logmesh_collect::Host { name: "a".to_owned(), data: Vec::new(), kubernetes: None, compile };
     let mut collector = Collector::new(&settings, &facts, &BTreeMap::new()).expect("the settings are valid");
     let (mut now, mut records) = (Timestamp::from_nanos(jiff::Timestamp::now().as_nanosecond() as i64), Vec::new());
     let limits = Limits { past_max: Duration::from_hours(24 * 365 * 40), ..Limits::default() };

@@ -28,8 +28,8 @@ impl Collector {
         let wants_journal = settings.sources.contains(&SourceKind::Journal);
         let has_journal = wants_journal && host::has_journal(&settings.root);
         let jobs = host::jobs(&settings, has_journal && host::has_journalctl(), host.compile)?;
-        let url = host.kubernetes_url.as_ref().filter(|_| settings.sources.contains(&SourceKind::Kubernetes));
-        let pods = url.map(|url| Pods::watch(&settings, url, &host.name));
+        let api = host.kubernetes.as_ref().filter(|_| settings.sources.contains(&SourceKind::Kubernetes));
+        let pods = api.map(|api| Pods::watch(&settings, api, &host.name));
         // A directory that cannot be listed may contain a journal, which the status must mention.
         let may_have_journal = has_journal || (wants_journal && journal::denied(&settings.root).is_some());
         let journal = may_have_journal.then(|| Journal::new(&settings, host.compile, positions)).transpose()?;

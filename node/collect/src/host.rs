@@ -14,8 +14,8 @@ pub struct Host {
     pub name: String,
     /// The data directories of the node. They are never collected, although RocksDB has files that end with `.log`.
     pub data: Vec<PathBuf>,
-    /// The URL of the Kubernetes API server, if the node runs in a pod.
-    pub kubernetes_url: Option<String>,
+    /// The Kubernetes API server, if the node runs in a pod.
+    pub kubernetes: Option<logmesh_kubernetes::Api>,
     /// Compiles the stages of a job.
     pub compile: Compile,
 }

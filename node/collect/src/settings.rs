@@ -43,6 +43,10 @@ pub struct Settings {
     pub kubernetes_account: PathBuf,
     /// The labels of pods that become labels of their streams.
     pub pod_labels: Vec<String>,
+    /// Whether streams get the workload of their pod.
+    pub pod_workloads: bool,
+    /// Whether the namespace of a pod or an event is its tenant.
+    pub namespace_tenants: bool,
 }
 
 /// A table `[[collect.jobs]]`. Empty values stand for the defaults.
@@ -160,6 +164,8 @@ impl Default for Settings {
             kubernetes_node: String::new(),
             kubernetes_account: PathBuf::from("/var/run/secrets/kubernetes.io/serviceaccount"),
             pod_labels: Vec::new(),
+            pod_workloads: false,
+            namespace_tenants: false,
         }
     }
 }

@@ -84,7 +84,7 @@ impl World {
 
     fn collector(&mut self) -> &mut Collector {
         let data = vec![self.path("var/../var/log/data")];
-        let host = Host { name: "here".into(), data, kubernetes_url: None, compile: |_| Err("no stages".into()) };
+        let host = Host { name: "here".into(), data, kubernetes: None, compile: |_| Err("no stages".into()) };
         self.collector.get_or_insert_with(|| Collector::new(&self.settings, &host, &self.positions).unwrap())
     }
 

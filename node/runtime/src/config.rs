@@ -18,6 +18,7 @@ mod collect;
 mod edit;
 mod forward;
 mod kind;
+mod kubernetes;
 mod layers;
 pub mod listen;
 mod mesh;
@@ -36,6 +37,7 @@ pub use check::{check_node_name, check_tenant};
 pub use collect::job_table;
 pub use edit::edit;
 pub use forward::{ForwardSettings, check_member_url};
+pub use kubernetes::KubernetesSettings;
 pub use layers::{ConfigError, Loaded, Typed, read_bytes};
 pub use mesh::{read_mesh_setting, show_mesh_setting};
 pub use nearest::nearest;
@@ -66,6 +68,8 @@ pub struct Config {
     pub forward: ForwardSettings,
     /// The logs that the node collects on its host.
     pub collect: logmesh_collect::Settings,
+    /// The objects of Kubernetes that a member follows.
+    pub kubernetes: KubernetesSettings,
     /// The listeners for syslog, GELF and Forward.
     pub listen: listen::Listen,
     /// The name or id of the lost node whose segments this node takes over. Empty if there is none.
@@ -92,6 +96,8 @@ pub struct Own {
     pub insecure: bool,
     /// Whether `/metrics` needs no token.
     pub open_metrics: bool,
+    /// Files with tokens, each as `FILE=RIGHTS:TENANTS`.
+    pub token_files: Vec<String>,
     /// Additional host names of the HTTP API. Web pages from these hosts may call the API.
     pub allowed_hosts: Vec<String>,
     /// Maximum number of HTTP connections.
@@ -138,6 +144,8 @@ pub struct Own {
     pub cores: u32,
     /// Added to the nice value of the threads that search and seal.
     pub nice: u8,
+    /// How long the node keeps serving after it is told to stop.
+    pub stop_delay: Duration,
     /// Maximum duration of the handover when the node stops.
     pub stop_timeout: Duration,
     /// The interval of gossip messages.
@@ -255,6 +263,7 @@ impl Default for Config {
             archive: ArchiveSettings::default(),
             forward: ForwardSettings::default(),
             collect: logmesh_collect::Settings::default(),
+            kubernetes: KubernetesSettings::default(),
             listen: listen::Listen::default(),
             replace: String::new(),
             secrets: Vec::new(),
@@ -274,6 +283,7 @@ impl Default for Own {
             auth: AuthMode::Auto,
             insecure: false,
             open_metrics: false,
+            token_files: Vec::new(),
             allowed_hosts: Vec::new(),
             // A guess: several connections for each host that pushes to this node.
             connections_max: 4_096,
@@ -301,6 +311,7 @@ impl Default for Own {
             cores: 0,
             // Such a thread gets a tenth of a core that it shares with a normal one. With less, queries would time out.
             nice: 10,
+            stop_delay: Duration::ZERO,
             stop_timeout: machine.stop_timeout,
             // With this interval, the other nodes notice a killed node after about a second.
             gossip_interval: Duration::from_millis(250),

@@ -98,7 +98,8 @@ impl Driver {
         let own = &app.config.own;
         // The store can be a link to another disk.
         let data = vec![own.data.clone(), own.data.join("store")];
-        let host = Host { name: own.name.clone(), data, kubernetes_url: kubernetes_url(), compile: stages::compile };
+        let host =
+            Host { name: own.name.clone(), data, kubernetes: app.config.kubernetes_api(), compile: stages::compile };
         let collector = Collector::new(&app.config.collect, &host, &positions).map_err(|error| error.to_string())?;
         Ok(Self { app, runtime: Handle::current(), tasks, ended, collector })
     }
@@ -211,13 +212,6 @@ async fn deliver(app: &App, collected: Arc<Collected>) -> Result<Stored, IntakeE
     admitted.positions = collected.positions.clone().into();
     admitted.share.grow(2 * collected.bytes()).await?;
     app.intake.store(admitted, move |limits, now| collected.encode(limits, now)).await
-}
-
-/// Returns the address of the API server from the variables that Kubernetes sets in every container.
-fn kubernetes_url() -> Option<String> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
-    Some(if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") })
 }
 
 /// Maximum time by which the last lines delay the stop of the node.

@@ -17,6 +17,10 @@ pub struct ForwardSettings {
     pub to: Vec<String>,
     /// The file with an enrolment key.
     pub key_file: Option<PathBuf>,
+    /// The file with the token of the pod, which replaces an enrolment key.
+    pub pod_token_file: Option<PathBuf>,
+    /// Whether a forwarder waits for the process that has its data directory.
+    pub standby: bool,
     /// The certificates to trust instead of those of the system.
     pub ca: Option<PathBuf>,
     /// Whether the forwarder also uses the addresses that members tell it.
@@ -34,6 +38,8 @@ impl Default for ForwardSettings {
         Self {
             to: Vec::new(),
             key_file: None,
+            pod_token_file: None,
+            standby: false,
             ca: None,
             discover: true,
             disk_max: 1 << 30,

@@ -56,6 +56,7 @@ const SECTIONS: &[(&str, &str)] = &[
 so change them with `logmesh set`. Such a change applies to all nodes and wins over this file.",
     ),
     ("collect", "The logs that this node collects on its host. See deploy/manual/collecting.md."),
+    ("kubernetes", "Members in a cluster. Use the same settings on all of them. See deploy/manual/kubernetes.md."),
     ("replication", "Copies on other nodes."),
     ("store", "Data on the disk of this node."),
     ("limits", "Limits for incoming logs. Records beyond a limit are refused; the others of the same push are stored."),

@@ -177,6 +177,8 @@ settings! {
     "node.cores": own.cores as count in 0..=4096;
     /// How far the priority of searches and sealing is below that of pushes, as for nice(1). 0 makes it equal.
     "node.nice": own.nice as count in 0..=19;
+    /// How long a node that is told to stop keeps serving while /ready fails, so that load balancers can notice it.
+    "node.stop_delay": own.stop_delay as duration in "0s"..="5m";
     /// How long a node that is told to stop may take to send its newest records to the others.
     "node.stop_timeout": own.stop_timeout as duration in "0s"..="1h";
     /// Interval of gossip messages. The others notice after about 10 intervals that a node has failed, and after about 45
@@ -197,6 +199,9 @@ settings! {
     "http.insecure": own.insecure as switch, --"insecure";
     /// Serve /metrics without a token. Metrics contain the names of tenants, but no logs.
     "http.open_metrics": own.open_metrics as switch, --"open-metrics";
+    /// Files that each contain a token for this node, with its rights, such as "/run/secrets/grafana=read:*" and
+    /// "/run/secrets/admin=admin". The node reloads them when they change.
+    "http.token_files": own.token_files as list;
     /// Another host name under which clients reach the HTTP API, such as the public name of a reverse proxy. A node with
     /// TLS accepts all names. Otherwise, a node on a loopback address answers only to loopback names and to these, and a
     /// node on another address refuses unknown names only from web browsers and Grafana. Grafana needs no entry if the node
@@ -283,6 +288,25 @@ settings! {
     "collect.kubernetes_account": collect.kubernetes_account as path;
     /// Labels of pods that become labels of their logs, in addition to app.
     "collect.pod_labels": collect.pod_labels as list;
+    /// Give the logs of a pod the labels of its workload, such as a Deployment. It names the service of a pod without app.
+    "collect.pod_workloads": collect.pod_workloads as switch;
+    /// Store the logs and the events of each namespace in the tenant of the same name, instead of collect.tenant.
+    "collect.namespace_tenants": collect.namespace_tenants as switch;
+    /// Label of the host's Node object that gives node.zone if that is empty, such as topology.kubernetes.io/zone.
+    "kubernetes.zone_label": kubernetes.zone_label as text;
+    /// Name of the StatefulSet whose pods are the members. A member leaves the mesh when the set is scaled below its
+    /// number, and joins again when it is scaled up. If this is empty, members have the names of their hosts.
+    "kubernetes.stateful_set": kubernetes.stateful_set as text;
+    /// Forget a member or a forwarder that is away, if its host has been deleted or replaced. Logs that only it had are lost.
+    "kubernetes.forget_hosts": kubernetes.forget_hosts as switch;
+    /// Store the events of the cluster. One member at a time reads them.
+    "kubernetes.events": kubernetes.events as switch;
+    /// Service account, as NAMESPACE/NAME, whose pods can enrol as the forwarders of their hosts without an enrolment key.
+    "kubernetes.forwarder_account": kubernetes.forwarder_account as text;
+    /// Maximum uncompressed bytes that such a forwarder sends in a second.
+    "kubernetes.forwarder_rate_max": kubernetes.forwarder_rate_max as size in "64KiB"..="1TiB";
+    /// Maximum uncompressed bytes that such a forwarder sends in a day of UTC.
+    "kubernetes.forwarder_daily_max": kubernetes.forwarder_daily_max as size in "1MiB"..="1024TiB";
     /// How long a push waits for another node to store the records too. After that, it succeeds with one copy, and
     /// the others follow.
     "replication.ack_timeout": own.ack_timeout as duration in "1ms"..="1m";
@@ -384,6 +408,11 @@ settings! {
     /// File with an enrolment key from `logmesh enrolment create`. A forwarder exchanges it once for a credential of its own, and
     /// then deletes the file.
     "forward.key_file": forward.key_file as optional_path, --"forward-key-file FILE";
+    /// File with a token of this pod for the audience logmesh. It replaces an enrolment key if the members have
+    /// kubernetes.forwarder_account.
+    "forward.pod_token_file": forward.pod_token_file as optional_path;
+    /// If another forwarder still uses the data directory, report ready, keep the log files open, and take over when it stops.
+    "forward.standby": forward.standby as switch;
     /// PEM file with the authorities of the members' certificates, instead of those of the system. Self-signed certificates need
     /// none, because the enrolment key contains them.
     "forward.ca": forward.ca as optional_path;

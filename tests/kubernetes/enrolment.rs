@@ -1,0 +1,1 @@
+//! Forwarders that enrol with the token of their pod.

@@ -1,0 +1,1 @@
+//! Members that come and go with their pods and hosts.

@@ -1,0 +1,1 @@
+//! Collection while the pod of Logmesh is replaced.
