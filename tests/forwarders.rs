@@ -2,5 +2,5 @@
 
 mod commands;
 mod delivery;
-mod harness;
+pub(crate) mod harness;
 mod roles;

@@ -357,7 +357,7 @@ const SERVER_MODULES: Uses = &[
     ("snapshot", &[]),
     ("views", &[]),
     ("checkpoint", &[]),
-    ("forwarders", &["checkpoint", "rules"]),
+    ("forwarders", &["auth", "checkpoint", "rules"]),
     ("forwarding", &["checkpoint", "rules"]),
     ("quotes", &["auth", "forwarders", "rules", "views"]),
     ("archive", &["quotes", "snapshot"]),

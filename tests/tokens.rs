@@ -2,6 +2,7 @@
 
 mod abuse;
 mod baselines;
+mod files;
 mod providers;
 mod routes;
 

@@ -33,7 +33,7 @@ enum Action {
 #[command(after_help = EXAMPLES)]
 struct Create {
     /// A right of the token. Can be repeated. An admin has all rights for all tenants
-    #[arg(long, required = true, value_delimiter = ',', value_parser = ["push", "read", "save", "alert", "delete", "admin"])]
+    #[arg(long, required = true, value_delimiter = ',', value_parser = ["push", "read", "save", "alert", "delete", "metrics", "admin"])]
     right: Vec<String>,
     /// A tenant for which the token is valid. Can be repeated [default: default]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]

@@ -2,6 +2,7 @@
 //! or answers.
 
 mod failures;
+mod files;
 mod grant;
 mod oidc;
 mod token;
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 use thiserror::Error;
 
 pub(crate) use self::failures::{FAILURES_MAX, PERIOD};
+pub(crate) use self::files::{TokenFileError, TokenFiles};
 pub(crate) use self::grant::{Grant, Right, Rule, Tenants};
 pub(crate) use self::oidc::{Exchange, Oidc, OidcError};
 pub(crate) use self::token::{StoredToken, TOKEN_ROWS, Token};
@@ -24,6 +26,7 @@ use self::failures::Failures;
 pub(crate) struct Auth {
     /// The token in the data directory, which is valid on this node only.
     pub(crate) admin: StoredToken,
+    pub(crate) files: TokenFiles,
     pub(crate) oidc: Option<Oidc>,
     pub(crate) failures: Mutex<Failures<IpAddr>>,
     /// The refused requests of each valid token or person.
@@ -32,11 +35,18 @@ pub(crate) struct Auth {
 }
 
 impl Auth {
-    /// Accepts `admin`, the tokens of the mesh, and those of the provider.
-    pub(crate) fn new(admin: &Token, oidc: Option<Oidc>, audit: Recorder) -> Self {
+    /// Accepts `admin`, and the tokens of the files, the mesh and the provider.
+    pub(crate) fn new(admin: &Token, files: TokenFiles, oidc: Option<Oidc>, audit: Recorder) -> Self {
         let admin = StoredToken::new(admin, &Grant::admin("admin.token"));
         let now = Instant::now();
-        Self { admin, oidc, failures: Mutex::new(Failures::new(now)), refusals: Mutex::new(Failures::new(now)), audit }
+        Self {
+            admin,
+            files,
+            oidc,
+            failures: Mutex::new(Failures::new(now)),
+            refusals: Mutex::new(Failures::new(now)),
+            audit,
+        }
     }
 }
 
@@ -50,6 +60,6 @@ pub(crate) enum Denied {
     #[error("{0}")]
     Forbidden(String),
     /// The credential cannot be checked now. It may be valid.
-    #[error("OpenID Connect is unavailable: {0}")]
+    #[error("{0}")]
     Unavailable(String),
 }

@@ -1,6 +1,7 @@
 //! The forwarders of a mesh, as a member knows them. A forwarder is a client that is not trusted: it can lie about its own
 //! future, within its limits. Reports never travel in gossip; `shell/forwarders.rs` exchanges them.
 
+pub(crate) mod cluster;
 pub(crate) mod key;
 pub(crate) mod roster;
 pub(crate) mod row;
@@ -15,11 +16,13 @@ use std::thread::available_parallelism;
 use logmesh_api::forwarding::Contact;
 use logmesh_protocol::id::NodeId;
 use logmesh_protocol::replica::Replica;
+use logmesh_runtime::config::Config;
 use logmesh_runtime::mesh::Mesh;
 use logmesh_runtime::policies::Policies;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use self::cluster::Cluster;
 use self::key::Keys;
 use self::roster::Roster;
 use crate::checkpoint::Checkpoint;
@@ -37,13 +40,14 @@ pub(crate) struct Forwarders {
     pub(crate) contacts_version: AtomicU64,
     /// Limits the large requests that are decoded at a time, so that backlogs leave cores for queries.
     pub(crate) decoders: Arc<Semaphore>,
+    pub(crate) cluster: Option<Cluster>,
     keys: Mutex<Arc<Keys>>,
     receipts: AtomicU64,
     settled: tokio::sync::Mutex<Checkpoint<u64>>,
 }
 
 impl Forwarders {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(config: &Config) -> Self {
         Self {
             run: format!("{:016x}", rand::random::<u64>()),
             roster: Mutex::default(),
@@ -51,6 +55,7 @@ impl Forwarders {
             contacts: Mutex::default(),
             contacts_version: AtomicU64::new(0),
             decoders: Arc::new(Semaphore::new(available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))),
+            cluster: Cluster::of(config),
             keys: Mutex::default(),
             receipts: AtomicU64::new(0),
             settled: tokio::sync::Mutex::default(),
@@ -61,7 +66,9 @@ impl Forwarders {
     pub(crate) fn keys(&self, policies: &Policies) -> Arc<Keys> {
         let (mut cached, table) = (self.keys.lock(), policies.table());
         if !Arc::ptr_eq(&cached.table, &table) {
-            *cached = Arc::new(Keys::read(table));
+            let mut keys = Keys::read(table);
+            keys.by_id.extend(self.cluster.iter().map(|cluster| (cluster.key.terms.id.clone(), cluster.key.clone())));
+            *cached = Arc::new(keys);
         }
         cached.clone()
     }

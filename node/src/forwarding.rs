@@ -93,7 +93,7 @@ impl Forwarding {
 
     /// Checks whether the forwarder takes records of a tenant. Before its enrolment, it takes those of all tenants.
     pub(crate) fn admit(&self, tenant: &str) -> Result<(), Closed> {
-        let is_foreign = |terms: &&Terms| tenant != "default" && !terms.tenants.iter().any(|own| own == tenant);
+        let is_foreign = |terms: &&Terms| tenant != "default" && !hosts::includes(&terms.tenants, tenant);
         if let Some(terms) = self.terms.borrow().as_ref().filter(is_foreign) {
             return Err(Closed::Tenant { tenant: tenant.to_owned(), allowed: terms.tenants.join(", ") });
         }

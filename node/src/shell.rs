@@ -16,6 +16,7 @@ mod error;
 mod events;
 mod exposure;
 mod facts;
+mod forwarder_hosts;
 mod forwarders;
 mod forwarding;
 mod group_commit;

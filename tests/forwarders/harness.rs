@@ -17,14 +17,14 @@ pub(super) fn members(count: usize) -> Mesh {
 }
 
 /// Makes the plan of a member accept forwarders, which report every second.
-pub(super) fn accepting(plan: NodePlan) -> NodePlan {
+pub(crate) fn accepting(plan: NodePlan) -> NodePlan {
     let url = url_of(&plan);
     let plan = plan.set("LOGMESH_HTTP_AUTH", "tokens").set("LOGMESH_FORWARD_ADVERTISE", &url);
     plan.set("LOGMESH_FORWARD_REPORT_INTERVAL", "1s")
 }
 
 /// Returns the address of a node's HTTP API.
-pub(super) fn url_of(plan: &NodePlan) -> String {
+pub(crate) fn url_of(plan: &NodePlan) -> String {
     format!("{}://{}", if plan.tls.is_some() { "https" } else { "http" }, plan.http)
 }
 
@@ -50,7 +50,7 @@ pub(super) fn collecting(mut plan: NodePlan, file: &Path) -> NodePlan {
 }
 
 /// Starts a forwarder, and waits until a member has answered its first report.
-pub(super) fn start_forwarder(plan: NodePlan) -> Node {
+pub(crate) fn start_forwarder(plan: NodePlan) -> Node {
     let mut node = plan.start();
     node.wait_ready();
     wait_delivery(&node, "it has enrolled", |delivery| delivery["member"].is_string());
@@ -70,12 +70,12 @@ pub(super) fn wait_confirmed(forwarder: &Node) -> Value {
 }
 
 /// Waits until a forwarder reports a problem that contains `text`.
-pub(super) fn wait_problem(forwarder: &Node, text: &str) -> Value {
+pub(crate) fn wait_problem(forwarder: &Node, text: &str) -> Value {
     wait_delivery(forwarder, text, |delivery| delivery["problems"].to_string().contains(text))
 }
 
 /// Waits until a member has `records`. Fails unless it shows and counts each of them once, and no others.
-pub(super) fn assert_arrive_once(member: &Client, selector: &str, records: &[Record]) {
+pub(crate) fn assert_arrive_once(member: &Client, selector: &str, records: &[Record]) {
     let what = format!("{} records of {selector} arrive", records.len());
     eventually(LONG_TIMEOUT, &what, || (count(member, selector) >= records.len() as u64).then_some(()));
     let (found, lines) = (find_all(member, selector), || records.iter().map(|record| record.line.as_str()));

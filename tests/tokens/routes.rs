@@ -27,8 +27,10 @@ fn every_route_answers_bad_tokens_as_documented() {
     let mut table = HEAD.to_owned();
     let routes = routes(&client);
     for (path, right) in &routes {
-        let others: Vec<_> =
-            ["push", "read", "save", "alert", "delete"].into_iter().filter(|other| *other != right).collect();
+        let others: Vec<_> = ["push", "read", "save", "alert", "delete", "metrics"]
+            .into_iter()
+            .filter(|other| *other != right)
+            .collect();
         let lacking = create(node, &format!("--tenant shop --right {}", others.join(",")));
         let url = client.url(&sample.target(path, "{team=`hidden`}"));
         let allowed = curl("PATCH", &url, ("", "shop"), "%header{allow}").replace("GET,HEAD", "GET");

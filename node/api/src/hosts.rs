@@ -130,6 +130,20 @@ pub struct KeyTerms {
     pub daily_bytes: u64,
 }
 
+/// Tells whether the tenants of a key include `tenant`.
+pub fn includes(tenants: &[String], tenant: &str) -> bool {
+    // The colon marks the reserved tenants.
+    tenants.iter().any(|own| own == tenant || (own == ALL_TENANTS && !tenant.contains(':')))
+}
+
+/// Tells whether two keys have a tenant in common.
+pub fn overlap(one: &[String], other: &[String]) -> bool {
+    one.iter().any(|tenant| includes(other, tenant)) || other.iter().any(|tenant| includes(one, tenant))
+}
+
+/// Stands for all tenants in a list of them.
+pub const ALL_TENANTS: &str = "*";
+
 /// An enrolment key. `GET` on [`KEYS_PATH`] answers with a list of these, and `POST` with one.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

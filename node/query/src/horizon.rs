@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use logmesh_api::hosts::RECENT;
+use logmesh_api::hosts::{ALL_TENANTS, RECENT, includes};
 use logmesh_api::problems::to_the_second;
 use logmesh_logql::{Expr, StreamMatcher, parse, parse_selector};
 use logmesh_protocol::query::{Arrival, Completeness, Forwarded};
@@ -70,7 +70,10 @@ impl Horizon {
 impl Lateness {
     fn judge(&self, scope: &Scope, work: &Work) -> Option<Forwarded> {
         let (end, mut forwarded) = (work.range().end, Forwarded::default());
-        let is_beyond = |tenant| self.live_until.get(tenant).is_some_and(|until| *until < end);
+        let is_beyond = |tenant: &String| {
+            let keys = [tenant, ALL_TENANTS].into_iter().filter(|key| includes(&[(*key).to_owned()], tenant));
+            keys.filter_map(|key| self.live_until.get(key)).any(|until| *until < end)
+        };
         if !self.is_current || scope.tenants.iter().any(is_beyond) {
             forwarded.arrival = Arrival::Recent;
         }
@@ -78,7 +81,7 @@ impl Lateness {
         let selectors = selectors(work, behind.is_empty())?;
         let allowed =
             scope.selector.as_deref().filter(|_| !behind.is_empty()).and_then(|text| parse_selector(text).ok());
-        for late in behind.iter().filter(|late| late.tenants.iter().any(|tenant| scope.tenants.contains(tenant))) {
+        for late in behind.iter().filter(|late| scope.tenants.iter().any(|tenant| includes(&late.tenants, tenant))) {
             let stamp =
                 |name: &str| late.stamps.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str());
             let is_allowed = allowed.as_ref().map_or(Some(true), |allowed| allowed.decide(stamp));

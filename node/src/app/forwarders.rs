@@ -17,8 +17,8 @@ use logmesh_runtime::tls::lone_certificate;
 use super::App;
 use crate::auth::Grant;
 use crate::forwarders::key::{Claims, Identity, Key, Keys};
-use crate::forwarders::roster::{CLASH_MARK, Roster};
-use crate::forwarders::row::{Row, between};
+use crate::forwarders::roster::Roster;
+use crate::forwarders::row::{CLASH_MARK, Row, between};
 use crate::forwarders::rules;
 
 impl App {
@@ -120,7 +120,8 @@ impl App {
         let roster = self.forwarders.roster.lock();
         let rows = roster.rows().filter_map(|row| Some((row, keys.of_credential(&row.key, &row.id)?)));
         let mut rows = Vec::from_iter(rows.filter(|(row, key)| {
-            let is_granted = key.terms.tenants.iter().any(|tenant| grant.covers(tenant));
+            let is_granted =
+                key.terms.tenants.iter().any(|tenant| tenant == hosts::ALL_TENANTS || grant.covers(tenant));
             let identity = || Identity { claims: claims_of(row), key: (*key).clone() };
             !row.is_replaced && is_granted && (selector.is_none() || is_selected(identity()))
         }));
@@ -128,7 +129,7 @@ impl App {
         let mut hosts = Vec::new();
         for named in rows.chunk_by(|(one, _), (other, _)| one.host == other.host) {
             for (row, key) in named {
-                let shares = |other: &Key| other.terms.tenants.iter().any(|tenant| key.terms.tenants.contains(tenant));
+                let shares = |other: &Key| hosts::overlap(&other.terms.tenants, &key.terms.tenants);
                 let is_doubled = named.iter().any(|(other, its_key)| other.id != row.id && shares(its_key));
                 let shows_volume = key.terms.tenants.iter().all(|tenant| grant.covers(tenant));
                 let notes = notes(&roster, (row, key), (is_doubled, shows_volume), now);

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
+use logmesh_api::hosts::ALL_TENANTS;
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::recorder::{EVENTS_TENANT, RESERVED_TENANTS};
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +45,8 @@ pub(crate) enum Right {
     /// Changes alerting rules, recording rules and silences.
     Alert,
     Delete,
+    /// Reads `/metrics`, which covers all tenants.
+    Metrics,
     /// Includes the other rights for all tenants, because an admin can create any token.
     Admin,
 }
@@ -107,6 +111,7 @@ impl Right {
             Self::Save => "save",
             Self::Alert => "alert",
             Self::Delete => "delete",
+            Self::Metrics => "metrics",
             Self::Admin => "admin",
         }
     }
@@ -116,8 +121,10 @@ impl FromStr for Right {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        let mut all = [Self::Push, Self::Read, Self::Save, Self::Alert, Self::Delete, Self::Admin].into_iter();
-        all.find(|right| right.name() == name).ok_or("a right must be push, read, save, alert, delete or admin")
+        let mut all =
+            [Self::Push, Self::Read, Self::Save, Self::Alert, Self::Delete, Self::Metrics, Self::Admin].into_iter();
+        all.find(|right| right.name() == name)
+            .ok_or("a right must be push, read, save, alert, delete, metrics or admin")
     }
 }
 
@@ -131,4 +138,19 @@ impl Rule {
             Self::Needs(right) => right.name(),
         }
     }
+}
+
+/// Parses an entry of a setting, such as `team=read+delete:shop+web`, `auditors=read:*` or `operators=admin`.
+pub(super) fn parse_entry(entry: &str) -> Result<(&str, BTreeSet<Right>, Tenants), &'static str> {
+    let form = "write VALUE=RIGHTS:TENANTS, such as team=read+delete:shop, or VALUE=admin";
+    let (value, grant) = entry.rsplit_once('=').filter(|(value, _)| !value.is_empty()).ok_or(form)?;
+    let is_global = matches!(grant, "admin" | "metrics");
+    let (rights, tenants) = if is_global { (grant, ALL_TENANTS) } else { grant.split_once(':').ok_or(form)? };
+    let rights: BTreeSet<Right> = rights.split('+').map(str::parse).collect::<Result<_, _>>()?;
+    if rights.contains(&Right::Admin) && tenants != ALL_TENANTS {
+        return Err("an admin has all rights for all tenants; write VALUE=admin, or name other rights");
+    }
+    tenants.split('+').try_for_each(check_tenant)?;
+    let named = BTreeSet::from_iter(tenants.split('+').map(str::to_owned));
+    Ok((value, rights, if named.contains(ALL_TENANTS) { Tenants::All } else { Tenants::Only(named) }))
 }

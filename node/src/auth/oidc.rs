@@ -132,7 +132,7 @@ fn invalid(sentence: impl Into<String>) -> Denied {
 }
 
 fn unavailable(why: impl std::fmt::Display) -> Denied {
-    Denied::Unavailable(why.to_string())
+    Denied::Unavailable(format!("OpenID Connect is unavailable: {why}"))
 }
 
 /// Maximum concurrent requests to the provider's token endpoint, each of which takes a thread. Further ones get a 503.

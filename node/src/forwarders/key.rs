@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use logmesh_api::forwarding::KEY_PREFIX;
-use logmesh_api::hosts::{ID_LABEL, KeyTerms};
+use logmesh_api::hosts::{ID_LABEL, KeyTerms, includes};
 use logmesh_protocol::time::Timestamp;
+use logmesh_runtime::config::check_tenant;
 use logmesh_runtime::policies::PolicyTable;
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +64,12 @@ impl Key {
         (Self { terms: KeyTerms { id, name, ..terms }, expires, used_by: None, hash, signing }, text)
     }
 
+    /// Returns a key that has no text, and that signs with a derivative of `secret`.
+    pub(crate) fn derive(terms: KeyTerms, secret: &str) -> Self {
+        let signing = HEXLOWER.encode(&blake3::derive_key("logmesh 2026-12 key of a cluster v1", secret.as_bytes()));
+        Self { terms, expires: Timestamp::MAX, used_by: None, hash: String::new(), signing }
+    }
+
     /// Returns the key and the value of the policy.
     pub(crate) fn to_policy(&self) -> (String, String) {
         (
@@ -88,13 +95,10 @@ impl Key {
     }
 
     /// Returns the tenant that gets the records which a forwarder has stored for `tenant`, or `None` if it may not push to it.
-    pub(crate) fn tenant_for<'a>(&'a self, tenant: &str) -> Option<&'a str> {
-        let tenants = &self.terms.tenants;
-        tenants
-            .iter()
-            .find(|own| *own == tenant)
-            .or(tenants.first().filter(|_| tenant == "default"))
-            .map(String::as_str)
+    pub(crate) fn tenant_for<'a>(&'a self, tenant: &'a str) -> Option<&'a str> {
+        let (tenants, is_valid) = (&self.terms.tenants, check_tenant(tenant).is_ok());
+        let first = || tenants.first().filter(|_| tenant == "default").map(String::as_str);
+        (is_valid && includes(tenants, tenant)).then_some(tenant).or_else(first)
     }
 
     fn sign(&self, purpose: &str, text: &str) -> blake3::Hash {
@@ -166,6 +170,8 @@ pub(crate) const KEY_ROWS: &str = "forwarder/key/";
 pub(crate) const CLOSED_ROWS: &str = "forwarder/closed/";
 /// The prefix of revoked credentials.
 pub(crate) const REVOKED_ROWS: &str = "forwarder/revoked/";
+/// The id and the name of the key of the forwarders that enrol with the tokens of their pods.
+pub(crate) const CLUSTER_KEY: &str = "kubernetes";
 /// The labels that members stamp from the credential itself.
 pub(crate) const OWN_LABELS: [&str; 3] = ["host", "relayed_by", ID_LABEL];
 /// How long a credential is valid, and so for how long a forwarder can be offline.

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use logmesh_api::hosts::HostState;
+use logmesh_api::hosts::{HostState, includes, overlap};
 use logmesh_api::wording::human_bytes;
 use logmesh_protocol::time::Timestamp;
 use logmesh_runtime::limits::{Bucket, Rate};
 use tokio::time::Instant;
 
-use super::key::{Claims, Identity, Key, Keys, LIFETIME};
-use super::row::{Row, between};
+use super::key::{CLUSTER_KEY, Claims, Identity, Key, Keys, LIFETIME};
+use super::row::{CLASH_MARK, Row, between};
 
 /// All forwarders that a member knows.
 #[derive(Default)]
@@ -102,6 +102,14 @@ impl Roster {
         is_member: bool,
         patience: Duration,
     ) -> Result<String, String> {
+        // Kubernetes has proved the name, and a host has only one such forwarder.
+        let is_predecessor = |row: &&Row| {
+            let is_proved = claims.key == CLUSTER_KEY && row.key == CLUSTER_KEY;
+            is_proved && !row.is_replaced && row.id != claims.id && row.wanted_name() == claims.host
+        };
+        let predecessors = Vec::from_iter(self.rows().filter(is_predecessor).cloned());
+        let replaces = predecessors.first().map(|row| row.id.clone());
+        predecessors.into_iter().for_each(|row| self.retire(row));
         if let Some(known) = self.entries.get(&claims.id) {
             return Ok(known.row.host.clone());
         }
@@ -114,24 +122,31 @@ impl Roster {
         let (now, own) = (claims.issued, &key.terms.tenants);
         let named = self.rows().filter(|row| !row.is_replaced && row.host.eq_ignore_ascii_case(&claims.host));
         let others = named.filter_map(|row| Some((row.clone(), &keys.of_credential(&row.key, &row.id)?.terms.tenants)));
-        let others = Vec::from_iter(others.filter(|(_, tenants)| tenants.iter().any(|tenant| own.contains(tenant))));
+        let others = Vec::from_iter(others.filter(|(_, tenants)| overlap(tenants, own)));
         let is_vacant = |(row, tenants): &(Row, &Vec<String>)| {
             let is_gone = matches!(row.state(now, patience), HostState::Silent | HostState::Stopped);
-            key.terms.takes_over && is_gone && tenants.iter().all(|tenant| own.contains(tenant))
+            key.terms.takes_over && is_gone && tenants.iter().all(|tenant| includes(own, tenant))
         };
         let mut row = Row::new(claims, now);
+        row.replaces = replaces;
         if is_member || !others.iter().all(is_vacant) {
             row.host = format!("{}{CLASH_MARK}{}", claims.host, claims.id);
         } else {
-            for (mut other, _) in others {
-                other.touch(other.contact);
-                (other.is_replaced, row.replaces) = (true, Some(other.id.clone()));
-                self.merge(other);
+            for (other, _) in others {
+                row.replaces = Some(other.id.clone());
+                self.retire(other);
             }
         }
         let name = row.host.clone();
         self.merge(row);
         Ok(name)
+    }
+
+    /// Stops missing a forwarder, unless it has made contact since `row` was read.
+    pub(crate) fn retire(&mut self, mut row: Row) {
+        row.touch(row.contact);
+        row.is_replaced = true;
+        self.merge(row);
     }
 
     /// Begins a request with batches, unless the forwarder or its key has reached a limit. The row must exist.
@@ -195,17 +210,17 @@ pub(crate) fn is_kept(keys: &Keys, row: &Row, now: Timestamp) -> bool {
         None if keys.table.row(&format!("{}{}", super::key::KEY_ROWS, row.key)).is_none() => LIFETIME,
         None => return false,
     };
-    between(row.contact, now) <= term
+    between(row.contact, now) <= if row.is_replaced { term.min(REPLACED_KEPT_FOR) } else { term }
 }
 
 fn rate_of(key: &Key) -> Rate {
     Rate { per_second: key.terms.host_rate_bytes as f64, burst_seconds: BURST_SECONDS }
 }
 
-/// Precedes the id in the name of a forwarder that has asked for a name in use.
-pub(crate) const CLASH_MARK: char = '~';
 /// Maximum forwarders of a mesh. Further ones cannot enrol. A row takes about 500 bytes on each member.
 pub(crate) const FORWARDERS_MAX: usize = 50_000;
+/// How long the row of a replaced forwarder stays, so that members which were away learn of it.
+const REPLACED_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
 /// For how long a forwarder can save up its rate.
 const BURST_SECONDS: f64 = 10.0;
 /// Suggested delay after the volume of a day is used up.

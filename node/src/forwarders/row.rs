@@ -28,7 +28,7 @@ pub(crate) struct Row {
     pub(crate) refused_records: u64,
     pub(crate) retention_seconds: u64,
     has_stopped: bool,
-    /// Whether another forwarder has taken over its name since its last report.
+    /// Whether another forwarder has taken over its name, or its host was deleted, since its last report.
     pub(crate) is_replaced: bool,
     /// The id of the forwarder whose name it has taken over.
     pub(crate) replaces: Option<String>,
@@ -98,6 +98,11 @@ impl Row {
         }
     }
 
+    /// Returns the name that it has asked for.
+    pub(crate) fn wanted_name(&self) -> &str {
+        self.host.split(CLASH_MARK).next().unwrap_or_default()
+    }
+
     /// Returns the time up to which its logs have arrived, or `None` if it has never caught up.
     pub(crate) fn included_until(&self) -> Option<Timestamp> {
         self.caught_up.map(|caught_up| caught_up.min(self.oldest_unsent.unwrap_or(caught_up)))
@@ -125,6 +130,8 @@ pub(crate) fn between(start: Timestamp, end: Timestamp) -> Duration {
     Duration::from_nanos(TimeRange { start, end }.nanos())
 }
 
+/// Precedes the id in the name of a forwarder that has asked for a name in use.
+pub(crate) const CLASH_MARK: char = '~';
 /// The time constant of the rates.
 const RATE_SECONDS: f64 = 30.0;
 const VERSION_CHARS_MAX: usize = 32;

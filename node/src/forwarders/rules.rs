@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use logmesh_api::hosts::includes;
 use logmesh_logql::{Selector, StreamMatcher, parse_selector};
 use serde_json::Value;
 
@@ -27,7 +28,7 @@ pub(crate) fn for_host(
             rule.selector = Some(rest);
         }
         if let Some(tenant) = &rule.tenant {
-            if !identity.key.terms.tenants.contains(tenant) {
+            if !includes(&identity.key.terms.tenants, tenant) {
                 continue;
             }
             if tenant != "default" && identity.key.tenant_for("default") == Some(tenant) {

@@ -108,6 +108,13 @@ impl Key {
         Ok(Self { secret: parts.next().unwrap_or_default(), certificates: parts.collect() })
     }
 
+    /// Returns the token of a pod as a key.
+    pub(super) fn of_pod(text: &str) -> Option<Self> {
+        let secret = text.trim().to_owned();
+        let is_token = !secret.is_empty() && secret.bytes().all(|byte| byte.is_ascii_graphic());
+        is_token.then_some(Self { secret, certificates: Vec::new() })
+    }
+
     pub(super) fn hash(&self) -> String {
         blake3::hash(self.secret.as_bytes()).to_string()
     }

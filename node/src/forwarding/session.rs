@@ -140,7 +140,8 @@ impl Session {
     pub(super) fn on_failure(&mut self, failed: &Failed) {
         let (member, now) = (self.route.member(), Instant::now());
         self.is_refused = failed.status == Some(401);
-        let advice = if self.is_refused && self.terms().is_some() { ENROL_AGAIN } else { "" };
+        let needs_key = self.is_refused && self.terms().is_some() && self.settings.pod_token_file.is_none();
+        let advice = if needs_key { ENROL_AGAIN } else { "" };
         if self.warned.is_none_or(|(at, _)| now >= at + WARNING_PAUSE) {
             self.warned = Some((now, false));
             warn!(member, reason = failed.reason, "cannot forward; trying again");
@@ -175,11 +176,15 @@ impl Session {
     }
 
     fn read_key(&self) -> Result<Key, String> {
-        let path = self.settings.key_file.as_ref().ok_or("forward.key_file is not set")?;
+        let ForwardSettings { key_file, pod_token_file, .. } = &self.settings;
+        let path = pod_token_file.as_ref().or(key_file.as_ref()).ok_or("forward.key_file is not set")?;
         let text = logmesh_ingest::text::read_file(path).map_err(|error| match error.kind() {
             ErrorKind::NotFound => format!("{} does not exist", path.display()),
             _ => format!("cannot read {}: {error}", path.display()),
         });
+        if pod_token_file.is_some() {
+            return Key::of_pod(&text?).ok_or_else(|| format!("{} contains no token", path.display()));
+        }
         Key::parse(&text?).map_err(|error| format!("{}: {error}", path.display()))
     }
 

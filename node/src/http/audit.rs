@@ -52,7 +52,7 @@ impl<'a> Entry<'a> {
             Rule::Needs(Right::Admin) if self.uri.path().starts_with("/logmesh/v1/restore/") => Some("restore"),
             Rule::Needs(Right::Delete) => (!self.method.is_safe()).then_some("delete"),
             Rule::Needs(Right::Save | Right::Alert | Right::Admin) => (!self.method.is_safe()).then_some("change"),
-            Rule::Needs(Right::Push) | Rule::AnyToken | Rule::Forwarder | Rule::Open => None,
+            Rule::Needs(Right::Push | Right::Metrics) | Rule::AnyToken | Rule::Forwarder | Rule::Open => None,
         }
     }
 

@@ -32,11 +32,14 @@ impl Auth {
     }
 
     async fn grant_of(&self, app: &App, credential: &str, rule: Rule) -> Result<Grant, Refused> {
-        // Only the tokens of a provider contain dots.
+        let token = Token::from(credential);
+        if let Some(grant) = self.files.verify(&token) {
+            return Ok(grant);
+        }
+        // The tokens of the mesh contain no dots.
         if let Some(oidc) = self.oidc.as_ref().filter(|_| credential.contains('.')) {
             return Ok(oidc.grant(credential, rule).await?);
         }
-        let token = Token::from(credential);
         let row = app.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{}", token.id())).map(StoredToken::from);
         // Every attempt costs one hash, whether or not its id exists.
         let grant = row.as_ref().unwrap_or(&self.admin).verify(&token);
@@ -110,7 +113,10 @@ impl App {
         if let Some(expires) = grant.expires.filter(|expires| *expires <= Clock::timestamp()) {
             return Err(unauthorized(format!("this token expired at {}; use a new one", rfc3339(expires))));
         }
-        let is_revoked = |id| self.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{id}")).is_none();
+        let is_revoked = |id: &String| {
+            let is_shared = self.policies.watch().borrow().get(&format!("{TOKEN_ROWS}{id}")).is_some();
+            !is_shared && self.auth.as_ref().is_none_or(|auth| !auth.files.has(id))
+        };
         if grant.id.as_ref().is_some_and(is_revoked) { Err(unauthorized("this token was revoked")) } else { Ok(()) }
     }
 }

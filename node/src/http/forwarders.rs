@@ -12,7 +12,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use logmesh_api::forwarding::{self, Answer, Enrolment, REPORT_BYTES_MAX, Report};
-use logmesh_api::status::MemberState;
+use logmesh_api::status::{Member, MemberState};
 use logmesh_protocol::replica::Replica;
 use logmesh_runtime::clock::Clock;
 use logmesh_runtime::config::check_node_name;
@@ -26,19 +26,22 @@ use super::auth::{address_of, credential};
 use super::body;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
-use crate::auth::Auth;
+use crate::auth::{Auth, Denied};
+use crate::forwarders::cluster::{Proved, is_pod_token};
 use crate::forwarders::key::{Claims, Identity, Key, Keys};
 use crate::intake::IntakeError;
 
 /// `POST /logmesh/v1/forward/enrol`
 pub(super) async fn enrol(State(app): State<SharedApp>, request: Request) -> Result<Json<Answer>, Refused> {
     let (parts, body) = request.into_parts();
-    let key = authenticate(&app, &parts, BAD_KEY, |keys, text| keys.find(text).cloned())?;
+    let (key, proved) = find_key(&app, &parts).await?;
     let Enrolment { host, nonce } = read_enrolment(body).await?;
     wait_until_current(&app).await?;
     let members = app.members().await.ok_or(IntakeError::Stopping)?;
-    let is_member = members.iter().any(|it| it.state != MemberState::Departed && it.name.eq_ignore_ascii_case(&host));
-    let mut claims = Claims { id: key.id_for(&nonce), key: key.terms.id.clone(), host, issued: Clock::timestamp() };
+    let is_named = |it: &Member| it.state != MemberState::Departed && it.name.eq_ignore_ascii_case(&host);
+    let is_member = proved.is_none() && members.iter().any(is_named);
+    let Proved { host, id } = proved.unwrap_or_else(|| Proved { host, id: key.id_for(&nonce) });
+    let mut claims = Claims { id, key: key.terms.id.clone(), host, issued: Clock::timestamp() };
     let keys = take_key(&app, &parts, &key, &claims).await?;
     let named = app.forwarders.roster.lock().enrol((&keys, &key), &claims, is_member, app.patience());
     claims.host = named.map_err(|sentence| Refused::new(StatusCode::FORBIDDEN, sentence))?;
@@ -101,6 +104,19 @@ pub(super) fn accepting(app: &App) -> Result<&Auth, Refused> {
         }
     };
     Err(Refused::new(StatusCode::CONFLICT, sentence))
+}
+
+/// Returns the key of an enrolment, and the name of the host if the token of a pod proves it.
+async fn find_key(app: &App, parts: &Parts) -> Result<(Arc<Key>, Option<Proved>), Refused> {
+    let Some(token) = credential(&parts.headers).ok().filter(|text| is_pod_token(text)) else {
+        return Ok((authenticate(app, parts, BAD_KEY, |keys, text| keys.find(text).cloned())?, None));
+    };
+    let cluster = authenticate(app, parts, NO_CLUSTER, |_, _| app.forwarders.cluster.as_ref())?;
+    match cluster.host_of(&token).await {
+        Ok(host) => Ok((cluster.key.clone(), Some(host))),
+        Err(Denied::Invalid(sentence)) => Err(unauthorized(app, parts, &sentence)),
+        Err(other) => Err(other.into()),
+    }
 }
 
 /// Checks the bearer token of a request with `check`.
@@ -207,6 +223,8 @@ async fn answer(app: &App, identity: &Identity, report: &Report, receipt: Option
 }
 
 const BAD_KEY: &str = "this enrolment key is unknown or revoked; ask an administrator for a new one";
+const NO_CLUSTER: &str =
+    "this member accepts no token of a pod; it needs kubernetes.forwarder_account, and must run in a pod";
 const BAD_CREDENTIAL: &str =
     "the credential of this forwarder is unknown, revoked or expired; join again with a new key";
 /// Minimum length of a nonce. With the key, a guessed one would give the credential of another host.

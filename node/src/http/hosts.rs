@@ -16,7 +16,7 @@ use super::params::Params;
 use super::refusal::Refused;
 use crate::app::{App, SharedApp};
 use crate::forwarders::FACT;
-use crate::forwarders::key::{CLOSED_ROWS, Key, Keys, LIFETIME, REVOKED_ROWS};
+use crate::forwarders::key::{CLOSED_ROWS, CLUSTER_KEY, Key, Keys, LIFETIME, REVOKED_ROWS};
 use crate::forwarders::terms;
 use crate::intake::{IntakeError, run_blocking};
 
@@ -85,6 +85,10 @@ pub(super) async fn revoke_key(State(app): State<SharedApp>, uri: Uri) -> Result
     let wanted = params.required("key")?;
     let found = keys.by_id.values().filter(|key| key.terms.id == wanted || key.terms.name == wanted);
     let key = only(found.collect(), |key| &key.terms.id, "enrolment key", "`logmesh enrolment list` lists them")?;
+    if key.terms.id == CLUSTER_KEY {
+        let sentence = "this key comes from the setting kubernetes.forwarder_account; remove that on all members";
+        return Err(Refused::new(StatusCode::CONFLICT, sentence));
+    }
     let (listed, closing) = (show(&app, &keys, key), format!("{CLOSED_ROWS}{}", key.terms.id));
     if params.flag("hosts")? {
         app.policies.remove(&key.to_policy().0).await?;

@@ -35,7 +35,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
         let handlers = match rule {
             Rule::Needs(Right::Push) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_push)),
             Rule::Needs(Right::Read) => handlers.route_layer(from_fn_with_state(app.clone(), latency::time_query)),
-            Rule::Needs(Right::Save | Right::Alert | Right::Delete | Right::Admin)
+            Rule::Needs(Right::Save | Right::Alert | Right::Delete | Right::Metrics | Right::Admin)
             | Rule::AnyToken
             | Rule::Forwarder
             | Rule::Open => handlers,
@@ -53,7 +53,7 @@ pub(crate) fn router(app: SharedApp) -> Router {
 }
 
 fn table(app: &App) -> impl Iterator<Item = (Rule, (&'static str, MethodRouter<SharedApp>))> {
-    let metrics = if app.config.own.open_metrics { Rule::Open } else { Rule::Needs(Right::Admin) };
+    let metrics = if app.config.own.open_metrics { Rule::Open } else { Rule::Needs(Right::Metrics) };
     let groups = [
         (Rule::Open, open()),
         (Rule::Forwarder, forwarding()),

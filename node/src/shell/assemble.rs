@@ -28,7 +28,7 @@ use super::machine::{Machine, Outside};
 use super::network::Network;
 use crate::app::transfers::Transfers;
 use crate::app::{App, SharedApp};
-use crate::auth::{Auth, Oidc, Token};
+use crate::auth::{Auth, Oidc, Token, TokenFiles};
 use crate::forwarders::Forwarders;
 use crate::forwarding::Forwarding;
 use crate::intake::Intake;
@@ -45,8 +45,8 @@ pub(super) struct Components {
     pub(super) settings: MeshSettings,
     /// What the last run has saved about other nodes.
     pub(super) seen: Seen,
-    /// The admin token and the provider. `None` if clients need no tokens.
-    pub(super) auth: Option<(Token, Option<Oidc>)>,
+    /// The admin token, those in files, and the provider. `None` if clients need no tokens.
+    pub(super) auth: Option<(Token, TokenFiles, Option<Oidc>)>,
     pub(super) certificates: Expiries,
     /// See [`JoinWatcher::expects_others`].
     pub(super) expects_others: bool,
@@ -99,13 +99,13 @@ pub(super) fn assemble(components: Components) -> Assembled {
     let queries = Arc::new(QueryService::new(coordinator, &policies, &joined, &metrics, config.query.timeout));
     let history = super::alerts::start_history(&jobs, &config, &mesh, &policies, watched());
     let app = Arc::new(App {
-        auth: auth.map(|(admin, oidc)| Auth::new(&admin, oidc, audit.recorder.clone())),
+        auth: auth.map(|(admin, files, oidc)| Auth::new(&admin, files, oidc, audit.recorder.clone())),
         trends: Trends::new(config.alerts.watch_after),
         certificates: components.certificates,
         node,
         intake: Arc::new(intake.with_forwarding(forwarding.clone())),
         forwarding,
-        forwarders: Forwarders::new(),
+        forwarders: Forwarders::new(&config),
         limiter,
         tails: Arc::new(Semaphore::new(config.query.tails_max as usize)),
         alerts: super::alerts::assemble(&config, &policies, &metrics, &queries, history),

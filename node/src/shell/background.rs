@@ -42,6 +42,7 @@ pub(super) fn start(app: &SharedApp, inputs: Inputs) {
     jobs.spawn("retention", app.clone(), |app| retention::watch(app).boxed());
     jobs.spawn("baselines", app.clone(), |app| quotes::remove(app).boxed());
     forwarders::start(app);
+    super::forwarder_hosts::start(app);
     archive::start(app);
     alerts::start(app);
     jobs.spawn("watchdog", app.clone(), |app| watchdog::run(app).boxed());

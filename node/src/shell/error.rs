@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::descriptors::DESCRIPTORS_MIN;
 use super::exposure::ADVICE;
-use crate::auth::OidcError;
+use crate::auth::{OidcError, TokenFileError};
 use crate::forwarding::EnrolError;
 use crate::forwarding::role::RoleError;
 use crate::listen::ListenError;
@@ -104,6 +104,9 @@ pub enum RunError {
     /// A setting for OpenID Connect cannot be used.
     #[error(transparent)]
     Oidc(#[from] OidcError),
+    /// An entry of `http.token_files` cannot be used.
+    #[error(transparent)]
+    TokenFile(#[from] TokenFileError),
     /// The node cannot listen on its mesh address (TCP).
     #[error(transparent)]
     Net(#[from] logmesh_net::StartError),

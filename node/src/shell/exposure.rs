@@ -31,7 +31,8 @@ impl Exposure {
     fn decide(own: &Own, is_upgraded: bool) -> Option<Self> {
         let is_loopback = own.http.ip().to_canonical().is_loopback();
         let is_protected = !is_loopback && own.tls.is_on() && own.auth != AuthMode::None;
-        let needs_tokens = is_protected || own.auth == AuthMode::Tokens || own.oidc.is_on();
+        let needs_tokens =
+            is_protected || own.auth == AuthMode::Tokens || own.oidc.is_on() || !own.token_files.is_empty();
         if is_loopback || is_protected || own.insecure {
             return Some(Self::Chosen { needs_tokens });
         }

@@ -23,7 +23,7 @@ use super::open::open;
 use super::server::{self, Port, Serving};
 use super::{RunError, background, forwarding, original, replace};
 use crate::app::SharedApp;
-use crate::auth::Oidc;
+use crate::auth::{Oidc, TokenFiles};
 use crate::forwarding::Session;
 use crate::listen::{self, Sockets};
 
@@ -69,7 +69,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     let clock = Clock::start();
     let (jobs, certificates) = (Jobs::default(), Expiries::default());
     let tls = server::start_tls(&config.own, &jobs, &certificates)?;
-    let oidc = Oidc::start(&config.own.oidc, &jobs)?;
+    let (oidc, files) = (Oidc::start(&config.own.oidc, &jobs)?, TokenFiles::start(&config.own.token_files, &jobs)?);
     let ((descriptors, settings), copy) = (divide_resources(&mut config)?, config.clone());
     let opened = tokio::task::spawn_blocking(move || open(&copy, settings)).await;
     let (store, identity, recovered, contacts, changes) = opened.expect("opening does not panic")?;
@@ -99,7 +99,7 @@ pub(super) async fn start(mut config: Config, rejoin: bool) -> Result<Running, R
     let expects_others = recovered.state.is_empty() || !config.own.seeds.is_empty() || !contacts.names.is_empty();
     let replica = Replica::new(node, boot, machine, recovered, rand::random());
     let seen = Seen { names: contacts.names, last_at: contacts.last_at, ..Seen::default() };
-    let auth = admin.map(|admin| (admin, oidc));
+    let auth = admin.map(|admin| (admin, files, oidc));
     let components = Components {
         node,
         clock,

@@ -88,7 +88,12 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
     if !forward.advertise.is_empty() {
         check_member_url(&forward.advertise, own.insecure).map_err(|why| Problem { key: "forward.advertise", why })?;
     }
+    let account = &config.kubernetes.forwarder_account;
+    if !account.is_empty() && account.split_once('/').is_none_or(|(one, other)| one.is_empty() || other.is_empty()) {
+        return Err(Problem { key: "kubernetes.forwarder_account", why: "write it as NAMESPACE/NAME".to_owned() });
+    }
     let of_members = [
+        ("kubernetes.forwarder_account", !account.is_empty()),
         ("node.secret_file", own.secret_file.is_some()),
         ("node.seeds", !own.seeds.is_empty()),
         ("archive.location", config.archive.location.is_some()),
@@ -100,6 +105,12 @@ pub(super) fn check(config: &Config) -> Result<(), Problem> {
         }),
         _ if forward.key_file.is_some() && !config.is_forwarder() => {
             Err(Problem { key: "forward.key_file", why: "it needs forward.to, the address of a member".to_owned() })
+        }
+        _ if forward.pod_token_file.is_some() && (forward.key_file.is_some() || !config.is_forwarder()) => {
+            Err(Problem {
+                key: "forward.pod_token_file",
+                why: "it needs forward.to, and no forward.key_file".to_owned(),
+            })
         }
         _ => Ok(()),
     }

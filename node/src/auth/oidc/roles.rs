@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use logmesh_runtime::config::check_tenant;
+use logmesh_api::hosts::ALL_TENANTS as ALL;
 
+use crate::auth::grant::parse_entry;
 use crate::auth::{Right, Rule, Tenants};
 
 /// The entries of `oidc.grants`.
@@ -13,7 +14,7 @@ struct Role {
     value: String,
     rights: BTreeSet<Right>,
     /// Names of tenants, or [`ALL`].
-    tenants: Vec<String>,
+    tenants: BTreeSet<String>,
 }
 
 impl Roles {
@@ -35,7 +36,8 @@ impl Roles {
             Rule::Needs(right) => right,
             Rule::Open | Rule::Forwarder | Rule::AnyToken => Right::Read,
         };
-        let preferred = [Right::Admin, needed, Right::Read, Right::Push, Right::Delete, Right::Save, Right::Alert];
+        let preferred =
+            [Right::Admin, needed, Right::Read, Right::Push, Right::Delete, Right::Save, Right::Alert, Right::Metrics];
         let tenants = preferred.iter().map(tenants_of).find(|tenants| !tenants.is_empty())?;
         let covers = |granted: BTreeSet<&str>| granted.contains(ALL) || granted.is_superset(&tenants);
         let rights = preferred.into_iter().filter(|right| covers(tenants_of(right))).collect();
@@ -48,20 +50,14 @@ impl Roles {
 
 impl Role {
     fn parse(entry: &str) -> Result<Self, &'static str> {
-        let form = "write VALUE=RIGHTS:TENANTS, such as team=read+delete:shop, or VALUE=admin";
-        let (value, grant) = entry.rsplit_once('=').filter(|(value, _)| !value.is_empty()).ok_or(form)?;
-        let (rights, tenants) = if grant == "admin" { (grant, ALL) } else { grant.split_once(':').ok_or(form)? };
-        let rights: BTreeSet<Right> = rights.split('+').map(str::parse).collect::<Result<_, _>>()?;
-        if rights.contains(&Right::Admin) && tenants != ALL {
-            return Err("an admin has all rights for all tenants; write VALUE=admin, or name other rights");
-        }
-        tenants.split('+').try_for_each(check_tenant)?;
-        Ok(Self { value: value.to_owned(), rights, tenants: tenants.split('+').map(str::to_owned).collect() })
+        let (value, rights, tenants) = parse_entry(entry)?;
+        let tenants = match tenants {
+            Tenants::All => [ALL.to_owned()].into(),
+            Tenants::Only(named) => named,
+        };
+        Ok(Self { value: value.to_owned(), rights, tenants })
     }
 }
-
-/// Stands for all tenants.
-const ALL: &str = "*";
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,56 @@
+//! Forgets the forwarders whose hosts Kubernetes has deleted, if `kubernetes.forget_hosts` says so.
+
+use futures::FutureExt;
+use logmesh_api::hosts::HostState;
+use logmesh_kubernetes::ApiError;
+use logmesh_runtime::clock::{Clock, rfc3339};
+use logmesh_runtime::jobs::{Failure, Outcome};
+use logmesh_runtime::recorder::{Level, OwnRecord};
+use rand::seq::IteratorRandom;
+use tokio::task::spawn_blocking;
+
+use crate::app::{App, SharedApp};
+use crate::forwarders::key::CLUSTER_KEY;
+use crate::forwarders::row::Row;
+
+/// Starts the job, if it is wanted.
+pub(super) fn start(app: &SharedApp) {
+    if app.config.kubernetes.forget_hosts && app.forwarders.cluster.is_some() {
+        app.jobs.spawn("forwarder-hosts", app.clone(), |app| run(app).boxed());
+    }
+}
+
+async fn run(app: &SharedApp) -> Outcome {
+    loop {
+        tokio::time::sleep(app.config.forward.report_interval / 3).await;
+        let app = app.clone();
+        // Other failures pass by themselves, and the status names the silent forwarders meanwhile.
+        if let Err(error @ ApiError::Forbidden(_)) = spawn_blocking(move || forget_deleted(&app)).await? {
+            return Err(Failure::new(error.to_string()));
+        }
+    }
+}
+
+fn forget_deleted(app: &App) -> Result<(), ApiError> {
+    let Some((cluster, auth)) = app.forwarders.cluster.as_ref().zip(app.auth.as_ref()) else { return Ok(()) };
+    let (now, patience) = (Clock::timestamp(), app.patience());
+    let is_gone = |row: &&Row| {
+        let has_ended = matches!(row.state(now, patience), HostState::Silent | HostState::Stopped);
+        row.key == CLUSTER_KEY && !row.is_replaced && has_ended
+    };
+    let gone =
+        app.forwarders.roster.lock().rows().filter(is_gone).cloned().choose_multiple(&mut rand::rng(), QUESTIONS_MAX);
+    for row in gone {
+        if cluster.lacks(row.wanted_name())? {
+            let until = row.included_until().map_or("no time".to_owned(), rfc3339);
+            let line =
+                format!("forwarder {}: forgotten, as its host is deleted; it had sent all up to {until}", row.host);
+            auth.audit.record(OwnRecord::new(Level::Warn, "forget", line).with("forwarder_id", &row.id));
+            app.forwarders.roster.lock().retire(row);
+        }
+    }
+    Ok(())
+}
+
+/// Maximum hosts about which a member asks in one round.
+const QUESTIONS_MAX: usize = 16;
