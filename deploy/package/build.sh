@@ -60,7 +60,7 @@ install_all() {
     install -m 644 -t "$share/doc/logmesh" README.md CHANGELOG.md
     install -D -m 644 -t "$share/doc/logmesh/deploy" deploy/logmesh.toml
     install -D -m 644 -t "$share/doc/logmesh/deploy/manual" deploy/manual/*.md
-    find deploy/examples -type f -not -name '*.pyc' -exec install -D -m 644 {} "$share/doc/logmesh/{}" \;
+    find deploy/examples -xtype f -not -name '*.pyc' -exec install -D -m 644 {} "$share/doc/logmesh/{}" \;
     install -D -m 644 -t "$share/doc/logmesh/deploy/pictures" deploy/pictures/*
 }
 
