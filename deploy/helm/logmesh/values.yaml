@@ -1,0 +1,105 @@
+# deploy/manual/kubernetes.md explains the chart.
+
+# forwarders: a StatefulSet of members stores the logs, and a forwarder on each host collects them.
+# members: a member on each host does both. An installed release cannot change its shape.
+shape: forwarders
+
+image:
+  # Replace this with the name under which you have pushed the image.
+  repository: localhost/logmesh
+  # The version of the chart if empty.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Store the events of the cluster.
+events: true
+# Store each namespace in the tenant of the same name.
+namespaceTenants: false
+# Forget a member or a forwarder that is away, if its host has been deleted or replaced. Logs that only it had are lost.
+forgetDeletedHosts: false
+# The label of hosts that names their zone. Copies go to different zones. Zones are ignored if this is empty.
+zoneLabel: topology.kubernetes.io/zone
+
+# Any settings of deploy/logmesh.toml, such as `mesh: {retention: 14d}`. Forwarders get the sections collect, limits and mesh.
+settings: {}
+
+members:
+  # These four apply only to the StatefulSet. Kubernetes refuses a later change of storage and storageClass.
+  replicas: 3
+  storage: 20Gi
+  # The default class if empty.
+  storageClass: ""
+  # The time in which a member that is scaled away must move its data. Other stops take seconds.
+  leaveSeconds: 3600
+  resources:
+    requests: { cpu: 100m, memory: 512Mi }
+    limits: { memory: 2Gi }
+  # These go into the pods unchanged. Without tolerations, a DaemonSet tolerates all taints.
+  nodeSelector: {}
+  tolerations: []
+  annotations: {}
+  env: []
+  volumes: []
+  volumeMounts: []
+
+forwarders:
+  # In an update, start the new pod before the old one stops. On a full host, this preempts another pod.
+  standby: true
+  # Settings for forwarders alone, such as `forward: {disk_max: 4GiB}`.
+  settings: {}
+  resources:
+    requests: { cpu: 20m, memory: 128Mi }
+    limits: { memory: 1Gi }
+  # As for members.
+  nodeSelector: {}
+  tolerations: []
+  annotations: {}
+  env: []
+  volumes: []
+  volumeMounts: []
+
+# The pods of a DaemonSet keep their data in NAMESPACE/RELEASE below this directory of their host.
+hostPath: /var/lib/logmesh-helm
+# An existing class. If this is empty, the chart creates one that lets its pods preempt ordinary ones.
+priorityClassName: ""
+clusterDomain: cluster.local
+# Set this if the first address of a pod is an IPv6 address.
+ipv6: false
+
+# The chart creates each Secret that is not named here, and keeps it.
+existingSecrets:
+  # With the key secret, from `logmesh keygen`.
+  mesh: ""
+  # With the keys admin, grafana, prometheus and push, each a random text of at least 20 characters.
+  tokens: ""
+  # With the keys tls.crt, tls.key and ca.crt.
+  tls: ""
+
+tls:
+  # Further DNS names for the certificate.
+  names: []
+  # Lets cert-manager issue the certificate, such as `{kind: ClusterIssuer, name: internal}`.
+  issuerRef: {}
+  # With an issuer or an existing certificate: a ConfigMap with the key ca.crt. Without it, forwarders mount that key of the
+  # certificate's Secret, which lets the kubelets of all hosts read the whole Secret.
+  caConfigMap: ""
+
+networkPolicy:
+  enabled: true
+  # The peers that may use the API and the metrics, as in the field `from` of a NetworkPolicy. All may if this is empty.
+  clients: []
+
+# Monitors and rules for the Prometheus operator.
+prometheus:
+  enabled: false
+  # The labels by which your Prometheus selects them.
+  labels: {}
+
+# A data source for Grafana's sidecar.
+grafana:
+  enabled: false
+  # The namespace that the sidecar watches. That of the release if empty.
+  namespace: ""
+  labels: { grafana_datasource: "1" }
