@@ -11,7 +11,14 @@ kind: ServiceAccount
 metadata:
   name: logmesh
 ---
-# Each node watches the pods of its host for their labels.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: logmesh
+description: Lets Logmesh run on hosts whose memory is fully requested.
+value: 1000000
+---
+# Each node watches the pods of its host for their labels, and can read the zone of its host.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -19,7 +26,10 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [pods]
-    verbs: [watch]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -15,9 +15,10 @@ spec:
       annotations: { kubectl.kubernetes.io/default-container: logmesh }
     spec:
       serviceAccountName: logmesh
+      priorityClassName: logmesh
       enableServiceLinks: false
-      # A stopping node has 30 seconds to hand over its newest records.
-      terminationGracePeriodSeconds: 45
+      # A stopping node serves for 5 more seconds, and then has 30 to hand over its newest records.
+      terminationGracePeriodSeconds: 50
       nodeSelector: { kubernetes.io/os: linux }
       securityContext:
         runAsNonRoot: true
@@ -61,6 +62,9 @@ spec:
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             # The kubelet evicts pods below 10 % of free space, and below 15 % on the disk with the images.
             - { name: LOGMESH_STORE_DISK_RESERVE, value: "16%" }
+            - { name: LOGMESH_STOP_DELAY, value: 5s }
+            # Copies go to different zones. In a mesh that had no zones, this moves data once.
+            - { name: LOGMESH_KUBERNETES_ZONE_LABEL, value: topology.kubernetes.io/zone }
             # Commands in `kubectl exec` use these three.
             - { name: LOGMESH_URL, value: "https://localhost:3100" }
             - { name: LOGMESH_CA, value: /etc/logmesh/tls/tls.crt }
