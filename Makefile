@@ -96,6 +96,13 @@ lint-scripts: ## run ShellCheck, Ruff, mypy, ESLint and tsc on the files that .c
 	bash .ci/lint/run.sh
 	bash tests/lint.sh
 
+SCHEMAS := $(TARGET)/tmp/kubernetes-validate-1.37.0
+lint-kubernetes: $(BUILD_TESTED) ## check the Helm chart and the manifests (needs micromamba, or helm and kubectl)
+	@bash deploy/setup.sh kubernetes-lint
+	@test -x $(SCHEMAS)/bin/kubernetes-validate || { python3 -m venv $(SCHEMAS) && \
+		$(SCHEMAS)/bin/pip install --quiet --no-compile --disable-pip-version-check kubernetes-validate==1.37.0; }
+	$(SCHEMAS)/bin/python -B tests/cluster/rendered.py "$(TESTED)"
+
 web-check: ## check that the committed page matches its source
 	@bash deploy/setup.sh web
 	$(NPM) ci --ignore-scripts --no-audit --no-fund

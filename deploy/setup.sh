@@ -2,6 +2,7 @@
 # Installs missing packages for building Logmesh and running the demo, on Debian, Ubuntu and similar systems. Does not
 # install Rust. With the argument `tests`, also installs what the end-to-end tests need; with `web`, `lint` or `bench`, what `make web`, `make lint-scripts` or `make bench` needs.
 # `deb`, `image` and `package-tests` add the tools that build and test the packages; `example-tests`, those that run the examples.
+# `kubernetes-lint` and `kubernetes-tests` add those of `make lint-kubernetes` and `make soak-kubernetes`.
 set -euo pipefail
 
 missing=()
@@ -45,7 +46,7 @@ if [[ ${1:-} == lint ]]; then
     need shellcheck shellcheck
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
 fi
-if [[ ${1:-} == bench ]]; then
+if [[ ${1:-} == bench || ${1:-} == kubernetes-lint ]]; then
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
 fi
 if [[ ${1:-} == spark ]]; then
@@ -75,6 +76,18 @@ if [[ ${1:-} == example-tests ]]; then
     need ip iproute2
     need iptables iptables
     need pgrep procps
+    need runc runc
+fi
+if [[ ${1:-} == kubernetes-tests ]]; then
+    need busybox busybox-static
+    need_server containerd
+    need /usr/lib/cni/ptp containernetworking-plugins
+    need ip iproute2
+    need iptables iptables
+    need openssl openssl
+    need pgrep procps
+    need podman podman
+    need python3 python3
     need runc runc
 fi
 # `make soak-formats` runs these programs. Debian also starts the servers as services, so prefer a container.

@@ -45,6 +45,10 @@ soak-groups: setup-tests ## aggregate five million groups within the memory limi
 soak-identity: setup-tests ## check 300 random sequences of pushes over all protocols
 	LOGMESH_TEST_IDENTITY_CASES=300 $(E2E) identity::
 
+soak-kubernetes: $(BUILD_TESTED) ## run the chart and the manifests on a real cluster (needs root and micromamba; ARGS=--help)
+	@bash deploy/setup.sh kubernetes-tests
+	python3 -B tests/cluster/soak.py "$(TESTED)" $(ARGS)
+
 soak-neighbours: setup-tests ## overload a node, and check its memory
 	$(E2E) neighbours:: -- --ignored --nocapture
 

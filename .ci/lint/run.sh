@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Lints the shell, Python, JavaScript and TypeScript files of the repository in the current directory, and checks the
-# types of those that are not tests. Skips the files in exempt.txt. Runs all checks, even if one fails.
+# types of those that are not tests, and of tests/cluster. Skips the files in exempt.txt. Runs all checks, even if one
+# fails.
 set -euo pipefail
 
 here=$(dirname "$(realpath "$0")")
@@ -58,7 +59,7 @@ while IFS= read -r -d '' file; do
         shell) shell+=("$file") ;;
         python)
             python_all+=("$file")
-            is_test "$file" || python_source+=("$file")
+            is_test "$file" && [[ $file != tests/cluster/* ]] || python_source+=("$file")
             ;;
         script)
             script_all+=("$file")

@@ -9,6 +9,11 @@ runs:
         git config --global --add safe.directory "$PWD"
         rustup component add clippy rustfmt
         echo "COMPILER=$(rustc --version | cut -d ' ' -f 2)" >>"$GITHUB_ENV"
+    # `make lint-kubernetes` installs Helm with it.
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
     # The first run that succeeds with a key saves the cache. Old versions of dependencies go with each new compiler.
     - uses: actions/cache@v5
       with:

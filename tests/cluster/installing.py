@@ -1,0 +1,112 @@
+"""Scenarios that install Logmesh, and check what its users get."""
+
+import json
+import re
+import secrets
+from hashlib import sha256
+
+import kube
+from cluster import ZONES
+from programs import CHART, attempt, expect, run, until
+from release import Release, request
+from world import World
+
+
+def install(world: World) -> None:
+    """One command gives a mesh with TLS and tokens."""
+    release = world.release
+    until("pods can be created", lambda: kube.get("serviceaccount", "default"))
+    world.writers.start("steady", world.cluster.hosts)
+    if release.shape == "manifests":
+        release.apply_manifests(world.binary, world.cluster.directory)
+    else:
+        release.helm(forgetDeletedHosts=True, grafana={"enabled": True})
+    world.settle()
+
+
+def zones(world: World) -> None:
+    """Each member has the zone of its host."""
+    found = sorted(member["zone"] for member in json.loads(world.release.logmesh("status", "--json"))["members"])
+    expect(found == [ZONES[host] for host in world.cluster.hosts], f"the members are in the zones {found}")
+
+
+def access(world: World) -> None:
+    """The notes lead to a token, each token has only its right, and forwarders have no secret and show no logs."""
+    release, labels = world.release, "/loki/api/v1/labels"
+    notes = run("helm", "get", "notes", release.name, f"--namespace={release.namespace}")
+    status, token, _ = re.findall("^  (kubectl .*)", notes, re.MULTILINE)
+    run("bash", "-c", status)
+    expect(run("bash", "-c", token).strip() == release.tokens["grafana"], "the notes print another token")
+    answers = {
+        "/": {"": 200},
+        labels: {"": 401, "grafana": 200, "admin": 200, "prometheus": 403, "push": 403},
+        "/metrics": {"": 401, "grafana": 403, "admin": 200, "prometheus": 200},
+    }
+    for path, expected in answers.items():
+        found = {token: release.request(path, token)[0] for token in expected}
+        expect(found == expected, f"{path} answers with {found}")
+    for name in ["localhost", "logmesh", "logmesh.logmesh", "logmesh.logmesh.svc"]:
+        release.request("/ready", "", name)
+    [source] = kube.secret(release.namespace, "logmesh.logmesh.logmesh.grafana").values()
+    expect(release.tokens["grafana"] in source and "BEGIN CERTIFICATE" in source, "the data source is incomplete")
+    for pod in release.pods("forwarder"):
+        expect(not any("secret" in volume for volume in pod["spec"]["volumes"]), "a forwarder mounts a Secret")
+        expect(request(pod["status"]["podIP"], labels, {})[0] == 401, "a forwarder shows its logs")
+
+
+def second(world: World) -> None:
+    """A second release has an odd name, one member, Secrets of its user, and a tenant for each namespace."""
+    other = Release("forwarders", "2nd.release-with-a-name-as-long-as-helm-allows-it-is", "second")
+    kube.kubectl("create", "namespace", other.namespace)
+    other.kubectl("create", "secret", "generic", "mesh", f"--from-literal=secret={run(world.binary, 'keygen')}")
+    tokens = [f"--from-literal={name}={secrets.token_urlsafe()}" for name in world.release.tokens]
+    other.kubectl("create", "secret", "generic", "tokens", *tokens)
+    name, directory = (
+        f"logmesh-2nd-release-with-a-name-{sha256(other.name.encode()).hexdigest()[:8]}",
+        world.cluster.directory,
+    )
+    run(
+        world.binary,
+        "keygen",
+        "--tls",
+        f"--name={name}.second.svc",
+        f"--name=*.{name}-seeds.second.svc",
+        "--out",
+        directory,
+    )
+    authority = f"--from-file=ca.crt={directory}/tls.crt"
+    other.kubectl(
+        "create", "secret", "generic", "tls", authority, f"--from-file={directory}/tls.crt,{directory}/tls.key"
+    )
+    other.kubectl("create", "configmap", "authority", authority)
+    try:
+        other.helm(
+            existingSecrets={"mesh": "mesh", "tokens": "tokens", "tls": "tls"},
+            tls={"caConfigMap": "authority"},
+            namespaceTenants=True,
+            members={"replicas": 1},
+            settings={"mesh": {"copies": 1}},
+        )
+        other.wait_healthy()
+        until("a namespace has its tenant", lambda: other.entries('{namespace="logmesh"}', "--tenant=logmesh"))
+        expect(not other.entries('{namespace="logmesh"}'), "another tenant has the lines of the namespace")
+    finally:
+        run("helm", "uninstall", other.name, f"--namespace={other.namespace}")
+        kube.kubectl("delete", "namespace", other.namespace)
+
+
+def reinstall(world: World) -> None:
+    """The logs and the Secrets outlive the release. An upgrade to the other shape is refused."""
+    release = world.release
+    flags = [
+        f"--namespace={release.namespace}",
+        f"--set=shape={'members' if release.pods('forwarder') else 'forwarders'}",
+    ]
+    expect("cannot change its shape" in attempt("helm", "upgrade", release.name, CHART, *flags).stderr, "no refusal")
+    run("helm", "uninstall", release.name, f"--namespace={release.namespace}")
+    until("the pods are gone", lambda: not release.pods("member") + release.pods("forwarder"))
+    release.helm()
+    # The new Service has another address.
+    del release.service
+    world.settle()
+    expect(release.request("/loki/api/v1/labels", "grafana")[0] == 200, "the old token is refused")

@@ -1,0 +1,153 @@
+"""Checks the chart and the manifests without a cluster. The argument is a binary, which must accept their settings."""
+
+import base64
+import json
+import re
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import kubernetes_validate
+import yaml
+from programs import CHART, CLIENTS, MANIFESTS, ROOT, Failure, attempt, expect, install, run
+
+Object = dict[str, Any]
+
+OLDEST_KUBERNETES = "1.30"
+# No schema of these is at hand.
+CUSTOM_KINDS = {"Certificate", "PodMonitor", "PrometheusRule", "ServiceMonitor"}
+FIELDS = {"metadata.name": "logmesh-0", "spec.nodeName": "host-1", "status.podIP": "10.0.0.1"}
+POD: Object = {
+    "nodeSelector": {"pool": "logs"},
+    "tolerations": [{"key": "logs", "operator": "Exists"}],
+    "annotations": {"team": "1"},
+    "env": [{"name": "TZ", "value": "UTC"}],
+    "volumes": [{"name": "more", "emptyDir": {}}],
+    "volumeMounts": [{"name": "more", "mountPath": "/more"}],
+}
+# Between them, these and the defaults take each branch of the templates.
+ALL_ON: Object = {
+    "image": {"pullSecrets": ["registry"]},
+    "namespaceTenants": True,
+    "forgetDeletedHosts": True,
+    "settings": {
+        "query": {"entries_max": 1000000},
+        "collect": {"pod_workloads": False, "jobs": [{"name": "kubernetes", "labels": {"a": '<"\\>'}}]},
+    },
+    "members": POD | {"storageClass": "fast"},
+    "forwarders": POD | {"settings": {"forward": {"disk_max": "4GiB"}}},
+    "clusterDomain": "example.org",
+    "tls": {"names": ["logs.example.com"], "issuerRef": {"name": "internal"}, "caConfigMap": "authority"},
+    "networkPolicy": {"clients": [{"namespaceSelector": {}}]},
+    "prometheus": {"enabled": True, "labels": {"release": "prometheus"}},
+    "grafana": {"enabled": True, "namespace": "monitoring"},
+}
+ALL_OFF: Object = {
+    "events": False,
+    "zoneLabel": "",
+    "forwarders": {"standby": False},
+    "priorityClassName": "system-node-critical",
+    "ipv6": True,
+    "existingSecrets": {"mesh": "a", "tokens": "b", "tls": "c"},
+    "networkPolicy": {"enabled": False},
+    "prometheus": {"enabled": True},
+}
+RELEASES = {"logmesh": {}, "1." + "x" * 51: ALL_ON, "007": ALL_OFF}
+
+
+def main(binary: str) -> None:
+    install(CLIENTS)
+    version = run(binary, "--version").split()[1]
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    expect(chart["version"] == chart["appVersion"] == version, f"Chart.yaml must name {version}")
+    expect(f"logmesh:{version}" in (ROOT / "deploy/compose.yaml").read_text(), f"compose.yaml must name {version}")
+    run("helm", "lint", "--strict", CHART)
+    manifests = run("kubectl", "kustomize", MANIFESTS)
+    check(binary, version, manifests)
+    with tempfile.TemporaryDirectory() as directory:
+        run("helm", "package", CHART, "--destination", directory)
+        package = next(Path(directory).iterdir())
+        for shape in ["forwarders", "members"]:
+            for release, values in RELEASES.items():
+                check(binary, version, render(package, release, values | {"shape": shape}))
+
+    faults: dict[str, Callable[[], object]] = {
+        "lifenessProbe": lambda: check(binary, version, manifests.replace("livenessProbe", "lifenessProbe")),
+        "replikas": lambda: render(CHART, "a", {"members": {"replikas": 3}}),
+        "retension": lambda: check(binary, version, render(CHART, "a", {"settings": {"mesh": {"retension": "1d"}}})),
+    }
+    for word, fault in faults.items():
+        try:
+            fault()
+        except Failure as failure:
+            expect(word in str(failure), f"{word} has failed for another reason: {failure}")
+        else:
+            raise Failure(f"the misspelt {word} has passed")
+    print("The chart and the manifests pass. A misspelt field, value or setting does not.")
+
+
+def render(chart: Path, release: str, values: Object) -> str:
+    flags = ["--namespace=123", f"--kube-version={OLDEST_KUBERNETES}", "--values=-"]
+    return run("helm", "template", release, chart, *flags, stdin=json.dumps(values))
+
+
+def check(binary: str, version: str, text: str) -> None:
+    objects = [found for found in yaml.safe_load_all(text) if found]
+    for found in objects:
+        kind, name = found["kind"], found["metadata"]["name"]
+        if kind in CUSTOM_KINDS:
+            expect(kind != "PrometheusRule" or found["spec"]["groups"], "the rules are missing")
+            continue
+        try:
+            kubernetes_validate.validate(found, OLDEST_KUBERNETES, strict=True)
+        except kubernetes_validate.ValidationError as error:
+            raise Failure(f"{kind} {name}: {error.json_path}: {error.message}") from None
+        # The schemas do not limit names. A StatefulSet puts its name and a hash into a label.
+        expect(kind not in ["Service", "StatefulSet"] or re.fullmatch("[a-z][a-z0-9-]{,51}", name), f"bad name {name}")
+        if kind in ["DaemonSet", "StatefulSet"]:
+            pod = found["spec"]["template"]["spec"]
+            expect(pod["containers"][0]["image"] == f"localhost/logmesh:{version}", f"{name} must name {version}")
+            check_settings(binary, pod, objects)
+
+
+def check_settings(binary: str, pod: Object, objects: list[Object]) -> None:
+    """Gives `logmesh config` the flags, the variables and the files of a pod."""
+    container = pod["containers"][0]
+    with tempfile.TemporaryDirectory() as directory:
+        variables: dict[str, str] = {}
+
+        def expand(text: str) -> str:
+            text = text.replace("/etc/logmesh", directory).replace("[$(POD_IP)]", "[fd00::1]")
+            return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
+
+        for variable in container["env"]:
+            field = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath")
+            variables[variable["name"]] = FIELDS[field] if field else expand(variable["value"])
+        files = {"mesh/secret": run(binary, "keygen")}
+        for volume in pod["volumes"]:
+            files |= {f"{volume['name']}/{key}": text for key, text in content(volume, objects).items()}
+        for path, text in files.items():
+            Path(directory, path).parent.mkdir(exist_ok=True)
+            Path(directory, path).write_text(expand(text))
+        result = attempt(binary, "config", *map(expand, container["args"][1:]), stdin="", **variables)
+        expect(result.returncode == 0 and not result.stderr, result.stderr)
+
+
+def content(volume: Object, objects: list[Object]) -> dict[str, str]:
+    """Returns the files of a volume, if it has a ConfigMap or a Secret that is among the objects."""
+    for found in objects:
+        kind, name = found["kind"], found["metadata"]["name"]
+        if kind == "ConfigMap" and name == volume.get("configMap", {}).get("name"):
+            return dict(found["data"])
+        if kind == "Secret" and name == volume.get("secret", {}).get("secretName"):
+            return {key: base64.b64decode(value).decode() for key, value in found["data"].items()}
+    return {}
+
+
+if __name__ == "__main__":
+    try:
+        main(sys.argv[1])
+    except Failure as failure:
+        sys.exit(f"FAILED: {failure}")
