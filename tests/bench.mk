@@ -12,6 +12,8 @@ BENCH := $(if $(filter 1,$(NODES)),peers,summary)
 IS_PEERS := $(filter peers,$(firstword $(BENCH)))
 # The binary of VictoriaLogs. Without it, ClickHouse is the only peer.
 VICTORIALOGS ?=
+# Another binary of Logmesh, which replaces the peers.
+BASELINE :=
 # Directories of log files, which replace the generated logs, and a file of questions about them.
 LOGS :=
 QUESTIONS :=
@@ -30,7 +32,7 @@ bench: $(BENCH_NEEDS) ## compare speed and disk usage with ClickHouse (VICTORIAL
 ifdef IS_PEERS
 	@$(PEERS_PYTHON)/bin/python -B $(PEERS)/main.py --logmesh "$(or $(BINARY),$(TARGET)/release/logmesh)" --gb $(GB) \
 		$(if $(VICTORIALOGS),--victorialogs "$(VICTORIALOGS)") --directory $(TARGET)/tmp \
-		$(addprefix --logs ,$(LOGS)) $(if $(QUESTIONS),--questions "$(QUESTIONS)") $(ARGS) $(wordlist 2,99,$(BENCH))
+		$(if $(BASELINE),--baseline "$(BASELINE)") $(addprefix --logs ,$(LOGS)) $(if $(QUESTIONS),--questions "$(QUESTIONS)") $(ARGS) $(wordlist 2,99,$(BENCH))
 else
 	$(if $(BINARY),LOGMESH_TEST_BINARY=$(abspath $(BINARY))) LOGMESH_BENCH_BYTES=$(BYTES) LOGMESH_BENCH_NODES=$(NODES) \
 		cargo bench --workspace --bench node -- '$(BENCH)'

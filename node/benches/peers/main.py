@@ -16,6 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import baseline
 from cases import read_kinds
 from clickhouse import ClickHouse
 from comparison import Comparison, Setup
@@ -23,7 +24,7 @@ from file_comparison import FileComparison, Options, wrapping_rows
 from files import Unusable
 from logmesh import Logmesh
 from questions import read_collection
-from report import FILE_TARGETS, INDEXED, Report
+from report import BASELINE_TARGETS, FILE_TARGETS, INDEXED, Report
 from system import Refused
 from timing import RUNS
 from victorialogs import VictoriaLogs
@@ -34,11 +35,11 @@ FILE_ARGUMENTS = ["questions", "match", "runs", "alone", "keep", "store_again"]
 def main() -> int:
     parser = make_parser()
     arguments = parser.parse_args()
-    for binary in filter(None, [arguments.logmesh, arguments.victorialogs]):
+    for binary in filter(None, [arguments.logmesh, arguments.victorialogs, arguments.baseline]):
         if not os.access(binary, os.X_OK):
             parser.error(f"{binary} is not a program")
-    if arguments.logs and arguments.kinds:
-        parser.error("give either --logs or kinds")
+    if arguments.logs and (arguments.kinds or arguments.baseline):
+        parser.error("kinds and --baseline need generated logs, not --logs")
     for name in FILE_ARGUMENTS:
         if not arguments.logs and getattr(arguments, name) != parser.get_default(name):
             parser.error(f"--{name.replace('_', '-')} needs --logs")
@@ -65,6 +66,7 @@ def make_parser() -> argparse.ArgumentParser:
     generated = parser.add_argument_group("generated logs")
     generated.add_argument("--gb", type=float, default=1, help="the size of each kind of logs")
     generated.add_argument("--no-tenfold", action="store_true", help="skip the run with ten times the data")
+    generated.add_argument("--baseline", type=Path, help="another binary of Logmesh, which replaces the peers")
     generated.add_argument("kinds", nargs="*", help=f"some of {', '.join(read_kinds())} (default: all)")
     files = parser.add_argument_group("log files")
     files.add_argument("--logs", type=Path, action="append", help="a directory of log files; can be repeated")
@@ -82,10 +84,17 @@ def compare_kinds(setup: Setup, arguments: argparse.Namespace) -> Report:
     if unknown := set(arguments.kinds) - kinds.keys():
         raise Unusable(f"no queries for {', '.join(sorted(unknown))}; the kinds are {', '.join(kinds)}")
     print(f"{setup.size / 1e6:,.0f} MB of each kind of logs, {len(os.sched_getaffinity(0))} cores\n")
-    table = Report(versions(setup) | {INDEXED: ""})
+    if arguments.baseline:
+        table = Report({Logmesh.name: "", baseline.Baseline.name: ""}, BASELINE_TARGETS)
+    else:
+        table = Report(versions(setup) | {INDEXED: ""})
     for name in arguments.kinds or kinds:
         with working_directory(name, arguments) as directory:
-            Comparison(setup, kinds[name], directory, table).run()
+            comparison = Comparison(setup, kinds[name], directory, table)
+            if arguments.baseline:
+                baseline.compare(comparison, arguments.baseline.resolve())
+            else:
+                comparison.run()
     return table
 
 

@@ -47,6 +47,11 @@ STORE_FILES = Target("CPU time to store", "s", 1, 0.5)
 DISK_FILES = Target("disk", "MB", 1, 0.7)
 WRAPPED = Target("text inside JSON, against the same text outside", "ms", 1.5, 1.1)
 FILE_TARGETS = [QUERY, STORE_FILES, DISK_FILES, WRAPPED]
+# The fifth allows for noise.
+BASELINE_QUERY = Target("queries, against the baseline", "ms", 1.2, slack=2)
+BASELINE_STORE = Target("CPU time to store, against the baseline", "s", 1.2)
+BASELINE_DISK = Target("sealed records, against the baseline", "MB", 1.05)
+BASELINE_TARGETS = [BASELINE_QUERY, BASELINE_STORE, BASELINE_DISK]
 
 
 @dataclass(frozen=True)
@@ -134,7 +139,8 @@ class Report:
                     print(table_line(prefix + target.name, *summary(target, rows)))
         if self.notes:
             print("\n" + "\n".join(f"- {note}" for note in self.notes))
-        success = "All answers agree." if any(row.target == QUERY for row in compared) else "No answers were compared."
+        has_queries = any(row.target in (QUERY, BASELINE_QUERY) for row in compared)
+        success = "All answers agree." if has_queries else "No answers were compared."
         print("\n" + ("\n".join(f"- error: {problem}" for problem in self.problems) or success))
 
 
